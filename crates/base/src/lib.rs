@@ -9,6 +9,7 @@ pub mod fields;
 pub mod fuzz;
 pub mod glob;
 pub mod intset;
+pub mod kind;
 pub mod listpack;
 pub mod num;
 pub mod rng;

@@ -8,13 +8,14 @@ use crate::config::values::MaxMemoryPolicy;
 use crate::engine::Engine;
 use crate::scripts::LoadedLibraries;
 use base::intset::Intset;
+use base::kind::KeyKind;
 use base::listpack::Listpack;
 use keyspace::list::ChunkRef;
 use keyspace::{
     Element, Elements, Entry, Hash, Keyspace, Limits, List, Set, Snapshot, Value, ValueDrain, ValueRef, ZSet, hash,
 };
 use persist::reader::{Options, Reader};
-use persist::visitor::{KeyMeta, Kind, Visit, VisitError, Visitor};
+use persist::visitor::{KeyMeta, Visit, VisitError, Visitor};
 use persist::writer::{Sink, Writer, WriterOptions};
 use persist::{RdbError, SinkError, Source};
 use std::borrow::Cow;
@@ -600,12 +601,12 @@ impl Visitor for Loader {
         self.put_value(meta, Value::Set(set))
     }
 
-    fn begin(&mut self, meta: &KeyMeta<'_>, kind: Kind, _: u64) -> Visit {
+    fn begin(&mut self, meta: &KeyMeta<'_>, kind: KeyKind, _: u64) -> Visit {
         let parts = match kind {
-            Kind::List => Parts::List(List::new()),
-            Kind::Set => Parts::Set(Elements::default()),
-            Kind::Hash => Parts::Hash(Elements::default()),
-            Kind::Zset => Parts::Zset(Elements::default()),
+            KeyKind::List => Parts::List(List::new()),
+            KeyKind::Set => Parts::Set(Elements::default()),
+            KeyKind::Hash => Parts::Hash(Elements::default()),
+            KeyKind::ZSet => Parts::Zset(Elements::default()),
         };
         let skip = self.skips(meta);
         let access = self.access_of(meta);

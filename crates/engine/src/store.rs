@@ -23,46 +23,12 @@ use std::collections::BTreeMap;
 
 mod observers;
 
+pub use base::kind::KeyKind;
 use observers::Queue;
 pub use observers::Ticket;
 
 /// How many keys are looked up at the same time.
 pub const AHEAD: usize = 16;
-
-/// The type of what a key holds, as `TYPE` names it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
-pub enum KeyKind {
-    String,
-    List,
-    Set,
-    ZSet,
-    Hash,
-}
-
-impl KeyKind {
-    /// The kind of an entry's value.
-    pub fn of(entry: &Entry) -> Self {
-        match entry.value() {
-            ValueRef::List(_) => Self::List,
-            ValueRef::Set(_) => Self::Set,
-            ValueRef::ZSet(_) => Self::ZSet,
-            ValueRef::Hash(_) => Self::Hash,
-            ValueRef::None | ValueRef::Bytes(_) | ValueRef::Int(_) | ValueRef::Score(_) => Self::String,
-        }
-    }
-
-    /// The name that `TYPE` answers.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::String => "string",
-            Self::List => "list",
-            Self::Set => "set",
-            Self::ZSet => "zset",
-            Self::Hash => "hash",
-        }
-    }
-}
 
 /// How accesses are noted in entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -465,7 +431,7 @@ impl Store {
 
     /// Whether a live key is there, without counting the look; an error where it holds another type.
     pub fn holds(&mut self, key: &[u8], kind: KeyKind) -> Result<bool> {
-        match self.peek(key).map(KeyKind::of) {
+        match self.peek(key).map(|entry| entry.value().kind()) {
             None => Ok(false),
             Some(found) if found == kind => Ok(true),
             Some(_) => Err(WRONG_TYPE),
@@ -484,7 +450,7 @@ impl Store {
 
     /// The type of what a live key of any database holds. Looking does not remove it if its time has come.
     pub fn kind_of(&self, db: usize, key: &[u8]) -> Option<KeyKind> {
-        self.keyspace.db(db).get(key).filter(|entry| !self.is_expired(entry)).map(KeyKind::of)
+        self.keyspace.db(db).get(key).filter(|entry| !self.is_expired(entry)).map(|entry| entry.value().kind())
     }
 
     // Typed looks.
@@ -651,13 +617,7 @@ impl Store {
     /// Removes a key whose container has become empty, and says so.
     pub fn delete_if_empty(&mut self, key: &[u8]) -> bool {
         let hash = self.hash(key);
-        let empty = self.current().get_hashed(hash, key).is_some_and(|entry| match entry.value() {
-            ValueRef::List(v) => v.is_empty(),
-            ValueRef::Set(v) => v.is_empty(),
-            ValueRef::ZSet(v) => v.is_empty(),
-            ValueRef::Hash(v) => v.is_empty(),
-            ValueRef::None | ValueRef::Bytes(_) | ValueRef::Int(_) | ValueRef::Score(_) => false,
-        });
+        let empty = self.current().get_hashed(hash, key).is_some_and(|entry| entry.value().is_empty());
         if empty {
             self.remove(key);
             self.notify(Classes::GENERIC, "del", key);

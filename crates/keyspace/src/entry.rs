@@ -24,14 +24,15 @@
 //! Limits: keys up to 4 GiB; strings longer than [`INLINE_MAX`] bytes live in a separate buffer with limits of its own.
 //! The access clock is meant to be set by one thread; others may read it.
 
+use crate::Hash;
 use crate::blob::Blob;
-use crate::hash::{Form, HashMut, HashRef, Shape};
+use crate::hash::{HashRef, Shape};
 use crate::memory::Usage;
 use crate::size_class::size_class;
 use crate::trie::{SURVEYED_ENTRIES, Trie};
-use crate::value::{Value, ValueMut, ValueRef};
-use crate::{Hash, List, Set, ZSet};
+use crate::value::{Value, ValueRef};
 use base::fields::{Edit, Fields};
+use objects::{Kind, object};
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::fmt;
 use std::ops::Range;
@@ -69,59 +70,6 @@ const HAS_EXPIRY: u32 = 1 << 28;
 const LARGE: u32 = 1 << 29;
 /// The string was changed in part since it was last set whole.
 const EDITED: u32 = 1 << 30;
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[repr(u32)]
-enum Kind {
-    None = 0,
-    Bytes = 1,
-    Int = 2,
-    Score = 3,
-    Blob = 4,
-    /// A packed hash.
-    Fields = 5,
-    List = 6,
-    /// A hash that is a table.
-    Table = 7,
-    Set = 8,
-    ZSet = 9,
-}
-
-impl Kind {
-    fn of(value: &Value) -> Kind {
-        match value {
-            Value::List(_) => Kind::List,
-            Value::Hash(Hash(Form::Packed(_))) => Kind::Fields,
-            Value::Hash(Hash(Form::Table(_))) => Kind::Table,
-            Value::Set(_) => Kind::Set,
-            Value::ZSet(_) => Kind::ZSet,
-        }
-    }
-
-    /// Whether the value is a container of its own, to which the entry has the handle.
-    #[inline]
-    fn is_object(self) -> bool {
-        self as u32 >= Kind::List as u32
-    }
-
-    /// Bytes of the handle of a container of this kind, 0 of other kinds.
-    const fn handle_len(self) -> usize {
-        match self {
-            Kind::List => size_of::<List>(),
-            Kind::Table => size_of::<Box<Trie>>(),
-            Kind::Set => size_of::<Set>(),
-            Kind::ZSet => size_of::<ZSet>(),
-            Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Blob | Kind::Fields => 0,
-        }
-    }
-}
-
-/// An entry's kind is none that we have ever written: memory is damaged, and any guess would read it as something that it is not.
-#[cold]
-#[inline(never)]
-fn unknown_kind() -> ! {
-    std::process::abort()
-}
 
 /// A counted handle of an entry. A clone shares; a method that takes `&mut self` first makes the entry this handle's own,
 /// so no other holder ever sees a change.
@@ -197,18 +145,7 @@ impl Entry {
             unsafe { payload.copy_from_nonoverlapping(fields.as_ptr(), fields.len()) };
             return entry;
         }
-        let entry = Entry::allocate(Kind::of(&value), key, expire, access, 0).0;
-        // SAFETY: an object's allocation has room for the aligned handle of its kind there, not yet initialised.
-        unsafe {
-            match value {
-                Value::List(list) => entry.handle::<List>().write(list),
-                Value::Hash(Hash(Form::Table(table))) => entry.handle::<Box<Trie>>().write(table),
-                Value::Hash(Hash(Form::Packed(_))) => unreachable!("it is a payload, see above"),
-                Value::Set(set) => entry.handle::<Set>().write(set),
-                Value::ZSet(zset) => entry.handle::<ZSet>().write(zset),
-            }
-        }
-        entry
+        Entry::with_handle(key, value, expire, access)
     }
 
     fn with_blob(key: &[u8], blob: Blob, expire: Option<i64>, access: u32) -> Entry {
@@ -273,19 +210,7 @@ impl Entry {
 
     #[inline]
     fn kind(&self) -> Kind {
-        match (self.meta() >> KIND_SHIFT) & KIND_MASK {
-            0 => Kind::None,
-            1 => Kind::Bytes,
-            2 => Kind::Int,
-            3 => Kind::Score,
-            4 => Kind::Blob,
-            5 => Kind::Fields,
-            6 => Kind::List,
-            7 => Kind::Table,
-            8 => Kind::Set,
-            9 => Kind::ZSet,
-            _ => unknown_kind(),
-        }
+        Kind::from_tag((self.meta() >> KIND_SHIFT) & KIND_MASK)
     }
 
     #[inline]
@@ -391,11 +316,8 @@ impl Entry {
                     let bytes: *const [u8] = blob.bytes();
                     ValueRef::Bytes(&*bytes)
                 }
-                Kind::List => ValueRef::List(&*self.handle()),
                 Kind::Fields => ValueRef::Hash(HashRef(Shape::Packed(self.fields()))),
-                Kind::Table => ValueRef::Hash(HashRef(Shape::Table(&*self.handle::<Box<Trie>>()))),
-                Kind::Set => ValueRef::Set(&*self.handle()),
-                Kind::ZSet => ValueRef::ZSet(&*self.handle()),
+                kind @ object!() => self.object_ref(kind),
             }
         }
     }
@@ -403,11 +325,7 @@ impl Entry {
     /// The score, if the entry is a member of a sorted set.
     #[inline]
     pub fn score(&self) -> Option<f64> {
-        match self.value() {
-            ValueRef::Score(score) => Some(score),
-            ValueRef::None | ValueRef::Bytes(_) | ValueRef::Int(_) => None,
-            ValueRef::List(_) | ValueRef::Hash(_) | ValueRef::Set(_) | ValueRef::ZSet(_) => None,
-        }
+        if let ValueRef::Score(score) = self.value() { Some(score) } else { None }
     }
 
     /// The fields of a packed hash.
@@ -421,11 +339,7 @@ impl Entry {
     /// The hash that the entry holds.
     #[inline]
     pub(crate) fn hash(&self) -> Option<HashRef<'_>> {
-        match self.value() {
-            ValueRef::Hash(hash) => Some(hash),
-            ValueRef::None | ValueRef::Bytes(_) | ValueRef::Int(_) | ValueRef::Score(_) => None,
-            ValueRef::List(_) | ValueRef::Set(_) | ValueRef::ZSet(_) => None,
-        }
+        if let ValueRef::Hash(hash) = self.value() { Some(hash) } else { None }
     }
 
     /// The handle of the blob without a count of its own.
@@ -483,7 +397,7 @@ impl Entry {
     fn rebuilt(&self, key: &[u8], expire: Option<i64>) -> Entry {
         let access = self.access();
         match self.kind() {
-            Kind::List | Kind::Table | Kind::Set | Kind::ZSet => {
+            object!() => {
                 let value = self.value().to_value().expect("an object's value is a container");
                 Entry::object(key, value, expire, access)
             }
@@ -608,27 +522,6 @@ impl Entry {
         unsafe { &mut *self.handle::<Box<Trie>>() }
     }
 
-    /// The container, to be changed; `None` if the entry holds none. Unshares the entry; the container unshares its own parts.
-    #[inline]
-    pub fn value_mut(&mut self) -> Option<ValueMut<'_>> {
-        match self.kind() {
-            Kind::Fields | Kind::Table => return Some(ValueMut::Hash(HashMut::new(self))),
-            Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Blob => return None,
-            Kind::List | Kind::Set | Kind::ZSet => self.make_unique(),
-        }
-        // SAFETY: an object has the initialised handle of its kind there, and this entry's handle is the only one.
-        unsafe {
-            Some(match self.kind() {
-                Kind::List => ValueMut::List(&mut *self.handle()),
-                Kind::Set => ValueMut::Set(&mut *self.handle()),
-                Kind::ZSet => ValueMut::ZSet(&mut *self.handle()),
-                Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Blob | Kind::Fields | Kind::Table => {
-                    unreachable!("these have returned above")
-                }
-            })
-        }
-    }
-
     /// Bytes of memory that the entry and all it holds take, with the allocator's rounding; of big containers it is an estimate.
     /// Shared parts count in full.
     pub fn memory_usage(&self) -> usize {
@@ -648,7 +541,7 @@ impl Entry {
                 own + Usage::new(blob.allocated(), shared || !blob.is_unique())
             }
             Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Fields => own,
-            Kind::List | Kind::Table | Kind::Set | Kind::ZSet => own + self.value().usage(elements, shared),
+            object!() => own + self.value().usage(elements, shared),
         }
     }
 
@@ -657,7 +550,7 @@ impl Entry {
     pub fn is_heavy(&self) -> bool {
         match self.kind() {
             Kind::Blob => self.blob_bits().allocated() > 64 << 10,
-            Kind::List | Kind::Table | Kind::Set | Kind::ZSet => true,
+            object!() => true,
             Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Fields => false,
         }
     }
@@ -688,10 +581,7 @@ impl Drop for Entry {
         unsafe {
             match self.kind() {
                 Kind::Blob => drop(self.payload().cast::<Blob>().read_unaligned()),
-                Kind::List => std::ptr::drop_in_place(self.handle::<List>()),
-                Kind::Table => std::ptr::drop_in_place(self.handle::<Box<Trie>>()),
-                Kind::Set => std::ptr::drop_in_place(self.handle::<Set>()),
-                Kind::ZSet => std::ptr::drop_in_place(self.handle::<ZSet>()),
+                object!() => self.drop_object(),
                 Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Fields => {}
             }
             dealloc(self.0.as_ptr().cast(), layout(self.total_len()));
@@ -709,6 +599,7 @@ impl fmt::Debug for Entry {
     }
 }
 
+mod objects;
 mod strings;
 #[cfg(test)]
 mod tests;

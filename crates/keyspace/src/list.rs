@@ -20,6 +20,7 @@ use base::listpack::{self, Elem, Needle};
 use crate::btree::BTree;
 use crate::limits::Limits;
 use crate::memory::Usage;
+use crate::value::Container;
 
 mod chunk;
 mod chunks;
@@ -91,6 +92,25 @@ impl std::fmt::Debug for List {
 
 fn as_index(position: u64) -> usize {
     usize::try_from(position).expect("positions are made from lengths in memory")
+}
+
+impl Container for List {
+    fn usage(&self, _: usize, shared: bool) -> Usage {
+        match &self.0 {
+            Form::Short(listpack) => chunk::usage(listpack, shared),
+            Form::Long(chunks) => {
+                let own = Usage::new(size_of::<Chunks>(), shared);
+                if chunks.len() <= SAMPLED_CHUNKS {
+                    let all = chunks.iter().fold(own, |sum, chunk| sum + chunk.usage(shared));
+                    return all.and_alike(chunks.node_bytes());
+                }
+                let step = chunks.weight() / SAMPLED_CHUNKS as u64;
+                let sampled = (0..SAMPLED_CHUNKS as u64).filter_map(|i| chunks.get(i * step + step / 2));
+                let some = sampled.fold(Usage::default(), |sum, (chunk, _)| sum + chunk.usage(shared));
+                own + some.scaled(SAMPLED_CHUNKS, chunks.len()).and_alike(chunks.node_bytes())
+            }
+        }
+    }
 }
 
 impl List {
@@ -167,24 +187,6 @@ impl List {
         match &self.0 {
             Form::Short(listpack) => usize::from(!listpack.is_empty()),
             Form::Long(chunks) => chunks.len(),
-        }
-    }
-
-    /// Bytes of heap memory, without this struct itself; for long lists estimated from some of the chunks.
-    pub(crate) fn usage(&self, shared: bool) -> Usage {
-        match &self.0 {
-            Form::Short(listpack) => chunk::usage(listpack, shared),
-            Form::Long(chunks) => {
-                let own = Usage::new(size_of::<Chunks>(), shared);
-                if chunks.len() <= SAMPLED_CHUNKS {
-                    let all = chunks.iter().fold(own, |sum, chunk| sum + chunk.usage(shared));
-                    return all.and_alike(chunks.node_bytes());
-                }
-                let step = chunks.weight() / SAMPLED_CHUNKS as u64;
-                let sampled = (0..SAMPLED_CHUNKS as u64).filter_map(|i| chunks.get(i * step + step / 2));
-                let some = sampled.fold(Usage::default(), |sum, (chunk, _)| sum + chunk.usage(shared));
-                own + some.scaled(SAMPLED_CHUNKS, chunks.len()).and_alike(chunks.node_bytes())
-            }
         }
     }
 

@@ -5,7 +5,6 @@ use std::fmt;
 
 use crate::entry::Entry;
 use crate::hasher::hash;
-use crate::value::ValueRef;
 
 /// Up to so many elements are not sorted to find doubles among them.
 const FEW: usize = 256;
@@ -69,18 +68,7 @@ pub(crate) fn pick(random: u64, len: usize) -> usize {
 
 /// The string that an entry holds.
 pub(crate) fn string_of(entry: &Entry) -> Elem<'_> {
-    match entry.value() {
-        ValueRef::Bytes(bytes) => Elem::Bytes(bytes),
-        ValueRef::Int(number) => Elem::Int(number),
-        ValueRef::None
-        | ValueRef::Score(_)
-        | ValueRef::List(_)
-        | ValueRef::Hash(_)
-        | ValueRef::Set(_)
-        | ValueRef::ZSet(_) => {
-            unreachable!("the entries of a hash hold strings")
-        }
-    }
+    entry.value().as_elem().expect("the entries of a hash hold strings")
 }
 
 #[cfg(test)]

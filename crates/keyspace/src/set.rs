@@ -19,6 +19,7 @@ use crate::limits::Limits;
 use crate::memory::Usage;
 use crate::packed::{PackedError, check_distinct, pick};
 use crate::trie::{self, Slot, Trie};
+use crate::value::Container;
 
 #[derive(Clone)]
 enum Form {
@@ -48,6 +49,23 @@ const INT_ENTRY_MAX: usize = 10;
 
 fn intset_max(limits: &Limits) -> usize {
     limits.set_max_intset_entries.min(INTSET_MAX_LEN - 1)
+}
+
+impl Container for Set {
+    fn usage(&self, members: usize, shared: bool) -> Usage {
+        match &self.0 {
+            Form::Ints(_) | Form::Packed(_) => Usage::new(self.flat_bytes(), shared),
+            Form::Table(table) => table.usage(members, shared),
+        }
+    }
+
+    fn flat_bytes(&self) -> usize {
+        match &self.0 {
+            Form::Ints(intset) => intset.capacity(),
+            Form::Packed(listpack) => listpack.capacity(),
+            Form::Table(_) => 0,
+        }
+    }
 }
 
 impl Set {
@@ -144,23 +162,6 @@ impl Set {
         match &self.0 {
             Form::Table(table) => Some(table),
             Form::Ints(_) | Form::Packed(_) => None,
-        }
-    }
-
-    /// Bytes of heap memory, without this struct itself; estimated from about `members` of the members where there are more.
-    pub(crate) fn usage(&self, members: usize, shared: bool) -> Usage {
-        match &self.0 {
-            Form::Ints(_) | Form::Packed(_) => Usage::new(self.flat_bytes(), shared),
-            Form::Table(table) => table.usage(members, shared),
-        }
-    }
-
-    /// Bytes that a clone copies.
-    pub(crate) fn flat_bytes(&self) -> usize {
-        match &self.0 {
-            Form::Ints(intset) => intset.capacity(),
-            Form::Packed(listpack) => listpack.capacity(),
-            Form::Table(_) => 0,
         }
     }
 

@@ -1,101 +1,146 @@
-//! The value of a key: what kinds there are and how a reader sees them.
+//! The value of a key: the table of containers, and the enums through which they are owned, read and changed.
+//!
+//! A container implements [`Container`] and has a row in [`containers`]. The enums here and the entry's code that stores, clones and
+//! frees a handle (`entry/objects.rs`) are generated from that table. Strings and hashes are not in it, because small ones are
+//! stored inside their entry. See `docs/adding-a-type.md`.
 
 use crate::hash::{Hash, HashMut, HashRef};
 use crate::memory::Usage;
-use crate::{list::List, set::Set, zset::ZSet};
+use base::kind::KeyKind;
+use base::listpack::Elem;
 
-/// A container value. Its clone costs O(1) (or one small packed allocation) whatever the number of elements.
-#[derive(Clone, Debug)]
-pub enum Value {
-    /// A list.
-    List(List),
-    /// A hash.
-    Hash(Hash),
-    /// A set.
-    Set(Set),
-    /// A sorted set.
-    ZSet(ZSet),
+/// Calls a macro with each container's name (of its type and of its [`KeyKind`]) and its tag in an entry, at most 15.
+macro_rules! containers {
+    ($generate:ident) => {
+        $generate! { List = 7, Set = 8, ZSet = 9 }
+    };
 }
+pub(crate) use containers;
 
-/// What an entry holds, borrowed.
-#[derive(Clone, Copy, Debug)]
-pub enum ValueRef<'a> {
-    /// Nothing but the key: a member of a set.
-    None,
-    /// A string.
-    Bytes(&'a [u8]),
-    /// A string that is the decimal form of this number.
-    Int(i64),
-    /// The score of a sorted set's member.
-    Score(f64),
-    /// A list.
-    List(&'a List),
-    /// A hash.
-    Hash(HashRef<'a>),
-    /// A set.
-    Set(&'a Set),
-    /// A sorted set.
-    ZSet(&'a ZSet),
-}
+/// What the store needs from a container, besides its own `len`. A clone shares all but [`Container::flat_bytes`], and dropping it
+/// frees it, on any thread.
+pub(crate) trait Container: Clone + Send + Sync {
+    /// Bytes of heap memory beside the entry, with the allocator's rounding, estimated from about `elements` of the elements.
+    /// `shared`: somebody else holds the entry, too.
+    fn usage(&self, elements: usize, shared: bool) -> Usage;
 
-/// A container that an entry holds, to be changed.
-#[derive(Debug)]
-pub enum ValueMut<'a> {
-    /// A list.
-    List(&'a mut List),
-    /// A hash.
-    Hash(HashMut<'a>),
-    /// A set.
-    Set(&'a mut Set),
-    /// A sorted set.
-    ZSet(&'a mut ZSet),
-}
-
-impl ValueRef<'_> {
-    /// A clone of the container; nothing of a string, a score or a bare key.
-    pub fn to_value(self) -> Option<Value> {
-        match self {
-            ValueRef::List(list) => Some(Value::List(list.clone())),
-            ValueRef::Hash(hash) => Some(Value::Hash(hash.to_hash())),
-            ValueRef::Set(set) => Some(Value::Set(set.clone())),
-            ValueRef::ZSet(zset) => Some(Value::ZSet(zset.clone())),
-            ValueRef::None | ValueRef::Bytes(_) | ValueRef::Int(_) | ValueRef::Score(_) => None,
-        }
-    }
-
-    /// How many elements a container has; 0 for all else.
-    pub(crate) fn len(self) -> usize {
-        match self {
-            ValueRef::List(list) => list.len(),
-            ValueRef::Hash(hash) => hash.len(),
-            ValueRef::Set(set) => set.len(),
-            ValueRef::ZSet(zset) => zset.len(),
-            ValueRef::None | ValueRef::Bytes(_) | ValueRef::Int(_) | ValueRef::Score(_) => 0,
-        }
-    }
-
-    /// Bytes of heap memory held by a container, with the allocator's rounding, beside its entry; nothing of all else. It is estimated
-    /// from about `elements` of the elements where there are more. `shared`: somebody else holds the entry, too.
-    pub(crate) fn usage(self, elements: usize, shared: bool) -> Usage {
-        match self {
-            ValueRef::List(list) => list.usage(shared),
-            ValueRef::Hash(hash) => hash.usage(elements, shared),
-            ValueRef::Set(set) => set.usage(elements, shared),
-            ValueRef::ZSet(zset) => zset.usage(elements, shared),
-            ValueRef::None | ValueRef::Bytes(_) | ValueRef::Int(_) | ValueRef::Score(_) => Usage::default(),
-        }
-    }
-
-    /// Bytes beside the entry that a clone of the value copies, and does not share.
-    pub(crate) fn flat_bytes(self) -> usize {
-        match self {
-            ValueRef::Set(set) => set.flat_bytes(),
-            ValueRef::ZSet(zset) => zset.flat_bytes(),
-            ValueRef::List(_) | ValueRef::Hash(_) => 0,
-            ValueRef::None | ValueRef::Bytes(_) | ValueRef::Int(_) | ValueRef::Score(_) => 0,
-        }
+    /// Bytes beside the entry that a clone copies instead of sharing.
+    fn flat_bytes(&self) -> usize {
+        0
     }
 }
+
+macro_rules! values {
+    ($($name:ident = $tag:literal),*) => {
+        /// A container value. Its clone costs O(1) (or one small packed allocation) whatever the number of elements.
+        #[derive(Clone, Debug)]
+        #[allow(missing_docs)]
+        pub enum Value {
+            Hash(Hash),
+            $($name(crate::$name),)*
+        }
+
+        /// What an entry holds, borrowed.
+        #[derive(Clone, Copy, Debug)]
+        #[allow(missing_docs)]
+        pub enum ValueRef<'a> {
+            /// Nothing but the key: a member of a set.
+            None,
+            /// A string.
+            Bytes(&'a [u8]),
+            /// A string that is the decimal form of this number.
+            Int(i64),
+            /// The score of a sorted set's member.
+            Score(f64),
+            Hash(HashRef<'a>),
+            $($name(&'a crate::$name),)*
+        }
+
+        /// A container that an entry holds, to be changed.
+        #[derive(Debug)]
+        #[allow(missing_docs)]
+        pub enum ValueMut<'a> {
+            Hash(HashMut<'a>),
+            $($name(&'a mut crate::$name),)*
+        }
+
+        impl<'a> ValueRef<'a> {
+            /// The bytes or the number, if this is a string.
+            #[inline]
+            pub fn as_elem(self) -> Option<Elem<'a>> {
+                match self {
+                    ValueRef::Bytes(bytes) => Some(Elem::Bytes(bytes)),
+                    ValueRef::Int(number) => Some(Elem::Int(number)),
+                    ValueRef::None | ValueRef::Score(_) | ValueRef::Hash(_) $(| ValueRef::$name(_))* => None,
+                }
+            }
+
+            /// The type of a key with this value.
+            #[inline]
+            pub fn kind(self) -> KeyKind {
+                match self {
+                    scalar!() => KeyKind::String,
+                    ValueRef::Hash(_) => KeyKind::Hash,
+                    $(ValueRef::$name(_) => KeyKind::$name,)*
+                }
+            }
+
+            /// A clone of the container; nothing of a string, a score or a bare key.
+            pub fn to_value(self) -> Option<Value> {
+                match self {
+                    scalar!() => None,
+                    ValueRef::Hash(hash) => Some(Value::Hash(hash.to_hash())),
+                    $(ValueRef::$name(value) => Some(Value::$name(value.clone())),)*
+                }
+            }
+
+            /// How many elements a container has; 0 for all else.
+            pub fn len(self) -> usize {
+                match self {
+                    scalar!() => 0,
+                    ValueRef::Hash(hash) => hash.len(),
+                    $(ValueRef::$name(value) => value.len(),)*
+                }
+            }
+
+            /// Whether this is a container without elements.
+            #[inline]
+            pub fn is_empty(self) -> bool {
+                match self {
+                    scalar!() => false,
+                    ValueRef::Hash(hash) => hash.is_empty(),
+                    $(ValueRef::$name(value) => value.is_empty(),)*
+                }
+            }
+
+            /// [`Container::usage`] of a container; nothing of all else.
+            pub(crate) fn usage(self, elements: usize, shared: bool) -> Usage {
+                match self {
+                    scalar!() => Usage::default(),
+                    ValueRef::Hash(hash) => hash.usage(elements, shared),
+                    $(ValueRef::$name(value) => Container::usage(value, elements, shared),)*
+                }
+            }
+
+            /// [`Container::flat_bytes`] of a container; 0 of all else.
+            pub(crate) fn flat_bytes(self) -> usize {
+                match self {
+                    scalar!() | ValueRef::Hash(_) => 0,
+                    $(ValueRef::$name(value) => value.flat_bytes(),)*
+                }
+            }
+        }
+    };
+}
+
+/// The pattern of the values that are not containers.
+macro_rules! scalar {
+    () => {
+        ValueRef::None | ValueRef::Bytes(_) | ValueRef::Int(_) | ValueRef::Score(_)
+    };
+}
+
+containers!(values);
 
 /// Reads the canonical decimal form of a number: no plus sign, no leading zero, no "-0", nothing around it.
 #[inline]

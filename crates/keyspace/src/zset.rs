@@ -21,6 +21,7 @@ use crate::limits::Limits;
 use crate::memory::Usage;
 use crate::packed::{PackedError, check_distinct, pick};
 use crate::trie::Trie;
+use crate::value::Container;
 
 mod iter;
 mod packed;
@@ -77,6 +78,22 @@ fn score_of(elem: Elem<'_>) -> Option<f64> {
     match elem {
         Elem::Int(value) => Some(value as f64),
         Elem::Bytes(text) => parse_f64(text),
+    }
+}
+
+impl Container for ZSet {
+    fn usage(&self, members: usize, shared: bool) -> Usage {
+        match &self.0 {
+            Form::Packed(_) => Usage::new(self.flat_bytes(), shared),
+            Form::Table(table) => Usage::new(size_of::<Table>(), shared) + table.usage(members, shared),
+        }
+    }
+
+    fn flat_bytes(&self) -> usize {
+        match &self.0 {
+            Form::Packed(listpack) => listpack.capacity(),
+            Form::Table(_) => size_of::<Table>(),
+        }
     }
 }
 
@@ -156,22 +173,6 @@ impl ZSet {
         match &self.0 {
             Form::Packed(_) => None,
             Form::Table(table) => Some(table),
-        }
-    }
-
-    /// Bytes of heap memory, without this struct itself; estimated from about `members` of the members where there are more.
-    pub(crate) fn usage(&self, members: usize, shared: bool) -> Usage {
-        match &self.0 {
-            Form::Packed(_) => Usage::new(self.flat_bytes(), shared),
-            Form::Table(table) => Usage::new(size_of::<Table>(), shared) + table.usage(members, shared),
-        }
-    }
-
-    /// Bytes that a clone copies.
-    pub(crate) fn flat_bytes(&self) -> usize {
-        match &self.0 {
-            Form::Packed(listpack) => listpack.capacity(),
-            Form::Table(_) => size_of::<Table>(),
         }
     }
 

@@ -6,11 +6,12 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use base::intset::Intset;
+use base::kind::KeyKind;
 use base::listpack::Listpack;
 use base::num::{I64_TEXT_MAX, parse_f64};
 
 use crate::reader::{Options, RdbError, Reader, Source, Summary};
-use crate::visitor::{KeyMeta, Kind, Visit, VisitError, Visitor};
+use crate::visitor::{KeyMeta, Visit, VisitError, Visitor};
 
 /// What a file contains, as far as it could be read.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -155,7 +156,7 @@ impl Visitor for Checker {
         self.complete()
     }
 
-    fn begin(&mut self, _meta: &KeyMeta<'_>, _kind: Kind, _len: u64) -> Visit {
+    fn begin(&mut self, _meta: &KeyMeta<'_>, _kind: KeyKind, _len: u64) -> Visit {
         Ok(())
     }
 

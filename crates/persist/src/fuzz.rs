@@ -8,11 +8,12 @@ use alloc::vec::Vec;
 use core::mem;
 
 use base::intset::Intset;
+use base::kind::KeyKind;
 use base::listpack::{Elem, Listpack};
 use base::num::{I64_TEXT_MAX, format_i64, parse_f64};
 
 use crate::reader::{Options, Reader};
-use crate::visitor::{KeyMeta, Kind, Visit, VisitError, Visitor};
+use crate::visitor::{KeyMeta, Visit, VisitError, Visitor};
 use crate::writer::{SinkError, Writer, WriterOptions};
 
 /// The entry point of the fuzz target `rdb`.
@@ -228,13 +229,14 @@ impl Visitor for Contents {
         self.add(meta, Value::Set(members.iter().map(text).collect()))
     }
 
-    fn begin(&mut self, meta: &KeyMeta<'_>, kind: Kind, _len: u64) -> Visit {
+    fn begin(&mut self, meta: &KeyMeta<'_>, kind: KeyKind, _len: u64) -> Visit {
         assert!(self.current.is_none(), "the value before has ended");
         let value = match kind {
-            Kind::List => Value::List(Vec::new()),
-            Kind::Set => Value::Set(Vec::new()),
-            Kind::Hash => Value::Hash(Vec::new()),
-            Kind::Zset => Value::Zset(Vec::new()),
+            KeyKind::String => panic!("a string has no parts"),
+            KeyKind::List => Value::List(Vec::new()),
+            KeyKind::Set => Value::Set(Vec::new()),
+            KeyKind::Hash => Value::Hash(Vec::new()),
+            KeyKind::ZSet => Value::Zset(Vec::new()),
         };
         self.current = Some(self.entry(meta, value));
         Ok(())

@@ -20,6 +20,7 @@ use alloc::vec::Vec;
 use core::mem;
 
 use base::intset::Intset;
+use base::kind::KeyKind;
 use base::listpack::{LISTPACK_MAX_BYTES, Listpack};
 use base::num::{I64_TEXT_MAX, format_i64, parse_f64};
 
@@ -29,7 +30,7 @@ use crate::legacy::{ziplist_to_listpack, zipmap_to_listpack};
 use crate::lzf;
 use crate::reader::{BUFFER_LEN, Options, Source};
 use crate::source::Input;
-use crate::visitor::{KeyMeta, Kind, Visit, Visitor};
+use crate::visitor::{KeyMeta, Visit, Visitor};
 
 /// The most elements of a list that are handed over at once. Redis counts the elements of a node with 16 bits.
 const CHUNK_LEN_MAX: usize = 1 << 15;
@@ -297,7 +298,7 @@ impl<S: Source> Decoder<S> {
             kind::LIST | kind::SET => {
                 let len = self.len("the number of elements")?;
                 let list = number == kind::LIST;
-                self.parts(meta, if list { Kind::List } else { Kind::Set }, len, visitor, |decoder, visitor| {
+                self.parts(meta, if list { KeyKind::List } else { KeyKind::Set }, len, visitor, |decoder, visitor| {
                     let item = decoder.string("an element")?;
                     let answer = if list { visitor.list_item(&item) } else { visitor.set_member(&item) };
                     decoder.visited(answer)
@@ -306,7 +307,7 @@ impl<S: Source> Decoder<S> {
             kind::ZSET | kind::ZSET_2 => {
                 let len = self.len("the number of members")?;
                 let mut member = Vec::new();
-                self.parts(meta, Kind::Zset, len, visitor, |decoder, visitor| {
+                self.parts(meta, KeyKind::ZSet, len, visitor, |decoder, visitor| {
                     decoder.string_into(&mut member, "a member")?;
                     let score = if number == kind::ZSET { decoder.score_text()? } else { decoder.score()? };
                     decoder.visited(visitor.zset_member(&member, score))
@@ -320,7 +321,7 @@ impl<S: Source> Decoder<S> {
                 if items.is_empty() {
                     return self.visited(visitor.empty_key(meta));
                 }
-                self.visited(visitor.begin(meta, Kind::List, 1))?;
+                self.visited(visitor.begin(meta, KeyKind::List, 1))?;
                 self.list_chunk(items, visitor)?;
                 self.visited(visitor.end())
             }
@@ -348,7 +349,7 @@ impl<S: Source> Decoder<S> {
     fn parts<V: Visitor>(
         &mut self,
         meta: &KeyMeta<'_>,
-        kind: Kind,
+        kind: KeyKind,
         len: u64,
         visitor: &mut V,
         mut part: impl FnMut(&mut Self, &mut V) -> Result<()>,
@@ -383,7 +384,7 @@ impl<S: Source> Decoder<S> {
         // Whether a zipmap, the oldest of the packed forms, may stay packed depends on the length of its values too, as
         // in Redis: its fields come one by one.
         if number == kind::HASH_ZIPMAP && len > 0 {
-            self.visited(visitor.begin(meta, Kind::Hash, len as u64 / 2))?;
+            self.visited(visitor.begin(meta, KeyKind::Hash, len as u64 / 2))?;
             let (mut field_digits, mut value_digits) = ([0; I64_TEXT_MAX], [0; I64_TEXT_MAX]);
             let mut elems = pairs.iter();
             while let (Some(field), Some(value)) = (elems.next(), elems.next()) {
@@ -406,7 +407,7 @@ impl<S: Source> Decoder<S> {
         };
         let len = self.len("the number of fields")?;
         let mut field = Vec::new();
-        self.parts(meta, Kind::Hash, len, visitor, |decoder, visitor| {
+        self.parts(meta, KeyKind::Hash, len, visitor, |decoder, visitor| {
             let mut expire_ms = None;
             if number != kind::HASH && version < VERSION_VALKEY {
                 let at = decoder.input.offset();
@@ -448,7 +449,7 @@ impl<S: Source> Decoder<S> {
         }
         let (mut field_text, mut value_text) = ([0; I64_TEXT_MAX], [0; I64_TEXT_MAX]);
         let mut items = triples.iter();
-        self.parts(meta, Kind::Hash, len as u64 / 3, visitor, |decoder, visitor| {
+        self.parts(meta, KeyKind::Hash, len as u64 / 3, visitor, |decoder, visitor| {
             let mut next = || items.next().expect("as many elements as were counted");
             let (field, value, expiry) = (next(), next(), next());
             let expire_ms = match expiry.as_int() {
@@ -492,7 +493,7 @@ impl<S: Source> Decoder<S> {
                 continue;
             }
             if !begun {
-                self.visited(visitor.begin(meta, Kind::List, len))?;
+                self.visited(visitor.begin(meta, KeyKind::List, len))?;
                 begun = true;
             }
             match chunk {

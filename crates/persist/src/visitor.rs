@@ -15,6 +15,7 @@ use alloc::borrow::Cow;
 use alloc::vec::Vec;
 
 use base::intset::Intset;
+use base::kind::KeyKind;
 use base::listpack::Listpack;
 use base::num::{I64_TEXT_MAX, format_i64};
 
@@ -31,19 +32,6 @@ pub struct KeyMeta<'a> {
     pub idle_s: Option<u64>,
     /// The logarithmic counter of the key's uses.
     pub freq: Option<u8>,
-}
-
-/// What [`Visitor::begin`] begins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Kind {
-    /// `list_item`, `list_chunk` or `list_plain` follow.
-    List,
-    /// `set_member` follows.
-    Set,
-    /// `hash_field` follows.
-    Hash,
-    /// `zset_member` follows.
-    Zset,
 }
 
 /// What a visitor answers.
@@ -98,7 +86,7 @@ pub trait Visitor {
 
     /// A value follows in parts, at least one. `len` is the number of parts that the file announces, for lists
     /// maybe of chunks: a claim, fit to be a hint only.
-    fn begin(&mut self, meta: &KeyMeta<'_>, kind: Kind, len: u64) -> Visit;
+    fn begin(&mut self, meta: &KeyMeta<'_>, kind: KeyKind, len: u64) -> Visit;
 
     /// The list's next element.
     fn list_item(&mut self, item: &[u8]) -> Visit;

@@ -7,7 +7,7 @@ use super::options::{int, int32, is};
 use crate::engine::{Engine, Order};
 use crate::error::{self, Error, Result};
 use crate::notify::Classes;
-use crate::store::{AHEAD, KeyKind, Store};
+use crate::store::{AHEAD, Store};
 use crate::table::Run;
 use base::glob::glob_matches;
 use keyspace::{Entry, ValueRef};
@@ -77,7 +77,7 @@ fn touch(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn type_of(e: &mut Engine, a: &Args) -> Result {
-    let name = e.store.look(&a[1]).map_or("none", |entry| KeyKind::of(entry).name());
+    let name = e.store.look(&a[1]).map_or("none", |entry| entry.value().kind().name());
     e.out.simple(name);
     Ok(())
 }

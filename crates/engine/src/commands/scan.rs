@@ -6,7 +6,6 @@
 use super::options::{int, is};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
-use crate::store::KeyKind;
 use crate::table::Run;
 use base::glob::glob_matches;
 use base::num::{F64_TEXT_MAX, I64_TEXT_MAX, format_f64};
@@ -125,7 +124,7 @@ fn scan(e: &mut Engine, a: &Args) -> Result {
             // Asking for its type is a look, which a key that is past its time does not outlive.
             if store.is_expired(entry) {
                 expired.push(entry.key().into());
-            } else if options.kind.is_none_or(|kind| is(kind, KeyKind::of(entry).name())) {
+            } else if options.kind.is_none_or(|kind| is(kind, entry.value().kind().name())) {
                 out.bulk(entry.key());
                 n += 1;
             }

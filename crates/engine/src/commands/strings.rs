@@ -6,6 +6,7 @@ use crate::error::{self, Error, Result};
 use crate::notify::Classes;
 use crate::store::AHEAD;
 use crate::table::Run;
+use base::listpack::Elem;
 use base::num::LongDouble;
 use keyspace::{Entry, Expiry, ValueRef};
 use resp::Args;
@@ -387,15 +388,9 @@ fn increment(e: &mut Engine, key: &[u8], by: i64) -> Result {
             by
         }
         Some(entry) => {
-            let old = match entry.value() {
-                ValueRef::Int(n) => n,
-                ValueRef::Bytes(bytes) => int(bytes)?,
-                ValueRef::None
-                | ValueRef::Score(_)
-                | ValueRef::List(_)
-                | ValueRef::Hash(_)
-                | ValueRef::Set(_)
-                | ValueRef::ZSet(_) => return Err(error::WRONG_TYPE),
+            let old = match entry.value().as_elem().ok_or(error::WRONG_TYPE)? {
+                Elem::Int(n) => n,
+                Elem::Bytes(bytes) => int(bytes)?,
             };
             let sum = old.checked_add(by).ok_or(error::OVERFLOW)?;
             entry.set_int(sum);

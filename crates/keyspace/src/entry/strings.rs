@@ -71,15 +71,10 @@ impl Entry {
 
     /// Turns a number into its decimal string, so that bytes can be worked on; false if the entry holds no string.
     fn make_bytes(&mut self) -> bool {
-        match self.value() {
-            ValueRef::Bytes(_) => true,
-            ValueRef::Int(number) => {
-                self.set_bytes(itoa::Buffer::new().format(number).as_bytes());
-                true
-            }
-            ValueRef::None | ValueRef::Score(_) => false,
-            ValueRef::List(_) | ValueRef::Hash(_) | ValueRef::Set(_) | ValueRef::ZSet(_) => false,
+        if let ValueRef::Int(number) = self.value() {
+            self.set_bytes(itoa::Buffer::new().format(number).as_bytes());
         }
+        matches!(self.value(), ValueRef::Bytes(_))
     }
 
     /// Appends to a string and returns its new length in bytes; `None` if the entry holds no string.
