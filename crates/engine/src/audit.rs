@@ -107,31 +107,17 @@ fn fingerprint(keyspace: &Keyspace) -> Option<u64> {
 
 /// How many elements an entry has, and how many bytes if it is a string.
 fn extent(entry: &Entry) -> (usize, usize) {
-    match entry.value() {
-        ValueRef::None | ValueRef::Int(_) | ValueRef::Score(_) => (1, 0),
-        ValueRef::Bytes(bytes) => (1, bytes.len()),
-        ValueRef::List(list) => (list.len(), 0),
-        ValueRef::Set(set) => (set.len(), 0),
-        ValueRef::ZSet(zset) => (zset.len(), 0),
-        ValueRef::Hash(hash) => (hash.len(), 0),
-    }
+    if let ValueRef::Bytes(bytes) = entry.value() { (1, bytes.len()) } else { (entry.value().len().max(1), 0) }
 }
 
 fn content(entry: &Entry) -> u64 {
-    let (mut digits, mut more) = ([0; 20], [0; 20]);
-    match entry.value() {
-        ValueRef::None | ValueRef::Score(_) => 0,
-        ValueRef::Bytes(bytes) => hash(bytes),
-        ValueRef::Int(n) => hash(base::num::format_i64(n, &mut digits)),
-        ValueRef::List(list) => list.iter().fold(1, |sum, item| hash((sum, item.as_bytes(&mut digits)))),
-        ValueRef::Set(set) => set.iter().fold(2, |sum, m| sum.wrapping_add(hash(m.as_bytes(&mut digits)))),
-        ValueRef::ZSet(zset) => zset
-            .iter()
-            .fold(3, |sum, (member, score)| sum.wrapping_add(hash((member.as_bytes(&mut digits), score.to_bits())))),
-        ValueRef::Hash(pairs) => pairs.iter().fold(4, |sum, (field, value)| {
-            sum.wrapping_add(hash((field.as_bytes(&mut digits), value.as_bytes(&mut more))))
-        }),
-    }
+    let (mut sum, mut sequence) = (0u64, 0u64);
+    let is_ordered = crate::types::describe(entry, |words| {
+        let line = hash(words);
+        sum = sum.wrapping_add(line);
+        sequence = sequence.wrapping_mul(31).wrapping_add(line);
+    });
+    hash((entry.value().kind(), if is_ordered { sequence } else { sum }))
 }
 
 fn hash(value: impl Hash) -> u64 {

@@ -15,6 +15,7 @@ pub mod client_memory;
 pub mod commands;
 pub mod compat;
 pub mod config;
+pub mod digest;
 mod divergence;
 pub mod effects;
 pub mod engine;
@@ -33,6 +34,7 @@ pub mod pubsub;
 pub mod rdb;
 pub mod request;
 mod request_keys;
+pub mod rewrite;
 pub mod rights;
 pub mod scripts;
 pub mod spec;
@@ -41,6 +43,7 @@ pub mod store;
 pub mod table;
 pub mod tracking;
 pub mod transaction;
+pub mod types;
 
 /// The version of Redis that we report and behave as.
 pub const REDIS_VERSION: &str = "7.2.4";

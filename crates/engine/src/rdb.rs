@@ -7,13 +7,12 @@ use crate::config::Config;
 use crate::config::values::MaxMemoryPolicy;
 use crate::engine::Engine;
 use crate::scripts::LoadedLibraries;
+use crate::types::{DataType, with_type};
 use base::intset::Intset;
 use base::kind::KeyKind;
 use base::listpack::Listpack;
 use keyspace::list::ChunkRef;
-use keyspace::{
-    Element, Elements, Entry, Hash, Keyspace, Limits, List, Set, Snapshot, Value, ValueDrain, ValueRef, ZSet, hash,
-};
+use keyspace::{Element, Elements, Entry, Hash, Keyspace, Limits, List, Set, Snapshot, Value, ValueDrain, ZSet, hash};
 use persist::reader::{Options, Reader};
 use persist::visitor::{KeyMeta, Visit, VisitError, Visitor};
 use persist::writer::{Sink, Writer, WriterOptions};
@@ -56,7 +55,7 @@ pub struct SaveOptions {
     /// By which whoever asked for the save can end it.
     pub ticket: Option<Arc<Ticket>>,
     /// The sources of the libraries of functions.
-    functions: Vec<Box<[u8]>>,
+    pub(crate) functions: Vec<Box<[u8]>>,
 }
 
 /// A save that can be cancelled up to the moment when its file takes the old one's place.
@@ -130,6 +129,13 @@ impl SaveOptions {
     pub fn leave_functions_out(&mut self) {
         self.functions.clear();
     }
+
+    /// Call after each key, with the number written so far: sleeps for `rdb-key-save-delay`, and fails if the save is cancelled.
+    pub(crate) fn after_key(&self, keys: u64) -> Result<(), SinkError> {
+        let is_cancelled = || self.ticket.as_ref().is_some_and(|ticket| ticket.is_cancelled());
+        delay(self.key_delay, keys, is_cancelled);
+        if is_cancelled() { Err(SinkError::new("cancelled")) } else { Ok(()) }
+    }
 }
 
 /// Sleeps as the options for tests say, unless the work is cancelled meanwhile.
@@ -179,11 +185,7 @@ fn write_all(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> 
                 write_elements(&mut writer, elements)?;
             }
             keys += 1;
-            let is_cancelled = || options.ticket.as_ref().is_some_and(|ticket| ticket.is_cancelled());
-            delay(options.key_delay, keys, is_cancelled);
-            if is_cancelled() {
-                return Err(SinkError::new("cancelled"));
-            }
+            options.after_key(keys)?;
         }
     }
     writer.finish()?;
@@ -228,33 +230,7 @@ fn write_elements<K: Sink>(w: &mut Writer<K>, mut elements: ValueDrain) -> Resul
 
 /// Writes a value that is kept in one piece, and of any other the beginning: its elements follow.
 fn begin_value<K: Sink>(w: &mut Writer<K>, meta: &KeyMeta<'_>, entry: &Entry) -> Result<(), SinkError> {
-    match entry.value() {
-        ValueRef::None => w.string(meta, b""),
-        ValueRef::Score(score) => w.string(meta, score.to_string().as_bytes()),
-        ValueRef::Bytes(bytes) => w.string(meta, bytes),
-        ValueRef::Int(n) => w.int(meta, n),
-        ValueRef::List(list) => {
-            w.list_begin(meta, list.chunk_count() as u64)?;
-            list.as_listpack().map_or(Ok(()), |listpack| w.list_packed_node(listpack.as_bytes()))
-        }
-        ValueRef::Set(set) => match set.as_intset() {
-            Some(intset) => w.set_intset(meta, intset.as_bytes()),
-            None => {
-                w.set_begin(meta, set.len() as u64)?;
-                let mut members = set.as_listpack().into_iter().flat_map(Listpack::iter);
-                members.try_for_each(|member| w.set_member(member.as_bytes(&mut [0; 20])))
-            }
-        },
-        ValueRef::Hash(hash) => match hash.to_listpack() {
-            Some(listpack) => w.hash_listpack(meta, listpack.as_bytes()),
-            None => w.hash_begin(meta, hash.len() as u64),
-        },
-        ValueRef::ZSet(zset) => match zset.as_listpack() {
-            Some(listpack) => w.zset_listpack(meta, listpack.as_bytes()),
-            // Its members follow from the highest score down, as Redis writes them: its loader inserts at the head of its list.
-            None => w.zset_begin(meta, zset.len() as u64),
-        },
-    }
+    with_type!(entry, value => value.begin_rdb(w, meta))
 }
 
 /// What a load is for.
@@ -603,6 +579,7 @@ impl Visitor for Loader {
 
     fn begin(&mut self, meta: &KeyMeta<'_>, kind: KeyKind, _: u64) -> Visit {
         let parts = match kind {
+            KeyKind::String => return Err(VisitError::new("a string has no parts")),
             KeyKind::List => Parts::List(List::new()),
             KeyKind::Set => Parts::Set(Elements::default()),
             KeyKind::Hash => Parts::Hash(Elements::default()),

@@ -5,13 +5,13 @@ use crate::server::saving;
 use crate::server::worker::{self, Fault};
 use engine::commands::options::{float, int, is};
 use engine::config::values::Protected;
+use engine::digest::Digest;
 use engine::engine::{Engine, Order};
 use engine::error::{self, Error, Result};
 use engine::rdb::LoadOptions;
 use engine::scripts::RestorePolicy;
-use keyspace::{Entry, ValueRef};
+use engine::types::encoding_of;
 use resp::Args;
-use sha1::{Digest as _, Sha1};
 
 /// DEBUG subcommand ….
 pub fn debug(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
@@ -76,11 +76,11 @@ pub fn debug(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
             o.rewrite_all = false;
             result?;
         }
-        () if is(word, "digest") && a.len() == 2 => e.out.simple(&data_digest(e)),
+        () if is(word, "digest") && a.len() == 2 => e.out.simple(&Digest::of_data(&e.store.keyspace).to_string()),
         () if is(word, "digest-value") => {
             e.out.array(a.len() - 2);
             for key in a.iter_from(2) {
-                let text = e.store.kept(key).map_or(hex(&[0; 20]), value_digest);
+                let text = e.store.kept(key).map(Digest::of_value).unwrap_or_default().to_string();
                 e.out.simple(&text);
             }
         }
@@ -124,12 +124,7 @@ pub fn debug(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
         }
         () if is(word, "htstats-key") && a.len() >= 3 => {
             let entry = e.store.kept(&a[2]).ok_or(error::NO_SUCH_KEY)?;
-            let len = match entry.value() {
-                ValueRef::Hash(hash) => (!hash.is_packed()).then(|| hash.len()),
-                ValueRef::Set(set) => (set.encoding() == "hashtable").then(|| set.len()),
-                ValueRef::ZSet(zset) => zset.as_listpack().is_none().then(|| zset.len()),
-                ValueRef::None | ValueRef::Bytes(_) | ValueRef::Int(_) | ValueRef::Score(_) | ValueRef::List(_) => None,
-            };
+            let len = matches!(encoding_of(entry), "hashtable" | "skiplist").then(|| entry.value().len());
             let len = len.ok_or(Error::fixed(
                 "ERR The value stored at the specified key is not represented using an hash table",
             ))?;
@@ -156,116 +151,12 @@ pub fn debug(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|b| format!("{b:02x}")).collect()
-}
-
-/// A digest as Redis makes it, so that servers of all makers can be compared: of parts in their order, or in any order.
-#[derive(Default)]
-struct Digest([u8; 20]);
-
-impl Digest {
-    /// Takes a part whose place does not count.
-    fn add(&mut self, part: &[u8]) {
-        self.0.iter_mut().zip(Sha1::digest(part)).for_each(|(byte, other)| *byte ^= other);
-    }
-
-    /// Takes the next part.
-    fn follow(&mut self, part: &[u8]) {
-        self.add(part);
-        self.0 = Sha1::digest(self.0).into();
-    }
-
-    fn of(parts: &[&[u8]]) -> Self {
-        let mut digest = Self::default();
-        parts.iter().for_each(|part| digest.follow(part));
-        digest
-    }
-
-    /// Takes type and value of a key, and whether it expires. Neither depends on the encoding.
-    fn add_value(&mut self, entry: &Entry) {
-        let (mut digits, mut more) = ([0; 20], [0; 20]);
-        let mut begin = |kind: u32| self.follow(&kind.to_be_bytes());
-        match entry.value() {
-            ValueRef::None | ValueRef::Score(_) => {}
-            ValueRef::Bytes(bytes) => {
-                begin(0);
-                self.follow(bytes);
-            }
-            ValueRef::Int(n) => {
-                begin(0);
-                self.follow(base::num::format_i64(n, &mut digits));
-            }
-            ValueRef::List(list) => {
-                begin(1);
-                list.iter().for_each(|item| self.follow(item.as_bytes(&mut digits)));
-            }
-            ValueRef::Set(set) => {
-                begin(2);
-                set.iter().for_each(|member| self.add(member.as_bytes(&mut digits)));
-            }
-            ValueRef::ZSet(zset) => {
-                begin(3);
-                for (member, score) in zset.iter() {
-                    self.add(&Self::of(&[member.as_bytes(&mut digits), score_text(score).as_bytes()]).0);
-                }
-            }
-            ValueRef::Hash(hash) => {
-                begin(4);
-                for (field, value) in hash.iter() {
-                    self.add(&Self::of(&[field.as_bytes(&mut digits), value.as_bytes(&mut more)]).0);
-                }
-            }
-        }
-        if entry.expire_at().is_some() {
-            self.add(b"!!expire!!");
-        }
-    }
-}
-
-/// A score as Redis spells it in digests since 7.2: in the fewest digits, and with an exponent sooner than in replies.
-fn score_text(score: f64) -> String {
-    if !score.is_finite() || score == 0.0 {
-        return score.to_string();
-    }
-    let scientific = format!("{:e}", score.abs());
-    let (digits, exponent) = scientific.split_once('e').expect("the format has an exponent");
-    let (digits, exponent): (String, i32) = (digits.replace('.', ""), exponent.parse().expect("a small number"));
-    let after = exponent - (digits.len() as i32 - 1);
-    let is_short = if after >= 0 { exponent < digits.len() as i32 + 7 } else { after > -7 || exponent.abs() < 4 };
-    let sign = if score < 0.0 { "-" } else { "" };
-    if is_short {
-        return score.to_string();
-    }
-    let (first, rest) = digits.split_at(1);
-    format!("{sign}{first}{}{rest}e{exponent:+}", if rest.is_empty() { "" } else { "." })
-}
-
-fn value_digest(entry: &Entry) -> String {
-    let mut digest = Digest::default();
-    digest.add_value(entry);
-    hex(&digest.0)
-}
-
-fn data_digest(e: &Engine) -> String {
-    let mut all = Digest::default();
-    for (i, db) in e.store.keyspace.iter().enumerate().filter(|(_, db)| !db.is_empty()) {
-        all.follow(&(i as u32).to_be_bytes());
-        for entry in db.trie().iter() {
-            let mut one = Digest::of(&[entry.key()]);
-            one.add_value(entry);
-            all.add(&one.0);
-        }
-    }
-    hex(&all.0)
-}
-
 fn object(e: &mut Engine, key: &[u8]) -> Result {
     let idle = |e: &Engine, access| e.store.idle_seconds(access);
     // Also one that is past its time and waits for the primary's word is shown.
     let entry = e.store.current().get(key).ok_or(error::NO_SUCH_KEY)?;
     let (at, access, bytes) = (entry.key().as_ptr() as usize, entry.access(), entry.memory_usage());
-    let encoding = engine::commands::encoding_of(entry);
+    let encoding = encoding_of(entry);
     let text = format!(
         "Value at:0x{at:x} refcount:1 encoding:{encoding} serializedlength:{bytes} lru:{access} lru_seconds_idle:{}",
         idle(e, access)

@@ -278,7 +278,7 @@ fn flushall(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn object_encoding(e: &mut Engine, a: &Args) -> Result {
-    match e.store.look_quietly(&a[2]).map(super::encoding_of) {
+    match e.store.look_quietly(&a[2]).map(crate::types::encoding_of) {
         Some(name) => e.out.bulk(name.as_bytes()),
         None => e.out.null(),
     }

@@ -75,23 +75,6 @@ fn bulk_elem(out: &mut resp::Out, elem: base::listpack::Elem<'_>) {
     }
 }
 
-/// The encoding of an entry's value, as `OBJECT ENCODING` names it.
-pub fn encoding_of(entry: &keyspace::Entry) -> &'static str {
-    use keyspace::ValueRef::*;
-    /// The longest string that Redis embeds in its object.
-    const EMBEDDED_MAX: usize = 44;
-    match entry.value() {
-        Int(_) | Score(_) => "int",
-        None => "embstr",
-        Bytes(bytes) if bytes.len() <= EMBEDDED_MAX && !entry.is_edited() => "embstr",
-        Bytes(_) => "raw",
-        List(list) => list.encoding(),
-        Set(set) => set.encoding(),
-        ZSet(zset) => zset.encoding(),
-        Hash(hash) => hash.encoding(),
-    }
-}
-
 /// Replies with the help of a container command: each subcommand's form and what it does.
 pub fn help(e: &mut Engine, container: &str, lines: &[(&str, &str)]) -> Result {
     e.out.array(lines.len() * 2 + 3);

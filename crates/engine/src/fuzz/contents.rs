@@ -2,67 +2,25 @@
 
 use crate::engine::Engine;
 use crate::rdb::{LoadOptions, SaveOptions, load, write_snapshot};
-use base::listpack::Elem;
-use keyspace::{Keyspace, ValueRef};
+use crate::types::{DataType, describe, with_type};
+use base::kind::KeyKind;
+use keyspace::{Entry, Keyspace};
 use std::collections::BTreeMap;
 
-/// A value; scores are kept as the bits of the double.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Content {
-    String(Vec<u8>),
-    List(Vec<Vec<u8>>),
-    Set(Vec<Vec<u8>>),
-    Hash(Vec<(Vec<u8>, Vec<u8>)>),
-    ZSet(Vec<(Vec<u8>, u64)>),
-}
+/// A value: its type, and the words of each line of its description.
+pub(super) type Content = (KeyKind, Vec<Vec<Vec<u8>>>);
 
 /// All keys, by their databases, with their expiries.
 pub(super) type Contents = BTreeMap<(usize, Vec<u8>), (Option<i64>, Content)>;
 
-fn sorted<T: Ord>(all: impl Iterator<Item = T>) -> Vec<T> {
-    let mut all: Vec<T> = all.collect();
-    all.sort();
-    all
-}
-
-/// −0 is 0 in a packed sorted set.
-fn score_bits((member, score): (Elem<'_>, f64)) -> (Vec<u8>, u64) {
-    (member.to_vec(), (score + 0.0).to_bits())
-}
-
-fn content(value: ValueRef<'_>) -> Content {
-    match value {
-        ValueRef::None => Content::String(Vec::new()),
-        ValueRef::Bytes(bytes) => Content::String(bytes.to_vec()),
-        ValueRef::Int(n) => Content::String(n.to_string().into_bytes()),
-        ValueRef::Score(score) => Content::String(score.to_string().into_bytes()),
-        ValueRef::List(list) => {
-            let forwards: Vec<_> = list.iter().map(Elem::to_vec).collect();
-            let backwards = list.iter_back_from(list.len().wrapping_sub(1)).map(Elem::to_vec);
-            assert!(backwards.eq(forwards.iter().rev().cloned()), "a list reads the same from both ends");
-            assert_eq!(forwards.len(), list.len());
-            Content::List(forwards)
-        }
-        ValueRef::Set(set) => {
-            let members = sorted(set.iter().map(Elem::to_vec));
-            assert!(members.len() == set.len() && members.iter().all(|member| set.contains(member)));
-            Content::Set(members)
-        }
-        ValueRef::Hash(hash) => {
-            let fields = sorted(hash.iter().map(|(field, value)| (field.to_vec(), value.to_vec())));
-            assert!(fields.len() == hash.len() && fields.iter().all(|(field, _)| hash.contains(field)));
-            Content::Hash(fields)
-        }
-        ValueRef::ZSet(zset) => {
-            let forwards: Vec<_> = zset.iter().map(score_bits).collect();
-            let backwards = zset.iter_back_from(zset.len().wrapping_sub(1)).map(score_bits);
-            assert!(backwards.eq(forwards.iter().rev().cloned()), "a sorted set reads the same from both ends");
-            for (rank, (member, _)) in forwards.iter().enumerate() {
-                assert_eq!(zset.rank(member), Some(rank), "a member is found where the order has it");
-            }
-            Content::ZSet(forwards)
-        }
+fn content(entry: &Entry) -> Content {
+    with_type!(entry, value => value.verify());
+    let mut lines: Vec<Vec<_>> = Vec::new();
+    let is_ordered = describe(entry, |words| lines.push(words.iter().map(|word| word.to_vec()).collect()));
+    if !is_ordered {
+        lines.sort();
     }
+    (entry.value().kind(), lines)
 }
 
 /// What these databases hold. Each value is walked in every direction that it has.
@@ -75,7 +33,7 @@ pub(super) fn contents(keyspace: &Keyspace) -> Contents {
         while let Some(entry) = entries.next_entry() {
             seen += 1;
             with_expiry += usize::from(entry.expire_at().is_some());
-            contents.insert((number, entry.key().to_vec()), (entry.expire_at(), content(entry.value())));
+            contents.insert((number, entry.key().to_vec()), (entry.expire_at(), content(entry)));
         }
         assert_eq!((seen, with_expiry), (keys, expires), "a database counts its keys");
     }

@@ -15,8 +15,8 @@ use crate::engine::{Engine, Flow, Order};
 use crate::error::{Error, Result};
 use crate::host::{Host, HostCommand};
 use crate::rdb::{LoadOptions, load};
+use crate::types::{DataType, with_type};
 use contents::{contents, survives_a_save};
-use keyspace::ValueRef;
 use program::{Step, program};
 use resp::{Args, Limits, RequestParser, Status, encode_command};
 
@@ -187,60 +187,7 @@ fn work_with(file: &[u8]) {
     for (db, key) in keys {
         side.send(0, &[b"SELECT", db.to_string().as_bytes()]);
         let Some(entry) = side.engine.store.keyspace.db(db).get(&key) else { continue };
-        // Words with the key as `K`; the elements are those that packed encodings spell in a special way, and long ones.
-        let requests: &[&str] = match entry.value() {
-            ValueRef::None | ValueRef::Bytes(_) | ValueRef::Int(_) | ValueRef::Score(_) => {
-                &["GETRANGE K 0 -1", "INCR K", "APPEND K 5", "SETRANGE K 3 a", "STRLEN K", "INCRBYFLOAT K 1.5"]
-            }
-            ValueRef::List(_) => &[
-                "LRANGE K 0 -1",
-                "LPUSH K L 5",
-                "LRANGE K -3 -1",
-                "LINSERT K BEFORE 5 L",
-                "LSET K 1 300",
-                "LSET K -1 L",
-                "LPOS K 5 RANK -1",
-                "RPUSH K 0",
-                "LREM K -1 5",
-                "RPOP K 2",
-                "LTRIM K 0 20",
-                "LPOP K",
-            ],
-            ValueRef::Set(_) => &[
-                "SMEMBERS K",
-                "SADD K 5",
-                "SADD K L",
-                "SISMEMBER K 5",
-                "SREM K 5",
-                "SPOP K 1",
-                "SRANDMEMBER K -3",
-                "SADD K -70000 a",
-            ],
-            ValueRef::Hash(_) => &[
-                "HGETALL K",
-                "HSET K 5 L",
-                "HGET K 5",
-                "HSET K L 5",
-                "HINCRBY K 5 1",
-                "HDEL K L",
-                "HRANDFIELD K -3 WITHVALUES",
-                "HSET K a b c d",
-            ],
-            ValueRef::ZSet(_) => &[
-                "ZREVRANGE K 0 -1 WITHSCORES",
-                "ZADD K -inf L",
-                "ZREVRANGE K 0 -1",
-                "ZADD K 1.5 5",
-                "ZADD K 0 5 7 a",
-                "ZRANGEBYLEX K - +",
-                "ZREVRANGEBYSCORE K +inf -inf",
-                "ZRANK K 5",
-                "ZPOPMIN K",
-                "ZINCRBY K 1 a",
-                "ZREM K L",
-                "ZREMRANGEBYRANK K 0 1",
-            ],
-        };
+        let requests = with_type!(entry, value => value.probes());
         let general = [
             "OBJECT ENCODING K",
             "MEMORY USAGE K SAMPLES 0",
