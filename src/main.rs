@@ -5,6 +5,7 @@
 mod benchmark;
 mod check_rdb;
 mod cli;
+mod disk;
 mod server;
 mod up;
 mod uri;

@@ -108,6 +108,17 @@ fn unsafe_code_is_where_it_is_allowed() {
     complain("unsafe code belongs into keyspace, net, script or sys", places);
 }
 
+#[test]
+fn the_server_reaches_files_only_through_the_disk() {
+    let is_server = |name: &str| ["src/server/", "crates/aof/src/"].iter().any(|prefix| name.starts_with(prefix));
+    let mut places = Vec::new();
+    for (name, text) in sources().into_iter().filter(|(name, _)| is_server(name)) {
+        let code = text.lines().take_while(|line| *line != "#[cfg(test)]").enumerate();
+        places.extend(code.filter(|(_, line)| line.contains("std::fs")).map(|(i, _)| format!("{name}:{}", i + 1)));
+    }
+    complain("use persist::Disk or src/disk.rs", places);
+}
+
 /// A new variant of an enum must not fall into an arm that was written for the others: clippy refuses `_` where each crate asks it to.
 #[test]
 fn matches_on_enums_name_every_variant() {

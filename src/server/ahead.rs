@@ -18,10 +18,9 @@
 use super::files;
 use super::log::log;
 use persist::SinkError;
+use persist::disk::Handle;
 use repl::TransferError;
 use std::collections::VecDeque;
-use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
@@ -36,7 +35,7 @@ const PORTION: u64 = 256 << 10;
 struct State {
     blocks: VecDeque<Vec<u8>>,
     block_bytes: usize,
-    file: Option<Arc<File>>,
+    file: Option<Handle>,
     /// What of the file is still to be read.
     read: u64,
     written: u64,
@@ -98,13 +97,13 @@ impl Writer {
     }
 
     /// Writes a block to the file at this place.
-    fn write_to_file(&mut self, file: Option<Arc<File>>, bytes: &[u8], at: u64) -> std::io::Result<Arc<File>> {
+    fn write_to_file(&mut self, file: Option<Handle>, bytes: &[u8], at: u64) -> std::io::Result<Handle> {
         let file = match file {
             Some(file) => file,
-            None => Arc::new(files::create_nameless(&self.dir, "temp-ahead")?),
+            None => files::create_nameless(&self.dir, "temp-ahead")?,
         };
         files::check_room(&file, bytes.len(), self.reserve)?;
-        file.write_all_at(bytes, at)?;
+        file.write_at(bytes, at)?;
         Ok(file)
     }
 }

@@ -133,7 +133,7 @@ pub fn adjust() {
 fn kernel_uses_counter() -> bool {
     static USES: OnceLock<bool> = OnceLock::new();
     *USES.get_or_init(|| {
-        let source = std::fs::read_to_string("/sys/devices/system/clocksource/clocksource0/current_clocksource");
+        let source = crate::disk::read_text("/sys/devices/system/clocksource/clocksource0/current_clocksource");
         counter::is_steady() && source.is_ok_and(|name| name.trim() == "tsc")
     })
 }

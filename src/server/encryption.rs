@@ -10,9 +10,11 @@
 use super::Server;
 use super::log::log;
 use super::notes::Note;
+use crate::disk::RealDisk;
 use engine::config::Config;
 use engine::config::values::{TlsAuthClients, TlsAuthClientsUser};
 use net::{ConnId, Handshake};
+use persist::Disk;
 use std::sync::mpsc::{Sender, channel};
 use std::time::SystemTime;
 use tls::{
@@ -82,7 +84,7 @@ fn settings(config: &Config) -> Result<Settings, SettingsError> {
 
 fn changed_at(settings: &Settings) -> Vec<Option<SystemTime>> {
     let files = settings.files();
-    files.iter().map(|path| std::fs::metadata(path).and_then(|meta| meta.modified()).ok()).collect()
+    files.iter().map(|path| RealDisk.stat(path.as_ref()).map(|stat| stat.modified).ok()).collect()
 }
 
 impl Encryption {

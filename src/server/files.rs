@@ -10,34 +10,22 @@
 //! no reader and no crash of the process finds half of it.
 
 use super::log::log;
-use std::fs::{self, File, OpenOptions, Permissions};
-use std::io::{self, Read, Seek, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
+use crate::disk::{self, RealDisk};
+use persist::disk::{Cursor, Disk, Handle, Mode, parent};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 /// Bytes that are copied at a time.
 const COPY_BYTES: usize = 1 << 20;
 
-/// A new file that only we may read, whatever was there before under the name.
-///
-/// # Errors
-/// As of the operating system.
-pub fn create_private(path: &Path) -> io::Result<File> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        Ok(()) | Err(_) => {}
-    }
-    OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)
-}
-
 /// Makes a file that only its owner may read and write, and that is gone when nobody has it open.
 ///
 /// # Errors
 /// As of the operating system.
-pub fn create_nameless(dir: &Path, purpose: &str) -> io::Result<File> {
+pub fn create_nameless(dir: &Path, purpose: &str) -> io::Result<Handle> {
     let path = dir.join(format!("{purpose}-{}-{:?}", std::process::id(), std::thread::current().id()));
-    let file = create_private(&path)?;
-    fs::remove_file(&path)?;
+    let file = RealDisk.open(&path, Mode::CreatePrivate)?;
+    RealDisk.remove(&path)?;
     Ok(file)
 }
 
@@ -45,9 +33,8 @@ pub fn create_nameless(dir: &Path, purpose: &str) -> io::Result<File> {
 ///
 /// # Errors
 /// If it would not, or cannot be asked.
-pub fn check_room(file: &File, len: usize, reserve: u64) -> io::Result<()> {
-    let disk = rustix::fs::fstatvfs(file)?;
-    let left = disk.f_bavail.saturating_mul(disk.f_frsize);
+pub fn check_room(file: &Handle, len: usize, reserve: u64) -> io::Result<()> {
+    let left = file.space()?;
     if left < reserve.saturating_add(len as u64) {
         let text = format!("the disk has {left} bytes left, and saving the data may take {reserve}");
         return Err(io::Error::new(io::ErrorKind::StorageFull, text));
@@ -60,7 +47,7 @@ pub fn check_room(file: &File, len: usize, reserve: u64) -> io::Result<()> {
 pub struct Replacement {
     path: PathBuf,
     temporary: PathBuf,
-    file: File,
+    file: Handle,
     done: bool,
 }
 
@@ -71,19 +58,19 @@ impl Replacement {
     /// There is something else than a file under `path`, which keeps nothing and must not be lost: `/dev/null` is a device for
     /// all processes. Or the temporary file cannot be created.
     pub fn begin(path: &Path, temporary: PathBuf) -> io::Result<Self> {
-        if fs::metadata(path).is_ok_and(|old| !old.is_file()) {
+        if RealDisk.stat(path).is_ok_and(|old| !old.is_file) {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidInput,
                 format!("{} is no regular file: name one that can be saved", path.display()),
             ));
         }
-        let file = create_private(&temporary)?;
+        let file = RealDisk.open(&temporary, Mode::CreatePrivate)?;
         Ok(Self { path: path.to_owned(), temporary, file, done: false })
     }
 
     /// The temporary file, to be written.
-    pub fn file(&mut self) -> &mut File {
-        &mut self.file
+    pub fn file(&self) -> &Handle {
+        &self.file
     }
 
     /// Puts it in its place; it is on disk when this returns.
@@ -91,13 +78,12 @@ impl Replacement {
     /// # Errors
     /// The file is as it was, unless it had to be written in place and that broke off: then the error names the copy.
     pub fn finish(mut self) -> io::Result<()> {
-        self.file.sync_all()?;
-        inherit_rights(&self.file, &self.path)?;
-        match fs::rename(&self.temporary, &self.path) {
+        self.file.sync()?;
+        match put_in_place(&self.temporary, &self.path) {
             Ok(()) => {
                 self.done = true;
                 // The new name must survive a crash too.
-                sync_folder(&self.path)
+                RealDisk.sync_dir(parent(&self.path))
             }
             Err(error) if error.kind() == io::ErrorKind::ResourceBusy => self.write_in_place(),
             Err(error) => Err(error),
@@ -106,12 +92,12 @@ impl Replacement {
 
     fn write_in_place(mut self) -> io::Result<()> {
         // Where it can't be written at all there is nothing that a copy could mend.
-        let target = OpenOptions::new().write(true).open(&self.path)?;
+        let target = RealDisk.open(&self.path, Mode::Write)?;
         let copy = copy_of(&self.path);
-        fs::rename(&self.temporary, &copy)?;
+        RealDisk.rename(&self.temporary, &copy)?;
         self.temporary.clone_from(&copy);
-        sync_folder(&self.path)?;
-        self.overwrite(target).map_err(|error| {
+        RealDisk.sync_dir(parent(&self.path))?;
+        self.overwrite(&target).map_err(|error| {
             self.done = true;
             io::Error::new(
                 error.kind(),
@@ -120,62 +106,32 @@ impl Replacement {
         })
     }
 
-    fn overwrite(&mut self, mut target: File) -> io::Result<()> {
-        let (new_len, old_len) = (self.file.metadata()?.len(), target.metadata()?.len());
-        self.file.rewind()?;
+    fn overwrite(&self, target: &Handle) -> io::Result<()> {
+        let (new_len, old_len) = (self.file.stat()?.len, target.stat()?.len);
+        let (mut source, mut at) = (Cursor::new(self.file.clone()), 0);
         let mut buffer = Vec::new();
-        (&mut self.file).take(COPY_BYTES as u64).read_to_end(&mut buffer)?;
+        (&mut source).take(COPY_BYTES as u64).read_to_end(&mut buffer)?;
         if new_len == buffer.len() as u64 && buffer.ends_with(b"\n") && old_len <= COPY_BYTES as u64 {
             // Text, and short: empty lines cover what was there.
             buffer.resize(buffer.len().max(old_len as usize), b'\n');
         }
         while !buffer.is_empty() {
-            target.write_all(&buffer)?;
+            target.write_at(&buffer, at)?;
+            at = source.position();
             buffer.clear();
-            (&mut self.file).take(COPY_BYTES as u64).read_to_end(&mut buffer)?;
+            (&mut source).take(COPY_BYTES as u64).read_to_end(&mut buffer)?;
         }
-        target.set_len(new_len)?;
-        target.sync_all()
+        target.truncate(new_len)?;
+        target.sync()
     }
 }
 
 impl Drop for Replacement {
     fn drop(&mut self) {
         if !self.done {
-            let _ = fs::remove_file(&self.temporary);
+            let _ = RealDisk.remove(&self.temporary);
         }
     }
-}
-
-/// Forces the name of a file to disk. Some file systems cannot do that for a folder, and say that the call is invalid.
-fn sync_folder(path: &Path) -> io::Result<()> {
-    match File::open(folder_of(path))?.sync_all() {
-        Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => Ok(()),
-        result => result,
-    }
-}
-
-/// Gives a file that is to replace another one its owner and permissions; where there is none, those of any new file. Where the file system
-/// does not let it, only its owner may read it.
-fn inherit_rights(file: &File, replaced: &Path) -> io::Result<()> {
-    let set = |permissions| {
-        if let Err(error) = file.set_permissions(permissions) {
-            log!(Verbose, "{} changes its permissions: {error}", replaced.display());
-        }
-    };
-    let Ok(old) = fs::metadata(replaced) else {
-        set(Permissions::from_mode(0o666 & !umask()));
-        return Ok(());
-    };
-    // Root may write a file that is another one's, and it stays that.
-    let own = file.metadata()?;
-    if (own.uid(), own.gid()) != (old.uid(), old.gid())
-        && let Err(error) = fchown(file, Some(old.uid()), Some(old.gid()))
-    {
-        log!(Verbose, "{} changes its owner: {error}", replaced.display());
-    }
-    set(old.permissions());
-    Ok(())
 }
 
 /// Puts a file that was received whole in the place of another one.
@@ -183,8 +139,10 @@ fn inherit_rights(file: &File, replaced: &Path) -> io::Result<()> {
 /// # Errors
 /// As of the operating system; the old file is as it was.
 pub fn put_in_place(new: &Path, old: &Path) -> io::Result<()> {
-    inherit_rights(&File::open(new)?, old)?;
-    fs::rename(new, old)
+    if let Err(error) = disk::inherit_rights(new, old) {
+        log!(Verbose, "{} changes its owner or permissions: {error}", old.display());
+    }
+    RealDisk.rename(new, old)
 }
 
 /// Writes a file whole or not at all; it is on disk when this returns.
@@ -194,17 +152,9 @@ pub fn put_in_place(new: &Path, old: &Path) -> io::Result<()> {
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(format!(".{}.tmp", std::process::id()));
-    let mut replacement = Replacement::begin(path, path.with_file_name(name))?;
-    replacement.file().write_all(bytes)?;
+    let replacement = Replacement::begin(path, path.with_file_name(name))?;
+    replacement.file().write_at(bytes, 0)?;
     replacement.finish()
-}
-
-/// Removes a file that this process has written, if there is one. A device that was named in its place, as `/dev/null` is, stays:
-/// it is not ours.
-pub fn remove_written(path: &Path) {
-    if fs::symlink_metadata(path).is_ok_and(|found| found.is_file() || found.is_symlink()) {
-        let _ = fs::remove_file(path);
-    }
 }
 
 /// The copy that lies beside a file while it is written in place. It stays if that breaks off.
@@ -217,27 +167,19 @@ pub fn copy_of(path: &Path) -> PathBuf {
 /// What to say of the copy of a file that cannot be read, if there is one.
 pub fn hint_at_copy(path: &Path) -> String {
     let copy = copy_of(path);
-    if copy.exists() {
+    if RealDisk.stat(&copy).is_ok() {
         format!(" Writing it was broken off: the whole file is {}. Put it in its place.", copy.display())
     } else {
         String::new()
     }
 }
 
-fn folder_of(path: &Path) -> &Path {
-    path.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."))
-}
-
-/// The permissions that new files shall not have. To ask the system by its call would change them for a moment.
-pub fn umask() -> u32 {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let umask = status.lines().find_map(|line| line.strip_prefix("Umask:"));
-    umask.and_then(|text| u32::from_str_radix(text.trim(), 8).ok()).unwrap_or(0o077)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use disk::{remove_written, umask};
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
     fn folder(name: &str) -> PathBuf {
         let folder = std::env::temp_dir().join(format!("rekindle-files-{}-{name}", std::process::id()));
@@ -312,8 +254,8 @@ mod tests {
             (b"x\n", &[b'y'; COPY_BYTES + 10]),
         ] {
             fs::write(&path, old).unwrap();
-            let mut replacement = Replacement::begin(&path, folder.join("t")).unwrap();
-            replacement.file().write_all(new).unwrap();
+            let replacement = Replacement::begin(&path, folder.join("t")).unwrap();
+            replacement.file().write_at(new, 0).unwrap();
             replacement.write_in_place().unwrap();
             assert!(fs::read(&path).unwrap() == new);
             assert_eq!(names(&folder), ["a.conf"]);

@@ -12,11 +12,12 @@ use super::log::log;
 use super::notes::{Note, Received};
 use super::receive::{Arrival, Failure, Reception};
 use super::worker::{self, Teller};
+use crate::disk::RealDisk;
 use engine::client::{ClientFlags, ClientKey};
 use engine::engine::Engine;
 use net::{ConnId, DataSlot};
+use persist::disk::{Disk, Mode};
 use repl::{Event, Identity, Node, OldData};
-use std::fs;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::path::Path;
@@ -352,7 +353,7 @@ impl Server {
     /// The data of a full sync lies in a file and is whole: the old data gives way to it.
     pub fn sync_received(&mut self, attempt: u64, path: &Path) {
         if !self.outside.node.data_is_whole(attempt) {
-            let _ = fs::remove_file(path);
+            let _ = RealDisk.remove(path);
             return;
         }
         self.outside.reflect(&mut self.engine);
@@ -364,23 +365,23 @@ impl Server {
         let data_path = super::saving::data_path(&self.engine);
         // `--dir /dev --dbfilename null` keeps nothing, and a device is never replaced.
         let unwanted = config.rdb_del_sync_files && config.save.0.is_empty()
-            || fs::metadata(&data_path).is_ok_and(|old| !old.is_file());
+            || RealDisk.stat(&data_path).is_ok_and(|old| !old.is_file);
         // A save of the old data would take the place of the new; where it is too late to end it, the new data is saved after it.
         let result = if unwanted {
-            fs::remove_file(path)
+            RealDisk.remove(path)
         } else if self.cancel_save() {
             // Whoever closes a large file that has no name any more waits until it is freed.
-            let old = fs::File::open(&data_path);
+            let old = RealDisk.open(&data_path, Mode::Read);
             let result = super::files::put_in_place(path, &data_path);
             self.freer.free(old, Size::default());
             result
         } else {
             self.outside.saving.scheduled = true;
-            fs::remove_file(path)
+            RealDisk.remove(path)
         };
         if let Err(error) = result {
             log!(Warning, "Can't put the received data file {} in its place: {error}", path.display());
-            let _ = fs::remove_file(path);
+            let _ = RealDisk.remove(path);
             self.outside.saving.scheduled |= !unwanted;
         }
     }

@@ -5,7 +5,6 @@
 //! be moved away while the server runs.
 
 use engine::config::values::LogLevel;
-use std::fs::OpenOptions;
 use std::io::Write;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Mutex, OnceLock};
@@ -95,9 +94,7 @@ pub fn raw(text: &str) {
     // A log that cannot be written must not stop the server.
     let _ = match &*file {
         None => std::io::stdout().write_all(text.as_bytes()),
-        Some(path) => {
-            OpenOptions::new().create(true).append(true).open(path).and_then(|mut f| f.write_all(text.as_bytes()))
-        }
+        Some(path) => crate::disk::append_unsynced(path, text),
     };
 }
 

@@ -117,7 +117,7 @@ impl OomScore {
         let base = match (config.oom_score_adj, self.base) {
             (OomScoreAdj::No, None) => return Ok(()),
             (_, Some(base)) => base,
-            (_, None) => std::fs::read_to_string(OOM_FILE)?.trim().parse().map_err(io::Error::other)?,
+            (_, None) => crate::disk::read_text(OOM_FILE)?.trim().parse().map_err(io::Error::other)?,
         };
         let value = config.oom_score_adj_values.0[usize::from(is_replica)];
         let wanted = match config.oom_score_adj {
@@ -125,7 +125,7 @@ impl OomScore {
             OomScoreAdj::Yes | OomScoreAdj::Relative => base + value,
             OomScoreAdj::Absolute => value,
         };
-        std::fs::write(OOM_FILE, wanted.clamp(-1000, 1000).to_string())?;
+        crate::disk::write_unsynced(OOM_FILE, wanted.clamp(-1000, 1000).to_string())?;
         self.base = (config.oom_score_adj != OomScoreAdj::No).then_some(base);
         Ok(())
     }
@@ -214,7 +214,7 @@ fn listen_addr(config: &Config) -> String {
 /// The number of a group, given by number or by a name in `/etc/group`.
 pub fn group_id(name: &str) -> Option<u32> {
     name.parse().ok().or_else(|| {
-        let groups = std::fs::read_to_string("/etc/group").ok()?;
+        let groups = crate::disk::read_text("/etc/group").ok()?;
         let line = groups.lines().find(|line| line.split(':').next() == Some(name))?;
         line.split(':').nth(2)?.parse().ok()
     })

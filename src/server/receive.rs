@@ -11,10 +11,11 @@
 //! bytes, or `$EOF:mark`, bytes, and the mark again; the replication stream follows.
 
 use super::notes::{Note, Received};
+use crate::disk::RealDisk;
 use engine::rdb::LoadOptions;
 use net::{BlockingReader, Lent};
-use std::fs::{self, File};
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use persist::disk::{Appender, Cursor, Disk, Mode};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -24,8 +25,6 @@ use std::time::{Duration, Instant};
 const LINE_BYTES_MAX: usize = 4096;
 /// Bytes that are read from the socket, and from the file, at once.
 const CHUNK_BYTES: usize = 256 << 10;
-/// After so many bytes the file is forced to disk, so that what is held back stays small.
-const SYNC_BYTES: usize = 8 << 20;
 
 /// How far a full sync is, as `INFO` tells it.
 #[derive(Debug)]
@@ -163,8 +162,7 @@ enum End {
 fn fits_on_disk(end: &End, folder: &Path) -> Result<(), Failure> {
     let End::Length(length) = end else { return Ok(()) };
     // Where the room is not known, writing tells.
-    let Ok(disk) = rustix::fs::statvfs(folder) else { return Ok(()) };
-    let room = disk.f_bavail.saturating_mul(disk.f_frsize);
+    let Ok(room) = RealDisk.open(folder, Mode::Read).and_then(|folder| folder.space()) else { return Ok(()) };
     if *length <= room {
         return Ok(());
     }
@@ -257,33 +255,23 @@ fn to_file(source: &mut SocketSource, end: &End, file: &mut TemporaryFile) -> Re
 
 /// A file that is removed with this, unless somebody else has taken over its name.
 struct TemporaryFile {
-    file: File,
+    file: Appender,
     path: PathBuf,
     handed_over: bool,
-    since_sync: usize,
 }
 
 impl TemporaryFile {
     fn create(folder: &Path) -> Result<Self, String> {
         let now_s = super::clock::unix_ms() / 1000;
         let path = folder.join(format!("temp-{now_s}.{}.rdb", std::process::id()));
-        let file = super::files::create_private(&path).map_err(|e| {
+        let file = RealDisk.open(&path, Mode::CreatePrivate).map_err(|e| {
             format!("Opening the temp file needed for MASTER <-> REPLICA synchronization, {}: {e}", path.display())
         })?;
-        Ok(Self { file, path, handed_over: false, since_sync: 0 })
+        Ok(Self { file: Appender::new(file, true), path, handed_over: false })
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
-        self.since_sync += bytes.len();
-        let due = self.since_sync >= SYNC_BYTES;
-        let write = |file: &mut File| -> io::Result<()> {
-            file.write_all(bytes)?;
-            if due { file.sync_data() } else { Ok(()) }
-        };
-        if due {
-            self.since_sync = 0;
-        }
-        write(&mut self.file).map_err(|e| {
+        self.file.append(bytes).map_err(|e| {
             let text = format!("Write error or short write writing to the DB dump file needed for MASTER <-> REPLICA synchronization: {e}");
             // Each attempt would fill the disk again.
             if e.kind() == io::ErrorKind::StorageFull { Failure::Lasting(text) } else { Failure::Broken(text) }
@@ -291,9 +279,9 @@ impl TemporaryFile {
     }
 
     /// The file from its beginning.
-    fn source<'a>(&'a mut self, beat: &'a mut Heartbeat, cancel: &'a AtomicBool) -> Result<FileSource<'a>, String> {
-        self.file.sync_data().and_then(|()| self.file.seek(SeekFrom::Start(0))).map_err(|e| e.to_string())?;
-        Ok(FileSource { file: &mut self.file, beat, cancel })
+    fn source<'a>(&self, beat: &'a mut Heartbeat, cancel: &'a AtomicBool) -> Result<FileSource<'a>, String> {
+        self.file.file().sync().map_err(|e| e.to_string())?;
+        Ok(FileSource { file: Cursor::new(self.file.file().clone()), beat, cancel })
     }
 
     /// From now on its name is somebody else's business.
@@ -306,14 +294,14 @@ impl TemporaryFile {
 impl Drop for TemporaryFile {
     fn drop(&mut self) {
         if !self.handed_over {
-            let _ = fs::remove_file(&self.path);
+            let _ = RealDisk.remove(&self.path);
         }
     }
 }
 
 /// The received file as a source of bytes. The primary still hears of us.
 struct FileSource<'a> {
-    file: &'a mut File,
+    file: Cursor,
     beat: &'a mut Heartbeat,
     cancel: &'a AtomicBool,
 }
@@ -324,7 +312,7 @@ impl persist::Source for FileSource<'_> {
             return Err(persist::SourceError::new("cancelled"));
         }
         self.beat.give();
-        self.file.read(buf).map_err(|e| persist::SourceError::new(e.to_string()))
+        persist::Source::read(&mut self.file, buf)
     }
 }
 

@@ -7,11 +7,11 @@ use super::log::log;
 use super::notes::Note;
 use super::worker::{self, Teller};
 use super::{Server, files};
+use crate::disk::RealDisk;
 use engine::engine::{Engine, Order};
 use engine::rdb::{LoadOptions, Loaded, Position, SaveOptions, Ticket, write_snapshot};
 use keyspace::Snapshot;
-use std::fs::{self, File};
-use std::io::{self, BufReader, Read, Write};
+use persist::disk::{Appender, Cursor, Disk, Mode, found};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
@@ -60,7 +60,7 @@ impl Saving {
         }
         self.running_since_ms = None;
         // Its thread removes the file too, but we may have ended by then.
-        let _ = fs::remove_file(temporary_path(&data_path(engine), Some(self.number)));
+        let _ = RealDisk.remove(&temporary_path(&data_path(engine), Some(self.number)));
         true
     }
 
@@ -83,34 +83,10 @@ pub fn data_path(engine: &Engine) -> PathBuf {
     Path::new(engine.config.dir.get()).join(&engine.config.dbfilename.0)
 }
 
-/// A file as a sink that remembers how far it has been forced to disk.
-struct FileSink<'a> {
-    file: &'a mut File,
-    since_sync: usize,
-}
-
-/// After so many bytes a file is forced to disk, so that the last force is short.
-const SYNC_BYTES: usize = 4 << 20;
-
-impl persist::Sink for FileSink<'_> {
-    fn write(&mut self, bytes: &[u8]) -> Result<(), persist::SinkError> {
-        let sync = |sink: &mut Self| -> io::Result<()> {
-            sink.file.write_all(bytes)?;
-            sink.since_sync += bytes.len();
-            if sink.since_sync >= SYNC_BYTES {
-                sink.since_sync = 0;
-                sink.file.sync_data()?;
-            }
-            Ok(())
-        };
-        sync(self).map_err(|e| persist::SinkError::new(e.to_string()))
-    }
-}
-
 /// Writes a snapshot to a new file that only we may read.
 pub fn write_file(snapshot: Snapshot, options: &SaveOptions, path: &Path) -> Result<(), String> {
-    let mut file = files::create_private(path).map_err(|e| format!("{}: {e}", path.display()))?;
-    write_snapshot(snapshot, &mut FileSink { file: &mut file, since_sync: 0 }, options)
+    let file = RealDisk.open(path, Mode::CreatePrivate).map_err(|e| format!("{}: {e}", path.display()))?;
+    write_snapshot(snapshot, &mut Appender::new(file, true), options)
 }
 
 /// The file that a save writes before it takes the data file's place: of the save in the background with this number,
@@ -122,10 +98,10 @@ pub fn temporary_path(path: &Path, number: Option<u64>) -> PathBuf {
 
 /// Saves a snapshot under `path`, whole or not at all.
 fn save_snapshot(snapshot: Snapshot, options: &SaveOptions, path: &Path, temporary: &Path) -> Result<(), String> {
-    let mut replacement =
+    let replacement =
         files::Replacement::begin(path, temporary.to_owned()).map_err(|e| format!("{}: {e}", temporary.display()))?;
-    write_snapshot(snapshot, &mut FileSink { file: replacement.file(), since_sync: 0 }, options)?;
-    replacement.file().sync_all().map_err(|e| format!("{}: {e}", temporary.display()))?;
+    write_snapshot(snapshot, &mut Appender::new(replacement.file().clone(), true), options)?;
+    replacement.file().sync().map_err(|e| format!("{}: {e}", temporary.display()))?;
     if options.ticket.as_ref().is_some_and(|ticket| !ticket.commit()) {
         return Err("cancelled".into());
     }
@@ -205,7 +181,7 @@ impl Server {
             teller.tell(Note::Saved { number, error, took_ms: started.elapsed().as_millis() as u64 });
         };
         worker::start("rk-save", self.teller(), work, move |why| {
-            let _ = fs::remove_file(left_over);
+            let _ = RealDisk.remove(&left_over);
             vec![Note::Saved { number, error: Some(why.to_owned()), took_ms: 0 }]
         });
         self.outside.saving.snapshot_us = (super::clock::monotonic_ns() - begun_ns) / 1000;
@@ -305,7 +281,7 @@ impl Server {
     pub fn begin_start_load(&mut self) {
         let path = data_path(&self.engine);
         // A file that cannot be looked at is no missing one: to start empty would lose it at the next save.
-        if matches!(path.try_exists(), Ok(false)) {
+        if matches!(found(RealDisk.stat(&path)), Ok(None)) {
             self.start_data(None);
             return;
         }
@@ -391,14 +367,7 @@ impl Server {
 
 /// Loads a data file.
 pub fn load_file(path: &Path, options: &LoadOptions) -> Result<Loaded, String> {
-    struct FileSource(BufReader<File>);
-    impl persist::Source for FileSource {
-        fn read(&mut self, buf: &mut [u8]) -> Result<usize, persist::SourceError> {
-            self.0.read(buf).map_err(|e| persist::SourceError::new(e.to_string()))
-        }
-    }
-    let file = File::open(path).map_err(|e| format!("{}: {e}", path.display()))?;
-    let (loaded, _, _) =
-        engine::rdb::load(FileSource(BufReader::with_capacity(1 << 20, file)), options).map_err(|e| e.to_string())?;
+    let file = RealDisk.open(path, Mode::Read).map_err(|e| format!("{}: {e}", path.display()))?;
+    let (loaded, _, _) = engine::rdb::load(Cursor::new(file), options).map_err(|e| e.to_string())?;
     Ok(loaded)
 }

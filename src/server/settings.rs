@@ -5,9 +5,10 @@
 
 use super::files;
 use super::log::log;
+use crate::disk::RealDisk;
 use engine::config::missing::Missing;
 use engine::config::{Config, Source};
-use std::fs;
+use persist::Disk;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
@@ -50,7 +51,8 @@ pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
 }
 
 fn read_file(path: &str, config: &mut Config) -> Result<(), String> {
-    let text = fs::read(path).map_err(|e| format!("Fatal error, can't open config file '{path}': {e}"))?;
+    let text =
+        RealDisk.read(path.as_ref()).map_err(|e| format!("Fatal error, can't open config file '{path}': {e}"))?;
     let is_sentinel = config.sentinel;
     let mut include = |name: &str| {
         let text = include(name)?;
@@ -61,7 +63,7 @@ fn read_file(path: &str, config: &mut Config) -> Result<(), String> {
         }
         Ok(text)
     };
-    let absolute = fs::canonicalize(path).map_or_else(|_| path.to_owned(), |p| p.display().to_string());
+    let absolute = crate::disk::canonicalize(path).map_or_else(|_| path.to_owned(), |p| p.display().to_string());
     config.source = Source::File(absolute.clone());
     config.load(&text, &mut include).map_err(|e| format!("{e}{}", files::hint_at_copy(Path::new(&absolute))))?;
     config.file = Some(absolute);
@@ -106,11 +108,13 @@ fn option_lines(args: &[String]) -> (String, bool) {
 /// Reads included files; a name may hold wildcards, which need not fit anything.
 fn include(pattern: &str) -> Result<Vec<u8>, String> {
     if !pattern.contains(WILDCARDS) {
-        return fs::read(pattern).map_err(|e| format!("Fatal error, can't open config file '{pattern}': {e}"));
+        return RealDisk
+            .read(pattern.as_ref())
+            .map_err(|e| format!("Fatal error, can't open config file '{pattern}': {e}"));
     }
     let mut text = Vec::new();
     for file in matching(Path::new(pattern)).iter().filter(|path| !path.is_dir()) {
-        text.extend(fs::read(file).map_err(|e| format!("{}: {e}", file.display()))?);
+        text.extend(RealDisk.read(file).map_err(|e| format!("{}: {e}", file.display()))?);
         text.push(b'\n');
     }
     Ok(text)
@@ -133,7 +137,7 @@ fn matching(pattern: &Path) -> Vec<PathBuf> {
         };
         let inside = |folder: &PathBuf| {
             let listed = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
-            let names = fs::read_dir(listed).into_iter().flatten().flatten().map(|entry| entry.file_name());
+            let names = RealDisk.list(listed).into_iter().flatten();
             names.filter(|name| fits(name.as_encoded_bytes())).map(|name| folder.join(name)).collect::<Vec<_>>()
         };
         found = found.iter().flat_map(inside).collect();
@@ -146,9 +150,9 @@ fn matching(pattern: &Path) -> Vec<PathBuf> {
 /// Where an append-only file with something in it lies, if one does: a folder of Redis 7, or a file of older versions.
 fn append_only_data(config: &Config) -> Option<PathBuf> {
     let dir = Path::new(config.dir.get());
-    let has_bytes = |path: &Path| fs::metadata(path).is_ok_and(|m| m.is_file() && m.len() > 0);
+    let has_bytes = |path: &Path| RealDisk.stat(path).is_ok_and(|stat| stat.is_file && stat.len > 0);
     let folder = dir.join(&config.appenddirname.0);
-    if fs::read_dir(&folder).is_ok_and(|mut files| files.any(|f| f.is_ok_and(|f| has_bytes(&f.path())))) {
+    if RealDisk.list(&folder).is_ok_and(|names| names.iter().any(|name| has_bytes(&folder.join(name)))) {
         return Some(folder);
     }
     Some(dir.join(&config.appendfilename.0)).filter(|file| has_bytes(file))

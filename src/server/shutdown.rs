@@ -12,10 +12,12 @@ use super::Server;
 use super::log::log;
 use super::outside::Outside;
 use super::saving::{data_path, save_now, temporary_path};
+use crate::disk::RealDisk;
 use engine::config::values::ShutdownMode;
 use engine::engine::Engine;
 use engine::error::Error;
 use engine::pause::Holder;
+use persist::Disk;
 use repl::{Stage, StopAdvice, StopPlan};
 use std::process::ExitCode;
 use std::sync::Mutex;
@@ -32,7 +34,7 @@ pub fn insist() {
     let path = LAST_SAVE.lock().unwrap_or_else(std::sync::PoisonError::into_inner).take();
     if let Some(path) = path {
         log!(Warning, "You insist... exiting now.");
-        let _ = std::fs::remove_file(path);
+        let _ = RealDisk.remove(&path);
         std::process::exit(1);
     }
 }
@@ -192,12 +194,12 @@ impl Server {
         let pidfile = self.engine.config.pidfile.get();
         if !pidfile.is_empty() {
             log!(Notice, "Removing the pid file.");
-            super::files::remove_written(std::path::Path::new(pidfile));
+            crate::disk::remove_written(std::path::Path::new(pidfile));
         }
         let socket = self.engine.config.unixsocket.get();
         if !socket.is_empty() {
             log!(Notice, "Removing the unix socket file.");
-            let _ = std::fs::remove_file(socket);
+            let _ = RealDisk.remove(socket.as_ref());
         }
         log!(Warning, "Redis is now ready to exit, bye bye...");
         self.exit = Some(code);

@@ -18,11 +18,9 @@
 
 use super::files;
 use super::log::log;
+use persist::disk::Handle;
 use repl::{Log, Node};
-use rustix::fs::{FallocateFlags, fallocate};
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -43,7 +41,7 @@ struct Progress {
 
 #[derive(Debug)]
 struct Open {
-    file: Arc<File>,
+    file: Handle,
     /// How often the log had been restarted when the file was made: it holds nothing of a later one.
     restarts: u64,
     /// The log's position at the file's start.
@@ -71,14 +69,14 @@ impl Open {
     /// `reserve`: bytes of the disk that are left alone.
     fn new(dir: &Path, log: &Log, reserve: u64) -> io::Result<Open> {
         let base = log.held();
-        let file = Arc::new(files::create_nameless(dir, "temp-log")?);
+        let file = files::create_nameless(dir, "temp-log")?;
         let progress = Arc::new(Progress { written: AtomicU64::new(base), failed: AtomicBool::new(false) });
         let (blocks, receiver) = sync_channel::<(u64, Arc<Vec<u8>>)>(QUEUE_BLOCKS);
         let (there, target) = (progress.clone(), file.clone());
         let write = move || {
             for (position, block) in receiver {
                 let room = files::check_room(&target, block.len(), reserve);
-                if let Err(error) = room.and_then(|()| target.write_all_at(&block, position - base)) {
+                if let Err(error) = room.and_then(|()| target.write_at(&block, position - base)) {
                     log!(Warning, "The replication log cannot be kept on the disk and stays in memory: {error}");
                     there.failed.store(true, Ordering::Release);
                     return;
@@ -160,9 +158,8 @@ impl Spill {
         if let Some(open) = &mut self.open {
             let passed = log.first().saturating_sub(open.base);
             if passed >= open.freed + FREED_BYTES {
-                let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
                 // Where the file system cannot do that, the file goes on growing until nobody needs it.
-                let _ = fallocate(&open.file, flags, 0, passed);
+                let _ = open.file.discard(passed);
                 open.freed = passed;
             }
         }

@@ -1,18 +1,17 @@
 //! The start: settings from file and command line, sockets, the first lines of the log.
 
 use super::conns::{Conns, Peer};
-use super::files;
 use super::freer::Freer;
 use super::log::{self, log};
 use super::outside::{Facts, Outside};
 use super::process::{self, Syslog};
 use super::settings;
 use super::{Listening, REDIS_VERSION, Server, clock, fill_random};
+use crate::disk;
 use engine::config::Config;
 use engine::config::values::{IoBackend, Supervised};
 use engine::engine::Engine;
 use net::{Choice, ConnId, ListenerId, Net};
-use std::fs;
 use std::net::IpAddr;
 use std::process::ExitCode;
 use std::sync::mpsc::channel;
@@ -130,12 +129,8 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
     // Its name, too, is meant from there.
     let logfile = config.logfile.get();
     if !logfile.is_empty() {
-        fs::OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(logfile)
-            .map_err(|e| format!("Can't open the log file: {logfile}: {e}"))?;
-        let absolute = fs::canonicalize(logfile).map_or_else(|_| logfile.to_owned(), |p| p.display().to_string());
+        disk::append_unsynced(logfile, "").map_err(|e| format!("Can't open the log file: {logfile}: {e}"))?;
+        let absolute = disk::canonicalize(logfile).map_or_else(|_| logfile.to_owned(), |p| p.display().to_string());
         log::set_file(&absolute);
     }
     if let Some(driver) = &sentinel {
@@ -151,7 +146,7 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
         }
         daemonize::Daemonize::new()
             .working_directory(std::env::current_dir().map_err(|e| e.to_string())?)
-            .umask(files::umask())
+            .umask(disk::umask())
             .start()
             .map_err(|e| format!("Can't go into the background: {e}"))?;
     }
@@ -282,7 +277,7 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
     // Only now: another server may run with the same settings, and the file is its own.
     let pidfile = server.engine.config.pidfile.get();
     if !pidfile.is_empty()
-        && let Err(error) = fs::write(pidfile, format!("{}\n", std::process::id()))
+        && let Err(error) = disk::write_unsynced(pidfile, format!("{}\n", std::process::id()))
     {
         log!(Warning, "Failed to write PID file {pidfile}: {error}");
     }

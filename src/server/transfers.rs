@@ -12,9 +12,11 @@ use super::conns::Peer;
 use super::log::log;
 use super::notes::Note;
 use super::replication::client_of;
+use crate::disk::RealDisk;
 use engine::client::ClientKey;
 use engine::rdb::{SaveOptions, Ticket, write_snapshot};
 use net::{BlockingWriter, Lent, Stall};
+use persist::disk::{Cursor, Disk, Mode};
 use repl::{Parts, ReplicaId, TransferError};
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -333,7 +335,7 @@ fn transfer_by_length(
         std::thread::current().id()
     ));
     let result = send_file(outputs, snapshot, options, &path, sending);
-    let _ = std::fs::remove_file(&path);
+    let _ = RealDisk.remove(&path);
     result
 }
 
@@ -346,8 +348,9 @@ fn send_file(
 ) -> Result<(), TransferError> {
     let text = |error: std::io::Error| TransferError::Failed(format!("temporary file {}: {error}", path.display()));
     super::saving::write_file(snapshot, options, path).map_err(TransferError::Failed)?;
-    let mut file = std::fs::File::open(path).map_err(text)?;
-    let len = file.metadata().map_err(text)?.len();
+    let file = RealDisk.open(path, Mode::Read).map_err(text)?;
+    let len = file.stat().map_err(text)?.len;
+    let mut file = Cursor::new(file);
     sending();
     outputs.write_lines(&format!("${len}\r\n"))?;
     let mut buf = vec![0; 64 << 10];

@@ -18,8 +18,10 @@ use super::hint::Verdict;
 use super::log::log;
 use super::saving::data_path;
 use super::worker;
+use crate::disk::RealDisk;
 use ::sentinel::Hello;
 use engine::engine::Engine;
+use persist::Disk;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::PathBuf;
@@ -169,8 +171,8 @@ fn path(engine: &Engine) -> PathBuf {
 /// What the last run of this server has remembered, if it was watched.
 pub fn recall(engine: &Engine) -> Option<Memory> {
     let path = path(engine);
-    let size = std::fs::metadata(&path).ok()?.len();
-    let text = if size <= FILE_BYTES_MAX { std::fs::read_to_string(&path).ok() } else { None };
+    let size = RealDisk.stat(&path).ok()?.len;
+    let text = if size <= FILE_BYTES_MAX { crate::disk::read_text(&path).ok() } else { None };
     let memory = text.and_then(|text| Memory::read(&text, &identity(engine), engine.steady_ms));
     if memory.is_none() {
         log!(Notice, "{} is not of this server: its sentinels are not asked", path.display());
@@ -261,7 +263,7 @@ impl Server {
         let (writing, failed) = (watchers.writing.clone(), watchers.writing.clone());
         let work = move |_: &worker::Teller| {
             if is_forgotten {
-                let _ = std::fs::remove_file(&path);
+                let _ = RealDisk.remove(&path);
             } else if let Err(error) = super::files::replace(&path, text.as_bytes()) {
                 log!(Warning, "The sentinels are not remembered for the next start: {}: {error}", path.display());
             }

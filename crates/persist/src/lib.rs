@@ -4,12 +4,16 @@
 //! - [`writer`] turns values into bytes for a [`writer::Sink`], in the oldest encodings that can carry them.
 //! - [`payload`] is the form of one value that `DUMP` gives and `RESTORE` takes.
 //! - [`check`] reads a whole file and reports what is in it and what is wrong with it.
+//! - [`disk`] is the interface to the file system. The binary and the simulator implement it.
 #![no_std]
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 extern crate alloc;
+// For the errors and paths of `disk`.
+extern crate std;
 
 pub mod check;
+pub mod disk;
 pub mod error;
 pub mod format;
 pub mod fuzz;
@@ -22,11 +26,10 @@ mod value;
 pub mod visitor;
 pub mod writer;
 
+pub use disk::Disk;
 pub use error::{RdbError, SinkError, SourceError};
 pub use source::Source;
 pub use writer::Sink;
 
-#[cfg(test)]
-extern crate std;
 #[cfg(test)]
 mod tests;

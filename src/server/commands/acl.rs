@@ -1,11 +1,13 @@
 //! ACL GENPASS, LOAD and SAVE: random bytes, and the ACL file.
 
+use crate::disk::RealDisk;
 use crate::server::fill_random;
 use crate::server::log::log;
 use engine::acl::Users;
 use engine::acl::file::{self, FileErrors};
 use engine::engine::Engine;
 use engine::error::{Error, Result};
+use persist::Disk;
 use resp::Args;
 use std::path::Path;
 use std::{fmt, io};
@@ -57,7 +59,7 @@ impl fmt::Display for AclFileError {
 /// The file cannot be read, or some of its lines cannot be taken.
 pub fn read(e: &Engine) -> std::result::Result<Users, AclFileError> {
     let name = e.config.aclfile.get();
-    let text = std::fs::read(name).map_err(|error| AclFileError::Unreadable(name.into(), error))?;
+    let text = RealDisk.read(name.as_ref()).map_err(|error| AclFileError::Unreadable(name.into(), error))?;
     file::parse(name, &text, e.config.plain_default_user(), e.config.terms()).map_err(AclFileError::Lines)
 }
 

@@ -1,11 +1,13 @@
 //! CONFIG GET, SET, REWRITE, RESETSTAT.
 
+use crate::disk::RealDisk;
 use crate::server::log::{self, log};
 use crate::server::outside::Outside;
 use base::glob::glob_matches;
 use engine::config::{self, OPTIONS, OptionSpec};
 use engine::engine::{Engine, Order};
 use engine::error::{self, Error, Result};
+use persist::Disk;
 use resp::Args;
 use std::collections::BTreeMap;
 
@@ -184,7 +186,7 @@ pub fn rewrite_file(o: &Outside, e: &Engine) -> Result {
         )));
     }
     let failed = |error: std::io::Error| Error::new(format!("ERR Rewriting config file: {error}"));
-    let old = match std::fs::read(&path) {
+    let old = match RealDisk.read(path.as_ref()) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
         Err(error) => return Err(failed(error)),

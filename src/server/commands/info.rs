@@ -131,7 +131,7 @@ fn tls(o: &mut Outside, e: &mut Engine, text: &mut String) {
 
 /// The system's name, its release and the machine's kind, as `uname` prints them.
 fn operating_system() -> String {
-    let of = |file: &str| std::fs::read_to_string(format!("/proc/sys/kernel/{file}")).unwrap_or_default();
+    let of = |file: &str| crate::disk::read_text(format!("/proc/sys/kernel/{file}")).unwrap_or_default();
     format!("{} {} {}", of("ostype").trim(), of("osrelease").trim(), std::env::consts::ARCH)
 }
 
@@ -174,7 +174,7 @@ fn human(bytes: u64) -> String {
 
 /// Resident memory of this process, bytes.
 pub fn resident_bytes() -> u64 {
-    let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
+    let statm = crate::disk::read_text("/proc/self/statm").unwrap_or_default();
     statm
         .split(' ')
         .nth(1)
@@ -183,7 +183,7 @@ pub fn resident_bytes() -> u64 {
 }
 
 fn total_memory() -> u64 {
-    let text = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    let text = crate::disk::read_text("/proc/meminfo").unwrap_or_default();
     let line = text.lines().find_map(|l| l.strip_prefix("MemTotal:"));
     line.and_then(|l| l.trim().trim_end_matches(" kB").parse::<u64>().ok()).map_or(0, |kb| kb * 1024)
 }
@@ -459,7 +459,7 @@ fn replication(o: &mut Outside, e: &mut Engine, text: &mut String) {
 
 /// Seconds that a process or thread has spent: in user space and in the kernel, and what its ended children have spent in each.
 fn cpu_seconds(stat_file: &str) -> [f64; 4] {
-    let stat = std::fs::read_to_string(stat_file).unwrap_or_default();
+    let stat = crate::disk::read_text(stat_file).unwrap_or_default();
     // The fields after the command's name, which may hold spaces; the times are in hundredths of a second, as the kernel
     // fixes them for user space.
     let mut fields = stat.rsplit(") ").next().unwrap_or("").split(' ').skip(11);

@@ -1,9 +1,11 @@
 //! What a sentinel needs before it starts: a configuration file that it may write, and sense in its lines.
 
 use super::{Driver, now};
+use crate::disk::RealDisk;
 use crate::server::{files, fill_random};
 use ::sentinel::{LogLevel, Sentinel, Setup};
 use engine::config::{Config, values};
+use persist::Disk;
 use std::path::Path;
 
 /// Reads the `sentinel` lines of the file that the settings came from.
@@ -17,10 +19,9 @@ pub fn read(config: &Config) -> Result<Box<Driver>, String> {
             .into());
     };
     let shown = file.display();
-    let text = std::fs::read_to_string(file).map_err(|e| format!("Can't read the config file {shown}: {e}"))?;
-    std::fs::OpenOptions::new()
-        .append(true)
-        .open(file)
+    let text = crate::disk::read_text(file).map_err(|e| format!("Can't read the config file {shown}: {e}"))?;
+    RealDisk
+        .open(file, persist::disk::Mode::Write)
         .map_err(|e| format!("Sentinel config file {shown} is not writable: {e}. Sentinel keeps its state there."))?;
     // Without it there are no votes, so whether it can be saved is tried, and not concluded from permissions.
     files::replace(file, text.as_bytes()).map_err(|e| {

@@ -1,0 +1,148 @@
+//! The real file system: the only place where the server uses `std::fs` (`tests/tidy.rs` checks that).
+//!
+//! [`RealDisk`] implements [`persist::Disk`]. The free functions cover what has no bearing on durability and so needs no simulation:
+//! permissions, the log file, the pid file and the kernel's files under `/proc`.
+
+use persist::disk::{Disk, File, Handle, Mode, Stat, found};
+use rustix::fs::{FallocateFlags, FlockOperation};
+use std::ffi::OsString;
+use std::fs::{self, OpenOptions, Permissions};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
+use std::path::Path;
+use std::sync::Arc;
+
+pub use std::fs::{canonicalize, read_to_string as read_text, write as write_unsynced};
+
+/// The operating system's file system.
+#[derive(Clone, Copy, Debug)]
+pub struct RealDisk;
+
+#[derive(Debug)]
+struct RealFile(fs::File);
+
+fn stat(metadata: &fs::Metadata) -> io::Result<Stat> {
+    let identity = (metadata.dev(), metadata.ino());
+    Ok(Stat { len: metadata.len(), is_file: metadata.is_file(), modified: metadata.modified()?, identity })
+}
+
+impl File for RealFile {
+    fn read_at(&self, buffer: &mut [u8], at: u64) -> io::Result<usize> {
+        loop {
+            match self.0.read_at(buffer, at) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                // A configuration may come from a pipe, which can only be read in order.
+                Err(error) if error.kind() == io::ErrorKind::NotSeekable => return (&self.0).read(buffer),
+                result => return result,
+            }
+        }
+    }
+
+    fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<()> {
+        self.0.write_all_at(bytes, at)
+    }
+
+    fn truncate(&self, len: u64) -> io::Result<()> {
+        self.0.set_len(len)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.0.sync_data()
+    }
+
+    fn discard(&self, len: u64) -> io::Result<()> {
+        Ok(rustix::fs::fallocate(&self.0, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, 0, len)?)
+    }
+
+    fn stat(&self) -> io::Result<Stat> {
+        stat(&self.0.metadata()?)
+    }
+
+    fn space(&self) -> io::Result<u64> {
+        let disk = rustix::fs::fstatvfs(&self.0)?;
+        Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+}
+
+impl Disk for RealDisk {
+    fn open(&self, path: &Path, mode: Mode) -> io::Result<Handle> {
+        // Unlinking first keeps us from writing through somebody else's link.
+        let create = |permissions| {
+            found(fs::remove_file(path))?;
+            OpenOptions::new().read(true).write(true).create_new(true).mode(permissions).open(path)
+        };
+        let file = match mode {
+            Mode::Read => fs::File::open(path),
+            Mode::Write => OpenOptions::new().read(true).write(true).open(path),
+            Mode::Create => create(0o644),
+            Mode::CreatePrivate => create(0o600),
+        };
+        Ok(Arc::new(RealFile(file?)))
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Handle> {
+        let file = OpenOptions::new().append(true).create(true).mode(0o644).open(path)?;
+        rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive)?;
+        Ok(Arc::new(RealFile(file)))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::rename(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        fs::remove_file(path)
+    }
+
+    fn create_dir(&self, path: &Path) -> io::Result<()> {
+        if path.is_dir() { Ok(()) } else { fs::create_dir(path) }
+    }
+
+    fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        match fs::File::open(path)?.sync_all() {
+            // Some file systems cannot sync a directory.
+            Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => Ok(()),
+            result => result,
+        }
+    }
+
+    fn list(&self, path: &Path) -> io::Result<Vec<OsString>> {
+        fs::read_dir(path)?.map(|entry| Ok(entry?.file_name())).collect()
+    }
+
+    fn stat(&self, path: &Path) -> io::Result<Stat> {
+        stat(&fs::metadata(path)?)
+    }
+}
+
+/// Appends to a text file, creating it if necessary, without syncing.
+pub fn append_unsynced(path: impl AsRef<Path>, text: &str) -> io::Result<()> {
+    OpenOptions::new().create(true).append(true).open(path)?.write_all(text.as_bytes())
+}
+
+/// Gives `new` the owner and permissions of the file it replaces, or the default permissions if there is none.
+///
+/// # Errors
+/// If the file system refuses either. The other one is still applied.
+pub fn inherit_rights(new: &Path, replaced: &Path) -> io::Result<()> {
+    let file = OpenOptions::new().read(true).custom_flags(rustix::fs::OFlags::NOFOLLOW.bits() as i32).open(new)?;
+    let Ok(old) = fs::metadata(replaced) else { return file.set_permissions(Permissions::from_mode(0o666 & !umask())) };
+    let own = file.metadata()?;
+    let is_ours = (own.uid(), own.gid()) == (old.uid(), old.gid());
+    let owned = if is_ours { Ok(()) } else { fchown(&file, Some(old.uid()), Some(old.gid())) };
+    file.set_permissions(old.permissions()).and(owned)
+}
+
+/// Removes a file that this process wrote. A device that was named in its place, such as `/dev/null`, stays.
+pub fn remove_written(path: &Path) {
+    if fs::symlink_metadata(path).is_ok_and(|found| found.is_file() || found.is_symlink()) {
+        let _ = fs::remove_file(path);
+    }
+}
+
+/// The process's umask. It comes from `/proc` because the system call would change it for a moment.
+pub fn umask() -> u32 {
+    let status = read_text("/proc/self/status").unwrap_or_default();
+    let umask = status.lines().find_map(|line| line.strip_prefix("Umask:"));
+    umask.and_then(|text| u32::from_str_radix(text.trim(), 8).ok()).unwrap_or(0o077)
+}
