@@ -23,6 +23,7 @@ extern crate alloc;
 mod api;
 mod brake;
 mod doubt;
+mod durability;
 mod failover;
 pub mod fuzz;
 pub mod fuzz_node;
@@ -45,6 +46,7 @@ mod settings;
 mod timeline;
 
 pub use api::{Action, Event, Level, ReplicaId, Signal, TransferError};
+pub use durability::AofReader;
 pub use failover::{FailoverError, FailoverRequest, Stage, StopAdvice, StopPlan};
 pub use handshake::{Capabilities, Handshake, HandshakeError, Identity, Step};
 pub use history::{Decision, History, OFFSET_MAX, Refusal, ReplicationId};

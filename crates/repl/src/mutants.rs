@@ -72,17 +72,49 @@ pub enum Mutant {
     NoSignsOfLife,
     /// What comes from an attempt that was given up counts.
     OldAttemptCounts,
+    /// The append-only file counts as synced without a sync.
+    AofNoSync,
+    /// The directory is not synced after the manifest changes.
+    AofNoDirectorySync,
+    /// A new manifest replaces the old one before it is synced.
+    AofManifestUnsynced,
+    /// The manifest lists a file before its name is durable.
+    AofListsUnsyncedName,
+    /// The manifest lists a base before it is synced.
+    AofBaseUnsynced,
+    /// A new incremental file starts before the previous one is synced.
+    AofRotateUnsynced,
+    /// What a restart read from the page cache counts as synced.
+    AofRecoveredUnsynced,
+    /// An incremental file is listed after files that it does not continue.
+    AofListsAfterGap,
+    /// Under `always` a reply leaves before its sync.
+    AofReplyBeforeSync,
+    /// Replies that waited for a failed sync are sent.
+    AofFailureAcknowledges,
+    /// A failed sync is retried on the same file.
+    AofRetriesSync,
+    /// Under `everysec` writers never wait for a slow disk.
+    AofNoBackPressure,
+    /// Replicas get bytes that are not in the append-only file yet.
+    AofFeedsBeforeWrite,
+    /// Commands after the last mark leave the position as it was.
+    AofUnmarkedKeepsPosition,
+    /// A transaction without its end is replayed.
+    AofHalfTransaction,
+    /// A replica's new incremental file does not select the stream's database.
+    AofForgetsDatabase,
 }
 
 /// Whether this rule is broken now.
 #[cfg(not(feature = "mutants"))]
 #[inline(always)]
-pub(crate) const fn breaks(_rule: Mutant) -> bool {
+pub const fn breaks(_rule: Mutant) -> bool {
     false
 }
 
 #[cfg(feature = "mutants")]
-pub(crate) use chosen::breaks;
+pub use chosen::breaks;
 #[cfg(feature = "mutants")]
 pub use chosen::with;
 
@@ -99,7 +131,7 @@ mod chosen {
 
     /// Whether this rule is broken now.
     #[inline]
-    pub(crate) fn breaks(rule: Mutant) -> bool {
+    pub fn breaks(rule: Mutant) -> bool {
         CHOSEN.get() == Some(rule)
     }
 

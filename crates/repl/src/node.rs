@@ -19,6 +19,7 @@
 
 use crate::api::{Action, Event, Level};
 use crate::doubt::Doubt;
+use crate::durability::AofReader;
 use crate::failover::{Failover, Stage, Stop};
 use crate::history::{History, OFFSET_MAX, ReplicationId};
 use crate::ids::Ids;
@@ -60,6 +61,12 @@ pub struct Node {
     /// When the heartbeats were last looked at, and how many seconds were counted.
     pub(crate) second_ms: i64,
     pub(crate) seconds: i64,
+    /// The append-only file as a reader, and how often the log had restarted when it last reported.
+    pub(crate) aof: Option<(AofReader, u64)>,
+    /// How often a change of the data stayed out of the log.
+    pub(crate) unlogged_changes: u64,
+    /// Another server may know this history.
+    pub(crate) is_shared: bool,
     pub(crate) actions: VecDeque<Action>,
 }
 
@@ -85,6 +92,9 @@ impl Node {
             doubt: None,
             second_ms: 0,
             seconds: 0,
+            aof: None,
+            unlogged_changes: 0,
+            is_shared: false,
             actions: VecDeque::new(),
         }
     }
@@ -182,13 +192,20 @@ impl Node {
     /// The data of the start was loaded from a file that says what it is: those who followed us, or whom we followed, can go on from there.
     /// An offset beyond [`OFFSET_MAX`] is not believed.
     pub fn restore(&mut self, id: ReplicationId, offset: u64) {
+        self.restore_with_backlog(id, offset, &[]);
+    }
+
+    /// Restores a position as [`Node::restore`] does, and puts `backlog`, the last bytes of the stream before it, into the log.
+    pub fn restore_with_backlog(&mut self, id: ReplicationId, offset: u64, backlog: &[u8]) {
         assert!(!self.serves, "only the data of the start comes from a file");
         if offset > OFFSET_MAX {
             return self.warn(format!(
                 "The data file names the replication offset {offset}, and no stream goes beyond {OFFSET_MAX}: the data is loaded, and nobody continues from it"
             ));
         }
-        self.lineage.restore(id, offset);
+        self.lineage.restore(id, offset - backlog.len() as u64);
+        self.lineage.receive(backlog, false);
+        self.is_shared = true;
         if let Some(link) = &mut self.link {
             link.from_start = true;
             self.lineage.follow();

@@ -124,7 +124,7 @@ impl Node {
         self.can_serve_replicas()?;
         let name = self.replicas.name(client);
         self.notice(format!("Replica {name} asks for synchronization"));
-        match self.lineage.decide(id, offset) {
+        match self.decide(id, offset) {
             Decision::Continue { position } => {
                 let history = self.history().id;
                 let psync2 = self.replicas.contacts[&client].capabilities.psync2;
@@ -132,7 +132,9 @@ impl Node {
                     "Partial resynchronization request from {name} accepted. Sending {} bytes of backlog starting from offset {offset}.",
                     self.offset() - position
                 ));
-                let replica = Progress::streaming(position, now_ms, self.settings.tcp_merges);
+                let mut replica = Progress::streaming(position, now_ms, self.settings.tcp_merges);
+                replica.count_lag_from(self.log().first());
+                self.is_shared = true;
                 self.replicas.table.insert(client, replica);
                 self.ease_doubt(now_ms);
                 self.check();
@@ -212,6 +214,7 @@ impl Node {
     fn attach_for_everything(&mut self, now_ms: i64, client: ReplicaId, old_sync: bool) {
         let new = self.ids.fresh();
         self.lineage.begin_recording(new);
+        self.is_shared = true;
         let name = self.replicas.name(client);
         self.notice(format!("Full resync requested by replica {name}"));
         let replica = Progress::waiting(old_sync, self.offset(), now_ms, self.settings.tcp_merges);
@@ -336,7 +339,8 @@ impl Node {
                 self.actions.push_back(Action::CutOff(*id));
             }
         }
-        self.replicas.pace.lets_go(now_ns, end)
+        let released = self.released();
+        self.replicas.pace.lets_go(now_ns, released)
     }
 
     /// How far replicas may be behind.
@@ -375,23 +379,26 @@ impl Node {
     /// The replica after `last` that is to be sent something.
     pub fn next_due(&self, last: Option<ReplicaId>, lets_go: bool) -> Option<ReplicaId> {
         use core::ops::Bound::{Excluded, Unbounded};
-        let end = self.offset();
+        let end = self.released();
         let rest = self.replicas.table.range((last.map_or(Unbounded, Excluded), Unbounded));
         rest.into_iter().find(|(_, replica)| replica.is_due(end, lets_go)).map(|(id, _)| *id)
     }
 
     /// Puts what a replica is sent next into `buf`, until that has `bytes_max` or a little more.
     pub fn feed(&mut self, id: ReplicaId, lets_go: bool, bytes_max: usize, buf: &mut Vec<u8>) -> Feed {
-        let (log, end) = (self.lineage.log(), self.lineage.offset());
+        let (log, end) = (self.lineage.log(), self.released());
         let Some(replica) = self.replicas.table.get_mut(&id) else { return Feed::Nothing };
         if replica.cursor() < log.held() {
-            let len = (log.held() - replica.cursor()).min(bytes_max.saturating_sub(buf.len()) as u64) as usize;
+            let len =
+                log.held().min(end).saturating_sub(replica.cursor()).min(bytes_max.saturating_sub(buf.len()) as u64)
+                    as usize;
             if len > 0 {
                 return Feed::Stored { position: replica.cursor(), len };
             }
         } else {
             while buf.len() < bytes_max {
                 let bytes = log.read(replica.cursor());
+                let bytes = &bytes[..end.saturating_sub(replica.cursor()).min(bytes.len() as u64) as usize];
                 if bytes.is_empty() {
                     break;
                 }
@@ -419,13 +426,14 @@ impl Node {
         if self.log().len() <= window {
             return None;
         }
-        self.lineage.trim(self.replicas.table.values().map(Progress::needs).chain([Needs::Last(window)]));
+        let others = [Needs::Last(window), self.aof_needs()];
+        self.lineage.trim(self.replicas.table.values().map(Progress::needs).chain(others));
         Some(window)
     }
 
     /// What lies before `position` of the log is on the disk and leaves the memory.
     pub fn stored(&mut self, position: u64) {
-        self.lineage.stored(position);
+        self.lineage.stored(self.aof_reader().unwritten.map_or(position, |unwritten| unwritten.min(position)));
     }
 
     /// Once a second: heartbeats, time-outs, whether the stream is still to be recorded.
@@ -457,7 +465,7 @@ impl Node {
     }
 
     fn free_backlog_if_unused(&mut self, now_ms: i64) {
-        if !self.replicas.is_empty() || !self.lineage.is_recording() {
+        if !self.replicas.is_empty() || self.aof.is_some() || !self.lineage.is_recording() {
             self.replicas.none_since_ms = None;
             return;
         }

@@ -57,6 +57,10 @@ pub struct Progress {
     /// The offset up to which it has said to have everything; nothing until it has said so.
     acknowledged: Option<u64>,
     acknowledged_ms: i64,
+    /// The offset up to which it has synced its append-only file.
+    fsynced: Option<u64>,
+    /// What it lacks before this offset comes from the append-only file, which costs no memory, so output limits ignore it.
+    lag_from: u64,
     /// When it last said anything.
     heard_ms: i64,
     /// How old the oldest write was that it lacked when it last acknowledged, milliseconds.
@@ -76,6 +80,8 @@ impl Progress {
             tcp_merges,
             acknowledged,
             acknowledged_ms: now_ms,
+            fsynced: None,
+            lag_from: 0,
             heard_ms: now_ms,
             lag_ms: 0,
             over_soft_limit_since_ms: None,
@@ -113,6 +119,19 @@ impl Progress {
     /// reading it, and has nothing then, not even what lies before the stream.
     pub fn has_all(&self, offset: u64) -> bool {
         self.is_online() && self.acknowledged.is_some_and(|acknowledged| acknowledged >= offset)
+    }
+
+    /// The offset up to which it has synced its append-only file, if it keeps one.
+    pub fn fsynced(&self) -> Option<u64> {
+        self.fsynced.filter(|_| self.is_online())
+    }
+
+    pub(crate) fn acknowledge_fsync(&mut self, offset: u64) {
+        self.fsynced = Some(offset);
+    }
+
+    pub(crate) fn count_lag_from(&mut self, offset: u64) {
+        self.lag_from = offset;
     }
 
     /// When it last said so.
@@ -243,7 +262,7 @@ impl Progress {
         if self.moved.0 != self.cursor || self.is_transferring() {
             self.moved = (self.cursor, now_ms);
         }
-        let lag = (end - self.cursor) as i64;
+        let lag = end.saturating_sub(self.cursor.max(self.lag_from)) as i64;
         if limit.soft_bytes == 0 || lag < limit.soft_bytes {
             self.over_soft_limit_since_ms = None;
         } else {
@@ -263,7 +282,7 @@ impl Progress {
             0 => 0,
             half => (used - allowed / 2).clamp(0, half).saturating_mul(100) / half,
         };
-        let lag = part((end - self.cursor) as i64, limit.hard_bytes);
+        let lag = part(end.saturating_sub(self.cursor.max(self.lag_from)) as i64, limit.hard_bytes);
         self.over_soft_limit_since_ms.map_or(lag, |since| lag.max(part(now_ms - since, limit.soft_ms)))
     }
 }

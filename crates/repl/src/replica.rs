@@ -31,7 +31,12 @@ impl Node {
     /// the link is made when it does.
     pub fn follow(&mut self, now_ms: i64, host: String, port: u16) {
         self.leave_link(now_ms);
+        let is_private = !core::mem::replace(&mut self.is_shared, true) && self.lineage.is_recording();
         self.lineage.follow();
+        if is_private {
+            // Only the append-only file has read this history, so no primary can continue it.
+            self.lineage.lose_data();
+        }
         // Sentinels ask for how long the data has been without a primary: a new one that never answers does not change that.
         let down_since_ms = self.link.as_ref().and_then(Link::down_since_ms);
         self.link = Some(Link::new((host, port), down_since_ms));
@@ -73,6 +78,7 @@ impl Node {
     /// The role was given up within a transaction: its first changes are in the data and will be in no log. A server that is a primary again
     /// begins another history, so that nobody continues without them.
     pub fn data_differs(&mut self, now_ms: i64) {
+        self.unlogged_changes += 1;
         if self.is_linked() {
             // The link was made while the transaction still ran.
             self.stream_broken(now_ms, "a transaction of this server has changed its data since");

@@ -1,0 +1,135 @@
+//! The append-only file as a reader of the log.
+//!
+//! ```text
+//!   archived          first             released   unwritten      end
+//!      │ in AOF files   │ in the log        │          │            │
+//!      └────────────────┴───────────────────┴──────────┴────────────┘
+//!       a partial resync may start anywhere │ replicas get none of this yet
+//! ```
+//! While the reader is registered a primary records its changes even without replicas.
+
+use crate::api::ReplicaId;
+use crate::history::Decision;
+use crate::log::Needs;
+use crate::node::Node;
+
+/// What the append-only file needs from the log and adds to it. All fields are replication offsets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AofReader {
+    /// The log keeps everything from here on in memory. `None` while no file is being written.
+    pub unwritten: Option<u64>,
+    /// Replicas get nothing from here on. `None` does not hold them back.
+    pub released: Option<u64>,
+    /// The files hold the stream from here to at least the start of the log.
+    pub archived: Option<u64>,
+}
+
+impl Node {
+    /// Registers, updates or removes the reader.
+    pub fn set_aof_reader(&mut self, reader: Option<AofReader>) {
+        if reader.is_some() && !self.is_replica() && !self.lineage.is_recording() {
+            let new = self.ids.fresh();
+            self.lineage.begin_recording(new);
+        }
+        self.aof = reader.map(|reader| (reader, self.log().restarts()));
+    }
+
+    /// The reader's offsets, which mean nothing once the log has restarted.
+    pub(crate) fn aof_reader(&self) -> AofReader {
+        self.aof.filter(|(_, restarts)| *restarts == self.log().restarts()).unwrap_or_default().0
+    }
+
+    pub(crate) fn aof_needs(&self) -> Needs {
+        self.aof_reader().unwritten.map_or(Needs::Nothing, Needs::From)
+    }
+
+    /// The end of the part of the log that replicas may get.
+    pub(crate) fn released(&self) -> u64 {
+        self.aof_reader().released.unwrap_or(self.offset())
+    }
+
+    /// Answers `PSYNC id offset` from the log and the files.
+    pub(crate) fn decide(&self, id: &[u8], offset: i64) -> Decision {
+        match self.aof_reader().archived.filter(|first| *first < self.log().first() && self.lineage.has_backlog()) {
+            Some(first) => self.history().decide(id, offset, Some((first, self.offset()))),
+            None => self.lineage.decide(id, offset),
+        }
+    }
+
+    /// Counts the times the data changed in a way that the log does not show, as in a full sync. A copy of the log is useless beyond a gap.
+    pub fn gaps(&self) -> u64 {
+        self.log().restarts() + self.unlogged_changes
+    }
+
+    /// Whether another server may know this history: this one has had a replica or a primary, or has loaded a position.
+    pub fn is_shared(&self) -> bool {
+        self.is_shared
+    }
+
+    /// A replica reports that its append-only file is synced up to `offset` (`REPLCONF ACK … FACK offset`).
+    pub fn acknowledge_fsync(&mut self, replica: ReplicaId, offset: u64) {
+        let end = self.offset();
+        if let Some(replica) = self.replicas.table.get_mut(&replica) {
+            replica.acknowledge_fsync(offset.min(end));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Event, Feed, PsyncAnswer, ReplicationId, Settings};
+    use alloc::{vec, vec::Vec};
+
+    const OLD: &[u8] = &[b'1'; 40];
+    const REPLICA: ReplicaId = ReplicaId { number: 1, slot: 0 };
+
+    fn restarted(offset: u64, backlog: &[u8]) -> Node {
+        let mut node = Node::new([7; 20], Settings::default());
+        node.restore_with_backlog(ReplicationId::parse(OLD).unwrap(), offset, backlog);
+        node.begin_to_serve(0, false);
+        node
+    }
+
+    fn sent(node: &mut Node) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        node.feed(REPLICA, true, 1000, &mut bytes);
+        bytes
+    }
+
+    #[test]
+    fn a_replica_gets_the_recovered_backlog_and_then_only_what_is_released() {
+        let mut node = restarted(100, b"abc");
+        assert!(matches!(node.psync(0, REPLICA, "::1", OLD, 99), Ok(PsyncAnswer::Continue(_))));
+        node.record(b"defg");
+        node.set_aof_reader(Some(AofReader { released: Some(101), ..AofReader::default() }));
+        assert_eq!(sent(&mut node), b"bcd");
+        assert_eq!(node.next_due(None, true), None);
+        node.set_aof_reader(None);
+        assert_eq!(sent(&mut node), b"efg");
+    }
+
+    #[test]
+    fn a_replica_that_is_served_from_files_is_not_cut_off_for_their_size() {
+        let mut node = restarted(1 << 40, b"");
+        node.set_aof_reader(Some(AofReader { archived: Some(10), ..AofReader::default() }));
+        assert!(matches!(node.decide(OLD, 10), Decision::FullResync(_)));
+        assert!(matches!(node.psync(0, REPLICA, "::1", OLD, 11), Ok(PsyncAnswer::Continue(_))));
+        node.begin_feeding(0, 0);
+        assert!(!node.actions.contains(&crate::Action::CutOff(REPLICA)));
+        assert_eq!(node.feed(REPLICA, true, 50, &mut Vec::new()), Feed::Stored { position: 10, len: 50 });
+    }
+
+    #[test]
+    fn unwritten_bytes_stay_in_memory_without_any_replica() {
+        let mut node = Node::new([7; 20], Settings { backlog_ttl_ms: 1, ..Settings::default() });
+        node.set_aof_reader(Some(AofReader { unwritten: Some(0), ..AofReader::default() }));
+        node.record(&vec![0; 3 << 20]);
+        node.trim();
+        node.stored(1 << 20);
+        (1..5).for_each(|second| node.handle(second * 1000, Event::Tick));
+        assert_eq!((node.log().held(), node.lineage().is_recording()), (0, true));
+        node.follow(5000, "primary".into(), 6379);
+        assert_eq!(node.lineage().position(), None, "no other server knows this history");
+    }
+}
