@@ -1,0 +1,187 @@
+//! Everything that goes into [`Aof`](crate::Aof) and comes out of it.
+
+use crate::error::AofError;
+use crate::record::Position;
+use crate::tail::Tail;
+use persist::disk::Handle;
+use std::path::PathBuf;
+
+/// When the file is synced: `appendfsync`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Fsync {
+    /// Before a write is acknowledged.
+    Always,
+    /// Once a second.
+    #[default]
+    EverySec,
+    /// Only when a file is closed.
+    No,
+}
+
+/// The options that can change at run time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Settings {
+    /// `appendonly`.
+    pub enabled: bool,
+    /// `appendfsync`.
+    pub fsync: Fsync,
+    /// `no-appendfsync-on-rewrite`.
+    pub no_fsync_on_rewrite: bool,
+    /// `aof-timestamp-enabled`.
+    pub timestamps: bool,
+    /// `aof-use-rdb-preamble`.
+    pub rdb_base: bool,
+    /// `auto-aof-rewrite-percentage`; 0 disables automatic rewrites.
+    pub rewrite_percent: u64,
+    /// `auto-aof-rewrite-min-size`, bytes.
+    pub rewrite_min_bytes: u64,
+    /// `aof-disable-auto-gc`.
+    pub keeps_history: bool,
+    /// How many bytes of the stream stay in files for partial resyncs; 0 without `repl-backlog-disk`.
+    pub archive_bytes: u64,
+}
+
+/// The state of the server at a call.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Context {
+    /// The steady clock, milliseconds.
+    pub now_ms: i64,
+    /// The time of day, Unix seconds.
+    pub unix_s: i64,
+    /// On a replica, the database that the stream has selected at the end of the log.
+    pub stream_db: Option<usize>,
+    /// The data is loaded, and no script or transaction is in the middle of a change.
+    pub can_snapshot: bool,
+    /// A background save is running.
+    pub is_saving: bool,
+}
+
+/// Names all changes up to some moment. Unlike an offset it also counts local writes and never goes back.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Ticket(pub(crate) u64);
+
+/// What to do with a reply that depends on a [`Ticket`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// Send it.
+    Send,
+    /// Keep it until a sync completes.
+    Wait,
+    /// The changes may never reach the disk: send an error instead.
+    Refuse,
+}
+
+/// What the driver must do, in order, before another command runs.
+#[derive(Debug)]
+pub enum Action {
+    /// Pass the job to [`Directory::run`](crate::Directory::run), and the outcome to [`Aof::job_done`](crate::Aof::job_done).
+    Run(Job),
+    /// Take a snapshot for a new base. A primary's stream must select its database again before the next command.
+    Snapshot {
+        /// The position for the RDB header.
+        position: Option<Position>,
+        /// Whether the base is RDB data, or commands.
+        rdb: bool,
+    },
+    /// Write the snapshot into the file, sync it, and report to [`Aof::base_written`](crate::Aof::base_written).
+    WriteBase {
+        /// The number to report.
+        rewrite: u64,
+        /// An empty file.
+        file: Handle,
+    },
+    /// Drop the snapshot, or stop writing it.
+    CancelBase,
+    /// Drop these handles off the event loop: the last close of a large unlinked file is slow.
+    Close(Vec<Handle>),
+    /// Write a line to the log.
+    Log(repl::Level, String),
+}
+
+/// Disk work that may block. One job runs at a time.
+#[derive(Debug)]
+pub struct Job(pub(crate) Work);
+
+impl Job {
+    /// Whether it is a plain sync of the incremental file.
+    pub fn is_sync(&self) -> bool {
+        matches!(self.0, Work::Sync)
+    }
+}
+
+#[derive(Debug)]
+pub(crate) enum Work {
+    Sync,
+    /// Check that the files are still in the directory.
+    Verify,
+    /// Create the files of a rewrite.
+    Prepare {
+        increment: Increment,
+        rdb: bool,
+        position: Option<Position>,
+    },
+    /// Make the new base current, then remove the history that is not kept.
+    Install(Keep),
+    /// Remove the files of an abandoned rewrite and the history that is not kept.
+    Tidy(Keep),
+    /// Remove the files of an abandoned rewrite and unlock the directory.
+    Release,
+}
+
+/// What follows a new base.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Increment {
+    /// Nothing: `appendonly` is off.
+    None,
+    /// A file that also continues the old files, so the manifest lists it at once.
+    Continuing,
+    /// A file that does not continue the old files, so the manifest lists it only together with the new base.
+    AfterGap { was_off: bool },
+}
+
+/// The history files that stay.
+#[derive(Debug)]
+pub(crate) enum Keep {
+    All,
+    Only(Vec<PathBuf>),
+}
+
+/// How a [`Job`] ended.
+#[derive(Debug)]
+pub struct Outcome {
+    pub(crate) result: Result<Done, AofError>,
+    /// Files that the job unlinked.
+    pub(crate) removed: Vec<Handle>,
+}
+
+impl Outcome {
+    /// The outcome of a job whose thread could not start, or panicked.
+    pub fn lost() -> Self {
+        Self { result: Err(AofError::Thread), removed: Vec::new() }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) enum Done {
+    Nothing,
+    Synced,
+    Prepared { base: Handle, tail: Option<Tail> },
+    Installed { base_bytes: u64, cleanup: Result<(), AofError> },
+}
+
+/// Figures for `INFO`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Stats {
+    /// The size of all files after the last rewrite or at startup, bytes.
+    pub base_bytes: u64,
+    /// Rewrites started.
+    pub rewrites: u64,
+    /// Rewrites that failed since the last one that succeeded.
+    pub failed_rewrites: u32,
+    /// The duration of the last rewrite, milliseconds.
+    pub last_rewrite_ms: Option<i64>,
+    /// Completed syncs.
+    pub fsyncs: u64,
+    /// How often writers had to wait under `everysec` because the disk was two seconds behind.
+    pub delayed_fsyncs: u64,
+}

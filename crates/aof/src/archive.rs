@@ -1,0 +1,128 @@
+//! Finds the replication stream in the incremental files: for the backlog after a restart, and for `repl-backlog-disk`.
+//!
+//! ```text
+//!   stream   │ 9120 …                  271,500 │ 271,500 …        533,010 │
+//!   file     │ commands #POS #TS commands #POS │ commands #POS …     #POS │
+//!            └──────────── stretch ────────────┴──────── stretch ─────────┘
+//! ```
+//! The index has one entry for about 256 KiB of file. Reading a stretch keeps the bytes that its marks cover and drops the rest.
+
+use crate::record::{self, Checksum, MARK_END_BYTES, Record};
+use persist::disk::{Disk, Handle, Mode};
+use std::collections::VecDeque;
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// A stretch grows until it has this many bytes.
+const STRETCH_BYTES: u64 = 256 << 10;
+
+#[derive(Debug)]
+pub(crate) struct Stretch {
+    path: Arc<Path>,
+    bytes: Range<u64>,
+    offsets: Range<u64>,
+}
+
+impl Stretch {
+    pub(crate) fn read(&self, file: &Handle) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; (self.bytes.end - self.bytes.start) as usize];
+        file.read_exact_at(&mut bytes, self.bytes.start)?;
+        let changed =
+            || format!("{} has changed between bytes {} and {}", self.path.display(), self.bytes.start, self.bytes.end);
+        self.extract(&bytes).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, changed()))
+    }
+
+    fn extract(&self, bytes: &[u8]) -> Option<Vec<u8>> {
+        let (mut stream, mut spans, mut at) = (Vec::with_capacity(bytes.len()), Vec::new(), 0);
+        // Each mark's checksum continues that of the one before.
+        let mut summed: Option<(Checksum, usize)> = None;
+        while let Some((record, len)) = record::parse(&bytes[at..], &mut spans).ok()? {
+            if let Record::Mark(Some((mark, expected))) = record {
+                let end = at + len - MARK_END_BYTES;
+                if let Some((mut checksum, start)) = summed.replace((expected, end)) {
+                    checksum.add(&bytes[start..end]);
+                    (checksum == expected).then_some(())?;
+                }
+                stream.extend_from_slice(&bytes[at.checked_sub(mark.len as usize)?..at]);
+                (stream.len() <= at && self.offsets.start + stream.len() as u64 == mark.offset).then_some(())?;
+            }
+            spans.clear();
+            at += len;
+        }
+        (self.offsets.start + stream.len() as u64 == self.offsets.end).then_some(stream)
+    }
+}
+
+/// An index of one gapless range of the stream.
+#[derive(Debug, Default)]
+pub struct Archive {
+    stretches: VecDeque<Stretch>,
+    /// The first offset and the stream of the stretch that a reader is in the middle of.
+    cache: (u64, Vec<u8>),
+}
+
+impl Archive {
+    /// These `bytes` of a file hold these `offsets` and their mark. After a gap the index starts again.
+    pub(crate) fn add(&mut self, path: &Path, bytes: Range<u64>, offsets: Range<u64>) {
+        if self.stretches.back().is_some_and(|last| last.offsets.end != offsets.start) {
+            self.clear();
+        }
+        match self.stretches.back_mut().filter(|last| last.path.as_os_str() == path.as_os_str()) {
+            Some(last) if bytes.end - last.bytes.start < STRETCH_BYTES => {
+                (last.bytes.end, last.offsets.end) = (bytes.end, offsets.end)
+            }
+            last => {
+                let path = last.map_or_else(|| path.into(), |last| last.path.clone());
+                self.stretches.push_back(Stretch { path, bytes, offsets });
+            }
+        }
+    }
+
+    pub(crate) fn clear(&mut self) {
+        *self = Self::default();
+    }
+
+    pub(crate) fn stretches(&self) -> impl Iterator<Item = &Stretch> {
+        self.stretches.iter()
+    }
+
+    /// The replication offsets that the files hold.
+    pub fn offsets(&self) -> Option<Range<u64>> {
+        Some(self.stretches.front()?.offsets.start..self.stretches.back()?.offsets.end)
+    }
+
+    /// Forgets the stream before its last `bytes`, except in the file `current`, and returns the files that are still needed.
+    pub(crate) fn trim(&mut self, bytes: u64, current: Option<&Path>) -> Vec<PathBuf> {
+        let first = self.offsets().map_or(0, |offsets| offsets.end.saturating_sub(bytes));
+        while self.stretches.front().is_some_and(|old| old.offsets.end <= first && Some(&*old.path) != current) {
+            self.stretches.pop_front();
+        }
+        let mut paths: Vec<_> =
+            self.stretches.iter().filter(|stretch| !stretch.offsets.is_empty()).map(|stretch| &stretch.path).collect();
+        paths.dedup();
+        paths.into_iter().map(|path| path.to_path_buf()).collect()
+    }
+
+    /// Appends up to `len` bytes of the stream from `offset` on to `out` and returns how many.
+    ///
+    /// # Errors
+    /// If the files no longer hold the offset, or cannot be read.
+    pub fn read(&mut self, disk: &dyn Disk, offset: u64, len: usize, out: &mut Vec<u8>) -> io::Result<usize> {
+        if !(self.cache.0..self.cache.0 + self.cache.1.len() as u64).contains(&offset) {
+            let index = self.stretches.partition_point(|stretch| stretch.offsets.end <= offset);
+            let stretch = self.stretches.get(index).filter(|stretch| stretch.offsets.contains(&offset));
+            let stretch =
+                stretch.ok_or_else(|| io::Error::other(format!("the files no longer hold offset {offset}")))?;
+            self.cache = (stretch.offsets.start, stretch.read(&disk.open(&stretch.path, Mode::Read)?)?);
+        }
+        let rest = &self.cache.1[(offset - self.cache.0) as usize..];
+        let count = rest.len().min(len);
+        out.extend_from_slice(&rest[..count]);
+        if count == rest.len() {
+            self.cache = Default::default();
+        }
+        Ok(count)
+    }
+}

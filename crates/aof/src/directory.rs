@@ -1,0 +1,338 @@
+//! The directory of the append-only file: its lock, its manifest, and the order of syncs and renames that keeps it loadable.
+//!
+//! ```text
+//!   prepare   sync incr.1 ─► create base.2, incr.2 ─► manifest: base.1 incr.1 incr.2
+//!   install   sync base.2, incr.2 ─► manifest: base.2 incr.2, history ─► remove the history ─► manifest: base.2 incr.2
+//! ```
+//! Replacing the manifest is the only commit point. A file is durable before the manifest lists it, and the manifest is durable before
+//! a file that it no longer needs is removed.
+
+use crate::api::{Done, Increment, Job, Keep, Outcome, Work};
+use crate::error::{AofError, Operation};
+use crate::manifest::{Entry, Manifest};
+use crate::record::{Checksum, Position};
+use crate::tail::Tail;
+use persist::disk::{Disk, Handle, Mode, found, parent};
+use repl::mutants::{Mutant, breaks};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Where the files are.
+#[derive(Clone, Debug)]
+pub struct Location {
+    /// The directory: `appenddirname` inside `dir`.
+    pub dir: PathBuf,
+    /// The start of every file name: `appendfilename`.
+    pub stem: String,
+}
+
+impl Location {
+    /// The path of the manifest.
+    pub fn manifest(&self) -> PathBuf {
+        self.dir.join(format!("{}.manifest", self.stem))
+    }
+
+    pub(crate) fn next_manifest(&self) -> PathBuf {
+        self.dir.join(format!("temp-{}.manifest", self.stem))
+    }
+
+    fn lock_file(&self) -> PathBuf {
+        self.dir.join(format!("{}.lock", self.stem))
+    }
+
+    /// Keeps other servers and tools from changing the files until the handle is dropped.
+    ///
+    /// # Errors
+    /// If another process holds the lock, or the directory is not writable.
+    pub fn lock(&self, disk: &dyn Disk) -> Result<Handle, AofError> {
+        let path = self.lock_file();
+        disk.lock(&path).map_err(|error| {
+            if error.kind() == io::ErrorKind::WouldBlock {
+                AofError::Locked(path.clone())
+            } else {
+                Operation::Open.on(&path)(error)
+            }
+        })
+    }
+
+    /// Whether a server with this `appendfilename` could have created a base or incremental file with this name.
+    pub(crate) fn owns(&self, name: &str) -> bool {
+        let parts = name.strip_prefix(&self.stem).and_then(|rest| rest.strip_prefix('.')?.split_once('.'));
+        parts.is_some_and(|(seq, suffix)| {
+            seq.parse::<u64>().is_ok() && ["base.rdb", "base.aof", "incr.aof"].contains(&suffix)
+        })
+    }
+}
+
+/// A file that is open for writing. The manifest may not list it yet.
+#[derive(Clone, Debug)]
+struct OpenFile {
+    entry: Entry,
+    file: Handle,
+}
+
+/// The files of one server. Every method may block.
+#[derive(Debug)]
+pub struct Directory {
+    disk: Arc<dyn Disk>,
+    location: Location,
+    lock: Option<Handle>,
+    manifest: Manifest,
+    /// The base of the rewrite that is under way.
+    base: Option<OpenFile>,
+    /// The incremental file that is being appended to.
+    increment: Option<OpenFile>,
+    removed: Vec<Handle>,
+}
+
+impl Directory {
+    /// A directory that has not been touched yet.
+    pub fn new(disk: Arc<dyn Disk>, location: Location) -> Self {
+        Self {
+            disk,
+            location,
+            lock: None,
+            manifest: Manifest::default(),
+            base: None,
+            increment: None,
+            removed: Vec::new(),
+        }
+    }
+
+    pub(crate) fn disk(&self) -> &dyn Disk {
+        &*self.disk
+    }
+
+    /// Where the files are.
+    pub fn location(&self) -> &Location {
+        &self.location
+    }
+
+    /// The manifest as last read or written. It is empty if there is none.
+    pub fn manifest(&self) -> &Manifest {
+        &self.manifest
+    }
+
+    /// The path of a listed file.
+    pub fn path(&self, entry: &Entry) -> PathBuf {
+        self.location.dir.join(&entry.name)
+    }
+
+    /// Creates and locks the directory and reads its manifest, unless we hold its lock already.
+    ///
+    /// # Errors
+    /// If the directory is locked or not writable, or its manifest is invalid.
+    pub fn attach(&mut self) -> Result<(), AofError> {
+        if self.lock.as_ref().is_some_and(|lock| self.check_name(lock, &self.location.lock_file()).is_ok()) {
+            return Ok(());
+        }
+        self.removed.extend([self.base.take(), self.increment.take()].into_iter().flatten().map(|open| open.file));
+        self.lock = None;
+        let (dir, path) = (&self.location.dir, self.location.manifest());
+        self.disk.create_dir(dir).map_err(Operation::Open.on(dir))?;
+        self.sync_dir(parent(dir))?;
+        let lock = self.location.lock(self.disk())?;
+        self.manifest = if self.exists(&path)? { Manifest::read(self.disk(), &path)? } else { Manifest::default() };
+        self.lock = Some(lock);
+        Ok(())
+    }
+
+    /// Runs a job of [`Aof`](crate::Aof).
+    pub fn run(&mut self, job: Job) -> Outcome {
+        let result = match job.0 {
+            Work::Sync if breaks(Mutant::AofNoSync) => Ok(Done::Synced),
+            Work::Sync => self.sync(&self.increment).map(|()| Done::Synced),
+            Work::Verify => self.verify().map(|()| Done::Nothing),
+            Work::Prepare { increment, rdb, position } => {
+                self.prepare(increment, rdb, position).map(|(base, tail)| Done::Prepared { base, tail })
+            }
+            Work::Install(keep) => {
+                self.install().map(|base_bytes| Done::Installed { base_bytes, cleanup: self.remove_history(&keep) })
+            }
+            Work::Tidy(keep) => {
+                self.remove_unlisted();
+                self.remove_history(&keep).map(|()| Done::Nothing)
+            }
+            Work::Release => {
+                self.remove_unlisted();
+                (self.increment, self.lock) = (None, None);
+                Ok(Done::Nothing)
+            }
+        };
+        Outcome { result, removed: std::mem::take(&mut self.removed) }
+    }
+
+    pub(crate) fn prepare(
+        &mut self,
+        increment: Increment,
+        rdb: bool,
+        position: Option<Position>,
+    ) -> Result<(Handle, Option<Tail>), AofError> {
+        self.remove_unlisted();
+        if increment == Increment::Continuing {
+            self.verify()?;
+            if !breaks(Mutant::AofRotateUnsynced) {
+                self.sync(&self.increment)?;
+            }
+        } else {
+            self.removed.extend(self.increment.take().map(|open| open.file));
+            self.attach()?;
+        }
+        if self.manifest.is_empty() {
+            // This file tells the next start that the unlisted files are leftovers, not data whose manifest was lost.
+            self.create(&self.location.next_manifest())?;
+            self.sync_dir(&self.location.dir)?;
+        } else if increment == (Increment::AfterGap { was_off: true }) {
+            self.store(Manifest { is_outdated: true, ..self.manifest.clone() })?;
+        }
+        let base =
+            self.create_after(self.manifest.base.as_ref(), if rdb { "base.rdb" } else { "base.aof" }, position)?;
+        let file = self.base.insert(base).file.clone();
+        let is_listed = increment == Increment::Continuing || breaks(Mutant::AofListsAfterGap);
+        let tail = (increment != Increment::None).then(|| self.add_increment(is_listed, position)).transpose()?;
+        Ok((file, tail))
+    }
+
+    pub(crate) fn add_increment(&mut self, is_listed: bool, position: Option<Position>) -> Result<Tail, AofError> {
+        let OpenFile { entry, file } = self.create_after(self.manifest.increments.last(), "incr.aof", position)?;
+        if is_listed {
+            let mut manifest = self.manifest.clone();
+            manifest.increments.push(entry.clone());
+            self.store(manifest)?;
+        }
+        Ok(self.append_to(entry, file, 0, Checksum::default()))
+    }
+
+    pub(crate) fn append_to(&mut self, entry: Entry, file: Handle, len: u64, checksum: Checksum) -> Tail {
+        let tail = Tail::new(file.clone(), self.path(&entry), len, checksum);
+        self.increment = Some(OpenFile { entry, file });
+        tail
+    }
+
+    /// Makes the new base current and returns its size in bytes.
+    pub(crate) fn install(&mut self) -> Result<u64, AofError> {
+        let base = self.base.clone().expect("a rewrite is prepared before it is installed");
+        for open in self.increment.iter().chain([&base]) {
+            self.check_name(&open.file, &self.path(&open.entry))?;
+        }
+        if !breaks(Mutant::AofBaseUnsynced) {
+            self.sync(&self.base)?;
+        }
+        self.sync(&self.increment)?;
+        let bytes = base.file.stat().map_err(Operation::Read.on(&self.path(&base.entry)))?.len;
+        let increments: Vec<_> = self.increment.iter().map(|open| open.entry.clone()).collect();
+        let mut history: Vec<_> = self.manifest.files().filter(|entry| !increments.contains(entry)).cloned().collect();
+        history.reverse();
+        history.extend_from_slice(&self.manifest.history);
+        self.store(Manifest { base: Some(base.entry), increments, history, is_outdated: false })?;
+        self.base = None;
+        Ok(bytes)
+    }
+
+    fn remove_history(&mut self, keep: &Keep) -> Result<(), AofError> {
+        let (Keep::Only(kept), Some(_)) = (keep, &self.lock) else { return Ok(()) };
+        let (history, unwanted): (Vec<_>, Vec<_>) =
+            self.manifest.history.iter().cloned().partition(|entry| kept.contains(&self.path(entry)));
+        if unwanted.is_empty() {
+            return Ok(());
+        }
+        self.check_lock()?;
+        // The sync after the last change of the manifest may have failed.
+        self.sync_dir(&self.location.dir)?;
+        // Another server may share the directory, so a foreign name leaves the manifest but its file stays.
+        for entry in unwanted.iter().filter(|entry| self.location.owns(&entry.name) || entry.name == self.location.stem)
+        {
+            let path = self.path(entry);
+            self.removed.extend(self.disk.open(&path, Mode::Read));
+            found(self.disk.remove(&path)).map_err(Operation::Remove.on(&path))?;
+        }
+        self.store(Manifest { history, ..self.manifest.clone() })
+    }
+
+    /// Removes what an abandoned rewrite left. A file that cannot be removed is replaced by the next rewrite.
+    fn remove_unlisted(&mut self) {
+        let increment = self.increment.take_if(|open| !self.manifest.lists(&open.entry.name));
+        for OpenFile { entry, file } in self.base.take().into_iter().chain(increment) {
+            let path = self.path(&entry);
+            if !self.manifest.lists(&entry.name) && self.check_name(&file, &path).is_ok() {
+                let _ = self.disk.remove(&path);
+            }
+            self.removed.push(file);
+        }
+    }
+
+    /// Replaces the manifest. After an error from a sync, either version may be the durable one.
+    pub(crate) fn store(&mut self, manifest: Manifest) -> Result<(), AofError> {
+        let next = self.location.next_manifest();
+        // An existing file is reused: without a manifest it must not be absent for a moment.
+        let file = if self.exists(&next)? {
+            self.disk.open(&next, Mode::Write).map_err(Operation::Open.on(&next))?
+        } else {
+            self.create(&next)?
+        };
+        // The names of new files must be durable before a manifest that lists them can be.
+        if !breaks(Mutant::AofListsUnsyncedName) {
+            self.sync_dir(&self.location.dir)?;
+        }
+        file.truncate(0)
+            .and_then(|()| file.write_at(manifest.text().as_bytes(), 0))
+            .map_err(Operation::Write.on(&next))?;
+        if !breaks(Mutant::AofManifestUnsynced) {
+            file.sync().map_err(Operation::Sync.on(&next))?;
+        }
+        self.disk.rename(&next, &self.location.manifest()).map_err(Operation::Rename.on(&next))?;
+        self.manifest = manifest;
+        if breaks(Mutant::AofNoDirectorySync) { Ok(()) } else { self.sync_dir(&self.location.dir) }
+    }
+
+    /// Writes to an unlinked file succeed, so only a look at the names shows that the directory is gone.
+    fn verify(&self) -> Result<(), AofError> {
+        self.check_lock()?;
+        for path in self.manifest.files().map(|entry| self.path(entry)).chain([self.location.manifest()]) {
+            if !self.exists(&path)? {
+                return Err(AofError::Gone(path));
+            }
+        }
+        self.increment.iter().try_for_each(|open| self.check_name(&open.file, &self.path(&open.entry)))
+    }
+
+    fn check_lock(&self) -> Result<(), AofError> {
+        self.lock.iter().try_for_each(|lock| self.check_name(lock, &self.location.lock_file()))
+    }
+
+    fn check_name(&self, file: &Handle, path: &Path) -> Result<(), AofError> {
+        let is_same =
+            file.stat().is_ok_and(|open| self.disk.stat(path).is_ok_and(|named| named.identity == open.identity));
+        if is_same { Ok(()) } else { Err(AofError::Gone(path.to_owned())) }
+    }
+
+    fn create_after(
+        &self,
+        last: Option<&Entry>,
+        suffix: &str,
+        position: Option<Position>,
+    ) -> Result<OpenFile, AofError> {
+        let entry = |seq| Entry { name: format!("{}.{seq}.{suffix}", self.location.stem), seq, position };
+        let mut entries = (last.map_or(1, |last| last.seq + 1)..).map(entry);
+        let entry = entries.find(|entry| !self.manifest.lists(&entry.name)).expect("a manifest is finite");
+        Ok(OpenFile { file: self.create(&self.path(&entry))?, entry })
+    }
+
+    fn create(&self, path: &Path) -> Result<Handle, AofError> {
+        self.disk.open(path, Mode::Create).map_err(Operation::Open.on(path))
+    }
+
+    pub(crate) fn exists(&self, path: &Path) -> Result<bool, AofError> {
+        Ok(found(self.disk.stat(path)).map_err(Operation::Read.on(path))?.is_some())
+    }
+
+    fn sync(&self, open: &Option<OpenFile>) -> Result<(), AofError> {
+        open.iter()
+            .try_for_each(|open| open.file.sync().map_err(|error| Operation::Sync.on(&self.path(&open.entry))(error)))
+    }
+
+    pub(crate) fn sync_dir(&self, dir: &Path) -> Result<(), AofError> {
+        self.disk.sync_dir(dir).map_err(Operation::Sync.on(dir))
+    }
+}

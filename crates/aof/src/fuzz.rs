@@ -1,0 +1,122 @@
+//! The entry point of the fuzz target `aof`: any bytes as a manifest, and as a file of commands and annotations.
+
+use crate::record::{self, Checksum, Record};
+use crate::{AofError, Archive, End, Manifest, ManifestFault, Preamble, Refusal, Replay, Scan, read_file};
+use persist::RdbError;
+use persist::disk::{Cursor, File, Handle, Stat};
+use resp::Args;
+use std::io::{self, ErrorKind::ReadOnlyFilesystem, Read};
+use std::sync::Arc;
+
+#[derive(Debug)]
+struct ReadOnlyFile(Vec<u8>);
+
+impl File for ReadOnlyFile {
+    fn read_at(&self, buffer: &mut [u8], at: u64) -> io::Result<usize> {
+        self.0.get(at as usize..).unwrap_or_default().read(buffer)
+    }
+
+    fn write_at(&self, _: &[u8], _: u64) -> io::Result<()> {
+        Err(ReadOnlyFilesystem.into())
+    }
+
+    fn truncate(&self, _: u64) -> io::Result<()> {
+        Err(ReadOnlyFilesystem.into())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn discard(&self, _: u64) -> io::Result<()> {
+        Err(ReadOnlyFilesystem.into())
+    }
+
+    fn stat(&self) -> io::Result<Stat> {
+        Ok(Stat { len: self.0.len() as u64, is_file: true, modified: std::time::UNIX_EPOCH, identity: (0, 0) })
+    }
+
+    fn space(&self) -> io::Result<u64> {
+        Ok(0)
+    }
+}
+
+/// The replayed commands, each with its database.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Commands(pub Vec<(usize, Vec<u8>)>);
+
+impl Replay for Commands {
+    /// The target `rdb` covers the preamble. Here it ends after its first six bytes.
+    fn preamble(&mut self, _: Cursor) -> Result<Preamble, Box<RdbError>> {
+        Ok(Preamble { len: 6, position: None })
+    }
+
+    fn commands(&mut self, db: usize, commands: &[Args]) -> Result<(), (usize, Refusal)> {
+        self.0.extend(commands.iter().map(|args| (db, args.raw().to_vec())));
+        Ok(())
+    }
+}
+
+pub(crate) fn read_bytes(bytes: &[u8]) -> Result<(Scan, Commands), AofError> {
+    let file: Handle = Arc::new(ReadOnlyFile(bytes.to_vec()));
+    let (mut commands, mut archive) = (Commands::default(), Archive::default());
+    let scan = read_file(&file, "file".as_ref(), &mut commands, &mut archive)?;
+    for stretch in archive.stretches() {
+        // A forged mark may point into a command: that must end in an error, not in a panic.
+        let _ = stretch.read(&file);
+    }
+    Ok((scan, commands))
+}
+
+/// Gives every mark the right checksum, which a fuzzer would hardly find.
+fn with_valid_marks(bytes: &[u8]) -> Vec<u8> {
+    let mut out = Vec::new();
+    for line in bytes.split_inclusive(|byte| *byte == b'\n') {
+        if let Ok(Some((Record::Mark(Some((mark, _))), _))) = record::parse(line, &mut Vec::new()) {
+            mark.encode(Checksum::default(), &mut out);
+        } else {
+            out.extend_from_slice(line);
+        }
+    }
+    out
+}
+
+/// Reads `data` in every format of this crate.
+///
+/// # Panics
+/// If a manifest changes when it is written and read again, or if the part of a file that is reported as intact is not.
+pub fn fuzz_aof(data: &[u8]) {
+    match Manifest::parse(data) {
+        Ok(manifest) => match Manifest::parse(manifest.text().as_bytes()) {
+            Ok(again) => assert_eq!(again, manifest),
+            // Quoting makes a name longer, though no name that a file system accepts gets too long.
+            Err((_, fault)) => assert_eq!(fault, ManifestFault::LongLine),
+        },
+        Err((_, fault)) => assert!(!fault.to_string().is_empty()),
+    }
+    for bytes in [data, &with_valid_marks(data)] {
+        let (intact, commands) = match read_bytes(bytes) {
+            Ok((scan, commands)) => (scan.intact, Some(commands)),
+            Err(AofError::Damaged { intact, .. }) => (intact, None),
+            Err(error) => panic!("{error}"),
+        };
+        let intact = &bytes[..intact as usize];
+        // Like Redis, the parser does not look at the two bytes after an argument. Zeros there read as a torn write.
+        if !intact.ends_with(&[0]) {
+            let (scan, again) = read_bytes(intact).expect("the intact part loads");
+            assert_eq!(scan.end, End::Whole);
+            assert!(commands.is_none_or(|commands| commands == again));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_corpus_runs() {
+        let corpus = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz/corpus/aof")).unwrap();
+        let inputs: Vec<_> = corpus.map(|file| std::fs::read(file.unwrap().path()).unwrap()).collect();
+        assert!(!inputs.is_empty());
+        inputs.iter().for_each(|input| super::fuzz_aof(input));
+    }
+}

@@ -1,0 +1,38 @@
+//! The append-only file (AOF): the replication log on disk, in the multi-part layout of Redis 7.
+//!
+//! ```text
+//!   repl::Node ─ log ─► Aof ── appends ───────────────► appendonly.aof.7.incr.aof ─┐
+//!                        │ Job  ▲ Outcome                                          │ recover,
+//!                        ▼      │                       appendonly.aof.7.base.rdb ─┤ Archive
+//!                       Directory ── syncs, renames ──► appendonly.aof.manifest ───┘
+//! ```
+//! [`Aof`] decides when to write, sync and rewrite, and which replies may leave. It runs on the event loop and never waits for a sync:
+//! everything slow is a [`Job`] that the driver hands to [`Directory::run`] on another thread. [`recover`] reads the files back.
+//!
+//! The crate owns no thread or clock, knows no keyspace, and reaches files only through [`persist::Disk`]. `docs/durability.md` lists the
+//! promises; `crates/sim/src/durability` checks them.
+#![forbid(unsafe_code)]
+#![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
+
+mod api;
+mod archive;
+mod directory;
+mod error;
+pub mod fuzz;
+mod manifest;
+mod reader;
+mod record;
+mod recovery;
+mod rewrite;
+mod tail;
+mod writer;
+
+pub use api::{Action, Context, Fsync, Job, Outcome, Settings, Stats, Ticket, Verdict};
+pub use archive::Archive;
+pub use directory::{Directory, Location};
+pub use error::{AofError, Damage, Operation};
+pub use manifest::{Entry, Manifest, ManifestFault};
+pub use reader::{End, Preamble, Refusal, Replay, Scan, has_preamble, read_file};
+pub use record::{Position, timestamp};
+pub use recovery::{Cut, Opened, RecoverOptions, create, cut, open_listed, recover};
+pub use writer::Aof;

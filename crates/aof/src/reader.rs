@@ -1,0 +1,388 @@
+//! Reads one base or incremental file: an optional RDB preamble, then commands and annotations.
+//!
+//! Commands reach the caller in batches, so that it can prefetch their keys. The reader looks ahead for a transaction's `EXEC` before it
+//! passes on the first command, so the caller never sees half a transaction. The buffer grows only with bytes that are in the file.
+
+use crate::archive::Archive;
+use crate::error::{AofError, Damage, Operation};
+use crate::record::{self, Checksum, MARK_END_BYTES, Mark, Position, Record, unexpected};
+use persist::RdbError;
+use persist::disk::{Cursor, Handle};
+use repl::ReplicationId;
+use repl::mutants::{Mutant, breaks};
+use resp::{Args, Span};
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+
+/// The bytes of one read, unless a command or transaction is longer.
+const READ_BYTES: usize = 256 << 10;
+/// The commands in a batch.
+const BATCH: usize = 64;
+
+/// Why a command cannot be replayed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// No command has this name.
+    UnknownCommand(Vec<u8>),
+    /// The command failed in a way that makes the rest of the file meaningless. The text is for the operator.
+    Failed(String),
+}
+
+/// What [`Replay::preamble`] found.
+#[derive(Clone, Copy, Debug)]
+pub struct Preamble {
+    /// Its length in bytes.
+    pub len: u64,
+    /// The position in its auxiliary fields.
+    pub position: Option<Position>,
+}
+
+/// Receives the contents of the files.
+pub trait Replay {
+    /// Loads the RDB data at the start of a file.
+    fn preamble(&mut self, source: Cursor) -> Result<Preamble, Box<RdbError>>;
+    /// Runs commands in database `db`. `MULTI`, `EXEC` and `SELECT` are left out. An error carries the index of its command.
+    fn commands(&mut self, db: usize, commands: &[Args]) -> Result<(), (usize, Refusal)>;
+    /// The following commands ran at this Unix second. Returning false stops the reader before them.
+    fn timestamp(&mut self, _unix_s: i64) -> bool {
+        true
+    }
+    /// The reader has passed this many more bytes of commands.
+    fn progress(&mut self, _bytes: u64) {}
+}
+
+/// Why the reader stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum End {
+    /// It read the whole file.
+    Whole,
+    /// The last command or transaction is incomplete.
+    Torn,
+    /// [`Replay::timestamp`] stopped it.
+    Stopped,
+}
+
+/// What the records of a file say about the position after them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Trail {
+    /// The file holds no command and no mark.
+    Unchanged,
+    Unknown,
+    /// The position, and the database that the stream has selected there.
+    Known(Position, usize),
+}
+
+/// The result of reading a file.
+#[derive(Clone, Copy, Debug)]
+pub struct Scan {
+    /// Why the reader stopped.
+    pub end: End,
+    /// The bytes that it replayed.
+    pub intact: u64,
+    /// The RDB part, if the file has one.
+    pub preamble: Option<Preamble>,
+    pub(crate) trail: Trail,
+    /// The checksum of the intact commands.
+    pub(crate) checksum: Checksum,
+}
+
+/// Whether a file starts with RDB data.
+pub fn has_preamble(file: &Handle) -> bool {
+    let mut magic = [0; 6];
+    file.read_exact_at(&mut magic, 0).is_ok() && (magic.starts_with(b"REDIS") || magic == *b"VALKEY")
+}
+
+/// Replays a file and records in `archive` where it holds the replication stream.
+///
+/// # Errors
+/// If the file is unreadable, or damaged in any other way than an incomplete end.
+pub fn read_file(file: &Handle, path: &Path, replay: &mut dyn Replay, archive: &mut Archive) -> Result<Scan, AofError> {
+    let preamble =
+        has_preamble(file).then(|| replay.preamble(Cursor::new(file.clone()))).transpose().map_err(|error| {
+            AofError::Damaged {
+                path: path.to_owned(),
+                offset: error.offset,
+                intact: 0,
+                damage: Damage::Preamble(error),
+            }
+        })?;
+    let start = preamble.map_or(0, |preamble| preamble.len);
+    let failed = Operation::Read.on(path);
+    let file_len = file.stat().map_err(&failed)?.len;
+    let len = len_without_zeros(file, start..file_len).map_err(&failed)?;
+    let scan =
+        Scan { end: End::Whole, intact: start, preamble, trail: Trail::Unchanged, checksum: Checksum::default() };
+    let mut reader = Reader {
+        path,
+        replay,
+        archive,
+        scan,
+        db: 0,
+        id: None,
+        segment: None,
+        transaction: 0..0,
+        batch: Vec::new(),
+        spans: Vec::new(),
+    };
+    let mut buffer = Vec::new();
+    loop {
+        let (kept, at) = (buffer.len(), reader.scan.intact + buffer.len() as u64);
+        if at >= len {
+            break;
+        }
+        // Doubling keeps the repeated parsing of a long command linear.
+        let more = (len - at).min(kept.max(READ_BYTES) as u64) as usize;
+        buffer.reserve_exact(more);
+        buffer.resize(kept + more, 0);
+        file.read_exact_at(&mut buffer[kept..], at).map_err(&failed)?;
+        let used = reader.consume(&buffer)?;
+        if reader.scan.end == End::Stopped {
+            return Ok(reader.scan);
+        }
+        buffer.drain(..used);
+    }
+    if reader.scan.intact < file_len {
+        reader.check_torn(&buffer)?;
+        reader.scan.end = End::Torn;
+    }
+    Ok(reader.scan)
+}
+
+/// After a power loss a file can have its new size without the new contents. The zeros at its end are part of the torn write.
+fn len_without_zeros(file: &Handle, mut part: Range<u64>) -> io::Result<u64> {
+    let mut block = [0; 4096];
+    while part.end > part.start {
+        let block = &mut block[..(part.end - part.start).min(4096) as usize];
+        part.end -= block.len() as u64;
+        file.read_exact_at(block, part.end)?;
+        if let Some(last) = block.iter().rposition(|byte| *byte != 0) {
+            return Ok(part.end + last as u64 + 1);
+        }
+    }
+    Ok(part.start)
+}
+
+struct Reader<'a> {
+    path: &'a Path,
+    replay: &'a mut dyn Replay,
+    archive: &'a mut Archive,
+    /// `scan.intact` is the place in the file where the buffer starts.
+    scan: Scan,
+    db: usize,
+    /// The replication id of the last valid mark.
+    id: Option<ReplicationId>,
+    /// Where the commands after the last mark start, if that mark was valid, and how much of the file is whole before them.
+    segment: Option<(u64, u64)>,
+    /// The place in the file of the last transaction.
+    transaction: Range<u64>,
+    /// The commands to replay next: their bytes in the buffer, and their part of `spans`.
+    batch: Vec<(Range<usize>, Range<usize>)>,
+    spans: Vec<Span>,
+}
+
+impl Reader<'_> {
+    /// Replays the whole commands and transactions in `bytes` and returns their length.
+    fn consume(&mut self, bytes: &[u8]) -> Result<usize, AofError> {
+        let (mut at, mut summed) = (0, 0);
+        loop {
+            let first_span = self.spans.len();
+            let parsed = record::parse(&bytes[at..], &mut self.spans);
+            let Some((record, len)) = parsed.map_err(|damage| self.damaged(at, damage))? else { break };
+            let place = self.scan.intact + at as u64;
+            let is_nested = self.transaction.contains(&place);
+            match record {
+                Record::Command => {
+                    self.batch.push((at..at + len, first_span..self.spans.len()));
+                    self.forget_position();
+                }
+                Record::Select(db) => {
+                    self.run_batch(bytes)?;
+                    self.db = db;
+                    self.forget_position();
+                }
+                Record::Multi => {
+                    if !self.find_exec(bytes, at, len)? && !breaks(Mutant::AofHalfTransaction) {
+                        break;
+                    }
+                }
+                Record::Exec if is_nested => {}
+                Record::Exec => return Err(self.damaged(at, unexpected("MULTI before EXEC", &bytes[at..]))),
+                Record::Timestamp(unix_s) if !is_nested && !self.replay.timestamp(unix_s) => {
+                    self.scan.end = End::Stopped;
+                    break;
+                }
+                Record::Timestamp(_) | Record::Comment => {
+                    if let Some((start, _)) = self.segment.as_mut().filter(|(start, _)| *start == place) {
+                        *start += len as u64;
+                    }
+                }
+                Record::Mark(None) => self.distrust(),
+                Record::Mark(Some((mark, expected))) => {
+                    self.scan.checksum.add(&bytes[summed..at + len - MARK_END_BYTES]);
+                    summed = at + len - MARK_END_BYTES;
+                    self.take_mark(mark, expected, place..place + len as u64)?;
+                }
+            }
+            at += len;
+            if self.batch.len() == BATCH {
+                self.run_batch(bytes)?;
+            }
+        }
+        self.run_batch(bytes)?;
+        self.scan.checksum.add(&bytes[summed..at]);
+        self.scan.intact += at as u64;
+        self.replay.progress(at as u64);
+        Ok(at)
+    }
+
+    /// Whether the transaction whose `MULTI` has `len` bytes at `start` ends within `bytes`.
+    fn find_exec(&mut self, bytes: &[u8], start: usize, len: usize) -> Result<bool, AofError> {
+        let (mut at, spans) = (start + len, self.spans.len());
+        self.transaction = self.scan.intact + start as u64..u64::MAX;
+        while let Some((record, len)) =
+            record::parse(&bytes[at..], &mut self.spans).map_err(|damage| self.damaged(at, damage))?
+        {
+            self.spans.truncate(spans);
+            if record == Record::Multi {
+                return Err(self.damaged(at, unexpected("EXEC before the next MULTI", &bytes[at..])));
+            }
+            at += len;
+            if record == Record::Exec {
+                self.transaction.end = self.scan.intact + at as u64;
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn run_batch(&mut self, bytes: &[u8]) -> Result<(), AofError> {
+        if !self.batch.is_empty() {
+            let args = |(place, spans): &(Range<usize>, Range<usize>)| {
+                Args::new(&bytes[place.clone()], &self.spans[spans.clone()])
+            };
+            let result = self.replay.commands(self.db, &self.batch.iter().map(args).collect::<Vec<_>>());
+            result.map_err(|(index, refusal)| self.damaged(self.batch[index].0.start, Damage::Refused(refusal)))?;
+        }
+        self.batch.clear();
+        self.spans.clear();
+        Ok(())
+    }
+
+    fn take_mark(&mut self, mark: Mark, expected: Checksum, place: Range<u64>) -> Result<(), AofError> {
+        let start = place.start.checked_sub(mark.len);
+        let is_valid = self.scan.checksum == expected;
+        // Removing or adding commands by hand changes the length. The same length with other contents is corruption.
+        if let Some((offset, intact)) = self.segment.filter(|(at, _)| !is_valid && mark.len > 0 && Some(*at) == start) {
+            let damage = Damage::Checksum { expected: expected.0, got: self.scan.checksum.0 };
+            return Err(AofError::Damaged { path: self.path.to_owned(), offset, intact, damage });
+        }
+        let (true, Some(start), Some(id)) = (is_valid, start, mark.id.or(self.id)) else {
+            self.distrust();
+            return Ok(());
+        };
+        self.id = Some(id);
+        self.segment = Some((place.end, self.intact_before(place.end)));
+        self.scan.trail = Trail::Known(Position { id, offset: mark.offset }, self.db);
+        self.archive.add(self.path, start..place.end, mark.offset - mark.len..mark.offset);
+        Ok(())
+    }
+
+    fn forget_position(&mut self) {
+        if !breaks(Mutant::AofUnmarkedKeepsPosition) {
+            self.scan.trail = Trail::Unknown;
+        }
+    }
+
+    fn distrust(&mut self) {
+        (self.scan.trail, self.id, self.segment) = (Trail::Unknown, None, None);
+        self.archive.clear();
+    }
+
+    /// A corrupt length can swallow the rest of the file and look like a torn write. A mark at the very end gives it away.
+    fn check_torn(&self, rest: &[u8]) -> Result<(), AofError> {
+        let last_line = rest.split_inclusive(|byte| *byte == b'\n').next_back().unwrap_or_default();
+        let ends_in_mark = matches!(record::parse(last_line, &mut Vec::new()), Ok(Some((Record::Mark(Some(_)), _))));
+        if ends_in_mark && !self.transaction.contains(&self.scan.intact) {
+            return Err(self.damaged(0, unexpected("a command that ends before the next position mark", rest)));
+        }
+        Ok(())
+    }
+
+    fn intact_before(&self, offset: u64) -> u64 {
+        if self.transaction.contains(&offset) { self.transaction.start } else { offset }
+    }
+
+    fn damaged(&self, at: usize, damage: Damage) -> AofError {
+        let offset = self.scan.intact + at as u64;
+        AofError::Damaged { path: self.path.to_owned(), offset, intact: self.intact_before(offset), damage }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fuzz::{Commands, read_bytes};
+
+    /// Builds a file from lines: a command, or `@` for a mark that covers the commands since the last one.
+    fn file(lines: &[&str]) -> Vec<u8> {
+        let (mut bytes, mut offset, mut start) = (Vec::new(), 100, 0);
+        for line in lines {
+            if *line == "@" {
+                let len = (bytes.len() - start) as u64;
+                offset += len;
+                Mark { offset, len, id: ReplicationId::parse(&[b'a'; 40]) }.encode(Checksum::default(), &mut bytes);
+                start = bytes.len();
+            } else {
+                resp::encode_command(&mut bytes, line.split(' ').map(str::as_bytes).collect::<Vec<_>>().into_iter());
+            }
+        }
+        bytes
+    }
+
+    fn offset(scan: &Scan) -> Option<u64> {
+        if let Trail::Known(position, _) = scan.trail { Some(position.offset) } else { None }
+    }
+
+    #[test]
+    fn a_file_cut_at_any_byte_yields_its_whole_transactions() {
+        let lines = ["@", "SET a 1", "@", "MULTI", "SELECT 3", "SET b 2", "SET c 3", "EXEC", "@"];
+        // Whole lines, commands replayed, position.
+        let stages =
+            [(0, 0, None), (1, 0, Some(100)), (2, 1, None), (3, 1, Some(127)), (8, 3, None), (9, 3, Some(233))];
+        let whole = file(&lines);
+        for (cut, zeros) in (0..=whole.len()).flat_map(|cut| [(cut, 0), (cut, 5000)]) {
+            let (scan, Commands(commands)) = read_bytes(&[&whole[..cut], &vec![0; zeros]].concat()).unwrap();
+            let (count, replayed, position) =
+                *stages.iter().rfind(|stage| file(&lines[..stage.0]).len() <= cut).unwrap();
+            let intact = file(&lines[..count]).len();
+            assert_eq!((scan.intact, commands.len(), offset(&scan)), (intact as u64, replayed, position), "{cut}");
+            assert_eq!(scan.end == End::Whole, intact == cut + zeros);
+        }
+    }
+
+    #[test]
+    fn no_flipped_bit_between_marks_goes_unnoticed() {
+        let lines = ["@", "SET key 0123456789", "@", "SET other 0123456789", "@"];
+        let parts = [1, 3].map(|line| file(&lines[..line]).len()..file(&lines[..=line]).len());
+        for (at, bit) in parts.into_iter().flatten().flat_map(|at| (0..8).map(move |bit| (at, bit))) {
+            let mut bytes = file(&lines);
+            bytes[at] ^= 1 << bit;
+            assert!(read_bytes(&bytes).is_err(), "byte {at}, bit {bit}");
+        }
+    }
+
+    #[test]
+    fn a_file_with_a_command_removed_by_hand_loads_without_a_position() {
+        let text = String::from_utf8(file(&["@", "SET a 1", "FLUSHALL", "@", "SET b 2", "@"])).unwrap();
+        let (scan, Commands(commands)) = read_bytes(text.replace("*1\r\n$8\r\nFLUSHALL\r\n", "").as_bytes()).unwrap();
+        assert_eq!((scan.end, commands.len(), offset(&scan)), (End::Whole, 2, None));
+    }
+
+    #[test]
+    fn commands_and_transactions_may_be_longer_than_a_read() {
+        let long = format!("SET k {}", "v".repeat(READ_BYTES * 3 / 2));
+        let (scan, Commands(commands)) = read_bytes(&file(&["@", &long, "MULTI", &long, &long, "EXEC", "@"])).unwrap();
+        assert_eq!((scan.end, commands.len(), offset(&scan).is_some()), (End::Whole, 3, true));
+    }
+}

@@ -1,0 +1,278 @@
+//! Startup: replay the files, cut a torn end, find the position, and reopen the last file for appending.
+//!
+//! ```text
+//!   Directory::find ─┬─ there are files ─► recover ─┬─► Opened ─► Aof::resume
+//!                    └─ none: load RDB ──► create ──┘
+//! ```
+
+use crate::api::Increment;
+use crate::archive::Archive;
+use crate::directory::Directory;
+use crate::error::{AofError, Damage, Operation};
+use crate::manifest::{Entry, Manifest};
+use crate::reader::{End, Preamble, Refusal, Replay, Trail, has_preamble, read_file};
+use crate::record::{Position, unexpected};
+use crate::tail::Tail;
+use persist::disk::{Appender, Cursor, Disk, Handle, Mode, parent};
+use persist::{RdbError, SinkError};
+use repl::mutants::{Mutant, breaks};
+use std::path::{Path, PathBuf};
+
+/// How to recover.
+#[derive(Clone, Copy, Debug)]
+pub struct RecoverOptions {
+    /// `aof-load-truncated`.
+    pub cuts_torn_end: bool,
+    /// `repl-backlog-size`, bytes.
+    pub backlog_bytes: u64,
+    /// `repl-backlog-disk`: index the history files too.
+    pub reads_history: bool,
+}
+
+/// The end of a file that [`cut`] removed.
+#[derive(Debug)]
+pub struct Cut {
+    /// The file.
+    pub path: PathBuf,
+    /// Its new size in bytes.
+    pub len: u64,
+    /// How many bytes it lost.
+    pub bytes: u64,
+    /// The file that holds those bytes now.
+    pub copy: PathBuf,
+}
+
+/// An append-only file that holds the loaded data and is ready for more.
+#[derive(Debug)]
+pub struct Opened {
+    /// The position of the data and the stream's database there, if the files prove them.
+    pub position: Option<(Position, usize)>,
+    /// The last bytes of the stream before that position.
+    pub backlog: Vec<u8>,
+    /// The torn end that was removed.
+    pub cut: Option<Cut>,
+    pub(crate) tail: Tail,
+    pub(crate) archive: Archive,
+    /// The size of the files before the tail, bytes.
+    pub(crate) closed_bytes: u64,
+    /// The files do not join where the manifest says, so they prove no position until they are rewritten.
+    pub(crate) is_disjointed: bool,
+}
+
+impl Directory {
+    /// Attaches the directory, moves a single-file AOF of Redis 6 into it, and returns whether the data is to be loaded from it rather
+    /// than from the RDB file `rdb`.
+    ///
+    /// # Errors
+    /// As [`Directory::attach`], and if files hold data but have no manifest.
+    pub fn find(&mut self, rdb: &Path) -> Result<bool, AofError> {
+        self.attach()?;
+        self.upgrade()?;
+        if self.manifest().is_empty() {
+            return self.refuse_unlisted().map(|()| false);
+        }
+        let modified = |path: &Path| self.disk().stat(path).ok().map(|stat| stat.modified);
+        let newest = self.manifest().files().filter_map(|entry| modified(&self.path(entry))).max();
+        Ok(!(self.manifest().is_outdated && modified(rdb).is_some_and(|saved| Some(saved) >= newest)))
+    }
+
+    /// The manifest is written before the file moves, so the next start can finish an interrupted upgrade.
+    fn upgrade(&mut self) -> Result<(), AofError> {
+        let location = self.location().clone();
+        let (old, new) = (parent(&location.dir).join(&location.stem), location.dir.join(&location.stem));
+        let upgraded =
+            Manifest { base: Some(Entry { name: location.stem, seq: 1, position: None }), ..Manifest::default() };
+        let is_due = self.manifest().is_empty() || *self.manifest() == upgraded;
+        if !is_due || old == location.dir || !self.exists(&old)? || self.exists(&new)? {
+            return Ok(());
+        }
+        self.refuse_unlisted()?;
+        self.store(upgraded)?;
+        self.disk().rename(&old, &new).map_err(Operation::Rename.on(&old))?;
+        self.sync_dir(&location.dir)?;
+        self.sync_dir(parent(&location.dir))
+    }
+
+    fn refuse_unlisted(&self) -> Result<(), AofError> {
+        let location = self.location();
+        if !self.manifest().is_empty() || self.exists(&location.next_manifest())? {
+            return Ok(());
+        }
+        let names = self.disk().list(&location.dir).map_err(Operation::Read.on(&location.dir))?;
+        let ours =
+            names.iter().filter_map(|name| name.to_str()).filter(|name| location.owns(name) || *name == location.stem);
+        let mut paths = ours.map(|name| location.dir.join(name));
+        paths
+            .find(|path| self.disk().stat(path).is_ok_and(|stat| stat.len > 0))
+            .map_or(Ok(()), |path| Err(AofError::Unlisted(path)))
+    }
+}
+
+/// Opens the files that a manifest lists, so that a missing one is reported before any time is spent on loading.
+///
+/// # Errors
+/// If one cannot be opened or is no regular file, or an incremental file holds RDB data.
+pub fn open_listed(disk: &dyn Disk, dir: &Path, manifest: &Manifest) -> Result<Vec<(PathBuf, Handle)>, AofError> {
+    let open = |(index, entry): (usize, &Entry)| {
+        let path = dir.join(&entry.name);
+        // Opening a pipe would block.
+        let regular = disk
+            .stat(&path)
+            .and_then(|stat| if stat.is_file { Ok(()) } else { Err(std::io::Error::other("not a regular file")) });
+        let file = regular.and_then(|()| disk.open(&path, Mode::Read)).map_err(Operation::Open.on(&path))?;
+        if index > 0 && has_preamble(&file) {
+            return Err(AofError::Damaged {
+                path,
+                offset: 0,
+                intact: 0,
+                damage: unexpected("commands", b"an RDB file"),
+            });
+        }
+        Ok((path, file))
+    };
+    manifest.files().enumerate().map(open).collect()
+}
+
+/// Replays the files of a directory for which [`Directory::find`] returned true.
+///
+/// # Errors
+/// If a file is missing or damaged, or the last one cannot be reopened. Damaged files are left as they are.
+pub fn recover(
+    directory: &mut Directory,
+    options: RecoverOptions,
+    replay: &mut dyn Replay,
+) -> Result<Opened, AofError> {
+    let manifest = directory.manifest().clone();
+    let files = open_listed(directory.disk(), &directory.location().dir, &manifest)?;
+    let mut archive = if options.reads_history { index_history(directory) } else { Archive::default() };
+    let (mut position, mut joint, mut is_disjointed) = (None, None, false);
+    let (mut bytes, mut torn, mut last) = (0, None, None);
+    for (index, (entry, (path, file))) in manifest.files().zip(&files).enumerate() {
+        let scan = read_file(file, path, replay, &mut archive)?;
+        if scan.end != End::Whole {
+            if !options.cuts_torn_end || index + 1 < files.len() {
+                return Err(AofError::Damaged {
+                    path: path.clone(),
+                    offset: scan.intact,
+                    intact: scan.intact,
+                    damage: Damage::Truncated,
+                });
+            }
+            torn = Some(cut(directory.disk(), path, scan.intact)?);
+        }
+        if manifest.base.as_ref() == Some(entry) {
+            joint = scan.preamble.map_or(entry.position, |preamble| preamble.position);
+        } else {
+            is_disjointed |= entry.position.is_some() && entry.position != joint;
+            match scan.trail {
+                Trail::Unchanged => {}
+                Trail::Unknown => (position, joint) = (None, None),
+                Trail::Known(at, db) => (position, joint) = (Some((at, db)), Some(at)),
+            }
+            last = Some((entry.clone(), scan));
+        }
+        bytes += scan.intact;
+    }
+    // After `kill -9` the replayed bytes, and the manifest, may exist only in the page cache.
+    if !breaks(Mutant::AofRecoveredUnsynced) {
+        files.iter().try_for_each(|(path, file)| file.sync().map_err(Operation::Sync.on(path)))?;
+        directory.sync_dir(&directory.location().dir)?;
+    }
+    if manifest.is_outdated {
+        directory.store(Manifest { is_outdated: false, ..manifest })?;
+    }
+    let tail = match last {
+        Some((entry, scan)) => {
+            let path = directory.path(&entry);
+            let file = directory.disk().open(&path, Mode::Write).map_err(Operation::Open.on(&path))?;
+            directory.append_to(entry, file, scan.intact, scan.checksum)
+        }
+        None => directory.add_increment(true, None)?,
+    };
+    let position = position.filter(|_| !is_disjointed);
+    if position.is_none() {
+        archive.clear();
+    }
+    let backlog = read_backlog(directory.disk(), &mut archive, options.backlog_bytes).unwrap_or_default();
+    Ok(Opened { position, backlog, cut: torn, closed_bytes: bytes - tail.len(), tail, archive, is_disjointed })
+}
+
+fn read_backlog(disk: &dyn Disk, archive: &mut Archive, bytes: u64) -> Option<Vec<u8>> {
+    let offsets = archive.offsets()?;
+    let (mut backlog, mut at) = (Vec::new(), offsets.end.saturating_sub(bytes).max(offsets.start));
+    while at < offsets.end {
+        at += archive.read(disk, at, usize::MAX, &mut backlog).ok()? as u64;
+    }
+    Some(backlog)
+}
+
+/// Indexes the history files that lead up to the current ones without a gap. The others only cost a replica its partial resync.
+fn index_history(directory: &Directory) -> Archive {
+    struct Skip;
+    impl Replay for Skip {
+        fn preamble(&mut self, _: Cursor) -> Result<Preamble, Box<RdbError>> {
+            Ok(Preamble { len: 0, position: None })
+        }
+
+        fn commands(&mut self, _: usize, _: &[resp::Args]) -> Result<(), (usize, Refusal)> {
+            Ok(())
+        }
+    }
+    let (manifest, mut archive) = (directory.manifest(), Archive::default());
+    let history = manifest.history.iter().rev().filter(|entry| entry.name.ends_with(".incr.aof"));
+    let entries: Vec<_> = history.chain(manifest.increments.first()).collect();
+    for pair in entries.windows(2) {
+        let path = directory.path(pair[0]);
+        let scan = directory
+            .disk()
+            .open(&path, Mode::Read)
+            .ok()
+            .and_then(|file| read_file(&file, &path, &mut Skip, &mut archive).ok());
+        if !scan.is_some_and(|scan| matches!(scan.trail, Trail::Known(end, _) if Some(end) == pair[1].position)) {
+            archive.clear();
+        }
+    }
+    archive
+}
+
+/// Starts an append-only file with a base that `write_base` fills: RDB data if `rdb`, otherwise commands.
+///
+/// # Errors
+/// If a file cannot be written.
+pub fn create(
+    directory: &mut Directory,
+    rdb: bool,
+    write_base: impl FnOnce(Handle) -> Result<(), SinkError>,
+) -> Result<Opened, AofError> {
+    let (base, tail) = directory.prepare(Increment::AfterGap { was_off: false }, rdb, None)?;
+    write_base(base).map_err(AofError::Base)?;
+    let (closed_bytes, tail) = (directory.install()?, tail.expect("an incremental file was asked for"));
+    Ok(Opened {
+        position: None,
+        backlog: Vec::new(),
+        cut: None,
+        tail,
+        archive: Archive::default(),
+        closed_bytes,
+        is_disjointed: false,
+    })
+}
+
+/// Truncates a file to `len` bytes after saving the rest in a new file beside it.
+///
+/// # Errors
+/// If the copy cannot be saved, in which case the file is unchanged, or the file cannot be truncated.
+pub fn cut(disk: &dyn Disk, path: &Path, len: u64) -> Result<Cut, AofError> {
+    let file = disk.open(path, Mode::Write).map_err(Operation::Open.on(path))?;
+    let mut names = (1u64..).map(|number| PathBuf::from(format!("{}.cut-{number}", path.display())));
+    let copy = names.find(|name| disk.stat(name).is_err()).expect("a directory is finite");
+    let save = || {
+        let mut target = Appender::new(disk.open(&copy, Mode::CreatePrivate)?, false);
+        let bytes = std::io::copy(&mut Cursor::at(file.clone(), len), &mut target)?;
+        target.file().sync()?;
+        disk.sync_dir(parent(path)).map(|()| bytes)
+    };
+    let bytes = save().inspect_err(|_| drop(disk.remove(&copy))).map_err(Operation::Write.on(&copy))?;
+    file.truncate(len).and_then(|()| file.sync()).map_err(Operation::Write.on(path))?;
+    Ok(Cut { path: path.to_owned(), len, bytes, copy })
+}

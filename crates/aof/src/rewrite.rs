@@ -1,0 +1,213 @@
+//! Rewrites: a new base from a snapshot, and a new incremental file that starts at the snapshot's offset.
+//!
+//! ```text
+//!   snapshot ─► Preparing ─────────► Writing ─────────► Written ─► Installing
+//!               the files are made;  a thread fills the            the manifest
+//!               the log waits        base; appends go on           changes
+//! ```
+//! There is no rewrite buffer: what arrives meanwhile is appended once, to the file that follows the new base.
+
+use crate::api::{Action, Context, Increment, Keep, Work};
+use crate::error::AofError;
+use crate::tail::Tail;
+use crate::writer::{Aof, State};
+use persist::SinkError;
+use persist::disk::Handle;
+use repl::mutants::{Mutant, breaks};
+use repl::{Level, Node};
+
+/// Automatic rewrites back off from this many failures in a row, as in Redis: each failure leaves one more incremental file.
+const FAILURES_MAX: u32 = 3;
+/// The longest pause between automatic rewrites, minutes.
+const BACKOFF_MINUTES_MAX: i64 = 60;
+/// The longest pause between attempts while there is no usable base, seconds.
+const RETRY_S_MAX: u32 = 5;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// The stream had this database selected at the snapshot.
+    Preparing(Option<usize>),
+    Writing,
+    Written,
+    Installing,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Rewrites {
+    stage: Option<Stage>,
+    /// The number of the current or last rewrite.
+    number: u64,
+    began_ms: i64,
+    is_requested: bool,
+    /// When the next automatic rewrite, and the next attempt at a missing base, may start.
+    automatic_ms: i64,
+    retry_ms: i64,
+}
+
+impl Rewrites {
+    pub(crate) fn is_running(&self) -> bool {
+        self.stage.is_some()
+    }
+
+    pub(crate) fn is_preparing(&self) -> bool {
+        matches!(self.stage, Some(Stage::Preparing(_)))
+    }
+
+    pub(crate) fn awaits_job(&self) -> bool {
+        matches!(self.stage, Some(Stage::Preparing(_) | Stage::Installing))
+    }
+}
+
+impl Aof {
+    /// `BGREWRITEAOF`: a rewrite starts as soon as the running job ends.
+    pub fn request_rewrite(&mut self) {
+        self.rewrites.is_requested = true;
+    }
+
+    /// Whether a rewrite is running or requested.
+    #[inline]
+    pub fn is_rewriting(&self) -> bool {
+        self.rewrites.is_running() || self.rewrites.is_requested
+    }
+
+    /// Whether `appendonly` is on and the files still need a new base.
+    pub fn lacks_base(&self) -> bool {
+        self.settings.enabled && self.state != State::On
+    }
+
+    /// When the running rewrite began, milliseconds on the steady clock.
+    pub fn rewriting_since_ms(&self) -> Option<i64> {
+        self.rewrites.stage.map(|_| self.rewrites.began_ms)
+    }
+
+    /// Takes the result of [`Action::WriteBase`].
+    pub fn base_written(&mut self, rewrite: u64, result: Result<(), SinkError>, context: &Context) {
+        if rewrite == self.rewrites.number && self.rewrites.stage == Some(Stage::Writing) {
+            match result {
+                Ok(()) => self.rewrites.stage = Some(Stage::Written),
+                Err(error) => self.rewrite_failed(&AofError::Base(error), context),
+            }
+        }
+    }
+
+    pub(crate) fn next_rewrite_job(&mut self, node: &Node, context: &Context) -> Option<Work> {
+        match self.rewrites.stage {
+            Some(Stage::Written) => {
+                self.rewrites.stage = Some(Stage::Installing);
+                Some(Work::Install(self.kept_history()))
+            }
+            None if context.can_snapshot && self.is_rewrite_due(context.now_ms) => {
+                Some(self.begin_rewrite(node, context))
+            }
+            None | Some(Stage::Preparing(_) | Stage::Writing | Stage::Installing) => None,
+        }
+    }
+
+    fn is_rewrite_due(&self, now_ms: i64) -> bool {
+        self.rewrites.is_requested
+            || match self.state {
+                State::Off => false,
+                State::Starting { .. } => now_ms >= self.rewrites.retry_ms,
+                State::On => {
+                    let is_large = self.size() > self.settings.rewrite_min_bytes;
+                    let has_grown = || (1..=self.growth_percent()).contains(&self.settings.rewrite_percent);
+                    is_large && has_grown() && self.failure.is_none() && now_ms >= self.rewrites.automatic_ms
+                }
+            }
+    }
+
+    fn growth_percent(&self) -> u64 {
+        (self.size() * 100 / self.stats.base_bytes.max(1)).saturating_sub(100)
+    }
+
+    fn begin_rewrite(&mut self, node: &Node, context: &Context) -> Work {
+        if !std::mem::take(&mut self.rewrites.is_requested) && self.state == State::On {
+            self.log(
+                Level::Notice,
+                format!("Starting automatic rewriting of AOF on {}% growth", self.growth_percent()),
+            );
+        }
+        self.append(node, context, true);
+        if self.state == State::On && self.failure.is_some() {
+            // The old tail cannot be completed, so the next file does not continue it.
+            self.start_over();
+        }
+        self.rewrites.stage = Some(Stage::Preparing(context.stream_db));
+        self.rewrites.number += 1;
+        self.rewrites.began_ms = context.now_ms;
+        self.stats.rewrites += 1;
+        let (position, rdb) = (Self::position(node), self.settings.rdb_base);
+        self.actions.push_back(Action::Snapshot { position, rdb });
+        self.log(Level::Notice, "Background append only file rewriting started by thread rk-rewrite".into());
+        let increment = match self.state {
+            State::Off => Increment::None,
+            State::Starting { was_off } => Increment::AfterGap { was_off },
+            State::On => Increment::Continuing,
+        };
+        Work::Prepare { increment, rdb, position }
+    }
+
+    pub(crate) fn prepared(&mut self, base: Handle, tail: Option<Tail>) {
+        let Some(Stage::Preparing(db)) = self.rewrites.stage.replace(Stage::Writing) else {
+            panic!("only a rewrite prepares files")
+        };
+        self.closed_bytes = self.size();
+        self.tail = tail;
+        if let Some(tail) = self.tail.as_mut().filter(|_| !breaks(Mutant::AofForgetsDatabase)) {
+            tail.select_first(db);
+        }
+        self.actions.push_back(Action::WriteBase { rewrite: self.rewrites.number, file: base });
+    }
+
+    pub(crate) fn installed(&mut self, base_bytes: u64, cleanup: Result<(), AofError>, context: &Context) {
+        self.end_rewrite(context);
+        self.closed_bytes = base_bytes;
+        (self.stats.base_bytes, self.stats.failed_rewrites, self.rewrites.automatic_ms) = (self.size(), 0, 0);
+        self.log(Level::Notice, "Background AOF rewrite finished successfully".into());
+        if let Err(error) = cleanup {
+            self.log(Level::Warning, format!("Can't remove the replaced append only files: {error}"));
+        }
+        if matches!(self.state, State::Starting { .. }) {
+            self.state = State::On;
+            self.end_failure();
+        }
+    }
+
+    pub(crate) fn rewrite_failed(&mut self, error: &AofError, context: &Context) {
+        self.end_rewrite(context);
+        self.actions.push_back(Action::CancelBase);
+        self.log(Level::Warning, format!("Background AOF rewrite terminated with error: {error}"));
+        self.stats.failed_rewrites += 1;
+        let failures = self.stats.failed_rewrites;
+        match self.state {
+            State::Off => {}
+            State::Starting { .. } => {
+                self.rewrites.retry_ms = context.now_ms + i64::from(failures.min(RETRY_S_MAX)) * 1000;
+                self.start_over();
+            }
+            State::On if failures < FAILURES_MAX => self.rewrites.automatic_ms = context.now_ms + 1000,
+            State::On => {
+                let minutes = (1 << (failures - FAILURES_MAX).min(6)).min(BACKOFF_MINUTES_MAX);
+                self.rewrites.automatic_ms = context.now_ms + minutes * 60_000;
+                self.log(Level::Warning, format!("Background AOF rewrite has repeatedly failed and triggered the limit, will retry in {minutes} minutes"));
+            }
+        }
+    }
+
+    fn end_rewrite(&mut self, context: &Context) {
+        (self.rewrites.stage, self.is_untidy) = (None, true);
+        self.stats.last_rewrite_ms = Some(context.now_ms - self.rewrites.began_ms);
+    }
+
+    pub(crate) fn cancel_rewrite(&mut self) {
+        if self.rewrites.stage.take().is_some() {
+            self.actions.push_back(Action::CancelBase);
+            self.log(Level::Notice, "Killing running AOF rewrite child: thread rk-rewrite".into());
+        }
+    }
+
+    pub(crate) fn kept_history(&mut self) -> Keep {
+        let needed = self.archive.trim(self.settings.archive_bytes, self.tail.as_ref().map(Tail::path));
+        if self.settings.keeps_history { Keep::All } else { Keep::Only(needed) }
+    }
+}

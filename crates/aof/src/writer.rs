@@ -1,0 +1,466 @@
+//! The state machine of a running server's append-only file: when to append and sync, and which replies may leave.
+//!
+//! ```text
+//!   Off ── appendonly yes ──► Starting ── new base installed ──► On ◄──► On, disk full: the log keeps the bytes
+//!                                ▲                                │
+//!                                └────────────────────────────────┘ a full sync, a failed sync, an I/O error, files removed
+//!
+//!   each round:   observe ─► the driver holds replies ─► job_done ─► advance ─► actions ─► replicas and replies
+//!   changes:      synced ≤ written ≤ seen
+//! ```
+//! Under `always` the changes that arrive during one sync share the next write and the next sync (group commit). A failed sync is never
+//! retried, because the kernel may have dropped the pages: only a new base ends the failure. Rewrites are in `rewrite.rs`.
+
+use crate::api::{Action, Context, Done, Fsync, Job, Outcome, Settings, Stats, Ticket, Verdict, Work};
+use crate::archive::Archive;
+use crate::error::AofError;
+use crate::record::Position;
+use crate::recovery::Opened;
+use crate::rewrite::Rewrites;
+use crate::tail::{Batch, Tail};
+use repl::mutants::{Mutant, breaks};
+use repl::{AofReader, Level, Node};
+use std::collections::VecDeque;
+use std::ops::Range;
+
+/// The period of syncs under `everysec`, and of checks that the files still exist, milliseconds.
+const PERIOD_MS: i64 = 1000;
+/// Under `everysec` writers wait once a change has been unsynced for this long, milliseconds.
+const UNSYNCED_MS_MAX: i64 = 2000;
+/// The pause between attempts to write to a full disk, milliseconds.
+const RETRY_MS: i64 = 100;
+/// A replica's stream continues while its disk is full. Beyond this many unwritten bytes it waits for a new base instead.
+const UNWRITTEN_BYTES_MAX: u64 = 64 << 20;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum State {
+    #[default]
+    Off,
+    /// The listed files do not lead to the current data.
+    Starting { was_off: bool },
+    /// The listed files hold everything up to `written`.
+    On,
+}
+
+/// All changes up to a ticket, and the replication offset at that moment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Point {
+    ticket: Ticket,
+    offset: u64,
+}
+
+/// The job that is running.
+#[derive(Clone, Copy, Debug)]
+struct Running {
+    /// What is durable if the job syncs.
+    covers: Point,
+    /// When the first change arrived that the job does not cover.
+    uncovered_since_ms: Option<i64>,
+    /// The files that it works on were given up meanwhile.
+    is_stale: bool,
+}
+
+/// The append-only file of a running server.
+#[derive(Debug, Default)]
+pub struct Aof {
+    pub(crate) settings: Settings,
+    pub(crate) state: State,
+    pub(crate) tail: Option<Tail>,
+    pub(crate) archive: Archive,
+    pub(crate) rewrites: Rewrites,
+    /// The size of the files before the tail, bytes.
+    pub(crate) closed_bytes: u64,
+    pub(crate) failure: Option<AofError>,
+    pub(crate) stats: Stats,
+    pub(crate) actions: VecDeque<Action>,
+    /// Files may be waiting for removal, or the directory for its release.
+    pub(crate) is_untidy: bool,
+    running: Option<Running>,
+    /// Unwritten commands that are not in the stream, each with the offset where it ran.
+    local: Vec<(u64, Vec<u8>)>,
+    /// [`Node::gaps`] at the last call.
+    gaps: u64,
+    seen: Point,
+    written: Point,
+    synced: Point,
+    /// Replies up to this ticket no longer wait.
+    decided: Ticket,
+    /// The tickets whose replies the last failure refused.
+    refused: Range<Ticket>,
+    unsynced_since_ms: Option<i64>,
+    /// Writers are waiting for a late sync under `everysec`.
+    is_delayed: bool,
+    /// The next sync is due at once, whatever the policy.
+    is_flushing: bool,
+    next_sync_ms: i64,
+    next_verify_ms: i64,
+    next_retry_ms: i64,
+}
+
+impl Aof {
+    /// Continues the files that the server loaded at startup. `node` has restored their position already.
+    pub fn resume(opened: Opened, settings: Settings, node: &mut Node, context: &Context) -> Self {
+        let Opened { mut tail, archive, closed_bytes, is_disjointed, .. } = opened;
+        node.set_aof_reader(Some(AofReader::default()));
+        tail.select_first(context.stream_db);
+        let point = Point { ticket: Ticket::default(), offset: node.offset() };
+        let stats = Stats { base_bytes: closed_bytes + tail.len(), ..Stats::default() };
+        let mut aof = Self {
+            settings,
+            state: State::On,
+            tail: Some(tail),
+            archive,
+            closed_bytes,
+            stats,
+            is_untidy: true,
+            gaps: node.gaps(),
+            seen: point,
+            written: point,
+            synced: point,
+            ..Self::default()
+        };
+        if is_disjointed {
+            aof.log(Level::Warning, "The append only files do not join at the offsets in their manifest: no partial resync continues from them".into());
+            aof.request_rewrite();
+        }
+        aof.register(node, context);
+        aof
+    }
+
+    /// Takes new settings. They apply from the next [`Aof::observe`].
+    pub fn configure(&mut self, settings: Settings) {
+        let retention = |settings: &Settings| (settings.keeps_history, settings.archive_bytes);
+        self.is_untidy |= retention(&settings) != retention(&self.settings);
+        self.settings = settings;
+    }
+
+    /// Whether there is nothing to do until the settings change or somebody requests a rewrite.
+    #[inline]
+    pub fn is_idle(&self) -> bool {
+        self.state == State::Off
+            && !self.settings.enabled
+            && !self.is_untidy
+            && self.running.is_none()
+            && !self.is_rewriting()
+    }
+
+    /// Takes note of the changes since the last call: those in the log, and the `local` ones, which it drains. Returns their ticket.
+    pub fn observe(&mut self, node: &mut Node, local: &mut Vec<(u64, Vec<u8>)>, context: &Context) -> Ticket {
+        if self.state == State::Off && self.settings.enabled {
+            node.set_aof_reader(Some(AofReader::default()));
+            self.gaps = node.gaps();
+            self.enter(State::Starting { was_off: true });
+        }
+        if node.offset() != self.seen.offset || node.gaps() != self.gaps || !local.is_empty() {
+            self.seen.offset = node.offset();
+            self.local.append(local);
+            self.note_change(context);
+        }
+        self.decide(context);
+        self.seen.ticket
+    }
+
+    /// Appends what is due and starts the next job. Call it after [`Aof::observe`], before replicas are fed and replies are sent.
+    pub fn advance(&mut self, node: &mut Node, context: &Context) {
+        assert_eq!(self.seen.offset, node.offset(), "every change is observed first");
+        let has_gap = std::mem::replace(&mut self.gaps, node.gaps()) != node.gaps();
+        if self.state != State::Off && (has_gap || node.lineage().is_missing() && self.follows_log()) {
+            self.refuse_waiting();
+            self.start_over();
+        }
+        if !self.follows_log() {
+            self.skip_to_end();
+        }
+        let waits_for_group = self.running.is_some() && self.syncs_first(context);
+        if !waits_for_group && !self.rewrites.is_preparing() {
+            self.append(node, context, false);
+        }
+        if self.state != State::Off && !self.settings.enabled && (!self.is_healthy() || self.synced == self.seen) {
+            self.failure = None;
+            self.enter(State::Off);
+        }
+        if self.running.is_none()
+            && let Some(work) = self.next_job(node, context)
+        {
+            self.running = Some(Running { covers: self.written, uncovered_since_ms: None, is_stale: false });
+            self.actions.push_back(Action::Run(Job(work)));
+        }
+        self.decide(context);
+        self.register(node, context);
+        assert!(self.synced.ticket <= self.written.ticket && self.written.ticket <= self.seen.ticket);
+        assert!(self.state != State::On || self.tail.is_some(), "a complete append-only file has a tail");
+    }
+
+    /// Takes the outcome of [`Action::Run`]. Call [`Aof::advance`] afterwards.
+    pub fn job_done(&mut self, outcome: Outcome, context: &Context) {
+        let running = self.running.take().expect("an outcome belongs to a job");
+        if !outcome.removed.is_empty() {
+            self.actions.push_back(Action::Close(outcome.removed));
+        }
+        if running.is_stale {
+            return;
+        }
+        match outcome.result {
+            Ok(Done::Nothing) => return,
+            Ok(Done::Synced) => self.stats.fsyncs += 1,
+            Ok(Done::Prepared { base, tail }) => self.prepared(base, tail),
+            Ok(Done::Installed { base_bytes, cleanup }) => self.installed(base_bytes, cleanup, context),
+            Err(error) if error.loses_data() && self.state == State::On && !breaks(Mutant::AofRetriesSync) => {
+                self.fail(error);
+                return self.start_over();
+            }
+            Err(error) if self.rewrites.awaits_job() => return self.rewrite_failed(&error, context),
+            Err(error) => return self.log(Level::Warning, format!("Can't tidy the append only directory: {error}")),
+        }
+        self.synced = running.covers;
+        self.unsynced_since_ms = running.uncovered_since_ms;
+        self.decide(context);
+    }
+
+    /// The next thing for the driver to do.
+    pub fn poll_action(&mut self) -> Option<Action> {
+        self.actions.pop_front()
+    }
+
+    /// What to do with a reply that depends on the changes up to `ticket`.
+    pub fn verdict(&self, ticket: Ticket) -> Verdict {
+        if self.refused.contains(&ticket) {
+            Verdict::Refuse
+        } else if ticket <= self.decided {
+            Verdict::Send
+        } else {
+            Verdict::Wait
+        }
+    }
+
+    /// Asks for everything to be written and synced now, whatever the policy.
+    pub fn flush(&mut self) {
+        (self.is_flushing, self.next_retry_ms) = (true, 0);
+    }
+
+    /// Whether a job is running.
+    pub fn is_busy(&self) -> bool {
+        self.running.is_some()
+    }
+
+    /// Whether the files are complete and take writes.
+    pub fn is_healthy(&self) -> bool {
+        self.state == State::On && self.failure.is_none()
+    }
+
+    /// Why writes must be refused.
+    pub fn failure(&self) -> Option<&AofError> {
+        self.failure.as_ref()
+    }
+
+    /// The replication offset up to which the data survives a power loss.
+    pub fn synced_offset(&self) -> Option<u64> {
+        (self.state == State::On).then_some(self.synced.offset)
+    }
+
+    /// The bytes of the log that wait to be written.
+    pub fn unwritten_bytes(&self) -> u64 {
+        self.seen.offset.saturating_sub(self.written.offset)
+    }
+
+    /// The size of the base and the incremental files, bytes.
+    pub fn size(&self) -> u64 {
+        self.closed_bytes + self.tail.as_ref().map_or(0, Tail::len)
+    }
+
+    /// Figures for `INFO`.
+    pub fn stats(&self) -> &Stats {
+        &self.stats
+    }
+
+    /// `CONFIG RESETSTAT`.
+    pub fn reset_stats(&mut self) {
+        (self.stats.rewrites, self.stats.fsyncs, self.stats.delayed_fsyncs) = (0, 0, 0);
+    }
+
+    /// The part of the stream that the files hold.
+    pub fn archive(&mut self) -> &mut Archive {
+        &mut self.archive
+    }
+
+    fn next_job(&mut self, node: &Node, context: &Context) -> Option<Work> {
+        if let Some(work) = self.next_rewrite_job(node, context) {
+            return Some(work);
+        }
+        if self.is_untidy && !self.rewrites.is_running() {
+            self.is_untidy = false;
+            return Some(if self.state == State::Off { Work::Release } else { Work::Tidy(self.kept_history()) });
+        }
+        if self.state != State::On {
+            return None;
+        }
+        if context.now_ms >= self.next_verify_ms {
+            self.next_verify_ms = context.now_ms + PERIOD_MS;
+            return Some(Work::Verify);
+        }
+        let is_due = match self.policy(context) {
+            Fsync::Always => true,
+            Fsync::EverySec => context.now_ms >= self.next_sync_ms,
+            Fsync::No => false,
+        };
+        let is_urgent = std::mem::take(&mut self.is_flushing) || !self.settings.enabled;
+        ((is_due || is_urgent) && self.synced != self.written).then(|| {
+            self.next_sync_ms = context.now_ms + PERIOD_MS;
+            Work::Sync
+        })
+    }
+
+    /// The position to write down. A history that no other server knows needs none, so a standalone server's files equal those of Redis.
+    pub(crate) fn position(node: &Node) -> Option<Position> {
+        node.lineage().position().filter(|_| node.is_shared()).map(|(id, offset)| Position { id, offset })
+    }
+
+    /// Writes all changes to the tail. With `is_last` the tail ends with a mark of the current position in any case.
+    pub(crate) fn append(&mut self, node: &Node, context: &Context, is_last: bool) {
+        let Some(tail) = &self.tail else { return };
+        let position = Self::position(node);
+        // A restarted primary keeps its old id on disk until it uses the new one, so a second restart does not strand its replicas.
+        let uses_id = is_last || tail.len() == 0 || node.is_replica() || !node.replicas().is_empty();
+        if self.written == self.seen && uses_id && tail.marked() != position {
+            self.note_change(context);
+        }
+        if self.written == self.seen || context.now_ms < self.next_retry_ms {
+            return;
+        }
+        let unix_s = self.settings.timestamps.then_some(context.unix_s);
+        let batch = Batch {
+            log: node.log(),
+            from: self.written.offset,
+            local: &self.local,
+            id: position.map(|at| at.id),
+            unix_s,
+        };
+        match self.tail.as_mut().expect("checked above").append(&batch, &mut self.archive) {
+            Ok(()) => {
+                self.skip_to_end();
+                if self.state == State::On {
+                    self.end_failure();
+                }
+            }
+            Err(error) if self.state != State::On => self.rewrite_failed(&error, context),
+            Err(error) => {
+                let can_retry = error.is_disk_full() && self.unwritten_bytes() <= UNWRITTEN_BYTES_MAX;
+                self.next_retry_ms = context.now_ms + RETRY_MS;
+                self.fail(error);
+                if !can_retry {
+                    self.start_over();
+                }
+            }
+        }
+    }
+
+    fn note_change(&mut self, context: &Context) {
+        self.seen.ticket.0 += 1;
+        self.unsynced_since_ms.get_or_insert(context.now_ms);
+        if let Some(running) = &mut self.running {
+            running.uncovered_since_ms.get_or_insert(context.now_ms);
+        }
+    }
+
+    /// The changes so far are in the tail, or will be in the next base.
+    fn skip_to_end(&mut self) {
+        self.written = self.seen;
+        self.local.clear();
+    }
+
+    /// Whether a file waits for the bytes of the log.
+    fn follows_log(&self) -> bool {
+        self.tail.is_some() || self.state != State::Off && self.rewrites.is_preparing()
+    }
+
+    fn policy(&self, context: &Context) -> Fsync {
+        let is_suspended = self.settings.no_fsync_on_rewrite && (context.is_saving || self.rewrites.is_running());
+        if is_suspended { Fsync::No } else { self.settings.fsync }
+    }
+
+    fn syncs_first(&self, context: &Context) -> bool {
+        self.is_healthy() && self.policy(context) == Fsync::Always
+    }
+
+    /// Releases the replies that the policy allows.
+    fn decide(&mut self, context: &Context) {
+        let is_late = self.unsynced_since_ms.is_some_and(|since_ms| context.now_ms - since_ms >= UNSYNCED_MS_MAX);
+        let is_delayed = is_late
+            && self.is_healthy()
+            && self.policy(context) == Fsync::EverySec
+            && !breaks(Mutant::AofNoBackPressure);
+        if !std::mem::replace(&mut self.is_delayed, is_delayed) && is_delayed {
+            self.stats.delayed_fsyncs += 1;
+            self.log(
+                Level::Notice,
+                "Asynchronous AOF fsync is taking too long (disk is busy?). Writers wait until it completes.".into(),
+            );
+        }
+        if self.policy(context) == Fsync::No || !self.is_healthy() {
+            // The two seconds start when the promise does.
+            self.unsynced_since_ms = self.unsynced_since_ms.map(|_| context.now_ms);
+        }
+        let waits = is_delayed || self.syncs_first(context) && !breaks(Mutant::AofReplyBeforeSync);
+        self.decided = self.decided.max(if waits { self.synced.ticket } else { self.seen.ticket });
+    }
+
+    fn register(&self, node: &mut Node, context: &Context) {
+        let released = if self.syncs_first(context) { self.synced.offset } else { self.written.offset };
+        let archived = self
+            .archive
+            .offsets()
+            .filter(|offsets| self.settings.archive_bytes > 0 && offsets.end >= node.log().first());
+        let reader = AofReader {
+            unwritten: self.follows_log().then_some(self.written.offset),
+            // While the files are incomplete the replicas hold the only other copy, so they get everything.
+            released: (self.is_healthy() && !breaks(Mutant::AofFeedsBeforeWrite)).then_some(released),
+            archived: archived.map(|offsets| offsets.start),
+        };
+        node.set_aof_reader((self.state != State::Off).then_some(reader));
+    }
+
+    fn fail(&mut self, error: AofError) {
+        if self.failure.is_none() {
+            self.log(
+                Level::Warning,
+                format!("Error writing to the AOF file: {error}. Writes are refused until the file is complete again."),
+            );
+            self.refuse_waiting();
+        }
+        self.failure = Some(error);
+    }
+
+    pub(crate) fn end_failure(&mut self) {
+        if self.failure.take().is_some() {
+            self.log(Level::Notice, "AOF write error looks solved, Redis can write again.".into());
+        }
+    }
+
+    fn refuse_waiting(&mut self) {
+        if self.decided < self.seen.ticket && !breaks(Mutant::AofFailureAcknowledges) {
+            // Later replies get a ticket outside the refused range.
+            self.seen.ticket.0 += 1;
+            self.refused = Ticket(self.decided.0 + 1)..self.seen.ticket;
+            self.decided = self.seen.ticket;
+        }
+    }
+
+    /// Gives up the current files. They stay on disk until a new base replaces them.
+    pub(crate) fn start_over(&mut self) {
+        self.enter(State::Starting { was_off: self.state == State::Starting { was_off: true } });
+    }
+
+    fn enter(&mut self, state: State) {
+        self.cancel_rewrite();
+        if let Some(running) = &mut self.running {
+            running.is_stale = true;
+        }
+        (self.state, self.tail, self.next_retry_ms, self.is_untidy) = (state, None, 0, true);
+        self.archive.clear();
+        self.skip_to_end();
+    }
+
+    pub(crate) fn log(&mut self, level: Level, text: String) {
+        self.actions.push_back(Action::Log(level, text));
+    }
+}
