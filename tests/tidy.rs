@@ -10,8 +10,8 @@ const LINES_MAX: usize = 800;
 const UNSAFE_ALLOWED: &[&str] = &["crates/keyspace/", "crates/net/", "crates/script/", "crates/sys/", "crates/tls/"];
 
 /// The crates whose imports are checked.
-const CRATES: [&str; 12] =
-    ["base", "resp", "persist", "keyspace", "script", "engine", "repl", "sentinel", "sim", "net", "sys", "tls"];
+const CRATES: [&str; 13] =
+    ["aof", "base", "resp", "persist", "keyspace", "script", "engine", "repl", "sentinel", "sim", "net", "sys", "tls"];
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))

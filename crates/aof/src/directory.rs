@@ -33,7 +33,12 @@ impl Location {
         self.dir.join(format!("{}.manifest", self.stem))
     }
 
-    pub(crate) fn next_manifest(&self) -> PathBuf {
+    /// While this file exists, files without a manifest are leftovers of a first base, not data whose manifest was lost.
+    pub(crate) fn first_base_marker(&self) -> PathBuf {
+        self.dir.join(format!("temp-{}.first", self.stem))
+    }
+
+    fn next_manifest(&self) -> PathBuf {
         self.dir.join(format!("temp-{}.manifest", self.stem))
     }
 
@@ -180,8 +185,9 @@ impl Directory {
             self.attach()?;
         }
         if self.manifest.is_empty() {
-            // This file tells the next start that the unlisted files are leftovers, not data whose manifest was lost.
-            self.create(&self.location.next_manifest())?;
+            if !self.exists(&self.location.first_base_marker())? {
+                self.create(&self.location.first_base_marker())?;
+            }
             self.sync_dir(&self.location.dir)?;
         } else if increment == (Increment::AfterGap { was_off: true }) {
             self.store(Manifest { is_outdated: true, ..self.manifest.clone() })?;
@@ -227,6 +233,7 @@ impl Directory {
         history.extend_from_slice(&self.manifest.history);
         self.store(Manifest { base: Some(base.entry), increments, history, is_outdated: false })?;
         self.base = None;
+        let _ = self.disk.remove(&self.location.first_base_marker());
         Ok(bytes)
     }
 
@@ -265,19 +272,12 @@ impl Directory {
     /// Replaces the manifest. After an error from a sync, either version may be the durable one.
     pub(crate) fn store(&mut self, manifest: Manifest) -> Result<(), AofError> {
         let next = self.location.next_manifest();
-        // An existing file is reused: without a manifest it must not be absent for a moment.
-        let file = if self.exists(&next)? {
-            self.disk.open(&next, Mode::Write).map_err(Operation::Open.on(&next))?
-        } else {
-            self.create(&next)?
-        };
+        let file = self.create(&next)?;
         // The names of new files must be durable before a manifest that lists them can be.
         if !breaks(Mutant::AofListsUnsyncedName) {
             self.sync_dir(&self.location.dir)?;
         }
-        file.truncate(0)
-            .and_then(|()| file.write_at(manifest.text().as_bytes(), 0))
-            .map_err(Operation::Write.on(&next))?;
+        file.write_at(manifest.text().as_bytes(), 0).map_err(Operation::Write.on(&next))?;
         if !breaks(Mutant::AofManifestUnsynced) {
             file.sync().map_err(Operation::Sync.on(&next))?;
         }

@@ -32,6 +32,13 @@ pub struct Entry {
     pub position: Option<Position>,
 }
 
+impl Entry {
+    /// In the history only the name tells an incremental file from a base.
+    pub(crate) fn is_increment(&self) -> bool {
+        self.name.ends_with(".incr.aof")
+    }
+}
+
 /// A parsed manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Manifest {
@@ -131,6 +138,23 @@ impl Manifest {
     /// The files to load, in order.
     pub fn files(&self) -> impl Iterator<Item = &Entry> {
         self.base.iter().chain(&self.increments)
+    }
+
+    /// The current files, then each base in the history with the incremental files that followed it, newest first.
+    pub fn generations(&self) -> Vec<Self> {
+        let (mut generations, mut increments) = (vec![self.clone()], Vec::new());
+        for entry in self.history.iter().cloned() {
+            if entry.is_increment() {
+                increments.insert(0, entry);
+            } else {
+                generations.push(Self {
+                    base: Some(entry),
+                    increments: std::mem::take(&mut increments),
+                    ..Self::default()
+                });
+            }
+        }
+        generations
     }
 
     /// Whether it names no file to load.

@@ -95,7 +95,7 @@ impl Directory {
 
     fn refuse_unlisted(&self) -> Result<(), AofError> {
         let location = self.location();
-        if !self.manifest().is_empty() || self.exists(&location.next_manifest())? {
+        if !self.manifest().is_empty() || self.exists(&location.first_base_marker())? {
             return Ok(());
         }
         let names = self.disk().list(&location.dir).map_err(Operation::Read.on(&location.dir))?;
@@ -219,7 +219,7 @@ fn index_history(directory: &Directory) -> Archive {
         }
     }
     let (manifest, mut archive) = (directory.manifest(), Archive::default());
-    let history = manifest.history.iter().rev().filter(|entry| entry.name.ends_with(".incr.aof"));
+    let history = manifest.history.iter().rev().filter(|entry| entry.is_increment());
     let entries: Vec<_> = history.chain(manifest.increments.first()).collect();
     for pair in entries.windows(2) {
         let path = directory.path(pair[0]);

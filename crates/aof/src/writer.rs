@@ -258,6 +258,11 @@ impl Aof {
         (self.state == State::On).then_some(self.synced.offset)
     }
 
+    /// [`Aof::synced_offset`] between rounds: after a full sync that [`Aof::advance`] has not seen yet, it would count another history.
+    pub fn synced_offset_in(&self, node: &Node) -> Option<u64> {
+        self.synced_offset().filter(|_| self.gaps == node.gaps())
+    }
+
     /// The bytes of the log that wait to be written.
     pub fn unwritten_bytes(&self) -> u64 {
         self.seen.offset.saturating_sub(self.written.offset)

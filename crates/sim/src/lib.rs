@@ -1,5 +1,5 @@
 //! Worlds to test sentinels and replication in, in virtual time and from one seed. This is the world of sentinels; that of replication is
-//! in [`replication`].
+//! in [`replication`], that of the append-only file in [`durability`].
 //!
 //! ```text
 //!   seed ─► Plan: sizes, tunables, a list of faults ─► World: sentinels, servers, clients,  ─► trace
@@ -23,6 +23,8 @@
 
 mod agenda;
 pub mod check;
+pub mod disk;
+pub mod durability;
 pub mod explore;
 pub mod faults;
 pub mod net;

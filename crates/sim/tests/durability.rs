@@ -1,0 +1,48 @@
+//! The crash simulator. `CRASH_SEEDS` sets how many seeds run, `SIM_FIRST` the first one.
+
+use repl::mutants::{self, Mutant};
+use sim::durability::{Counts, run_seed};
+
+fn from_env(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
+}
+
+#[test]
+fn every_crash_recovers_what_was_promised() {
+    let (first, count, mut counts) = (from_env("SIM_FIRST", 1), from_env("CRASH_SEEDS", 2000), Counts::default());
+    for seed in first..first + count {
+        if let Err(violation) = run_seed(seed, &mut counts) {
+            panic!("{violation:?}\nTo repeat: SIM_FIRST={seed} CRASH_SEEDS=1 cargo test -p sim --test durability");
+        }
+    }
+    println!("{count} seeds: {counts:?}");
+    assert!(counts.positions.min(counts.archive_reads).min(counts.refusals) >= count / 100, "too tame: {counts:?}");
+}
+
+#[test]
+fn each_broken_rule_is_found() {
+    use Mutant::*;
+    let rules = [
+        AofNoSync,
+        AofNoDirectorySync,
+        AofManifestUnsynced,
+        AofListsUnsyncedName,
+        AofBaseUnsynced,
+        AofRotateUnsynced,
+        AofRecoveredUnsynced,
+        AofListsAfterGap,
+        AofReplyBeforeSync,
+        AofFailureAcknowledges,
+        AofRetriesSync,
+        AofNoBackPressure,
+        AofFeedsBeforeWrite,
+        AofUnmarkedKeepsPosition,
+        AofHalfTransaction,
+        AofForgetsDatabase,
+        PromotedKeepsName,
+        SecondIdForEver,
+    ];
+    let survives =
+        |rule: &Mutant| mutants::with(*rule, || (1..=2000).all(|seed| run_seed(seed, &mut Counts::default()).is_ok()));
+    assert_eq!(rules.into_iter().filter(survives).collect::<Vec<_>>(), []);
+}
