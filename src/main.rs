@@ -3,10 +3,11 @@
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
 mod benchmark;
-mod check_rdb;
 mod cli;
 mod disk;
+mod replay;
 mod server;
+mod tools;
 mod up;
 mod uri;
 mod wire;
@@ -25,7 +26,9 @@ Commands:
   cli           send commands to a server, interactively or one by one (redis-cli's options)
   benchmark     measure a server's throughput and latency (redis-benchmark's options)
   check-rdb     read an RDB file and say whether it is good
-  check-aof     not supported yet
+  check-aof     read an append-only file, say whether it is good, and repair its end
+  backup        copy a running server's data into an RDB file
+  restore       build a data directory from a backup, or from an append-only file up to a point in time
   up            start a primary, two replicas and three sentinels on this machine and show them live
 
 A link to this program named redis-server, valkey-server or rekindle-server acts as the command after the dash;
@@ -33,8 +36,8 @@ so do links for the other commands.
 Try: rekindle help COMMAND; rekindle --version
 ";
 
-const COMMANDS: [&str; 9] =
-    ["server", "sentinel", "cli", "benchmark", "check-rdb", "check-aof", "up", "help", "version"];
+const COMMANDS: [&str; 11] =
+    ["server", "sentinel", "cli", "benchmark", "check-rdb", "check-aof", "backup", "restore", "up", "help", "version"];
 
 fn main() -> ExitCode {
     let mut args: Vec<OsString> = std::env::args_os().collect();
@@ -81,11 +84,10 @@ fn run(command: &str, args: &[OsString]) -> ExitCode {
         "server" => server::main(args),
         "sentinel" => server::sentinel_main(args),
         "benchmark" => benchmark::main(args),
-        "check-rdb" => check_rdb::main(args),
-        "check-aof" => {
-            eprintln!("rekindle check-aof: not supported yet");
-            ExitCode::FAILURE
-        }
+        "check-rdb" => tools::check_rdb::main(args),
+        "check-aof" => tools::check_aof::main(args),
+        "backup" => tools::backup::main(args),
+        "restore" => tools::restore::main(args),
         "up" => up::main(args),
         "-h" | "--help" | "help" => {
             print!("{USAGE}");

@@ -22,6 +22,8 @@ mod session;
 
 pub use repl::unlock;
 
+pub use modes::{begin_sync, copy_snapshot};
+
 use format::Style;
 use options::{Mode, Options, Stop};
 use session::{Ended, Session};

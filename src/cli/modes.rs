@@ -162,7 +162,7 @@ pub fn replica(session: &mut Session) -> Result<(), String> {
 }
 
 /// Sends SYNC; the mark at the snapshot's end, if it has one, and else its length in bytes.
-fn begin_sync(connection: &mut Connection) -> Result<(Option<Vec<u8>>, u64), String> {
+pub fn begin_sync(connection: &mut Connection) -> Result<(Option<Vec<u8>>, u64), String> {
     let fail = |e: io::Error| format!("Error: {}", reason(&e));
     connection.write_all(b"SYNC\r\n").map_err(fail)?;
     let header = loop {
@@ -188,7 +188,7 @@ fn begin_sync(connection: &mut Connection) -> Result<(Option<Vec<u8>>, u64), Str
 }
 
 /// Copies the snapshot: `length` bytes, or up to the mark.
-fn copy_snapshot(
+pub fn copy_snapshot(
     connection: &mut Connection,
     mark: Option<&[u8]>,
     length: u64,

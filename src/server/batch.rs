@@ -50,6 +50,8 @@ pub struct Batch {
     pub(super) owned: Vec<Vec<u8>>,
     /// Of each request the hash of its first key.
     pub(super) hashes: Vec<u64>,
+    /// Its replies have been checked for whether they must wait for the append-only file.
+    pub(super) is_judged: bool,
 }
 
 impl Batch {
@@ -60,6 +62,7 @@ impl Batch {
         self.parts.clear();
         self.owned.clear();
         self.hashes.clear();
+        self.is_judged = false;
     }
 
     /// The words of a request, given its connection's bytes.

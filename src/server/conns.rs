@@ -48,6 +48,8 @@ pub struct Conn {
     pub held: bool,
     /// They wait for that no longer: it may write everything before it reads.
     pub runs_on: bool,
+    /// The part of its output that waits for the append-only file.
+    pub holds: super::withheld::Holds,
     /// Close it when everything has been sent.
     pub close_when_sent: bool,
     /// It is on the list of connections to be flushed.
@@ -88,6 +90,7 @@ impl Conns {
             paused: false,
             held: false,
             runs_on: false,
+            holds: super::withheld::Holds::default(),
             close_when_sent: false,
             touched: false,
             in_batch: false,

@@ -7,7 +7,7 @@
 //!   │               prefetch the keys' paths ─► run them one after another
 //!   │                  │
 //!   │                  ▼
-//!   │               effects ─► replication log ─► replicas
+//!   │               effects ─► replication log ─► append-only file, replicas
 //!   │               replies ─► one send per connection
 //!   └───────────────── timers: expiry, time-outs, saving, heartbeats
 //! ```
@@ -480,6 +480,7 @@ impl Server {
         self.advance_failover();
         self.brake();
         self.obey_orders();
+        self.drive_aof();
         // The stream goes before the replies: who has been answered finds the write on its way, even if the process is killed.
         self.feed_replicas();
         for id in std::mem::take(&mut self.touched) {
@@ -512,9 +513,10 @@ impl Server {
     }
 
     /// Does what commands have left to be done, and what that leaves. Clients that have got something are looked at afterwards.
-    fn obey_orders(&mut self) {
+    pub fn obey_orders(&mut self) {
         while !self.engine.orders.is_empty() || !self.engine.dirty_clients.is_empty() {
             for key in std::mem::take(&mut self.engine.dirty_clients) {
+                self.withheld.note_unprompted_output();
                 if let Some(client) = self.engine.clients.get_mut(key) {
                     client.in_dirty_list = false;
                 }
@@ -580,6 +582,7 @@ impl Server {
                 self.ask_replicas_if_wanted();
             }
             Order::Save => self.begin_save(),
+            Order::ReloadAof(key) => self.reload_aof(key),
             Order::Stop(mode) => self.begin_shutdown(mode),
             Order::SettingChanged(name) => self.setting_changed(name),
             Order::Sleep(time) => std::thread::sleep(time),

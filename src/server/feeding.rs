@@ -36,10 +36,15 @@ impl Server {
                 return;
             }
             let mut buf = std::mem::take(&mut conn.spare);
-            let Outside { node, spill, .. } = &mut self.outside;
+            let Outside { node, spill, appending, .. } = &mut self.outside;
             let mut feed = node.feed(replica, lets_go, FEED_BYTES, &mut buf);
             if let Feed::Stored { position, len } = feed {
-                if let Err(error) = spill.read(position, len, &mut buf) {
+                let read = if position < node.log().first() {
+                    appending.aof.archive().read(&crate::disk::RealDisk, position, len, &mut buf).map(|_| ())
+                } else {
+                    spill.read(position, len, &mut buf)
+                };
+                if let Err(error) = read {
                     log!(
                         Warning,
                         "The replication log cannot be read back from the disk, a replica must begin anew: {error}"
@@ -47,7 +52,7 @@ impl Server {
                     self.close(id);
                     return;
                 }
-                node.fed(replica, len);
+                node.fed(replica, buf.len());
                 feed = node.feed(replica, lets_go, buf.len(), &mut buf);
             }
             let (more, keep_back) = match feed {

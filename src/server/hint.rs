@@ -15,11 +15,11 @@
 //! Limits: it does not log in to sentinels with a password; such a one counts as silent, and writes wait for it (`watchers.rs`).
 
 use super::Server;
+use super::loading::StartData;
 use super::log::log;
 use super::notes::Note;
 use super::watchers::{self, Place, Watchers};
 use super::worker::{self, Teller};
-use engine::rdb::Loaded;
 use resp::Value;
 use std::io::{Read, Write};
 use std::net::{IpAddr, TcpStream, ToSocketAddrs, UdpSocket};
@@ -51,7 +51,7 @@ pub struct Asking {
 #[derive(Default)]
 struct Waiting {
     /// The data set of the start, once it is there: `Some(None)` where there is none.
-    data: Option<Option<Box<Loaded>>>,
+    data: Option<Option<Box<StartData>>>,
 }
 
 /// Whom to ask for what, and whom to believe.
@@ -337,7 +337,7 @@ impl Server {
     }
 
     /// The data set of the start is there, or there is none: it is served as soon as the role is known.
-    pub fn start_data(&mut self, data: Option<Box<Loaded>>) {
+    pub fn start_data(&mut self, data: Option<Box<StartData>>) {
         match self.outside.asking.as_mut().and_then(|asking| asking.waiting.as_mut()) {
             Some(waiting) => {
                 waiting.data = Some(data);

@@ -233,6 +233,7 @@ impl Server {
         client.flags.set(ClientFlags::PRIMARY, true);
         (client.logged_in, client.authenticated) = (true, true);
         client.db = db;
+        self.engine.stream.followed_db = db;
         self.conns.bind(id, key);
         if let Some(conn) = self.conns.get_mut(id) {
             conn.input = rest.into();
@@ -247,11 +248,15 @@ impl Server {
         let offset = self.outside.node.offset().to_string();
         let priority = self.engine.config.replica_priority.get();
         let shown = priority.to_string();
-        // Primaries of other products read the offset and no further.
-        let words = [&b"REPLCONF"[..], b"ACK", offset.as_bytes(), b"PRIORITY", shown.as_bytes()];
-        let count = if priority == i64::from(repl::PRIORITY) { 3 } else { words.len() };
+        let synced = self.outside.appending.aof.synced_offset_in(&self.outside.node).map(|offset| offset.to_string());
+        let mut words = vec![&b"REPLCONF"[..], b"ACK", offset.as_bytes()];
+        words.extend(synced.iter().flat_map(|offset| [b"FACK", offset.as_bytes()]));
+        // Primaries of other products read no further than this.
+        if priority != i64::from(repl::PRIORITY) {
+            words.extend([b"PRIORITY", shown.as_bytes()]);
+        }
         if let Some(client) = self.engine.clients.get_mut(key) {
-            resp::encode_command(&mut client.out.buf, words[..count].iter().copied());
+            resp::encode_command(&mut client.out.buf, words.into_iter());
         }
         if let Some(id) = self.outside.wire.conn {
             self.touch(id);
@@ -364,7 +369,7 @@ impl Server {
         let config = &self.engine.config;
         let data_path = super::saving::data_path(&self.engine);
         // `--dir /dev --dbfilename null` keeps nothing, and a device is never replaced.
-        let unwanted = config.rdb_del_sync_files && config.save.0.is_empty()
+        let unwanted = config.rdb_del_sync_files && !config.appendonly && config.save.0.is_empty()
             || RealDisk.stat(&data_path).is_ok_and(|old| !old.is_file);
         // A save of the old data would take the place of the new; where it is too late to end it, the new data is saved after it.
         let result = if unwanted {

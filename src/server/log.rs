@@ -27,6 +27,15 @@ pub enum Level {
     Warning,
 }
 
+impl From<repl::Level> for Level {
+    fn from(level: repl::Level) -> Self {
+        match level {
+            repl::Level::Notice => Self::Notice,
+            repl::Level::Warning => Self::Warning,
+        }
+    }
+}
+
 impl Level {
     /// The level with this number, as scripts give it: 0 for developers, 3 and above for what an operator must know.
     pub fn from_number(number: u8) -> Self {

@@ -1,11 +1,12 @@
 //! The server: wires the engine to sockets, files, threads, signals and the clock.
 //!
 //! [`event_loop`] is the heart; [`outside`] is what commands reach beyond the engine;
-//! [`replication`] drives the node that holds its rules, [`transfers`] and [`link`] are the sockets and threads of its two sides; [`saving`] writes and loads
-//! data files; [`settings`] reads the settings, [`startup`] opens the sockets. [`sentinel`] is what makes
+//! [`replication`] drives the node that holds its rules, [`transfers`] and [`link`] are the sockets and threads of its two sides; [`saving`] and [`appending`] write
+//! data files, [`loading`] reads them; [`settings`] reads the settings, [`startup`] opens the sockets. [`sentinel`] is what makes
 //! a sentinel of the same loop.
 
 mod ahead;
+mod appending;
 mod batch;
 mod clock;
 mod commands;
@@ -22,6 +23,7 @@ mod input;
 mod limits;
 mod link;
 mod listening;
+mod loading;
 pub mod log;
 mod notes;
 mod output;
@@ -40,6 +42,7 @@ mod startup;
 mod timers;
 mod transfers;
 mod watchers;
+mod withheld;
 mod worker;
 
 use conns::Conns;
@@ -51,6 +54,7 @@ use outside::Outside;
 use std::process::ExitCode;
 use std::sync::mpsc::{Receiver, Sender};
 
+pub use files::Replacement;
 pub use startup::{main, sentinel_main};
 
 pub use engine::REDIS_VERSION;
@@ -75,6 +79,8 @@ pub struct Server {
     leaving: Vec<(ConnId, Option<std::io::Error>)>,
     /// Connections that may have something to send.
     touched: Vec<ConnId>,
+    /// Replies that wait for the append-only file.
+    withheld: withheld::Withheld,
     notes: Receiver<Note>,
     /// Notes that wait for the end of a script.
     held_notes: Vec<Note>,

@@ -1,6 +1,7 @@
 //! What other threads tell the event loop.
 
 use super::hint::Verdict;
+use super::loading::{LoadError, StartData};
 use engine::rdb::Loaded;
 use net::{Handshake, Lent};
 use repl::{ReplicaId, TransferError};
@@ -23,7 +24,14 @@ pub enum Note {
     /// What the sentinels have said of this server's role.
     Role(Verdict),
     /// The data set of the start has been read.
-    StartLoaded(Result<Box<Loaded>, String>),
+    StartLoaded(Result<Box<StartData>, LoadError>),
+    /// The base file of a rewrite has been written.
+    BaseWritten {
+        /// Which rewrite it was.
+        rewrite: u64,
+        /// Whether the file is complete and synced.
+        result: Result<(), persist::SinkError>,
+    },
     /// The data file for a replica is made; it is being sent now.
     TransferSending {
         /// The replica.

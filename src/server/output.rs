@@ -46,6 +46,9 @@ impl Server {
                 return;
             }
             let (Some(conn), Some(client)) = (self.conns.get_mut(id), self.engine.clients.get_mut(key)) else { return };
+            if !conn.holds.is_empty() && !conn.holds.split(&mut client.out.buf, &mut conn.spare) {
+                return;
+            }
             let buf = std::mem::replace(&mut client.out.buf, std::mem::take(&mut conn.spare));
             let len = buf.len();
             client.traffic.sent_bytes += len as u64;

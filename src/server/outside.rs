@@ -9,7 +9,7 @@ use super::spill::Spill;
 use super::transfers::Transfers;
 use engine::client::{ClientFlags, ClientKey};
 use engine::engine::{Engine, Gates};
-use engine::error::Result;
+use engine::error::{self, Error, Result};
 use engine::host::{Host, HostCommand};
 use engine::rdb::Position;
 use repl::{Node, OldData};
@@ -27,6 +27,10 @@ pub struct Outside {
     pub wire: Wire,
     /// Saving.
     pub saving: Saving,
+    /// The append-only file.
+    pub appending: super::appending::Appending,
+    /// How far loading at startup is.
+    pub load_progress: std::sync::Arc<super::loading::Progress>,
     /// Facts that do not change while the server runs.
     pub facts: Facts,
     /// The data set of the start is being loaded.
@@ -72,6 +76,8 @@ pub struct Facts {
     pub executable: String,
     /// The program as it was called, for the process's title.
     pub program: String,
+    /// The data came from an append-only file without a position, so the replication ids do not tell how much it is.
+    pub has_unplaced_start: bool,
 }
 
 impl Outside {
@@ -124,10 +130,16 @@ impl Outside {
     /// A command of our primary has been run: its bytes go on to our own replicas as they came. Those of
     /// a transaction wait for its end: the log's end is always a place where a snapshot or a new link may begin.
     pub fn applied(&mut self, engine: &mut Engine, key: ClientKey, raw: &[u8]) {
-        let queueing = engine.clients.get(key).is_some_and(|c| c.flags.any(ClientFlags::MULTI));
+        let flags = engine.clients.get(key).map(|client| client.flags).unwrap_or_default();
+        if flags.any(ClientFlags::CLOSING) {
+            // The command broke the stream. In the append-only file it would stop the next start.
+            return;
+        }
+        let queueing = flags.any(ClientFlags::MULTI);
         self.node.receive(raw, queueing);
         if !queueing {
             engine.stream.end_offset = self.node.offset();
+            engine.stream.followed_db = engine.store.db;
         }
     }
 
@@ -170,6 +182,16 @@ impl Outside {
         self.awaits_data() || self.receiving() == Some(OldData::Hidden)
     }
 
+    /// What writers get when the append-only file cannot take their writes.
+    pub fn aof_error(&self) -> Error {
+        let reason = self
+            .appending
+            .aof
+            .failure()
+            .map_or("the file was replaced before it was synced".into(), ToString::to_string);
+        Error::new(format!("MISCONF Errors writing to the AOF file: {}", reason.replace(['\r', '\n'], " ")))
+    }
+
     /// Sets the conditions under which the engine refuses commands.
     pub fn set_gates(&self, engine: &mut Engine) {
         if self.sentinel.is_some() {
@@ -179,12 +201,14 @@ impl Outside {
         let config = &engine.config;
         let read_only = following && config.replica_read_only;
         let stale = following && !self.node.is_linked() && !config.replica_serve_stale_data;
-        let misconf = self.saving.blocks_writes(engine);
+        let aof_fails = self.appending.aof.failure().is_some();
+        let misconf = aof_fails || self.saving.blocks_writes(engine);
         let wanted = config.min_replicas_to_write.get();
         let good = || self.node.replicas().good(engine.steady_ms, config.min_replicas_max_lag.get());
         let few = !following && (self.node.doubts_data() || wanted > 0 && good() < wanted as usize);
         engine.gates.set(Gates::READ_ONLY, read_only);
         engine.gates.set(Gates::STALE, stale);
+        engine.disk_error = if aof_fails { self.aof_error() } else { error::MISCONF };
         engine.gates.set(Gates::MISCONF, misconf);
         engine.gates.set(Gates::FEW_REPLICAS, few);
         engine.gates.set(Gates::LOADING, self.is_loading());
@@ -204,6 +228,7 @@ impl Host for Outside {
             HostCommand::AclGenPass => acl::genpass(engine, args),
             HostCommand::AclLoad => acl::load(engine),
             HostCommand::AclSave => acl::save(engine),
+            HostCommand::BgRewriteAof => persistence::bgrewriteaof(self, engine),
             HostCommand::BgSave => persistence::bgsave(self, engine, args),
             HostCommand::ConfigGet => config::get(engine, args),
             HostCommand::ConfigHelp => config::help(engine),
@@ -228,6 +253,7 @@ impl Host for Outside {
             HostCommand::Shutdown => persistence::shutdown(self, engine, args),
             HostCommand::Sync => replication::sync(self, engine),
             HostCommand::Wait => replication::wait(self, engine, args),
+            HostCommand::WaitAof => replication::waitaof(self, engine, args),
         }
     }
 }

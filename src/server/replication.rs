@@ -10,7 +10,7 @@
 
 use super::Server;
 use super::hint::Asking;
-use super::log::{Level, log};
+use super::log::log;
 use super::outside::Outside;
 use engine::client::ClientKey;
 use engine::config::Config;
@@ -92,6 +92,8 @@ impl Outside {
             }
         }
         engine.stream.end_offset = self.node.offset();
+        engine.stream.drops_messages = !self.node.is_shared();
+        engine.stream.followed_db = self.wire.stream_db(engine);
         if engine.config.replicaof.0.as_ref() != self.node.primary() {
             if self.node.is_replica() {
                 engine.dismiss_blocked();
@@ -130,13 +132,7 @@ impl Server {
     pub fn drive_replication(&mut self) {
         while let Some(action) = self.outside.node.poll_action() {
             match action {
-                Action::Log { level, text } => {
-                    let level = match level {
-                        repl::Level::Notice => Level::Notice,
-                        repl::Level::Warning => Level::Warning,
-                    };
-                    super::log::write(level, &text);
-                }
+                Action::Log { level, text } => super::log::write(level.into(), &text),
                 Action::Connect { attempt } => self.find_primary(attempt),
                 Action::Send { attempt, bytes } => self.link_send(attempt, bytes),
                 Action::Receive { attempt } => self.outside.wire.announce(attempt),

@@ -1,4 +1,4 @@
-//! Data files: saving a snapshot from a thread, loading at the start.
+//! Data files: saving a snapshot from a thread.
 //!
 //! A save writes a temporary file, forces it to disk, renames it over the old file and forces
 //! the folder to disk: at every moment there is one whole file under the name.
@@ -9,9 +9,11 @@ use super::worker::{self, Teller};
 use super::{Server, files};
 use crate::disk::RealDisk;
 use engine::engine::{Engine, Order};
-use engine::rdb::{LoadOptions, Loaded, Position, SaveOptions, Ticket, write_snapshot};
+use engine::rdb::{SaveOptions, Ticket, write_snapshot};
 use keyspace::Snapshot;
-use persist::disk::{Appender, Cursor, Disk, Mode, found};
+use persist::disk::{Appender, Disk, Mode};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
@@ -39,6 +41,8 @@ pub struct Saving {
     pub last_took_s: i64,
     /// Changes that the running save does not cover yet are counted from here.
     pub dirty_at_start: u64,
+    /// Tells other servers that the data file is in use.
+    pub _claim: Option<UnixDatagram>,
     /// Saves so far.
     pub saves: u64,
     /// Memory in use when the server was ready to start, bytes.
@@ -65,7 +69,7 @@ impl Saving {
     }
 
     /// The data is on the disk, or has just come from there.
-    fn note_saved(&mut self, engine: &Engine) {
+    pub fn note_saved(&mut self, engine: &Engine) {
         (self.last_save_s, self.last_save_ms) = (engine.store.now_ms / 1000, engine.steady_ms);
     }
 
@@ -86,7 +90,7 @@ pub fn data_path(engine: &Engine) -> PathBuf {
 /// Writes a snapshot to a new file that only we may read.
 pub fn write_file(snapshot: Snapshot, options: &SaveOptions, path: &Path) -> Result<(), String> {
     let file = RealDisk.open(path, Mode::CreatePrivate).map_err(|e| format!("{}: {e}", path.display()))?;
-    write_snapshot(snapshot, &mut Appender::new(file, true), options)
+    write_snapshot(snapshot, &mut Appender::new(file, options.syncs_incrementally), options)
 }
 
 /// The file that a save writes before it takes the data file's place: of the save in the background with this number,
@@ -100,7 +104,7 @@ pub fn temporary_path(path: &Path, number: Option<u64>) -> PathBuf {
 fn save_snapshot(snapshot: Snapshot, options: &SaveOptions, path: &Path, temporary: &Path) -> Result<(), String> {
     let replacement =
         files::Replacement::begin(path, temporary.to_owned()).map_err(|e| format!("{}: {e}", temporary.display()))?;
-    write_snapshot(snapshot, &mut Appender::new(replacement.file().clone(), true), options)?;
+    write_snapshot(snapshot, &mut Appender::new(replacement.file().clone(), options.syncs_incrementally), options)?;
     replacement.file().sync().map_err(|e| format!("{}: {e}", temporary.display()))?;
     if options.ticket.as_ref().is_some_and(|ticket| !ticket.commit()) {
         return Err("cancelled".into());
@@ -206,6 +210,7 @@ impl Server {
             }
             Some(error) => {
                 saving.last_failed = true;
+                self.engine.stats.latency_fault("rdb-error", self.engine.store.now_ms / 1000);
                 log!(Warning, "Background saving error: {error}");
             }
         }
@@ -276,98 +281,24 @@ impl Server {
             self.begin_save();
         }
     }
-
-    /// Begins to load the data file, if there is one.
-    pub fn begin_start_load(&mut self) {
-        let path = data_path(&self.engine);
-        // A file that cannot be looked at is no missing one: to start empty would lose it at the next save.
-        if matches!(found(RealDisk.stat(&path)), Ok(None)) {
-            self.start_data(None);
-            return;
-        }
-        self.outside.loading_since_ms = Some(self.engine.store.now_ms);
-        self.outside.set_gates(&mut self.engine);
-        let mut options = LoadOptions::from_config(&self.engine.config, self.engine.store.now_ms);
-        options.name_expired = true;
-        // Who goes on from a primary's stream may still be told that a key lives on; a primary removes them, and says so.
-        options.keep_expired =
-            self.outside.node.is_replica() || self.outside.asking.as_ref().is_some_and(super::hint::Asking::is_waiting);
-        log!(Notice, "Loading DB in memory...");
-        let work = move |teller: &Teller| {
-            let _registered = keyspace::memory::register_thread();
-            let loaded = load_file(&path, &options).or_else(|error| {
-                // Where writing the file in place was broken off, a whole copy lies beside it.
-                let copy = files::copy_of(&path);
-                let loaded = load_file(&copy, &options).map_err(|_| error.clone())?;
-                log!(Warning, "{error}. The data comes from the copy {}", copy.display());
-                Ok(loaded)
-            });
-            teller.tell(Note::StartLoaded(loaded.map(Box::new)));
-        };
-        worker::start("rk-load", self.teller(), work, |why| vec![Note::StartLoaded(Err(why.to_owned()))]);
-    }
-
-    /// Replicas that go on from the state in the file still have the keys whose time came before we loaded it.
-    fn tell_of_expired(&mut self, expired: &[(usize, Box<[u8]>)]) {
-        if !self.engine.stream.enabled {
-            return;
-        }
-        for (db, key) in expired {
-            let word = self.engine.store.expire_word;
-            self.engine.store.fx.rewrite(*db, &[word, key]);
-            self.engine.settle(*db, b"");
-        }
-        self.outside.take_effects(&mut self.engine);
-    }
-
-    /// The data file has been loaded, or is not one.
-    pub fn start_loaded(&mut self, result: Result<Box<Loaded>, String>) {
-        match result {
-            Ok(loaded) => self.start_data(Some(loaded)),
-            Err(error) => {
-                log!(Warning, "Terminating server after rdb file reading failure.");
-                log!(Warning, "Fatal error loading the DB, check server logs. Exiting. {error}");
-                log!(
-                    Warning,
-                    "The file {} was left as it is: mend it, or move it away to start empty.{}",
-                    data_path(&self.engine).display(),
-                    files::hint_at_copy(&data_path(&self.engine))
-                );
-                self.exit = Some(std::process::ExitCode::FAILURE);
-            }
-        }
-    }
-
-    /// The role is known and the data is there, if there is any: the start is over.
-    pub fn begin_to_serve(&mut self, data: Option<Box<Loaded>>) {
-        self.outside.loading_since_ms = None;
-        if let Some(loaded) = data {
-            self.take_start_data(*loaded);
-        }
-        self.outside.set_gates(&mut self.engine);
-        self.ready();
-    }
-
-    fn take_start_data(&mut self, mut loaded: Loaded) {
-        if let Some(Position { id, offset, db }) = loaded.replication.clone()
-            && let Some(id) = repl::ReplicationId::parse(id.as_bytes())
-        {
-            // The file says whose data it is and how far it goes, so that we, or those who
-            // followed us, can go on from there.
-            self.outside.node.restore(id, offset);
-            self.outside.wire.db = db;
-            self.outside.reflect(&mut self.engine);
-        }
-        let expired = std::mem::take(&mut loaded.expired_names);
-        self.take_over(loaded);
-        self.tell_of_expired(&expired);
-        self.outside.saving.note_saved(&self.engine);
-    }
 }
 
-/// Loads a data file.
-pub fn load_file(path: &Path, options: &LoadOptions) -> Result<Loaded, String> {
-    let file = RealDisk.open(path, Mode::Read).map_err(|e| format!("{}: {e}", path.display()))?;
-    let (loaded, _, _) = engine::rdb::load(Cursor::new(file), options).map_err(|e| e.to_string())?;
-    Ok(loaded)
+/// Claims the data file for as long as the result lives, and warns if another server on this machine has claimed it. The claim is a
+/// socket in the abstract namespace, so it leaves nothing in the directory.
+pub fn claim_data_file(engine: &Engine) -> Option<UnixDatagram> {
+    if engine.config.sentinel || engine.config.save.0.is_empty() {
+        return None;
+    }
+    let (device, inode) = RealDisk.stat(".".as_ref()).ok()?.identity;
+    let name =
+        SocketAddr::from_abstract_name(format!("rekindle/{device}/{inode}/{}", engine.config.dbfilename.0)).ok()?;
+    let claim = UnixDatagram::bind_addr(&name);
+    if claim.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse) {
+        log!(
+            Warning,
+            "WARNING: another server saves to {} too, and each overwrites the other's data. Give each its own dir or dbfilename.",
+            data_path(engine).display()
+        );
+    }
+    claim.ok()
 }

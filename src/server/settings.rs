@@ -6,7 +6,6 @@
 use super::files;
 use super::log::log;
 use crate::disk::RealDisk;
-use engine::config::missing::Missing;
 use engine::config::{Config, Source};
 use persist::Disk;
 use std::io::{self, Read};
@@ -38,14 +37,7 @@ pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
     {
         return Err("replicaof needs a host and a port, such as: replicaof 192.0.2.1 6379".into());
     }
-    let append_only = append_only_data(&config);
-    config.settle().map_err(|refusal| {
-        let is_asked = refusal.0.iter().any(|ask| ask.missing == Missing::AppendOnlyFile);
-        match append_only.filter(|_| is_asked) {
-            Some(path) => format!("{refusal}\n{}", unread(&path)),
-            None => refusal.to_string(),
-        }
-    })?;
+    config.settle().map_err(|refusal| refusal.to_string())?;
     config.users().map_err(|e| e.to_string())?;
     Ok(config)
 }
@@ -158,29 +150,19 @@ fn append_only_data(config: &Config) -> Option<PathBuf> {
     Some(dir.join(&config.appendfilename.0)).filter(|file| has_bytes(file))
 }
 
-fn unread(path: &Path) -> String {
-    format!(
-        "The data in {} is NOT loaded. To take it along, start Redis once with it; there `CONFIG SET appendonly no` and `SAVE` write it into an RDB file, which is loaded.",
-        path.display()
-    )
-}
-
 /// Says in the log what was asked for and is not there, and what data is not loaded. The present folder is the one of the option `dir`.
 pub fn warn(config: &Config) {
     for ask in &config.ignored {
         log!(Warning, "WARNING: {}", ask.to_string().replace('\n', " "));
     }
-    if config.sentinel {
-        return;
-    }
-    if let Some(path) = append_only_data(config) {
-        log!(Warning, "WARNING: {}", unread(&path));
-    }
-    let wants_file = config.ignored.iter().any(|ask| ask.missing == Missing::AppendOnlyFile);
-    if wants_file && config.save.0.is_empty() {
+    if !config.sentinel
+        && !config.appendonly
+        && let Some(path) = append_only_data(config)
+    {
         log!(
             Warning,
-            "WARNING: nothing is kept on disk: there is no append-only file, and `save` is empty. Choose save points, such as `save 60 1`."
+            "WARNING: The data in {} is NOT loaded, because appendonly is off. To load it, restart with `appendonly yes`.",
+            path.display()
         );
     }
 }

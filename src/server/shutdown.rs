@@ -149,6 +149,10 @@ impl Server {
             return;
         }
         self.tell_of_replicas();
+        if !self.close_aof(mode) {
+            return self.fail_shutdown();
+        }
+        let mut is_on_disk = self.outside.appending.aof.is_healthy() && !self.engine.has_script_aside();
         let has_data = self.outside.sentinel.is_none();
         let wanted = has_data && (mode.save || (!self.engine.config.save.0.is_empty() && !mode.nosave));
         if wanted && !self.outside.awaits_data() {
@@ -158,15 +162,36 @@ impl Server {
             set_last_save(None);
             if saved.is_err() && !mode.force {
                 log!(Warning, "Error trying to save the DB, can't exit.");
-                log!(Warning, "Errors trying to shut down the server. Check the logs for more information.");
-                self.outside.cancel_shutdown(&mut self.engine);
-                return;
+                return self.fail_shutdown();
             }
-            if saved.is_ok() {
-                self.remember_proper_stop();
-            }
+            is_on_disk |= saved.is_ok() && !self.engine.config.appendonly;
+        }
+        if is_on_disk {
+            self.remember_proper_stop();
         }
         self.leave(ExitCode::SUCCESS);
+    }
+
+    /// Syncs the append-only file. Returns false if the next start would load less data than there is, unless `mode` accepts that.
+    fn close_aof(&mut self, mode: ShutdownMode) -> bool {
+        if !self.engine.config.appendonly || self.outside.sentinel.is_some() || self.outside.awaits_data() {
+            return true;
+        }
+        log!(Notice, "Calling fsync() on the AOF file.");
+        self.flush_aof();
+        let aof = &self.outside.appending.aof;
+        let (problem, may_exit) = match aof.failure() {
+            None if aof.is_healthy() => return true,
+            None => ("Writing initial AOF".into(), mode.force),
+            Some(error) => (format!("The AOF is incomplete ({error})"), mode.force || mode.nosave),
+        };
+        log!(Warning, "{problem}{}", if may_exit { ". Exit anyway." } else { ", can't exit." });
+        may_exit
+    }
+
+    fn fail_shutdown(&mut self) {
+        log!(Warning, "Errors trying to shut down the server. Check the logs for more information.");
+        self.outside.cancel_shutdown(&mut self.engine);
     }
 
     fn tell_of_replicas(&self) {

@@ -221,11 +221,15 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
             last_save_ms: started_ms,
             last_took_s: -1,
             snapshot_us: 0,
+            _claim: super::saving::claim_data_file(&engine),
             startup_memory: keyspace::memory::used_memory(),
             freed: Some(freer.counts.clone()),
             ..Default::default()
         },
+        appending: super::appending::Appending::new(&engine.config),
+        load_progress: std::sync::Arc::default(),
         facts: Facts {
+            has_unplaced_start: false,
             started_ms,
             run_id: repl::ReplicationId::from_random(run_id).to_string(),
             backend: net.backend(),
@@ -261,6 +265,7 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
         postponed: Vec::new(),
         leaving: Vec::new(),
         touched: Vec::new(),
+        withheld: super::withheld::Withheld::default(),
         notes,
         held_notes: Vec::new(),
         notes_sender,
@@ -402,6 +407,11 @@ impl Server {
             }
             "proc-title-template" => process::set_title(&self.engine.config, &self.outside.facts.program),
             "masterauth" | "masteruser" => self.tell_node(repl::Event::LinkSettingsChanged),
+            "appendonly" if !self.engine.config.appendonly => {
+                self.flush_aof();
+                self.outside.answer_fsync_waiters(&mut self.engine);
+            }
+            "aof-disable-auto-gc" => self.flush_aof(),
             "repl-timeout" => self.set_transfer_timeout(),
             "crash-log-enabled" => sys::stacks::enable(self.engine.config.crash_log_enabled),
             "maxmemory" | "maxmemory-policy" => {

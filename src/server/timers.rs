@@ -76,12 +76,11 @@ impl Server {
         self.engine.store.meter.refresh();
     }
 
-    /// The process works in the data folder, whose name may have been changed.
+    /// The process works in the data folder, which may have been renamed, or removed and created again.
     fn follow_data_folder(&mut self) {
-        if let Ok(folder) = std::env::current_dir()
-            && folder != std::path::Path::new(self.engine.config.dir.get())
-        {
-            self.engine.config.dir.0 = folder.display().to_string();
+        match std::env::current_dir() {
+            Ok(folder) => self.engine.config.dir.0 = folder.display().to_string(),
+            Err(_) => _ = std::env::set_current_dir(self.engine.config.dir.get()),
         }
     }
 
@@ -229,6 +228,7 @@ impl Server {
                 }
                 Note::Signal(signal) => self.signalled(signal),
                 Note::Saved { number, error, took_ms } => self.saved(number, error, took_ms),
+                Note::BaseWritten { rewrite, result } => self.base_written(rewrite, result),
                 Note::Role(verdict) => self.role_told(verdict),
                 Note::StartLoaded(result) => self.start_loaded(result),
                 Note::TransferSending { replica } => self.tell_node(repl::Event::TransferSending { replica }),

@@ -13,6 +13,7 @@ mod cut_streams;
 mod debugger;
 mod dispatch;
 mod documented;
+mod durability;
 mod encrypted;
 mod failover;
 mod flow;

@@ -383,6 +383,7 @@ const LINES: &[&str] = &[
     "PUNSUBSCRIBE",
     "SUNSUBSCRIBE",
     // the server
+    "BGREWRITEAOF x",
     "BGSAVE x",
     "COMMAND COUNT",
     "COMMAND INFO get",
@@ -474,6 +475,7 @@ const APART: &[&str] = &[
     "client|no-touch",
     "client|setinfo",
     "script|show",
+    "waitaof",
 ];
 
 #[test]

@@ -2,28 +2,9 @@
 
 use crate::support::client::{Client, text, texts};
 use crate::support::sentinel::Sentinel;
-use crate::support::{Folder, PATIENCE, Product, Server, free_port, have, program, wait_until};
-use std::path::{Path, PathBuf};
+use crate::support::{Folder, PATIENCE, Product, Server, free_port, have, peers, program, wait_until};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
-
-/// The servers of others that are here: those in the path, and further ones in the folder that `NEWEST_PEERS` names.
-fn peers(tool: &str) -> Vec<PathBuf> {
-    let further = std::env::var_os("NEWEST_PEERS").map(PathBuf::from).or_else(|| {
-        std::env::var_os("HOME").map(|home| Path::new(&home).join(".cache").join("newest-peers").join("bin"))
-    });
-    let mut found = Vec::new();
-    if have(&format!("redis-{tool}")) {
-        found.push(PathBuf::from(format!("redis-{tool}")));
-    }
-    for maker in ["redis", "valkey"] {
-        let path = further.as_ref().map(|folder| folder.join(format!("{maker}-{tool}")));
-        match path.filter(|path| path.is_file()) {
-            Some(path) => found.push(path),
-            None => println!("skipped: no further {maker}-{tool} (NEWEST_PEERS names the folder)"),
-        }
-    }
-    found
-}
 
 /// A process that is killed at the end.
 struct Running(Child);

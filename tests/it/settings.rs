@@ -233,7 +233,6 @@ const APART: &[(&str, &[&str], &str)] = &[
     ("requirepass", &[], "the test would be locked out"),
     ("io-threads-do-reads", &[], "can be changed here, without effect"),
     ("activedefrag", &["yes"], "some builds of Redis cannot"),
-    ("appendonly", &["yes"], "there is none yet"),
     ("bind-source-addr", &[], "what is no address is refused at once, and not when the primary is connected to"),
     ("tls-port", &[], "without certificates ours says which option is missing"),
     ("tls-replication", &[], "the same"),

@@ -6,8 +6,7 @@ use engine::config::{Config, OPTIONS, OptionSpec};
 use std::process::{Command, Output, Stdio};
 
 /// What operators rely on and is not there: an option, a value that asks for it, a value that does not.
-const ASKS: [(&str, &str, &str); 6] = [
-    ("appendonly", "yes", "no"),
+const ASKS: [(&str, &str, &str); 5] = [
     ("cluster-enabled", "yes", "no"),
     ("socket-mark-id", "7", "0"),
     ("import-mode", "yes", "no"),
@@ -118,13 +117,13 @@ fn nothing_claims_to_be_there_while_the_server_runs() {
     let written = std::fs::read_to_string(&file).unwrap();
     assert!(written.starts_with(&lines) && written.contains("\nmaxclients 77\n"), "{written}");
     // Until the operator gives it up.
-    client.ok(&["CONFIG", "SET", "appendonly", "no"]);
+    client.ok(&["CONFIG", "SET", "import-mode", "no"]);
     client.ok(&["CONFIG", "REWRITE"]);
     let written = std::fs::read_to_string(&file).unwrap();
-    assert!(written.contains("appendonly no\n") && !written.contains("appendonly yes\n"), "{written}");
+    assert!(written.contains("import-mode no\n") && !written.contains("import-mode yes\n"), "{written}");
     server.shutdown(&["NOSAVE"]);
     server.restart();
-    assert!(!server.log().rsplit("just started").next().unwrap().contains("'appendonly yes'"));
+    assert!(!server.log().rsplit("just started").next().unwrap().contains("'import-mode yes'"));
 }
 
 #[test]
@@ -135,20 +134,9 @@ fn an_append_only_file_that_is_not_loaded_is_spoken_of() {
     let data = peer.folder.path().join("appendonlydir");
     let dir = peer.folder.path().display().to_string();
     let unread = format!("The data in {} is NOT loaded", data.display());
-    let error = refused("server", &["--port", "0", "--appendonly", "yes", "--dir", &dir]);
-    assert!(error.contains(&unread) && error.contains("CONFIG SET appendonly no"), "{error}");
-    for options in [&["--unsupported-options", "warn", "--appendonly", "yes"][..], &["--appendonly", "no"]] {
-        let server = ours(&[options, &["--dir", &dir]].concat());
-        assert!(server.log().contains("is NOT loaded"), "{}", server.log());
-        let wanted = options.contains(&"yes");
-        assert_eq!(server.log().contains("nothing is kept on disk"), wanted, "{}", server.log());
-    }
+    assert!(ours(&["--dir", &dir]).log().contains(&unread));
     // The way that the message names.
-    peer.restart();
-    peer.ok(&["CONFIG", "SET", "appendonly", "no"]);
-    peer.ok(&["SAVE"]);
-    peer.kill();
-    let server = ours(&["--dir", &dir]);
+    let server = ours(&["--dir", &dir, "--appendonly", "yes"]);
     assert_eq!(server.text(&["GET", "k"]), "v");
 }
 

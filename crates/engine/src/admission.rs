@@ -48,7 +48,9 @@ impl Asks {
 
 /// What a decision depends on besides the request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Circumstances {
+pub(crate) struct Circumstances<'a> {
+    /// What writers get while [`Gates::MISCONF`] holds.
+    pub disk_error: &'a Error,
     /// Conditions of the server.
     pub gates: Gates,
     /// Who asks.
@@ -143,7 +145,7 @@ fn unable_to_write(writes: bool, own: Flags, asks: Asks, now: &Circumstances) ->
         return Some(error::OOM);
     }
     if (writes || own.has(Flags::HEALTH)) && now.gates.any(Gates::MISCONF) {
-        return Some(error::MISCONF);
+        return Some(now.disk_error.clone());
     }
     if writes && now.gates.any(Gates::FEW_REPLICAS) {
         return Some(error::NO_REPLICAS);
@@ -175,6 +177,7 @@ mod tests {
         let queued = request[1..].iter().map(|name| Asks::of(flags(name)));
         let asks = queued.fold(Asks::of(own), Asks::and);
         let now = Circumstances {
+            disk_error: &error::MISCONF,
             gates,
             client,
             protocol: Protocol::V2,

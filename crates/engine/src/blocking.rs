@@ -24,7 +24,7 @@ pub enum InVain {
     Null,
 }
 
-/// What WAIT waits for.
+/// What WAIT or WAITAOF waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Acknowledgements {
     /// The end of the client's own writes in the replication stream.
@@ -33,6 +33,37 @@ pub struct Acknowledgements {
     pub replicas: usize,
     /// How many have.
     pub have: usize,
+    /// Present for WAITAOF, which counts syncs of append-only files.
+    pub local: Option<LocalSync>,
+}
+
+/// The part of WAITAOF that concerns this server's own file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LocalSync {
+    /// The client waits for it.
+    pub is_wanted: bool,
+    /// The client's writes are synced.
+    pub is_done: bool,
+}
+
+impl Acknowledgements {
+    /// Counts the offsets that this server has synced and that replicas have reported. Returns whether they are enough.
+    pub fn count(&mut self, synced: Option<u64>, replicas: &[u64]) -> bool {
+        self.have = replicas.iter().filter(|offset| **offset >= self.offset).count();
+        if let Some(local) = &mut self.local {
+            local.is_done = synced >= Some(self.offset);
+        }
+        self.have >= self.replicas && self.local.is_none_or(|local| local.is_done || !local.is_wanted)
+    }
+
+    /// Writes the reply.
+    pub fn reply(&self, out: &mut resp::Out) {
+        if let Some(local) = self.local {
+            out.array(2);
+            out.int(i64::from(local.is_done));
+        }
+        out.int(self.have as i64);
+    }
 }
 
 /// Why a client waits.
@@ -291,14 +322,32 @@ impl Engine {
         let mut served = Vec::new();
         for (key, wait) in &mut self.blocking.waits {
             let Some(wanted) = &mut wait.acknowledgements else { continue };
-            wanted.have = offsets.iter().filter(|offset| **offset >= wanted.offset).count();
-            if wanted.have >= wanted.replicas {
+            if wanted.local.is_none() && wanted.count(None, offsets) {
                 served.push(*key);
             }
         }
         for key in served {
             self.unblock_with(key, None);
         }
+    }
+
+    /// This server and its replicas have synced these offsets: answers clients in WAITAOF. Returns whether any still wait.
+    pub fn fsyncs_acknowledged(&mut self, synced: Option<u64>, replicas: &[u64]) -> bool {
+        let (mut served, mut any_waits) = (Vec::new(), false);
+        for (key, wait) in &mut self.blocking.waits {
+            let Some(wanted) = wait.acknowledgements.as_mut().filter(|wanted| wanted.local.is_some()) else { continue };
+            if !self.config.appendonly && wanted.local.is_some_and(|local| local.is_wanted) {
+                served.push((*key, Some(crate::error::AOF_DISABLED)));
+            } else if wanted.count(synced, replicas) {
+                served.push((*key, None));
+            } else {
+                any_waits = true;
+            }
+        }
+        for (key, error) in served {
+            self.unblock_with(key, error.as_ref());
+        }
+        any_waits
     }
 
     /// Takes a client out of every queue; false where it did not wait.
@@ -327,7 +376,7 @@ impl Engine {
     /// False where it does not wait.
     pub fn unblock_with(&mut self, key: ClientKey, error: Option<&Error>) -> bool {
         let Some(wait) = self.blocking.waits.get(&key) else { return false };
-        let replicas = wait.acknowledgements.map(|a| a.have);
+        let replicas = wait.acknowledgements;
         if let Ok(command) = self.resolve(&wait.request.args()) {
             // It was not counted when it began to wait.
             self.stats.command_ran(command.index, 0, error.is_some());
@@ -337,7 +386,7 @@ impl Engine {
         }
         self.reply_late(key, |out| match (error, replicas) {
             (Some(error), _) => out.error(error.text()),
-            (None, Some(n)) => out.int(n as i64),
+            (None, Some(counted)) => counted.reply(out),
             (None, None) => out.null_array(),
         });
         self.unblock(key);

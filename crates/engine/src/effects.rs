@@ -117,13 +117,42 @@ impl Effects {
     }
 }
 
+/// Where the effects of the running command go (`redis.set_repl`). Keys that it finds expired are deleted everywhere regardless.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub enum Route {
+    /// Into the stream, and so to replicas and the append-only file.
+    #[default]
+    Stream,
+    /// Only into the append-only file.
+    Local,
+    /// Nowhere.
+    Nowhere,
+}
+
+const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
+const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
+
+fn encode_select(db: usize) -> Vec<u8> {
+    let mut select = Vec::with_capacity(32);
+    resp::encode_command(&mut select, [b"SELECT", db.to_string().as_bytes()].into_iter());
+    select
+}
+
 /// The effects that the server has not yet taken into the replication log.
 #[derive(Debug, Default)]
 pub struct Stream {
     /// Whether anybody reads it; if not, nothing is encoded.
     pub enabled: bool,
-    /// What the running command does is for nobody else (`redis.set_repl`). That keys have expired is told all the same.
-    pub muted: bool,
+    /// Where the running command's effects go.
+    pub route: Route,
+    /// Only the append-only file reads the stream, so Pub/Sub messages stay out of it.
+    pub drops_messages: bool,
+    /// There is an append-only file that wants `local`.
+    pub keeps_local: bool,
+    /// Effects that are not in the stream, each with the offset where it belongs: a replica's own writes, and [`Route::Local`].
+    pub local: Vec<(u64, Vec<u8>)>,
+    /// On a replica, the database that its primary's stream has selected. Local effects select it again when they end.
+    pub followed_db: usize,
     /// Encoded commands.
     pub bytes: Vec<u8>,
     /// The replication offset of the end of `bytes`.
@@ -141,6 +170,8 @@ struct Transaction {
     inner: usize,
     commands: usize,
     bytes: Vec<u8>,
+    /// Local effects, each with its place in `bytes`.
+    local: Vec<(u64, Vec<u8>)>,
 }
 
 impl Stream {
@@ -160,6 +191,7 @@ impl Stream {
         (self.enabled, self.selected) = (false, None);
         let Some(transaction) = &mut self.transaction else { return false };
         transaction.bytes.clear();
+        transaction.local.iter_mut().for_each(|(place, _)| *place = 0);
         std::mem::take(&mut transaction.commands) > 0
     }
 
@@ -183,15 +215,21 @@ impl Stream {
             return false;
         }
         let Some(transaction) = self.transaction.take() else { return false };
-        match transaction.commands {
-            0 => {}
-            1 => self.append(&transaction.bytes),
-            _ => {
-                self.append(b"*1\r\n$5\r\nMULTI\r\n");
-                self.append(&transaction.bytes);
-                self.append(b"*1\r\n$4\r\nEXEC\r\n");
+        let is_wrapped = transaction.commands > 1;
+        let is_wrapped_locally = !is_wrapped && transaction.commands + transaction.local.len() > 1;
+        let wrap = |stream: &mut Self, word: &[u8]| {
+            if is_wrapped {
+                stream.append(word);
+            } else if is_wrapped_locally {
+                stream.local.push((stream.end_offset, word.into()));
             }
+        };
+        wrap(self, MULTI);
+        for (place, bytes) in transaction.local {
+            self.local.push((self.end_offset + place, bytes));
         }
+        self.append(&transaction.bytes);
+        wrap(self, EXEC);
         transaction.commands > 0
     }
 
@@ -222,9 +260,7 @@ impl Stream {
 
     #[cold]
     fn select(&mut self, db: usize) {
-        let mut select = Vec::with_capacity(32);
-        let digits = db.to_string();
-        resp::encode_command(&mut select, [&b"SELECT"[..], digits.as_bytes()].into_iter());
+        let select = encode_select(db);
         match &mut self.transaction {
             None => self.append(&select),
             Some(transaction) => transaction.bytes.extend_from_slice(&select),
@@ -232,14 +268,34 @@ impl Stream {
         self.selected = Some(db);
     }
 
+    #[inline]
+    fn send(&mut self, route: Route, db: usize, bytes: &[u8]) {
+        match route {
+            Route::Stream if self.enabled => self.command(db, bytes),
+            Route::Stream | Route::Local if self.keeps_local => self.keep_local(db, bytes),
+            Route::Stream | Route::Local | Route::Nowhere => {}
+        }
+    }
+
+    #[cold]
+    fn keep_local(&mut self, db: usize, command: &[u8]) {
+        let stream_db = if self.enabled { self.selected } else { Some(self.followed_db) };
+        let back = stream_db.filter(|stream_db| *stream_db != db).map(encode_select).unwrap_or_default();
+        let bytes = [&encode_select(db), command, &back].concat();
+        match &mut self.transaction {
+            None => self.local.push((self.end_offset, bytes)),
+            Some(transaction) => transaction.local.push((transaction.bytes.len() as u64, bytes)),
+        }
+    }
+
     /// Writes a step's effects; `request` is the request as it came. Says whether any byte was written.
     #[inline]
     pub fn record(&mut self, effects: &Effects, db: usize, request: &[u8]) -> bool {
-        if !self.enabled || effects.is_nothing() {
+        if !(self.enabled | self.keeps_local) || effects.is_nothing() {
             return false;
         }
         let takes_request = effects.takes_request();
-        if effects.commands.is_empty() && self.transaction.is_none() {
+        if effects.commands.is_empty() && self.transaction.is_none() && self.enabled {
             self.command(db, request);
             return true;
         }
@@ -256,14 +312,13 @@ impl Stream {
         }
         let (before, after) = effects.commands.split_at(effects.before);
         for (db, range) in before {
-            self.command(*db, &effects.bytes[range.clone()]);
+            self.send(Route::Stream, *db, &effects.bytes[range.clone()]);
         }
-        if takes_request && !self.muted {
-            self.command(db, request);
+        if takes_request {
+            self.send(self.route, db, request);
         }
-        let after = if self.muted { &[] } else { after };
         for (db, range) in after {
-            self.command(*db, &effects.bytes[range.clone()]);
+            self.send(self.route, *db, &effects.bytes[range.clone()]);
         }
         if wrap {
             self.end_transaction();
@@ -346,12 +401,12 @@ mod tests {
         check(
             |s| {
                 s.begin_transaction();
-                s.muted = true;
+                s.route = Route::Nowhere;
                 step(s, 0, |e| {
                     e.before(0, &[b"DEL", b"old"]);
                     e.changed(1);
                 });
-                s.muted = false;
+                s.route = Route::Stream;
                 s.end_transaction();
             },
             &["SELECT 0", "DEL old"],

@@ -82,6 +82,8 @@ pub struct Engine {
     pub renamed: BTreeMap<Box<[u8]>, Option<Box<[u8]>>>,
     /// Conditions under which commands are refused.
     pub gates: Gates,
+    /// What writers get while [`Gates::MISCONF`] holds.
+    pub disk_error: Error,
     /// Subscriptions.
     pub pubsub: PubSub,
     /// Clients that wait.
@@ -151,6 +153,7 @@ impl Engine {
             renamed: BTreeMap::new(),
             acl: Acl::new(&config),
             gates: Gates::default(),
+            disk_error: error::MISCONF,
             pubsub: PubSub::default(),
             blocking: Blocking::default(),
             pause: Pause::default(),
@@ -432,22 +435,24 @@ impl Engine {
         {
             return Some(flow);
         }
-        let now = Circumstances {
-            gates: self.gates,
-            client,
-            protocol: self.out.protocol,
-            // Nothing is evicted in the middle of a script.
-            memory_fits: obeyed || !self.gates.any(Gates::MEMORY) || self.has_script_aside() || self.make_room(),
-            pause: self.pause,
-            follows: self.config.replicaof.0.is_some(),
-            steady_ms: self.steady_ms,
-        };
+        // Nothing is evicted in the middle of a script.
+        let memory_fits = obeyed || !self.gates.any(Gates::MEMORY) || self.has_script_aside() || self.make_room();
         let asks = if command.flags.has(Flags::RUNS_QUEUED) {
             Asks::of(command.flags).and(self.clients[self.current].queued.asks())
         } else if command.program.is_some() {
             Asks::of(self.flags_of_program(command, args))
         } else {
             Asks::of(command.flags)
+        };
+        let now = Circumstances {
+            gates: self.gates,
+            client,
+            protocol: self.out.protocol,
+            memory_fits,
+            disk_error: &self.disk_error,
+            pause: self.pause,
+            follows: self.config.replicaof.0.is_some(),
+            steady_ms: self.steady_ms,
         };
         match admission::decide(command.spec.name, command.flags, asks, &now) {
             Verdict::Run => None,

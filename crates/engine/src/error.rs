@@ -156,6 +156,8 @@ texts! {
     ASKING = "LOADING Redis is asking its sentinels which server is the primary (sentinel-hint)";
     /// Too few good replicas for a write.
     NO_REPLICAS = "NOREPLICAS Not enough good replicas to write.";
+    /// WAITAOF waits for a local file, and there is none.
+    AOF_DISABLED = "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
     /// Saving failed and writes are refused until it works again.
     MISCONF = "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that may modify the data set are disabled, because this instance is configured to report errors during writes if RDB snapshotting fails (stop-writes-on-bgsave-error option). Please check the Redis logs for details about the RDB error.";
     /// A queued command was refused.

@@ -21,7 +21,7 @@ gates! {
     STALE = 2;
     /// `maxmemory` is set.
     MEMORY = 3;
-    /// The last save failed and `stop-writes-on-bgsave-error` is set.
+    /// The last save failed and `stop-writes-on-bgsave-error` is set, or the append-only file cannot be written.
     MISCONF = 4;
     /// Fewer good replicas than `min-replicas-to-write`.
     FEW_REPLICAS = 5;

@@ -14,6 +14,7 @@ pub enum HostCommand {
     AclGenPass,
     AclLoad,
     AclSave,
+    BgRewriteAof,
     BgSave,
     ConfigGet,
     ConfigHelp,
@@ -38,6 +39,7 @@ pub enum HostCommand {
     Shutdown,
     Sync,
     Wait,
+    WaitAof,
 }
 
 /// The outside, as commands see it.

@@ -32,6 +32,7 @@ pub mod pause;
 mod prefixes;
 pub mod pubsub;
 pub mod rdb;
+pub mod replay;
 pub mod request;
 mod request_keys;
 pub mod rewrite;

@@ -36,6 +36,8 @@ pub enum Order {
     AskReplicas,
     /// Save in the background.
     Save,
+    /// Load the append-only file again and answer this client (`DEBUG LOADAOF`).
+    ReloadAof(ClientKey),
     /// Stop the server.
     Stop(ShutdownMode),
     /// This setting has changed.
@@ -54,6 +56,7 @@ impl Order {
             | Self::CloseReplica(key, _)
             | Self::StreamBroken(key, _)
             | Self::CloseForInput(key)
+            | Self::ReloadAof(key)
             | Self::FeedReplica(key) => Some(*key),
             Self::Flushed | Self::ResumePostponed | Self::Warn(_) | Self::Log(..) | Self::Acknowledge => None,
             Self::Heartbeat(_)

@@ -36,6 +36,10 @@ pub struct Position {
 /// How data is written.
 #[derive(Debug, Clone)]
 pub struct SaveOptions {
+    /// The file is the base of an append-only file.
+    pub is_aof_base: bool,
+    /// `rdb-save-incremental-fsync`.
+    pub syncs_incrementally: bool,
     /// `rdbcompression`.
     pub compress: bool,
     /// `rdbchecksum`.
@@ -111,6 +115,8 @@ impl SaveOptions {
         let config = &engine.config;
         Self {
             functions: engine.scripts.functions.texts(),
+            is_aof_base: false,
+            syncs_incrementally: config.rdb_save_incremental_fsync,
             compress: config.rdbcompression,
             checksum: config.rdbchecksum,
             replication,
@@ -172,7 +178,7 @@ fn write_all(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> 
         writer.aux(b"repl-id", id.as_bytes())?;
         writer.aux(b"repl-offset", offset.to_string().as_bytes())?;
     }
-    writer.aux(b"aof-base", b"0")?;
+    writer.aux(b"aof-base", if options.is_aof_base { b"1" } else { b"0" })?;
     options.functions.iter().try_for_each(|source| writer.function(source))?;
     let mut entries = snapshot.into_entries();
     let mut keys = 0;
@@ -269,6 +275,11 @@ pub struct LoadOptions {
 }
 
 impl LoadOptions {
+    /// Sleeps as `key-load-delay` says for so many commands of an append-only file.
+    pub fn delay_commands(&self, count: usize) {
+        delay(self.key_delay.max(0).saturating_mul(count as i64), 0, || false);
+    }
+
     /// As the settings say.
     pub fn from_config(config: &Config, now_ms: i64) -> Self {
         Self {

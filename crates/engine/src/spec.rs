@@ -227,6 +227,11 @@ pub struct Arg {
 include!(concat!(env!("OUT_DIR"), "/specs.rs"));
 
 impl Spec {
+    /// Whether every request of this command names exactly one key, in a fixed place.
+    pub fn has_single_key(&self) -> bool {
+        matches!(self.keys, [KeySpec { begin: Begin::Index(_), find: Find::Range { last: 0, .. }, .. }])
+    }
+
     /// Whether `n` arguments (name included) are as many as the command takes.
     #[inline]
     pub fn arity_fits(&self, n: usize) -> bool {

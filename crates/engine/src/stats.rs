@@ -279,6 +279,11 @@ impl Stats {
         }
     }
 
+    /// Records a failure, which has no duration, as an event at the threshold, so that LATENCY shows when it happened.
+    pub fn latency_fault(&mut self, name: &'static str, at_s: i64) {
+        self.latency_event(name, at_s, self.latency_threshold_ms);
+    }
+
     /// Memory in use is above `maxmemory`, or is not.
     #[inline]
     pub(crate) fn note_memory_limit(&mut self, now_ms: i64, is_over: bool) {

@@ -14,14 +14,14 @@
 //!
 //! | of | `INFO` says |
 //! |---|---|
-//! | the primary | another `run_id`; `loading:0`; no AOF; up to which offset its data goes: `second_repl_offset`, or 0 where it has no second id |
+//! | the primary | another `run_id`; `loading:0`; no AOF, or one with positions; up to which offset its data goes: `second_repl_offset`, or 0 where it has no second id |
 //! | a replica | asked since: `role:slave`, the replication id that the primary had, a greater offset, its link lost no earlier than the primary was (or itself restarted since), keys that never expire |
 //!
 //! Offsets count on when a history gets another name, at a restart or a fail-over. So the offset tells how old the primary's file is, whatever
 //! history that names.
 //!
 //! A server that is stopped properly waits for its replicas and then saves, so none of them goes further than its file. How many keys the
-//! primary has now says nothing: clients write at once. A server that does not tell how it began (before Redis 7.0), or that keeps an AOF, is
+//! primary has now says nothing: clients write at once. A server that does not tell how it began (before Redis 7.0), or that keeps an AOF without positions, is
 //! believed to have its data.
 //!
 //! Limits: a sentinel that was itself restarted meanwhile does not know what the primary had. A replica that has copied the primary before it
@@ -207,6 +207,8 @@ mod tests {
             (&EMPTY.replace("keys_loaded:0", "keys_loaded:9"), Some(0)),
             (&EMPTY.replace("role:master", "role:slave"), None),
             (&EMPTY.replace("aof_enabled:0", "aof_enabled:1"), None),
+            (&continued.replace("aof_enabled:0", "aof_enabled:1\r\naof_loaded_without_position:0"), Some(500)),
+            (&EMPTY.replace("aof_enabled:0", "aof_enabled:1\r\naof_loaded_without_position:1"), None),
             (&EMPTY.replace("rdb_last_load_keys_loaded:0\r\n", ""), None),
         ] {
             assert_eq!(end(&after(&[report]), 1100), expected, "{report}");

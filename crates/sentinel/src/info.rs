@@ -61,7 +61,7 @@ pub struct InfoReport {
     pub hands_over: bool,
     /// `second_repl_offset`: the first byte of its present history that the second id does not cover.
     pub second_offset: Option<u64>,
-    /// Its data is what it has loaded at its start and has got since: it keeps no AOF. False where it does not tell.
+    /// Its data is what it has loaded at its start and has got since: it keeps no AOF, or one with positions. False where it does not tell.
     pub tells_start: bool,
     /// Its data began with nothing: no keys were loaded at its start, and none expired meanwhile.
     pub loaded_nothing: bool,
@@ -75,6 +75,7 @@ struct Loaded {
     keys: Option<u64>,
     expired: Option<u64>,
     aof: Option<bool>,
+    has_aof_position: bool,
 }
 
 impl InfoReport {
@@ -112,11 +113,13 @@ impl InfoReport {
             match name {
                 "rdb_last_load_keys_loaded" => loaded.keys = value.parse().ok(),
                 "rdb_last_load_keys_expired" => loaded.expired = value.parse().ok(),
+                "aof_loaded_without_position" => loaded.has_aof_position = value == "0",
                 "aof_enabled" => loaded.aof = Some(value != "0"),
                 _ => report.take(name, value),
             }
         }
-        report.tells_start = loaded.keys.is_some() && loaded.expired.is_some() && loaded.aof == Some(false);
+        report.tells_start =
+            loaded.keys.is_some() && loaded.expired.is_some() && (loaded.aof == Some(false) || loaded.has_aof_position);
         report.loaded_nothing = report.tells_start && (loaded.keys, loaded.expired) == (Some(0), Some(0));
         report
     }

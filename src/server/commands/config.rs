@@ -112,6 +112,9 @@ pub fn set(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
     }
     e.apply_config();
     o.node.configure(crate::server::replication::settings(&e.config));
+    if o.loading_since_ms.is_none() {
+        o.appending.aof.configure(crate::server::appending::settings(&e.config));
+    }
     o.set_gates(e);
     e.out.ok();
     Ok(())
@@ -139,6 +142,8 @@ fn protected_allowed(e: &mut Engine) -> bool {
 fn apply_outside(o: &mut Outside, name: &str, next: &mut config::Config) -> std::result::Result<(), String> {
     match name {
         "loglevel" => log::set_level(next.loglevel),
+        "appendonly" if next.appendonly => o.appending.directory.lock().attach().map_err(|error| format!("Unable to turn on AOF: {error}"))?,
+        "dir" if !o.appending.aof.is_idle() => return Err("the append only file would stay behind: turn appendonly off first".into()),
         "dir" => {
             std::env::set_current_dir(next.dir.get()).map_err(|e| format!("Changing directory: {e}"))?;
             let absolute = std::env::current_dir().map_err(|e| format!("Changing directory: {e}"))?;
@@ -217,6 +222,8 @@ pub fn help(e: &mut Engine) -> Result {
 /// CONFIG RESETSTAT.
 pub fn reset_stat(o: &mut Outside, e: &mut Engine) -> Result {
     e.stats.reset();
+    o.appending.aof.reset_stats();
+    o.appending.loop_ns = 0;
     (o.saving.saves, o.saving.snapshot_us) = (0, 0);
     if let Some(freed) = &o.saving.freed {
         freed.reset();

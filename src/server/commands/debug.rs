@@ -86,6 +86,14 @@ pub fn debug(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
         }
         () if is(word, "object") && a.len() >= 3 => object(e, &a[2])?,
         () if is(word, "populate") && a.len() >= 3 => populate(e, a)?,
+        () if is(word, "loadaof") && e.origin.is_nested() => {
+            return Err(Error::fixed("ERR DEBUG LOADAOF is not allowed inside a transaction"));
+        }
+        () if is(word, "loadaof") && o.is_loading() => return Err(error::LOADING),
+        () if is(word, "loadaof") => {
+            e.block_for_answer(a);
+            e.orders.push_back(Order::ReloadAof(e.current));
+        }
         () if is(word, "reload") => reload(o, e, a)?,
         () if is(word, "log") && a.len() == 3 => {
             crate::server::log::write(
@@ -207,7 +215,8 @@ fn reload(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
         (false, true) => RestorePolicy::Replace,
         (false, false) => RestorePolicy::Append,
     };
-    let loaded = saving::load_file(&saving::data_path(e), &options).and_then(|loaded| {
+    let loaded = crate::server::loading::load_file(&saving::data_path(e), &options, &o.load_progress);
+    let loaded = loaded.map_err(|error| error.to_string()).and_then(|loaded| {
         let restored = e.restore_libraries(&loaded.functions.texts(), policy).map_err(|error| error.to_string());
         restored.map(|()| loaded)
     });

@@ -262,8 +262,10 @@ fn memory(o: &mut Outside, e: &mut Engine, text: &mut String) {
 }
 
 fn persistence(o: &mut Outside, e: &mut Engine, text: &mut String) {
-    let saving = &o.saving;
+    let (saving, aof) = (&o.saving, &o.appending.aof);
     let now_ms = e.steady_ms;
+    // A missing base counts as being written from the moment that it is wanted, unless something delays it.
+    let is_rewriting = aof.is_rewriting() || aof.lacks_base() && aof.stats().failed_rewrites == 0 && !o.awaits_data();
     fields!(text,
         "loading": u8::from(o.is_loading()),
         "async_loading": u8::from(o.receiving() == Some(repl::OldData::Served)),
@@ -283,19 +285,51 @@ fn persistence(o: &mut Outside, e: &mut Engine, text: &mut String) {
         "rdb_last_cow_size": 0,
         "rdb_last_load_keys_expired": e.stats.load_expired_keys,
         "rdb_last_load_keys_loaded": e.stats.loaded_keys,
-        "aof_enabled": 0,
-        "aof_rewrite_in_progress": 0,
-        "aof_rewrite_scheduled": 0,
-        "aof_last_rewrite_time_sec": -1,
-        "aof_current_rewrite_time_sec": -1,
-        "aof_last_bgrewrite_status": "ok",
-        "aof_rewrites": 0,
-        "aof_rewrites_consecutive_failures": 0,
-        "aof_last_write_status": "ok",
+        "aof_enabled": u8::from(e.config.appendonly),
+        "aof_rewrite_in_progress": u8::from(is_rewriting),
+        "aof_rewrite_scheduled": u8::from(aof.lacks_base() && !is_rewriting),
+        "aof_last_rewrite_time_sec": aof.stats().last_rewrite_ms.map_or(-1, |ms| ms / 1000),
+        "aof_current_rewrite_time_sec": aof.rewriting_since_ms().map_or(-1, |since| (now_ms - since) / 1000),
+        "aof_last_bgrewrite_status": if aof.stats().failed_rewrites > 0 { "err" } else { "ok" },
+        "aof_rewrites": aof.stats().rewrites,
+        "aof_rewrites_consecutive_failures": aof.stats().failed_rewrites,
+        "aof_last_write_status": if aof.failure().is_some() { "err" } else { "ok" },
         "aof_last_cow_size": 0,
         "module_fork_in_progress": 0,
         "module_fork_last_cow_size": 0,
     );
+    if e.config.appendonly {
+        fields!(text,
+            "aof_current_size": aof.size(),
+            "aof_base_size": aof.stats().base_bytes,
+            "aof_pending_rewrite": u8::from(aof.lacks_base() && !is_rewriting),
+            "aof_buffer_length": aof.unwritten_bytes(),
+            "aof_pending_bio_fsync": u8::from(aof.is_busy()),
+            "aof_delayed_fsync": aof.stats().delayed_fsyncs,
+        );
+    }
+    if let Some(since_ms) = o.loading_since_ms {
+        let (loaded, total) = o.load_progress.bytes();
+        let elapsed_s = (e.store.now_ms - since_ms) as f64 / 1000.0;
+        fields!(text,
+            "loading_start_time": since_ms / 1000,
+            "loading_total_bytes": total,
+            "loading_loaded_bytes": loaded,
+            "loading_loaded_perc": format_args!("{:.2}", loaded as f64 * 100.0 / total.max(1) as f64),
+            "loading_eta_seconds": if loaded == 0 { 1 } else { (elapsed_s * (total - loaded) as f64 / loaded as f64) as u64 },
+        );
+    }
+    if e.config.appendonly {
+        fields!(text,
+            "aof_fsyncs": aof.stats().fsyncs,
+            "aof_last_fsync_usec": o.appending.last_sync_ns.map_or(-1, |ns| ns as i64 / 1000),
+            "aof_fsynced_offset": aof.synced_offset().map_or(-1, |offset| offset as i64),
+            "aof_loaded_without_position": u8::from(o.facts.has_unplaced_start),
+        );
+        if let Some(error) = aof.failure() {
+            fields!(text, "aof_last_write_error": error.to_string().replace(['\r', '\n'], " "),);
+        }
+    }
 }
 
 fn stats(o: &mut Outside, e: &mut Engine, text: &mut String) {
@@ -483,10 +517,10 @@ fn cpu(_: &mut Outside, _: &mut Engine, text: &mut String) {
 /// Modules that are loaded; there is nothing that could load one.
 fn modules(_: &mut Outside, _: &mut Engine, _: &mut String) {}
 
-fn debug(_: &mut Outside, e: &mut Engine, text: &mut String) {
+fn debug(o: &mut Outside, e: &mut Engine, text: &mut String) {
     let rounds = &e.stats.rounds;
     fields!(text,
-        "eventloop_duration_aof_sum": 0,
+        "eventloop_duration_aof_sum": o.appending.loop_ns / 1000,
         "eventloop_duration_cron_sum": rounds.timer_ns / 1000,
         "eventloop_duration_max": rounds.longest_ns / 1000,
         "eventloop_cmd_per_cycle_max": rounds.commands_max,

@@ -1,4 +1,4 @@
-//! SAVE, BGSAVE, LASTSAVE, SHUTDOWN.
+//! SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE, SHUTDOWN.
 
 use crate::server::outside::Outside;
 use crate::server::saving::save_now;
@@ -26,7 +26,7 @@ pub fn save(o: &mut Outside, e: &mut Engine) -> Result {
 
 /// BGSAVE [SCHEDULE].
 pub fn bgsave(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
-    // SCHEDULE puts a save off while the append-only file is being rewritten, and only then.
+    // SCHEDULE makes Redis wait for a rewrite of the append-only file. Here both run at once.
     if !(a.len() == 1 || (a.len() == 2 && is(&a[1], "SCHEDULE"))) {
         return Err(error::SYNTAX);
     }
@@ -35,6 +35,17 @@ pub fn bgsave(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
     }
     e.orders.push_back(Order::Save);
     e.out.simple("Background saving started");
+    Ok(())
+}
+
+/// BGREWRITEAOF.
+pub fn bgrewriteaof(o: &mut Outside, e: &mut Engine) -> Result {
+    if o.appending.aof.is_rewriting() {
+        return Err(Error::fixed("ERR Background append only file rewriting already in progress"));
+    }
+    o.appending.aof.request_rewrite();
+    let state = if e.origin.is_nested() { "scheduled" } else { "started" };
+    e.out.simple(&format!("Background append only file rewriting {state}"));
     Ok(())
 }
 

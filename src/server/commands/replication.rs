@@ -1,10 +1,10 @@
-//! REPLICAOF, FAILOVER, PSYNC, SYNC, REPLCONF, WAIT, ROLE: what clients ask of [`repl::Node`], and its answers in Redis's words.
+//! REPLICAOF, FAILOVER, PSYNC, SYNC, REPLCONF, WAIT, WAITAOF, ROLE: what clients ask of [`repl::Node`], and its answers in Redis's words.
 
 use crate::server::log::log;
 use crate::server::outside::Outside;
 use crate::server::replication::{replica_id, seen_ip};
 use crate::server::watchers::Memory;
-use engine::blocking::Acknowledgements;
+use engine::blocking::{Acknowledgements, LocalSync};
 use engine::client::ClientFlags;
 use engine::commands::options::{int, is};
 use engine::engine::{Engine, Order};
@@ -218,14 +218,20 @@ pub fn replconf(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
                 contact(o, e).parts = if names.is_empty() { Parts::Nothing } else { Parts::Functions };
             }
             () if is(option, "ack") => {
-                // Ours add their priority, where it is not the default; a primary of another product reads no further.
-                if let (Some(option), Some(value)) = (a.get(i + 2), a.get(i + 3))
-                    && is(option, "priority")
-                {
-                    let priority = base::num::parse_i64(value).and_then(|number| u32::try_from(number).ok());
-                    contact(o, e).priority = Some(priority.ok_or(error::NOT_INTEGER)?);
-                }
                 acknowledged(o, e, number()?);
+                for at in (i + 2..a.len()).step_by(2) {
+                    let number = base::num::parse_i64(&a[at + 1]);
+                    if is(&a[at], "priority") {
+                        // Only our replicas send it, and only if it is not the default.
+                        contact(o, e).priority =
+                            Some(number.and_then(|number| u32::try_from(number).ok()).ok_or(error::NOT_INTEGER)?);
+                    } else if is(&a[at], "fack")
+                        && let Some(offset) = number.and_then(|number| u64::try_from(number).ok())
+                    {
+                        o.node.acknowledge_fsync(current(e), offset);
+                        o.answer_fsync_waiters(e);
+                    }
+                }
                 return Ok(());
             }
             () if is(option, "getack") => {
@@ -296,21 +302,56 @@ pub fn wait(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
         ));
     }
     let replicas = int(&a[1])?.max(0) as usize;
-    let timeout_ms = base::num::parse_i64(&a[2]).ok_or(error::TIMEOUT_NOT_INTEGER)?;
+    let reported: Vec<_> = o.node.replicas().acknowledged().collect();
+    wait_for(o, e, a, replicas, None, &reported)
+}
+
+/// WAITAOF numlocal numreplicas timeout: until this server, and so many replicas, have synced what this client has written.
+pub fn waitaof(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
+    let local = int(&a[1])?;
+    if !(0..=1).contains(&local) {
+        return Err(Error::fixed("ERR value is out of range, value must between 0 and 1"));
+    }
+    let replicas = base::num::parse_i64(&a[2]).and_then(|count| usize::try_from(count).ok());
+    let replicas = replicas.ok_or(Error::fixed("ERR value is out of range, must be positive"))?;
+    if o.node.is_replica() {
+        return Err(Error::fixed(
+            "ERR WAITAOF cannot be used with replica instances. Please also note that writes to replicas are just local and are not propagated.",
+        ));
+    }
+    if local == 1 && !e.config.appendonly {
+        return Err(error::AOF_DISABLED);
+    }
+    o.appending.has_waiters = true;
+    let reported: Vec<_> = o.node.replicas().iter().filter_map(|(_, replica)| replica.fsynced()).collect();
+    wait_for(o, e, a, replicas, Some(LocalSync { is_wanted: local == 1, is_done: false }), &reported)
+}
+
+/// Answers WAIT or WAITAOF if the offsets that replicas have `reported` are enough, and blocks the client otherwise.
+fn wait_for(
+    o: &Outside,
+    e: &mut Engine,
+    a: &Args,
+    replicas: usize,
+    local: Option<LocalSync>,
+    reported: &[u64],
+) -> Result {
+    let timeout_ms = base::num::parse_i64(&a[a.len() - 1]).ok_or(error::TIMEOUT_NOT_INTEGER)?;
     if timeout_ms < 0 {
         return Err(error::TIMEOUT_NEGATIVE);
     }
     if timeout_ms.checked_add(e.steady_ms).is_none() {
         return Err(Error::fixed("ERR timeout is out of range"));
     }
-    let offset = e.client().write_offset;
-    let have = o.node.replicas().acknowledged().filter(|ack| *ack >= offset).count();
-    if have >= replicas || e.origin.is_nested() {
-        e.out.int(have as i64);
+    // The client's last write may belong to a longer history that a full sync has replaced.
+    let offset = e.client().write_offset.min(e.stream.end_offset);
+    let mut wanted = Acknowledgements { offset, replicas, have: 0, local };
+    if wanted.count(o.appending.aof.synced_offset_in(&o.node), reported) || e.origin.is_nested() {
+        wanted.reply(&mut e.out);
         return Ok(());
     }
-    e.block_for_replicas(a, Acknowledgements { offset, replicas, have }, timeout_ms);
-    if !e.orders.contains(&Order::AskReplicas) {
+    e.block_for_replicas(a, wanted, timeout_ms);
+    if wanted.have < replicas && !e.orders.contains(&Order::AskReplicas) {
         e.orders.push_back(Order::AskReplicas);
     }
     Ok(())

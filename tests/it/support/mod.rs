@@ -103,6 +103,25 @@ pub fn missing(what: &str) {
     println!("skipped: {what} not found");
 }
 
+/// The servers of others that are here: those in the path, and further ones in the folder that `NEWEST_PEERS` names.
+pub fn peers(tool: &str) -> Vec<PathBuf> {
+    let further = std::env::var_os("NEWEST_PEERS").map(PathBuf::from).or_else(|| {
+        std::env::var_os("HOME").map(|home| Path::new(&home).join(".cache").join("newest-peers").join("bin"))
+    });
+    let mut found = Vec::new();
+    if have(&format!("redis-{tool}")) {
+        found.push(PathBuf::from(format!("redis-{tool}")));
+    }
+    for maker in ["redis", "valkey"] {
+        let path = further.as_ref().map(|folder| folder.join(format!("{maker}-{tool}")));
+        match path.filter(|path| path.is_file()) {
+            Some(path) => found.push(path),
+            None => println!("skipped: no further {maker}-{tool} (NEWEST_PEERS names the folder)"),
+        }
+    }
+    found
+}
+
 /// Whose server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Product {
@@ -165,6 +184,10 @@ pub struct Server {
     /// It has a process group of its own, whose parent is this process: the kernel does not stop processes of an orphaned group by
     /// TSTP, TTIN and TTOU, and that of the tests may be one.
     pub own_group: bool,
+    /// Runs in place of the product's own program: one of [`peers`].
+    pub program: Option<PathBuf>,
+    /// Additional environment variables.
+    pub env: Vec<(&'static str, String)>,
     child: Option<Child>,
     client: Mutex<Option<Client>>,
     /// What clients go through where `CUT_STREAMS` is set.
@@ -212,7 +235,20 @@ impl Server {
         let (port, folder) = (free_port(), Folder::new());
         let (client, cutter) = (Mutex::new(None), OnceLock::new());
         let (is_sentinel, own_group, child) = (false, false, None);
-        Self { product, port, folder, is_sentinel, own_group, child, client, cutter, password, options }
+        Self {
+            product,
+            port,
+            folder,
+            is_sentinel,
+            own_group,
+            program: None,
+            env: Vec::new(),
+            child,
+            client,
+            cutter,
+            password,
+            options,
+        }
     }
 
     /// The command that starts it: a configuration file stands first where the options begin with one.
@@ -235,7 +271,8 @@ impl Server {
     }
 
     fn server_command(&self) -> Command {
-        let mut command = self.product.command();
+        let mut command = self.program.as_ref().map_or_else(|| self.product.command(), Command::new);
+        command.envs(self.env.clone());
         let file = self.options.first().filter(|o| !o.starts_with("--"));
         command.args(file);
         let given = |name: &str| self.options.iter().any(|o| o == name);

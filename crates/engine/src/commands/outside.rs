@@ -21,6 +21,7 @@ outside! {
     "acl|genpass" => AclGenPass,
     "acl|load" => AclLoad,
     "acl|save" => AclSave,
+    "bgrewriteaof" => BgRewriteAof,
     "bgsave" => BgSave,
     "config|get" => ConfigGet,
     "config|help" => ConfigHelp,
@@ -45,6 +46,7 @@ outside! {
     "slaveof" => ReplicaOf,
     "sync" => Sync,
     "wait" => Wait,
+    "waitaof" => WaitAof,
 }
 
 outside! {

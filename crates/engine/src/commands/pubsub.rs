@@ -69,16 +69,23 @@ fn sunsubscribe(e: &mut Engine, a: &Args) -> Result {
     end(e, a, Kind::Shard)
 }
 
+/// Subscribers of replicas get the message too. A replica's own messages go nowhere.
+fn propagate_message(e: &mut Engine) {
+    if e.stream.enabled && !e.stream.drops_messages {
+        e.store.fx.always();
+    }
+}
+
 fn publish(e: &mut Engine, a: &Args) -> Result {
     let receivers = e.publish(&a[1], &a[2]);
-    e.store.fx.always();
+    propagate_message(e);
     e.out.int(receivers as i64);
     Ok(())
 }
 
 fn spublish(e: &mut Engine, a: &Args) -> Result {
     let receivers = e.publish_sharded(&a[1], &a[2]);
-    e.store.fx.always();
+    propagate_message(e);
     e.out.int(receivers as i64);
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! What an operator may ask for and is not there yet, and what becomes of a start that asks for it.
 //!
-//! Durability, access, encryption and membership are relied upon without being looked at: a server that is told `appendonly yes`
-//! and has no append-only file loses data on the day when it is needed. So a setting that asks for such a thing ends the start,
+//! Durability, access, encryption and membership are relied upon without being looked at: a server that is told `cluster-enabled yes`
+//! and has no cluster mode fails on the day when it is needed. So a setting that asks for such a thing ends the start,
 //! and `CONFIG SET` refuses it. `unsupported-options warn` starts all the same: the settings are then as if nobody had asked, so that
 //! `CONFIG GET` tells the truth, and `CONFIG REWRITE` leaves the lines alone.
 //!
@@ -14,8 +14,6 @@ use std::fmt;
 /// Something that settings ask for and that is not there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missing {
-    /// The append-only file.
-    AppendOnlyFile,
     /// Cluster mode.
     Cluster,
     /// Modules.
@@ -32,9 +30,6 @@ impl Missing {
     /// What is not there, and what that means.
     pub fn reason(self) -> &'static str {
         match self {
-            Self::AppendOnlyFile => {
-                "there is no append-only file yet: data is kept by RDB files and replicas alone, and an existing append-only file is not loaded"
-            }
             Self::Cluster => {
                 "there is no cluster mode yet: this server would hold all slots alone and know no other node"
             }
@@ -50,7 +45,7 @@ impl Missing {
     /// Whether only a server with data would miss it, and no sentinel.
     fn is_about_data(self) -> bool {
         match self {
-            Self::AppendOnlyFile | Self::Cluster => true,
+            Self::Cluster => true,
             Self::Modules | Self::Rdma | Self::SocketMarks | Self::ImportMode => false,
         }
     }
@@ -58,9 +53,6 @@ impl Missing {
     /// What the operator can do about it.
     pub fn advice(self) -> &'static str {
         match self {
-            Self::AppendOnlyFile => {
-                "Take the line out, or say `appendonly no`, and choose save points, such as `save 60 1`"
-            }
             Self::Cluster => "Take the line out, and use replicas with Sentinel",
             Self::Modules | Self::Rdma | Self::SocketMarks | Self::ImportMode => "Take the line out",
         }
@@ -151,21 +143,21 @@ mod tests {
         let mut config = load("port 1\nappendonly yes\ncluster-enabled yes\nloadmodule x.so\n");
         let Refusal(asks) = config.settle().unwrap_err();
         let found: Vec<_> = asks.iter().map(|ask| (ask.place.line, ask.missing)).collect();
-        let expected = [(4, Missing::Modules), (3, Missing::Cluster), (2, Missing::AppendOnlyFile)];
+        let expected = [(4, Missing::Modules), (3, Missing::Cluster)];
         assert_eq!(found, expected);
     }
 
     #[test]
     fn a_later_line_takes_the_question_back() {
-        assert_eq!(load("appendonly yes\nappendonly no\n").settle(), Ok(()));
+        assert_eq!(load("cluster-enabled yes\ncluster-enabled no\n").settle(), Ok(()));
     }
 
     #[test]
     fn who_starts_all_the_same_is_not_told_that_it_is_there() {
-        let text = "appendonly yes\nunsupported-options warn\nloadmodule x.so\n";
+        let text = "cluster-enabled yes\nunsupported-options warn\nloadmodule x.so\n";
         let mut config = load(text);
         config.settle().unwrap();
-        assert!(!config.appendonly);
+        assert!(!config.cluster_enabled);
         assert_eq!(config.ignored.len(), 2);
         assert_eq!(super::super::file::rewritten(text, &config, &config.users().unwrap()), text);
     }

@@ -97,7 +97,8 @@ options! {
     activedefrag: bool = false, "activedefrag", Live;
     syslog_enabled: bool = false, "syslog-enabled", Fixed;
     cluster_enabled: bool = false, "cluster-enabled", Fixed, lacks Cluster;
-    appendonly: bool = false, "appendonly", Live, lacks AppendOnlyFile;
+    appendonly: bool = false, "appendonly", Live;
+    repl_backlog_disk: bool = false, "repl-backlog-disk", Live;
     cluster_allow_reads_when_down: bool = false, "cluster-allow-reads-when-down", Live;
     cluster_allow_pubsubshard_when_down: bool = true, "cluster-allow-pubsubshard-when-down", Live;
     crash_log_enabled: bool = true, "crash-log-enabled", Live;
@@ -271,6 +272,7 @@ options! {
     stream_node_max_entries: Count = Int(100), "stream-node-max-entries", Live;
     active_defrag_max_scan_fields: Int<1, { i64::MAX }> = Int(1000), "active-defrag-max-scan-fields", Live;
     proto_max_bulk_len: Bytes<MB, { i64::MAX }> = Bytes(512 * MB), "proto-max-bulk-len", Live;
+    repl_backlog_disk_size: Bytes<1, { i64::MAX }> = Bytes(1024 * MB), "repl-backlog-disk-size", Live;
     repl_backlog_size: Bytes<1, { i64::MAX }> = Bytes(MB), "repl-backlog-size", Live;
     replica_full_sync_buffer_limit: Size = Bytes(0), "replica-full-sync-buffer-limit", Live;
     slot_migration_max_failover_repl_bytes: Int<-1, { i64::MAX }> = Int(0), "slot-migration-max-failover-repl-bytes", Live;

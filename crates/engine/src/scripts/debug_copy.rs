@@ -151,6 +151,7 @@ impl Engine {
                 | Order::Acknowledge
                 | Order::Heartbeat(_)
                 | Order::AskReplicas
+                | Order::ReloadAof(_)
                 | Order::Save
                 | Order::Stop(_)
                 | Order::SettingChanged(_)

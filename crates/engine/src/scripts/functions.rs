@@ -206,6 +206,13 @@ pub struct LoadedLibraries {
 }
 
 impl LoadedLibraries {
+    /// Moves the libraries out of an engine.
+    pub(crate) fn take_from(engine: &mut Engine) -> Self {
+        engine.scripts.discarded.clear();
+        engine.scripts.replace(Kind::Functions, None);
+        Self { vm: engine.scripts.discarded.pop(), functions: std::mem::take(&mut engine.scripts.functions) }
+    }
+
     /// Adds one, unless `cancelled` becomes true meanwhile or its code does not come to an end.
     pub fn add(&mut self, text: &[u8], cancelled: &AtomicBool) -> Result {
         let vm = self.vm.take().unwrap_or_else(|| Vm::new(Kind::Functions, super::MEMORY_MAX, 0));

@@ -15,6 +15,7 @@ use super::debugging::Debugged;
 use super::declared::Declared;
 use super::{Scripts, Sha, sha_text};
 use crate::client::{ClientFlags, ClientKey};
+use crate::effects::Route;
 use crate::engine::{Engine, Gates, Order};
 use crate::error::{self, Error, Result};
 use crate::frame::{Frame, Origin};
@@ -272,10 +273,14 @@ impl Engine {
                 run.wrote |= request.command.flags.has(Flags::WRITE);
                 // What the script did before is not the command's time.
                 self.tick_ns = (self.monotonic_ns)();
-                // There is no append-only file: only replicas are told of effects.
-                self.stream.muted = !run.running.destinations().replicas;
+                let destinations = run.running.destinations();
+                self.stream.route = match (destinations.replicas, destinations.aof) {
+                    (true, _) => Route::Stream,
+                    (false, true) => Route::Local,
+                    (false, false) => Route::Nowhere,
+                };
                 self.call(host, &request);
-                self.stream.muted = false;
+                self.stream.route = Route::Stream;
                 if self.out.take_cut() {
                     self.out.buf = Vec::new();
                     self.fail(&Error::fixed("ERR not enough memory for the reply to this command"));
@@ -330,7 +335,7 @@ impl Engine {
         if flags.has(Flags::WRITE) && self.gates.any(Gates::READ_ONLY | Gates::MISCONF | Gates::FEW_REPLICAS) {
             for (gate, error) in [
                 (Gates::READ_ONLY, error::READ_ONLY),
-                (Gates::MISCONF, error::MISCONF),
+                (Gates::MISCONF, self.disk_error.clone()),
                 (Gates::FEW_REPLICAS, error::NO_REPLICAS),
             ] {
                 if self.gates.any(gate) {

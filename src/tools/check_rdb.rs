@@ -4,18 +4,15 @@
 //! `redis-check-rdb` prints, so that scripts which look for them keep working. Limit: the file's auxiliary fields
 //! are reported without their offsets.
 
+use super::{ServerOptions, ToolError, open, progress_of};
+use crate::replay::Counted;
 use base::text::quoted;
 use clap::Parser;
-use engine::config::Config;
-use engine::rdb::{LoadOptions, check_names};
+use engine::rdb::{self, LoadOptions};
 use persist::check::check_rdb;
+use persist::disk::Cursor;
 use persist::error::Fault;
-use persist::reader::{Options as ReadOptions, Source};
-use persist::source::SourceError;
-use std::fs::File;
-use std::io::Read;
 use std::process::ExitCode;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Checks that an RDB file can be read to its end; the exit status is 1 if it can't.
 #[derive(Parser, Debug)]
@@ -23,47 +20,34 @@ use std::time::{SystemTime, UNIX_EPOCH};
 struct Options {
     /// The file to check.
     file: String,
-    /// How many databases the server has that is to load it, its option `databases`.
-    #[arg(long, default_value_t = 16)]
-    databases: usize,
-}
-
-/// A file as the reader's source.
-struct FileSource(File);
-
-impl Source for FileSource {
-    fn read(&mut self, buffer: &mut [u8]) -> Result<usize, SourceError> {
-        loop {
-            match self.0.read(buffer) {
-                Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
-                result => return result.map_err(|e| SourceError::new(e.to_string())),
-            }
-        }
-    }
+    /// Load the data into memory, and print the keys and memory of each type and the biggest keys.
+    #[arg(long)]
+    stats: bool,
+    #[command(flatten)]
+    server: ServerOptions,
 }
 
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
-    let options =
-        match Options::try_parse_from(std::iter::once("rekindle check-rdb".to_owned()).chain(args.iter().cloned())) {
-            Ok(options) => options,
-            Err(error) => {
-                let _ = error.print();
-                return if error.use_stderr() { ExitCode::FAILURE } else { ExitCode::SUCCESS };
-            }
-        };
+    super::run(args, check)
+}
+
+fn check(options: Options) -> Result<bool, ToolError> {
     println!("[offset 0] Checking RDB file {}", options.file);
-    let open = || File::open(&options.file).map(FileSource);
-    let file = match open() {
-        Ok(file) => file,
-        Err(error) => {
-            eprintln!("rekindle check-rdb: can't open {}: {error}", options.file);
-            return ExitCode::FAILURE;
-        }
+    let (file, now_ms) = (open(options.file.as_ref())?, super::now_ms());
+    // The file is read twice.
+    let bar = progress_of([&file, &file]);
+    let progress = |bytes| bar.inc(bytes);
+    let source = || Counted(Cursor::new(file.clone()), &progress);
+    let report = check_rdb(source(), Default::default(), now_ms);
+    // What can be read need not be what a server can hold: it is asked, too.
+    let load = LoadOptions::from_config(&options.server.config(), now_ms);
+    let loaded = match (report.is_good(), options.stats) {
+        (false, _) => Ok(None),
+        (true, false) => rdb::check_names(source(), &load).map(|()| None),
+        (true, true) => rdb::load(source(), &load).map(|(loaded, _, _)| Some(loaded.keyspace)),
     };
-    let now_ms =
-        SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| i64::try_from(d.as_millis()).unwrap_or(i64::MAX));
-    let report = check_rdb(file, ReadOptions::default(), now_ms);
+    bar.finish_and_clear();
     for (name, value) in &report.aux {
         println!("[info] AUX FIELD {} = '{}'", String::from_utf8_lossy(name), String::from_utf8_lossy(value));
     }
@@ -82,14 +66,8 @@ pub fn main(args: &[String]) -> ExitCode {
                     summary.bytes
                 ),
             }
-            // What can be read need not be what a server can hold: it is asked, too.
-            let mut load = LoadOptions::from_config(&Config::default(), now_ms);
-            load.databases = options.databases;
-            match open()
-                .map_err(|error| error.to_string())
-                .and_then(|file| check_names(file, &load).map_err(|error| error.to_string()))
-            {
-                Ok(()) => {
+            match &loaded {
+                Ok(_) => {
                     println!("[offset {}] \\o/ RDB looks OK! \\o/", summary.bytes);
                     true
                 }
@@ -121,5 +99,8 @@ pub fn main(args: &[String]) -> ExitCode {
     if report.empty_keys > 0 {
         println!("[info] {} empty keys skipped", report.empty_keys);
     }
-    if good { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if let Ok(Some(keyspace)) = &loaded {
+        super::stats::print(keyspace);
+    }
+    Ok(good)
 }

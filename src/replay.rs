@@ -1,0 +1,121 @@
+//! Joins the `aof` crate, which knows no keyspace, to the engine, which knows no files. The server and the tools load through it.
+
+use aof::{Position, Preamble, Refusal};
+use engine::config::Config;
+use engine::rdb::{self, LoadOptions, SaveOptions};
+use engine::replay::{ReplayError, Replayer};
+use keyspace::Snapshot;
+use persist::disk::{Appender, Cursor, Handle};
+use persist::{RdbError, Sink, SinkError, Source, SourceError};
+use repl::ReplicationId;
+use resp::Args;
+
+/// A source that reports how many bytes each read brought.
+pub struct Counted<'a, S>(pub S, pub &'a dyn Fn(u64));
+
+impl<S: Source> Source for Counted<'_, S> {
+    fn read(&mut self, buffer: &mut [u8]) -> Result<usize, SourceError> {
+        self.0.read(buffer).inspect(|count| self.1(*count as u64))
+    }
+}
+
+/// Builds a data set from the files of an append-only file.
+pub struct Rebuild<'a> {
+    /// The data so far.
+    pub replayer: Replayer,
+    /// Reading stops at the first timestamp after this Unix second.
+    pub until_s: Option<i64>,
+    /// When the RDB base was created, Unix seconds.
+    pub base_s: Option<i64>,
+    /// Commands have run, and no timestamp shows that they are from before `until_s`.
+    pub has_undated: bool,
+    has_timestamp: bool,
+    options: LoadOptions,
+    progress: &'a dyn Fn(u64),
+}
+
+impl<'a> Rebuild<'a> {
+    /// Starts empty. `progress` is told the bytes of each read.
+    pub fn new(config: &Config, now_ms: i64, progress: &'a dyn Fn(u64)) -> Self {
+        let mut options = LoadOptions::from_config(config, now_ms);
+        // A later command may extend the life of a key that has expired by now.
+        options.keep_expired = true;
+        Self {
+            replayer: Replayer::new(config, now_ms),
+            until_s: None,
+            base_s: None,
+            has_undated: false,
+            has_timestamp: false,
+            options,
+            progress,
+        }
+    }
+}
+
+impl aof::Replay for Rebuild<'_> {
+    fn preamble(&mut self, source: Cursor) -> Result<Preamble, Box<RdbError>> {
+        let (loaded, source, rest) = rdb::load(Counted(source, self.progress), &self.options)?;
+        let position = loaded.replication.as_ref();
+        let position =
+            position.and_then(|at| Some(Position { id: ReplicationId::parse(at.id.as_bytes())?, offset: at.offset }));
+        self.base_s = loaded.aux.iter().find(|(name, _)| name == "ctime").and_then(|(_, time)| time.parse().ok());
+        self.replayer.start_from(loaded);
+        Ok(Preamble { len: source.0.position() - rest.len() as u64, position })
+    }
+
+    fn commands(&mut self, db: usize, commands: &[Args]) -> Result<(), (usize, Refusal)> {
+        self.has_undated = !self.has_timestamp;
+        self.options.delay_commands(commands.len());
+        self.replayer.run(db, commands).map_err(|(index, error)| match error {
+            ReplayError::UnknownCommand => {
+                (index, Refusal::UnknownCommand(commands[index][0].iter().take(128).copied().collect()))
+            }
+            ReplayError::Failed(reason) => (index, Refusal::Failed(reason)),
+        })
+    }
+
+    fn timestamp(&mut self, unix_s: i64) -> bool {
+        let is_wanted = self.until_s.is_none_or(|until_s| unix_s <= until_s);
+        if is_wanted {
+            (self.has_timestamp, self.has_undated) = (true, false);
+        }
+        is_wanted
+    }
+
+    fn progress(&mut self, bytes: u64) {
+        (self.progress)(bytes);
+    }
+}
+
+/// A snapshot on its way into a base file.
+pub struct Base {
+    snapshot: Snapshot,
+    /// How to write it.
+    pub options: SaveOptions,
+    is_rdb: bool,
+    /// The timestamp that a base of commands starts with, Unix seconds.
+    unix_s: Option<i64>,
+}
+
+impl Base {
+    /// Takes a snapshot of the engine's data.
+    pub fn new(engine: &engine::engine::Engine, is_rdb: bool, position: Option<rdb::Position>) -> Self {
+        let mut options = SaveOptions::new(engine, keyspace::memory::used_memory(), position);
+        options.is_aof_base = true;
+        options.syncs_incrementally = engine.config.aof_rewrite_incremental_fsync;
+        let unix_s = engine.config.aof_timestamp_enabled.then_some(engine.store.now_ms / 1000);
+        Self { snapshot: engine.store.keyspace.snapshot(), options, is_rdb, unix_s }
+    }
+
+    /// Writes the snapshot into an empty file and syncs it.
+    pub fn write(self, file: Handle) -> Result<(), SinkError> {
+        let mut sink = Appender::new(file, self.options.syncs_incrementally);
+        if self.is_rdb {
+            rdb::write_snapshot(self.snapshot, &mut sink, &self.options).map_err(SinkError::new)?;
+        } else {
+            self.unix_s.map_or(Ok(()), |unix_s| sink.write(aof::timestamp(unix_s).as_bytes()))?;
+            engine::rewrite::write_commands(self.snapshot, &mut sink, &self.options)?;
+        }
+        sink.file().sync().map_err(|error| SinkError::new(error.to_string()))
+    }
+}

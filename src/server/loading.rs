@@ -1,0 +1,321 @@
+//! Loading the data at startup, on the thread `rk-load`, while clients get `LOADING`.
+//!
+//! ```text
+//!   appendonly no  ─► the RDB file, if there is one ─────────────────────────┐
+//!   appendonly yes ─┬─► the append-only file ────────────────────────────────┼─► the role is known ─► serve
+//!                   └─► there is none: the RDB file becomes its first base ──┘
+//! ```
+
+use super::appending::{self, SharedDirectory};
+use super::log::log;
+use super::notes::Note;
+use super::saving::data_path;
+use super::worker::{self, Teller};
+use super::{Server, files};
+use crate::disk::RealDisk;
+use crate::replay::{Base, Counted, Rebuild};
+use aof::{Aof, AofError, Archive, Cut, Damage, End, Manifest, Opened, RecoverOptions};
+use engine::client::ClientKey;
+use engine::config::Config;
+use engine::error::Error;
+use engine::rdb::{LoadOptions, Loaded, Position};
+use persist::RdbError;
+use persist::disk::{Cursor, Disk, Mode, found};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+use std::{fmt, io};
+
+/// The first clients wait this long for a small append-only file instead of getting `LOADING`, as they do with Redis.
+const QUICK_LOAD: Duration = Duration::from_millis(200);
+
+/// How far loading is, for `INFO`.
+#[derive(Debug, Default)]
+pub struct Progress {
+    total: AtomicU64,
+    loaded: AtomicU64,
+}
+
+impl Progress {
+    fn begin(&self, total: u64) {
+        self.total.store(total, Ordering::Relaxed);
+        self.loaded.store(0, Ordering::Relaxed);
+    }
+
+    fn add(&self, bytes: u64) {
+        self.loaded.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// The bytes loaded so far, and those of all files.
+    pub fn bytes(&self) -> (u64, u64) {
+        let total = self.total.load(Ordering::Relaxed);
+        (self.loaded.load(Ordering::Relaxed).min(total), total)
+    }
+}
+
+/// The data that the server starts with.
+#[derive(Debug)]
+pub struct StartData {
+    loaded: Loaded,
+    /// The append-only file, if `appendonly` is on.
+    opened: Option<Opened>,
+    /// The data was replayed from the append-only file.
+    is_replayed: bool,
+}
+
+/// Why data cannot be loaded.
+#[derive(Debug)]
+pub enum LoadError {
+    /// This RDB file cannot be opened.
+    Unreadable(PathBuf, io::Error),
+    /// The RDB file is damaged.
+    Rdb(Box<RdbError>),
+    /// The append-only file is damaged or unusable.
+    Aof(AofError),
+    /// The loading thread failed, for this reason.
+    Thread(String),
+}
+
+impl fmt::Display for LoadError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unreadable(path, error) => write!(f, "{}: {error}", path.display()),
+            Self::Rdb(error) => error.fmt(f),
+            Self::Aof(error) => error.fmt(f),
+            Self::Thread(why) => f.write_str(why),
+        }
+    }
+}
+
+/// Loads an RDB file.
+pub fn load_file(path: &Path, options: &LoadOptions, progress: &Progress) -> Result<Loaded, LoadError> {
+    let file = RealDisk.open(path, Mode::Read).map_err(|error| LoadError::Unreadable(path.to_owned(), error))?;
+    progress.begin(file.stat().map_or(0, |stat| stat.len));
+    let add = |bytes| progress.add(bytes);
+    Ok(engine::rdb::load(Counted(Cursor::new(file), &add), options).map_err(LoadError::Rdb)?.0)
+}
+
+/// An unreadable file is not a missing one: starting empty would lose it at the next save.
+fn is_missing(path: &Path) -> bool {
+    matches!(found(RealDisk.stat(path)), Ok(None))
+}
+
+fn load_rdb(path: &Path, options: &LoadOptions, progress: &Progress) -> Result<Loaded, LoadError> {
+    load_file(path, options, progress).or_else(|error| {
+        // If writing the file in place was interrupted, a whole copy lies beside it.
+        let copy = files::copy_of(path);
+        let Ok(loaded) = load_file(&copy, options, progress) else { return Err(error) };
+        log!(Warning, "{error}. The data comes from the copy {}", copy.display());
+        Ok(loaded)
+    })
+}
+
+fn load_aof(
+    directory: &SharedDirectory,
+    config: &Config,
+    rdb: &Path,
+    options: &LoadOptions,
+    progress: &Progress,
+) -> Result<StartData, LoadError> {
+    let (began, mut directory, add) = (Instant::now(), directory.lock(), |bytes| progress.add(bytes));
+    let mut rebuild = Rebuild::new(config, options.now_ms, &add);
+    let is_replayed = directory.find(rdb).map_err(LoadError::Aof)?;
+    let mut position = None;
+    let opened = if is_replayed {
+        let sizes = directory.manifest().files().filter_map(|entry| RealDisk.stat(&directory.path(entry)).ok());
+        progress.begin(sizes.map(|stat| stat.len).sum());
+        let backlog_bytes = config.repl_backlog_size.get() as u64;
+        let options = RecoverOptions {
+            cuts_torn_end: config.aof_load_truncated,
+            backlog_bytes,
+            reads_history: config.repl_backlog_disk,
+        };
+        aof::recover(&mut directory, options, &mut rebuild)
+    } else {
+        if !is_missing(rdb) {
+            log!(Notice, "There is no current append only file: it starts with the data of {}", rdb.display());
+            let mut loaded = load_rdb(rdb, options, progress)?;
+            position = loaded.replication.take();
+            rebuild.replayer.start_from(loaded);
+        }
+        log!(Notice, "Creating AOF base file on server start");
+        let base = Base::new(rebuild.replayer.engine(), config.aof_use_rdb_preamble, None);
+        aof::create(&mut directory, config.aof_use_rdb_preamble, |file| base.write(file))
+    };
+    rebuild.replayer.warnings.iter().for_each(|text| log!(Warning, "While loading the append only file: {text}"));
+    let opened = opened.map_err(LoadError::Aof)?;
+    if let Some(Cut { path, len, bytes, copy }) = &opened.cut {
+        log!(Warning, "!!! Warning: short read while loading the AOF file {}!!!", path.display());
+        log!(
+            Warning,
+            "!!! Truncating the AOF {} at offset {len} !!! The {bytes} bytes after it are kept in {}",
+            path.display(),
+            copy.display()
+        );
+        log!(Warning, "AOF {} loaded anyway because aof-load-truncated is enabled", path.display());
+    }
+    let mut loaded = rebuild.replayer.finish();
+    loaded.replication =
+        opened.position.map(|(at, db)| Position { id: at.id.to_string(), offset: at.offset, db }).or(position);
+    loaded.took_ms = began.elapsed().as_millis() as u64;
+    if is_replayed {
+        log!(Notice, "DB loaded from append only file: {:.3} seconds", began.elapsed().as_secs_f64());
+    }
+    Ok(StartData { loaded, opened: Some(opened), is_replayed })
+}
+
+impl Server {
+    /// Begins to load the data, if there is any.
+    pub fn begin_start_load(&mut self) {
+        let (path, appends) = (data_path(&self.engine), self.engine.config.appendonly);
+        if !appends && is_missing(&path) {
+            self.start_data(None);
+            return;
+        }
+        self.outside.loading_since_ms = Some(self.engine.store.now_ms);
+        self.outside.set_gates(&mut self.engine);
+        let mut options = LoadOptions::from_config(&self.engine.config, self.engine.store.now_ms);
+        options.name_expired = true;
+        // Who goes on from a primary's stream may still be told that a key lives on; a primary removes them, and says so.
+        options.keep_expired = appends
+            || self.outside.node.is_replica()
+            || self.outside.asking.as_ref().is_some_and(super::hint::Asking::is_waiting);
+        log!(Notice, "Loading DB in memory...");
+        let (config, directory) = (self.engine.config.clone(), self.outside.appending.directory.clone());
+        let progress = self.outside.load_progress.clone();
+        let (running, ended) = std::sync::mpsc::channel::<()>();
+        let work = move |teller: &Teller| {
+            let (_registered, _running) = (keyspace::memory::register_thread(), running);
+            let data = if appends {
+                load_aof(&directory, &config, &path, &options, &progress)
+            } else {
+                load_rdb(&path, &options, &progress).map(|loaded| StartData {
+                    loaded,
+                    opened: None,
+                    is_replayed: false,
+                })
+            };
+            teller.tell(Note::StartLoaded(data.map(Box::new)));
+        };
+        worker::start("rk-load", self.teller(), work, |why| {
+            vec![Note::StartLoaded(Err(LoadError::Thread(why.to_owned())))]
+        });
+        if appends {
+            let _ = ended.recv_timeout(QUICK_LOAD);
+        }
+    }
+
+    /// Replicas that go on from the state in the file still have the keys whose time came before we loaded it.
+    fn tell_of_expired(&mut self, expired: &[(usize, Box<[u8]>)]) {
+        if !self.engine.stream.enabled {
+            return;
+        }
+        for (db, key) in expired {
+            let word = self.engine.store.expire_word;
+            self.engine.store.fx.rewrite(*db, &[word, key]);
+            self.engine.settle(*db, b"");
+        }
+        self.outside.take_effects(&mut self.engine);
+    }
+
+    /// The loading thread has ended.
+    pub fn start_loaded(&mut self, result: Result<Box<StartData>, LoadError>) {
+        match result {
+            Ok(data) => return self.start_data(Some(data)),
+            Err(LoadError::Aof(error)) => {
+                log!(Warning, "Fatal error loading the append only file. Exiting. {error}");
+                if matches!(error, AofError::Damaged { .. }) {
+                    let manifest = Path::new(self.engine.config.dir.get())
+                        .join(appending::location(&self.engine.config).manifest());
+                    log!(
+                        Warning,
+                        "The files are unchanged. To drop everything from the damage on, keeping a copy: rekindle check-aof --fix {}",
+                        manifest.display()
+                    );
+                }
+            }
+            Err(error @ (LoadError::Unreadable(..) | LoadError::Rdb(_) | LoadError::Thread(_))) => {
+                let path = data_path(&self.engine);
+                log!(Warning, "Terminating server after rdb file reading failure.");
+                log!(Warning, "Fatal error loading the DB, check server logs. Exiting. {error}");
+                log!(
+                    Warning,
+                    "The file {} was left as it is: mend it, or move it away to start empty.{}",
+                    path.display(),
+                    files::hint_at_copy(&path)
+                );
+            }
+        }
+        self.exit = Some(std::process::ExitCode::FAILURE);
+    }
+
+    /// The role is known and the data is there, if there is any: the start is over.
+    pub fn begin_to_serve(&mut self, data: Option<Box<StartData>>) {
+        self.outside.loading_since_ms = None;
+        if let Some(data) = data {
+            self.take_start_data(*data);
+        }
+        self.outside.appending.aof.configure(appending::settings(&self.engine.config));
+        self.outside.set_gates(&mut self.engine);
+        self.ready();
+    }
+
+    fn take_start_data(&mut self, StartData { mut loaded, opened, is_replayed }: StartData) {
+        if let Some(Position { id, offset, db }) = loaded.replication.clone()
+            && let Some(id) = repl::ReplicationId::parse(id.as_bytes())
+        {
+            // The file says whose data it is and how far it goes, so that we, or those who
+            // followed us, can go on from there.
+            self.outside.node.restore_with_backlog(id, offset, opened.as_ref().map_or(&[], |opened| &opened.backlog));
+            self.outside.wire.db = db;
+        }
+        self.outside.facts.has_unplaced_start = is_replayed && loaded.replication.is_none();
+        if let Some(opened) = opened {
+            let (settings, context) =
+                (appending::settings(&self.engine.config), self.outside.aof_context(&self.engine));
+            self.outside.appending.aof = Aof::resume(opened, settings, &mut self.outside.node, &context);
+            self.engine.stream.keeps_local = true;
+        }
+        self.outside.reflect(&mut self.engine);
+        let expired = std::mem::take(&mut loaded.expired_names);
+        self.take_over(loaded);
+        self.tell_of_expired(&expired);
+        self.outside.saving.note_saved(&self.engine);
+    }
+
+    /// `DEBUG LOADAOF`: replaces the data with that of the files, on the event loop, and answers the client.
+    pub fn reload_aof(&mut self, client: ClientKey) {
+        self.flush_aof();
+        let result = self.engine.has_script_aside().then(|| Error::fixed("BUSY a script is running"));
+        let error = result.or_else(|| {
+            self.replay_files()
+                .err()
+                .map(|error| Error::new(format!("ERR Error trying to load the AOF files: {error}")))
+        });
+        match error {
+            Some(error) => _ = self.engine.unblock_with(client, Some(&error)),
+            None => self.engine.answer(client, resp::Out::ok),
+        }
+    }
+
+    fn replay_files(&mut self) -> Result<(), AofError> {
+        let location = appending::location(&self.engine.config);
+        let manifest = Manifest::read(&RealDisk, &location.manifest())?;
+        let mut rebuild = Rebuild::new(&self.engine.config, self.engine.store.now_ms, &|_| {});
+        for (path, file) in aof::open_listed(&RealDisk, &location.dir, &manifest)? {
+            let scan = aof::read_file(&file, &path, &mut rebuild, &mut Archive::default())?;
+            if scan.end != End::Whole {
+                return Err(AofError::Damaged {
+                    path,
+                    offset: scan.intact,
+                    intact: scan.intact,
+                    damage: Damage::Truncated,
+                });
+            }
+        }
+        self.take_over(rebuild.replayer.finish());
+        self.engine.stats.dirty = 0;
+        log!(Notice, "Append Only File loaded by DEBUG LOADAOF");
+        Ok(())
+    }
+}

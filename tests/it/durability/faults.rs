@@ -1,0 +1,165 @@
+//! Scenario C4: disks that are slow, full or broken.
+
+use super::*;
+use crate::support::Client;
+use crate::support::client::{bulk, text};
+use resp::Value;
+
+fn has_reply(client: &Client) -> bool {
+    rustix::io::ioctl_fionread(client.writer()).unwrap() > 0
+}
+
+#[test]
+fn nothing_that_depends_on_an_unsynced_write_leaves_the_server() {
+    for backend in ["auto", "epoll"] {
+        let (disk, server) = FaultyDisk::start(&["--appendfsync", "always", "--io-backend", backend]);
+        let replica = replica_of(&server, &[]);
+        server.ok(&["SET", "other", "1"]);
+        disk.set("hang", true);
+        let mut waiting = Vec::new();
+        for (request, reply) in [
+            ("SET k v", Value::Simple(b"OK".into())),
+            ("GET k", bulk("v")),
+            ("SETNX k w", Value::Int(0)),
+            ("EXISTS x k", Value::Int(1)),
+            ("DBSIZE", Value::Int(2)),
+            ("EVAL return(redis.call('get','k')) 0", bulk("v")),
+            ("BRPOPLPUSH from to 0", bulk("x")),
+            ("RPUSH from x", Value::Int(1)),
+            ("LLEN to", Value::Int(1)),
+        ] {
+            let (mut client, words) = (server.client(), request.split(' ').collect::<Vec<_>>());
+            if words[0] == "EVAL" {
+                assert_eq!(server.text(&["GET", "other"]), "1", "other keys are served meanwhile");
+            }
+            client.send(&words);
+            disk.wait_for_hanging_sync();
+            wait_until(PATIENCE, || {
+                // An observer that shares a round with a served blocked client waits with it, so each look uses a new connection.
+                let mut observer = server.client();
+                observer.set_limit(std::time::Duration::from_millis(200));
+                let sign = if words[0] == "BRPOPLPUSH" {
+                    "blocked_clients:1".into()
+                } else {
+                    format!("cmdstat_{}:", words[0].to_lowercase())
+                };
+                observer.try_call(&["INFO", "all"]).is_ok_and(|info| text(&info).contains(&sign))
+            });
+            waiting.push((client, reply));
+        }
+        assert_eq!(server.text(&["PING"]), "PONG");
+        assert_eq!(waiting.iter().position(|(client, _)| has_reply(client)), None);
+        assert_eq!(replica.int(&["EXISTS", "k"]), 0);
+        let syncs = server.number("aof_fsyncs");
+        disk.set("hang", false);
+        waiting.iter_mut().for_each(|(client, reply)| assert_eq!(client.reply(), *reply));
+        assert!(server.number("aof_fsyncs") <= syncs + 3, "they share their syncs");
+        replica.wait_for_offset_of(&server);
+    }
+}
+
+#[test]
+fn under_everysec_writers_wait_once_the_disk_is_two_seconds_behind() {
+    let (disk, server) = FaultyDisk::start(&[]);
+    disk.set("hang", true);
+    server.ok(&["SET", "first", "1"]);
+    wait_until(PATIENCE, || server.number("aof_delayed_fsync") == 1);
+    let mut writer = server.client();
+    writer.send(&["INCR", "second"]);
+    wait_until(PATIENCE, || !server.info("cmdstat_incr").is_empty());
+    assert_eq!((server.text(&["GET", "first"]).as_str(), has_reply(&writer)), ("1", false));
+    disk.set("hang", false);
+    assert_eq!(writer.reply(), Value::Int(1));
+}
+
+#[test]
+fn writers_hear_of_each_disk_fault_until_the_server_has_recovered() {
+    for policy in ["always", "everysec"] {
+        let (disk, mut server) = FaultyDisk::start(&["--appendfsync", policy, "--latency-monitor-threshold", "100"]);
+        for (fault, reason) in [
+            ("full", "No space left"),
+            ("io-error", "Input/output"),
+            ("read-only", "Read-only"),
+            ("failed-sync", "can't be synced"),
+        ] {
+            let file = last_file(&server);
+            server.ok(&["SET", "before", fault]);
+            disk.set(fault, true);
+            let mut answers = Vec::new();
+            wait_until(PATIENCE, || {
+                answers.push(server.text(&["SET", "during", fault]));
+                answers.last().unwrap().starts_with("MISCONF Errors writing to the AOF file: ")
+            });
+            assert!(policy != "always" || answers.len() == 1, "{fault}: {answers:?}");
+            assert_eq!(server.text(&["GET", "before"]), fault);
+            assert_eq!(server.info("aof_last_write_status"), "err");
+            assert!(server.info("aof_last_write_error").contains(reason) && server.log().contains(reason));
+            assert_eq!(server.int(&["LATENCY", "RESET", "aof-error"]), 1);
+            assert_eq!(server.text(&["SHUTDOWN"]), "ERR Errors trying to SHUTDOWN. Check logs.");
+            disk.set(fault, false);
+            wait_until(PATIENCE, || server.text(&["SET", "after", fault]) == "OK");
+            assert_eq!(last_file(&server) == file, fault == "full", "only a full disk is retried on the same file");
+            server.call(&["WAITAOF", "1", "0", "0"]);
+            server.kill();
+            disk.lose_power(&server);
+            server.restart();
+            assert_eq!(server.call(&["MGET", "before", "during", "after"]), Value::Array(vec![bulk(fault); 3]));
+        }
+    }
+}
+
+#[test]
+fn failed_rewrites_and_saves_leave_the_old_files_working() {
+    let (disk, mut server) = FaultyDisk::start(&["--save", "3600 1"]);
+    server.ok(&["SET", "k", "v"]);
+    server.ok(&["SAVE"]);
+    let saved = fs::read(server.folder.file("dump.rdb")).unwrap();
+    server.call(&["WAITAOF", "1", "0", "0"]);
+    for fault in ["too-many-files", "read-only", "full", "io-error"] {
+        disk.set(fault, true);
+        rewrite(&server);
+        assert_eq!([server.info("aof_last_bgrewrite_status"), server.info("aof_last_write_status")], ["err", "ok"]);
+        server.text(&["BGSAVE"]);
+        wait_until(PATIENCE, || server.number("rdb_bgsave_in_progress") == 0);
+        assert!(server.text(&["SET", "k", "w"]).starts_with("MISCONF Redis is configured to save RDB snapshots"));
+        assert_eq!(fs::read(server.folder.file("dump.rdb")).unwrap(), saved);
+        disk.set(fault, false);
+    }
+    assert!(server.log().contains("will retry in 2 minutes"));
+    server.ok(&["SAVE"]);
+    for how in ["start", "panic"] {
+        server.ok(&["DEBUG", "FAIL-THREAD", "rk-rewrite", how]);
+        rewrite(&server);
+        server.int(&["APPEND", "k", how]);
+    }
+    assert_eq!(server.number("aof_rewrites_consecutive_failures"), 6);
+    crash(&mut server);
+    assert_eq!(server.text(&["GET", "k"]), "vstartpanic");
+}
+
+#[test]
+fn files_that_disappear_are_written_again() {
+    let mut server = appending(&[]);
+    for (round, victim) in [aof_dir, manifest, last_file].into_iter().enumerate() {
+        server.int(&["INCR", "k"]);
+        fs::rename(victim(&server), server.folder.file(&format!("gone-{round}"))).unwrap();
+        wait_until(PATIENCE, || server.log().matches("AOF write error looks solved").count() > round);
+        crash(&mut server);
+        assert_eq!(server.text(&["GET", "k"]), (round + 1).to_string());
+    }
+}
+
+#[test]
+fn a_second_server_in_a_directory_is_refused_with_an_aof_and_warned_without() {
+    let first = appending(&["--save", "3600 1"]);
+    let options = ["--dir", &first.folder.file(""), "--save", "3600 1"];
+    let mut second = ours(&options);
+    assert!(second.log().contains("another server saves to") && !first.log().contains("another server"));
+    assert!(
+        second.text(&["CONFIG", "SET", "appendonly", "yes"]).contains("another process uses this append only file")
+    );
+    second.kill();
+    assert!(refusal(&mut second, &options).contains("appendonly.aof.lock is locked"));
+    first.ok(&["CONFIG", "SET", "appendonly", "no"]);
+    second.restart();
+}

@@ -1,0 +1,82 @@
+/* Preloaded into a server, this injects disk faults and records what a power loss would keep.
+ *
+ * Faults are switched on by files in the directory $FAULTS. The record goes there too: `len.INODE` has the size of a file at its last
+ * sync, and `names` links to a directory of hard links that mirrors appendonlydir at its last sync. */
+#define _GNU_SOURCE
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+static int faults;
+
+__attribute__((constructor)) static void start(void) { faults = openat(AT_FDCWD, getenv("FAULTS"), O_DIRECTORY); }
+
+static int on(const char *fault) { return faccessat(faults, fault, F_OK, 0) == 0; }
+
+static int fail(int error) {
+    errno = error;
+    return -1;
+}
+
+static void record(const char *name, off_t size) {
+    int fd = openat(faults, name, O_CREAT | O_WRONLY, 0600);
+    if (ftruncate(fd, size) != 0) abort();
+    close(fd);
+}
+
+int open64(const char *path, int flags, ...) {
+    va_list rest;
+    va_start(rest, flags);
+    int mode = va_arg(rest, int);
+    va_end(rest);
+    if ((flags & O_CREAT) && on("read-only")) return fail(EROFS);
+    if ((flags & O_CREAT) && on("too-many-files")) return fail(EMFILE);
+    return openat(AT_FDCWD, path, flags, mode);
+}
+
+ssize_t pwrite64(int fd, const void *bytes, size_t len, off64_t at) {
+    if (on("read-only")) return fail(EROFS);
+    if (on("io-error")) return fail(EIO);
+    if (on("full") && (len /= 2) < 8) return fail(ENOSPC);
+    return syscall(SYS_pwrite64, fd, bytes, len, at);
+}
+
+int fdatasync(int fd) {
+    struct stat before;
+    char name[64];
+    fstat(fd, &before);
+    if (on("hang")) record("hanging", 0);
+    while (on("hang")) usleep(1000);
+    if (on("failed-sync")) return fail(EIO);
+    if (on("skip-sync")) return 0;
+    int result = syscall(SYS_fdatasync, fd);
+    snprintf(name, sizeof name, "len.%llu", (unsigned long long)before.st_ino);
+    if (result == 0) record(name, before.st_size);
+    return result;
+}
+
+int fsync(int fd) {
+    static int count;
+    char name[64];
+    if (on("skip-directory-sync")) return 0;
+    if (faccessat(fd, "appendonly.aof.lock", F_OK, 0) != 0) return syscall(SYS_fsync, fd);
+    snprintf(name, sizeof name, "names.%d.%d", getpid(), count++);
+    mkdirat(faults, name, 0700);
+    int copy = openat(faults, name, O_DIRECTORY);
+    DIR *dir = fdopendir(openat(fd, ".", O_DIRECTORY));
+    for (struct dirent *entry; (entry = readdir(dir));)
+        if (entry->d_name[0] != '.' && linkat(fd, entry->d_name, copy, entry->d_name, 0) != 0 && errno != ENOENT) abort();
+    closedir(dir);
+    close(copy);
+    int result = syscall(SYS_fsync, fd);
+    unlinkat(faults, "next", 0);
+    if (symlinkat(name, faults, "next") != 0 || renameat(faults, "next", faults, "names") != 0) abort();
+    return result;
+}

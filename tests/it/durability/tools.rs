@@ -1,0 +1,131 @@
+//! `backup`, `restore`, `check-aof` and `check-rdb --stats`.
+
+use super::*;
+use crate::support::client::texts;
+use crate::support::data::{Writer, fill};
+use crate::support::{peers, program};
+
+/// Runs a tool in the server's directory, answering yes. Returns whether it succeeded, and what it printed.
+fn tool(server: &Server, args: &[&str]) -> (bool, String) {
+    let mut command = Command::new("sh");
+    command
+        .args(["-c", "echo y | \"$@\" 2>&1", "sh", program()])
+        .args(args)
+        .env("TZ", "UTC")
+        .current_dir(server.folder.path());
+    let output = command.output().unwrap();
+    (output.status.success(), String::from_utf8_lossy(&output.stdout).into())
+}
+
+#[track_caller]
+fn says(server: &Server, args: &[&str], succeeds: bool, expected: &str) {
+    let (succeeded, said) = tool(server, args);
+    assert!(succeeded == succeeds && said.contains(expected), "{args:?}: {said}");
+}
+
+// Scenario C6.
+#[test]
+fn restore_goes_back_to_a_second_and_leaves_the_files_alone() {
+    let mut server = appending(&["--aof-timestamp-enabled", "yes", "--aof-disable-auto-gc", "yes"]);
+    let now = || texts(&server.call(&["TIME"]))[0].parse::<i64>().unwrap();
+    let seconds = [1, 2, 3].map(|count| {
+        server.int(&["INCR", "n"]);
+        let second = now();
+        wait_until(PATIENCE, || now() > second && server.number("server_time_usec") % 1_000_000 > 50_000);
+        if count == 1 {
+            rewrite(&server);
+        }
+        second
+    });
+    server.ok(&["FLUSHALL"]);
+    let before = fs::read(last_file(&server)).unwrap();
+    for (index, second) in seconds.into_iter().enumerate() {
+        let (time, into) = (
+            jiff::Timestamp::from_second(second).unwrap().strftime("%F %T").to_string(),
+            server.folder.file(&format!("at-{index}")),
+        );
+        says(&server, &["restore", "--to", &time, ".", "--into", &into], true, "Restored 1 keys");
+        assert_eq!(appending(&["--dir", &into]).text(&["GET", "n"]), (index + 1).to_string());
+    }
+    says(&server, &["restore", "--to", "1000", "."], false, "nothing before that time");
+    says(&server, &["restore", ".", "--into", "at-0"], false, "exists");
+    let truncate = ["check-aof", "--truncate-to-timestamp", &seconds[1].to_string(), "appendonlydir"];
+    says(&server, &truncate, false, "is locked");
+    assert_eq!(fs::read(last_file(&server)).unwrap(), before);
+    server.kill();
+    says(&server, &truncate, true, "Successfully truncated");
+    server.restart();
+    assert_eq!(server.text(&["GET", "n"]), "2");
+}
+
+// Scenario C7.
+#[test]
+fn a_backup_under_load_holds_the_data_of_its_moment() {
+    for peer in peers("server").into_iter().map(Some).chain([None]) {
+        let options = [
+            "--enable-debug-command",
+            "yes",
+            "--requirepass",
+            "secret",
+            "--repl-diskless-sync-delay",
+            "0",
+            "--rdb-key-save-delay",
+            "2000",
+        ];
+        let mut server = Server::prepare(Product::Ours, &options);
+        server.program.clone_from(&peer);
+        server.restart();
+        fill(&server, 300, 1);
+        // Keys that are about to expire would change the digest.
+        server.call(&["EVAL", "for db = 0, 15 do redis.call('select', db) for _, k in ipairs(redis.call('keys', '*')) do redis.call('persist', k) end end", "0"]);
+        let digest = |server: &Server| {
+            let copy = appending(&["--masterauth", "secret"]);
+            copy.follow(server);
+            copy.text(&["DEBUG", "DIGEST"])
+        };
+        let (expected, address) = (digest(&server), format!("127.0.0.1:{}", server.port));
+        says(&server, &["backup", &address, "copy/"], false, "NOAUTH");
+        std::thread::scope(|scope| {
+            let backup = scope.spawn(|| {
+                says(
+                    &server,
+                    &["backup", &address, "copy/", "-a", "secret", "--rate", "1mb"],
+                    true,
+                    "checksum verified",
+                )
+            });
+            wait_until(PATIENCE, || server.log().matches("Starting BGSAVE for SYNC").count() == 2);
+            let writer = Writer::start(&server, 2);
+            backup.join().unwrap();
+            writer.stop();
+        });
+        says(&server, &["backup", &address, "copy"], false, "exists");
+        says(&server, &["restore", "copy"], true, "Restored");
+        assert_eq!(
+            appending(&["--dir", &server.folder.file("restored")]).text(&["DEBUG", "DIGEST"]),
+            expected,
+            "{peer:?}"
+        );
+    }
+}
+
+#[test]
+fn the_checks_print_statistics_and_fix_keeps_what_it_cuts() {
+    let mut server = appending(&[]);
+    server.ok(&["MSET", "a", "1", "b", "2"]);
+    server.int(&["RPUSH", "big", &"x".repeat(5000)]);
+    server.shutdown(&["SAVE"]);
+    for args in [["check-aof", "--stats", "."], ["check-rdb", "--stats", "dump.rdb"]] {
+        says(&server, &args, true, "[stats] string: 2 keys, 0 with a TTL");
+        says(&server, &args, true, "of memory\n[stats] biggest: list \"big\" in database 0");
+    }
+    says(&server, &["restore", "--to", "9000000000", "."], false, "aof-timestamp-enabled");
+    let (path, good) = (last_file(&server), fs::read_to_string(last_file(&server)).unwrap());
+    let bad = "*1\r\n$5\r\nMULTI\r\n*1\r\n$8\r\nFLUSHALL\r\n?*1\r\n$4\r\nEXEC\r\n";
+    fs::write(&path, format!("{good}{bad}")).unwrap();
+    says(&server, &["check-aof", "."], false, &format!("at byte {}: expected '*'", good.len() + 33));
+    says(&server, &["check-aof", "--fix", "."], true, "Successfully truncated AOF");
+    assert_eq!(fs::read_to_string(path.with_extension("aof.cut-1")).unwrap(), bad);
+    server.restart();
+    assert_eq!(server.int(&["DBSIZE"]), 3);
+}
