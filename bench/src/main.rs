@@ -48,7 +48,7 @@ enum Run {
     Replicas(Common),
     /// Resident memory per key or element, in twelve shapes
     Memory(Common),
-    /// Pauses and memory during BGSAVE and a full sync while all keys are overwritten at full speed
+    /// Pauses and memory during BGSAVE, a full sync and an AOF rewrite while all keys are overwritten at full speed
     Snapshot(Common),
     /// Time, pauses and memory of full syncs while clients write
     Fullsync {
@@ -59,6 +59,14 @@ enum Run {
     },
     /// How fast a replica catches up that stood still for ten seconds
     Stalls(Common),
+    /// What the append-only file costs under each policy, and how fast data loads
+    Durability {
+        #[command(flatten)]
+        common: Common,
+        /// Only these parts: off, everysec, always, load
+        #[arg(long, value_delimiter = ',')]
+        only: Vec<String>,
+    },
     /// What 10 000 idle connections cost
     Connections(Common),
     /// How long writes stop when the primary dies or hands over, and what is lost
@@ -124,6 +132,7 @@ fn measure(run: Run) -> Result<()> {
         Run::Snapshot(common) => runs::sync::snapshot(&plan(common)?),
         Run::Fullsync { common, how } => runs::sync::full(&plan(common)?, how),
         Run::Stalls(common) => runs::sync::stalls(&plan(common)?),
+        Run::Durability { common, only } => runs::durability::run(&plan(common)?, &only),
         Run::Connections(common) => runs::connections::run(&plan(common)?),
         Run::Failover(common) => runs::failover::run(&plan(common)?),
         Run::Growth { common, only } => runs::growth::run(&plan(common)?, &only),
@@ -131,7 +140,7 @@ fn measure(run: Run) -> Result<()> {
         Run::Watching(common) => runs::failover::watching(&plan(common)?),
         Run::All(common) => {
             let plan = plan(common)?;
-            let all: [(&str, Measurement); 11] = [
+            let all: [(&str, Measurement); 12] = [
                 ("throughput", |plan| runs::throughput::run(plan, &[])),
                 ("latency", |plan| runs::latency::run(plan, RATE)),
                 ("replicas", runs::replicas::run),
@@ -139,6 +148,7 @@ fn measure(run: Run) -> Result<()> {
                 ("snapshot", runs::sync::snapshot),
                 ("fullsync", |plan| runs::sync::full(plan, runs::sync::Syncs::default())),
                 ("stalls", runs::sync::stalls),
+                ("durability", |plan| runs::durability::run(plan, &[])),
                 ("connections", runs::connections::run),
                 ("failover", runs::failover::run),
                 ("watching", runs::failover::watching),

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 const LIMIT: Duration = Duration::from_secs(180);
 
 /// Runs `what` while a load runs, and ends the load with it.
-fn under_load<T>(load: Load, what: impl FnOnce() -> Result<T>) -> Result<(T, f64)> {
+pub fn under_load<T>(load: Load, what: impl FnOnce() -> Result<T>) -> Result<(T, f64)> {
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let writes = scope.spawn(|| load.run(&stop));
@@ -30,7 +30,7 @@ fn under_load<T>(load: Load, what: impl FnOnce() -> Result<T>) -> Result<(T, f64
     })
 }
 
-fn until(what: &str, mut done: impl FnMut() -> Result<bool>) -> Result<()> {
+pub fn until(what: &str, mut done: impl FnMut() -> Result<bool>) -> Result<()> {
     let limit = Instant::now() + LIMIT;
     while !done()? {
         if Instant::now() > limit {
@@ -164,7 +164,7 @@ impl Default for Syncs {
 /// Measures `BGSAVE` and a full sync under overwriting at full speed, and prints.
 pub fn snapshot(plan: &Plan) -> Result<()> {
     let keys = plan.scaled(2_000_000);
-    let names = ["overwriting only", "BGSAVE", "full sync"];
+    let names = ["overwriting only", "BGSAVE", "full sync", "BGREWRITEAOF"];
     let mut found = vec![vec![Phase::default(); names.len()]; plan.products.len()];
     for round in 0..plan.rounds {
         note(&format!("snapshot, round {} of {}", round + 1, plan.rounds));
@@ -211,6 +211,22 @@ pub fn snapshot(plan: &Plan) -> Result<()> {
                 Ok((before, watch.cut()?))
             })?;
             found[i][2].add(&during, &before, rate);
+            drop(replica);
+            let mut control = server.control()?;
+            let mut rewrite = |request| {
+                control.ask(request)?;
+                until("the rewrite", || Ok(control.info("persistence", "aof_rewrite_in_progress")? == "0"))
+            };
+            rewrite("CONFIG SET auto-aof-rewrite-percentage 0 appendonly yes")?;
+            server.rss_at_rest()?;
+            let ((before, during), rate) = under_load(load(), || {
+                watch.cut()?;
+                std::thread::sleep(Duration::from_secs(1));
+                let before = watch.cut()?;
+                rewrite("BGREWRITEAOF")?;
+                Ok((before, watch.cut()?))
+            })?;
+            found[i][3].add(&during, &before, rate);
         }
     }
     let title = format!("Overwriting {keys} keys at full speed, pipeline 16");
