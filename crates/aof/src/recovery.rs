@@ -83,7 +83,8 @@ impl Directory {
         let upgraded =
             Manifest { base: Some(Entry { name: location.stem, seq: 1, position: None }), ..Manifest::default() };
         let is_due = self.manifest().is_empty() || *self.manifest() == upgraded;
-        if !is_due || old == location.dir || !self.exists(&old)? || self.exists(&new)? {
+        let is_the_directory = old.file_name() == location.dir.file_name();
+        if !is_due || is_the_directory || !self.exists(&old)? || self.exists(&new)? {
             return Ok(());
         }
         self.refuse_unlisted()?;
