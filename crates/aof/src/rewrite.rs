@@ -38,7 +38,8 @@ pub(crate) struct Rewrites {
     /// The number of the current or last rewrite.
     number: u64,
     began_ms: i64,
-    is_requested: bool,
+    /// A rewrite was requested while `aof-use-rdb-preamble` had this value.
+    requested_rdb: Option<bool>,
     /// When the next automatic rewrite, and the next attempt at a missing base, may start.
     automatic_ms: i64,
     retry_ms: i64,
@@ -61,13 +62,13 @@ impl Rewrites {
 impl Aof {
     /// `BGREWRITEAOF`: a rewrite starts as soon as the running job ends.
     pub fn request_rewrite(&mut self) {
-        self.rewrites.is_requested = true;
+        self.rewrites.requested_rdb = Some(self.settings.rdb_base);
     }
 
     /// Whether a rewrite is running or requested.
     #[inline]
     pub fn is_rewriting(&self) -> bool {
-        self.rewrites.is_running() || self.rewrites.is_requested
+        self.rewrites.is_running() || self.rewrites.requested_rdb.is_some()
     }
 
     /// Whether `appendonly` is on and the files still need a new base.
@@ -104,7 +105,7 @@ impl Aof {
     }
 
     fn is_rewrite_due(&self, now_ms: i64) -> bool {
-        self.rewrites.is_requested
+        self.rewrites.requested_rdb.is_some()
             || match self.state {
                 State::Off => false,
                 State::Starting { .. } => now_ms >= self.rewrites.retry_ms,
@@ -121,7 +122,8 @@ impl Aof {
     }
 
     fn begin_rewrite(&mut self, node: &Node, context: &Context) -> Work {
-        if !std::mem::take(&mut self.rewrites.is_requested) && self.state == State::On {
+        let requested_rdb = self.rewrites.requested_rdb.take();
+        if requested_rdb.is_none() && self.state == State::On {
             self.log(
                 Level::Notice,
                 format!("Starting automatic rewriting of AOF on {}% growth", self.growth_percent()),
@@ -136,7 +138,7 @@ impl Aof {
         self.rewrites.number += 1;
         self.rewrites.began_ms = context.now_ms;
         self.stats.rewrites += 1;
-        let (position, rdb) = (Self::position(node), self.settings.rdb_base);
+        let (position, rdb) = (Self::position(node), requested_rdb.unwrap_or(self.settings.rdb_base));
         self.actions.push_back(Action::Snapshot { position, rdb });
         self.log(Level::Notice, "Background append only file rewriting started by thread rk-rewrite".into());
         let increment = match self.state {
