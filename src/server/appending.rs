@@ -22,6 +22,7 @@ use persist::SinkError;
 use persist::disk::Handle;
 use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 /// The event loop syncs by itself only while syncs are faster than this, nanoseconds: new connections wait meanwhile.
 const INLINE_SYNC_NS_MAX: u64 = 10_000_000;
@@ -61,6 +62,8 @@ pub struct Appending {
     pub loop_ns: u64,
     /// The duration of the last sync, nanoseconds.
     pub last_sync_ns: Option<u64>,
+    /// `DEBUG AOF-FLUSH-SLEEP`: the pause before each write.
+    pub write_delay: Duration,
     /// The channels of the thread `rk-aof`, which starts with its first job.
     thread: Option<(Sender<Job>, Receiver<Finished>)>,
     /// The snapshot of a rewrite whose file is not ready yet.
@@ -103,6 +106,7 @@ impl Appending {
             has_waiters: false,
             loop_ns: 0,
             last_sync_ns: None,
+            write_delay: Duration::ZERO,
             thread: None,
             base: None,
             ticket: Arc::default(),
@@ -173,6 +177,9 @@ impl Server {
         let Outside { appending: Appending { aof, .. }, node, .. } = &mut self.outside;
         let (was_synced, had_failed) = (aof.synced_offset(), aof.failure().is_some());
         let ticket = aof.observe(node, &mut self.engine.stream.local, &context);
+        if aof.unwritten_bytes() > 0 && !self.outside.appending.write_delay.is_zero() {
+            std::thread::sleep(self.outside.appending.write_delay);
+        }
         self.withhold_replies(ticket);
         let mut finished = self.outside.appending.finished(false);
         loop {

@@ -57,6 +57,10 @@ pub fn debug(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
             e.store.skip_checksums = int(&a[2])? != 0;
             e.out.ok();
         }
+        () if is(word, "aof-flush-sleep") && a.len() == 3 => {
+            o.appending.write_delay = std::time::Duration::from_micros(int(&a[2])?.max(0) as u64);
+            e.out.ok();
+        }
         () if is(word, "pause-cron") && a.len() == 3 => {
             o.cron_paused = int(&a[2])? != 0;
             e.out.ok();
