@@ -163,6 +163,10 @@ fn another_value(option: &OptionSpec) -> Option<String> {
     ]
     .map(str::to_owned)
     .to_vec();
+    // The directory cannot have the name that the data file gets.
+    if option.name == "appenddirname" {
+        candidates.insert(0, "appended".to_owned());
+    }
     // An enumeration names its words.
     if let Err(error) = option.parse(&mut default.clone(), &[b"no such word"])
         && let Some((_, words)) = error.split_once("one of the following: ")
