@@ -59,10 +59,14 @@ impl Writer {
 
 /// Three servers with files of their own that say nothing.
 pub fn servers() -> Group {
+    servers_with("")
+}
+
+fn servers_with(config: &str) -> Group {
     let servers = (0..3).map(|_| {
         let mut server = Server::prepare(Product::Ours, &[]);
         let file = server.folder.file("rekindle.conf");
-        std::fs::write(&file, "").unwrap();
+        std::fs::write(&file, config).unwrap();
         server.restart_with(&[&file]);
         server
     });
@@ -167,7 +171,11 @@ fn only_those_who_may_name_another_primary_are_remembered() {
 /// B12: its machine has lost its disk, and it is back at the same address before anybody has found it down.
 #[test]
 fn a_primary_that_comes_back_without_its_data_is_replaced_by_a_replica_that_has_it() {
-    let mut group = servers();
+    lose_the_disk(servers());
+    lose_the_disk(servers_with("appendonly yes\n"));
+}
+
+fn lose_the_disk(mut group: Group) {
     let sentinels = Sentinel::group(&[Product::Ours; 3], &group.0[0], 2);
     group.0[0].ok(&["MSET", "a", "1", "b", "2", "c", "3"]);
     for replica in &group.0[1..] {
@@ -178,6 +186,8 @@ fn a_primary_that_comes_back_without_its_data_is_replaced_by_a_replica_that_has_
     for entry in std::fs::read_dir(group.0[0].folder.path()).unwrap().flatten() {
         if entry.file_name().to_string_lossy().starts_with("dump.rdb") {
             std::fs::remove_file(entry.path()).unwrap();
+        } else if entry.file_name() == "appendonlydir" {
+            std::fs::remove_dir_all(entry.path()).unwrap();
         }
     }
     group.0[0].restart();
