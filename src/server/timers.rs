@@ -38,6 +38,10 @@ impl Server {
         let began_ns = super::clock::monotonic_ns();
         if !self.engine.has_script_aside() {
             self.tend_data(now_ms);
+            // A stream that has expired or was evicted wakes its blocked consumers.
+            if self.engine.store.has_ready() {
+                self.engine.serve_blocked(&mut self.outside);
+            }
         }
         self.sample();
         self.end_pause();

@@ -348,16 +348,22 @@ fn a_refusal_that_stays_is_named_and_attempts_slow_down() {
     replica.ok(&["REPLICAOF", "127.0.0.1", &sentinel.port.to_string()]);
     slows_down(&replica, "Unexpected reply to PSYNC from master: -ERR unknown command");
     // Data that this version cannot load: the key, or what it is, and the type.
-    let Some(primary) = redis(&FAST) else { return missing("redis-server") };
-    assert!(!primary.text(&["XADD", "a-stream", "*", "field", "value"]).starts_with("ERR"));
+    let data = b"REDIS0010\xfe\x00\x07\x08a-module\x00\x00\xff\0\0\0\0\0\0\0\0";
     for load in ["disabled", "swapdb"] {
         let replica = ours(&["--save", "", "--repl-diskless-load", load]);
         replica.ok(&["SET", "old", "data"]);
-        replica.ok(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()]);
-        slows_down(&replica, "in the value of key \"a-stream\": unsupported type");
+        let impostor = Impostor::new();
+        impostor.be_followed_by(&replica);
+        for _ in 0..2 {
+            let mut link = impostor.grant(ID);
+            link.write_all(&[format!("${}\r\n", data.len()).as_bytes(), data].concat()).unwrap();
+            // The replica hangs up, possibly with a reset.
+            let _ = link.read_to_end(&mut Vec::new());
+        }
+        slows_down(&replica, "in the value of key \"a-module\": unsupported type 7");
         assert_eq!(replica.text(&["GET", "old"]), "data", "{load}");
     }
-    assert_eq!(primary.int(&["DEL", "a-stream"]), 1);
+    let Some(primary) = redis(&FAST) else { return missing("redis-server") };
     let library = "#!lua name=l\nredis.register_function{function_name='f', callback=function() return 1 end, flags={'no-writes'}}";
     assert_eq!(primary.text(&["FUNCTION", "LOAD", library]), "l");
     let replica = ours(&FAST);

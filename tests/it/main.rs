@@ -46,6 +46,7 @@ mod sentinels;
 mod settings;
 mod signals;
 mod stopping;
+mod streams;
 mod support;
 mod threads;
 mod told_alike;

@@ -32,6 +32,8 @@ fn shape(value: &Value) -> String {
 
 /// Makes the data that the commands look at.
 const DATA: &[&str] = &[
+    "XADD stream 1 f v",
+    "XGROUP CREATE stream g 0",
     "MSET str hello num 10 other yellow",
     "SET timed v EX 1000",
     "RPUSH list a b c 1 2",
@@ -48,6 +50,30 @@ const DATA: &[&str] = &[
 /// A line for each form of a command whose reply differs in kind; the words in `$K` are a key that holds something and,
 /// in a second round, one that does not.
 const LINES: &[&str] = &[
+    "XLEN $stream",
+    "XRANGE $stream - +",
+    "XREVRANGE $stream + -",
+    "XREAD STREAMS $stream 0",
+    "XINFO CONSUMERS $stream g",
+    "XREADGROUP GROUP g c STREAMS $stream >",
+    "XPENDING $stream g",
+    "XPENDING $stream g - + 5",
+    "XCLAIM $stream g c 0 1",
+    "XAUTOCLAIM $stream g c 0 0",
+    "XINFO STREAM $stream",
+    "XINFO GROUPS $stream",
+    "XINFO HELP",
+    "XACK $stream g 1",
+    "XGROUP CREATE $stream h 0",
+    "XGROUP SETID $stream g 0",
+    "XGROUP CREATECONSUMER $stream g d",
+    "XGROUP DELCONSUMER $stream g d",
+    "XGROUP DESTROY $stream g",
+    "XGROUP HELP",
+    "XDEL $stream 1",
+    "XTRIM $stream MAXLEN 0",
+    "XSETID $stream 5",
+    "XADD $stream NOMKSTREAM * f v",
     // strings
     "APPEND $str x",
     "DECR $num",

@@ -172,6 +172,7 @@ pub(crate) fn encode(elem: Elem<'_>, out: &mut [u8]) -> usize {
 }
 
 /// The size of encoding and data of the element at the start of `bytes`; `None` if the bytes end before it is known, or are none.
+#[inline]
 pub(crate) fn encoded_len(bytes: &[u8]) -> Option<usize> {
     let byte = |index: usize| bytes.get(index).map(|&byte| usize::from(byte));
     let first = byte(0)?;

@@ -15,11 +15,12 @@ use crate::listpack::{Elem, Listpack, backlen_size, check_listpack};
 use crate::num::{I64_TEXT_MAX, format_i64};
 
 /// The entry of the fuzz target `listpack`: a byte that says how long a program of changes is, the program, and the bytes of an encoding,
-/// which are also tried within a frame that fits them.
+/// which are also tried within a frame that fits them. All of the input is also tried as the elements of a stream's node.
 ///
 /// # Panics
 /// If a check accepts what cannot be read or changed.
 pub fn fuzz_packed(data: &[u8]) {
+    crate::stream::fuzz::fuzz_node(data);
     let Some((&len, rest)) = data.split_first() else { return };
     let (program, bytes) = rest.split_at(usize::from(len).min(rest.len()));
     for bytes in [bytes, &as_listpack(bytes)] {

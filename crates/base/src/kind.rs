@@ -9,6 +9,7 @@ pub enum KeyKind {
     Set = 2,
     ZSet = 3,
     Hash = 4,
+    Stream = 6,
 }
 
 impl KeyKind {
@@ -20,6 +21,7 @@ impl KeyKind {
             Self::Set => "set",
             Self::ZSet => "zset",
             Self::Hash => "hash",
+            Self::Stream => "stream",
         }
     }
 }

@@ -13,5 +13,6 @@ pub mod kind;
 pub mod listpack;
 pub mod num;
 pub mod rng;
+pub mod stream;
 pub mod text;
 pub mod words;

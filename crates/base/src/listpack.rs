@@ -31,8 +31,8 @@ pub use iter::Iter;
 use room::Room;
 pub use room::{Buffer, GAP_MIN};
 
-const HEADER_LEN: usize = 6;
-const END: u8 = 0xff;
+pub(crate) const HEADER_LEN: usize = 6;
+pub(crate) const END: u8 = 0xff;
 /// The count in the header that means "more than the header can say".
 const COUNT_UNKNOWN: u16 = u16::MAX;
 /// Bytes of the shortest entry.
@@ -42,7 +42,7 @@ const ENTRY_MIN: usize = 2;
 pub const LISTPACK_MAX_BYTES: usize = 1 << 30;
 
 /// The most that an entry takes beside its text: five bytes of encoding and five of backlen. An integer takes less beside its own.
-const ENTRY_OVERHEAD_MAX: usize = 10;
+pub(crate) const ENTRY_OVERHEAD_MAX: usize = 10;
 
 /// What is wrong with bytes that should have been a listpack, and where.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,7 +117,7 @@ fn entry_size(elem: Elem<'_>) -> usize {
 
 /// Writes an entry into `out`, which has its size.
 #[inline]
-fn write_entry(elem: Elem<'_>, out: &mut [u8]) {
+pub(crate) fn write_entry(elem: Elem<'_>, out: &mut [u8]) {
     let len = encode(elem, out);
     if len < 128 {
         out[len] = len as u8;
@@ -147,7 +147,7 @@ fn is_backlen(bytes: &[u8], len: usize) -> bool {
 
 /// Reads the backlen that ends just before `end`; `None` if it has more than five bytes.
 #[inline]
-fn read_backlen(bytes: &[u8], end: usize) -> Option<usize> {
+pub(crate) fn read_backlen(bytes: &[u8], end: usize) -> Option<usize> {
     let mut len = 0;
     for group in 0..5 {
         let byte = *bytes.get(end.checked_sub(group + 1)?)?;

@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::frame::Origin;
 use crate::host::Host;
 use crate::request::Request;
-use crate::store::{KeyKind, Store, Ticket};
+use crate::store::{Store, Ticket, Wake};
 use resp::Args;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -74,7 +74,6 @@ struct Wait {
     keys: Vec<Box<[u8]>>,
     /// Its place in the queues of these keys.
     ticket: Ticket,
-    kind: Option<KeyKind>,
     acknowledgements: Option<Acknowledgements>,
     deadline_ms: Option<i64>,
     /// What nothing else can end.
@@ -156,7 +155,7 @@ impl Blocking {
 impl Engine {
     /// The running command finds nothing and waits for one of `keys`; `timeout_ms` 0 waits forever.
     /// Inside a transaction nothing waits: it is answered at once.
-    pub fn block(&mut self, args: &Args, keys: &[&[u8]], kind: KeyKind, timeout_ms: i64, in_vain: InVain) {
+    pub fn block(&mut self, args: &Args, keys: &[&[u8]], wake: Wake, timeout_ms: i64, in_vain: InVain) {
         if self.blocking.retrying == Some(self.current) {
             self.blocking.still_waiting = true;
             return;
@@ -174,7 +173,7 @@ impl Engine {
         let ticket = self.blocking.next_ticket;
         self.blocking.next_ticket += 1;
         for name in keys {
-            if self.store.wait_for(name, ticket, key) {
+            if self.store.wait_for(name, ticket, key, wake) {
                 distinct.push((*name).into());
             }
         }
@@ -183,7 +182,6 @@ impl Engine {
             db: self.store.db,
             keys: distinct,
             ticket,
-            kind: Some(kind),
             acknowledgements: None,
             deadline_ms,
             ended_only_by: None,
@@ -223,7 +221,6 @@ impl Engine {
             db: self.store.db,
             keys: Vec::new(),
             ticket: 0,
-            kind: None,
             acknowledgements: Some(wanted),
             deadline_ms,
             ended_only_by: None,
@@ -265,7 +262,6 @@ impl Engine {
             db: self.store.db,
             keys: Vec::new(),
             ticket: 0,
-            kind: None,
             acknowledgements: None,
             deadline_ms: None,
             ended_only_by: Some(end),
@@ -436,12 +432,9 @@ impl Engine {
         while self.store.has_ready() {
             for (db, name) in self.store.take_ready() {
                 let mut last = None;
-                while let Some(kind) = self.store.kind_of(db, &name) {
-                    let Some((ticket, key)) = self.store.next_waiting(db, &name, last) else { break };
+                while let Some((ticket, key)) = self.store.next_to_wake(db, &name, last) {
                     last = Some(ticket);
-                    if self.blocking.waits.get(&key).is_some_and(|w| w.kind == Some(kind)) {
-                        self.retry(host, key);
-                    }
+                    self.retry(host, key);
                 }
             }
         }

@@ -49,28 +49,33 @@ impl Effects {
         self.dirty += n;
     }
 
-    fn push(&mut self, db: usize, args: &[&[u8]]) {
+    fn push<'a>(&mut self, db: usize, words: impl ExactSizeIterator<Item = &'a [u8]>) {
         let start = self.bytes.len();
-        resp::encode_command(&mut self.bytes, args.iter().copied());
+        resp::encode_command(&mut self.bytes, words);
         self.commands.push((db, start..self.bytes.len()));
     }
 
     /// This command takes the request's place; called again, it adds another one.
     pub fn rewrite(&mut self, db: usize, args: &[&[u8]]) {
+        self.rewrite_words(db, args.iter().copied());
+    }
+
+    /// [`Effects::rewrite`] for words that are not in a slice.
+    pub fn rewrite_words<'a>(&mut self, db: usize, words: impl ExactSizeIterator<Item = &'a [u8]>) {
         self.verbatim = Verbatim::Never;
-        self.push(db, args);
+        self.push(db, words);
     }
 
     /// This command precedes the request.
     pub fn before(&mut self, db: usize, args: &[&[u8]]) {
         debug_assert!(self.before == self.commands.len(), "what precedes is said before what follows");
-        self.push(db, args);
+        self.push(db, args.iter().copied());
         self.before = self.commands.len();
     }
 
     /// This command follows the request.
     pub fn after(&mut self, db: usize, args: &[&[u8]]) {
-        self.push(db, args);
+        self.push(db, args.iter().copied());
     }
 
     /// The request is not replayed, whatever it changed.

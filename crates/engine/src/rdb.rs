@@ -11,8 +11,11 @@ use crate::types::{DataType, with_type};
 use base::intset::Intset;
 use base::kind::KeyKind;
 use base::listpack::Listpack;
+use base::stream::{Counters, Node, SavedGroup};
 use keyspace::list::ChunkRef;
-use keyspace::{Element, Elements, Entry, Hash, Keyspace, Limits, List, Set, Snapshot, Value, ValueDrain, ZSet, hash};
+use keyspace::{
+    Element, Elements, Entry, Hash, Keyspace, Limits, List, Set, Snapshot, Stream, Value, ValueDrain, ZSet, hash,
+};
 use persist::reader::{Options, Reader};
 use persist::visitor::{KeyMeta, Visit, VisitError, Visitor};
 use persist::writer::{Sink, Writer, WriterOptions};
@@ -229,6 +232,11 @@ fn write_elements<K: Sink>(w: &mut Writer<K>, mut elements: ValueDrain) -> Resul
             Element::Member(member) => w.set_member(member)?,
             Element::Field(field, value) => w.hash_field(field, value.as_bytes(&mut digits))?,
             Element::Scored(member, score) => w.zset_member(member, score)?,
+            Element::StreamNode(node) => w.stream_node(node)?,
+            Element::StreamEnd(counters, groups) => {
+                w.stream_counters(counters, groups.count() as u64)?;
+                groups.iter().try_for_each(|group| w.stream_group(&group.to_saved()))?;
+            }
         }
     }
     Ok(())
@@ -369,6 +377,7 @@ enum Parts {
     Set(Elements),
     Hash(Elements),
     Zset(Elements),
+    Stream(Stream),
 }
 
 /// Builds databases from what a reader finds.
@@ -591,6 +600,7 @@ impl Visitor for Loader {
     fn begin(&mut self, meta: &KeyMeta<'_>, kind: KeyKind, _: u64) -> Visit {
         let parts = match kind {
             KeyKind::String => return Err(VisitError::new("a string has no parts")),
+            KeyKind::Stream => Parts::Stream(Stream::new()),
             KeyKind::List => Parts::List(List::new()),
             KeyKind::Set => Parts::Set(Elements::default()),
             KeyKind::Hash => Parts::Hash(Elements::default()),
@@ -650,6 +660,20 @@ impl Visitor for Loader {
         Ok(())
     }
 
+    fn stream_node(&mut self, node: Node) -> Visit {
+        if let Parts::Stream(stream) = self.parts()? {
+            stream.load_node(&node);
+        }
+        Ok(())
+    }
+
+    fn stream_end(&mut self, counters: Counters, groups: Vec<SavedGroup>) -> Visit {
+        if let Parts::Stream(stream) = self.parts()? {
+            stream.load_end(counters, groups);
+        }
+        Ok(())
+    }
+
     fn end(&mut self) -> Visit {
         let limits = self.options.limits;
         let twice = |what: &str| VisitError::new(format!("a {what} is there twice"));
@@ -659,6 +683,7 @@ impl Visitor for Loader {
                 list.loaded(&limits);
                 Value::List(list)
             }
+            Parts::Stream(stream) => Value::Stream(stream),
             Parts::Set(members) => Value::Set(members.into_set(&limits).map_err(|_| twice("member"))?),
             Parts::Hash(fields) => Value::Hash(fields.into_hash(&limits).map_err(|_| twice("field"))?),
             Parts::Zset(members) => Value::ZSet(members.into_zset(&limits).map_err(|_| twice("member"))?),

@@ -16,7 +16,7 @@ use crate::tracking::Tracking;
 use base::rng::Rng;
 use keyspace::memory::Meter;
 use keyspace::{
-    Db, Entry, Expiry, Hash, HashMut, HashRef, Keyspace, Limits, List, Set, Value, ValueMut, ValueRef, ZSet,
+    Db, Entry, Expiry, Hash, HashMut, HashRef, Keyspace, Limits, List, Set, Stream, Value, ValueMut, ValueRef, ZSet,
 };
 use polonius_the_crab::prelude::*;
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ mod observers;
 
 pub use base::kind::KeyKind;
 use observers::Queue;
-pub use observers::Ticket;
+pub use observers::{Ticket, Wake};
 
 /// How many keys are looked up at the same time.
 pub const AHEAD: usize = 16;
@@ -110,7 +110,7 @@ pub struct Store {
     pub tracking: Tracking,
     /// There are events, or clients to be told of changes.
     pub news: bool,
-    /// Somebody watches or tracks: changes of keys are of interest.
+    /// Somebody watches, tracks or waits for any change: changes of keys are of interest.
     observed: bool,
     tracked: bool,
     /// Who watches which keys, and whether a key was there when that began.
@@ -118,6 +118,7 @@ pub struct Store {
     watch_count: usize,
     waiting: Vec<ByKey<Queue>>,
     wait_count: usize,
+    waits_for_changes: usize,
     access: Access,
     lfu_log_factor: i64,
     lfu_decay_minutes: i64,
@@ -140,6 +141,8 @@ pub fn limits(config: &Config) -> Limits {
         set_max_listpack_value: config.set_max_listpack_value.get() as usize,
         zset_max_listpack_entries: config.zset_max_listpack_entries.get() as usize,
         zset_max_listpack_value: config.zset_max_listpack_value.get() as usize,
+        stream_node_max_bytes: config.stream_node_max_bytes.get() as usize,
+        stream_node_max_entries: config.stream_node_max_entries.get() as usize,
     }
 }
 
@@ -179,6 +182,7 @@ impl Store {
             watch_count: 0,
             waiting: (0..databases).map(|_| ByKey::new()).collect(),
             wait_count: 0,
+            waits_for_changes: 0,
             access: Access::Clock,
             lfu_log_factor: 10,
             lfu_decay_minutes: 1,
@@ -755,4 +759,5 @@ containers! {
     Hash: HashRef<'_>, HashMut<'_>, hash_value, hash_mut, hash_or_new;
     Set: &Set, &mut Set, set, set_mut, set_or_new;
     ZSet: &ZSet, &mut ZSet, zset, zset_mut, zset_or_new;
+    Stream: &Stream, &mut Stream, stream, stream_mut, stream_or_new;
 }

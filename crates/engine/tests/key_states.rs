@@ -219,14 +219,43 @@ const LINES: &[&str] = &[
     "ZRANDMEMBER none",
     "ZRANDMEMBER k 10",
     "ZSCAN k 0",
+    "XADD k 5 f v",
+    "XADD k NOMKSTREAM MAXLEN 1 5 f v",
+    "XTRIM k MAXLEN 0",
+    "XDEL k 1",
+    "XSETID k 9",
+    "XLEN k",
+    "XRANGE k - +",
+    "XREVRANGE k + -",
+    "XREAD STREAMS k 0",
+    "XREADGROUP GROUP g new STREAMS k >",
+    "XREADGROUP GROUP g c STREAMS k 0",
+    "XACK k g 1",
+    "XPENDING k g",
+    "XCLAIM k g new 0 1",
+    "XAUTOCLAIM k g new 0 0",
+    "XGROUP CREATE k h 0 MKSTREAM",
+    "XGROUP SETID k g 0",
+    "XGROUP DESTROY k g",
+    "XGROUP CREATECONSUMER k g new",
+    "XGROUP DELCONSUMER k g c",
+    "XINFO GROUPS k",
     "WATCH k d",
     "UNWATCH",
     "COMMAND GETKEYS GET k",
 ];
 
-/// What a key holds before a line, as the command that makes it.
-const STATES: &[&str] =
-    &["", "SET @ 12", "SET @ hello", "RPUSH @ a b a", "HSET @ f v g w n 1", "SADD @ a b", "ZADD @ 1 a 2 b"];
+/// What a key holds before a line, as the commands that make it.
+const STATES: &[&str] = &[
+    "",
+    "SET @ 12",
+    "SET @ hello",
+    "RPUSH @ a b a",
+    "HSET @ f v g w n 1",
+    "SADD @ a b",
+    "ZADD @ 1 a 2 b",
+    "XADD @ 1 f v; XGROUP CREATE @ g 0; XREADGROUP GROUP g c STREAMS @ >; XADD @ 2 f v",
+];
 
 /// The two sides, and who listens to the events of each.
 struct Sides {
@@ -303,8 +332,8 @@ impl Sides {
 
     /// Makes a key on both sides; one that is to be past its time is so when this returns.
     fn make(&mut self, key: &str, state: &str, expired: bool) {
-        if !state.is_empty() {
-            self.run(&state.replace('@', key));
+        for line in state.split_terminator("; ") {
+            self.run(&line.replace('@', key));
         }
         if expired {
             self.run(&format!("PEXPIRE {key} 3"));
@@ -325,6 +354,8 @@ fn essence(words: &[Vec<u8>], values: Vec<Value>) -> String {
     let name = String::from_utf8_lossy(&words[0]).into_owned();
     let shown = values.into_iter().map(|value| match value {
         Value::Array(parts) if ["SCAN", "SSCAN"].contains(&name.as_str()) => show(&sorted(parts[1].clone())),
+        // Its consumers' times are those of each side's clock.
+        Value::Bulk(payload) if name == "DUMP" && payload[0] == 19 => format!("a stream of {} bytes", payload.len()),
         Value::Int(_) if name == "MEMORY" => "a size".into(),
         other if UNORDERED.contains(&name.as_str()) => show(&sorted(other)),
         other => show(&other),

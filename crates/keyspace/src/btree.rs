@@ -30,6 +30,7 @@ use triomphe::Arc;
 mod branch;
 mod drain;
 mod iter;
+mod map;
 #[cfg(test)]
 mod tests;
 

@@ -7,7 +7,7 @@
 //! Idea: see the modules; from the outside in:
 //!
 //! ```text
-//!   Keyspace (all databases) ──► Db ──► Trie ──► Entry (key, expiry, short value) ──► Value (List, Hash, Set, ZSet)
+//!   Keyspace (all databases) ──► Db ──► Trie ──► Entry (key, expiry, short value) ──► Value (List, Hash, Set, ZSet, Stream)
 //!        │ snapshot(): one count for each database                                        └─ own tries, trees, chunks
 //!        ▼
 //!   Snapshot ──► Drain: reads on another thread, gives back what it has passed
@@ -30,6 +30,7 @@ mod packed;
 pub mod set;
 mod size_class;
 pub mod snapshot;
+pub mod stream;
 mod trail;
 pub mod trie;
 mod value;
@@ -47,6 +48,7 @@ pub use packed::PackedError;
 pub use set::Set;
 pub use size_class::size_class;
 pub use snapshot::{Keyspace, Snapshot};
+pub use stream::Stream;
 pub use trail::{End, Intents};
 pub use trie::{Drain, Slot, Trie};
 pub use value::{Value, ValueMut, ValueRef, parse_canonical_int};

@@ -25,7 +25,7 @@ use crate::value::Container;
 mod chunk;
 mod chunks;
 mod iter;
-mod shared;
+pub(crate) mod shared;
 #[cfg(test)]
 mod tests;
 

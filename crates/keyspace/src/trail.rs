@@ -170,7 +170,7 @@ impl<'a> Trail<'a> {
             }
             ValueRef::Set(set) => set.as_listpack(),
             ValueRef::ZSet(zset) => zset.as_listpack(),
-            ValueRef::Hash(HashRef(Shape::Table(_))) => None,
+            ValueRef::Hash(HashRef(Shape::Table(_))) | ValueRef::Stream(_) => None,
             ValueRef::None | ValueRef::Bytes(_) | ValueRef::Int(_) | ValueRef::Score(_) => None,
         };
         *self = Trail::End;
@@ -191,6 +191,7 @@ impl<'a> Trail<'a> {
                     *self = Trail::Scores(table);
                 }
             }
+            ValueRef::Stream(stream) => prefetch(std::ptr::from_ref(stream.counters()).cast()),
             ValueRef::Hash(HashRef(Shape::Packed(_))) | ValueRef::List(_) => {}
             ValueRef::None | ValueRef::Bytes(_) | ValueRef::Int(_) | ValueRef::Score(_) => {}
         }

@@ -12,7 +12,7 @@ use base::listpack::Elem;
 /// Calls a macro with each container's name (of its type and of its [`KeyKind`]) and its tag in an entry, at most 15.
 macro_rules! containers {
     ($generate:ident) => {
-        $generate! { List = 7, Set = 8, ZSet = 9 }
+        $generate! { List = 7, Set = 8, ZSet = 9, Stream = 10 }
     };
 }
 pub(crate) use containers;

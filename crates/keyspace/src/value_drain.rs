@@ -16,6 +16,7 @@ use crate::btree;
 use crate::list::{Chunk, ChunkRef, Chunks};
 use crate::packed::string_of;
 use crate::snapshot::Snapshots;
+use crate::stream::{self, Counters, Groups};
 use crate::trie::{self, prefetch};
 use crate::value::ValueRef;
 use crate::zset::Scored;
@@ -34,6 +35,10 @@ pub enum Element<'a> {
     Field(&'a [u8], Elem<'a>),
     /// A member of a sorted set and its score.
     Scored(&'a [u8], f64),
+    /// Some entries of a stream, in order.
+    StreamNode(&'a stream::Node),
+    /// What follows the nodes of a stream.
+    StreamEnd(&'a Counters, &'a Groups),
 }
 
 /// The chunks of a list: those that are at hand at its ends are not put into the tree, as that would copy a part of it.
@@ -64,11 +69,41 @@ impl ListDrain {
     }
 }
 
+/// The nodes of a stream, and then the rest of it.
+struct StreamDrain {
+    nodes: btree::Drain<stream::Node>,
+    rest: Option<(Counters, Groups)>,
+    has_ended: bool,
+}
+
+impl StreamDrain {
+    fn new(stream: &stream::Stream) -> StreamDrain {
+        let rest = Some((*stream.counters(), stream.groups().clone()));
+        StreamDrain { nodes: stream.nodes().clone().into_drain(false), rest, has_ended: false }
+    }
+
+    fn next(&mut self) -> Option<Element<'_>> {
+        if let Some(node) = self.nodes.next_in_leaf() {
+            return Some(Element::StreamNode(node));
+        }
+        self.has_ended = true;
+        self.rest.as_ref().map(|(counters, groups)| Element::StreamEnd(counters, groups))
+    }
+
+    fn next_leaf(&mut self) {
+        self.nodes.next_leaf();
+        if self.has_ended {
+            self.rest = None;
+        }
+    }
+}
+
 enum Parts {
     Chunks(ListDrain),
     Members(trie::Drain),
     Fields(trie::Drain),
     Order(btree::Drain<Scored>),
+    Stream(StreamDrain),
 }
 
 /// Reads the elements of a big value, and gives back each part once it has been passed.
@@ -83,6 +118,7 @@ impl ValueDrain {
     pub fn new(value: ValueRef<'_>) -> Option<ValueDrain> {
         let parts = match value {
             ValueRef::List(list) => Parts::Chunks(ListDrain::new(list.long()?.clone())),
+            ValueRef::Stream(stream) => Parts::Stream(StreamDrain::new(stream)),
             ValueRef::Set(set) => Parts::Members(set.table()?.clone().into_drain()),
             ValueRef::Hash(hash) => Parts::Fields(hash.table()?.clone().into_drain()),
             ValueRef::ZSet(zset) => Parts::Order(zset.table()?.order().clone().into_drain(true)),
@@ -103,6 +139,7 @@ impl ValueDrain {
             Parts::Chunks(chunks) => chunks.is_at_end_of_leaf(),
             Parts::Members(entries) | Parts::Fields(entries) => entries.is_at_end_of_leaf(),
             Parts::Order(order) => order.is_at_end_of_leaf(),
+            Parts::Stream(stream) => stream.nodes.is_at_end_of_leaf(),
         };
         if at_end {
             match self.snapshots.clone() {
@@ -117,6 +154,7 @@ impl ValueDrain {
                 let entry = entries.next()?;
                 Some(Element::Field(entry.key(), string_of(entry)))
             }
+            Parts::Stream(stream) => stream.next(),
             Parts::Order(order) => {
                 let (member, score) = order.next_in_leaf()?.pair();
                 Some(Element::Scored(member, score))
@@ -128,6 +166,7 @@ impl ValueDrain {
         match &mut self.parts {
             Parts::Chunks(chunks) => _ = chunks.middle.next_leaf(),
             Parts::Members(entries) | Parts::Fields(entries) => entries.next_leaf(),
+            Parts::Stream(stream) => stream.next_leaf(),
             Parts::Order(order) => order.next_leaf().iter().for_each(|scored| prefetch(scored.address())),
         }
     }

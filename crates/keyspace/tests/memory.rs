@@ -1,6 +1,7 @@
 //! The memory counters of several threads. A binary of its own, as only here jemalloc is the allocator.
 
 use keyspace::memory::{Meter, register_thread, used_memory};
+use keyspace::stream::{Delivery, NewEntry, Precision, Progress, Stream, StreamId, Threshold};
 use keyspace::{Expiry, Hash, Keyspace, Limits, List, Set, Value, ValueMut, ZSet};
 use std::sync::Mutex;
 
@@ -107,7 +108,7 @@ fn what_a_snapshot_keeps_is_known_whatever_is_written() {
 /// A write of a random kind to a random key.
 fn write(keyspace: &mut Keyspace, next: &mut impl FnMut() -> usize, limits: &Limits) {
     let db = keyspace.db_mut(0);
-    let kind = next() % 6;
+    let kind = next() % 7;
     // A few big containers, and many of a few elements.
     let (number, elements) = if next().is_multiple_of(2) { (next() % 4, 20_000) } else { (next() % 2_000, 100) };
     let key = format!("{kind}:{number}:{elements}").into_bytes();
@@ -131,6 +132,7 @@ fn write(keyspace: &mut Keyspace, next: &mut impl FnMut() -> usize, limits: &Lim
             2 => Value::List(List::new()),
             3 => Value::Set(Set::new()),
             4 => Value::ZSet(ZSet::new()),
+            5 => Value::Stream(Stream::new()),
             _ => Value::Hash(Hash::new()),
         };
         db.insert_value(&key, value, None);
@@ -152,7 +154,31 @@ fn write(keyspace: &mut Keyspace, next: &mut impl FnMut() -> usize, limits: &Lim
         ValueMut::ZSet(zset) => drop(zset.remove(&element)),
         ValueMut::Hash(mut hash) if adds => drop(hash.insert(&element, &text, limits)),
         ValueMut::Hash(mut hash) => drop(hash.remove(&element)),
+        ValueMut::Stream(stream) => {
+            if let Some(garbage) = write_stream(stream, &text, next, limits) {
+                db.discard(keyspace::Entry::new_value(b"", Value::Stream(garbage), None));
+            }
+        }
     }
+}
+
+/// A write of a random kind to a stream; what it leaves to be freed.
+fn write_stream(stream: &mut Stream, text: &[u8], next: &mut impl FnMut() -> usize, limits: &Limits) -> Option<Stream> {
+    let new = stream.counters().last_id.successor().unwrap();
+    let old = StreamId { ms: 0, seq: next() as u64 % new.seq };
+    stream.push(new, &NewEntry::new([(&b"field"[..], text)].into_iter()).unwrap(), limits);
+    stream.add_group(b"g", Progress::default());
+    let (group, consumer) = (stream.group_mut(b"g").unwrap().0, [next() as u8 % 3]);
+    group.see(&consumer, 0);
+    group.assign(&consumer, Delivery { id: new, time_ms: 0, count: 1 }, 0);
+    match next() % 500 {
+        0 => return stream.remove_group(b"g"),
+        1 => return stream.trim(Threshold::MinId(old), Precision::Exact).garbage,
+        2 => drop(group.remove_consumer(&consumer)),
+        3..100 => drop(stream.delete(old)),
+        _ => drop(group.acknowledge(old)),
+    }
+    None
 }
 
 #[test]

@@ -9,6 +9,7 @@ use base::intset::Intset;
 use base::kind::KeyKind;
 use base::listpack::Listpack;
 use base::num::{I64_TEXT_MAX, parse_f64};
+use base::stream::{Counters, Node, SavedGroup};
 
 use crate::reader::{Options, RdbError, Reader, Source, Summary};
 use crate::visitor::{KeyMeta, Visit, VisitError, Visitor};
@@ -181,6 +182,14 @@ impl Visitor for Checker {
     }
 
     fn zset_member(&mut self, _member: &[u8], _score: f64) -> Visit {
+        Ok(())
+    }
+
+    fn stream_node(&mut self, _node: Node) -> Visit {
+        Ok(())
+    }
+
+    fn stream_end(&mut self, _counters: Counters, _groups: Vec<SavedGroup>) -> Visit {
         Ok(())
     }
 

@@ -11,6 +11,7 @@ use base::intset::Intset;
 use base::kind::KeyKind;
 use base::listpack::{Elem, Listpack};
 use base::num::{I64_TEXT_MAX, format_i64, parse_f64};
+use base::stream::{Counters, Node, SavedGroup};
 
 use crate::reader::{Options, Reader};
 use crate::visitor::{KeyMeta, Visit, VisitError, Visitor};
@@ -53,6 +54,7 @@ pub(crate) enum Value {
     Set(Vec<Vec<u8>>),
     Hash(Vec<(Vec<u8>, Vec<u8>, Option<i64>)>),
     Zset(Vec<(Vec<u8>, u64)>),
+    Stream(Vec<Node>, Counters, Vec<SavedGroup>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -152,6 +154,12 @@ impl Entry {
                 writer.expiring_hash_begin(&meta, fields.len() as u64, least)?;
                 fields.iter().try_for_each(|(field, value, expire_ms)| writer.expiring_field(field, value, *expire_ms))
             }
+            Value::Stream(nodes, counters, groups) => {
+                writer.stream_begin(&meta, nodes.len() as u64)?;
+                nodes.iter().try_for_each(|node| writer.stream_node(node))?;
+                writer.stream_counters(counters, groups.len() as u64)?;
+                groups.iter().try_for_each(|group| writer.stream_group(group))
+            }
             Value::Zset(members) => {
                 writer.zset_begin(&meta, members.len() as u64)?;
                 members.iter().try_for_each(|(member, score)| writer.zset_member(member, f64::from_bits(*score)))
@@ -233,6 +241,7 @@ impl Visitor for Contents {
         assert!(self.current.is_none(), "the value before has ended");
         let value = match kind {
             KeyKind::String => panic!("a string has no parts"),
+            KeyKind::Stream => Value::Stream(Vec::new(), Counters::default(), Vec::new()),
             KeyKind::List => Value::List(Vec::new()),
             KeyKind::Set => Value::Set(Vec::new()),
             KeyKind::Hash => Value::Hash(Vec::new()),
@@ -279,10 +288,24 @@ impl Visitor for Contents {
         Ok(())
     }
 
+    fn stream_node(&mut self, node: Node) -> Visit {
+        let current = self.current();
+        let Value::Stream(nodes, ..) = current else { panic!("a node of a stream in {current:?}") };
+        nodes.push(node);
+        Ok(())
+    }
+
+    fn stream_end(&mut self, counters: Counters, groups: Vec<SavedGroup>) -> Visit {
+        let current = self.current();
+        let Value::Stream(nodes, ..) = current else { panic!("the end of a stream in {current:?}") };
+        *current = Value::Stream(mem::take(nodes), counters, groups);
+        Ok(())
+    }
+
     fn end(&mut self) -> Visit {
         let entry = self.current.take().expect("a value has begun");
         let empty = match &entry.value {
-            Value::String(_) => false,
+            Value::String(_) | Value::Stream(..) => false,
             Value::List(items) | Value::Set(items) => items.is_empty(),
             Value::Hash(fields) => fields.is_empty(),
             Value::Zset(members) => members.is_empty(),

@@ -7,7 +7,7 @@
 //! Nothing in the data is trusted. Lengths decide no allocation ahead of the bytes that they announce, packed values are checked entry
 //! by entry whatever wrote them, and nothing nests.
 //!
-//! Limits: streams and values of modules are not supported and stop the reader with [`Fault::Unsupported`].
+//! Limits: values of modules are not supported and stop the reader with [`Fault::Unsupported`].
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

@@ -10,6 +10,7 @@
 //! 22, other versions count │ (expiry ms as length or 0, field, value) …
 //! 24                 least expiry u64 ms │ count │ (expiry - least + 1 as length or 0, field, value) …
 //! 23, 25             [25: least expiry u64 ms] │ string holding a listpack of field, value, expiry ms or 0
+//! streams            see `value/stream.rs`
 //! the others         string holding the packed value
 //! ```
 
@@ -31,6 +32,8 @@ use crate::lzf;
 use crate::reader::{BUFFER_LEN, Options, Source};
 use crate::source::Input;
 use crate::visitor::{KeyMeta, Visit, Visitor};
+
+mod stream;
 
 /// The most elements of a list that are handed over at once. Redis counts the elements of a node with 16 bits.
 const CHUNK_LEN_MAX: usize = 1 << 15;
@@ -316,6 +319,9 @@ impl<S: Source> Decoder<S> {
             kind::HASH | kind::HASH_2 | kind::HASH_METADATA => self.hash(number, version, meta, visitor),
             kind::HASH_LISTPACK_EX | kind::HASH_LISTPACK_EX_PRE_GA => self.hash_triples(number, meta, visitor),
             kind::LIST_QUICKLIST | kind::LIST_QUICKLIST_2 => self.quicklist(number, meta, visitor),
+            kind::STREAM_LISTPACKS | kind::STREAM_LISTPACKS_2 | kind::STREAM_LISTPACKS_3 => {
+                self.stream(number, meta, visitor)
+            }
             kind::LIST_ZIPLIST => {
                 let items = self.ziplist()?;
                 if items.is_empty() {

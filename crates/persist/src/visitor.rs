@@ -6,6 +6,7 @@
 //! KEY = key_type, then one of:
 //!   string │ int │ hash_packed │ zset_packed │ set_packed │ set_intset │ empty_key
 //!   begin  ( list_item │ list_chunk │ list_plain │ set_member │ hash_field │ zset_member )+  end
+//!   begin  stream_node*  stream_end  end
 //! ```
 //!
 //! Packed values are handed over in their final form, already checked to be well-formed, so that keeping them is a move.
@@ -18,6 +19,7 @@ use base::intset::Intset;
 use base::kind::KeyKind;
 use base::listpack::Listpack;
 use base::num::{I64_TEXT_MAX, format_i64};
+use base::stream::{Counters, Node, SavedGroup};
 
 pub use crate::error::VisitError;
 
@@ -105,6 +107,12 @@ pub trait Visitor {
 
     /// A member of the sorted set and its score, which is not NaN.
     fn zset_member(&mut self, member: &[u8], score: f64) -> Visit;
+
+    /// The stream's next node, whose base is above all ids before it.
+    fn stream_node(&mut self, node: Node) -> Visit;
+
+    /// What follows the nodes of the stream, checked against them and in itself.
+    fn stream_end(&mut self, counters: Counters, groups: Vec<SavedGroup>) -> Visit;
 
     /// The value that [`Visitor::begin`] began is complete.
     fn end(&mut self) -> Visit;

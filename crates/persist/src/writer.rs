@@ -9,7 +9,7 @@
 //! `aux* function* (select_db resize_db KEY*)* finish`. A value in parts is begun with the number of its parts, and exactly so many must follow; that is asserted,
 //! since the data would be unreadable otherwise.
 //!
-//! Limits: streams and modules' values cannot be written.
+//! Limits: modules' values cannot be written.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -21,6 +21,8 @@ pub use crate::error::SinkError;
 use crate::format::{VERSION_MAX, kind, opcode};
 use crate::lzf::Compressor;
 use crate::visitor::KeyMeta;
+
+mod stream;
 
 /// The size of the buffer in bytes.
 const BUFFER_LEN: usize = 64 * 1024;

@@ -240,8 +240,13 @@ impl Out {
     pub fn counted(&mut self, header: impl FnOnce(&mut Self, usize), fill: impl FnOnce(&mut Self) -> usize) {
         let start = self.buf.len();
         let n = fill(self);
+        self.insert_at(start, |out| header(out, n));
+    }
+
+    /// Puts what `header` writes before the bytes that have been written since the buffer was `start` bytes long.
+    pub fn insert_at(&mut self, start: usize, header: impl FnOnce(&mut Self)) {
         let end = self.buf.len();
-        header(self, n);
+        header(self);
         let header_len = self.buf.len() - end;
         self.buf[start..].rotate_right(header_len);
     }

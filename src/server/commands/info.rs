@@ -158,7 +158,7 @@ fn clients(o: &mut Outside, e: &mut Engine, text: &mut String) {
         "clients_in_timeout_table": e.blocking.with_deadline(),
         "total_watched_keys": e.store.watched_keys(),
         "total_blocking_keys": e.store.awaited_keys(),
-        "total_blocking_keys_on_nokey": 0,
+        "total_blocking_keys_on_nokey": e.store.keys_awaited_for_changes(),
     );
 }
 

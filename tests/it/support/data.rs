@@ -80,6 +80,7 @@ pub fn contents(server: &Server) -> Contents {
                         "set" => "SMEMBERS K",
                         "hash" => "HGETALL K",
                         "zset" => "ZRANGE K 0 -1 WITHSCORES",
+                        "stream" => "XRANGE K - +",
                         "none" => "GET K",
                         other => panic!("unexpected type {other}"),
                     });

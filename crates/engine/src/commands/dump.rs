@@ -90,6 +90,7 @@ fn form(body: &[u8]) -> &'static str {
         Some(12) => "Zset ziplist",
         Some(13) => "Hash ziplist",
         Some(14 | 18) => "Quicklist",
+        Some(15 | 19 | 21) => "Stream listpack",
         Some(16) => "Hash listpack",
         Some(17) => "Zset listpack",
         Some(20) => "Set listpack",

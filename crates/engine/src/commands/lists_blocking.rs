@@ -8,7 +8,7 @@ use super::options::timeout_ms;
 use crate::blocking::InVain;
 use crate::engine::Engine;
 use crate::error::Result;
-use crate::store::KeyKind;
+use crate::store::{KeyKind, Wake};
 use crate::table::Run;
 use resp::{Args, Out};
 
@@ -37,7 +37,7 @@ fn bpop(e: &mut Engine, a: &Args, end: End) -> Result {
         }
     }
     let keys: Vec<&[u8]> = keys().collect();
-    e.block(a, &keys, KeyKind::List, timeout, InVain::NullArray);
+    e.block(a, &keys, Wake::Holds(KeyKind::List), timeout, InVain::NullArray);
     Ok(())
 }
 
@@ -45,7 +45,7 @@ fn blmpop(e: &mut Engine, a: &Args) -> Result {
     let (keys, end, n) = mpop_options(a, 2)?;
     let timeout = timeout_ms(&a[1])?;
     if !mpop(e, &keys, end, n)? {
-        e.block(a, &keys, KeyKind::List, timeout, InVain::NullArray);
+        e.block(a, &keys, Wake::Holds(KeyKind::List), timeout, InVain::NullArray);
     }
     Ok(())
 }
@@ -57,7 +57,7 @@ fn blmove(e: &mut Engine, a: &Args) -> Result {
         let db = e.store.db;
         e.store.fx.rewrite(db, &[b"LMOVE", &a[1], &a[2], &a[3], &a[4]]);
     } else {
-        e.block(a, &[&a[1]], KeyKind::List, timeout, InVain::Null);
+        e.block(a, &[&a[1]], Wake::Holds(KeyKind::List), timeout, InVain::Null);
     }
     Ok(())
 }
@@ -68,7 +68,7 @@ fn brpoplpush(e: &mut Engine, a: &Args) -> Result {
         let db = e.store.db;
         e.store.fx.rewrite(db, &[b"RPOPLPUSH", &a[1], &a[2]]);
     } else {
-        e.block(a, &[&a[1]], KeyKind::List, timeout, InVain::Null);
+        e.block(a, &[&a[1]], Wake::Holds(KeyKind::List), timeout, InVain::Null);
     }
     Ok(())
 }

@@ -32,6 +32,7 @@ mod set_algebra;
 mod sets;
 mod sort;
 mod sorted_sets;
+mod streams;
 mod strings;
 mod transactions;
 
@@ -62,6 +63,7 @@ pub static FAMILIES: &[Family] = &[
     sets::COMMANDS,
     sort::COMMANDS,
     sorted_sets::COMMANDS,
+    streams::COMMANDS,
     strings::COMMANDS,
     transactions::COMMANDS,
 ];

@@ -2,7 +2,7 @@
 //!
 //! They are looked for at each change, so one flag says whether there is anybody at all.
 
-use super::Store;
+use super::{KeyKind, Store};
 use crate::client::ClientKey;
 use keyspace::Keyspace;
 use std::collections::BTreeMap;
@@ -11,10 +11,21 @@ use std::ops::Bound;
 /// A place in the order of those who wait: who comes later has a greater one.
 pub type Ticket = u64;
 
+/// When a blocked command is run again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Wake {
+    /// When one of its keys is signalled and holds this type.
+    Holds(KeyKind),
+    /// When one of its keys changes in any way, also by being removed or overwritten.
+    Changes,
+}
+
 /// Those who wait for one key.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    clients: BTreeMap<Ticket, ClientKey>,
+    clients: BTreeMap<Ticket, (ClientKey, Wake)>,
+    /// How many of them wait with [`Wake::Changes`].
+    for_changes: usize,
     /// The key is among those that may serve somebody.
     is_ready: bool,
 }
@@ -42,7 +53,7 @@ impl Store {
             if watchers.is_empty() {
                 self.watched[db].remove(key);
             }
-            self.observed = self.tracked || self.watch_count > 0;
+            self.update_observed();
         }
     }
 
@@ -54,7 +65,11 @@ impl Store {
     /// Whether any client tracks.
     pub fn set_tracked(&mut self, tracked: bool) {
         self.tracked = tracked;
-        self.observed = tracked || self.watch_count > 0;
+        self.update_observed();
+    }
+
+    fn update_observed(&mut self) {
+        self.observed = self.tracked || self.watch_count > 0 || self.waits_for_changes > 0;
     }
 
     #[cold]
@@ -63,6 +78,7 @@ impl Store {
             self.touched_watchers.extend(watchers.keys());
             self.news = true;
         }
+        self.signal_change(db, key);
         self.tell_trackers(key, by_command);
     }
 
@@ -77,6 +93,7 @@ impl Store {
                 .extend(watchers.iter().filter(|(_, was_there)| **was_there).map(|(client, _)| client));
             self.news = true;
         }
+        self.signal_change(db, key);
         self.tell_trackers(key, false);
     }
 
@@ -93,6 +110,10 @@ impl Store {
             }
         }
         self.touched_watchers.append(&mut told);
+        let awaited = self.waiting[db].iter().filter(|(_, queue)| queue.for_changes > 0);
+        for key in awaited.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+            self.signal(db, &key);
+        }
         if other.is_none() {
             self.tracking.touched_all();
         }
@@ -114,28 +135,51 @@ impl Store {
     // Waiting.
 
     /// A client waits for a key of the current database; false where it does so already. Those with smaller tickets are served first.
-    pub fn wait_for(&mut self, key: &[u8], ticket: Ticket, client: ClientKey) -> bool {
+    pub fn wait_for(&mut self, key: &[u8], ticket: Ticket, client: ClientKey, wake: Wake) -> bool {
         let queue = self.waiting[self.db].entry(key.into()).or_default();
-        let is_new = queue.clients.insert(ticket, client).is_none();
+        let is_new = queue.clients.insert(ticket, (client, wake)).is_none();
+        if is_new && wake == Wake::Changes {
+            queue.for_changes += 1;
+            self.waits_for_changes += 1;
+            self.observed = true;
+        }
         self.wait_count += usize::from(is_new);
         is_new
     }
 
     /// A client no longer waits for a key.
     pub fn no_longer_wait_for(&mut self, db: usize, key: &[u8], ticket: Ticket) {
-        if let Some(queue) = self.waiting[db].get_mut(key) {
-            self.wait_count -= usize::from(queue.clients.remove(&ticket).is_some());
-            if queue.clients.is_empty() {
-                self.waiting[db].remove(key);
-            }
+        let Some(queue) = self.waiting[db].get_mut(key) else { return };
+        let Some((_, wake)) = queue.clients.remove(&ticket) else { return };
+        self.wait_count -= 1;
+        if wake == Wake::Changes {
+            queue.for_changes -= 1;
+            self.waits_for_changes -= 1;
         }
+        if queue.clients.is_empty() {
+            self.waiting[db].remove(key);
+        }
+        self.update_observed();
     }
 
-    /// Who waits for a key and comes next after a ticket; with none, who comes first.
-    pub fn next_waiting(&self, db: usize, key: &[u8], after: Option<Ticket>) -> Option<(Ticket, ClientKey)> {
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let mut rest = self.waiting[db].get(key)?.clients.range((from, Bound::Unbounded));
-        rest.next().map(|(ticket, client)| (*ticket, *client))
+    /// The next client after a ticket, or the first of all, whose command is to be run again for a signalled key.
+    pub fn next_to_wake(&self, db: usize, key: &[u8], after: Option<Ticket>) -> Option<(Ticket, ClientKey)> {
+        let holds = self.kind_of(db, key).map(Wake::Holds);
+        let queue = self.waiting[db].get(key).filter(|queue| holds.is_some() || queue.for_changes > 0)?;
+        let mut rest = queue.clients.range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
+        rest.find(|(_, (_, wake))| *wake == Wake::Changes || Some(*wake) == holds)
+            .map(|(ticket, (client, _))| (*ticket, *client))
+    }
+
+    /// How many keys somebody waits for with [`Wake::Changes`].
+    pub fn keys_awaited_for_changes(&self) -> usize {
+        self.waiting.iter().flat_map(BTreeMap::values).filter(|queue| queue.for_changes > 0).count()
+    }
+
+    fn signal_change(&mut self, db: usize, key: &[u8]) {
+        if self.waits_for_changes > 0 && self.waiting[db].get(key).is_some_and(|queue| queue.for_changes > 0) {
+            self.signal(db, key);
+        }
     }
 
     /// How many keys somebody waits for.

@@ -6,6 +6,7 @@
 mod hash;
 mod list;
 mod set;
+mod stream;
 pub(crate) mod string;
 mod zset;
 
@@ -69,6 +70,7 @@ macro_rules! with_type {
             ValueRef::Set($value) => $then,
             ValueRef::ZSet($value) => $then,
             ValueRef::Hash($value) => $then,
+            ValueRef::Stream($value) => $then,
         }
     }};
 }

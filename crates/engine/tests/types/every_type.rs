@@ -16,6 +16,9 @@ const SAMPLES: &[&str] = &[
     "SADD K member#",
     "ZADD K #.5 member#",
     "HSET K field# #",
+    "XADD K #-1 field #",
+    "XADD K MAXLEN 150 * field# value#",
+    "XADD K MAXLEN 0 * field #",
 ];
 
 /// A server with each sample in several sizes, and their keys.

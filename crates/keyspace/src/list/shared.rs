@@ -1,4 +1,4 @@
-//! Bytes behind one pointer with a count of their holders: what the listpacks of lists are kept in.
+//! Bytes behind one pointer with a count of their holders: what the listpacks of lists and streams are kept in.
 //!
 //! Why: a chunk of a list is shared with snapshots until it is written, and lies one wait for memory away from whoever has its handle.
 //!
@@ -14,7 +14,7 @@ use std::ops::Deref;
 use triomphe::{Arc, UniqueArc};
 
 /// Counted bytes; a holder that writes while there are others gets a copy of its own.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct Shared(Arc<[u8]>);
 
 impl Shared {

@@ -327,11 +327,11 @@ fn inserting_in_the_middle_keeps_chunks_full() {
 fn memory_follows_the_elements() {
     let limits = Limits::default();
     let mut list = List::new();
-    let empty = list.usage(false).total();
+    let empty = list.usage(0, false).total();
     for number in 0..100_000 {
         list.push_back(format!("element:{number:08}").as_bytes(), &limits);
     }
-    let full = list.usage(false).total();
+    let full = list.usage(0, false).total();
     assert!(empty < 64 && full > 1_800_000 && full < 2_500_000, "{empty} {full}");
 }
 

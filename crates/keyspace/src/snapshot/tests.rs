@@ -3,6 +3,7 @@
 use super::*;
 use crate::db::Expiry;
 use crate::list::ChunkRef;
+use crate::stream::{NewEntry, Stream, StreamId};
 use crate::{Element, Elements, Limits, List, Set, Value, ValueMut, ZSet};
 use base::listpack::Elem;
 
@@ -110,16 +111,19 @@ fn with_big_values(elements: u32) -> Keyspace {
     let (mut list, mut set, mut zset) = (List::new(), Set::new(), ZSet::new());
     let mut keyspace = Keyspace::new(1);
     let db = keyspace.db_mut(0);
-    let mut fields = Elements::default();
+    let (mut fields, mut stream) = (Elements::default(), Stream::new());
     for number in 0..elements {
         let text = format!("element {number}");
         list.push_back(text.as_bytes(), limits);
         set.insert(text.as_bytes(), limits);
         zset.insert(text.as_bytes(), f64::from(number), limits);
+        let entry = NewEntry::new([(text.as_bytes(), &b"value"[..])].into_iter()).unwrap();
+        stream.push(StreamId { ms: 1, seq: number.into() }, &entry, limits);
         fields.add_field(text.as_bytes(), b"value");
     }
     db.insert(Entry::new_value(b"list", Value::List(list), None));
     db.insert(Entry::new_value(b"set", Value::Set(set), None));
+    db.insert(Entry::new_value(b"stream", Value::Stream(stream), None));
     db.insert(Entry::new_value(b"zset", Value::ZSet(zset), None));
     db.insert(Entry::new_value(b"hash", Value::Hash(fields.into_hash(limits).unwrap()), None));
     for number in 0..40 {
@@ -150,6 +154,10 @@ fn the_elements_of_big_values_show_their_moment_while_they_are_given_back() {
                     assert_eq!(value, Elem::Bytes(b"value"));
                     seen.push(field.to_vec());
                 }
+                Element::StreamNode(node) => {
+                    seen.extend(node.entries().flat_map(|entry| entry.fields()).map(|(name, _)| name.to_vec()))
+                }
+                Element::StreamEnd(counters, _) => assert_eq!(counters.len, seen.len()),
                 Element::Scored(member, score) => {
                     scores.push(score);
                     seen.push(member.to_vec());
@@ -163,6 +171,7 @@ fn the_elements_of_big_values_show_their_moment_while_they_are_given_back() {
                 ValueMut::List(list) => _ = list.set(written % list.len(), b"other", limits),
                 ValueMut::Set(set) => _ = set.remove(text.as_bytes()),
                 ValueMut::Hash(mut hash) => _ = hash.insert(text.as_bytes(), b"other", limits),
+                ValueMut::Stream(stream) => _ = stream.delete(StreamId { ms: 1, seq: written as u64 }),
                 ValueMut::ZSet(zset) => _ = zset.insert(text.as_bytes(), -1.0, limits),
             }
         }
@@ -178,5 +187,5 @@ fn the_elements_of_big_values_show_their_moment_while_they_are_given_back() {
     }
     keys.sort();
     keys.dedup();
-    assert_eq!(keys.len(), 44, "what lies beside a big value comes, too");
+    assert_eq!(keys.len(), 45, "what lies beside a big value comes, too");
 }

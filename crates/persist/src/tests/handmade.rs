@@ -253,13 +253,7 @@ fn opcodes_before_keys() {
 
 #[test]
 fn what_is_not_supported_says_so() {
-    for number in [
-        kind::MODULE_PRE_GA,
-        kind::MODULE_2,
-        kind::STREAM_LISTPACKS,
-        kind::STREAM_LISTPACKS_2,
-        kind::STREAM_LISTPACKS_3,
-    ] {
+    for number in [kind::MODULE_PRE_GA, kind::MODULE_2] {
         let error = read(&file("REDIS0011", number, b"\x00")).unwrap_err();
         assert!(matches!(error.fault, Fault::Unsupported { number: found, .. } if found == number));
         assert_eq!((error.offset, error.key.as_deref()), (11, Some(&b"k"[..])));

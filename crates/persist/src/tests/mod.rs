@@ -56,6 +56,7 @@ fn lines(contents: &Contents) -> Vec<String> {
                 };
                 ("hash", sorted(fields.iter().map(item).collect()))
             }
+            Value::Stream(..) => panic!("contents.lua does not print streams"),
             Value::Zset(members) => {
                 let mut members: Vec<_> =
                     members.iter().map(|(member, score)| (f64::from_bits(*score), member)).collect();

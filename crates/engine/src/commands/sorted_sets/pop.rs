@@ -5,7 +5,7 @@ use super::{nested, reply_pair, took_out};
 use crate::blocking::InVain;
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
-use crate::store::KeyKind;
+use crate::store::{KeyKind, Wake};
 use keyspace::ZSet;
 use resp::Args;
 
@@ -124,7 +124,7 @@ fn blocking_pop(e: &mut Engine, a: &Args, end: End) -> Result {
         }
     }
     let keys: Vec<&[u8]> = a.iter_from(1).take(last - 1).collect();
-    e.block(a, &keys, KeyKind::ZSet, timeout_ms, InVain::NullArray);
+    e.block(a, &keys, Wake::Holds(KeyKind::ZSet), timeout_ms, InVain::NullArray);
     Ok(())
 }
 
@@ -197,7 +197,7 @@ pub fn bzmpop(e: &mut Engine, a: &Args) -> Result {
     let timeout_ms = timeout_ms(&a[1])?;
     let keys: Vec<&[u8]> = a.iter_from(3).take(m.keys_end - 3).collect();
     if !multi_pop(e, &keys, &m)? {
-        e.block(a, &keys, KeyKind::ZSet, timeout_ms, InVain::NullArray);
+        e.block(a, &keys, Wake::Holds(KeyKind::ZSet), timeout_ms, InVain::NullArray);
     }
     Ok(())
 }

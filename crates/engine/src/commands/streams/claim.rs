@@ -1,0 +1,167 @@
+//! Commands that change pending entries: `XACK`, `XCLAIM`, `XAUTOCLAIM`.
+
+use super::effects::GroupEffects;
+use super::{find_group, group_mut, ids, no_key_or_group, reply_each, reply_entry};
+use crate::commands::options::{is, within};
+use crate::engine::Engine;
+use crate::error::{self, Error, Result};
+use base::num::parse_i64;
+use keyspace::stream::{Delivery, Group, Log, StreamEntry, StreamId};
+use resp::{Args, Out};
+
+/// `XAUTOCLAIM` looks at up to so many pending entries for each one that it is to claim.
+const ATTEMPTS_PER_CLAIM: usize = 10;
+
+pub(super) fn xack(e: &mut Engine, a: &Args) -> Result {
+    let mut acknowledged = 0;
+    if find_group(&mut e.store, &a[1], &a[2])?.is_some() {
+        a.iter_from(4).try_for_each(|arg| ids::exact(arg).map(drop))?;
+        let (group, _) = group_mut(&mut e.store, &a[1], &a[2])?;
+        for arg in a.iter_from(3) {
+            acknowledged += u64::from(group.acknowledge(ids::exact(arg)?).is_some());
+        }
+    }
+    e.store.fx.changed(acknowledged);
+    e.out.int(acknowledged as i64);
+    Ok(())
+}
+
+/// Who claims, and on which terms.
+#[derive(Default)]
+struct Claim<'a> {
+    consumer: &'a [u8],
+    now_ms: i64,
+    min_idle_ms: i64,
+    time_ms: Option<i64>,
+    retry_count: Option<i64>,
+    force: bool,
+    just_id: bool,
+}
+
+/// What came of the attempt to claim one entry.
+enum Outcome<'a> {
+    Claimed(StreamEntry<'a>),
+    /// It was pending, and is no longer in the stream.
+    Dropped,
+    Skipped,
+}
+
+impl Claim<'_> {
+    fn attempt<'a>(&self, id: StreamId, group: &mut Group, log: &'a Log, effects: &mut GroupEffects) -> Outcome<'a> {
+        let Some(entry) = log.get(id) else {
+            let Some(pending) = group.acknowledge(id) else { return Outcome::Skipped };
+            effects.claimed(pending.delivery, group.progress.last_id);
+            return Outcome::Dropped;
+        };
+        let count = match group.pending_at(id).map(|pending| pending.delivery) {
+            Some(old) if self.now_ms.saturating_sub(old.time_ms).max(0) >= self.min_idle_ms => old.count,
+            None if self.force => 1,
+            Some(_) | None => return Outcome::Skipped,
+        };
+        let delivery = Delivery {
+            id,
+            // The clock of a client, or of our primary, may be ahead of ours.
+            time_ms: self.time_ms.filter(|time| (0..self.now_ms).contains(time)).unwrap_or(self.now_ms),
+            count: self
+                .retry_count
+                .filter(|count| *count >= 0)
+                .unwrap_or(count.saturating_add(i64::from(!self.just_id))),
+        };
+        group.assign(self.consumer, delivery, self.now_ms);
+        effects.claimed(delivery, group.progress.last_id);
+        Outcome::Claimed(entry)
+    }
+
+    fn reply(&self, out: &mut Out, entry: StreamEntry<'_>) {
+        if self.just_id { out.bulk(&entry.id.text()) } else { reply_entry(out, entry) }
+    }
+}
+
+fn number(arg: &[u8], what: &str, command: &str) -> Result<i64> {
+    parse_i64(arg).ok_or_else(|| Error::new(format!("ERR Invalid {what} argument for {command}")))
+}
+
+pub(super) fn xclaim(e: &mut Engine, a: &Args) -> Result {
+    let (key, name, consumer, now_ms) = (&a[1], &a[2], &a[3], e.store.now_ms);
+    find_group(&mut e.store, key, name)?.ok_or_else(|| no_key_or_group(key, name, ""))?;
+    let number = |arg, what| number(arg, what, "XCLAIM");
+    let mut claim = Claim { consumer, now_ms, min_idle_ms: number(&a[4], "min-idle-time")?, ..Claim::default() };
+    let ids: Vec<_> = a.iter_from(5).map_while(|arg| ids::exact(arg).ok()).collect();
+    let (mut last_id, mut words) = (StreamId::MIN, a.iter_from(5 + ids.len()));
+    while let Some(word) = words.next() {
+        let unknown = || Error::quoting("ERR Unrecognized XCLAIM option '", word, "'");
+        let mut value = || words.next().ok_or_else(unknown);
+        match () {
+            () if is(word, "FORCE") => claim.force = true,
+            () if is(word, "JUSTID") => claim.just_id = true,
+            () if is(word, "IDLE") => claim.time_ms = now_ms.checked_sub(number(value()?, "IDLE option")?),
+            () if is(word, "TIME") => claim.time_ms = Some(number(value()?, "TIME option")?),
+            () if is(word, "RETRYCOUNT") => claim.retry_count = Some(number(value()?, "RETRYCOUNT option")?),
+            () if is(word, "LASTID") => last_id = ids::exact(value()?)?,
+            () => return Err(unknown()),
+        }
+    }
+
+    let mut effects = GroupEffects::new(e);
+    let (group, log) = group_mut(&mut e.store, key, name)?;
+    if group.see(consumer, now_ms) {
+        effects.created();
+    }
+    let mut must_tell_progress = last_id > group.progress.last_id;
+    group.progress.last_id = group.progress.last_id.max(last_id);
+    let claimed = ids.into_iter().filter_map(|id| {
+        let outcome = claim.attempt(id, group, log, &mut effects);
+        // Each replicated claim carries the last id.
+        must_tell_progress &= matches!(outcome, Outcome::Skipped);
+        if let Outcome::Claimed(entry) = outcome { Some(entry) } else { None }
+    });
+    reply_each(&mut e.out, claimed, |out, entry| claim.reply(out, entry));
+    if must_tell_progress {
+        effects.moved(group.progress);
+    }
+    effects.finish(e, key, name, consumer);
+    Ok(())
+}
+
+pub(super) fn xautoclaim(e: &mut Engine, a: &Args) -> Result {
+    let (key, name, consumer, now_ms) = (&a[1], &a[2], &a[3], e.store.now_ms);
+    let exists = find_group(&mut e.store, key, name).map(|group| group.is_some());
+    let mut claim =
+        Claim { consumer, now_ms, min_idle_ms: number(&a[4], "min-idle-time", "XAUTOCLAIM")?, ..Claim::default() };
+    let start = ids::start(&a[5])?;
+    let (mut count, mut words) = (100, a.iter_from(6));
+    while let Some(word) = words.next() {
+        if is(word, "JUSTID") {
+            claim.just_id = true;
+        } else {
+            let value = words.next().filter(|_| is(word, "COUNT")).ok_or(error::SYNTAX)?;
+            count = within(value, 1..=i64::MAX / 16, "ERR COUNT must be > 0")? as usize;
+        }
+    }
+    if !exists? {
+        return Err(no_key_or_group(key, name, ""));
+    }
+
+    let mut effects = GroupEffects::new(e);
+    let (group, log) = group_mut(&mut e.store, key, name)?;
+    if group.see(consumer, now_ms) {
+        effects.created();
+    }
+    let first_from = |group: &Group, id| group.pending_from(id).next().map(|pending| pending.delivery.id);
+    let (mut cursor, mut claimed, mut dropped) = (first_from(group, start), Vec::new(), Vec::new());
+    for _ in 0..count * ATTEMPTS_PER_CLAIM {
+        let Some(id) = cursor.filter(|_| claimed.len() + dropped.len() < count) else { break };
+        match claim.attempt(id, group, log, &mut effects) {
+            Outcome::Claimed(entry) => claimed.push(entry),
+            Outcome::Dropped => dropped.push(id),
+            Outcome::Skipped => {}
+        }
+        cursor = id.successor().and_then(|next| first_from(group, next));
+    }
+    e.out.array(3);
+    e.out.bulk(&cursor.unwrap_or_default().text());
+    reply_each(&mut e.out, claimed.into_iter(), |out, entry| claim.reply(out, entry));
+    reply_each(&mut e.out, dropped.into_iter(), |out, id| out.bulk(&id.text()));
+    effects.finish(e, key, name, consumer);
+    Ok(())
+}

@@ -1,0 +1,83 @@
+//! What a consumer's read or claim did to its group, as the commands that do the same on a replica.
+//!
+//! They are collected while the group is borrowed from the store, and only if anybody reads the replication stream.
+
+use crate::engine::Engine;
+use crate::notify::Classes;
+use keyspace::stream::{Delivery, Progress, StreamId};
+
+/// The changes that one command makes to one group.
+pub(super) struct GroupEffects {
+    is_replicated: bool,
+    /// Pending entries that were assigned or dropped, each with the group's last id at that moment.
+    claims: Vec<(Delivery, StreamId)>,
+    changes: u64,
+    is_new_consumer: bool,
+    progress: Option<Progress>,
+}
+
+impl GroupEffects {
+    pub(super) fn new(e: &Engine) -> Self {
+        Self { is_replicated: e.stream.enabled, claims: Vec::new(), changes: 0, is_new_consumer: false, progress: None }
+    }
+
+    /// The consumer was created.
+    pub(super) fn created(&mut self) {
+        self.is_new_consumer = true;
+        self.changes += 1;
+    }
+
+    /// A new entry became pending. [`GroupEffects::moved`] follows.
+    pub(super) fn delivered(&mut self, delivery: Delivery) {
+        if self.is_replicated {
+            self.claims.push((delivery, delivery.id));
+        }
+    }
+
+    /// A pending entry was claimed, or dropped because its entry is gone: `XCLAIM` does either.
+    pub(super) fn claimed(&mut self, delivery: Delivery, last_id: StreamId) {
+        self.changes += 1;
+        if self.is_replicated {
+            self.claims.push((delivery, last_id));
+        }
+    }
+
+    /// The group's progress changed.
+    pub(super) fn moved(&mut self, progress: Progress) {
+        self.changes += 1;
+        self.progress = Some(progress);
+    }
+
+    /// The consumer read its history, which counts towards a save and, as in Redis, is not replicated.
+    pub(super) fn reread(&mut self) {
+        self.changes += 1;
+    }
+
+    /// Reports the changes in the place of the request.
+    pub(super) fn finish(self, e: &mut Engine, key: &[u8], group: &[u8], consumer: &[u8]) {
+        if self.is_new_consumer {
+            e.store.notify(Classes::STREAM, "xgroup-createconsumer", key);
+        }
+        let (db, fx) = (e.store.db, &mut e.store.fx);
+        fx.changed(self.changes);
+        if !self.is_replicated {
+            return;
+        }
+        fx.suppress();
+        // The XCLAIM of a delivered entry creates the consumer too.
+        if self.is_new_consumer && (self.claims.is_empty() || self.progress.is_none()) {
+            fx.rewrite(db, &[b"XGROUP", b"CREATECONSUMER", key, group, consumer]);
+        }
+        let (mut time, mut count) = (itoa::Buffer::new(), itoa::Buffer::new());
+        for (delivery, last_id) in self.claims {
+            let (time, count) = (time.format(delivery.time_ms).as_bytes(), count.format(delivery.count).as_bytes());
+            let head: [&[u8]; 7] = [b"XCLAIM", key, group, consumer, b"0", &delivery.id.text(), b"TIME"];
+            let tail: [&[u8]; 7] = [time, b"RETRYCOUNT", count, b"FORCE", b"JUSTID", b"LASTID", &last_id.text()];
+            fx.rewrite(db, [head, tail].as_flattened());
+        }
+        if let Some(Progress { last_id, entries_read }) = self.progress {
+            let read = count.format(entries_read.unwrap_or(-1)).as_bytes();
+            fx.rewrite(db, &[b"XGROUP", b"SETID", key, group, &last_id.text(), b"ENTRIESREAD", read]);
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Streams.
+//!
+//! What depends on the time or on where nodes end is replicated as what happened:
+//!
+//! ```text
+//! XADD k * …                        XADD k 1700000000000-0 …
+//! XADD, XTRIM with ~                the same with = and the threshold that was reached
+//! XREADGROUP, XCLAIM, XAUTOCLAIM    XCLAIM for each pending entry, XGROUP SETID, XGROUP CREATECONSUMER (see `effects.rs`)
+//! ```
+//!
+//! As in Redis, a change to a group is not a change to the key for `WATCH` and for client-side caching.
+
+mod claim;
+mod effects;
+mod groups;
+mod ids;
+mod info;
+mod read;
+mod write;
+
+use super::bulk_elem;
+use crate::error::{Error, Result, up_to_zero};
+use crate::store::Store;
+use crate::table::Run;
+use keyspace::stream::{Group, Log, StreamEntry};
+use resp::Out;
+
+/// The handlers of this family.
+pub const COMMANDS: super::Family = &[
+    ("xack", Run::Plain(claim::xack)),
+    ("xadd", Run::Plain(write::xadd)),
+    ("xautoclaim", Run::Plain(claim::xautoclaim)),
+    ("xclaim", Run::Plain(claim::xclaim)),
+    ("xdel", Run::Plain(write::xdel)),
+    ("xgroup|create", Run::Plain(groups::create)),
+    ("xgroup|createconsumer", Run::Plain(groups::create_consumer)),
+    ("xgroup|delconsumer", Run::Plain(groups::delete_consumer)),
+    ("xgroup|destroy", Run::Plain(groups::destroy)),
+    ("xgroup|help", Run::Plain(groups::help)),
+    ("xgroup|setid", Run::Plain(groups::set_id)),
+    ("xinfo|consumers", Run::Plain(info::consumers)),
+    ("xinfo|groups", Run::Plain(info::groups)),
+    ("xinfo|help", Run::Plain(info::help)),
+    ("xinfo|stream", Run::Plain(info::stream)),
+    ("xlen", Run::Plain(read::xlen)),
+    ("xpending", Run::Plain(info::xpending)),
+    ("xrange", Run::Plain(read::xrange)),
+    ("xread", Run::Plain(read::xread)),
+    ("xreadgroup", Run::Plain(read::xreadgroup)),
+    ("xrevrange", Run::Plain(read::xrevrange)),
+    ("xsetid", Run::Plain(write::xsetid)),
+    ("xtrim", Run::Plain(write::xtrim)),
+];
+
+#[inline]
+fn reply_entry(out: &mut Out, entry: StreamEntry<'_>) {
+    out.array(2);
+    out.bulk(&entry.id.text());
+    out.array(2 * entry.fields().len());
+    for (name, value) in entry.fields() {
+        bulk_elem(out, name);
+        bulk_elem(out, value);
+    }
+}
+
+/// Replies with an array of items whose number is not known beforehand.
+#[inline]
+fn reply_each<T>(out: &mut Out, items: impl Iterator<Item = T>, mut reply: impl FnMut(&mut Out, T)) {
+    out.counted(Out::array, |out| {
+        items.fold(0, |count, item| {
+            reply(out, item);
+            count + 1
+        })
+    });
+}
+
+/// A count of which 0 and less mean no limit.
+fn limit(count: i64) -> usize {
+    if count > 0 { count as usize } else { usize::MAX }
+}
+
+fn no_key_or_group(key: &[u8], group: &[u8], suffix: &str) -> Error {
+    Error::new(
+        [
+            b"NOGROUP No such key '",
+            up_to_zero(key),
+            b"' or consumer group '",
+            up_to_zero(group),
+            b"'",
+            suffix.as_bytes(),
+        ]
+        .concat(),
+    )
+}
+
+fn no_group(key: &[u8], group: &[u8]) -> Error {
+    Error::new(
+        [b"NOGROUP No such consumer group '", up_to_zero(group), b"' for key name '", up_to_zero(key), b"'"].concat(),
+    )
+}
+
+/// A group, if it and its key exist. The lookup counts as a read.
+fn find_group<'a>(store: &'a mut Store, key: &[u8], name: &[u8]) -> Result<Option<&'a Group>> {
+    Ok(store.stream(key)?.and_then(|stream| stream.groups().get(name)))
+}
+
+/// A group that must exist, to be changed, and the entries that it reads.
+fn group_mut<'a>(store: &'a mut Store, key: &[u8], name: &[u8]) -> Result<(&'a mut Group, &'a Log)> {
+    store.stream_mut(key)?.and_then(|stream| stream.group_mut(name)).ok_or_else(|| no_key_or_group(key, name, ""))
+}

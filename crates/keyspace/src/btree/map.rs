@@ -1,0 +1,108 @@
+//! The tree as an ordered map: for items that all weigh 1 and whose keys have an order of their own.
+
+use super::{BTree, Back, ByKey, Child, Item, Iter, Node, Seek, own};
+use crate::memory::Usage;
+use crate::size_class::size_class;
+use std::borrow::Borrow;
+use triomphe::Arc;
+
+impl<T: Item<Key: Ord>> BTree<T> {
+    /// The item with this key.
+    #[inline]
+    pub(crate) fn lookup<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&T>
+    where
+        T::Key: Borrow<Q>,
+    {
+        self.get_by(|other| other.borrow().cmp(key))
+    }
+
+    /// The item with this key, to be changed in all but its key.
+    #[inline]
+    pub(crate) fn lookup_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut T>
+    where
+        T::Key: Borrow<Q>,
+    {
+        self.find_mut(ByKey(|other: &T::Key| other.borrow().cmp(key)))
+    }
+
+    /// The last item, to be changed in all but its key.
+    #[inline]
+    pub(crate) fn last_mut(&mut self) -> Option<&mut T> {
+        self.find_mut(Back { insert: false })
+    }
+
+    #[inline]
+    fn find_mut(&mut self, mut seek: impl Seek<T>) -> Option<&mut T> {
+        let mut node = &mut self.root;
+        loop {
+            match node {
+                Node::Leaf(items) => {
+                    let (index, found) = seek.slot(items);
+                    return found.then(|| &mut own(items)[index]);
+                }
+                Node::Inner(children) => {
+                    let index = seek.child(children);
+                    node = &mut own(children)[index].node;
+                }
+            }
+        }
+    }
+
+    /// Inserts an item, fastest after all others, and returns the one that had its key.
+    pub(crate) fn put(&mut self, item: T) -> Option<T> {
+        if self.last().is_none_or(|last| last.key() < item.key()) {
+            self.push_back(item);
+            return None;
+        }
+        let key = item.key().clone();
+        self.insert_by(item, |other| other.cmp(&key))
+    }
+
+    /// Removes the item with this key.
+    pub(crate) fn take<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<T>
+    where
+        T::Key: Borrow<Q>,
+    {
+        self.take_by(|other| other.borrow().cmp(key))
+    }
+
+    /// The items with this key or a greater one, in order.
+    pub(crate) fn starting_at(&self, key: &T::Key) -> Iter<'_, T> {
+        self.iter_from(self.position_by(|other| other < key)).0
+    }
+
+    /// Bytes of the nodes and of what `owned` says the items own, estimated from about `samples` items. `shared`, here and for
+    /// `owned`: somebody else holds it too.
+    pub(crate) fn usage(&self, samples: usize, shared: bool, owned: &impl Fn(&T, bool) -> Usage) -> Usage {
+        self.root.usage(samples, shared, owned)
+    }
+}
+
+impl<T: Item> Node<T> {
+    fn usage(&self, samples: usize, shared: bool, owned: &impl Fn(&T, bool) -> Usage) -> Usage {
+        match self {
+            Node::Leaf(items) => sampled(items, samples, shared, T::weight, owned),
+            Node::Inner(children) => {
+                let below = |child: &Child<T>, shared| child.node.usage(samples / children.len(), shared, owned);
+                sampled(children, samples, shared, |child| child.weight, below)
+            }
+        }
+    }
+}
+
+/// The usage of one node's vector and of its parts, of which about `samples` are looked at, and at least one.
+fn sampled<E>(
+    parts: &Arc<Vec<E>>,
+    samples: usize,
+    shared: bool,
+    weight: impl Fn(&E) -> u64,
+    usage: impl Fn(&E, bool) -> Usage,
+) -> Usage {
+    let shared = shared || !parts.is_unique();
+    let vector = size_class(parts.capacity() * size_of::<E>()) + size_class(size_of::<(usize, Vec<E>)>());
+    let step = (parts.len() / samples.max(1)).max(1);
+    let some = parts.iter().skip(step / 2).step_by(step);
+    let sum = some.clone().fold(Usage::default(), |sum, part| sum + usage(part, shared));
+    let (seen, all): (u64, u64) = (some.map(&weight).sum(), parts.iter().map(&weight).sum());
+    Usage::new(vector, shared) + sum.scaled(seen as usize, all as usize)
+}
