@@ -2,10 +2,11 @@
 
 use aof::{Position, Preamble, Refusal};
 use engine::config::Config;
-use engine::rdb::{self, LoadOptions, SaveOptions};
+use engine::rdb::{self, LoadOptions, Loaded, SaveOptions};
 use engine::replay::{ReplayError, Replayer};
 use keyspace::Snapshot;
 use persist::disk::{Appender, Cursor, Handle};
+use persist::reader::Fault;
 use persist::{RdbError, Sink, SinkError, Source, SourceError};
 use repl::ReplicationId;
 use resp::Args;
@@ -19,6 +20,23 @@ impl<S: Source> Source for Counted<'_, S> {
     }
 }
 
+/// Loads the RDB data at the start of a file, and returns its length in bytes too.
+pub fn load_rdb(file: &Cursor, options: &LoadOptions, progress: &dyn Fn(u64)) -> Result<(Loaded, u64), Box<RdbError>> {
+    let load = |options: &LoadOptions| {
+        let (loaded, source, rest) = rdb::load(Counted(file.clone(), progress), options)?;
+        Ok((loaded, source.0.position() - rest.len() as u64))
+    };
+    load(options).or_else(|error: Box<RdbError>| {
+        // Only a single thread knows the exact place of a value that the keyspace refuses.
+        let mut options = options.clone();
+        if options.threads.take().is_some() && matches!(error.fault, Fault::Refused(_)) {
+            load(&options)
+        } else {
+            Err(error)
+        }
+    })
+}
+
 /// Builds a data set from the files of an append-only file.
 pub struct Rebuild<'a> {
     /// The data so far.
@@ -30,7 +48,8 @@ pub struct Rebuild<'a> {
     /// Commands have run, and no timestamp shows that they are from before `until_s`.
     pub has_undated: bool,
     has_timestamp: bool,
-    options: LoadOptions,
+    /// How to load the RDB base.
+    pub options: LoadOptions,
     progress: &'a dyn Fn(u64),
 }
 
@@ -54,13 +73,13 @@ impl<'a> Rebuild<'a> {
 
 impl aof::Replay for Rebuild<'_> {
     fn preamble(&mut self, source: Cursor) -> Result<Preamble, Box<RdbError>> {
-        let (loaded, source, rest) = rdb::load(Counted(source, self.progress), &self.options)?;
+        let (loaded, len) = load_rdb(&source, &self.options, self.progress)?;
         let position = loaded.replication.as_ref();
         let position =
             position.and_then(|at| Some(Position { id: ReplicationId::parse(at.id.as_bytes())?, offset: at.offset }));
         self.base_s = loaded.aux.iter().find(|(name, _)| name == "ctime").and_then(|(_, time)| time.parse().ok());
         self.replayer.start_from(loaded);
-        Ok(Preamble { len: source.0.position() - rest.len() as u64, position })
+        Ok(Preamble { len, position })
     }
 
     fn commands(&mut self, db: usize, commands: &[Args]) -> Result<(), (usize, Refusal)> {

@@ -13,12 +13,12 @@ use super::saving::data_path;
 use super::worker::{self, Teller};
 use super::{Server, files};
 use crate::disk::RealDisk;
-use crate::replay::{Base, Counted, Rebuild};
+use crate::replay::{self, Base, Rebuild};
 use aof::{Aof, AofError, Archive, Cut, Damage, End, Manifest, Opened, RecoverOptions};
 use engine::client::ClientKey;
 use engine::config::Config;
 use engine::error::Error;
-use engine::rdb::{LoadOptions, Loaded, Position};
+use engine::rdb::{LoadOptions, Loaded, Position, Threads};
 use persist::RdbError;
 use persist::disk::{Cursor, Disk, Mode, found};
 use std::path::{Path, PathBuf};
@@ -28,6 +28,9 @@ use std::{fmt, io};
 
 /// The first clients wait this long for a small append-only file instead of getting `LOADING`, as they do with Redis.
 const QUICK_LOAD: Duration = Duration::from_millis(200);
+
+/// One parser cannot keep more builders busy.
+const BUILDERS_MAX: usize = 7;
 
 /// How far loading is, for `INFO`.
 #[derive(Debug, Default)]
@@ -87,12 +90,24 @@ impl fmt::Display for LoadError {
     }
 }
 
+/// One thread for each further core: at startup the server has nothing else to run.
+fn builder_threads() -> Option<Threads> {
+    let count = (std::thread::available_parallelism().ok()?.get() - 1).min(BUILDERS_MAX);
+    let spawn = |work: Box<dyn FnOnce() + Send>| {
+        let counted = || {
+            let _registered = keyspace::memory::register_thread();
+            work();
+        };
+        worker::run("rk-build", counted, || log!(Warning, "The thread rk-build has panicked"))
+    };
+    (count > 0).then_some(Threads { count, spawn })
+}
+
 /// Loads an RDB file.
 pub fn load_file(path: &Path, options: &LoadOptions, progress: &Progress) -> Result<Loaded, LoadError> {
     let file = RealDisk.open(path, Mode::Read).map_err(|error| LoadError::Unreadable(path.to_owned(), error))?;
     progress.begin(file.stat().map_or(0, |stat| stat.len));
-    let add = |bytes| progress.add(bytes);
-    Ok(engine::rdb::load(Counted(Cursor::new(file), &add), options).map_err(LoadError::Rdb)?.0)
+    Ok(replay::load_rdb(&Cursor::new(file), options, &|bytes| progress.add(bytes)).map_err(LoadError::Rdb)?.0)
 }
 
 /// An unreadable file is not a missing one: starting empty would lose it at the next save.
@@ -119,6 +134,7 @@ fn load_aof(
 ) -> Result<StartData, LoadError> {
     let (began, mut directory, add) = (Instant::now(), directory.lock(), |bytes| progress.add(bytes));
     let mut rebuild = Rebuild::new(config, options.now_ms, &add);
+    rebuild.options.threads = options.threads;
     let is_replayed = directory.find(rdb).map_err(LoadError::Aof)?;
     let mut position = None;
     let opened = if is_replayed {
@@ -176,6 +192,7 @@ impl Server {
         self.outside.set_gates(&mut self.engine);
         let mut options = LoadOptions::from_config(&self.engine.config, self.engine.store.now_ms);
         options.name_expired = true;
+        options.threads = builder_threads();
         // Who goes on from a primary's stream may still be told that a key lives on; a primary removes them, and says so.
         options.keep_expired = appends
             || self.outside.node.is_replica()

@@ -3,6 +3,10 @@
 //! Writing reads a snapshot, entry by entry, on whatever thread the caller likes; loading builds
 //! a new [`Keyspace`] on whatever thread the caller likes. Neither touches the engine.
 
+mod builders;
+
+pub use builders::Threads;
+
 use crate::config::Config;
 use crate::config::values::MaxMemoryPolicy;
 use crate::engine::Engine;
@@ -12,6 +16,7 @@ use base::intset::Intset;
 use base::kind::KeyKind;
 use base::listpack::Listpack;
 use base::stream::{Counters, Node, SavedGroup};
+use builders::{Builders, TOGETHER};
 use keyspace::list::ChunkRef;
 use keyspace::{
     Element, Elements, Entry, Hash, Keyspace, Limits, List, Set, Snapshot, Stream, Value, ValueDrain, ZSet, hash,
@@ -278,6 +283,8 @@ pub struct LoadOptions {
     /// `key-load-delay`, as [`SaveOptions`]'s delay.
     key_delay: i64,
     keep: Keep,
+    /// Other threads that build and insert. With them the offset of an error is not exact.
+    pub threads: Option<Threads>,
     /// Set when nobody wants the data any more.
     pub cancelled: Arc<AtomicBool>,
 }
@@ -300,13 +307,12 @@ impl LoadOptions {
             access: access_kind(config.maxmemory_policy),
             key_delay: config.key_load_delay.get(),
             keep: Keep::All,
+            threads: None,
             cancelled: Arc::default(),
         }
     }
 }
 
-/// How many entries are put into their database at once.
-const TOGETHER: usize = 32;
 /// How many keys that held nothing are named.
 const EMPTY_NAMES_MAX: usize = 10;
 
@@ -368,6 +374,8 @@ struct Partial {
     expire_ms: Option<i64>,
     access: u32,
     skip: bool,
+    /// How many parts the file announces.
+    len: usize,
     parts: Parts,
 }
 
@@ -387,6 +395,7 @@ pub struct Loader {
     db: usize,
     options: LoadOptions,
     partial: Option<Partial>,
+    builders: Option<Builders>,
     /// Entries of the present database that are placed together, so that they wait for memory together, and the hashes of their keys.
     unplaced: Vec<Entry>,
     hashes: Vec<u64>,
@@ -402,7 +411,9 @@ pub struct Loader {
 impl Loader {
     /// A loader into these databases.
     pub fn new(keyspace: Keyspace, options: LoadOptions) -> Self {
+        let threads = options.threads.filter(|_| matches!(options.keep, Keep::All) && options.key_delay == 0);
         Self {
+            builders: threads.map(|threads| Builders::start(threads, keyspace.databases())),
             keyspace,
             db: 0,
             options,
@@ -477,22 +488,20 @@ impl Loader {
             Keep::All => entry,
         };
         entry.set_access(access);
+        self.loaded.0 += 1;
+        if let Some(builders) = &mut self.builders {
+            return builders.add(self.db, entry);
+        }
         self.hashes.push(hash(entry.key()));
         self.unplaced.push(entry);
-        self.loaded.0 += 1;
         delay(self.options.key_delay, self.loaded.0, || false);
         if self.unplaced.len() == TOGETHER { self.place() } else { Ok(()) }
     }
 
     /// Puts the entries into their database that wait for it.
     fn place(&mut self) -> Visit {
-        let db = self.keyspace.db_mut(self.db);
-        db.prefetch(&self.hashes, &());
-        for (hash, entry) in self.hashes.drain(..).zip(self.unplaced.drain(..)) {
-            if let Err(entry) = db.insert_new(hash, entry) {
-                return Err(VisitError::new(format!("the key {} is there twice", base::text::quoted(entry.key()))));
-            }
-        }
+        builders::insert(self.keyspace.db_mut(self.db), &self.hashes, self.unplaced.drain(..))?;
+        self.hashes.clear();
         Ok(())
     }
 
@@ -597,7 +606,7 @@ impl Visitor for Loader {
         self.put_value(meta, Value::Set(set))
     }
 
-    fn begin(&mut self, meta: &KeyMeta<'_>, kind: KeyKind, _: u64) -> Visit {
+    fn begin(&mut self, meta: &KeyMeta<'_>, kind: KeyKind, len: u64) -> Visit {
         let parts = match kind {
             KeyKind::String => return Err(VisitError::new("a string has no parts")),
             KeyKind::Stream => Parts::Stream(Stream::new()),
@@ -608,7 +617,8 @@ impl Visitor for Loader {
         };
         let skip = self.skips(meta);
         let access = self.access_of(meta);
-        self.partial = Some(Partial { key: meta.key.into(), expire_ms: meta.expire_ms, access, skip, parts });
+        self.partial =
+            Some(Partial { key: meta.key.into(), expire_ms: meta.expire_ms, access, skip, len: len as usize, parts });
         Ok(())
     }
 
@@ -677,24 +687,36 @@ impl Visitor for Loader {
     fn end(&mut self) -> Visit {
         let limits = self.options.limits;
         let twice = |what: &str| VisitError::new(format!("a {what} is there twice"));
-        let Some(Partial { key, expire_ms, access, skip, parts }) = self.partial.take() else { return Ok(()) };
-        let value = match parts {
-            Parts::List(mut list) => {
-                list.loaded(&limits);
-                Value::List(list)
-            }
-            Parts::Stream(stream) => Value::Stream(stream),
-            Parts::Set(members) => Value::Set(members.into_set(&limits).map_err(|_| twice("member"))?),
-            Parts::Hash(fields) => Value::Hash(fields.into_hash(&limits).map_err(|_| twice("field"))?),
-            Parts::Zset(members) => Value::ZSet(members.into_zset(&limits).map_err(|_| twice("member"))?),
+        let Some(Partial { key, expire_ms, access, skip, len, parts }) = self.partial.take() else { return Ok(()) };
+        let build = move || {
+            let value = match parts {
+                Parts::List(mut list) => {
+                    list.loaded(&limits);
+                    Value::List(list)
+                }
+                Parts::Stream(stream) => Value::Stream(stream),
+                Parts::Set(members) => Value::Set(members.into_set(&limits).map_err(|_| twice("member"))?),
+                Parts::Hash(fields) => Value::Hash(fields.into_hash(&limits).map_err(|_| twice("field"))?),
+                Parts::Zset(members) => Value::ZSet(members.into_zset(&limits).map_err(|_| twice("member"))?),
+            };
+            let entry = Entry::new_value(&key, value, expire_ms);
+            entry.set_access(access);
+            Ok(entry)
         };
-        if skip {
-            return Ok(());
+        match &mut self.builders {
+            _ if skip => build().map(drop),
+            Some(builders) => {
+                self.loaded.0 += 1;
+                builders.add_unbuilt(self.db, len, Box::new(build))
+            }
+            None => self.put(build()?, access),
         }
-        self.put(Entry::new_value(&key, value, expire_ms), access)
     }
 
     fn all_read(&mut self) -> Visit {
+        if let Some(builders) = self.builders.take() {
+            self.keyspace = builders.finish()?;
+        }
         self.place()
     }
 

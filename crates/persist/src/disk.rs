@@ -170,7 +170,7 @@ impl Sink for Appender {
 }
 
 /// Reads a file from start to end.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Cursor {
     file: Handle,
     at: u64,

@@ -194,3 +194,16 @@ fn loading_reports_its_progress_and_keeps_keys_that_later_commands_revive() {
     assert_eq!(server.number("loading_total_bytes"), size);
     assert!(server.text(&["GET", "k"]).starts_with("LOADING") && server.number("loading_eta_seconds") >= 0);
 }
+
+#[test]
+fn several_threads_load_the_data_that_was_saved() {
+    let mut server = appending(&[]);
+    server.ok(&["DEBUG", "POPULATE", "20000"]);
+    let fill = "redis.call('select', 3) for i = 1, 9000 do redis.call('zadd', 'z' .. i % 40, i, i) redis.call('sadd', 's' .. i % 30, 'm' .. i) end return 1";
+    assert_eq!(server.int(&["EVAL", fill, "0"]), 1);
+    let digest = server.text(&["DEBUG", "DIGEST"]);
+    rewrite(&server);
+    crash(&mut server);
+    assert_eq!(server.text(&["DEBUG", "DIGEST"]), digest);
+    assert_eq!(server.number("rdb_last_load_keys_loaded"), 20070);
+}
