@@ -10,8 +10,8 @@ use std::cell::RefCell;
 
 /// Memory of the interpreter, bytes.
 const MEMORY_MAX: usize = 32 << 20;
-/// A script that has paused so often is killed.
-const PAUSES_MAX: usize = 20;
+/// A script that has paused so often is killed. Patterns that backtrack without end would otherwise take most of the fuzzer's time.
+const PAUSES_MAX: usize = 2;
 
 /// What is read is written and read again, and must be as long then: the order of a table's fields may be another one.
 const SCRIPTS: [&str; 6] = [

@@ -5,9 +5,11 @@
 
 mod acl;
 mod contents;
+mod mutate;
 mod program;
 
 pub use acl::fuzz_acl;
+pub use mutate::mutate_commands;
 
 use crate::client::{ClientFlags, ClientKey};
 use crate::config::Config;
@@ -22,10 +24,12 @@ use resp::{Args, Limits, RequestParser, Status, encode_command};
 
 /// When everything begins: Unix milliseconds.
 const START_MS: i64 = 1_700_000_000_000;
-/// How many clients a program has.
-const CLIENTS: usize = 2;
+/// How many clients there are: two for the program, and one that fills its sample keys.
+const CLIENTS: usize = 3;
+/// `proto-max-bulk-len`: `SETRANGE` and `SETBIT` create no longer strings.
+const STRING_BYTES_MAX: i64 = 100_000;
 
-/// An outside that refuses everything but settings.
+/// An outside that refuses everything.
 struct Nowhere;
 
 impl Host for Nowhere {
@@ -98,6 +102,38 @@ impl Side {
         self.feed(client, &bytes);
     }
 
+    fn run(&mut self, text: &[u8]) {
+        self.engine.config.proto_max_bulk_len.0 = STRING_BYTES_MAX;
+        let mut client = 0;
+        for step in program(text) {
+            match step {
+                Step::Send(mut request) => {
+                    request.iter_mut().for_each(|word| self.insert_payload(word));
+                    self.send(client, &request);
+                }
+                Step::Fill(request) => self.send(CLIENTS - 1, &request),
+                Step::Other => client = 1 - client,
+                Step::Pass(ms) => self.pass(ms.into()),
+                Step::Set(name, value) => {
+                    let option = crate::config::find(name.as_bytes()).expect("these are options");
+                    if option.parse(&mut self.engine.config, &[&value]).is_ok() {
+                        self.engine.apply_config();
+                    }
+                }
+            }
+        }
+    }
+
+    /// Replaces `@key` with what `DUMP key` returns.
+    fn insert_payload(&mut self, word: &mut Vec<u8>) {
+        let Some(key) = word.strip_prefix(b"@") else { return };
+        if let Ok(Some((payload, _))) = crate::commands::dump::dumped(&mut self.engine, key) {
+            *word = payload;
+        }
+        // The lookup may have removed an expired key.
+        self.engine.settle(self.engine.store.db, b"");
+    }
+
     fn replace(&mut self, client: usize) {
         self.engine.remove_client(self.clients[client]);
         self.clients[client] = self.connect();
@@ -149,14 +185,12 @@ impl Side {
 /// If a command does, or data differs, or does not survive a save.
 pub fn fuzz_commands(data: &[u8]) {
     let mut primary = Side::new();
-    let mut replica = Side::replica();
-    for step in program(data) {
-        match step {
-            Step::Send { client, request } => primary.send(client, &request),
-            Step::Pass(ms) => primary.pass(ms),
-        }
-    }
+    primary.run(data);
     let effects = std::mem::take(&mut primary.engine.stream.bytes);
+    if effects.is_empty() && !primary.engine.has_data() {
+        return;
+    }
+    let mut replica = Side::replica();
     replica.engine.set_time(primary.engine.store.now_ms);
     replica.feed(0, &effects);
     let (ours, theirs) = (contents(&primary.engine.store.keyspace), contents(&replica.engine.store.keyspace));
@@ -234,12 +268,17 @@ mod tests {
         run_corpus("rdb", fuzz_data);
     }
 
-    proptest! {
-        #[test]
-        fn a_replica_of_any_program_has_the_same_data(program in prop::collection::vec(any::<u8>(), 0..300)) {
-            fuzz_commands(&program);
+    #[test]
+    fn a_replica_of_a_generated_program_has_the_same_data() {
+        for program in 0..300 {
+            let seeds = program * 50..(program + 1) * 50;
+            fuzz_commands(
+                &seeds.fold(Vec::new(), |text, seed| mutate_commands(&text, seed, &mut |word| word.reverse())),
+            );
         }
+    }
 
+    proptest! {
         #[test]
         fn any_user_is_read_as_it_is_written(rules in prop::collection::vec("[-+~&%(@]{0,2}[a-z|@R~ )\"'\\\\]{0,8}", 0..8)) {
             fuzz_acl(format!("u\n{}", rules.join("\n")).as_bytes());

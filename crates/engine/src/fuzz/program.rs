@@ -1,231 +1,187 @@
-//! Programs of commands from bytes: any bytes are one, and most of its requests have words that a command understands.
+//! Programs of commands as text. Any bytes are a program.
+//!
+//! Text keeps its meaning when commands are added, so a corpus stays useful and a finding can be read. Each line is a step:
 //!
 //! ```text
-//! step:  command u8, how u8, argument u8 …      how: which client (1 bit), how many optional arguments (4 bits)
-//! 0xff   a step that lets time pass: u8 × u8 milliseconds
+//! SET k a%20b x^300      a request: %NN is a byte, and ^300 repeats a word's text 300 times
+//! ZADD z ...100 $ m$     the words after ...100 are repeated 100 times, and $ counts the rounds
+//! RESTORE k 0 @list      @list is what DUMP returns for that key
+//! :other                 the other client sends the following requests
+//! :pass 1500             milliseconds pass
+//! :set NAME VALUE        one of the SETTINGS changes
 //! ```
-//! An argument is a key, a number, a word that is an option somewhere, or a string, chosen by its one byte; [`RAW`] is followed by a
-//! length and so many bytes of its own.
+//! The keys in [`SAMPLES`] are filled when a program first names them, so one line reaches any type and encoding.
+//!
+//! Limits: sizes are capped so that a run takes milliseconds. Nothing runs Lua: time stands still here, so an endless script would never
+//! be stopped.
 
-use crate::spec::SPECS;
 use crate::table::CommandTable;
-use std::sync::OnceLock;
 
-/// The argument that is spelled out: a length, and its bytes.
-const RAW: u8 = 0xff;
-/// The longest of these.
-const RAW_MAX: usize = 64;
-/// The most steps of a program.
-const STEPS_MAX: usize = 200;
+/// The most lines of a program.
+const LINES_MAX: usize = 200;
+/// The most rounds of `...N`.
+const ROUNDS_MAX: usize = 600;
+/// The most repetitions of `^N`.
+const REPEATS_MAX: usize = 9000;
+/// A program ends when its words add up to this many bytes, each counted with [`WORD_BYTES`] more.
+const BYTES_MAX: usize = 100_000;
+const WORD_BYTES: usize = 25;
+/// Counts with which `SRANDMEMBER` and its like rightly reply with up to gigabytes.
+const HUGE_COUNTS: std::ops::Range<i64> = -(1 << 28)..-2000;
 
-/// Numbers around which something changes. The large ones are too large to be lengths that are allocated.
-const NUMBERS: &[&str] = &[
-    "0",
-    "1",
-    "2",
-    "3",
-    "-1",
-    "-2",
-    "-3",
-    "5",
-    "10",
-    "16",
-    "100",
-    "127",
-    "128",
-    "129",
-    "1000",
-    "32768",
-    "65536",
-    "1.5",
-    "-0",
-    "-0.0",
-    "inf",
-    "-inf",
-    "nan",
-    "3.0e3",
-    "1e400",
-    "0.1",
-    "4294967296",
-    "9223372036854775807",
-    "-9223372036854775808",
-    "9223372036854775808",
-    "1700000000",
-    "1700000000500",
-    "(1",
-    "(5",
-    "+inf",
-    "007",
-    " 1",
-    "1 ",
+/// Keys that exist as soon as they are named: the group of commands that each is for, its name, and the requests that fill it.
+pub(super) const SAMPLES: &[(&str, &str, &str)] = &[
+    ("string", "text", "SET text hello"),
+    ("string", "int", "SET int 10"),
+    ("string", "text:ttl", "SET text:ttl 1.5 PX 1000"),
+    ("string", "text:long", "SET text:long ab^600"),
+    ("list", "list", "RPUSH list m0 1 m1 m0 -70000"),
+    ("list", "list:ttl", "RPUSH list:ttl 1\nPEXPIRE list:ttl 1000"),
+    ("list", "list:big", "RPUSH list:big ...8 m$ $ x^2500"),
+    ("set", "set", "SADD set m0 m1 m2 1"),
+    ("set", "set:ints", "SADD set:ints 0 1 2 300"),
+    ("set", "set:ttl", "SADD set:ttl m0\nPEXPIRE set:ttl 1000"),
+    ("set", "set:table", "SADD set:table m0 m1 1 x^65"),
+    ("set", "set:big", "SADD set:big x^65 ...40 m$ $"),
+    ("hash", "hash", "HSET hash m0 1 m1 a 1 1.5"),
+    ("hash", "hash:ttl", "HSET hash:ttl m0 1\nPEXPIRE hash:ttl 1000"),
+    ("hash", "hash:fields", "HSET hash:fields m0 1 m1 a m2 b\nHPEXPIRE hash:fields 1000 FIELDS 2 m0 m1"),
+    ("hash", "hash:table", "HSET hash:table m0 1 m1 x^65 1 1.5"),
+    ("hash", "hash:big", "HSET hash:big a x^65 ...80 m$ $"),
+    ("sorted_set", "zset", "ZADD zset 1 m0 1.5 m1 5 1 inf m2"),
+    ("sorted_set", "zset:lex", "ZADD zset:lex 0 a 0 m0 0 m1 0 1"),
+    ("sorted_set", "zset:ttl", "ZADD zset:ttl 1 m0\nPEXPIRE zset:ttl 1000"),
+    ("sorted_set", "zset:tree", "ZADD zset:tree 0 x^65 0 m0 1.5 m1 5 1"),
+    ("sorted_set", "zset:big", "ZADD zset:big 0 x^65 ...130 $ m$"),
+    ("bitmap", "bits", "SET bits %ff%00%a5^15"),
+    ("hyperloglog", "hll", "PFADD hll m0 m1 m2"),
+    ("hyperloglog", "hll:dense", "PFADD hll:dense m0 a\nPFDEBUG TODENSE hll:dense"),
+    ("geo", "geo", "GEOADD geo 1 1 m0 1.5 2 m1 -179.9 85 m2"),
+    ("stream", "stream", "XADD stream 1-1 m0 1\nXADD stream 2-0 m0 a\nXADD stream 3-0 m1 1 m2 2"),
+    (
+        "stream",
+        "stream:read",
+        "XADD stream:read 1-1 m0 1\nXADD stream:read 2-0 m0 a\nXADD stream:read 3-0 m1 1\n\
+         XGROUP CREATE stream:read g 0\nXREADGROUP GROUP g c COUNT 2 STREAMS stream:read >",
+    ),
 ];
 
-/// Words that mean something to some command.
-const WORDS: &[&str] = &[
-    "EX",
-    "PX",
-    "EXAT",
-    "PXAT",
-    "NX",
-    "XX",
-    "GT",
-    "LT",
-    "GET",
-    "KEEPTTL",
-    "PERSIST",
-    "CH",
-    "INCR",
-    "WITHSCORES",
-    "WITHSCORE",
-    "LIMIT",
-    "BYSCORE",
-    "BYLEX",
-    "REV",
-    "COUNT",
-    "MATCH",
-    "TYPE",
-    "ASC",
-    "DESC",
-    "ALPHA",
-    "STORE",
-    "BY",
-    "REPLACE",
-    "ABSTTL",
-    "IDLETIME",
-    "FREQ",
-    "DB",
-    "LEFT",
-    "RIGHT",
-    "BEFORE",
-    "AFTER",
-    "RANK",
-    "MAXLEN",
-    "WEIGHTS",
-    "AGGREGATE",
-    "SUM",
-    "MIN",
-    "MAX",
-    "WITHVALUES",
-    "MIN",
-    "IDX",
-    "MINMATCHLEN",
-    "WITHMATCHLEN",
-    "LEN",
-    "ASYNC",
-    "SYNC",
-    "nosort",
-    "*",
-    "k*",
-    "k?->f*",
-    "#",
-    "-",
-    "+",
-    "[a",
-    "(a",
-    "[b",
-    "ENCODING",
-    "string",
-    "list",
-    "ON",
-    "OFF",
-    "RESET",
-    "NOVALUES",
-];
-
-/// Settings that a program may change, so that small values meet both encodings.
-const SETTINGS: &[(&str, &str)] = &[
-    ("hash-max-listpack-entries", "3"),
-    ("hash-max-listpack-value", "6"),
-    ("set-max-intset-entries", "3"),
-    ("set-max-listpack-entries", "3"),
-    ("zset-max-listpack-entries", "3"),
-    ("zset-max-listpack-value", "6"),
-    ("list-max-listpack-size", "2"),
-    ("list-max-listpack-size", "-1"),
+/// Settings that a program may change, so that small values meet every encoding.
+pub(super) const SETTINGS: &[&str] = &[
+    "hash-max-listpack-entries",
+    "hash-max-listpack-value",
+    "set-max-intset-entries",
+    "set-max-listpack-entries",
+    "set-max-listpack-value",
+    "zset-max-listpack-entries",
+    "zset-max-listpack-value",
+    "list-max-listpack-size",
+    "stream-node-max-entries",
+    "stream-node-max-bytes",
+    "hll-sparse-max-bytes",
 ];
 
 /// One step of a program.
+#[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// A client sends a request.
-    Send { client: usize, request: Vec<Vec<u8>> },
+    /// The current client sends a request.
+    Send(Vec<Vec<u8>>),
+    /// A request that fills one of the [`SAMPLES`].
+    Fill(Vec<Vec<u8>>),
+    /// The other client becomes the current one.
+    Other,
     /// Time passes: milliseconds.
-    Pass(i64),
+    Pass(u32),
+    /// A setting gets a value.
+    Set(&'static str, Vec<u8>),
 }
 
-/// The names of all commands, subcommands as two words, with the fewest arguments that each takes and the most. Those that run Lua are
-/// left out: the time stands still here, and a script without end would never be stopped.
-fn commands() -> &'static [(Vec<&'static str>, usize, usize)] {
-    static COMMANDS: OnceLock<Vec<(Vec<&'static str>, usize, usize)>> = OnceLock::new();
-    COMMANDS.get_or_init(|| {
-        let implemented = |name: &str| CommandTable::get().find_full(name.as_bytes()).is_some();
-        let specs = SPECS.iter().filter(|spec| implemented(spec.name) && spec.group != "scripting");
-        let all = specs.map(|spec| {
-            let words: Vec<_> = spec.name.split('|').collect();
-            let given = words.len();
-            let least = usize::try_from(spec.arity.unsigned_abs()).expect("arities are small").saturating_sub(given);
-            (words, least, if spec.arity < 0 { least + 15 } else { least })
-        });
-        all.collect()
-    })
+fn number<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
+    std::str::from_utf8(text).ok()?.parse().ok()
 }
 
-/// The bytes of a program, read one after the other.
-struct Bytes<'a>(&'a [u8]);
-
-impl Bytes<'_> {
-    fn next(&mut self) -> Option<u8> {
-        let (&first, rest) = self.0.split_first()?;
-        self.0 = rest;
-        Some(first)
+/// The bytes that a word stands for, in this round of a repetition.
+fn expand(word: &[u8], round: Option<usize>) -> Vec<u8> {
+    let (mut bytes, mut rest) = (Vec::with_capacity(word.len()), word);
+    while let Some((&byte, after)) = rest.split_first() {
+        rest = after;
+        let escaped = || u8::from_str_radix(std::str::from_utf8(after.get(..2)?).ok()?, 16).ok();
+        if byte == b'%'
+            && let Some(byte) = escaped()
+        {
+            bytes.push(byte);
+            rest = &after[2..];
+        } else if byte == b'^'
+            && let Some(times) = number::<usize>(after)
+        {
+            return bytes.repeat(times.min(REPEATS_MAX));
+        } else if let (b'$', Some(round)) = (byte, round) {
+            bytes.extend_from_slice(itoa::Buffer::new().format(round).as_bytes());
+        } else {
+            bytes.push(byte);
+        }
     }
+    bytes
+}
 
-    fn argument(&mut self) -> Option<Vec<u8>> {
-        let choice = self.next()?;
-        let index = usize::from(choice);
-        Some(match choice {
-            0..48 => format!("k{}", index % 6).into_bytes(),
-            48..112 => NUMBERS[(index - 48) % NUMBERS.len()].into(),
-            112..192 => WORDS[(index - 112) % WORDS.len()].into(),
-            192..224 => format!("f{}", index % 12).into_bytes(),
-            224..240 => vec![b'a' + choice % 3; [0, 1, 6, 7, 63, 64, 65, 130][index % 8]],
-            240..248 => vec![b'x'; 1000 + index],
-            248..RAW => vec![choice],
-            RAW => {
-                let len = usize::from(self.next()?) % RAW_MAX;
-                let (text, rest) = self.0.split_at(len.min(self.0.len()));
-                self.0 = rest;
-                text.to_vec()
+/// The words of a line; `None` when they use up the `budget` of bytes.
+fn words(line: &[u8], budget: &mut usize) -> Option<Vec<Vec<u8>>> {
+    let written: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
+    let mark = (1..written.len()).find_map(|at| Some((at, number::<usize>(written[at].strip_prefix(b"...")?)?)));
+    let (at, rounds) = mark.unwrap_or((written.len(), 0));
+    let once = written[..at].iter().map(|word| expand(word, None));
+    let round = |round| written[at + 1..].iter().map(move |word| expand(word, Some(round)));
+    let spend = |word: Vec<u8>| {
+        *budget = budget.checked_sub(word.len() + WORD_BYTES)?;
+        Some(word)
+    };
+    once.chain((0..rounds.min(ROUNDS_MAX)).flat_map(round)).map(spend).collect()
+}
+
+fn takes_too_long(request: &[Vec<u8>]) -> bool {
+    let Some(command) = CommandTable::get().find(&request[0]) else { return false };
+    let is_huge = || request.get(2).and_then(|count| number(count)).is_some_and(|count| HUGE_COUNTS.contains(&count));
+    command.spec.group == "scripting"
+        || command.spec.name == "pfselftest"
+        || (command.spec.name.contains("rand") && is_huge())
+}
+
+/// The steps of a program.
+pub(super) fn program(text: &[u8]) -> Vec<Step> {
+    let (mut steps, mut budget, mut unfilled) = (Vec::new(), BYTES_MAX, SAMPLES.to_vec());
+    for line in text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()).take(LINES_MAX) {
+        for word in line.split(|byte| matches!(byte, b' ' | b'@')) {
+            if let Some(at) = unfilled.iter().position(|(_, key, _)| key.as_bytes() == word) {
+                let (_, _, requests) = unfilled.swap_remove(at);
+                steps.extend(requests.lines().filter_map(|line| words(line.as_bytes(), &mut budget)).map(Step::Fill));
             }
-        })
+        }
+        let Some(words) = words(line, &mut budget) else { break };
+        steps.extend(match (&words[0][..], &words[1..]) {
+            (b":other", _) => Some(Step::Other),
+            (b":pass", [ms]) => number(ms).map(Step::Pass),
+            (b":set", [name, value]) => {
+                SETTINGS.iter().find(|known| known.as_bytes() == name).map(|name| Step::Set(name, value.clone()))
+            }
+            _ => (!takes_too_long(&words)).then_some(Step::Send(words)),
+        });
     }
-
-    fn step(&mut self) -> Option<Step> {
-        let command = self.next()?;
-        let how = self.next()?;
-        if command == 0xff {
-            return Some(Step::Pass(i64::from(how) * i64::from(self.next()?)));
-        }
-        let client = usize::from(how & 1);
-        if command == 0xfe {
-            let (name, value) = SETTINGS[usize::from(how) % SETTINGS.len()];
-            let request = ["CONFIG", "SET", name, value].map(|word| word.as_bytes().to_vec()).to_vec();
-            return Some(Step::Send { client, request });
-        }
-        let all = commands();
-        // Twice as many commands as there are bytes: a bit of `how` says which half.
-        let index = (usize::from(command) + 254 * usize::from(how >> 1 & 1)) % all.len();
-        let (words, least, most) = &all[index];
-        let len = (least + usize::from(how >> 4)).min(*most);
-        let mut request: Vec<Vec<u8>> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
-        for _ in 0..len {
-            request.push(self.argument()?);
-        }
-        Some(Step::Send { client, request })
-    }
+    steps
 }
 
-/// The program that these bytes are.
-pub(super) fn program(bytes: &[u8]) -> impl Iterator<Item = Step> {
-    let mut bytes = Bytes(bytes);
-    std::iter::from_fn(move || bytes.step()).take(STEPS_MAX)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shorthands_are_expanded_and_a_sample_is_filled_once() {
+        let words = |text: &str| text.split(',').map(Vec::from).collect();
+        let expected = [
+            Step::Fill(words("SET,int,10")),
+            Step::Send(words("MSET,int,a b,k0,xxx,k1,xxx")),
+            Step::Pass(5),
+            Step::Send(words("GET,int")),
+        ];
+        assert_eq!(program(b"MSET int a%20b ...2 k$ x^3\n:pass 5\nEVAL x 0\nGET int\n"), expected);
+    }
 }
