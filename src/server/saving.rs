@@ -27,6 +27,8 @@ pub struct Saving {
     pub ticket: Arc<Ticket>,
     /// The number of the running or last save in the background.
     pub number: u64,
+    /// The thread for the next save, where `BGSAVE` has promised one.
+    pub thread: Option<worker::Reserved>,
     /// Another one was asked for meanwhile.
     pub scheduled: bool,
     /// When the data was last saved, Unix seconds; and milliseconds on the steady clock, for the save points.
@@ -184,10 +186,14 @@ impl Server {
             let error = save_snapshot(snapshot, &options, &path, &temporary).err();
             teller.tell(Note::Saved { number, error, took_ms: started.elapsed().as_millis() as u64 });
         };
-        worker::start("rk-save", self.teller(), work, move |why| {
+        let failed = move |why: &str| {
             let _ = RealDisk.remove(&left_over);
             vec![Note::Saved { number, error: Some(why.to_owned()), took_ms: 0 }]
-        });
+        };
+        match self.outside.saving.thread.take() {
+            Some(thread) => thread.start(self.teller(), work, failed),
+            None => worker::start("rk-save", self.teller(), work, failed),
+        }
         self.outside.saving.snapshot_us = (super::clock::monotonic_ns() - begun_ns) / 1000;
     }
 

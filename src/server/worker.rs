@@ -10,7 +10,7 @@ use super::log::log;
 use super::notes::Note;
 use net::Waker;
 use std::io;
-use std::sync::mpsc::Sender;
+use std::sync::mpsc::{Sender, channel};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
@@ -90,13 +90,42 @@ where
     W: FnOnce(&Teller) + Send + 'static,
     F: FnOnce(&str) -> Vec<Note> + Send + 'static,
 {
+    if let Err(error) = run(name, reported(teller, work, failed), || {}) {
+        log!(Warning, "Can't start the thread {name}: {error}");
+    }
+}
+
+/// Wraps `work` so that `failed` is reported unless it runs to its end.
+fn reported(teller: Teller, work: impl FnOnce(&Teller), failed: impl FnOnce(&str) -> Vec<Note>) -> impl FnOnce() {
     let report = Report { teller, failed: Some(failed) };
-    let reported = move || {
+    move || {
         work(&report.teller);
         report.work_is_done();
-    };
-    if let Err(error) = run(name, reported, || {}) {
-        log!(Warning, "Can't start the thread {name}: {error}");
+    }
+}
+
+/// A thread that waits for its work, so that a command can report at once that none is available. It ends when this is dropped.
+pub struct Reserved(Sender<Box<dyn FnOnce() + Send>>);
+
+impl Reserved {
+    /// Starts the thread.
+    ///
+    /// # Errors
+    /// When the system does not give us a thread.
+    pub fn new(name: &str) -> io::Result<Self> {
+        let (sender, receiver) = channel::<Box<dyn FnOnce() + Send>>();
+        run(name, move || receiver.into_iter().for_each(|work| work()), || {})?;
+        Ok(Self(sender))
+    }
+
+    /// Like [`start`], on this thread.
+    pub fn start<W, F>(self, teller: Teller, work: W, failed: F)
+    where
+        W: FnOnce(&Teller) + Send + 'static,
+        F: FnOnce(&str) -> Vec<Note> + Send + 'static,
+    {
+        // If the thread has died, the work is dropped and so reports its failure.
+        let _ = self.0.send(Box::new(reported(teller, work, failed)));
     }
 }
 

@@ -16,7 +16,9 @@ fn a_save_whose_thread_fails_has_failed_and_the_next_one_runs() {
     server.ok(&["SET", "k", "v"]);
     for fault in FAULTS {
         server.ok(&["DEBUG", "FAIL-THREAD", "rk-save", fault]);
-        assert_eq!(server.text(&["BGSAVE"]), "Background saving started");
+        let reply = server.text(&["BGSAVE"]);
+        let expected = if fault == "start" { "ERR Can't save in background" } else { "Background saving started" };
+        assert!(reply.starts_with(expected), "{reply}");
         wait_until(PATIENCE, || server.number("rdb_bgsave_in_progress") == 0);
         assert_eq!(server.info("rdb_last_bgsave_status"), "err", "{fault}");
         server.text(&["BGSAVE"]);

@@ -1,7 +1,9 @@
 //! SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE, SHUTDOWN.
 
+use crate::server::log::log;
 use crate::server::outside::Outside;
 use crate::server::saving::save_now;
+use crate::server::worker::Reserved;
 use engine::commands::options::is;
 use engine::config::values::ShutdownMode;
 use engine::engine::{Engine, Order};
@@ -32,6 +34,14 @@ pub fn bgsave(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
     }
     if o.saving.running_since_ms.is_some() {
         return Err(Error::fixed("ERR Background save already in progress"));
+    }
+    if o.saving.thread.is_none() {
+        let thread = Reserved::new("rk-save").map_err(|error| {
+            log!(Warning, "Can't save in background: {error}");
+            (o.saving.last_failed, o.saving.last_try_ms) = (true, e.steady_ms);
+            Error::new(format!("ERR Can't save in background: no thread can be started: {error}"))
+        })?;
+        o.saving.thread = Some(thread);
     }
     e.orders.push_back(Order::Save);
     e.out.simple("Background saving started");
@@ -75,7 +85,7 @@ pub fn shutdown(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
         if o.shutdown.is_none() {
             return Err(Error::fixed("ERR No shutdown in progress."));
         }
-        crate::server::log::log!(Warning, "Shutdown manually aborted.");
+        log!(Warning, "Shutdown manually aborted.");
         o.cancel_shutdown(e);
         e.out.ok();
         return Ok(());
