@@ -347,7 +347,7 @@ fn send_file(
     sending: &dyn Fn(),
 ) -> Result<(), TransferError> {
     let text = |error: std::io::Error| TransferError::Failed(format!("temporary file {}: {error}", path.display()));
-    super::saving::write_file(snapshot, options, path).map_err(TransferError::Failed)?;
+    super::saving::write_file(snapshot, options, path).map_err(TransferError::NoFile)?;
     let file = RealDisk.open(path, Mode::Read).map_err(text)?;
     let len = file.stat().map_err(text)?.len;
     let mut file = Cursor::new(file);

@@ -102,6 +102,8 @@ pub enum Event {
 pub enum TransferError {
     /// The replica took nothing for longer than `repl-timeout`.
     Stalled(String),
+    /// The file for a disk-based sync could not be written.
+    NoFile(String),
     /// The connection, the disk or the thread failed.
     Failed(String),
 }

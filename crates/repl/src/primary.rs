@@ -22,6 +22,11 @@ const EMPTY_MS: i64 = 3000;
 /// The same where sentinels watch the server: they may make a primary of the one that has the data.
 const EMPTY_WATCHED_MS: i64 = 10_000;
 
+/// The pause after the file for a full sync could not be written, milliseconds. It doubles with each further failure.
+const FILE_RETRY_MS: i64 = 2000;
+/// How often it doubles at most.
+const FILE_RETRY_DOUBLINGS: u32 = 4;
+
 /// How `PSYNC` is answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PsyncAnswer {
@@ -266,8 +271,11 @@ impl Node {
         }
         let delay_ms = if self.settings.diskless_sync { self.settings.sync_delay_ms } else { 0 };
         let (mut waiting, mut due) = (0, false);
-        for replica in self.replicas.table.values() {
-            if let crate::ReplicaState::Waiting { since_ms, .. } = replica.state() {
+        let disk_rests = self.replicas.file_retry.is_some_and(|(_, at_ms)| now_ms < at_ms);
+        for (id, replica) in &self.replicas.table {
+            if let crate::ReplicaState::Waiting { since_ms, .. } = replica.state()
+                && (!disk_rests || self.is_diskless(*id))
+            {
                 waiting += 1;
                 due |= now_ms - since_ms >= delay_ms;
             }
@@ -278,11 +286,29 @@ impl Node {
         }
     }
 
+    fn is_diskless(&self, replica: ReplicaId) -> bool {
+        self.settings.diskless_sync
+            && self.replicas.contacts.get(&replica).is_some_and(|contact| contact.capabilities.eof)
+    }
+
+    /// Each attempt reads all data and fills the disk again, so replicas wait longer and longer for the next one.
+    fn rest_disk(&mut self, now_ms: i64) {
+        let (failures, at_ms) = self.replicas.file_retry.unwrap_or((0, now_ms));
+        // Replicas that shared the file report the same failure.
+        if now_ms >= at_ms {
+            let pause_ms = FILE_RETRY_MS << failures.min(FILE_RETRY_DOUBLINGS);
+            self.replicas.file_retry = Some((failures.saturating_add(1), now_ms + pause_ms));
+            self.warn(format!(
+                "The file for a full sync can't be written: retrying in {} s. 'repl-diskless-sync yes' needs no file",
+                pause_ms / 1000
+            ));
+        }
+    }
+
     /// A full sync to this replica begins, with the data as it is now; nothing where it does not wait for one.
     pub fn begin_transfer(&mut self, now_ms: i64, replica: ReplicaId) -> Option<Transfer> {
         let (end, id) = (self.offset(), self.history().id);
-        let by_mark = self.settings.diskless_sync
-            && self.replicas.contacts.get(&replica).is_some_and(|contact| contact.capabilities.eof);
+        let by_mark = self.is_diskless(replica);
         let progress = self.replicas.table.get_mut(&replica).filter(|replica| replica.is_waiting())?;
         let old_sync = progress.begin_transfer(end, by_mark, now_ms);
         let line = if old_sync { String::new() } else { format!("+FULLRESYNC {id} {end}\r\n") };
@@ -290,6 +316,7 @@ impl Node {
     }
 
     pub(crate) fn transfer_sending(&mut self, replica: ReplicaId) {
+        self.replicas.file_retry = None;
         if let Some(replica) = self.replicas.table.get_mut(&replica) {
             replica.transfer_sending();
         }
@@ -306,6 +333,10 @@ impl Node {
                 let text = match error {
                     TransferError::Stalled(text) => {
                         self.warn(format!("Disconnecting timedout replica (full sync): {name}"));
+                        text
+                    }
+                    TransferError::NoFile(text) => {
+                        self.rest_disk(now_ms);
                         text
                     }
                     TransferError::Failed(text) => text,
@@ -485,5 +516,33 @@ impl Node {
     pub(crate) fn close_replicas(&mut self) {
         let all = self.replicas.table.keys().map(|id| Action::CloseReplica(*id));
         self.actions.extend(all);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Event, Settings};
+
+    #[test]
+    fn full_syncs_back_off_while_their_file_cannot_be_written() {
+        let mut node = Node::new([1; 20], Settings { diskless_sync: false, ..Settings::default() });
+        node.begin_to_serve(0, false);
+        let (replica, mut attempts) = (ReplicaId { number: 1, slot: 0 }, Vec::new());
+        for second in 0..100 {
+            let now_ms = second * 1000;
+            if node.replicas().is_empty() {
+                node.psync(now_ms, replica, "10.0.0.1", b"?", -1).unwrap();
+            }
+            node.handle(now_ms, Event::Tick);
+            if core::iter::from_fn(|| node.poll_action()).any(|action| action == Action::Transfer) {
+                attempts.push(second);
+                node.begin_transfer(now_ms, replica).unwrap();
+                let result = Err(TransferError::NoFile("No space left on device".into()));
+                node.handle(now_ms, Event::TransferEnded { replica, result });
+                node.forget_client(replica);
+            }
+        }
+        assert_eq!(attempts, [0, 2, 6, 14, 30, 62, 94]);
     }
 }

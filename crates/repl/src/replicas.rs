@@ -68,6 +68,8 @@ pub struct Replicas {
     pub(crate) contacts: BTreeMap<ReplicaId, Contact>,
     /// Since when the stream is recorded and nobody follows.
     pub(crate) none_since_ms: Option<i64>,
+    /// How often in a row the file for a full sync could not be written, and when it is tried again.
+    pub(crate) file_retry: Option<(u32, i64)>,
     pub(crate) pace: Pace,
     pub(crate) brake: Brake,
     pub(crate) timeline: Timeline,
