@@ -50,6 +50,9 @@ impl Server {
                 return std::process::ExitCode::FAILURE;
             }
             self.engine.set_clocks(super::clock::unix_us(), super::clock::steady_ms());
+            if self.outside.node.wake(self.engine.steady_ms) {
+                self.outside.reflect(&mut self.engine);
+            }
             self.take_events(&mut events);
             self.begin_loading();
             if self.exit.is_some() {

@@ -198,7 +198,7 @@ impl Server {
 
     /// After each batch: whether a fail-over can go on.
     pub fn advance_failover(&mut self) {
-        if self.outside.node.failover_stage() == repl::Stage::WaitForSync {
+        if self.outside.node.failover_holds_writes() {
             self.outside.take_effects(&mut self.engine);
             self.outside.node.advance_failover(self.engine.steady_ms);
             self.outside.reflect(&mut self.engine);

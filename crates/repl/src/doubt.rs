@@ -24,7 +24,7 @@ pub(crate) struct Doubt {
 }
 
 impl Node {
-    /// This server begins to serve as a primary, was not stopped properly, and had so many replicas, watched by sentinels.
+    /// This server begins to serve as a primary, was not stopped properly or has stalled, and had so many replicas, watched by sentinels.
     pub fn doubt_data(&mut self, now_ms: i64, replicas: usize) {
         self.doubt = Some(Doubt { since_ms: now_ms, until_ms: now_ms + DOUBT_MS, replicas });
         self.ease_doubt(now_ms);

@@ -43,6 +43,7 @@ mod progress;
 mod replica;
 mod replicas;
 mod settings;
+mod stall;
 mod timeline;
 
 pub use api::{Action, Event, Level, ReplicaId, Signal, TransferError};

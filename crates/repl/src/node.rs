@@ -29,6 +29,7 @@ use crate::log::Log;
 use crate::mutants::{Mutant, breaks};
 use crate::replicas::Replicas;
 use crate::settings::Settings;
+use crate::stall::RollCall;
 use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
@@ -58,6 +59,10 @@ pub struct Node {
     pub(crate) is_changing: bool,
     /// Its replicas may have more than it has.
     pub(crate) doubt: Option<Doubt>,
+    /// When the last round began.
+    pub(crate) awake_ms: i64,
+    /// It has stalled, and checks whether it was replaced.
+    pub(crate) roll_call: Option<RollCall>,
     /// When the heartbeats were last looked at, and how many seconds were counted.
     pub(crate) second_ms: i64,
     pub(crate) seconds: i64,
@@ -90,6 +95,8 @@ impl Node {
             has_less: false,
             is_changing: false,
             doubt: None,
+            awake_ms: 0,
+            roll_call: None,
             second_ms: 0,
             seconds: 0,
             aof: None,

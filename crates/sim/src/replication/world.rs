@@ -185,6 +185,7 @@ impl World {
                     let at = process.hung_until;
                     return self.plan_at(at, Happening::Inside { server, run, what });
                 }
+                self.wake(server);
                 self.inside(server, what);
             }
         }
@@ -217,6 +218,14 @@ impl World {
             Inside::Saved { file } => self.servers[server].file = Some(file),
             Inside::Loaded => self.loaded(server),
             Inside::Burst { bytes, until } => self.burst(server, bytes, until),
+        }
+    }
+
+    /// A round of a server's event loop begins, unless the server hangs.
+    pub(crate) fn wake(&mut self, server: usize) {
+        let (now_ms, process) = (self.now_ms(), &mut self.servers[server]);
+        if process.hung_until <= self.now && process.node.as_mut().is_some_and(|node| node.wake(now_ms)) {
+            self.settle(server);
         }
     }
 
@@ -397,6 +406,7 @@ impl World {
 
     /// A process reads what has arrived, sometimes a part of it.
     fn read(&mut self, conn: ConnId, end: usize) {
+        self.wake(self.conns[conn].ends[end].server);
         loop {
             let [this, other] = &mut self.conns[conn].ends.each_mut();
             let (this, other) = if end == 0 { (this, other) } else { (other, this) };

@@ -1,5 +1,7 @@
 //! Scenarios by hand, in the same world as the random ones: what a user does, and what must come of it.
 
+mod bad_timing;
+
 use sentinel::Reply;
 use sim::plan::Plan;
 use sim::replication::{DataFile, address};
