@@ -160,7 +160,20 @@ impl Sentinel {
         !replaced && self.at(id).primary().replicas.iter().any(|replica| self.has_kept_data(id, *replica))
     }
 
-    /// The same, when it is looked at: says so once, and when to look again.
+    /// Ends TILT early if `id` is a primary that has lost data: its replicas would copy the loss before TILT is over, and the proof depends on no
+    /// timeout. One PING period is left for reading what arrived while we stood still. Returns when to look again.
+    pub(crate) fn shorten_tilt(&mut self, id: InstanceId) -> u64 {
+        let Some(since) = self.tilt_since.filter(|_| self.at(id).is_primary() && self.lost_its_data(id)) else {
+            return NEVER;
+        };
+        if self.now < since + self.periods.ping {
+            return since + self.periods.ping;
+        }
+        self.leave_tilt();
+        NEVER
+    }
+
+    /// Whether a primary has lost its data, and when to look again. Logs the loss once.
     pub(crate) fn check_comeback(&mut self, id: InstanceId) -> (bool, u64) {
         if !self.lost_its_data(id) {
             return (false, NEVER);

@@ -42,7 +42,7 @@ impl Sentinel {
         next = next.min(self.send_periodic(id));
         // Only while we trust the clock:
         if self.in_tilt() {
-            return next;
+            return next.min(self.shorten_tilt(id));
         }
         // Nor while we have not read what came while we stood still.
         if let Some(until) = self.standstill.reads_until(self.now) {

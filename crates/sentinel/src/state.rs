@@ -313,14 +313,18 @@ impl Sentinel {
         self.tilt_since.map_or(NEVER, |since| since + self.periods.tilt)
     }
 
+    pub(crate) fn leave_tilt(&mut self) {
+        self.tilt_since = None;
+        self.emit(LogLevel::Warning, "-tilt", "#tilt mode exited".into());
+        for id in self.instances.keys().copied().collect::<Vec<_>>() {
+            self.touch(id);
+        }
+    }
+
     /// Does everything that is due, for what was touched and for whose time has come.
     fn settle(&mut self) {
         if self.now >= self.tilt_end() {
-            self.tilt_since = None;
-            self.emit(LogLevel::Warning, "-tilt", "#tilt mode exited".into());
-            for id in self.instances.keys().copied().collect::<Vec<_>>() {
-                self.touch(id);
-            }
+            self.leave_tilt();
         }
         while let Some(&(at, id)) = self.timers.first() {
             if at > self.now {

@@ -12,3 +12,22 @@ fn a_primary_that_was_replaced_while_frozen_acknowledges_no_write() {
     assert!(!world.run_until_so(3000, |w| w.group.servers[0].takes_writes()));
     assert_ne!(agreed(&mut world, 10_000), 0);
 }
+
+#[test]
+fn sentinels_leave_tilt_to_replace_a_primary_that_has_lost_its_data() {
+    let mut plan = Plan::quiet(3, 3);
+    (plan.write_ms, plan.watched, plan.tilt_ms) = (5, true, 30_000);
+    let mut world = settled(plan);
+    world.run_for(11_000);
+    for node in &mut world.nodes {
+        node.hung_until = world.now + 3000;
+    }
+    world.run_for(3100);
+    assert!(when(&world, "+tilt", "").is_some());
+    let (number, _) = *world.acknowledged.last().unwrap();
+    world.crash_server(0, true);
+    world.start_server(0, Disk::Lost);
+    assert!(world.run_until_so(2000, |w| w.believed_primary() != 0));
+    agreed(&mut world, 20_000);
+    keeps(&mut world, 0, number, "in TILT");
+}
