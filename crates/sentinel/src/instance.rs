@@ -204,6 +204,8 @@ pub(crate) struct Replica {
     pub reconf: Reconf,
     /// It was the primary until a fail-over, and has not been seen as a replica since.
     pub deposed: Option<Deposed>,
+    /// It was unreachable during a fail-over, and has not been seen following the new primary.
+    pub missed_failover: bool,
     /// When it was last told whom to follow, outside a fail-over.
     pub repaired_at: Option<u64>,
 }

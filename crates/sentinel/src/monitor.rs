@@ -148,6 +148,7 @@ impl Sentinel {
                     || step.is_some()
                     || r.link_down_ms != 0
                     || r.deposed.is_some()
+                    || r.missed_failover
                     || r.reports.role != Role::Replica
                     || self.at(self.at(id).owner).s_down
                 {

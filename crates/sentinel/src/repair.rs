@@ -19,7 +19,8 @@
 //! first, as people know it). Otherwise Redis's rule holds. In both cases the new primary must look sane: up, connected, a primary by its own word, heard of lately.
 //!
 //! A *replica of another primary* is set right after `failover-timeout`, as in Redis: the leader of a fail-over may just be at it, and it may
-//! do so for `parallel-syncs` replicas at a time only.
+//! do so for `parallel-syncs` replicas at a time only. One that was unreachable during the fail-over is set right as soon as it is back and a
+//! majority confirms our epoch: the leader has skipped it.
 
 use crate::api::LogLevel;
 use crate::info::Role;
@@ -72,7 +73,11 @@ impl Sentinel {
         let right = replica.primary_port == instance.addr.port
             && replica.primary_host.as_ref().is_some_and(|host| self.is_host_of(&instance.addr, host));
         let wait = instance.primary().failover_timeout_ms;
-        if !right && self.may_repair(id) && self.not_down_for(id, wait) && self.now > replica.conf_changed_at + wait {
+        let slow = self.not_down_for(id, wait) && self.now > replica.conf_changed_at + wait;
+        let soon = replica.missed_failover && !self.at(id).s_down && self.majority_agrees(owner);
+        if right {
+            self.at_mut(id).replica_mut().missed_failover = false;
+        } else if self.may_repair(id) && (slow || soon) {
             self.repair(id, "+fix-slave-config");
         }
     }

@@ -478,6 +478,7 @@ impl Sentinel {
             conf_changed_at: self.now,
             reconf: Reconf::None,
             deposed: None,
+            missed_failover: false,
             repaired_at: None,
         }));
         let id = self.insert(Some(owner), name, addr, kind);
@@ -586,24 +587,26 @@ impl Sentinel {
         let reports = &self.at(id).primary().reports;
         let deposed =
             crate::instance::Deposed { replid: reports.replid.clone(), second_replid: reports.second_replid.clone() };
-        let mut replicas: Vec<(Addr, Option<crate::instance::Deposed>)> = Vec::new();
+        let mut replicas: Vec<(Addr, Option<crate::instance::Deposed>, bool)> = Vec::new();
         for replica in &self.at(id).primary().replicas {
             let replica = self.at(*replica);
             if !replica.addr.same(&to) {
-                replicas.push((replica.addr.clone(), replica.replica().deposed.clone()));
+                let missed = replica.s_down || self.link(replica.id).disconnected();
+                replicas.push((replica.addr.clone(), replica.replica().deposed.clone(), missed));
             }
         }
         if !old.same(&to) {
-            replicas.push((old, Some(deposed)));
+            replicas.push((old, Some(deposed), false));
         }
         self.reset_primary(id, true);
         let instance = self.at_mut(id);
         instance.addr = to;
         instance.s_down_since = None;
         instance.primary_mut().o_down_since = None;
-        for (addr, deposed) in replicas {
+        for (addr, deposed, missed) in replicas {
             if let Some(replica) = self.add_replica(id, addr) {
-                self.at_mut(replica).replica_mut().deposed = deposed;
+                let state = self.at_mut(replica).replica_mut();
+                (state.deposed, state.missed_failover) = (deposed, missed);
                 self.emit_for(LogLevel::Notice, "+slave", replica, "");
             }
         }

@@ -31,3 +31,17 @@ fn sentinels_leave_tilt_to_replace_a_primary_that_has_lost_its_data() {
     agreed(&mut world, 20_000);
     keeps(&mut world, 0, number, "in TILT");
 }
+
+#[test]
+fn a_replica_that_missed_a_failover_is_repointed_when_it_is_back() {
+    let mut plan = Plan::quiet(3, 3);
+    plan.failover_timeout_ms = 180_000;
+    let mut world = settled(plan);
+    world.crash_server(2, true);
+    world.crash_server(0, true);
+    world.run_for(5000);
+    assert_eq!(world.believed_primary(), 1);
+    world.start_server(2, Disk::Whole);
+    assert!(world.run_until_so(2500, |w| w.group.follows(2) == Some(1)));
+    no_violations(&world);
+}
