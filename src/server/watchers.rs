@@ -193,12 +193,30 @@ pub struct Watchers {
     pub expected_until_ms: i64,
 }
 
+impl Watchers {
+    /// This server takes over from `old_primary`. The file says so before the first write is accepted: after a crash the server has to ask its
+    /// sentinels and wait for its replicas.
+    pub fn take_over_from(&mut self, old_primary: Place, engine: &Engine) {
+        self.changed |= self.memory.add_replica(old_primary, engine.steady_ms);
+        if self.changed && !self.memory.name.is_empty() && !self.writing.load(Ordering::Relaxed) {
+            // After a failure the next tick tries again, and logs it.
+            self.changed =
+                super::files::replace(&path(engine), self.memory.write(&identity(engine)).as_bytes()).is_err();
+        }
+    }
+}
+
 impl Server {
     /// A replica begins to serve: its sentinels need a moment to come back, and its first question to the primary does not wait for them.
     pub fn expect_watchers(&mut self) {
-        let is_remembered = || recall(&self.engine).is_some_and(|memory| !memory.sentinels.is_empty());
-        if self.outside.node.is_replica() && is_remembered() {
+        if self.outside.node.is_replica()
+            && let Some(memory) = recall(&self.engine).filter(|memory| !memory.sentinels.is_empty())
+        {
             let watchers = &mut self.outside.asking.get_or_insert_default().watchers;
+            // It may be promoted before they have introduced themselves again.
+            if watchers.memory.sentinels.is_empty() {
+                watchers.memory = Memory { replicas: BTreeMap::new(), ..memory };
+            }
             watchers.expected_until_ms = self.engine.steady_ms + BACK_MS;
             self.outside.node.watch(true);
         }

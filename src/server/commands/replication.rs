@@ -126,7 +126,11 @@ pub fn psync(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
     o.take_effects(e);
     refuse_pending_output(e)?;
     if a.get(3).is_some_and(|word| is(word, "failover")) {
+        let old_primary = o.node.primary().cloned();
         o.node.take_role_over(now_ms, &a[1]).map_err(refused)?;
+        if let (Some(asking), Some(old_primary)) = (&mut o.asking, old_primary) {
+            asking.watchers.take_over_from(old_primary, e);
+        }
         log!(Notice, "MASTER MODE enabled (failover request from '{}')", e.client_line(e.current, 0));
         o.reflect(e);
     }
@@ -255,11 +259,11 @@ fn promoted(o: &mut Outside, e: &mut Engine, old_primary: (String, u16)) {
     let is_sentinel = e.client().flags.any(ClientFlags::SENTINEL);
     let Some(asking) = &mut o.asking else { return };
     if is_sentinel {
-        asking.watchers.memory.add_replica(old_primary, e.steady_ms);
+        asking.watchers.take_over_from(old_primary, e);
     } else {
         asking.watchers.memory = Memory::default();
+        asking.watchers.changed = true;
     }
-    asking.watchers.changed = true;
 }
 
 /// A sentinel that watches this server introduces itself, with the hello that it also publishes.
