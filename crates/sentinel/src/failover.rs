@@ -112,7 +112,7 @@ impl Sentinel {
         }
         let not_before = primary.attempt_not_before;
         // All may have been away at once, and a replica is back before the others.
-        let has_one_now = primary.found_none && self.select_replica(id).is_some();
+        let has_one_now = primary.found_none && (self.select_replica(id).is_some() || self.can_be_reinstated(id));
         if self.now < not_before && !self.leader_has_died(id) && !has_one_now {
             if primary.delay_logged != primary.attempt_at {
                 let when = utc_text(self.wall.saturating_add_unsigned(not_before - self.now));
@@ -263,7 +263,11 @@ impl Sentinel {
         if self.now < until && self.handed_over_to(id).is_none() && self.awaits_reports(id) {
             return until;
         }
-        let Some(replica) = self.select_replica(id) else {
+        let best = self.select_replica(id);
+        if self.reinstate(id, best) {
+            return NEVER;
+        }
+        let Some(replica) = best else {
             self.abort_failover(id, "-failover-abort-no-good-slave", "no replica is fit to be promoted");
             self.at_mut(id).primary_mut().found_none = true;
             return NEVER;
@@ -305,9 +309,15 @@ impl Sentinel {
         next.min(self.give_up_late(id))
     }
 
+    /// Whether the chosen replica is down, or has restarted during this step.
+    fn promoted_has_failed(&self, id: InstanceId) -> bool {
+        let promoted = self.at(self.promoted(id));
+        promoted.s_down || promoted.replica().reports.restarted_at >= Some(self.failover(id).step_since)
+    }
+
     fn give_up_late(&mut self, id: InstanceId) -> u64 {
         let replica = self.promoted(id);
-        if self.at(replica).s_down {
+        if self.promoted_has_failed(id) {
             self.abort_failover(id, "-failover-abort-slave-timeout", "the chosen replica does not answer any more");
             // Another one can be promoted at once.
             self.at_mut(id).primary_mut().attempt_not_before = self.now;
@@ -389,7 +399,7 @@ impl Sentinel {
         let left = replicas.iter().filter(|r| !self.at(**r).s_down && self.at(**r).replica().reconf != Reconf::Done);
         // When the new primary is down already, there is no time to lose: everybody has its configuration, and whether it is to be
         // replaced is a matter of votes again, of ours too. (Redis waits here for as long as it is down.)
-        let over = self.now > limit || self.at(self.promoted(id)).s_down;
+        let over = self.now > limit || self.promoted_has_failed(id);
         if left.count() > 0 && !over {
             return limit + 1;
         }

@@ -105,6 +105,12 @@ impl Reports {
             greeted: false,
         }
     }
+
+    /// Fresh reports that keep only the role and the position in the replication history.
+    pub fn history_only(&self, now: u64) -> Self {
+        let (replid, second_replid) = (self.replid.clone(), self.second_replid.clone());
+        Self { replid, second_replid, offset: self.offset, ..Self::new(self.role, now) }
+    }
 }
 
 /// A vote of a sentinel.
@@ -121,6 +127,8 @@ pub(crate) struct Primary {
     pub reports: Reports,
     /// Whom it follows by its own word, while it says that it is a replica.
     pub follows: Option<(String, u16)>,
+    /// Whether it says that its link to that one is up.
+    pub link_up: bool,
     /// How long it says that its link to that one is down.
     pub link_down_ms: u64,
     /// The epoch of the fail-over that made this address the primary.
@@ -204,6 +212,8 @@ pub(crate) struct Replica {
     pub reconf: Reconf,
     /// It was the primary until a fail-over, and has not been seen as a replica since.
     pub deposed: Option<Deposed>,
+    /// It said that it is a primary both before and after a restart. If it becomes ours, its data is judged then.
+    pub comeback: Comeback,
     /// It was unreachable during a fail-over, and has not been seen following the new primary.
     pub missed_failover: bool,
     /// When it was last told whom to follow, outside a fail-over.

@@ -64,6 +64,7 @@ mod scripts;
 mod select;
 mod standstill;
 mod state;
+mod stranded;
 
 pub use api::{Action, ClientId, Event, LinkId, LogLevel, Millis, Reply, SaveId, ScriptEnd, ScriptId, Setup};
 pub use config::ConfigError;

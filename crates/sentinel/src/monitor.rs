@@ -9,7 +9,8 @@
 //!
 //! An instance is *subjectively down* (sdown) when it has not answered PING well for `down-after-milliseconds`, when a primary
 //! says that it is a replica for that long and two INFO periods more (at once where the one it follows is a replica of its
-//! that says it is the primary: it has handed over by itself), when it restarted and loads for longer than
+//! that says it is the primary: it has handed over by itself; without the two periods where that one has failed, `stranded.rs`),
+//! when it restarted and loads for longer than
 //! `master-reboot-down-after-period`, or at once when it came back with less than a replica has (`comeback.rs`). A primary is *objectively down*
 //! (odown) when `quorum` sentinels say that it is. A sentinel that stood still itself reads what has come before it judges (`standstill.rs`).
 
@@ -232,7 +233,13 @@ impl Sentinel {
         if let Kind::Primary(primary) = &self.at(id).kind {
             if primary.reports.role == Role::Replica {
                 // Where it has handed over, there is nothing to be waited for: its clients get errors until they hear of the new primary.
-                let wait = if self.handed_over_to(id).is_some() { 0 } else { down_after + self.periods.info * 2 };
+                let wait = if self.handed_over_to(id).is_some() {
+                    0
+                } else if self.is_stranded(id) {
+                    down_after
+                } else {
+                    down_after + self.periods.info * 2
+                };
                 moments[1] = primary.reports.role_since + wait;
             }
             if let Some(rebooted) = primary.rebooted_at {

@@ -1,6 +1,7 @@
 //! Taking over what `INFO` says, and what follows from it.
 
 use crate::api::{LogLevel, Reply};
+use crate::comeback::Comeback;
 use crate::failover::FailoverStep;
 use crate::handover::HandOver;
 use crate::info::{InfoReport, Role};
@@ -81,6 +82,8 @@ impl Sentinel {
                 if primary.reboot_down_after_ms != 0 {
                     primary.rebooted_at = Some(now);
                 }
+            } else if instance.replica().reports.role == Role::Primary {
+                instance.replica_mut().comeback.restarted(replid, gone_at, now);
             }
             self.emit_for(LogLevel::Notice, "+reboot", id, "");
         }
@@ -110,6 +113,7 @@ impl Sentinel {
         let to = report.primary_host.clone().zip(report.primary_port).filter(|_| report.role == Role::Replica);
         let primary = self.at_mut(id).primary_mut();
         (primary.follows, primary.link_down_ms) = (to, report.link_down_ms);
+        primary.link_up = report.link_up == Some(true);
         // Only both of them together can tell that.
         if let Some(replica) = self.followed_replica(id)
             && self.at(replica).reports().is_some_and(|r| r.role != Role::Primary)
@@ -144,6 +148,7 @@ impl Sentinel {
         replica.has_lasting_keys = report.has_lasting_keys;
         // Whatever it was before, now it follows somebody.
         replica.deposed = None;
+        replica.comeback = Comeback::default();
     }
 
     fn note_role(&mut self, id: InstanceId, role: Role) {

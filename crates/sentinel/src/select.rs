@@ -79,7 +79,8 @@ impl Sentinel {
         let (instance, link) = (self.at(taker), self.link(taker));
         let (reports, patience) = (&instance.replica().reports, self.periods.ping * PINGS);
         let is_primary = reports.role == Role::Primary && reports.at.is_some_and(|at| self.now <= at + patience);
-        (is_primary && !instance.s_down && !link.disconnected()).then_some(taker)
+        (is_primary && !instance.s_down && !link.disconnected() && !self.successor_lost_data(id, taker))
+            .then_some(taker)
     }
 
     /// Whether a replica says that it is a primary, with a history that continues the primary's.
@@ -126,6 +127,7 @@ impl Sentinel {
             && self.now <= link.last_available + self.periods.ping * PINGS
             && instance.replica().priority != 0
             && self.has_best_data(id, replica)
+            && !self.successor_lost_data(id, replica)
             && heard
             && (without_primary <= down_for + primary.primary().down_after_ms * DOWN_AFTERS
                 || primary.s_down && (without_primary == NEVER_LINKED || self.nobody_leads(id)))

@@ -418,6 +418,7 @@ impl Sentinel {
         let kind = Kind::Primary(Box::new(Primary {
             reports: Reports::new(Role::Primary, self.now),
             follows: None,
+            link_up: false,
             link_down_ms: 0,
             config_epoch: 0,
             quorum,
@@ -478,6 +479,7 @@ impl Sentinel {
             conf_changed_at: self.now,
             reconf: Reconf::None,
             deposed: None,
+            comeback: Comeback::default(),
             missed_failover: false,
             repaired_at: None,
         }));
@@ -576,7 +578,7 @@ impl Sentinel {
         primary.vote.leader = None;
         (primary.failover, primary.candidacy_at) = (None, None);
         (primary.attempt_at, primary.attempt_not_before, primary.elections_lost) = (None, 0, 0);
-        primary.found_none = false;
+        (primary.found_none, primary.follows) = (false, None);
         self.reset_link(id);
         self.touch(id);
     }
@@ -598,8 +600,19 @@ impl Sentinel {
         if !old.same(&to) {
             replicas.push((old, Some(deposed), false));
         }
+        // What we know of the successor stays: a restart around the switch must not go unnoticed.
+        let successor = self.at(id).primary().replicas.iter().map(|r| self.at(*r)).find(|r| r.addr.same(&to));
+        // Before its promotion it told the old primary's history, in which others may rightly be further.
+        let successor = successor.filter(|s| s.replica().reports.role == Role::Primary);
+        let known = successor
+            .map(|s| (s.run_id.clone(), s.replica().reports.history_only(self.now), s.replica().comeback.clone()));
         self.reset_primary(id, true);
         let instance = self.at_mut(id);
+        if let Some((run_id, reports, comeback)) = known {
+            instance.run_id = run_id;
+            let primary = instance.primary_mut();
+            (primary.reports, primary.comeback) = (reports, comeback);
+        }
         instance.addr = to;
         instance.s_down_since = None;
         instance.primary_mut().o_down_since = None;

@@ -205,6 +205,11 @@ impl Checker {
         self.told.retain(|(s, _), _| *s != sentinel);
     }
 
+    /// A sentinel has switched to another primary: it keeps only what that one has said as a primary.
+    pub fn switched(&mut self, sentinel: usize, primary: Option<usize>) {
+        self.told.retain(|(s, server), told| *s != sentinel || (Some(*server) == primary && told.role == "master"));
+    }
+
     /// A sentinel chose a replica.
     pub fn selected(&mut self, at: Time, choice: &Choice) {
         let told = |server: usize| self.told.get(&(choice.sentinel, server));

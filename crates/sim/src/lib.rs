@@ -17,7 +17,7 @@
 //! and what was synced, and share no code with Sentinel.
 //!
 //! - [`explore`] runs seeds of both worlds and, where one fails, shrinks it and says how to repeat it; [`phases`] are the two of this one.
-//! - [`world::World`] is also the stage of hand-written scenarios; see `tests/scenarios.rs`.
+//! - [`world::World`] is also the stage of hand-written scenarios; see `tests/scenarios/`.
 
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 

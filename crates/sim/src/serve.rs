@@ -263,7 +263,7 @@ impl World {
     }
 
     /// A client writes: `None` while it has to wait, otherwise the number of the write, if it was acknowledged.
-    pub(crate) fn write(&mut self, server: usize) -> Option<Option<u32>> {
+    pub fn write(&mut self, server: usize) -> Option<Option<u32>> {
         self.group.wake(server);
         let (needed, lag_s) = self.plan.min_replicas;
         let Some(node) = self.group.servers[server].node.as_ref().filter(|_| self.server_runs(server)) else {

@@ -651,7 +651,7 @@ impl World {
             "+switch-master" => {
                 // It looks at all of them anew.
                 (self.down[node], self.watches_since[node]) = (false, self.now);
-                self.checker.forget(node);
+                self.checker.switched(node, text.split(' ').nth(3).and_then(crate::replication::server_at));
             }
             "+elected-leader" => {
                 let epoch = self.candidate_in[node];

@@ -45,3 +45,41 @@ fn a_replica_that_missed_a_failover_is_repointed_when_it_is_back() {
     assert!(world.run_until_so(2500, |w| w.group.follows(2) == Some(1)));
     no_violations(&world);
 }
+
+#[test]
+fn replicated_writes_survive_a_successor_that_dies_right_after_failover() {
+    let mut bad = Vec::new();
+    // It comes back as a primary, or follows its predecessor because the sentinels still name that one.
+    for (away_ms, follows) in [(20, None), (20, Some(0)), (600, None), (600, Some(0)), (5000, None)] {
+        // Slow sentinels miss more of what happens.
+        for (lives_ms, late_ms) in
+            [(0, 0), (9, 0), (18, 0), (24, 0), (30, 0), (60, 0), (1000, 0), (30, 300), (200, 300)]
+        {
+            let case =
+                format!("lives {lives_ms} ms, away {away_ms} ms, follows {follows:?}, sentinels {late_ms} ms late");
+            let mut world = written(3);
+            for node in &mut world.nodes {
+                node.hung_until = world.now + late_ms;
+            }
+            world.hand_over(0, 1, 5000);
+            assert!(world.run_until_so(100, |w| w.is_linked(0)));
+            let number = world.write(1).flatten().expect("it is the primary");
+            assert!(world.run_until_so(100, |w| w.writes_of(0).any(|n| n == number)));
+            world.run_for(lives_ms);
+            let replicated: Vec<u32> = world.writes_of(0).collect();
+            world.crash_server(1, true);
+            world.run_for(away_ms);
+            world.group.servers[1].follows = follows;
+            world.start_server(1, Disk::Old);
+            world.run_for(4000u64.saturating_sub(away_ms));
+            if !world.group.servers[world.believed_primary()].takes_writes() {
+                bad.push(format!("{case}: no primary"));
+            }
+            let primary = agreed(&mut world, 40_000);
+            if !world.writes_of(primary).any(|n| Some(&n) == replicated.iter().max()) {
+                bad.push(format!("{case}: writes are lost"));
+            }
+        }
+    }
+    assert!(bad.is_empty(), "{bad:#?}");
+}
