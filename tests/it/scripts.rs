@@ -488,3 +488,12 @@ fn what_was_sent_during_a_script_is_run_though_its_client_has_gone() {
     wait_until(PATIENCE, || server.call(&["EXISTS", "x", "y"]) == Value::Int(2));
     wait_until(PATIENCE, || server.number("connected_clients") == 1);
 }
+
+#[test]
+fn errors_name_register_function_as_the_library_spells_it() {
+    let server = ours(&[]);
+    for table in ["redis", "server"] {
+        let error = server.text(&["FUNCTION", "LOAD", &format!("#!lua name=l\n{table}.register_function()")]);
+        assert!(error.ends_with(&format!("wrong number of arguments to {table}.register_function")), "{error}");
+    }
+}

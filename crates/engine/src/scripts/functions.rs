@@ -170,6 +170,17 @@ fn header(text: &[u8]) -> Result<(Box<[u8]>, &[u8])> {
     Ok((name.into(), &text[end..]))
 }
 
+/// Makes an error name `register_function` as the library does: those written for Valkey call it through `server`.
+fn as_spelled_in(code: &[u8], mut error: Vec<u8>) -> Vec<u8> {
+    const REDIS: &[u8] = b"redis.register_function";
+    const SERVER: &[u8] = b"server.register_function";
+    let find = |text: &[u8], name: &[u8]| text.windows(name.len()).position(|window| window == name);
+    if let (Some(at), Some(_), None) = (find(&error, REDIS), find(code, SERVER), find(code, REDIS)) {
+        error.splice(at..at + REDIS.len(), SERVER.iter().copied());
+    }
+    error
+}
+
 /// Runs a library's code, which registers its functions. `ends` is asked from time to time why it is to end.
 fn compile(vm: Vm, text: &[u8], ends: impl Fn() -> Option<&'static str>) -> (Vm, Result<Library>) {
     let (name, code) = match header(text) {
@@ -185,7 +196,7 @@ fn compile(vm: Vm, text: &[u8], ends: impl Fn() -> Option<&'static str>) -> (Vm,
     let registered = match registered {
         Ok(registered) if registered.is_empty() => return (vm, Err(Error::fixed("ERR No functions registered"))),
         Ok(registered) => registered,
-        Err(error) => return (vm, Err(Error::new([b"ERR ", &error.0[..]].concat()))),
+        Err(error) => return (vm, Err(Error::new([b"ERR ", &as_spelled_in(code, error.0)[..]].concat()))),
     };
     let functions = registered.into_iter().map(|function| {
         let declared = Declared::from_names(function.flags.iter().map(|flag| &flag[..]));
