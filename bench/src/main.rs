@@ -74,7 +74,13 @@ enum Run {
     /// CPU per request over encrypted connections
     Tls(Common),
     /// What it costs a sentinel to watch 100 primaries
-    Watching(Common),
+    Watching {
+        #[command(flatten)]
+        common: Common,
+        /// `down-after-milliseconds`, which sets how often they are pinged
+        #[arg(long, default_value_t = DOWN_AFTER_MS)]
+        down_after: u32,
+    },
     /// Whether the cost of an element stays the same from a thousand elements to a million, for each command
     Growth {
         #[command(flatten)]
@@ -89,6 +95,8 @@ enum Run {
 
 /// Requests per second that every server can bear.
 const RATE: u32 = 20_000;
+/// Sentinel's default for `down-after-milliseconds`.
+const DOWN_AFTER_MS: u32 = 30_000;
 
 #[derive(Debug, Args)]
 struct Common {
@@ -137,7 +145,7 @@ fn measure(run: Run) -> Result<()> {
         Run::Failover(common) => runs::failover::run(&plan(common)?),
         Run::Growth { common, only } => runs::growth::run(&plan(common)?, &only),
         Run::Tls(common) => runs::tls::run(&plan(common)?),
-        Run::Watching(common) => runs::failover::watching(&plan(common)?),
+        Run::Watching { common, down_after } => runs::failover::watching(&plan(common)?, down_after),
         Run::All(common) => {
             let plan = plan(common)?;
             let all: [(&str, Measurement); 12] = [
@@ -151,7 +159,7 @@ fn measure(run: Run) -> Result<()> {
                 ("durability", |plan| runs::durability::run(plan, &[])),
                 ("connections", runs::connections::run),
                 ("failover", runs::failover::run),
-                ("watching", runs::failover::watching),
+                ("watching", |plan| runs::failover::watching(plan, DOWN_AFTER_MS)),
                 ("tls", runs::tls::run),
             ];
             // One measurement that fails does not take the others with it.

@@ -168,11 +168,19 @@ fn syncs_of(group: &Group) -> Result<Vec<(u16, u64, u64)>> {
 }
 
 /// What it costs a sentinel of each product to watch many primaries (all Rekindle's): CPU and commands.
-pub fn watching(plan: &Plan) -> Result<()> {
+pub fn watching(plan: &Plan, down_after_ms: u32) -> Result<()> {
     note(&format!("watching: starting {PRIMARIES} primaries"));
     let primaries = (0..PRIMARIES).map(|_| plan.products[0].start(&[])).collect::<Result<Vec<Server>>>()?;
-    let lines: String =
-        primaries.iter().enumerate().map(|(i, p)| format!("sentinel monitor p{i} 127.0.0.1 {} 2\n", p.port)).collect();
+    let lines: String = primaries
+        .iter()
+        .enumerate()
+        .map(|(i, p)| {
+            format!(
+                "sentinel monitor p{i} 127.0.0.1 {} 2\nsentinel down-after-milliseconds p{i} {down_after_ms}\n",
+                p.port
+            )
+        })
+        .collect();
     let mut cpu = vec![Vec::new(); plan.products.len()];
     let mut commands = cpu.clone();
     let mut memory = cpu.clone();

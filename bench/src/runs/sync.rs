@@ -240,10 +240,19 @@ pub fn snapshot(plan: &Plan) -> Result<()> {
     Ok(())
 }
 
+/// The longest turn of a server's event loop since the last call, preemptions included; `None` before Redis 7.2.
+fn take_longest_turn_ms(server: &Server) -> Result<Option<f64>> {
+    let mut control = server.control()?;
+    let us = control.info("debug", "eventloop_duration_max").ok().and_then(|us| us.parse::<f64>().ok());
+    control.ask("CONFIG RESETSTAT")?;
+    Ok(us.map(|us| us / 1000.0))
+}
+
 /// Measures full syncs while clients write, and prints.
 pub fn full(plan: &Plan, how: Syncs) -> Result<()> {
     let (filling, count, work) = how.data.work(plan);
     let mut found = vec![vec![Phase::default(); 2]; plan.products.len()];
+    let mut turns = vec![[Vec::new(), Vec::new()]; plan.products.len()];
     for round in 0..plan.rounds {
         note(&format!("fullsync, round {} of {}", round + 1, plan.rounds));
         for i in plan.order(round) {
@@ -262,12 +271,15 @@ pub fn full(plan: &Plan, how: Syncs) -> Result<()> {
             };
             let watch = Watch::start(&server)?;
             let ((before, during), rate) = under_load(load, || {
+                take_longest_turn_ms(&server)?;
                 std::thread::sleep(Duration::from_secs(2));
                 let before = watch.cut()?;
+                turns[i][0].extend(take_longest_turn_ms(&server)?);
                 for replica in &replicas {
                     replica.control()?.ask(&format!("REPLICAOF 127.0.0.1 {}", server.port))?;
                 }
                 replicas.iter().try_for_each(|replica| in_sync(&server, replica))?;
+                turns[i][1].extend(take_longest_turn_ms(&server)?);
                 Ok((before, watch.cut()?))
             })?;
             found[i][0].add(&before, &before, rate);
@@ -281,6 +293,12 @@ pub fn full(plan: &Plan, how: Syncs) -> Result<()> {
         for (product, of) in plan.products.iter().zip(&found) {
             table.row(of[phase].row(name, product));
         }
+    }
+    table.print(plan.csv);
+    let mut table =
+        Table::new("Longest turn of the primary's event loop, ms", &["product", "writes only", "full sync"]);
+    for (product, [before, during]) in plan.products.iter().zip(&turns).filter(|(_, turns)| !turns[0].is_empty()) {
+        table.row(vec![product.name.clone(), format!("{:.2}", median(before)), format!("{:.2}", median(during))]);
     }
     table.print(plan.csv);
     Ok(())
