@@ -73,7 +73,7 @@ impl<S: Source> Input<S> {
 
     /// The checksum of all bytes consumed, or nothing if it is not wanted.
     pub(crate) fn checksum(&mut self) -> Option<u64> {
-        self.settle();
+        self.update_checksum();
         self.digest.as_ref().map(Digest::finalize)
     }
 
@@ -83,7 +83,7 @@ impl<S: Source> Input<S> {
         (self.source, self.buffer)
     }
 
-    fn settle(&mut self) {
+    fn update_checksum(&mut self) {
         if let Some(digest) = &mut self.digest {
             digest.update(&self.buffer[self.summed..self.start]);
         }
@@ -113,7 +113,7 @@ impl<S: Source> Input<S> {
 
     #[cold]
     fn fill_slowly(&mut self, len: usize, expected: &'static str) -> Result<(), RdbError> {
-        self.settle();
+        self.update_checksum();
         self.buffer.copy_within(self.start..self.end, 0);
         self.base += self.start as u64;
         self.end -= self.start;
@@ -146,7 +146,7 @@ impl<S: Source> Input<S> {
         out.extend_from_slice(&self.buffer[self.start..self.start + buffered]);
         self.start += buffered;
         if left >= BUFFER_LEN {
-            self.settle();
+            self.update_checksum();
             while left >= BUFFER_LEN {
                 let room = left.min(out.len().max(STEP_LEN));
                 let filled = out.len();

@@ -216,7 +216,7 @@ impl Sentinel {
             let quorum = sentinel.at(id).primary().quorum;
             sentinel.emit_for(LogLevel::Warning, "+monitor", id, &format!("quorum {quorum}"));
         }
-        sentinel.settle();
+        sentinel.run_due();
         Ok(sentinel)
     }
 
@@ -236,7 +236,7 @@ impl Sentinel {
             Event::Resolved { name, address } => self.handle_resolved(&name, address),
             Event::Executable { path, executable } => self.handle_executable(&path, executable),
         }
-        self.settle();
+        self.run_due();
     }
 
     /// The next thing to be done, if any.
@@ -322,7 +322,7 @@ impl Sentinel {
     }
 
     /// Does everything that is due, for what was touched and for whose time has come.
-    fn settle(&mut self) {
+    fn run_due(&mut self) {
         if self.now >= self.tilt_end() {
             self.leave_tilt();
         }

@@ -405,11 +405,11 @@ impl Uring {
         if connecting {
             self.cancel(key | CONNECT);
         }
-        self.settle(key);
+        self.drop_if_done(key);
     }
 
     /// Drops a closed connection when its last operation has completed.
-    fn settle(&mut self, key: u64) {
+    fn drop_if_done(&mut self, key: u64) {
         if self.conns.get(key).is_some_and(|conn| conn.closing && conn.is_idle()) {
             self.conns.remove(key);
             if self.resting.is_some() {
@@ -559,7 +559,7 @@ impl Uring {
         if conn.receiving && !conn.armed && !conn.closing && !conn.ended {
             self.note(key);
         }
-        self.settle(key);
+        self.drop_if_done(key);
     }
 
     /// A receive brought no bytes.
@@ -632,7 +632,7 @@ impl Uring {
         let mut buf = conn.sending.take().expect("it is there").buf;
         self.outstanding -= 1;
         if conn.closing {
-            self.settle(key);
+            self.drop_if_done(key);
         } else if conn.broken {
             // The error has been reported; the buffer went with it.
         } else if unfinished {
@@ -652,7 +652,7 @@ impl Uring {
         conn.connecting = false;
         self.outstanding -= 1;
         if conn.closing {
-            self.settle(key);
+            self.drop_if_done(key);
             return;
         }
         let result = sock::take_error(&conn.fd);
