@@ -29,8 +29,7 @@ impl Stretch {
     pub(crate) fn read(&self, file: &Handle) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; (self.bytes.end - self.bytes.start) as usize];
         file.read_exact_at(&mut bytes, self.bytes.start)?;
-        let changed =
-            || format!("{} has changed between bytes {} and {}", self.path.display(), self.bytes.start, self.bytes.end);
+        let changed = || format!("the file has changed between bytes {} and {}", self.bytes.start, self.bytes.end);
         self.extract(&bytes).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, changed()))
     }
 
@@ -108,14 +107,21 @@ impl Archive {
     /// Appends up to `len` bytes of the stream from `offset` on to `out` and returns how many.
     ///
     /// # Errors
-    /// If the files no longer hold the offset, or cannot be read.
+    /// If the files no longer hold the offset, or cannot be read. The index then starts after the damage, so a retry gets a full sync.
     pub fn read(&mut self, disk: &dyn Disk, offset: u64, len: usize, out: &mut Vec<u8>) -> io::Result<usize> {
         if !(self.cache.0..self.cache.0 + self.cache.1.len() as u64).contains(&offset) {
             let index = self.stretches.partition_point(|stretch| stretch.offsets.end <= offset);
             let stretch = self.stretches.get(index).filter(|stretch| stretch.offsets.contains(&offset));
             let stretch =
                 stretch.ok_or_else(|| io::Error::other(format!("the files no longer hold offset {offset}")))?;
-            self.cache = (stretch.offsets.start, stretch.read(&disk.open(&stretch.path, Mode::Read)?)?);
+            match disk.open(&stretch.path, Mode::Read).and_then(|file| stretch.read(&file)) {
+                Ok(stream) => self.cache = (stretch.offsets.start, stream),
+                Err(error) => {
+                    let error = io::Error::new(error.kind(), format!("{}: {error}", stretch.path.display()));
+                    self.stretches.drain(..=index);
+                    return Err(error);
+                }
+            }
         }
         let rest = &self.cache.1[(offset - self.cache.0) as usize..];
         let count = rest.len().min(len);

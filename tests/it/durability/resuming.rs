@@ -60,15 +60,20 @@ fn a_replica_that_was_away_for_long_resumes_out_of_files() {
     let mut primary =
         appending(&[&limits[..], &["--repl-backlog-disk", "yes", "--aof-timestamp-enabled", "yes"]].concat());
     let mut replica = replica_of(&primary, &[]);
-    for (size, expected) in [("1gb", (0, 1)), ("100kb", (1, 0))] {
+    for (size, is_damaged, expected) in [("1gb", false, (0, 1)), ("100kb", false, (1, 0)), ("1gb", true, (1, 1))] {
         primary.ok(&["CONFIG", "SET", "repl-backlog-disk-size", size]);
+        wait_for_rewrite(&replica);
         replica.kill();
+        let needed = last_file(&primary);
         for round in 0..3 {
             fill(&primary, 100, round);
             (0..8).for_each(|_| _ = primary.int(&["APPEND", "long", &"#POS:1\r\n".repeat(10_000)]));
             rewrite(&primary);
         }
         crash(&mut primary);
+        if is_damaged {
+            std::fs::remove_file(needed).unwrap();
+        }
         replica.restart();
         replica.wait_for_offset_of(&primary);
         assert_eq!(syncs(&primary), expected);
