@@ -112,8 +112,8 @@ impl Job {
 #[derive(Debug)]
 pub(crate) enum Work {
     Sync,
-    /// Check that the files are still in the directory.
-    Verify,
+    /// Check that the files are still in the directory, and that the incremental one still has this many bytes.
+    Verify(u64),
     /// Create the files of a rewrite.
     Prepare {
         increment: Increment,

@@ -148,7 +148,7 @@ impl Directory {
         let result = match job.0 {
             Work::Sync if breaks(Mutant::AofNoSync) => Ok(Done::Synced),
             Work::Sync => self.sync(&self.increment).map(|()| Done::Synced),
-            Work::Verify => self.verify().map(|()| Done::Nothing),
+            Work::Verify(len) => self.verify().and_then(|()| self.verify_lengths(len)).map(|()| Done::Nothing),
             Work::Prepare { increment, rdb, position } => {
                 self.prepare(increment, rdb, position).map(|(base, tail)| Done::Prepared { base, tail })
             }
@@ -295,6 +295,19 @@ impl Directory {
             }
         }
         self.increment.iter().try_for_each(|open| self.check_name(&open.file, &self.path(&open.entry)))
+    }
+
+    /// Notices that somebody emptied a file, as log rotation does. Appends since then have left a hole at its start.
+    fn verify_lengths(&self, len: u64) -> Result<(), AofError> {
+        if self.disk.stat(&self.location.manifest()).is_ok_and(|stat| stat.len == 0) {
+            return Err(AofError::Gone(self.location.manifest()));
+        }
+        let Some(OpenFile { entry, file }) = self.increment.as_ref().filter(|_| len > 0) else { return Ok(()) };
+        let is_lost = |at| {
+            let mut byte = [0];
+            file.read_at(&mut byte, at).is_ok() && byte == [0]
+        };
+        if is_lost(0) || is_lost(len - 1) { Err(AofError::Gone(self.path(entry))) } else { Ok(()) }
     }
 
     fn check_lock(&self) -> Result<(), AofError> {

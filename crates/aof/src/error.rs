@@ -134,7 +134,7 @@ impl fmt::Display for AofError {
                 "another process uses this append only file ({} is locked): stop it, or give each server its own dir, appenddirname or appendfilename",
                 path.display()
             ),
-            Self::Gone(path) => write!(f, "{} was removed or replaced", path.display()),
+            Self::Gone(path) => write!(f, "{} was removed, replaced or truncated", path.display()),
             Self::Unlisted(path) => write!(
                 f,
                 "{} holds data, but the manifest is missing: restore the manifest, or move the directory away to start without it",

@@ -233,9 +233,9 @@ impl Aof {
         }
     }
 
-    /// Asks for everything to be written and synced now, whatever the policy.
+    /// Asks for everything to be verified, written and synced now, whatever the policy.
     pub fn flush(&mut self) {
-        (self.is_flushing, self.next_retry_ms) = (true, 0);
+        (self.is_flushing, self.next_retry_ms, self.next_verify_ms) = (true, 0, 0);
     }
 
     /// Whether a job is running.
@@ -301,7 +301,7 @@ impl Aof {
         }
         if context.now_ms >= self.next_verify_ms {
             self.next_verify_ms = context.now_ms + PERIOD_MS;
-            return Some(Work::Verify);
+            return Some(Work::Verify(self.tail.as_ref().map_or(0, Tail::len)));
         }
         let is_due = match self.policy(context) {
             Fsync::Always => true,

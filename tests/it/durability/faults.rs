@@ -163,3 +163,16 @@ fn a_second_server_in_a_directory_is_refused_with_an_aof_and_warned_without() {
     first.ok(&["CONFIG", "SET", "appendonly", "no"]);
     second.restart();
 }
+
+#[test]
+fn a_shutdown_notices_files_that_were_just_emptied() {
+    for victim in [manifest, last_file] {
+        let mut server = appending(&["--rdb-key-save-delay", "1000000"]);
+        server.ok(&["SET", "k", "v"]);
+        fs::write(victim(&server), "").unwrap();
+        assert_eq!(server.text(&["SHUTDOWN"]), "ERR Errors trying to SHUTDOWN. Check logs.");
+        wait_until(PATIENCE, || server.log().contains("AOF write error looks solved"));
+        crash(&mut server);
+        assert_eq!(server.text(&["GET", "k"]), "v");
+    }
+}
