@@ -77,7 +77,7 @@ impl aof::Replay for Rebuild<'_> {
         let position = loaded.replication.as_ref();
         let position =
             position.and_then(|at| Some(Position { id: ReplicationId::parse(at.id.as_bytes())?, offset: at.offset }));
-        self.base_s = loaded.aux.iter().find(|(name, _)| name == "ctime").and_then(|(_, time)| time.parse().ok());
+        self.base_s = loaded.created_s();
         self.replayer.start_from(loaded);
         Ok(Preamble { len, position })
     }

@@ -205,6 +205,7 @@ impl Server {
         }
         let aof = &self.outside.appending.aof;
         let (is_synced, has_failed) = (aof.synced_offset(), aof.failure().is_some());
+        self.engine.aof_is_complete = aof.is_healthy();
         if has_failed && !had_failed {
             self.engine.stats.latency_fault("aof-error", context.unix_s);
             // A script that has begun to write runs to its end, but its reply must not pass for a promise.

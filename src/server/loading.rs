@@ -23,7 +23,7 @@ use persist::RdbError;
 use persist::disk::{Cursor, Disk, Mode, found};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 use std::{fmt, io};
 
 /// The first clients wait this long for a small append-only file instead of getting `LOADING`, as they do with Redis.
@@ -125,6 +125,12 @@ fn load_rdb(path: &Path, options: &LoadOptions, progress: &Progress) -> Result<L
     })
 }
 
+/// A save that ended after the last append may still have taken its snapshot before.
+fn predates(saved: &Loaded, last_append: SystemTime) -> bool {
+    let appended_s = last_append.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
+    saved.was_appended() || saved.created_s().is_some_and(|created_s| created_s < appended_s)
+}
+
 fn load_aof(
     directory: &SharedDirectory,
     config: &Config,
@@ -135,7 +141,10 @@ fn load_aof(
     let (began, mut directory, add) = (Instant::now(), directory.lock(), |bytes| progress.add(bytes));
     let mut rebuild = Rebuild::new(config, options.now_ms, &add);
     rebuild.options.threads = options.threads;
-    let is_replayed = directory.find(rdb).map_err(LoadError::Aof)?;
+    let is_current = directory.find(rdb).map_err(LoadError::Aof)?;
+    let mut saved = (!is_current && !is_missing(rdb)).then(|| load_rdb(rdb, options, progress)).transpose()?;
+    let is_replayed =
+        is_current || saved.take_if(|saved| directory.last_write().is_some_and(|at| predates(saved, at))).is_some();
     let mut position = None;
     let opened = if is_replayed {
         let sizes = directory.manifest().files().filter_map(|entry| RealDisk.stat(&directory.path(entry)).ok());
@@ -148,9 +157,8 @@ fn load_aof(
         };
         aof::recover(&mut directory, options, &mut rebuild)
     } else {
-        if !is_missing(rdb) {
+        if let Some(mut loaded) = saved {
             log!(Notice, "There is no current append only file: it starts with the data of {}", rdb.display());
-            let mut loaded = load_rdb(rdb, options, progress)?;
             position = loaded.replication.take();
             rebuild.replayer.start_from(loaded);
         }

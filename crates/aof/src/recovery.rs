@@ -71,9 +71,13 @@ impl Directory {
         if self.manifest().is_empty() {
             return self.refuse_unlisted().map(|()| false);
         }
-        let modified = |path: &Path| self.disk().stat(path).ok().map(|stat| stat.modified);
-        let newest = self.manifest().files().filter_map(|entry| modified(&self.path(entry))).max();
-        Ok(!(self.manifest().is_outdated && modified(rdb).is_some_and(|saved| Some(saved) >= newest)))
+        let is_saved_later = self.disk().stat(rdb).is_ok_and(|saved| Some(saved.modified) >= self.last_write());
+        Ok(!(self.manifest().is_outdated && is_saved_later))
+    }
+
+    /// When a listed file last changed, if there is one.
+    pub fn last_write(&self) -> Option<std::time::SystemTime> {
+        self.manifest().files().filter_map(|entry| Some(self.disk().stat(&self.path(entry)).ok()?.modified)).max()
     }
 
     /// The manifest is written before the file moves, so the next start can finish an interrupted upgrade.

@@ -123,6 +123,8 @@ pub struct Engine {
     pub evict_next_db: usize,
     /// Memory in use that `maxmemory` does not count: what slow replicas have not read yet.
     pub uncounted_bytes: usize,
+    /// The append-only file holds all data, as of the end of the last round.
+    pub aof_is_complete: bool,
     /// What another thread is about to free, in bytes.
     pub freeing_bytes: usize,
     /// The command that runs.
@@ -173,6 +175,7 @@ impl Engine {
             evict_pool: crate::eviction::Pool::default(),
             evict_next_db: 0,
             uncounted_bytes: 0,
+            aof_is_complete: false,
             freeing_bytes: 0,
             running: None,
             attack_told_ms: None,

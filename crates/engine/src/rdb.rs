@@ -30,6 +30,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
+/// The aux field of a snapshot that the append-only file covered when it was taken. Redis and Valkey skip it.
+const AUX_APPENDED: &str = "aof-complete";
+
 /// Where in a replication stream data stands.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Position {
@@ -46,6 +49,8 @@ pub struct Position {
 pub struct SaveOptions {
     /// The file is the base of an append-only file.
     pub is_aof_base: bool,
+    /// The append-only file holds this data too, and will hold what follows.
+    is_appended: bool,
     /// `rdb-save-incremental-fsync`.
     pub syncs_incrementally: bool,
     /// `rdbcompression`.
@@ -124,6 +129,7 @@ impl SaveOptions {
         Self {
             functions: engine.scripts.functions.texts(),
             is_aof_base: false,
+            is_appended: engine.aof_is_complete && config.appendonly,
             syncs_incrementally: config.rdb_save_incremental_fsync,
             compress: config.rdbcompression,
             checksum: config.rdbchecksum,
@@ -179,6 +185,9 @@ fn write_all(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> 
     let mut writer = Writer::new(sink, writer_options)?;
     writer.aux(b"redis-ver", crate::REDIS_VERSION.as_bytes())?;
     writer.aux(b"redis-bits", b"64")?;
+    if options.is_appended && !options.is_aof_base {
+        writer.aux(AUX_APPENDED.as_bytes(), b"1")?;
+    }
     writer.aux(b"ctime", (options.now_ms / 1000).to_string().as_bytes())?;
     writer.aux(b"used-mem", options.used_memory.to_string().as_bytes())?;
     if let Some(Position { id, offset, db }) = &options.replication {
@@ -341,6 +350,18 @@ pub struct Loaded {
     pub functions: LoadedLibraries,
     /// How long it took, milliseconds.
     pub took_ms: u64,
+}
+
+impl Loaded {
+    /// When the snapshot was taken, Unix seconds, if the header says so.
+    pub fn created_s(&self) -> Option<i64> {
+        self.aux.iter().find(|(name, _)| name == "ctime")?.1.parse().ok()
+    }
+
+    /// Whether the server's append-only file held the same data when the snapshot was taken.
+    pub fn was_appended(&self) -> bool {
+        self.aux.iter().any(|(name, _)| name == AUX_APPENDED)
+    }
 }
 
 /// Loads a data set: it, the source, and the bytes read beyond its end. The error says where and what.

@@ -113,6 +113,24 @@ fn a_crash_while_the_aof_is_switched_on_loses_nothing_of_the_rdb_file() {
 }
 
 #[test]
+fn a_crash_while_the_aof_is_switched_on_does_not_go_back_to_an_older_rdb_file() {
+    let mut server = appending(&[]);
+    server.ok(&["SET", "k", "saved"]);
+    server.ok(&["SAVE"]);
+    server.ok(&["SET", "k", "appended"]);
+    server.ok(&["CONFIG", "SET", "appendonly", "no"]);
+    let lock = fs::File::open(aof_dir(&server).join("appendonly.aof.lock")).unwrap();
+    wait_until(PATIENCE, || lock.try_lock().is_ok());
+    drop(lock);
+    server.ok(&["CONFIG", "SET", "rdb-key-save-delay", "100000000", "appendonly", "yes"]);
+    wait_until(PATIENCE, || fs::read_to_string(manifest(&server)).unwrap().contains("outdated"));
+    // As if the save had ended only now.
+    fs::File::open(server.folder.file("dump.rdb")).unwrap().set_modified(std::time::SystemTime::now()).unwrap();
+    crash(&mut server);
+    assert_eq!(server.text(&["GET", "k"]), "appended");
+}
+
+#[test]
 fn a_single_file_of_an_older_redis_is_upgraded() {
     let mut server = Server::prepare(Product::Ours, &ON);
     let script = crate::support::client::encoded(&[b"EVAL", b"redis.call('set', 'k', 'v')", b"0"]);
