@@ -249,6 +249,12 @@ impl Server {
             Ok(data) => return self.start_data(Some(data)),
             Err(LoadError::Aof(error)) => {
                 log!(Warning, "Fatal error loading the append only file. Exiting. {error}");
+                if matches!(error, AofError::Damaged { damage: Damage::Refused(_), .. }) {
+                    log!(
+                        Warning,
+                        "The file may be intact. To keep all data, use the options of the server that wrote it, or run BGREWRITEAOF on that server"
+                    );
+                }
                 if matches!(error, AofError::Damaged { .. }) {
                     let manifest = Path::new(self.engine.config.dir.get())
                         .join(appending::location(&self.engine.config).manifest());

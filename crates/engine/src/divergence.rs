@@ -21,8 +21,10 @@ impl Engine {
         };
         self.stats.unexpected_errors += 1;
         let text = String::from_utf8_lossy(error.text());
-        if class == Some(Class::Primary) && [error::DB_OUT_OF_RANGE, error::BAD_DATA, error::BAD_DUMP].contains(error) {
-            // The primary has the database, or the type, and what follows relies on it.
+        if class == Some(Class::Primary)
+            && [error::DB_OUT_OF_RANGE, error::BAD_DATA, error::BAD_DUMP, error::SYNTAX].contains(error)
+        {
+            // The primary has the database, the type or the option, and what follows relies on it.
             let what = format!("the command '{command}', which this server cannot carry out: {text}");
             return self.break_stream(what);
         }

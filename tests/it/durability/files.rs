@@ -150,6 +150,7 @@ fn a_torn_end_is_cut_and_kept_and_other_damage_stops_the_start() {
     for (rest, said) in [
         ("!!!*1\r\n$4\r\nPING\r\n", "incr.aof at byte 50: expected '*' or '#', got \"!!!"),
         ("*1\r\n$3\r\nBLA\r\n", "Unknown command 'BLA' reading the append only file"),
+        ("*4\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nw\r\n$3\r\nNEW\r\n", "syntax error"),
         ("*1\r\n$3\r\nSET\r\n", "wrong number of arguments"),
         ("*1\r\n$8\r\nSHUTDOWN\r\n", "unexpected command 'shutdown'"),
         ("*2\r\n$6\r\nSELECT\r\n$2\r\n99\r\n*2\r\n$3\r\nDEL\r\n$1\r\nk\r\n", "raise the option `databases`"),
