@@ -47,7 +47,8 @@ pub struct Rebuild<'a> {
     pub base_s: Option<i64>,
     /// Commands have run, and no timestamp shows that they are from before `until_s`.
     pub has_undated: bool,
-    has_timestamp: bool,
+    /// The last timestamp up to `until_s`, Unix seconds.
+    pub last_s: Option<i64>,
     /// How to load the RDB base.
     pub options: LoadOptions,
     progress: &'a dyn Fn(u64),
@@ -64,7 +65,7 @@ impl<'a> Rebuild<'a> {
             until_s: None,
             base_s: None,
             has_undated: false,
-            has_timestamp: false,
+            last_s: None,
             options,
             progress,
         }
@@ -83,7 +84,7 @@ impl aof::Replay for Rebuild<'_> {
     }
 
     fn commands(&mut self, db: usize, commands: &[Args]) -> Result<(), (usize, Refusal)> {
-        self.has_undated = !self.has_timestamp;
+        self.has_undated = self.last_s.is_none();
         self.options.delay_commands(commands.len());
         self.replayer.run(db, commands).map_err(|(index, error)| match error {
             ReplayError::UnknownCommand => {
@@ -96,7 +97,7 @@ impl aof::Replay for Rebuild<'_> {
     fn timestamp(&mut self, unix_s: i64) -> bool {
         let is_wanted = self.until_s.is_none_or(|until_s| unix_s <= until_s);
         if is_wanted {
-            (self.has_timestamp, self.has_undated) = (true, false);
+            (self.last_s, self.has_undated) = (Some(unix_s), false);
         }
         is_wanted
     }

@@ -63,6 +63,10 @@ fn load(options: &Options) -> Result<Replayer, ToolError> {
     } else {
         source.to_owned()
     };
+    println!("Reading {}", path.display());
+    if location_of(&path).is_some() && source.join("dump.rdb").exists() {
+        println!("There is a dump.rdb too. If the server last ran with `appendonly no`, restore that file instead.");
+    }
     let Some(location) = location_of(&path) else { return replay(&[(path.clone(), open(&path)?)], options) };
     for generation in Manifest::read(&RealDisk, &path)?.generations() {
         match replay(&aof::open_listed(&RealDisk, &location.dir, &generation)?, options) {
@@ -78,6 +82,7 @@ fn replay(files: &[(PathBuf, Handle)], options: &Options) -> Result<Replayer, To
     let progress = |bytes| bar.inc(bytes);
     let mut rebuild = Rebuild::new(&options.server.config(), super::now_ms(), &progress);
     rebuild.until_s = options.to;
+    let mut has_later = false;
     for (index, (path, file)) in files.iter().enumerate() {
         let scan = aof::read_file(file, path, &mut rebuild, &mut Archive::default())?;
         if options.to.is_some_and(|to| rebuild.base_s > Some(to))
@@ -87,7 +92,10 @@ fn replay(files: &[(PathBuf, Handle)], options: &Options) -> Result<Replayer, To
         }
         match scan.end {
             End::Whole => {}
-            End::Stopped => break,
+            End::Stopped => {
+                has_later = true;
+                break;
+            }
             End::Torn if index + 1 == files.len() => {
                 bar.suspend(|| eprintln!("Skipped the incomplete end of {} after byte {}", path.display(), scan.intact))
             }
@@ -105,5 +113,14 @@ fn replay(files: &[(PathBuf, Handle)], options: &Options) -> Result<Replayer, To
     if options.to.is_some() && rebuild.has_undated {
         return Err(ToolError::NoTimestamps);
     }
+    bar.finish_and_clear();
+    if options.to.is_some() && !has_later {
+        let last = rebuild.last_s.or(rebuild.base_s).and_then(|unix_s| jiff::Timestamp::from_second(unix_s).ok());
+        let last = last.map_or_else(|| "an unknown time".into(), |time| time.to_string());
+        eprintln!(
+            "Warning: the timestamps end at {last}. If `appendonly` or `aof-timestamp-enabled` was off after that, the data is not from the requested time."
+        );
+    }
+    rebuild.replayer.warnings.iter().for_each(|text| eprintln!("Warning: a command failed: {text}"));
     Ok(rebuild.replayer)
 }

@@ -48,6 +48,7 @@ fn restore_goes_back_to_a_second_and_leaves_the_files_alone() {
         assert_eq!(appending(&["--dir", &into]).text(&["GET", "n"]), (index + 1).to_string());
     }
     says(&server, &["restore", "--to", "1000", "."], false, "nothing before that time");
+    says(&server, &["restore", "--to", "9000000000", "."], true, "Warning: the timestamps end at");
     says(&server, &["restore", ".", "--into", "at-0"], false, "exists");
     let truncate = ["check-aof", "--truncate-to-timestamp", &seconds[1].to_string(), "appendonlydir"];
     says(&server, &truncate, false, "is locked");
