@@ -453,7 +453,9 @@ impl Node {
     /// Drops what neither the backlog nor a replica needs of the log. Called after each batch, so that a flood of writes leaves no more
     /// behind than that. Says how many bytes the backlog is to have; nothing where the log is shorter.
     pub fn trim(&mut self) -> Option<u64> {
-        let window = self.settings.backlog_bytes.max(BACKLOG_BYTES_MIN);
+        // Nobody can resume from a history that only the append-only file has read, and a backlog counts against `maxmemory`.
+        let is_private = self.aof.is_some() && !self.is_shared;
+        let window = if is_private { 0 } else { self.settings.backlog_bytes }.max(BACKLOG_BYTES_MIN);
         if self.log().len() <= window {
             return None;
         }

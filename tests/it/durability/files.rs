@@ -226,3 +226,12 @@ fn several_threads_load_the_data_that_was_saved() {
     assert_eq!(server.text(&["DEBUG", "DIGEST"]), digest);
     assert_eq!(server.number("rdb_last_load_keys_loaded"), 20070);
 }
+
+#[test]
+fn a_server_that_never_had_a_replica_evicts_no_keys_for_a_backlog() {
+    let server =
+        appending(&["--maxmemory", "20mb", "--repl-backlog-size", "32mb", "--maxmemory-policy", "allkeys-lru"]);
+    let value = "x".repeat(100_000);
+    (0..300).for_each(|n| server.ok(&["SET", &(n % 10).to_string(), &value]));
+    assert_eq!(server.number("evicted_keys"), 0);
+}
