@@ -44,6 +44,14 @@ enum Run {
         #[arg(long, default_value_t = RATE)]
         rate: u32,
     },
+    /// CPU and memory of streams, and the fan-out of XREAD and PUBLISH
+    Messaging {
+        #[command(flatten)]
+        common: Common,
+        /// Only the cases whose names contain one of these, for example XADD,bytes
+        #[arg(long, value_delimiter = ',')]
+        only: Vec<String>,
+    },
     /// What one and two replicas cost the primary per write
     Replicas(Common),
     /// Resident memory per key or element, in twelve shapes
@@ -135,6 +143,7 @@ fn measure(run: Run) -> Result<()> {
     match run {
         Run::Throughput { common, only } => runs::throughput::run(&plan(common)?, &only),
         Run::Latency { common, rate } => runs::latency::run(&plan(common)?, rate),
+        Run::Messaging { common, only } => runs::messaging::run(&plan(common)?, &only),
         Run::Replicas(common) => runs::replicas::run(&plan(common)?),
         Run::Memory(common) => runs::memory::run(&plan(common)?),
         Run::Snapshot(common) => runs::sync::snapshot(&plan(common)?),
@@ -151,6 +160,7 @@ fn measure(run: Run) -> Result<()> {
             let all: [(&str, Measurement); 12] = [
                 ("throughput", |plan| runs::throughput::run(plan, &[])),
                 ("latency", |plan| runs::latency::run(plan, RATE)),
+                ("messaging", |plan| runs::messaging::run(plan, &[])),
                 ("replicas", runs::replicas::run),
                 ("memory", runs::memory::run),
                 ("snapshot", runs::sync::snapshot),

@@ -141,11 +141,16 @@ impl Control {
 
     /// The same with the arguments given one by one.
     pub fn ask_args(&mut self, args: &[&str]) -> Result<String> {
+        self.send(args, 1)?;
+        self.answer().with_context(|| args.join(" "))
+    }
+
+    /// Sends a command so many times in one write, without waiting for answers.
+    pub fn send(&mut self, args: &[&str], times: usize) -> Result<()> {
         let bytes: Vec<&[u8]> = args.iter().map(|a| a.as_bytes()).collect();
         self.out.clear();
-        command(&mut self.out, &bytes);
-        self.stream.get_mut().write_all(&self.out)?;
-        self.answer().with_context(|| args.join(" "))
+        (0..times).for_each(|_| command(&mut self.out, &bytes));
+        Ok(self.stream.get_mut().write_all(&self.out)?)
     }
 
     /// Waits for an answer or a message, as [`Control::ask`] gives it.

@@ -6,6 +6,7 @@ pub mod failover;
 pub mod growth;
 pub mod latency;
 pub mod memory;
+pub mod messaging;
 pub mod replicas;
 pub mod sync;
 pub mod throughput;
