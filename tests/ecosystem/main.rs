@@ -165,7 +165,7 @@ macro_rules! jobs {
 
 jobs! {
     Js: bull = "bull", redlock = "redlock", limiters_of_node = "limiters", bee_queue = "bee-queue", node_resque = "node-resque",
-        scripts_of_clients = "clients";
+        scripts_of_clients = "clients", bullmq = "bullmq", socket_io = "socket-io", redis_om = "redis-om";
     Python: celery = "celery_tasks", huey = "huey_tasks", dramatiq = "dramatiq_tasks", saq = "saq_tasks", limiters_of_python = "limiters",
-        locks_and_layers = "locks";
+        locks_and_layers = "locks", rq = "rq_tasks", walrus = "walrus_containers", pottery = "pottery_containers";
 }

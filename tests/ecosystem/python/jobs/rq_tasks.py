@@ -1,0 +1,20 @@
+"""RQ: jobs succeed, fail, are retried and depend on each other. Their results are kept in streams."""
+
+import redis
+from rq import Queue, Retry, SimpleWorker
+
+
+def divide(a, b):
+    return a // b
+
+
+def main(port):
+    connection = redis.Redis(port=port)
+    queue = Queue(connection=connection)
+    first = queue.enqueue(divide, 12, 3)
+    jobs = [first, queue.enqueue(divide, 9, 3, depends_on=first), queue.enqueue(divide, 1, 0, retry=Retry(max=2))]
+    SimpleWorker([queue], connection=connection).work(burst=True, logging_level="CRITICAL")
+    for job in jobs:
+        print(job.get_status(), job.return_value(), [result.type.name for result in job.results()])
+    print(first.latest_result(timeout=1).return_value)
+    print(queue.count, queue.finished_job_registry.count, queue.failed_job_registry.count)
