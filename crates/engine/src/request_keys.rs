@@ -35,13 +35,20 @@ const MOVED: &[&str] = &["RW", "ACCESS", "DELETE"];
 type Keys = fn(&Args) -> Vec<KeyUse>;
 
 /// The commands whose facts leave open what their keys are or what is done with them.
-const PARTICULAR: &[(&str, Keys)] =
-    &[("bitfield", bitfield), ("migrate", migrate), ("set", set), ("sort", sort), ("sort_ro", sort_ro)];
+const PARTICULAR: &[(&str, Keys)] = &[
+    ("bitfield", bitfield),
+    ("georadius", |args| georadius(args, 6)),
+    ("georadiusbymember", |args| georadius(args, 5)),
+    ("migrate", migrate),
+    ("set", set),
+    ("sort", sort),
+    ("sort_ro", sort_ro),
+];
 
 /// The keys of a request for this command. Where the arguments make no sense there are none: the command says so itself.
 pub fn keys_of(spec: &'static Spec, args: &Args) -> Vec<KeyUse> {
     let open = |flag: &&str| matches!(*flag, "VARIABLE_FLAGS" | "INCOMPLETE");
-    if spec.keys.iter().any(|key| key.begin == Begin::Unknown || key.flags.iter().any(open))
+    if spec.keys.iter().any(|key| !matches!(key.begin, Begin::Index(_)) || key.flags.iter().any(open))
         && let Some((_, keys)) = PARTICULAR.iter().find(|(name, _)| *name == spec.name)
     {
         return keys(args);
@@ -73,6 +80,13 @@ fn bitfield(args: &Args) -> Vec<KeyUse> {
         }
     }
     vec![KeyUse { at: 1, flags: if only_reads { READ } else { READ_AND_WRITTEN } }]
+}
+
+/// The facts find only the first STORE and STOREDIST, but the last one is written, so every one has to be checked.
+fn georadius(args: &Args, first_option: usize) -> Vec<KeyUse> {
+    let after = |name| (first_option + 1..args.len()).filter(move |at| is(&args[at - 1], name));
+    let destinations = after("STORE").chain(after("STOREDIST")).map(|at| KeyUse { at, flags: OVERWRITTEN });
+    [KeyUse { at: 1, flags: READ }].into_iter().chain(destinations).collect()
 }
 
 fn sort_ro(_: &Args) -> Vec<KeyUse> {
@@ -138,6 +152,12 @@ mod tests {
         let found: Vec<(String, &str)> = keys_of(spec, &args).into_iter().map(shown).collect();
         let expected: Vec<(String, &str)> = expected.iter().map(|(key, access)| ((*key).to_owned(), *access)).collect();
         assert_eq!(found, expected, "{line}");
+    }
+
+    #[test]
+    fn a_repeated_destination_does_not_escape_the_check() {
+        check("GEORADIUS a 0 0 1 m STORE b STORE c", &[("a", "r"), ("b", "w"), ("c", "w")]);
+        check("GEORADIUSBYMEMBER a m 1 m STOREDIST b STOREDIST c", &[("a", "r"), ("b", "w"), ("c", "w")]);
     }
 
     /// As `COMMAND GETKEYSANDFLAGS` of Redis 7.0 says.

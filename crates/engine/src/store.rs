@@ -22,6 +22,7 @@ use polonius_the_crab::prelude::*;
 use std::collections::BTreeMap;
 
 mod observers;
+mod strings;
 
 pub use base::kind::KeyKind;
 use observers::Queue;
@@ -383,6 +384,12 @@ impl Store {
     /// The entry of a key, to be changed; one with the container that `make` gives where there is none.
     #[inline]
     fn entry_or_new(&mut self, key: &[u8], make: impl FnOnce() -> Value) -> &mut Entry {
+        self.entry_or_insert(key, || Entry::new_value(key, make(), None))
+    }
+
+    /// The entry of a key, to be changed; `make` creates it, without an expiry, if there is none.
+    #[inline]
+    fn entry_or_insert(&mut self, key: &[u8], make: impl FnOnce() -> Entry) -> &mut Entry {
         self.expire_if_due(key);
         let (hash, fresh) = (self.hash(key), self.fresh_access());
         if self.wait_count > 0 || self.event_classes.any(Classes::NEW) {
@@ -392,7 +399,7 @@ impl Store {
         let mut is_new = false;
         let entry = self.keyspace.db_mut(self.db).get_or_insert_hashed(hash, key, || {
             is_new = true;
-            Entry::new_value(key, make(), None)
+            make()
         });
         if is_new {
             entry.set_access(fresh);
@@ -455,29 +462,6 @@ impl Store {
     /// The type of what a live key of any database holds. Looking does not remove it if its time has come.
     pub fn kind_of(&self, db: usize, key: &[u8]) -> Option<KeyKind> {
         self.keyspace.db(db).get(key).filter(|entry| !self.is_expired(entry)).map(|entry| entry.value().kind())
-    }
-
-    // Typed looks.
-
-    /// The bytes of a string; digits of an integer go to `digits`.
-    #[inline]
-    pub fn string<'a>(&'a mut self, key: &[u8], digits: &'a mut [u8; 20]) -> Result<Option<&'a [u8]>> {
-        match self.get(key).map(Entry::value) {
-            None => Ok(None),
-            Some(ValueRef::Bytes(bytes)) => Ok(Some(bytes)),
-            Some(ValueRef::Int(n)) => Ok(Some(base::num::format_i64(n, digits))),
-            Some(_) => Err(WRONG_TYPE),
-        }
-    }
-
-    /// As [`Store::string`] for a command that is going to change the key: the look is no read, so nothing is counted.
-    pub fn string_to_change<'a>(&'a mut self, key: &[u8], digits: &'a mut [u8; 20]) -> Result<Option<&'a [u8]>> {
-        match self.peek(key).map(Entry::value) {
-            None => Ok(None),
-            Some(ValueRef::Bytes(bytes)) => Ok(Some(bytes)),
-            Some(ValueRef::Int(n)) => Ok(Some(base::num::format_i64(n, digits))),
-            Some(_) => Err(WRONG_TYPE),
-        }
     }
 
     // Changing.

@@ -16,6 +16,7 @@
 
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
+pub mod bitmap;
 mod blob;
 pub mod btree;
 pub mod db;
@@ -23,14 +24,17 @@ pub mod elements;
 pub mod entry;
 pub mod hash;
 mod hasher;
+pub mod hyperloglog;
 pub mod limits;
 pub mod list;
 pub mod memory;
 mod packed;
 pub mod set;
+mod simd;
 mod size_class;
 pub mod snapshot;
 pub mod stream;
+mod string;
 mod trail;
 pub mod trie;
 mod value;
@@ -49,6 +53,7 @@ pub use set::Set;
 pub use size_class::size_class;
 pub use snapshot::{Keyspace, Snapshot};
 pub use stream::Stream;
+pub use string::StrRef;
 pub use trail::{End, Intents};
 pub use trie::{Drain, Slot, Trie};
 pub use value::{Value, ValueMut, ValueRef, parse_canonical_int};

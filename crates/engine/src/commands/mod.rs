@@ -12,12 +12,16 @@ use crate::error::Result;
 use crate::table::Run;
 
 mod acl;
+mod bitfield;
+mod bitmaps;
 mod client;
 mod command;
 pub mod connection;
 pub mod dump;
 mod expire;
+mod geo;
 mod hashes;
+mod hyperloglog;
 mod keys;
 mod lists;
 mod lists_blocking;
@@ -45,12 +49,15 @@ pub type Family = &'static [(&'static str, Run)];
 /// All families.
 pub static FAMILIES: &[Family] = &[
     acl::COMMANDS,
+    bitmaps::COMMANDS,
     client::COMMANDS,
     command::COMMANDS,
     connection::COMMANDS,
     dump::COMMANDS,
     expire::COMMANDS,
+    geo::COMMANDS,
     hashes::COMMANDS,
+    hyperloglog::COMMANDS,
     keys::COMMANDS,
     lists::COMMANDS,
     lists_blocking::COMMANDS,

@@ -257,7 +257,7 @@ fn strlen(e: &mut Engine, a: &Args) -> Result {
 }
 
 /// Refuses a string that would become longer than `proto-max-bulk-len`. What a primary has, its replicas take.
-fn check_length(e: &Engine, len: Option<usize>) -> Result {
+pub(super) fn check_length(e: &Engine, len: Option<usize>) -> Result {
     match len {
         Some(len) if e.store.from_primary || len as u64 <= e.config.proto_max_bulk_len.get() as u64 => Ok(()),
         _ => Err(error::STRING_TOO_LONG),

@@ -38,10 +38,25 @@ impl Peer {
     /// Starts one whose folder has this name in its own. Where none is installed it says so and gives nothing, or fails where
     /// `REQUIRE_PEERS=1`.
     pub fn start(name: &str) -> Option<Self> {
+        Self::start_program(Path::new("redis-server"), name)
+    }
+
+    /// Starts `redis-server` 8 or `valkey-server` 9 from the folder that `NEWEST_PEERS` names. These are never required.
+    pub fn start_newest(program: &str, name: &str) -> Option<Self> {
+        let default = || std::env::var_os("HOME").map(|home| Path::new(&home).join(".cache/newest-peers/bin"));
+        let folder = std::env::var_os("NEWEST_PEERS").map(PathBuf::from).or_else(default);
+        let Some(path) = folder.map(|folder| folder.join(program)).filter(|path| path.exists()) else {
+            eprintln!("skipped: newest {program} not found");
+            return None;
+        };
+        Self::start_program(&path, name)
+    }
+
+    fn start_program(program: &Path, name: &str) -> Option<Self> {
         let folder = std::env::temp_dir().join(format!("rekindle-peer-{}-{name}", std::process::id()));
         std::fs::create_dir_all(&folder).expect("the temporary folder can be written");
         let socket = folder.join("socket");
-        let process = Command::new("redis-server")
+        let process = Command::new(program)
             .args(["--port", "0", "--save", "", "--appendonly", "no", "--enable-debug-command", "yes", "--dir"])
             .arg(&folder)
             .arg("--unixsocket")

@@ -7,10 +7,35 @@
 use super::{EDITED, Entry, INLINE_MAX, Kind};
 use crate::blob::Blob;
 use crate::size_class::size_class;
+use crate::string::StrRef;
 use crate::value::ValueRef;
 use std::sync::atomic::Ordering;
 
 impl Entry {
+    /// An entry with a string of `len` bytes. `fill` gets each piece of it, zeroed, with its offset.
+    pub fn new_filled(key: &[u8], len: usize, mut fill: impl FnMut(usize, &mut [u8])) -> Entry {
+        let mut entry = Entry::new_bytes(key, b"", None);
+        fill(0, entry.bytes_mut(len).expect("the entry holds a string"));
+        entry.mark_edited(true);
+        entry
+    }
+
+    /// The string that the entry holds, if any; an integer is printed into `digits`.
+    #[inline]
+    pub fn string<'a>(&'a self, digits: &'a mut [u8; 20]) -> Option<StrRef<'a>> {
+        let value = self.value();
+        if let ValueRef::Int(n) = value {
+            return Some(base::num::format_i64(n, digits).into());
+        }
+        if let ValueRef::Bytes(bytes) = value { Some(bytes.into()) } else { None }
+    }
+
+    /// Replaces a string with an edited copy of it (see [`Entry::is_edited`]).
+    pub fn set_edited(&mut self, value: &[u8]) {
+        self.set_bytes(value);
+        self.mark_edited(true);
+    }
+
     /// Makes the entry hold this string; key, expiry and access clock stay. In place where the allocation's class allows it.
     #[inline]
     pub fn set_bytes(&mut self, value: &[u8]) {

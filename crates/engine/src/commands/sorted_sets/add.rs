@@ -14,9 +14,9 @@ const NOT_A_NUMBER: Error = Error::fixed("ERR resulting score is not a number (N
 
 /// Which changes ZADD is to make.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-struct Conditions {
-    only_new: bool,
-    only_old: bool,
+pub struct Conditions {
+    pub only_new: bool,
+    pub only_old: bool,
     only_greater: bool,
     only_less: bool,
     /// The score is added to the one that is there.
@@ -25,9 +25,9 @@ struct Conditions {
 
 /// What became of all members of one command.
 #[derive(Default)]
-struct Outcome {
-    added: u64,
-    updated: u64,
+pub struct Outcome {
+    pub added: u64,
+    pub updated: u64,
     /// The score of the last member, unless the conditions left that member alone.
     last_score: Option<f64>,
 }
@@ -78,15 +78,30 @@ fn add(e: &mut Engine, a: &Args, first: usize, conditions: Conditions) -> Result
         many = texts.map(|text| parse_f64(text).ok_or(error::NOT_FLOAT)).collect::<Result<Vec<_>>>()?;
         &many
     };
-    let key = &a[1];
+    let outcome = add_members(e, &a[1], scores, || a.iter_from(first + 1).step_by(2), conditions)?;
+    if outcome.added + outcome.updated > 0 && a.iter_from(first).step_by(2).any(is_hexadecimal) {
+        pass_on_in_digits(e, a, |i| i >= first && (i - first).is_multiple_of(2));
+    }
+    Ok(outcome)
+}
+
+/// Gives each of `members` its score as far as the conditions allow, and reports the change to the store.
+#[inline]
+pub fn add_members<'a, M: Iterator<Item = &'a [u8]>>(
+    e: &mut Engine,
+    key: &[u8],
+    scores: &[f64],
+    members: impl Fn() -> M,
+    conditions: Conditions,
+) -> Result<Outcome> {
     let limits = e.store.limits;
     let mut outcome = Outcome::default();
     let mut fill = |zset: &mut ZSet| -> Result {
         if scores.len() > 1 {
-            let longest = a.iter_from(first + 1).step_by(2).map(<[u8]>::len).max().unwrap_or(0);
+            let longest = members().map(<[u8]>::len).max().unwrap_or(0);
             zset.reserve(scores.len(), longest, &limits);
         }
-        for (score, member) in scores.iter().zip(a.iter_from(first + 1).step_by(2)) {
+        for (score, member) in scores.iter().zip(members()) {
             conditions.apply(zset, member, *score, &limits, &mut outcome)?;
         }
         Ok(())
@@ -104,9 +119,6 @@ fn add(e: &mut Engine, a: &Args, first: usize, conditions: Conditions) -> Result
     let changes = outcome.added + outcome.updated;
     if changes > 0 {
         e.store.changed(Classes::ZSET, if conditions.increment { "zincr" } else { "zadd" }, key, changes);
-        if a.iter_from(first).step_by(2).any(is_hexadecimal) {
-            pass_on_in_digits(e, a, |i| i >= first && (i - first).is_multiple_of(2));
-        }
     }
     Ok(outcome)
 }

@@ -19,6 +19,8 @@ mod random;
 mod range;
 mod range_args;
 
+pub(super) use add::{Conditions, add_members};
+
 /// The handlers of this family.
 pub const COMMANDS: super::Family = &[
     ("bzmpop", Run::Plain(pop::bzmpop)),
@@ -100,7 +102,7 @@ fn reply_pair(out: &mut Out, member: Elem<'_>, score: f64, with_scores: bool) {
 
 /// Stores a result under a key, whatever it held, or deletes the key if the result is empty;
 /// replies with the number of members. Whether anything has changed.
-fn store_result(e: &mut Engine, destination: &[u8], result: ZSet, event: &'static str) -> bool {
+pub(super) fn store_result(e: &mut Engine, destination: &[u8], result: ZSet, event: &'static str) -> bool {
     let n = result.len();
     let mut changed = true;
     if n > 0 {

@@ -1,0 +1,12 @@
+//! Requests generated from small grammars, run on the engine and on real servers; see `compare`.
+//!
+//! `GRAMMAR_STEPS` sets the number of requests for each grammar and protocol, `GRAMMAR_SEED` the seed.
+
+#[path = "../support/mod.rs"]
+mod support;
+
+mod bitmaps;
+mod compare;
+mod geo;
+mod grammar;
+mod hyperloglog;
