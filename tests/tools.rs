@@ -219,12 +219,7 @@ fn what_the_server_refuses_is_not_called_good() {
     let files: [(&str, &[u8], &[&str], &str); 7] = [
         ("good", b"\x00\x01k\x01v", &[], ""),
         ("a library of functions without a name", b"\xf5\x06#!lua\n", &[], "Library name was not given"),
-        (
-            "a field that expires",
-            b"\x18\x01k\x01\0\0\0\0\0\0\0\x01\x02\x01f\x01v",
-            &[],
-            "fields that expire are not supported",
-        ),
+        ("a field that expires", b"\x18\x01k\x01\0\0\0\0\0\0\0\x01\x02\x01f\x01v", &[], ""),
         ("a database that is not there", b"\xfe\x10\x00\x01k\x01v", &[], "database 16 is beyond"),
         ("a database that is there", b"\xfe\x10\x00\x01k\x01v", &["--databases", "17"], ""),
         ("a key twice", b"\x00\x01k\x01v\x00\x01k\x01v", &[], "the key \"k\" is there twice"),

@@ -91,7 +91,7 @@ pub fn main(args: &[OsString]) -> ExitCode {
             return ExitCode::SUCCESS;
         }
         Err(Stop::Version) => {
-            println!("redis-cli 7.2.4 (rekindle {})", env!("CARGO_PKG_VERSION"));
+            println!("redis-cli 7.4.0 (rekindle {})", env!("CARGO_PKG_VERSION"));
             return ExitCode::SUCCESS;
         }
         Err(Stop::Error(error)) => {

@@ -180,7 +180,7 @@ impl Server {
             announce_ip: config.replica_announce_ip.get().to_owned(),
             user: config.primaryuser.get().to_owned(),
             password: config.primaryauth.get().to_owned(),
-            version: super::REDIS_VERSION.to_owned(),
+            version: repl::FieldFormat::ANNOUNCED.to_owned(),
         };
         if let Some(fd) = self.net.fd(id)
             && let Err(error) = net::set_nodelay(fd, true)

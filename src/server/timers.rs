@@ -110,7 +110,8 @@ impl Server {
         let mut all_done = true;
         for db in 0..self.engine.store.keyspace.databases() {
             // There may be tens of thousands of databases.
-            if self.engine.store.keyspace.db(db).expires_len() == 0 {
+            let data = self.engine.store.keyspace.db(db);
+            if data.expires_len() == 0 && data.expiring_hashes() == 0 {
                 continue;
             }
             loop {

@@ -14,10 +14,11 @@ use super::notes::Note;
 use super::replication::client_of;
 use crate::disk::RealDisk;
 use engine::client::ClientKey;
+use engine::config::values::RdbDialect;
 use engine::rdb::{SaveOptions, Ticket, write_snapshot};
 use net::{BlockingWriter, Lent, Stall};
 use persist::disk::{Cursor, Disk, Mode};
-use repl::{Parts, ReplicaId, TransferError};
+use repl::{FieldFormat, Parts, ReplicaId, TransferError};
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -49,6 +50,8 @@ struct Kind {
     /// A mark tells the end, and not a length: no file is made.
     by_mark: bool,
     parts: Parts,
+    /// The data has hash fields with an expiry, which are written in Valkey's format.
+    for_valkey: bool,
 }
 
 /// The replicas of one transfer.
@@ -119,7 +122,9 @@ impl Server {
         let repl::Transfer { line, by_mark } = self.outside.node.begin_transfer(self.engine.steady_ms, id)?;
         let cancel = Arc::new(AtomicBool::new(false));
         let parts = self.outside.node.replicas().contact(id).map_or(Parts::All, |contact| contact.parts);
-        let (group, targets) = groups.entry(Kind { by_mark, parts }).or_default();
+        let format = self.outside.node.replicas().contact(id).map(|contact| contact.field_format);
+        let for_valkey = format == Some(FieldFormat::Valkey) && self.engine.store.keyspace.has_expiring_fields();
+        let (group, targets) = groups.entry(Kind { by_mark, parts, for_valkey }).or_default();
         group.left.fetch_add(1, Ordering::Relaxed);
         let has_begun = Arc::new(Mutex::new(by_mark));
         let running = Running { has_begun: has_begun.clone(), cancel: cancel.clone(), group: group.clone() };
@@ -129,7 +134,7 @@ impl Server {
     }
 
     fn spawn_transfer(&mut self, kind: Kind, mut targets: Vec<Target>, ticket: Arc<Ticket>) {
-        let Kind { by_mark, parts } = kind;
+        let Kind { by_mark, parts, for_valkey } = kind;
         let replicas = self.outside.node.replicas();
         let names: Vec<String> =
             targets.iter().filter_map(|t| replicas.contact(t.id)).map(|contact| contact.to_string()).collect();
@@ -142,6 +147,7 @@ impl Server {
         let begun_ns = super::clock::monotonic_ns();
         let mut options = super::saving::options(&self.outside, &self.engine);
         options.ticket = Some(ticket);
+        options.dialect = if for_valkey { RdbDialect::Valkey } else { RdbDialect::Redis };
         if parts == Parts::Nothing {
             options.leave_functions_out();
         }

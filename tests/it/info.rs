@@ -20,8 +20,9 @@ fn sections(server: &Server) -> BTreeMap<String, BTreeSet<String>> {
     sections
 }
 
-/// Fields that Redis 7.0 does not have: those of 7.2 first, which we report to be, then our own.
+/// Fields that Redis 7.0 does not have: those of 7.4 first, which we report to be, then our own.
 const ONLY_OURS: &[&str] = &[
+    "expired_subkeys",
     "listener0",
     "pubsub_clients",
     "total_blocking_keys",

@@ -16,6 +16,7 @@ mod documented;
 mod durability;
 mod encrypted;
 mod failover;
+mod field_expiry;
 mod flow;
 mod hand_overs;
 mod hostile_primary;

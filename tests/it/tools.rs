@@ -11,7 +11,7 @@ fn run(args: &[&str]) -> (bool, String, String) {
 
 #[test]
 fn the_version_is_told_in_each_form() {
-    let version = format!("rekindle {} (compatible with Redis 7.2.4)\n", env!("CARGO_PKG_VERSION"));
+    let version = format!("rekindle {} (compatible with Redis 7.4.0)\n", env!("CARGO_PKG_VERSION"));
     for word in ["--version", "-V", "-v", "version"] {
         assert_eq!(run(&[word]), (true, version.clone(), String::new()), "{word}");
     }

@@ -50,7 +50,12 @@ impl Digest {
     pub(crate) fn add_sequence(&mut self, parts: &[&[u8]]) {
         let mut sequence = Self::default();
         parts.iter().for_each(|part| sequence.follow(part));
-        self.add(&sequence.0);
+        self.add_digest(&sequence);
+    }
+
+    /// Takes another digest as one part whose position does not count.
+    pub(crate) fn add_digest(&mut self, part: &Digest) {
+        self.add(&part.0);
     }
 
     fn add_value(&mut self, entry: &Entry) {

@@ -47,4 +47,4 @@ pub mod transaction;
 pub mod types;
 
 /// The version of Redis that we report and behave as.
-pub const REDIS_VERSION: &str = "7.2.4";
+pub const REDIS_VERSION: &str = "7.4.0";

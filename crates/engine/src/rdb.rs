@@ -8,7 +8,7 @@ mod builders;
 pub use builders::Threads;
 
 use crate::config::Config;
-use crate::config::values::MaxMemoryPolicy;
+use crate::config::values::{MaxMemoryPolicy, RdbDialect};
 use crate::engine::Engine;
 use crate::scripts::LoadedLibraries;
 use crate::types::{DataType, with_type};
@@ -57,6 +57,8 @@ pub struct SaveOptions {
     pub compress: bool,
     /// `rdbchecksum`.
     pub checksum: bool,
+    /// Whose format is written if any hash field has an expiry.
+    pub dialect: RdbDialect,
     /// What names the data, for a partial resync after a restart and for replicas of replicas.
     pub replication: Option<Position>,
     /// The time of day, Unix milliseconds.
@@ -133,6 +135,7 @@ impl SaveOptions {
             syncs_incrementally: config.rdb_save_incremental_fsync,
             compress: config.rdbcompression,
             checksum: config.rdbchecksum,
+            dialect: config.rdb_dialect,
             replication,
             now_ms: engine.store.now_ms,
             used_memory,
@@ -175,13 +178,23 @@ fn delay(setting: i64, keys: u64, is_cancelled: impl Fn() -> bool) {
     }
 }
 
+/// The oldest RDB version that can hold the data. Every Redis since 7.0 and every Valkey reads version 10.
+pub(crate) fn version_for(has_expiring_fields: bool, dialect: RdbDialect) -> u32 {
+    match (has_expiring_fields, dialect) {
+        (false, _) => 10,
+        (true, RdbDialect::Redis) => persist::writer::VERSION_FIELD_EXPIRY,
+        (true, RdbDialect::Valkey) => persist::format::VERSION_VALKEY,
+    }
+}
+
 /// Writes all that a snapshot holds, giving back each part as it passes.
 pub fn write_snapshot(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> Result<(), String> {
     write_all(snapshot, sink, options).map_err(|e| e.to_string())
 }
 
 fn write_all(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> Result<(), SinkError> {
-    let writer_options = WriterOptions { version: 10, compress: options.compress, checksum: options.checksum };
+    let version = version_for(snapshot.has_expiring_fields(), options.dialect);
+    let writer_options = WriterOptions { version, compress: options.compress, checksum: options.checksum };
     let mut writer = Writer::new(sink, writer_options)?;
     writer.aux(b"redis-ver", crate::REDIS_VERSION.as_bytes())?;
     writer.aux(b"redis-bits", b"64")?;
@@ -244,7 +257,7 @@ fn write_elements<K: Sink>(w: &mut Writer<K>, mut elements: ValueDrain) -> Resul
             Element::Chunk(ChunkRef::Packed(listpack)) => w.list_packed_node(listpack.as_bytes())?,
             Element::Chunk(ChunkRef::Plain(bytes)) => w.list_plain_node(bytes)?,
             Element::Member(member) => w.set_member(member)?,
-            Element::Field(field, value) => w.hash_field(field, value.as_bytes(&mut digits))?,
+            Element::Field(field, value, at) => w.expiring_field(field, value.as_bytes(&mut digits), at)?,
             Element::Scored(member, score) => w.zset_member(member, score)?,
             Element::StreamNode(node) => w.stream_node(node)?,
             Element::StreamEnd(counters, groups) => {
@@ -673,13 +686,8 @@ impl Visitor for Loader {
     }
 
     fn hash_field(&mut self, field: &[u8], value: &[u8], expire_ms: Option<i64>) -> Visit {
-        if expire_ms.is_some() {
-            return Err(VisitError::new(
-                "fields that expire are not supported: HPERSIST them on the server that made the data",
-            ));
-        }
         if let Parts::Hash(fields) = self.parts()? {
-            fields.add_field(field, value);
+            fields.add_field(field, value, expire_ms);
         }
         Ok(())
     }

@@ -15,12 +15,11 @@ use crate::notify::{Classes, Event};
 use crate::tracking::Tracking;
 use base::rng::Rng;
 use keyspace::memory::Meter;
-use keyspace::{
-    Db, Entry, Expiry, Hash, HashMut, HashRef, Keyspace, Limits, List, Set, Stream, Value, ValueMut, ValueRef, ZSet,
-};
+use keyspace::{Db, Entry, Expiry, Keyspace, Limits, List, Set, Stream, Value, ValueMut, ValueRef, ZSet};
 use polonius_the_crab::prelude::*;
 use std::collections::BTreeMap;
 
+mod hashes;
 mod observers;
 mod strings;
 
@@ -52,6 +51,8 @@ pub struct StoreStats {
     pub misses: u64,
     /// Keys that expired.
     pub expired: u64,
+    /// Hash fields that expired.
+    pub expired_fields: u64,
     /// Keys that were evicted.
     pub evicted: u64,
     /// Rounds of active expiry that ended because their time was up.
@@ -740,7 +741,6 @@ macro_rules! containers {
 
 containers! {
     List: &List, &mut List, list, list_mut, list_or_new;
-    Hash: HashRef<'_>, HashMut<'_>, hash_value, hash_mut, hash_or_new;
     Set: &Set, &mut Set, set, set_mut, set_or_new;
     ZSet: &ZSet, &mut ZSet, zset, zset_mut, zset_or_new;
     Stream: &Stream, &mut Stream, stream, stream_mut, stream_or_new;

@@ -14,6 +14,10 @@ use crate::trail::Intents;
 use crate::trie::{Slot, Trie};
 use crate::value::{Value, parse_canonical_int};
 
+mod field_expiry;
+
+use field_expiry::FieldIndex;
+
 /// What becomes of a key's expiry when its value is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expiry {
@@ -35,6 +39,7 @@ const TTL_SAMPLES: usize = 16;
 pub struct Db {
     trie: Trie,
     expires: usize,
+    field_index: FieldIndex,
     trash: Trash,
 }
 
@@ -238,6 +243,7 @@ impl Db {
                     let old = std::mem::replace(entry, fresh);
                     self.expires = self.expires + usize::from(at.is_some()) - usize::from(old_at.is_some());
                     if is_heavy {
+                        self.field_index.forget(&old);
                         self.trash.entries.push(old);
                     }
                     return (entry, old_at);
@@ -262,9 +268,14 @@ impl Db {
         let expire = entry.expire_at();
         self.expires += usize::from(expire.is_some());
         match self.trie.slot(hash(entry.key()), entry.key(), expire) {
-            Slot::Vacant(vacant) => vacant.insert(entry),
+            Slot::Vacant(vacant) => {
+                self.field_index.add(&entry);
+                vacant.insert(entry)
+            }
             Slot::Occupied(mut occupied) => {
                 let old = occupied.replace(entry);
+                self.field_index.forget(&old);
+                self.field_index.add(occupied.get());
                 self.expires -= usize::from(old.expire_at().is_some());
                 self.trash.add(old);
                 occupied.into_entry()
@@ -279,9 +290,9 @@ impl Db {
     pub fn insert_new(&mut self, hash: u64, entry: Entry) -> Result<(), Entry> {
         let expire = entry.expire_at();
         match self.trie.slot(hash, entry.key(), expire) {
-            Slot::Vacant(vacant) => vacant.insert(entry),
+            Slot::Vacant(vacant) => self.field_index.add(vacant.insert(entry)),
             Slot::Occupied(_) => return Err(entry),
-        };
+        }
         self.expires += usize::from(expire.is_some());
         Ok(())
     }
@@ -295,6 +306,7 @@ impl Db {
     /// As [`Db::remove`] for a key whose hash is known.
     pub fn remove_hashed(&mut self, hash: u64, key: &[u8]) -> Option<Entry> {
         let entry = self.trie.remove(hash, key)?;
+        self.field_index.forget(&entry);
         self.expires -= usize::from(entry.expire_at().is_some());
         Some(entry)
     }
@@ -385,8 +397,11 @@ impl Db {
 
     /// Takes out up to `limit` entries whose expiry is `now` (Unix milliseconds) or earlier and gives them to `f`; returns how many.
     /// Fewer than `limit` means that none is left.
-    pub fn expire_due(&mut self, now: i64, limit: usize, f: impl FnMut(Entry)) -> usize {
-        let count = self.trie.expire_due(now, limit, f);
+    pub fn expire_due(&mut self, now: i64, limit: usize, mut f: impl FnMut(Entry)) -> usize {
+        let count = self.trie.expire_due(now, limit, |entry| {
+            self.field_index.forget(&entry);
+            f(entry);
+        });
         self.expires -= count;
         count
     }
@@ -410,12 +425,18 @@ impl Db {
 
     /// A database with the same entries: what one side changes from here on, the other does not see. O(1).
     pub fn copy(&self) -> Db {
-        Db { trie: self.trie.clone(), expires: self.expires, trash: Trash::default() }
+        Db {
+            trie: self.trie.clone(),
+            expires: self.expires,
+            field_index: self.field_index.clone(),
+            trash: Trash::default(),
+        }
     }
 
     /// Empties the database and returns what was in it, to be dropped wherever that may take its time.
     pub fn clear(&mut self) -> Trie {
         self.expires = 0;
+        self.trash.tries.extend(self.field_index.take());
         std::mem::take(&mut self.trie)
     }
 

@@ -12,7 +12,7 @@
 //! Limits: until then each element takes 16 bytes more than in the value, one of a sorted set 32.
 
 use crate::entry::Entry;
-use crate::hash::Hash;
+use crate::hash::{FIELD_EXPIRY_MAX, Hash, Table};
 use crate::hasher::hash;
 use crate::limits::Limits;
 use crate::packed::{PackedError, string_of};
@@ -29,6 +29,8 @@ pub struct Elements {
     order: Vec<Scored>,
     /// The most bytes of a member, a field or a value.
     longest: usize,
+    /// How many fields have an expiry.
+    expiring: usize,
 }
 
 impl Elements {
@@ -42,9 +44,11 @@ impl Elements {
         self.add(Entry::new_member(member), member.len());
     }
 
-    /// Adds a field of a hash.
-    pub fn add_field(&mut self, field: &[u8], value: &[u8]) {
-        self.add(Entry::new_bytes(field, value, None), field.len().max(value.len()));
+    /// Adds a field of a hash; its expiry, in Unix milliseconds, is capped at [`FIELD_EXPIRY_MAX`].
+    pub fn add_field(&mut self, field: &[u8], value: &[u8], expire: Option<i64>) {
+        self.expiring += usize::from(expire.is_some());
+        let expire = expire.map(|at| at.clamp(0, FIELD_EXPIRY_MAX));
+        self.add(Entry::new_bytes(field, value, expire), field.len().max(value.len()));
     }
 
     /// Adds a member of a sorted set, whose score is not NaN.
@@ -93,7 +97,8 @@ impl Elements {
     /// # Errors
     /// If one is there twice.
     pub fn into_hash(self, limits: &Limits) -> Result<Hash, PackedError> {
-        if self.are_small(limits.hash_max_listpack_entries, limits.hash_max_listpack_value)
+        if self.expiring == 0
+            && self.are_small(limits.hash_max_listpack_entries, limits.hash_max_listpack_value)
             && let Some(pairs) = self.listpack(|listpack, entry| {
                 listpack.push_back(Elem::from(entry.key()));
                 listpack.push_back(string_of(entry));
@@ -101,7 +106,7 @@ impl Elements {
         {
             return Hash::from_listpack(&pairs, limits);
         }
-        Ok(Hash::from_table(table(self.entries)?))
+        Ok(Hash::from_table(Table::new(table(self.entries)?, self.expiring)))
     }
 
     /// The sorted set of these members.
@@ -160,7 +165,7 @@ mod tests {
                     fields.insert(&member, b"value", &limits);
                     int_set.insert(number.to_string().as_bytes(), &limits);
                     of_set.add_member(&member);
-                    of_hash.add_field(&member, b"value");
+                    of_hash.add_field(&member, b"value", None);
                     of_zset.add_scored(&member, score);
                     ints.add_member(number.to_string().as_bytes());
                 }
@@ -197,7 +202,7 @@ mod tests {
             };
             let double = Err(PackedError::Double);
             assert_eq!(add(&|all, member| all.add_member(member)).into_set(&limits).map(drop), double);
-            assert_eq!(add(&|all, member| all.add_field(member, b"1")).into_hash(&limits).map(drop), double);
+            assert_eq!(add(&|all, member| all.add_field(member, b"1", None)).into_hash(&limits).map(drop), double);
             assert_eq!(add(&|all, member| all.add_scored(member, 1.0)).into_zset(&limits).map(drop), double);
         }
     }

@@ -26,10 +26,10 @@
 
 use crate::Hash;
 use crate::blob::Blob;
-use crate::hash::{HashRef, Shape};
+use crate::hash::{HashRef, Shape, Table};
 use crate::memory::Usage;
 use crate::size_class::size_class;
-use crate::trie::{SURVEYED_ENTRIES, Trie};
+use crate::trie::SURVEYED_ENTRIES;
 use crate::value::{Value, ValueRef};
 use base::fields::{Edit, Fields};
 use objects::{Kind, object};
@@ -515,11 +515,11 @@ impl Entry {
     }
 
     /// The table of a big hash, to be changed. Unshares the entry.
-    pub(crate) fn table_mut(&mut self) -> &mut Trie {
+    pub(crate) fn table_mut(&mut self) -> &mut Table {
         assert!(self.kind() == Kind::Table, "only a big hash has a table");
         self.make_unique();
         // SAFETY: the kind says that the initialised handle of a table is there, and this entry's handle is the only one.
-        unsafe { &mut *self.handle::<Box<Trie>>() }
+        unsafe { &mut *self.handle::<Box<Table>>() }
     }
 
     /// Bytes of memory that the entry and all it holds take, with the allocator's rounding; of big containers it is an estimate.

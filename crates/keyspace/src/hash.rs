@@ -14,17 +14,30 @@
 //! A clone of a big hash is O(1); a small one is copied. A hash leaves its packed form where Redis 7.2's does (too many
 //! fields, or a long field or value) and never returns to it.
 //!
+//! Only a table has fields that expire: each is an entry with an expiry, like a key. [`HashRef`] shows what is stored, and
+//! [`LiveHash`] what commands may see.
+//!
 //! Limits: packed fields take at most 64 KiB together; with limits that would allow more, a hash becomes a table there.
 
 use base::fields::{self, Edit, FIELDS_MAX_BYTES, Fields, NO_FIELDS};
 use base::listpack::{Elem, Listpack};
 
+use crate::db::Expiry;
 use crate::entry::Entry;
 use crate::hasher::hash;
 use crate::limits::Limits;
 use crate::memory::Usage;
 use crate::packed::{PackedError, check_distinct, pick, string_of};
-use crate::trie::{self, Slot, Trie};
+use crate::trie::{self, Trie};
+
+mod live;
+mod table;
+
+pub use live::LiveHash;
+pub(crate) use table::Table;
+
+/// The latest expiry of a field that Redis accepts, in Unix milliseconds (the year 4199).
+pub const FIELD_EXPIRY_MAX: i64 = (1 << 46) - 1;
 
 /// A hash on its way into an entry.
 #[derive(Clone)]
@@ -35,7 +48,7 @@ pub struct Hash(pub(crate) Form);
 pub(crate) enum Form {
     /// Fields as `base::fields` spells them; without any byte if there are none.
     Packed(Vec<u8>),
-    Table(Box<Trie>),
+    Table(Box<Table>),
 }
 
 impl Form {
@@ -57,7 +70,7 @@ pub struct HashRef<'a>(pub(crate) Shape<'a>);
 #[derive(Clone, Copy)]
 pub(crate) enum Shape<'a> {
     Packed(Fields<'a>),
-    Table(&'a Trie),
+    Table(&'a Table),
 }
 
 /// A hash to be changed, in its entry.
@@ -105,7 +118,7 @@ impl Hash {
     }
 
     /// The hash of a table of fields.
-    pub(crate) fn from_table(table: Trie) -> Hash {
+    pub(crate) fn from_table(table: Table) -> Hash {
         Hash(Form::Table(Box::new(table)))
     }
 
@@ -128,14 +141,14 @@ fn fits(edit: &Edit<'_>, limits: &Limits) -> bool {
 }
 
 /// A table of some fields.
-fn table_of<'a>(pairs: impl Iterator<Item = (Elem<'a>, Elem<'a>)>) -> Box<Trie> {
+fn table_of<'a>(pairs: impl Iterator<Item = (Elem<'a>, Elem<'a>)>) -> Box<Table> {
     let mut table = Trie::new();
     for (field, value) in pairs {
         let (field_buffer, value_buffer) = (&mut [0; 20], &mut [0; 20]);
         let field = field.as_bytes(field_buffer);
         table.insert(hash(field), Entry::new_bytes(field, value.as_bytes(value_buffer), None));
     }
-    Box::new(table)
+    Box::new(Table::new(table, 0))
 }
 
 impl<'a> HashRef<'a> {
@@ -188,7 +201,9 @@ impl<'a> HashRef<'a> {
     pub(crate) fn usage(self, fields: usize, shared: bool) -> Usage {
         match self.0 {
             Shape::Packed(_) => Usage::default(),
-            Shape::Table(table) => Usage::new(size_of::<Trie>(), shared) + table.usage(fields, shared),
+            Shape::Table(table) => {
+                Usage::new(crate::size_class(size_of::<Table>()), shared) + table.usage(fields, shared)
+            }
         }
     }
 
@@ -198,6 +213,27 @@ impl<'a> HashRef<'a> {
             Shape::Packed(_) => None,
             Shape::Table(table) => Some(table),
         }
+    }
+
+    /// A time (Unix milliseconds) before which no field expires; `None` exactly if no field has an expiry.
+    #[inline]
+    pub fn expiry_bound(self) -> Option<i64> {
+        match self.0 {
+            Shape::Packed(_) => None,
+            Shape::Table(table) => table.has_expiries().then(|| table.expiry_bound()),
+        }
+    }
+
+    /// When a field expires, in Unix milliseconds; `None` if it is missing or has no expiry.
+    pub fn expire_at(self, field: &[u8]) -> Option<i64> {
+        self.expiry_bound()?;
+        self.table()?.find(hash(field), field)?.expire_at()
+    }
+
+    /// The fields that have an expiry, each with that time.
+    pub fn expiries(self) -> impl Iterator<Item = (&'a [u8], i64)> {
+        let entries = self.expiry_bound().and(self.table()).into_iter().flatten();
+        entries.filter_map(|entry| Some((entry.key(), entry.expire_at()?)))
     }
 
     /// The value of a field.
@@ -315,29 +351,36 @@ impl<'a> HashMut<'a> {
         added + pairs.filter(|(field, value)| self.insert(field, value, limits)).count()
     }
 
-    /// Sets a field; true if it is new.
+    /// Sets a field and clears its expiry; true if it is new.
     #[inline]
     pub fn insert(&mut self, field: &[u8], value: &[u8], limits: &Limits) -> bool {
+        self.insert_until(field, value, Expiry::Clear, limits)
+    }
+
+    /// Sets a field and its expiry; true if it is new.
+    #[inline]
+    pub fn insert_until(&mut self, field: &[u8], value: &[u8], expiry: Expiry, limits: &Limits) -> bool {
         self.reserve(1, field.len().max(value.len()), limits);
         if let Shape::Packed(fields) = self.as_ref().0 {
             let edit = fields.set(field, value);
-            if fits(&edit, limits) {
+            if fits(&edit, limits) && !matches!(expiry, Expiry::At(_)) {
                 self.0.edit_fields(&edit);
                 return edit.adds();
             }
             self.make_table();
         }
-        match self.0.table_mut().slot(hash(field), field, None) {
-            Slot::Occupied(occupied) => {
-                occupied.get().note_if_kept();
-                occupied.into_entry().set_bytes(value);
-                false
-            }
-            Slot::Vacant(vacant) => {
-                vacant.insert(Entry::new_bytes(field, value, None));
-                true
-            }
-        }
+        self.0.table_mut().set(field, value, expiry)
+    }
+
+    /// Sets or clears the expiry of a field, in Unix milliseconds. The hash becomes a table.
+    pub fn set_expire(&mut self, field: &[u8], at: Option<i64>) {
+        self.make_table();
+        self.0.table_mut().set_expire(field, at);
+    }
+
+    /// Removes and returns up to `limit` fields whose expiry is `now` (Unix milliseconds) or earlier.
+    pub fn expire_due(&mut self, now: i64, limit: usize) -> Vec<Entry> {
+        if self.as_ref().is_packed() { Vec::new() } else { self.0.table_mut().expire_due(now, limit) }
     }
 
     /// Removes a field; false if there is none.
@@ -350,7 +393,7 @@ impl<'a> HashMut<'a> {
                 }
                 None => false,
             },
-            Shape::Table(_) => self.0.table_mut().delete(hash(field), field),
+            Shape::Table(_) => self.0.table_mut().remove(field),
         }
     }
 }

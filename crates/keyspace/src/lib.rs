@@ -44,7 +44,7 @@ pub mod zset;
 pub use db::{Db, Expiry, Trash};
 pub use elements::Elements;
 pub use entry::{Entry, INLINE_MAX};
-pub use hash::{Hash, HashMut, HashRef};
+pub use hash::{Hash, HashMut, HashRef, LiveHash};
 pub use hasher::{KeyHash, Seeded, hash, seed};
 pub use limits::Limits;
 pub use list::List;

@@ -128,6 +128,11 @@ impl Keyspace {
         }
     }
 
+    /// Whether any hash has a field with an expiry.
+    pub fn has_expiring_fields(&self) -> bool {
+        self.dbs.iter().any(|db| db.expiring_hashes() > 0)
+    }
+
     /// All databases as they are now; one count for each database that is not empty.
     pub fn snapshot(&self) -> Snapshot {
         let dbs = self
@@ -137,7 +142,7 @@ impl Keyspace {
             .filter(|(_, db)| !db.is_empty())
             .map(|(number, db)| DbSnapshot { number, expires: db.expires_len(), trie: db.snapshot() })
             .collect();
-        Snapshot { dbs, alive: Alive::new(&self.snapshots) }
+        Snapshot { dbs, has_expiring_fields: self.has_expiring_fields(), alive: Alive::new(&self.snapshots) }
     }
 
     /// Databases that begin with the same contents, and go their own way from here on; one count for each database.
@@ -237,6 +242,7 @@ pub struct DbSnapshot {
 /// All databases that held anything, as they were at one moment. It may be read on any thread.
 pub struct Snapshot {
     dbs: Vec<DbSnapshot>,
+    has_expiring_fields: bool,
     alive: Alive,
 }
 
@@ -247,6 +253,11 @@ impl fmt::Debug for Snapshot {
 }
 
 impl Snapshot {
+    /// Whether any hash has a field with an expiry.
+    pub fn has_expiring_fields(&self) -> bool {
+        self.has_expiring_fields
+    }
+
     /// The databases that are not empty, in the order of their numbers.
     pub fn dbs(&self) -> &[DbSnapshot] {
         &self.dbs

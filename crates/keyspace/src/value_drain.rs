@@ -31,8 +31,8 @@ pub enum Element<'a> {
     Chunk(ChunkRef<'a>),
     /// A member of a set.
     Member(&'a [u8]),
-    /// A field of a hash and its value.
-    Field(&'a [u8], Elem<'a>),
+    /// A field of a hash, its value, and its expiry in Unix milliseconds.
+    Field(&'a [u8], Elem<'a>, Option<i64>),
     /// A member of a sorted set and its score.
     Scored(&'a [u8], f64),
     /// Some entries of a stream, in order.
@@ -152,7 +152,7 @@ impl ValueDrain {
             Parts::Members(entries) => Some(Element::Member(entries.next()?.key())),
             Parts::Fields(entries) => {
                 let entry = entries.next()?;
-                Some(Element::Field(entry.key(), string_of(entry)))
+                Some(Element::Field(entry.key(), string_of(entry), entry.expire_at()))
             }
             Parts::Stream(stream) => stream.next(),
             Parts::Order(order) => {

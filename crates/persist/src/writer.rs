@@ -18,7 +18,7 @@ use base::num::{I64_TEXT_MAX, format_i64, parse_i64};
 use crc_fast::{CrcAlgorithm, Digest};
 
 pub use crate::error::SinkError;
-use crate::format::{VERSION_MAX, kind, opcode};
+use crate::format::{VERSION_MAX, VERSION_VALKEY, kind, opcode};
 use crate::lzf::Compressor;
 use crate::visitor::KeyMeta;
 
@@ -69,7 +69,7 @@ impl<K: Sink + ?Sized> Sink for &mut K {
 /// How to write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WriterOptions {
-    /// The version in the header, from 10 to 12.
+    /// The version in the header, from 10 to 12, or 80 for Valkey 9.
     pub version: u32,
     /// Whether strings of more than 20 bytes are compressed where that makes them shorter.
     pub compress: bool,
@@ -106,8 +106,8 @@ pub struct Writer<K> {
     compressed: Vec<u8>,
     /// How many parts of the current value are to come.
     parts: u64,
-    /// The base of the expiries of the current hash.
-    least_expire_ms: i64,
+    /// The base of the expiries of the current hash, if it has any.
+    least_expire_ms: Option<i64>,
     /// Whether names, expiries, header and end are left out, as for a `DUMP` payload.
     bare: bool,
 }
@@ -120,13 +120,17 @@ impl<K: Sink> Writer<K> {
     pub fn new(sink: K, options: WriterOptions) -> Result<Writer<K>> {
         let mut writer = Writer::bare(sink, options);
         writer.bare = false;
-        writer.put(format!("REDIS{:04}", options.version).as_bytes())?;
+        let magic = if options.version == VERSION_VALKEY { "VALKEY" } else { "REDIS0" };
+        writer.put(format!("{magic}{:03}", options.version).as_bytes())?;
         Ok(writer)
     }
 
     /// A writer of a single value, without its key.
     pub(crate) fn bare(sink: K, options: WriterOptions) -> Writer<K> {
-        assert!((10..=VERSION_MAX).contains(&options.version), "only versions 10 to 12 can be written");
+        assert!(
+            matches!(options.version, 10..=VERSION_MAX | VERSION_VALKEY),
+            "only versions 10 to 12 and 80 can be written"
+        );
         Writer {
             sink,
             options,
@@ -136,7 +140,7 @@ impl<K: Sink> Writer<K> {
             compressor: Compressor::new(),
             compressed: Vec::new(),
             parts: 0,
-            least_expire_ms: 0,
+            least_expire_ms: None,
             bare: true,
         }
     }
@@ -251,6 +255,7 @@ impl<K: Sink> Writer<K> {
 
     /// A hash of so many fields, which [`Writer::hash_field`] writes.
     pub fn hash_begin(&mut self, meta: &KeyMeta<'_>, fields: u64) -> Result {
+        self.least_expire_ms = None;
         self.begin(meta, kind::HASH, fields)
     }
 
@@ -262,22 +267,33 @@ impl<K: Sink> Writer<K> {
     }
 
     /// A hash of so many fields, some of which expire, at `least_expire_ms` the first. [`Writer::expiring_field`] writes them.
-    /// It needs version 12.
+    /// It needs version 12 or 80.
     pub fn expiring_hash_begin(&mut self, meta: &KeyMeta<'_>, fields: u64, least_expire_ms: i64) -> Result {
         assert!(self.options.version >= VERSION_FIELD_EXPIRY, "expiries of fields came with version 12");
         assert!(least_expire_ms >= 0, "fields expire after 1970");
+        self.least_expire_ms = Some(least_expire_ms);
+        if self.options.version == VERSION_VALKEY {
+            return self.begin(meta, kind::HASH_2, fields);
+        }
         self.head(meta, kind::HASH_METADATA)?;
         self.put(&least_expire_ms.to_le_bytes())?;
-        self.least_expire_ms = least_expire_ms;
         self.parts = fields;
         self.len(fields)
     }
 
-    /// A field of the hash, its value, and when it expires in milliseconds since 1970.
+    /// A field of either kind of hash, its value, and when it expires in milliseconds since 1970.
     pub fn expiring_field(&mut self, field: &[u8], value: &[u8], expire_ms: Option<i64>) -> Result {
+        let Some(least_expire_ms) = self.least_expire_ms else {
+            assert!(expire_ms.is_none(), "the hash was begun without expiries");
+            return self.hash_field(field, value);
+        };
+        if self.options.version == VERSION_VALKEY {
+            self.hash_field(field, value)?;
+            return self.put(&expire_ms.unwrap_or(-1).to_le_bytes());
+        }
         self.part();
         let after = expire_ms.map_or(0, |expire_ms| {
-            let after = expire_ms.checked_sub(self.least_expire_ms).and_then(|after| u64::try_from(after).ok());
+            let after = expire_ms.checked_sub(least_expire_ms).and_then(|after| u64::try_from(after).ok());
             after.expect("no field expires before the least expiry") + 1
         });
         self.len(after)?;

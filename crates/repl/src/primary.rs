@@ -48,6 +48,8 @@ pub enum PsyncError {
     StartedEmpty,
     /// We have started a moment ago with less data than it has.
     StartedWithLess,
+    /// It needs a full sync in a format that it does not read.
+    UnreadableFormat,
     /// It asks us to take its role, and we are a primary already.
     FailoverToPrimary,
     /// It asks us to take its role, and our data is not of its history.
@@ -62,6 +64,9 @@ impl core::fmt::Display for PsyncError {
             Self::StartedEmpty => "NOMASTERLINK This server has just started without data and you have some: ask again",
             Self::StartedWithLess => {
                 "NOMASTERLINK This server has just started with less data than you have: ask again"
+            }
+            Self::UnreadableFormat => {
+                "NOMASTERLINK The data has hash fields with an expiry, which need Redis 7.4 or Valkey 9"
             }
             Self::FailoverToPrimary => "ERR PSYNC FAILOVER can't be sent to a master.",
             Self::FailoverOfAnotherHistory => "ERR PSYNC FAILOVER replid must match my replid.",
@@ -183,7 +188,7 @@ impl Node {
     }
 
     /// Whether others can be served: a replica without a link does not know whether its data is still its primary's.
-    fn can_serve_replicas(&self) -> Result<(), PsyncError> {
+    pub(crate) fn can_serve_replicas(&self) -> Result<(), PsyncError> {
         if self.is_replica() && !self.is_linked() && !breaks(Mutant::ServeWithoutLink) {
             Err(PsyncError::NoPrimaryLink)
         } else {
@@ -191,7 +196,7 @@ impl Node {
         }
     }
 
-    fn has_started_empty(&self, now_ms: i64) -> bool {
+    pub(crate) fn has_started_empty(&self, now_ms: i64) -> bool {
         let patience_ms = if self.is_watched { EMPTY_WATCHED_MS } else { EMPTY_MS };
         !self.is_replica() && self.empty_since_ms.is_some_and(|since_ms| now_ms - since_ms < patience_ms)
     }
@@ -236,6 +241,7 @@ impl Node {
 
     /// A replica says how far it is.
     pub fn acknowledge(&mut self, now_ms: i64, replica: ReplicaId, offset: i64) {
+        self.confirm_format(replica);
         let end = self.offset();
         let Replicas { table, timeline, .. } = &mut self.replicas;
         if let Some(replica) = table.get_mut(&replica) {

@@ -2,6 +2,7 @@
 
 use crate::api::ReplicaId;
 use crate::brake::Brake;
+use crate::formats::{FieldFormat, Unconfirmed};
 use crate::handshake::Capabilities;
 use crate::pace::Pace;
 use crate::progress::{ACK_PERIOD_MS, Progress};
@@ -32,6 +33,8 @@ pub struct Contact {
     pub port: u16,
     /// What it can handle.
     pub capabilities: Capabilities,
+    /// How it reads the expiries of hash fields.
+    pub field_format: FieldFormat,
     /// It wants the data and no stream (`redis-cli --rdb`).
     pub data_only: bool,
     /// What of the data it wants (`redis-cli --functions-rdb`).
@@ -70,6 +73,7 @@ pub struct Replicas {
     pub(crate) none_since_ms: Option<i64>,
     /// How often in a row the file for a full sync could not be written, and when it is tried again.
     pub(crate) file_retry: Option<(u32, i64)>,
+    pub(crate) unconfirmed: Unconfirmed,
     pub(crate) pace: Pace,
     pub(crate) brake: Brake,
     pub(crate) timeline: Timeline,

@@ -14,7 +14,7 @@ const REPL_AOF: i32 = 1;
 const REPL_REPLICA: i32 = 2;
 
 /// The version that scripts are told, as a text and as a number.
-const VERSION: (&str, u32) = ("7.2.4", 0x0007_0204);
+const VERSION: (&str, u32) = ("7.4.0", 0x0007_0400);
 
 /// Puts the table `redis` on the stack.
 pub(crate) fn push_table(lua: Lua, kind: Kind) {

@@ -175,10 +175,11 @@ fn is_numbered(name: &str, prefix: &str) -> bool {
     name.strip_prefix(prefix).is_some_and(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()))
 }
 
-/// `keys=7,expires=2,avg_ttl=0`: how many keys have no time limit.
+/// `keys=7,expires=2,avg_ttl=0`: at least how many keys have no time limit. A hash goes when its last field expires.
 fn lasting_keys(value: &str) -> u64 {
     let field = |name: &str| value.split(',').find_map(|part| part.strip_prefix(name)?.parse::<u64>().ok());
-    field("keys=").unwrap_or(0).saturating_sub(field("expires=").unwrap_or(u64::MAX))
+    let hashes = field("subexpiry=").or(field("keys_with_volatile_items=")).unwrap_or(0);
+    field("keys=").unwrap_or(0).saturating_sub(field("expires=").unwrap_or(u64::MAX)).saturating_sub(hashes)
 }
 
 /// A replication offset that a stream can have.
@@ -253,6 +254,7 @@ mod tests {
         for (line, lasting) in [
             ("db0:keys=2,expires=1,avg_ttl=5", true),
             ("db15:keys=1,expires=0,avg_ttl=0,subexpiry=0", true),
+            ("db0:keys=1,expires=0,avg_ttl=0,subexpiry=1", false),
             ("db0:keys=2,expires=2,avg_ttl=5", false),
             ("db0:keys=2", false),
             ("db0:", false),

@@ -353,6 +353,7 @@ fn stats(o: &mut Outside, e: &mut Engine, text: &mut String) {
         "sync_full": s.full_syncs,
         "sync_partial_ok": s.partial_syncs,
         "sync_partial_err": s.partial_sync_refusals,
+        "expired_subkeys": store.expired_fields,
         "expired_keys": store.expired,
         "evicted_scripts": e.scripts.evicted,
         "expired_stale_perc": format_args!("{:.2}", store.expired_stale_percent),
@@ -543,7 +544,8 @@ fn keyspace_section(_: &mut Outside, e: &mut Engine, text: &mut String) {
         if !db.is_empty() {
             let rng = &mut e.rng;
             let ttl = db.avg_ttl(now_ms, || rng.next_u64());
-            let _ = write!(text, "db{i}:keys={},expires={},avg_ttl={ttl}\r\n", db.len(), db.expires_len());
+            let (keys, expires, hashes) = (db.len(), db.expires_len(), db.expiring_hashes());
+            let _ = write!(text, "db{i}:keys={keys},expires={expires},avg_ttl={ttl},subexpiry={hashes}\r\n");
         }
     }
 }

@@ -138,6 +138,9 @@ pub fn psync(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
         log!(Warning, "Replica {} asks for synchronization but with a wrong offset", seen_ip(e, e.current));
         return Err(error::NOT_INTEGER);
     };
+    if e.store.keyspace.has_expiring_fields() {
+        o.node.check_field_format(now_ms, client, &a[1], offset).map_err(refused)?;
+    }
     match o.node.psync(now_ms, client, seen_ip(e, e.current), &a[1], offset).map_err(refused)? {
         PsyncAnswer::Continue(line) => {
             e.stats.partial_syncs += 1;
@@ -211,7 +214,7 @@ pub fn replconf(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
                 capabilities.eof |= is(value, "eof");
                 capabilities.psync2 |= is(value, "psync2");
             }
-            () if is(option, "version") => {}
+            () if is(option, "version") => contact(o, e).field_format = repl::FieldFormat::of_version(value),
             () if is(option, "sentinel-hello") => watched(o, e, value)?,
             () if is(option, "rdb-only") => contact(o, e).data_only = number()? != 0,
             () if is(option, "rdb-filter-only") => {

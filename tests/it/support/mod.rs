@@ -129,6 +129,14 @@ pub enum Product {
     Ours,
     /// The installed `redis-server`.
     Redis,
+    /// The program of this name among the newest peers: Redis 8 or Valkey 9.
+    Newest(&'static str),
+}
+
+/// The folder of the newest peers, which `NEWEST_PEERS` names. It may not exist.
+pub fn newest_peers() -> PathBuf {
+    let default = || Path::new(&std::env::var_os("HOME").unwrap_or_default()).join(".cache/newest-peers/bin");
+    std::env::var_os("NEWEST_PEERS").map_or_else(default, PathBuf::from)
 }
 
 impl Product {
@@ -141,6 +149,7 @@ impl Product {
                 command
             }
             Self::Redis => Command::new("redis-server"),
+            Self::Newest(name) => Command::new(newest_peers().join(name)),
         }
     }
 
@@ -153,6 +162,7 @@ impl Product {
                 command
             }
             Self::Redis => Command::new("redis-sentinel"),
+            Self::Newest(name) => Command::new(newest_peers().join(name.replace("server", "sentinel"))),
         }
     }
 }

@@ -4,9 +4,11 @@ use super::options::{int, is};
 use crate::engine::{Engine, Order};
 use crate::error::{self, Error, Result};
 use crate::notify::Classes;
-use crate::rdb::{LoadOptions, Loader, write_value};
+use crate::rdb::{LoadOptions, Loader, version_for, write_value};
+use crate::store::Store;
 use crate::table::Run;
-use keyspace::{Entry, Keyspace};
+use crate::types::{Commands, DataType, Written, with_type};
+use keyspace::{Entry, Keyspace, ValueRef};
 use persist::error::Fault;
 use persist::payload::{check_payload, decode_value, dump_payload, encode_value, split_payload};
 use persist::reader::Options;
@@ -18,8 +20,9 @@ use resp::Args;
 pub const COMMANDS: super::Family =
     &[("dump", Run::Plain(dump)), ("restore", Run::Plain(restore)), ("restore-asking", Run::Plain(restore))];
 
-/// The RDB version of what DUMP gives, which every Redis from 7.0 on reads.
-const VERSION: u32 = 10;
+fn has_expiring_fields(entry: &Entry) -> bool {
+    matches!(entry.value(), ValueRef::Hash(hash) if hash.expiry_bound().is_some())
+}
 
 fn dump(e: &mut Engine, a: &Args) -> Result {
     match dumped(e, &a[1])? {
@@ -34,12 +37,13 @@ fn dump(e: &mut Engine, a: &Args) -> Result {
 /// # Errors
 /// The value has no place in an RDB file.
 pub fn dumped(e: &mut Engine, key: &[u8]) -> Result<Option<(Vec<u8>, Option<i64>)>> {
-    let options = WriterOptions { version: VERSION, compress: e.config.rdbcompression, checksum: false };
     let Some(entry) = e.store.get(key) else { return Ok(None) };
+    let version = version_for(has_expiring_fields(entry), e.config.rdb_dialect);
+    let options = WriterOptions { version, compress: e.config.rdbcompression, checksum: false };
     let expires_at = entry.expire_at();
     let value = encode_value(options, |writer| write_value(writer, &KeyMeta::default(), entry));
     let value = value.map_err(|error| Error::new(format!("ERR {error}")))?;
-    Ok(Some((dump_payload(value, VERSION), expires_at)))
+    Ok(Some((dump_payload(value, version), expires_at)))
 }
 
 /// What RESTORE is told about the key besides its value.
@@ -126,6 +130,29 @@ fn decode(e: &mut Engine, key: &[u8], payload: &[u8]) -> Result<Entry> {
     entry.ok_or(bad)
 }
 
+/// Propagates the commands that create an entry, in place of the request.
+fn propagate_as_commands(e: &mut Engine, entry: &Entry, expire_at: Option<i64>) {
+    struct Propagated<'a>(&'a mut Store);
+
+    impl Commands for Propagated<'_> {
+        fn command(&mut self, words: &[&[u8]]) -> Written {
+            self.0.fx.rewrite(self.0.db, words);
+            Ok(())
+        }
+
+        fn item(&mut self, name: &'static str, key: &[u8], item: &[&[u8]]) -> Written {
+            self.command(&[&[name.as_bytes(), key], item].concat())
+        }
+    }
+
+    let (store, key) = (&mut e.store, entry.key());
+    store.fx.rewrite(store.db, &[store.remove_word, key]);
+    with_type!(entry, value => value.rewrite(key, &mut Propagated(store))).expect("collecting effects cannot fail");
+    if let Some(at) = expire_at {
+        store.fx.rewrite(store.db, &[b"PEXPIREAT", key, at.to_string().as_bytes()]);
+    }
+}
+
 fn restore(e: &mut Engine, a: &Args) -> Result {
     let o = restore_options(a)?;
     let key = &a[1];
@@ -153,6 +180,11 @@ fn restore(e: &mut Engine, a: &Args) -> Result {
         return Ok(());
     }
     e.store.delete_unread(key);
+    // Redis and Valkey cannot read each other's payloads of such a hash, and either may be our replica.
+    let as_commands = has_expiring_fields(&entry);
+    if as_commands {
+        propagate_as_commands(e, &entry, at);
+    }
     e.store.insert_entry(entry);
     if at.is_some() {
         e.store.set_expire(key, at);
@@ -170,7 +202,7 @@ fn restore(e: &mut Engine, a: &Args) -> Result {
         entry.set_access(access);
     }
     e.store.changed(Classes::GENERIC, "restore", key, 1);
-    if let Some(at) = at.filter(|_| !o.absolute) {
+    if let Some(at) = at.filter(|_| !o.absolute && !as_commands) {
         // The time that is left means another moment wherever it is replayed later.
         let at = at.to_string();
         let mut words: Vec<&[u8]> = a.iter().collect();

@@ -1,14 +1,14 @@
 //! Hashes: fields with values under one key.
 
 use super::options::{int, is, signed_count};
-use super::{bulk_elem, sampling, scan};
+use super::{bulk_elem, hash_expiry, sampling, scan};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
 use crate::notify::Classes;
 use crate::table::Run;
 use base::listpack::Elem;
 use base::num::{I64_TEXT_MAX, LongDouble, format_i64};
-use keyspace::HashRef;
+use keyspace::{Expiry, LiveHash};
 use resp::{Args, Out, Protocol};
 
 /// The handlers of this family.
@@ -49,23 +49,24 @@ fn set_fields(e: &mut Engine, a: &Args, command: &str) -> Result<i64> {
         return Err(Error::arity(command));
     }
     let limits = e.store.limits;
-    let mut hash = e.store.hash_or_new(&a[1])?;
     let n = (a.len() - 2) / 2;
-    let added = if n == 1 {
-        usize::from(hash.insert(&a[2], &a[3], &limits))
-    } else {
-        hash.insert_all((2..a.len()).step_by(2).map(|i| (&a[i], &a[i + 1])), &limits)
-    };
+    let added = e.store.change_or_create_hash(&a[1], a.iter_from(2).step_by(2), |hash| {
+        if n == 1 {
+            usize::from(hash.insert(&a[2], &a[3], &limits))
+        } else {
+            hash.insert_all((2..a.len()).step_by(2).map(|i| (&a[i], &a[i + 1])), &limits)
+        }
+    })?;
     e.store.changed(Classes::HASH, "hset", &a[1], n as u64);
     Ok(added as i64)
 }
 
 fn hsetnx(e: &mut Engine, a: &Args) -> Result {
     let limits = e.store.limits;
-    let mut hash = e.store.hash_or_new(&a[1])?;
-    let new = !hash.as_ref().contains(&a[2]);
+    let new = e.store.change_or_create_hash(&a[1], [&a[2]], |hash| {
+        !hash.as_ref().contains(&a[2]) && hash.insert(&a[2], &a[3], &limits)
+    })?;
     if new {
-        hash.insert(&a[2], &a[3], &limits);
         e.store.changed(Classes::HASH, "hset", &a[1], 1);
     }
     e.out.int(i64::from(new));
@@ -76,13 +77,15 @@ fn hincrby(e: &mut Engine, a: &Args) -> Result {
     let by = int(&a[3])?;
     let limits = e.store.limits;
     // Nothing below fails where the hash is new: only a value that is there can be no number or too large.
-    let mut hash = e.store.hash_or_new(&a[1])?;
-    let old = match hash.as_ref().get(&a[2]) {
-        Some(value) => value.as_int().ok_or(Error::fixed("ERR hash value is not an integer"))?,
-        None => 0,
-    };
-    let sum = old.checked_add(by).ok_or(error::OVERFLOW)?;
-    hash.insert(&a[2], format_i64(sum, &mut [0; I64_TEXT_MAX]), &limits);
+    let sum = e.store.change_or_create_hash(&a[1], [&a[2]], |hash| -> Result<_> {
+        let old = match hash.as_ref().get(&a[2]) {
+            Some(value) => value.as_int().ok_or(Error::fixed("ERR hash value is not an integer"))?,
+            None => 0,
+        };
+        let sum = old.checked_add(by).ok_or(error::OVERFLOW)?;
+        hash.insert_until(&a[2], format_i64(sum, &mut [0; I64_TEXT_MAX]), Expiry::Keep, &limits);
+        Ok(sum)
+    })??;
     e.store.changed(Classes::HASH, "hincrby", &a[1], 1);
     e.out.int(sum);
     Ok(())
@@ -95,24 +98,29 @@ fn hincrbyfloat(e: &mut Engine, a: &Args) -> Result {
     by.checked_add(zero).ok_or(Error::fixed("ERR value is NaN or Infinity"))?;
     let limits = e.store.limits;
     // As above: where the hash is new the sum is `by`, which is finite.
-    let mut hash = e.store.hash_or_new(&a[1])?;
-    let not_float = Error::fixed("ERR hash value is not a float");
-    let old = match hash.as_ref().get(&a[2]) {
-        Some(Elem::Bytes(bytes)) => LongDouble::parse(bytes).ok_or(not_float)?,
-        Some(Elem::Int(n)) => LongDouble::from_i64(n),
-        None => zero,
-    };
-    let sum = old.checked_add(by).ok_or(error::NAN_OR_INFINITY)?.text();
-    hash.insert(&a[2], &sum, &limits);
+    let (sum, expire_at) = e.store.change_or_create_hash(&a[1], [&a[2]], |hash| -> Result<_> {
+        let not_float = Error::fixed("ERR hash value is not a float");
+        let old = match hash.as_ref().get(&a[2]) {
+            Some(Elem::Bytes(bytes)) => LongDouble::parse(bytes).ok_or(not_float)?,
+            Some(Elem::Int(n)) => LongDouble::from_i64(n),
+            None => zero,
+        };
+        let sum = old.checked_add(by).ok_or(error::NAN_OR_INFINITY)?.text();
+        hash.insert_until(&a[2], &sum, Expiry::Keep, &limits);
+        Ok((sum, hash.as_ref().expire_at(&a[2])))
+    })??;
     e.store.changed(Classes::HASH, "hincrbyfloat", &a[1], 1);
     // Another machine's floating point may differ, so the result is what is replayed.
     let db = e.store.db;
     e.store.fx.rewrite(db, &[b"HSET", &a[1], &a[2], &sum]);
+    if let Some(at) = expire_at {
+        hash_expiry::propagate(e, &a[1], hash_expiry::Change::ExpireAt(at), &[&a[2]]);
+    }
     e.out.bulk(&sum);
     Ok(())
 }
 
-fn reply_value(out: &mut Out, value: Option<Elem<'_>>) {
+pub(super) fn reply_value(out: &mut Out, value: Option<Elem<'_>>) {
     match value {
         Some(value) => bulk_elem(out, value),
         None => out.null(),
@@ -135,25 +143,22 @@ fn hmget(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn hdel(e: &mut Engine, a: &Args) -> Result {
-    let mut removed = 0;
-    if let Some(mut hash) = e.store.hash_mut(&a[1])? {
-        for field in a.iter_from(2) {
-            removed += u64::from(hash.remove(field));
-        }
-        let emptied = hash.as_ref().is_empty();
-        if removed > 0 {
-            e.store.changed(Classes::HASH, "hdel", &a[1], removed);
-        }
-        if emptied {
-            e.store.delete_if_empty(&a[1]);
-        }
+    let outcome = e.store.change_hash(&a[1], a.iter_from(2), |hash| {
+        (a.iter_from(2).filter(|field| hash.remove(field)).count(), hash.as_ref().is_empty())
+    })?;
+    let (removed, emptied) = outcome.unwrap_or_default();
+    if removed > 0 {
+        e.store.changed(Classes::HASH, "hdel", &a[1], removed as u64);
+    }
+    if emptied {
+        e.store.delete_if_empty(&a[1]);
     }
     e.out.int(removed as i64);
     Ok(())
 }
 
 fn hlen(e: &mut Engine, a: &Args) -> Result {
-    let len = e.store.hash_value(&a[1])?.map_or(0, HashRef::len);
+    let len = e.store.hash_value(&a[1])?.map_or(0, LiveHash::len);
     e.out.int(len as i64);
     Ok(())
 }
@@ -172,8 +177,8 @@ fn hexists(e: &mut Engine, a: &Args) -> Result {
 
 fn hgetall(e: &mut Engine, a: &Args) -> Result {
     let hash = e.store.hash_value(&a[1])?;
-    e.out.map(hash.map_or(0, HashRef::len));
-    for (field, value) in hash.into_iter().flat_map(HashRef::iter) {
+    e.out.map(hash.map_or(0, LiveHash::len));
+    for (field, value) in hash.into_iter().flat_map(LiveHash::iter) {
         bulk_elem(&mut e.out, field);
         bulk_elem(&mut e.out, value);
     }
@@ -182,15 +187,15 @@ fn hgetall(e: &mut Engine, a: &Args) -> Result {
 
 fn hkeys(e: &mut Engine, a: &Args) -> Result {
     let hash = e.store.hash_value(&a[1])?;
-    e.out.array(hash.map_or(0, HashRef::len));
-    hash.into_iter().flat_map(HashRef::iter).for_each(|(field, _)| bulk_elem(&mut e.out, field));
+    e.out.array(hash.map_or(0, LiveHash::len));
+    hash.into_iter().flat_map(LiveHash::iter).for_each(|(field, _)| bulk_elem(&mut e.out, field));
     Ok(())
 }
 
 fn hvals(e: &mut Engine, a: &Args) -> Result {
     let hash = e.store.hash_value(&a[1])?;
-    e.out.array(hash.map_or(0, HashRef::len));
-    hash.into_iter().flat_map(HashRef::iter).for_each(|(_, value)| bulk_elem(&mut e.out, value));
+    e.out.array(hash.map_or(0, LiveHash::len));
+    hash.into_iter().flat_map(LiveHash::iter).for_each(|(_, value)| bulk_elem(&mut e.out, value));
     Ok(())
 }
 
@@ -239,7 +244,7 @@ fn hrandfield(e: &mut Engine, a: &Args) -> Result {
     }
     let cap = e.reply_cap();
     let hash = match e.store.hash_value(&a[1])? {
-        Some(hash) if count != 0 => hash,
+        Some(hash) if count != 0 && !hash.is_empty() => hash,
         _ => {
             e.out.array(0);
             return Ok(());
@@ -262,13 +267,20 @@ fn hrandfield(e: &mut Engine, a: &Args) -> Result {
         }
         true
     };
-    if count < 0 {
+    if count < 0 && !hash.draws_quickly() {
+        let all: Vec<_> = hash.iter().collect();
+        for _ in 0..n {
+            if !give(all[rng.below(all.len() as u64) as usize]) {
+                break;
+            }
+        }
+    } else if count < 0 {
         for _ in 0..n {
             if !give(hash.random(|| rng.next_u64()).expect("a hash under a key has a field")) {
                 break;
             }
         }
-    } else if sampling::draws(n, hash.len(), hash.is_packed()) {
+    } else if sampling::draws(n, hash.len(), !hash.draws_quickly()) {
         let random = || hash.random(|| rng.next_u64()).expect("a hash under a key has a field");
         sampling::distinct(
             n,

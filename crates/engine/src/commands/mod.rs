@@ -20,6 +20,7 @@ pub mod connection;
 pub mod dump;
 mod expire;
 mod geo;
+mod hash_expiry;
 mod hashes;
 mod hyperloglog;
 mod keys;
@@ -56,6 +57,7 @@ pub static FAMILIES: &[Family] = &[
     dump::COMMANDS,
     expire::COMMANDS,
     geo::COMMANDS,
+    hash_expiry::COMMANDS,
     hashes::COMMANDS,
     hyperloglog::COMMANDS,
     keys::COMMANDS,

@@ -93,11 +93,9 @@ fn resolve(store: &mut Store, pattern: &[u8], element: &[u8]) -> Option<Vec<u8>>
         None => (behind, None),
     };
     let key = [&pattern[..star], element, suffix].concat();
-    match (store.get(&key).map(Entry::value)?, field) {
-        (ValueRef::Bytes(bytes), None) => Some(bytes.to_vec()),
-        (ValueRef::Int(n), None) => Some(Elem::Int(n).to_vec()),
-        (ValueRef::Hash(hash), Some(field)) => hash.get(field).map(Elem::to_vec),
-        _ => None,
+    match field {
+        Some(field) => store.hash_value(&key).ok()??.get(field).map(Elem::to_vec),
+        None => store.string(&key, &mut [0; 20]).ok()?.map(<[u8]>::to_vec),
     }
 }
 

@@ -168,6 +168,7 @@ options! {
     enable_debug_command: Protected = Protected::No, "enable-debug-command", Fixed;
     enable_module_command: Protected = Protected::No, "enable-module-command", Fixed;
     io_backend: IoBackend = IoBackend::Auto, "io-backend", FixedHidden;
+    rdb_dialect: RdbDialect = RdbDialect::Redis, "rdb-dialect", Live;
     unsupported_options: Unsupported = Unsupported::Refuse, "unsupported-options", Fixed;
     rdb_version_check: RdbVersionCheck = RdbVersionCheck::Strict, "rdb-version-check", Live;
     log_format: LogFormat = LogFormat::Legacy, "log-format", Live;

@@ -657,6 +657,8 @@ choices! {
     PropagationError { Ignore = "ignore", Panic = "panic", PanicOnReplicas = "panic-on-replicas" }
     /// What becomes of a start that asks for what is not there.
     Unsupported { Refuse = "refuse", Warn = "warn" }
+    /// Whose RDB format is written for hash fields with an expiry.
+    RdbDialect { Redis = "redis", Valkey = "valkey" }
     /// Whether files of a newer RDB version are tried.
     RdbVersionCheck { Strict = "strict", Relaxed = "relaxed" }
     /// How a line of the log looks.

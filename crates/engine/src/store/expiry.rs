@@ -64,7 +64,7 @@ impl Store {
         self.notify(Classes::NEW, "new", key);
     }
 
-    /// Removes up to `budget` due keys of a database; how many it removed.
+    /// Removes up to `budget` due keys and hash fields of a database. Returns less than `budget` only if nothing is due any more.
     pub fn expire_some(&mut self, db: usize, budget: usize) -> usize {
         let mut due = Vec::new();
         self.keyspace.db_mut(db).expire_due(self.now_ms, budget, |entry| due.push(entry));
@@ -72,7 +72,7 @@ impl Store {
         for entry in due {
             self.gone_by_time(db, entry);
         }
-        n
+        n + self.expire_some_fields(db, budget - n)
     }
 
     /// A client has changed something on a replica that takes writes: keys of its request that now have a time are

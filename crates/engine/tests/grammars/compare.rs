@@ -17,6 +17,7 @@ const ROUND: u64 = 20;
 #[derive(Clone, Copy, Debug)]
 pub enum Oracle {
     Redis7,
+    Redis8,
     Valkey9,
 }
 
@@ -25,6 +26,7 @@ impl Oracle {
         let name = &format!("{name}-{self:?}");
         match self {
             Oracle::Redis7 => Peer::start(name),
+            Oracle::Redis8 => Peer::start_newest("redis-server", name),
             Oracle::Valkey9 => Peer::start_newest("valkey-server", name),
         }
     }
@@ -160,5 +162,29 @@ pub fn compare(name: &str, rules: &[&'static str], oracle: Oracle, follower: Ora
                 .into_iter()
                 .for_each(|server| drop(server.engine.store.current_mut().take_trash()));
         }
+    }
+}
+
+/// Replays `recorded/<name>.txt`: requests with the replies of a peer that is not installed everywhere. `GRAMMAR_RECORD=1` first
+/// records the file from that peer.
+pub fn replay(name: &str, rules: &[&'static str], oracle: Oracle) {
+    let path = format!("{}/tests/grammars/recorded/{name}.txt", env!("CARGO_MANIFEST_DIR"));
+    if setting("GRAMMAR_RECORD", 0) == 1 {
+        let mut peer = oracle.start(&format!("{name}-record")).expect("recording needs the peer");
+        let (grammar, mut rng, mut text) = (Grammar::parse(rules), Rng::new(7), String::new());
+        for _ in 0..400 {
+            let request = grammar.expand("$request", &mut rng);
+            let [line, reply] =
+                [request.join(&b' '), peer.run(&request)].map(|bytes| String::from_utf8(bytes).unwrap());
+            text += &format!("{line}\t{}\n", reply.replace("\r\n", "|"));
+        }
+        std::fs::write(&path, text).unwrap();
+    }
+    let mut ours = Server::new();
+    for line in std::fs::read_to_string(path).unwrap().lines() {
+        let (request, reply) = line.split_once('\t').expect("a request and a reply");
+        let request: Words = request.split(' ').map(Vec::from).collect();
+        let got = ask(&mut ours, &request);
+        assert!(same(&request, &got, reply.replace('|', "\r\n").as_bytes()), "{line}\n ours {}", excerpt(&got));
     }
 }

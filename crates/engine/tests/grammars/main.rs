@@ -7,6 +7,8 @@ mod support;
 
 mod bitmaps;
 mod compare;
+mod field_expiry;
+mod field_model;
 mod geo;
 mod grammar;
 mod hyperloglog;

@@ -3,8 +3,7 @@
 //! It is generated from the table in `value.rs`, so a new container needs no `unsafe` code.
 
 use super::Entry;
-use crate::hash::{Form, Hash, HashMut, HashRef, Shape};
-use crate::trie::Trie;
+use crate::hash::{Form, Hash, HashMut, HashRef, Shape, Table};
 use crate::value::{Value, ValueMut, ValueRef, containers};
 
 /// The pattern of the kinds whose value is the entry's payload.
@@ -66,7 +65,7 @@ macro_rules! objects {
             pub(super) const fn handle_len(self) -> usize {
                 match self {
                     payload!() => 0,
-                    Kind::Table => size_of::<Box<Trie>>(),
+                    Kind::Table => size_of::<Box<Table>>(),
                     $(Kind::$name => size_of::<crate::$name>(),)*
                 }
             }
@@ -84,7 +83,7 @@ macro_rules! objects {
                 unsafe {
                     match value {
                         Value::Hash(Hash(Form::Packed(_))) => unknown_kind(),
-                        Value::Hash(Hash(Form::Table(table))) => entry.handle::<Box<Trie>>().write(table),
+                        Value::Hash(Hash(Form::Table(table))) => entry.handle::<Box<Table>>().write(table),
                         $(Value::$name(value) => entry.handle::<crate::$name>().write(value),)*
                     }
                 }
@@ -101,7 +100,7 @@ macro_rules! objects {
                 unsafe {
                     match kind {
                         payload!() => unknown_kind(),
-                        Kind::Table => ValueRef::Hash(HashRef(Shape::Table(&*self.handle::<Box<Trie>>()))),
+                        Kind::Table => ValueRef::Hash(HashRef(Shape::Table(&*self.handle::<Box<Table>>()))),
                         $(Kind::$name => ValueRef::$name(&*self.handle()),)*
                     }
                 }
@@ -130,7 +129,7 @@ macro_rules! objects {
                 unsafe {
                     match self.kind() {
                         payload!() => {}
-                        Kind::Table => std::ptr::drop_in_place(self.handle::<Box<Trie>>()),
+                        Kind::Table => std::ptr::drop_in_place(self.handle::<Box<Table>>()),
                         $(Kind::$name => std::ptr::drop_in_place(self.handle::<crate::$name>()),)*
                     }
                 }

@@ -119,7 +119,7 @@ fn with_big_values(elements: u32) -> Keyspace {
         zset.insert(text.as_bytes(), f64::from(number), limits);
         let entry = NewEntry::new([(text.as_bytes(), &b"value"[..])].into_iter()).unwrap();
         stream.push(StreamId { ms: 1, seq: number.into() }, &entry, limits);
-        fields.add_field(text.as_bytes(), b"value");
+        fields.add_field(text.as_bytes(), b"value", None);
     }
     db.insert(Entry::new_value(b"list", Value::List(list), None));
     db.insert(Entry::new_value(b"set", Value::Set(set), None));
@@ -150,7 +150,7 @@ fn the_elements_of_big_values_show_their_moment_while_they_are_given_back() {
                 }
                 Element::Chunk(ChunkRef::Plain(_)) => panic!("no element is long"),
                 Element::Member(member) => seen.push(member.to_vec()),
-                Element::Field(field, value) => {
+                Element::Field(field, value, _) => {
                     assert_eq!(value, Elem::Bytes(b"value"));
                     seen.push(field.to_vec());
                 }

@@ -28,6 +28,11 @@ impl<H> Trie<H> {
         self.root.as_ref().map_or(i64::MAX, Link::bound)
     }
 
+    /// How many entries have an expiry of `now` (Unix milliseconds) or earlier.
+    pub fn count_due(&self, now: i64) -> usize {
+        self.root.as_ref().map_or(0, |root| count_due(root, now))
+    }
+
     /// The entry that expires next, or (rarely) one that expires soon after.
     pub fn nearest_expiry(&self) -> Option<&Entry> {
         nearest(self.root.as_ref()?)
@@ -48,7 +53,7 @@ impl<H: KeyHash> Trie<H> {
             return 0;
         }
         let mut due = Vec::new();
-        collect_due(root, now, limit, &mut due);
+        collect_due(root, false, now, limit, &mut due);
         let count = due.len();
         for entry in due {
             let key = entry.key();
@@ -60,8 +65,10 @@ impl<H: KeyHash> Trie<H> {
     }
 }
 
-/// Collects due entries, and raises bounds to what they will be once those are gone.
-fn collect_due(link: &Link, now: i64, limit: usize, due: &mut Vec<Entry>) {
+/// Collects due entries, and raises bounds to what they will be once those are gone. In a part that is `shared` they stay for the
+/// other holder, so there they still count.
+fn collect_due(link: &Link, shared: bool, now: i64, limit: usize, due: &mut Vec<Entry>) {
+    let shared = shared || !link.is_unique();
     match link.part() {
         Part::Leaf(leaf) => {
             for entry in leaf.entries() {
@@ -72,9 +79,11 @@ fn collect_due(link: &Link, now: i64, limit: usize, due: &mut Vec<Entry>) {
                 let Some(at) = entry.expire_at() else {
                     continue;
                 };
-                if at <= now && due.len() < limit {
+                let taken = at <= now && due.len() < limit;
+                if taken {
                     due.push(entry.clone());
-                } else {
+                }
+                if shared || !taken {
                     bound = bound.min(bound_of(Some(at)));
                 }
             }
@@ -86,10 +95,29 @@ fn collect_due(link: &Link, now: i64, limit: usize, due: &mut Vec<Entry>) {
                     break;
                 }
                 if child.bound() <= now {
-                    collect_due(child, now, limit, due);
+                    collect_due(child, shared, now, limit, due);
                 }
             }
             node.set_bound(node.children_bound());
+        }
+    }
+}
+
+/// Raises stale bounds on its way, which nothing else does on a replica.
+fn count_due(link: &Link, now: i64) -> usize {
+    if link.bound() > now {
+        return 0;
+    }
+    match link.part() {
+        Part::Leaf(leaf) => {
+            let expiries = leaf.entries().iter().filter_map(Entry::expire_at);
+            leaf.set_bound(bound_of(expiries.clone().min()));
+            expiries.filter(|at| *at <= now).count()
+        }
+        Part::Node(node) => {
+            let count = node.all().iter().map(|child| count_due(child, now)).sum();
+            node.set_bound(node.children_bound());
+            count
         }
     }
 }

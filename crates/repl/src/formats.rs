@@ -1,0 +1,172 @@
+//! Which replicas can load data that has hash fields with an expiry.
+//!
+//! Such data needs RDB 12 (Redis 7.4) or RDB 80 (Valkey 9). A replica that reads neither would fail to load it and ask again at
+//! once, forever. Valkey and Rekindle announce their version, so old ones are refused. Redis announces none: it gets RDB 12, and
+//! after three full syncs without an acknowledgement it has to wait a minute for the next, then twice as long, up to an hour.
+//! It is never refused for good, because the syncs may have failed for another reason, or it may be upgraded.
+
+use crate::api::ReplicaId;
+use crate::history::Decision;
+use crate::node::Node;
+use crate::primary::PsyncError;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+
+const FREE_ATTEMPTS: u32 = 3;
+const WAIT_MIN_MS: i64 = 60_000;
+const WAIT_MAX_MS: i64 = 3_600_000;
+/// How many addresses are remembered.
+const RECORDS_MAX: usize = 1024;
+
+/// The format in which a replica reads the expiries of hash fields.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum FieldFormat {
+    /// It has announced no version, as Redis does, and gets RDB 12.
+    #[default]
+    Unknown,
+    /// RDB 80.
+    Valkey,
+    /// It is too old for either.
+    Neither,
+}
+
+impl FieldFormat {
+    /// The version that we announce to a primary. Valkey sends expiring fields only to 9 or later, and Redis ignores it.
+    pub const ANNOUNCED: &str = "9.0.0";
+
+    /// The format for the argument of `REPLCONF version`.
+    pub fn of_version(version: &[u8]) -> Self {
+        let mut numbers = version.split(|byte| *byte == b'.').map_while(base::num::parse_i64);
+        match numbers.next() {
+            None => Self::Unknown,
+            Some(9..) => Self::Valkey,
+            Some(_) => Self::Neither,
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Record {
+    attempts: u32,
+    retry_at_ms: i64,
+    warned: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Verdict {
+    Serve,
+    Refuse { warn: bool },
+}
+
+/// Replicas, by address, that have asked for data with expiring fields and acknowledged nothing since.
+#[derive(Debug, Default)]
+pub(crate) struct Unconfirmed(BTreeMap<String, Record>);
+
+impl Unconfirmed {
+    fn record(&mut self, address: &str) -> &mut Record {
+        if self.0.len() >= RECORDS_MAX && !self.0.contains_key(address) {
+            self.0.pop_first();
+        }
+        self.0.entry(address.into()).or_default()
+    }
+
+    /// Decides on a request for a full sync, and counts it if it is served.
+    fn request(&mut self, now_ms: i64, address: &str, format: FieldFormat) -> Verdict {
+        if format == FieldFormat::Valkey {
+            return Verdict::Serve;
+        }
+        let record = self.record(address);
+        if format == FieldFormat::Neither || now_ms < record.retry_at_ms {
+            return Verdict::Refuse { warn: !core::mem::replace(&mut record.warned, true) };
+        }
+        record.attempts += 1;
+        record.warned = false;
+        if let Some(excess) = record.attempts.checked_sub(FREE_ATTEMPTS) {
+            record.retry_at_ms = now_ms + (WAIT_MIN_MS << excess.min(16)).min(WAIT_MAX_MS);
+        }
+        Verdict::Serve
+    }
+}
+
+impl Node {
+    /// Call before [`Node::psync`] while the data has hash fields with an expiry.
+    ///
+    /// # Errors
+    /// The client needs a full sync, and cannot load it or has failed to repeatedly.
+    pub fn check_field_format(
+        &mut self,
+        now_ms: i64,
+        client: ReplicaId,
+        id: &[u8],
+        offset: i64,
+    ) -> Result<(), PsyncError> {
+        // Tools that only fetch the data have no port, and acknowledge nothing.
+        let Some(contact) = self.replicas.contacts.get(&client).filter(|c| c.port != 0 && !c.data_only) else {
+            return Ok(());
+        };
+        // A request that `psync` may defer is not an attempt.
+        let deferred =
+            self.can_serve_replicas().is_err() || self.doubts_data() || (offset > 0 && self.has_started_empty(now_ms));
+        let (format, name) = (contact.field_format, self.replicas.name(client));
+        if matches!(self.lineage.decide(id, offset), Decision::Continue { .. })
+            || (deferred && format == FieldFormat::Unknown)
+        {
+            return Ok(());
+        }
+        let Verdict::Refuse { warn } = self.replicas.unconfirmed.request(now_ms, &name, format) else { return Ok(()) };
+        if warn {
+            let what = match format {
+                FieldFormat::Neither => "is too old for a full sync",
+                FieldFormat::Unknown | FieldFormat::Valkey => {
+                    "has not loaded its last full syncs, so the next is delayed"
+                }
+            };
+            self.warn(format!(
+                "Replica {name} {what}: the data has hash fields with an expiry, which need Redis 7.4 or Valkey 9. Upgrade the replica or HPERSIST the fields"
+            ));
+        }
+        Err(PsyncError::UnreadableFormat)
+    }
+
+    /// A replica has acknowledged, so it has loaded what it was sent.
+    pub(crate) fn confirm_format(&mut self, replica: ReplicaId) {
+        if !self.replicas.unconfirmed.0.is_empty() {
+            let name = self.replicas.name(replica);
+            self.replicas.unconfirmed.0.remove(&name);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::FieldFormat::*;
+    use super::*;
+    use alloc::vec::Vec;
+
+    #[test]
+    fn the_version_decides_the_format() {
+        let versions = ["9.1.2", "10.0.0", "8.1.4", FieldFormat::ANNOUNCED, "7.2.4", "x"];
+        assert_eq!(
+            versions.map(|v| FieldFormat::of_version(v.as_bytes())),
+            [Valkey, Valkey, Neither, Valkey, Neither, Unknown]
+        );
+    }
+
+    #[test]
+    fn a_replica_that_never_loads_is_served_less_and_less_often() {
+        let mut all = Unconfirmed::default();
+        let served: Vec<i64> =
+            (0..12_000).filter(|s| all.request(s * 1000, "a:1", Unknown) == Verdict::Serve).collect();
+        let waits: Vec<i64> = served.windows(2).map(|pair| pair[1] - pair[0]).collect();
+        assert_eq!(waits, [1, 1, 60, 120, 240, 480, 960, 1920, 3600, 3600]);
+        assert_eq!(all.request(12_000_000, "b:1", Unknown), Verdict::Serve);
+    }
+
+    #[test]
+    fn an_old_replica_is_logged_once_and_served_after_its_upgrade() {
+        let mut all = Unconfirmed::default();
+        let verdicts = [Neither, Neither, Valkey].map(|format| all.request(0, "a:1", format));
+        assert_eq!(verdicts, [Verdict::Refuse { warn: true }, Verdict::Refuse { warn: false }, Verdict::Serve]);
+    }
+}
