@@ -534,6 +534,8 @@ const APART: &[&str] = &[
     "hpttl",
     "hsetex",
     "httl",
+    "delifeq",
+    "msetex",
     "script|show",
     "waitaof",
 ];

@@ -61,9 +61,9 @@ fn is(word: &[u8], name: &str) -> bool {
     word.eq_ignore_ascii_case(name.as_bytes())
 }
 
-/// SET sees the old value only where it is asked for.
+/// SET sees the old value only if it returns or compares it.
 fn set(args: &Args) -> Vec<KeyUse> {
-    let gets = args.len() > 3 && args.iter_from(3).any(|word| is(word, "GET"));
+    let gets = args.len() > 3 && args.iter_from(3).any(|word| is(word, "GET") || is(word, "IFEQ"));
     vec![KeyUse { at: 1, flags: if gets { READ_AND_WRITTEN } else { OVERWRITTEN } }]
 }
 

@@ -21,8 +21,10 @@ pub enum Over {
     Keys,
     /// The fields of a hash, which have values.
     Fields,
-    /// The members of a set or a sorted set.
+    /// The members of a set.
     Members,
+    /// The members of a sorted set, which have scores.
+    Scored,
 }
 
 /// The options of SCAN and its like.
@@ -33,7 +35,7 @@ pub struct ScanOptions<'a> {
     pattern: Option<&'a [u8]>,
     /// The only type of key that is wanted, as a client spells it.
     kind: Option<&'a [u8]>,
-    /// Fields are wanted without their values.
+    /// Fields are wanted without their values, or members without their scores.
     pub no_values: bool,
 }
 
@@ -43,7 +45,7 @@ impl<'a> ScanOptions<'a> {
         let mut options = Self { count: 10, pattern: None, kind: None, no_values: false };
         let mut i = first;
         while let Some(word) = a.get(i) {
-            if over == Over::Fields && is(word, "NOVALUES") {
+            if (over == Over::Fields && is(word, "NOVALUES")) || (over == Over::Scored && is(word, "NOSCORES")) {
                 options.no_values = true;
                 i += 1;
                 continue;
@@ -146,14 +148,17 @@ pub fn zscan(e: &mut Engine, a: &Args) -> Result {
         reply_portion(&mut e.out, |_| (0, 0));
         return Ok(());
     };
-    let options = ScanOptions::read(a, 3, Over::Members)?;
+    let options = ScanOptions::read(a, 3, Over::Scored)?;
     reply_portion(&mut e.out, |out| {
         let mut n = 0;
         let next = zset.scan(position, options.count, |member, score| {
             if options.matches(member.as_bytes(&mut [0; I64_TEXT_MAX])) {
                 out.bulk(member.as_bytes(&mut [0; I64_TEXT_MAX]));
-                out.bulk(format_f64(score, &mut [0; F64_TEXT_MAX]));
-                n += 2;
+                n += 1;
+                if !options.no_values {
+                    out.bulk(format_f64(score, &mut [0; F64_TEXT_MAX]));
+                    n += 1;
+                }
             }
         });
         (next, n)

@@ -1,6 +1,6 @@
 //! Strings: bytes and the numbers written in them.
 
-use super::options::{Unit, expiry, index_range, int, is};
+use super::options::{Unit, expiry, index_range, int, is, within};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
 use crate::notify::Classes;
@@ -16,6 +16,7 @@ pub const COMMANDS: super::Family = &[
     ("append", Run::Plain(append)),
     ("decr", Run::Plain(decr)),
     ("decrby", Run::Plain(decrby)),
+    ("delifeq", Run::Plain(delifeq)),
     ("get", Run::Plain(get)),
     ("getdel", Run::Plain(getdel)),
     ("getex", Run::Plain(getex)),
@@ -27,6 +28,7 @@ pub const COMMANDS: super::Family = &[
     ("lcs", Run::Plain(lcs)),
     ("mget", Run::Plain(mget)),
     ("mset", Run::Plain(mset)),
+    ("msetex", Run::Plain(msetex)),
     ("msetnx", Run::Plain(msetnx)),
     ("psetex", Run::Plain(psetex)),
     ("set", Run::Plain(set)),
@@ -58,21 +60,36 @@ fn get(e: &mut Engine, a: &Args) -> Result {
 struct SetOptions {
     only_new: bool,
     only_old: bool,
+    /// Where the argument of IFEQ stands in the request.
+    if_equal: Option<usize>,
     get: bool,
     keep_ttl: bool,
     /// What the expiry counts, and where it stands in the request.
     time: Option<(Unit, usize)>,
 }
 
+impl SetOptions {
+    fn expiry(&self, e: &Engine, a: &Args, command: &str) -> Result<Expiry> {
+        Ok(match self.time {
+            Some((unit, at)) => expiry(&a[at], unit, e.store.now_ms, command)?,
+            None if self.keep_ttl => Expiry::Keep,
+            None => Expiry::Clear,
+        })
+    }
+}
+
 /// Reads the words alone: the expiry's number is looked at when they are known to be right.
-fn set_options(a: &Args) -> Result<SetOptions> {
+fn set_options(a: &Args, mut i: usize) -> Result<SetOptions> {
     let mut o = SetOptions::default();
-    let mut i = 3;
     while i < a.len() {
         let word = &a[i];
         match () {
-            () if is(word, "NX") && !o.only_old => o.only_new = true,
-            () if is(word, "XX") && !o.only_new => o.only_old = true,
+            () if is(word, "NX") && !o.only_old && o.if_equal.is_none() => o.only_new = true,
+            () if is(word, "XX") && !o.only_new && o.if_equal.is_none() => o.only_old = true,
+            () if is(word, "IFEQ") && !o.only_new && !o.only_old && o.if_equal.is_none() && i + 1 < a.len() => {
+                i += 1;
+                o.if_equal = Some(i);
+            }
             () if is(word, "GET") => o.get = true,
             () if is(word, "KEEPTTL") && o.time.is_none() => o.keep_ttl = true,
             () => match Unit::of_word(word) {
@@ -101,28 +118,30 @@ fn set(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn set_with_options(e: &mut Engine, a: &Args) -> Result {
-    let o = set_options(a)?;
-    let wanted = match o.time {
-        Some((unit, at)) => expiry(&a[at], unit, e.store.now_ms, "set")?,
-        None if o.keep_ttl => Expiry::Keep,
-        None => Expiry::Clear,
-    };
+    let o = set_options(a, 3)?;
+    let wanted = o.expiry(e, a, "set")?;
     // A time in milliseconds means the same later, so the request can be replayed as it is.
-    let verbatim = o.time.is_some_and(|(unit, _)| unit == Unit { ms: 1, absolute: true });
+    let verbatim = o.if_equal.is_none() && o.time.is_some_and(|(unit, _)| unit == Unit { ms: 1, absolute: true });
     if o.get {
         reply_string(e, &a[1])?;
     }
-    if o.only_new || o.only_old {
+    let allowed = match o.if_equal {
+        Some(at) => holds_value(e, &a[1], &a[at])?,
+        None if o.only_new => !e.store.exists_to_change(&a[1]),
         // One that is replaced is accessed by that.
-        let there = if o.only_new { e.store.exists_to_change(&a[1]) } else { e.store.exists(&a[1]) };
-        if there != o.only_old {
-            if !o.get {
-                e.out.null();
-            }
-            return Ok(());
+        None => !o.only_old || e.store.exists(&a[1]),
+    };
+    if !allowed {
+        if !o.get {
+            e.out.null();
         }
+        return Ok(());
     }
     store_expiring(e, &a[1], &a[2], wanted, o.keep_ttl, verbatim);
+    if o.if_equal.is_some() && wanted == Expiry::Clear {
+        // A Redis replica does not know IFEQ.
+        e.store.fx.rewrite(e.store.db, &[b"SET", &a[1], &a[2]]);
+    }
     if !o.get {
         e.out.ok();
     }
@@ -194,6 +213,22 @@ fn getdel(e: &mut Engine, a: &Args) -> Result {
         let db = e.store.db;
         e.store.fx.rewrite(db, &[b"DEL", &a[1]]);
     }
+    Ok(())
+}
+
+/// Whether a key holds exactly this string; an error if it holds another type.
+fn holds_value(e: &mut Engine, key: &[u8], value: &[u8]) -> Result<bool> {
+    Ok(e.store.string_to_change(key, &mut [0; 20])?.is_some_and(|string| string == value))
+}
+
+fn delifeq(e: &mut Engine, a: &Args) -> Result {
+    let equal = holds_value(e, &a[1], &a[2])?;
+    if equal {
+        e.store.delete(&a[1]);
+        e.store.changed(Classes::GENERIC, "del", &a[1], 1);
+        e.store.fx.rewrite(e.store.db, &[b"DEL", &a[1]]);
+    }
+    e.out.int(i64::from(equal));
     Ok(())
 }
 
@@ -351,6 +386,40 @@ fn mset(e: &mut Engine, a: &Args) -> Result {
     pairs(a, "mset")?;
     set_all(e, a);
     e.out.ok();
+    Ok(())
+}
+
+/// `MSETEX count key value … [NX | XX] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`
+fn msetex(e: &mut Engine, a: &Args) -> Result {
+    let end = 2 + 2 * within(&a[1], 1..=i32::MAX.into(), "ERR invalid numkeys value or out of range")? as usize;
+    let o = set_options(a, end)?;
+    if end > a.len() || o.get || o.if_equal.is_some() {
+        return Err(error::SYNTAX);
+    }
+    let expiry = o.expiry(e, a, "msetex")?;
+    let pairs = || (2..end).step_by(2).map(|i| (&a[i], &a[i + 1]));
+    if (o.only_new || o.only_old) && pairs().any(|(key, _)| e.store.exists_to_change(key) != o.only_old) {
+        e.out.int(0);
+        return Ok(());
+    }
+    for (key, value) in pairs() {
+        e.store.expire_if_due(key);
+        e.store.set_string_until(key, value, expiry);
+        e.store.changed(Classes::STRING, "set", key, 1);
+        if o.time.is_some() {
+            e.store.notify(Classes::GENERIC, "expire", key);
+        }
+    }
+    // Replicas may not know this command. The SETs follow the deletions of all keys that had expired.
+    let (fx, db) = (&mut e.store.fx, e.store.db);
+    for (key, value) in pairs() {
+        match expiry {
+            Expiry::At(at) => fx.rewrite(db, &[b"SET", key, value, b"PXAT", base::num::format_i64(at, &mut [0; 20])]),
+            Expiry::Keep => fx.rewrite(db, &[b"SET", key, value, b"KEEPTTL"]),
+            Expiry::Clear => fx.rewrite(db, &[b"SET", key, value]),
+        }
+    }
+    e.out.int(1);
     Ok(())
 }
 

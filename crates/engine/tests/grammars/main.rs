@@ -12,3 +12,4 @@ mod field_model;
 mod geo;
 mod grammar;
 mod hyperloglog;
+mod newer;
