@@ -15,7 +15,7 @@ use crate::effects::Effects;
 use crate::engine::Engine;
 use crate::spec::Flags;
 use crate::table::{Command, Run};
-use keyspace::{Entry, Keyspace, ValueRef};
+use keyspace::{Entry, Keyspace, StrRef};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// Keys and elements up to which data is compared.
@@ -107,7 +107,7 @@ fn fingerprint(keyspace: &Keyspace) -> Option<u64> {
 
 /// How many elements an entry has, and how many bytes if it is a string.
 fn extent(entry: &Entry) -> (usize, usize) {
-    if let ValueRef::Bytes(bytes) = entry.value() { (1, bytes.len()) } else { (entry.value().len().max(1), 0) }
+    (entry.value().len().max(1), entry.string(&mut [0; 20]).map_or(0, StrRef::len))
 }
 
 fn content(entry: &Entry) -> u64 {

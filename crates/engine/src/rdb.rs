@@ -607,7 +607,7 @@ impl Visitor for Loader {
         let access = self.access_of(meta);
         let entry = match keyspace::parse_canonical_int(&value) {
             Some(n) => Entry::new_int(meta.key, n, meta.expire_ms),
-            None => Entry::new_bytes(meta.key, &value, meta.expire_ms),
+            None => Entry::new_string(meta.key, &value, meta.expire_ms),
         };
         self.put(entry, access)
     }

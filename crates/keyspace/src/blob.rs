@@ -18,7 +18,7 @@
 //!
 //! Limits: the bytes are contiguous, so that replies and hashing see one slice. Overwriting bytes in the middle of a blob
 //! that a snapshot (or a `COPY`) shares copies it once, and growing past the capacity may copy it: a bound of the length of
-//! this one string, about 0.1 ms for each MiB. Overwriting a blob whole never copies the old bytes.
+//! this one string, at most [`FLAT_MAX`](crate::chunked::FLAT_MAX). Overwriting a blob whole never copies the old bytes.
 
 use crate::memory::note_kept;
 use crate::size_class::size_class;

@@ -200,7 +200,9 @@ impl Db {
             Some(number) => {
                 self.put(hash, key, expire, |at| Entry::new_int(key, number, at), |entry| entry.set_int(number))
             }
-            None => self.put(hash, key, expire, |at| Entry::new_bytes(key, value, at), |entry| entry.set_bytes(value)),
+            None => {
+                self.put(hash, key, expire, |at| Entry::new_string(key, value, at), |entry| entry.set_string(value))
+            }
         }
     }
 

@@ -12,7 +12,7 @@
 //!
 //!   meta:    access clock (24 bits) | kind (4) | has expiry (1) | large (1) | edited (1) | unused (1)
 //!   payload: None: nothing   Bytes: the bytes   Int: i64   Score: f64   Blob: pointer u64, length u64
-//!            Fields: a packed hash
+//!            Fields: a packed hash   Chunked: pointer u64
 //! ```
 //! The expiry, when there is one, always ends where the key begins. Nothing but a container's handle is aligned; the rest is read
 //! unaligned. The allocation has the size of its allocator class, so a string can be overwritten in place
@@ -93,7 +93,7 @@ fn layout(len: usize) -> Layout {
 }
 
 impl Entry {
-    /// An entry that holds a string. `expire` is in Unix milliseconds.
+    /// An entry that holds a string in one piece. `expire` is in Unix milliseconds.
     #[inline]
     pub fn new_bytes(key: &[u8], value: &[u8], expire: Option<i64>) -> Entry {
         if value.len() > INLINE_MAX {
@@ -263,7 +263,7 @@ impl Entry {
     /// Whether the entry holds a container, a packed one included.
     #[inline]
     pub(crate) fn is_container(&self) -> bool {
-        self.kind() as u32 >= Kind::Fields as u32
+        (Kind::Fields as u32..Kind::Chunked as u32).contains(&(self.kind() as u32))
     }
 
     /// The key (or field, or member).
@@ -316,6 +316,7 @@ impl Entry {
                     let bytes: *const [u8] = blob.bytes();
                     ValueRef::Bytes(&*bytes)
                 }
+                Kind::Chunked => ValueRef::Chunked(&*self.chunks_bits().as_ptr()),
                 Kind::Fields => ValueRef::Hash(HashRef(Shape::Packed(self.fields()))),
                 kind @ object!() => self.object_ref(kind),
             }
@@ -401,6 +402,7 @@ impl Entry {
                 let value = self.value().to_value().expect("an object's value is a container");
                 Entry::object(key, value, expire, access)
             }
+            Kind::Chunked => Entry::with_chunks(key, (*self.chunks_bits()).clone(), expire, access),
             Kind::Blob => Entry::with_blob(key, Blob::clone(&self.blob_bits()), expire, access),
             kind @ (Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Fields) => {
                 let (entry, payload) = Entry::allocate(kind, key, expire, access, self.val_len());
@@ -540,6 +542,7 @@ impl Entry {
                 let blob = self.blob_bits();
                 own + Usage::new(blob.allocated(), shared || !blob.is_unique())
             }
+            Kind::Chunked => own + self.chunks_bits().usage(shared || !self.chunks_bits().is_unique()),
             Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Fields => own,
             object!() => own + self.value().usage(elements, shared),
         }
@@ -550,7 +553,7 @@ impl Entry {
     pub fn is_heavy(&self) -> bool {
         match self.kind() {
             Kind::Blob => self.blob_bits().allocated() > 64 << 10,
-            object!() => true,
+            Kind::Chunked | object!() => true,
             Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Fields => false,
         }
     }
@@ -580,6 +583,7 @@ impl Drop for Entry {
         // the allocation was made with the layout of the same total length.
         unsafe {
             match self.kind() {
+                Kind::Chunked => drop(std::mem::ManuallyDrop::into_inner(self.chunks_bits())),
                 Kind::Blob => drop(self.payload().cast::<Blob>().read_unaligned()),
                 object!() => self.drop_object(),
                 Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Fields => {}
@@ -599,6 +603,7 @@ impl fmt::Debug for Entry {
     }
 }
 
+mod chunks;
 mod objects;
 mod strings;
 #[cfg(test)]

@@ -19,6 +19,7 @@
 pub mod bitmap;
 mod blob;
 pub mod btree;
+pub mod chunked;
 pub mod db;
 pub mod elements;
 pub mod entry;

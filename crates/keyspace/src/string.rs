@@ -2,16 +2,42 @@
 //!
 //! Code that may meet long strings goes through [`StrRef`], so it does not depend on the bytes being contiguous.
 
+use crate::chunked::Chunked;
+use std::borrow::Cow;
 use std::ops::Range;
 
 /// A borrowed string value.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct StrRef<'a>(&'a [u8]);
+#[derive(Clone, Copy, Debug)]
+pub struct StrRef<'a>(Form<'a>);
+
+#[derive(Clone, Copy, Debug)]
+enum Form<'a> {
+    Flat(&'a [u8]),
+    Chunked(&'a Chunked),
+}
+
+impl Default for StrRef<'_> {
+    fn default() -> Self {
+        StrRef(Form::Flat(b""))
+    }
+}
+
+impl<'a> From<&'a Chunked> for StrRef<'a> {
+    fn from(chunked: &'a Chunked) -> Self {
+        StrRef(Form::Chunked(chunked))
+    }
+}
+
+impl PartialEq<&[u8]> for StrRef<'_> {
+    fn eq(&self, other: &&[u8]) -> bool {
+        self.all().try_fold(*other, |rest, piece| rest.strip_prefix(piece)).is_some_and(<[u8]>::is_empty)
+    }
+}
 
 impl<'a> From<&'a [u8]> for StrRef<'a> {
     #[inline]
     fn from(bytes: &'a [u8]) -> Self {
-        StrRef(bytes)
+        StrRef(Form::Flat(bytes))
     }
 }
 
@@ -19,7 +45,10 @@ impl<'a> StrRef<'a> {
     /// The length in bytes.
     #[inline]
     pub fn len(self) -> usize {
-        self.0.len()
+        match self.0 {
+            Form::Flat(bytes) => bytes.len(),
+            Form::Chunked(chunked) => chunked.len(),
+        }
     }
 
     /// Whether the length is zero.
@@ -30,7 +59,10 @@ impl<'a> StrRef<'a> {
     /// The contiguous bytes that start at `offset`; empty only at or past the end.
     #[inline]
     fn piece_at(self, offset: usize) -> &'a [u8] {
-        self.0.get(offset..).unwrap_or_default()
+        match self.0 {
+            Form::Flat(bytes) => bytes.get(offset..).unwrap_or_default(),
+            Form::Chunked(chunked) => chunked.piece_at(offset),
+        }
     }
 
     /// The byte at `offset`; zero past the end.
@@ -48,6 +80,19 @@ impl<'a> StrRef<'a> {
             range.start += piece.len();
             (!piece.is_empty()).then_some(piece)
         })
+    }
+
+    /// All bytes, in order, in non-empty pieces.
+    pub fn all(self) -> impl Iterator<Item = &'a [u8]> + Clone {
+        self.pieces(0..self.len())
+    }
+
+    /// All bytes in one piece; a chunked string is copied.
+    pub fn to_flat(self) -> Cow<'a, [u8]> {
+        match self.0 {
+            Form::Flat(bytes) => bytes.into(),
+            Form::Chunked(_) => self.all().collect::<Vec<_>>().concat().into(),
+        }
     }
 
     /// Fills `target` with the bytes from `offset` on, and with zeros past the end.

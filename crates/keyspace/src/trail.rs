@@ -171,7 +171,7 @@ impl<'a> Trail<'a> {
             ValueRef::Set(set) => set.as_listpack(),
             ValueRef::ZSet(zset) => zset.as_listpack(),
             ValueRef::Hash(HashRef(Shape::Table(_))) | ValueRef::Stream(_) => None,
-            ValueRef::None | ValueRef::Bytes(_) | ValueRef::Int(_) | ValueRef::Score(_) => None,
+            ValueRef::None | ValueRef::Bytes(_) | ValueRef::Chunked(_) | ValueRef::Int(_) | ValueRef::Score(_) => None,
         };
         *self = Trail::End;
         if let Some(listpack) = packed {
@@ -193,7 +193,7 @@ impl<'a> Trail<'a> {
             }
             ValueRef::Stream(stream) => prefetch(std::ptr::from_ref(stream.counters()).cast()),
             ValueRef::Hash(HashRef(Shape::Packed(_))) | ValueRef::List(_) => {}
-            ValueRef::None | ValueRef::Bytes(_) | ValueRef::Int(_) | ValueRef::Score(_) => {}
+            ValueRef::None | ValueRef::Bytes(_) | ValueRef::Chunked(_) | ValueRef::Int(_) | ValueRef::Score(_) => {}
         }
         None
     }

@@ -9,7 +9,7 @@ use crate::memory::Usage;
 use base::kind::KeyKind;
 use base::listpack::Elem;
 
-/// Calls a macro with each container's name (of its type and of its [`KeyKind`]) and its tag in an entry, at most 15.
+/// Calls a macro with each container's name (of its type and of its [`KeyKind`]) and its tag in an entry, at most 14.
 macro_rules! containers {
     ($generate:ident) => {
         $generate! { List = 7, Set = 8, ZSet = 9, Stream = 10 }
@@ -48,6 +48,8 @@ macro_rules! values {
             None,
             /// A string.
             Bytes(&'a [u8]),
+            /// A long string.
+            Chunked(&'a crate::chunked::Chunked),
             /// A string that is the decimal form of this number.
             Int(i64),
             /// The score of a sorted set's member.
@@ -65,13 +67,13 @@ macro_rules! values {
         }
 
         impl<'a> ValueRef<'a> {
-            /// The bytes or the number, if this is a string.
+            /// The bytes or the number, if this is a string in one piece.
             #[inline]
             pub fn as_elem(self) -> Option<Elem<'a>> {
                 match self {
                     ValueRef::Bytes(bytes) => Some(Elem::Bytes(bytes)),
                     ValueRef::Int(number) => Some(Elem::Int(number)),
-                    ValueRef::None | ValueRef::Score(_) | ValueRef::Hash(_) $(| ValueRef::$name(_))* => None,
+                    ValueRef::Chunked(_) | ValueRef::None | ValueRef::Score(_) | ValueRef::Hash(_) $(| ValueRef::$name(_))* => None,
                 }
             }
 
@@ -136,7 +138,7 @@ macro_rules! values {
 /// The pattern of the values that are not containers.
 macro_rules! scalar {
     () => {
-        ValueRef::None | ValueRef::Bytes(_) | ValueRef::Int(_) | ValueRef::Score(_)
+        ValueRef::None | ValueRef::Bytes(_) | ValueRef::Chunked(_) | ValueRef::Int(_) | ValueRef::Score(_)
     };
 }
 

@@ -122,7 +122,9 @@ impl ValueDrain {
             ValueRef::Set(set) => Parts::Members(set.table()?.clone().into_drain()),
             ValueRef::Hash(hash) => Parts::Fields(hash.table()?.clone().into_drain()),
             ValueRef::ZSet(zset) => Parts::Order(zset.table()?.order().clone().into_drain(true)),
-            ValueRef::None | ValueRef::Bytes(_) | ValueRef::Int(_) | ValueRef::Score(_) => return None,
+            ValueRef::None | ValueRef::Bytes(_) | ValueRef::Chunked(_) | ValueRef::Int(_) | ValueRef::Score(_) => {
+                return None;
+            }
         };
         Some(ValueDrain { parts, snapshots: None })
     }

@@ -187,6 +187,33 @@ impl<K: Sink> Writer<K> {
         self.text(value)
     }
 
+    /// A long string that is given in pieces.
+    pub fn string_pieces<'a>(
+        &mut self,
+        meta: &KeyMeta<'_>,
+        mut pieces: impl Iterator<Item = &'a [u8]> + Clone,
+    ) -> Result {
+        self.head(meta, kind::STRING)?;
+        let len: usize = pieces.clone().map(<[u8]>::len).sum();
+        if self.options.compress && self.sink.saves_bytes() {
+            // LZF has no header and only relative references, so compressed pieces can be concatenated.
+            let mut all = Vec::new();
+            let shorter = pieces.clone().all(|piece| {
+                let fits = self.compressor.compress(piece, len.saturating_sub(all.len() + 4), &mut self.compressed);
+                all.extend_from_slice(&self.compressed);
+                fits
+            });
+            if shorter {
+                self.put(&[0xc3])?;
+                self.len(all.len() as u64)?;
+                self.len(len as u64)?;
+                return self.put(&all);
+            }
+        }
+        self.len(len as u64)?;
+        pieces.try_for_each(|piece| self.put(piece))
+    }
+
     /// A string that is the text of an integer.
     pub fn int(&mut self, meta: &KeyMeta<'_>, value: i64) -> Result {
         self.head(meta, kind::STRING)?;

@@ -148,6 +148,17 @@ impl Out {
         self.raw(b"\r\n");
     }
 
+    /// A string of bytes that is given in pieces.
+    pub fn bulk_pieces<'a>(&mut self, pieces: impl Iterator<Item = &'a [u8]> + Clone) {
+        let len: usize = pieces.clone().map(<[u8]>::len).sum();
+        if self.has_room(len + 32) {
+            self.buf.reserve(len + 32);
+            self.header(b'$', len as i64);
+            pieces.for_each(|piece| self.raw(piece));
+            self.raw(b"\r\n");
+        }
+    }
+
     /// The decimal digits of `n` as a string.
     pub fn bulk_int(&mut self, n: i64) {
         self.bulk(itoa::Buffer::new().format(n).as_bytes());

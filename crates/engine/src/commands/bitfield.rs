@@ -140,7 +140,7 @@ fn written_len(steps: &[(Field, Action)]) -> Option<usize> {
 
 fn read(e: &mut Engine, key: &[u8], steps: &[(Field, Action)]) -> Result {
     let digits = &mut [0; 20];
-    let string = e.store.str_ref(key, digits)?.unwrap_or_default();
+    let string = e.store.string(key, digits)?.unwrap_or_default();
     e.out.array(steps.len());
     steps.iter().for_each(|(field, _)| e.out.int(field.get(field.window(string))));
     Ok(())

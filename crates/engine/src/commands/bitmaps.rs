@@ -31,7 +31,7 @@ pub(super) fn bit_offset(e: &Engine, arg: &[u8], width: u32) -> Result<usize> {
 
 fn getbit(e: &mut Engine, a: &Args) -> Result {
     let offset = bit_offset(e, &a[2], 1)?;
-    let byte = e.store.str_ref(&a[1], &mut [0; 20])?.map_or(0, |string| string.byte(offset / 8));
+    let byte = e.store.string(&a[1], &mut [0; 20])?.map_or(0, |string| string.byte(offset / 8));
     e.out.int(i64::from(byte & (0x80 >> (offset % 8)) != 0));
     Ok(())
 }
@@ -89,7 +89,7 @@ fn bitcount(e: &mut Engine, a: &Args) -> Result {
     }
     let range = BitRange::parse(a, 2)?;
     let digits = &mut [0; 20];
-    let string = e.store.str_ref(&a[1], digits)?.unwrap_or_default();
+    let string = e.store.string(&a[1], digits)?.unwrap_or_default();
     // Empty even if both indexes are clamped to zero.
     let reversed = range.start < 0 && range.end.is_some_and(|end| end < range.start);
     let bits = range.resolve(string).filter(|_| !reversed);
@@ -100,7 +100,7 @@ fn bitcount(e: &mut Engine, a: &Args) -> Result {
 fn bitpos(e: &mut Engine, a: &Args) -> Result {
     let bit = int_in(&a[2], 0..=1, Error::fixed("ERR The bit argument must be 1 or 0."))? == 1;
     let range = BitRange::parse(a, 3)?;
-    let found = match e.store.str_ref(&a[1], &mut [0; 20])? {
+    let found = match e.store.string(&a[1], &mut [0; 20])? {
         None => (!bit).then_some(0),
         Some(string) => range.resolve(string).and_then(|(first, last)| {
             let padding = (!bit && range.end.is_none()).then_some(last + 1);

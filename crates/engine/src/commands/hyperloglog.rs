@@ -35,8 +35,10 @@ fn hll_of(entry: &Entry) -> Result<Hll<'_>> {
     if let ValueRef::Bytes(bytes) = entry.value() {
         return Ok(Hll::parse(bytes)?);
     }
-    entry.string(&mut [0; 20]).ok_or(error::WRONG_TYPE)?;
-    Err(Invalid::Header.into())
+    // A number has no header, and a chunked string has more runs than there are registers.
+    let digits = &mut [0; 20];
+    Hll::parse(entry.string(digits).ok_or(error::WRONG_TYPE)?.all().next().unwrap_or_default())?;
+    Err(Invalid::Body.into())
 }
 
 fn dense_of(entry: &mut Entry) -> DenseMut<'_> {

@@ -95,7 +95,7 @@ fn resolve(store: &mut Store, pattern: &[u8], element: &[u8]) -> Option<Vec<u8>>
     let key = [&pattern[..star], element, suffix].concat();
     match field {
         Some(field) => store.hash_value(&key).ok()??.get(field).map(Elem::to_vec),
-        None => store.string(&key, &mut [0; 20]).ok()?.map(<[u8]>::to_vec),
+        None => store.string(&key, &mut [0; 20]).ok()?.map(|string| string.to_flat().into_owned()),
     }
 }
 

@@ -8,7 +8,7 @@ use crate::store::AHEAD;
 use crate::table::Run;
 use base::listpack::Elem;
 use base::num::LongDouble;
-use keyspace::{Entry, Expiry, ValueRef};
+use keyspace::{Entry, Expiry, StrRef, ValueRef};
 use resp::Args;
 
 /// The handlers of this family.
@@ -46,9 +46,15 @@ fn reply_string(e: &mut Engine, key: &[u8]) -> Result {
         None => e.out.null(),
         Some(ValueRef::Bytes(bytes)) => e.out.bulk(bytes),
         Some(ValueRef::Int(n)) => e.out.bulk_int(n),
+        Some(ValueRef::Chunked(chunked)) => reply_chunked(&mut e.out, chunked.into()),
         Some(_) => return Err(error::WRONG_TYPE),
     }
     Ok(())
+}
+
+#[cold]
+fn reply_chunked(out: &mut resp::Out, string: StrRef<'_>) {
+    out.bulk_pieces(string.all());
 }
 
 fn get(e: &mut Engine, a: &Args) -> Result {
@@ -286,7 +292,7 @@ fn getex(e: &mut Engine, a: &Args) -> Result {
 
 fn strlen(e: &mut Engine, a: &Args) -> Result {
     let mut digits = [0; 20];
-    let len = e.store.string(&a[1], &mut digits)?.map_or(0, <[u8]>::len);
+    let len = e.store.string(&a[1], &mut digits)?.map_or(0, StrRef::len);
     e.out.int(len as i64);
     Ok(())
 }
@@ -301,7 +307,7 @@ pub(super) fn check_length(e: &Engine, len: Option<usize>) -> Result {
 
 fn append(e: &mut Engine, a: &Args) -> Result {
     let mut digits = [0; 20];
-    let old = e.store.string_to_change(&a[1], &mut digits)?.map(<[u8]>::len);
+    let old = e.store.string_to_change(&a[1], &mut digits)?.map(StrRef::len);
     check_length(e, old.unwrap_or(0).checked_add(a[2].len()))?;
     let len = match old {
         None => {
@@ -322,7 +328,7 @@ fn setrange(e: &mut Engine, a: &Args) -> Result {
     let offset = int(&a[2])?;
     let offset = usize::try_from(offset).map_err(|_| error::OFFSET_OUT_OF_RANGE)?;
     let mut digits = [0; 20];
-    let old = e.store.string_to_change(&a[1], &mut digits)?.map(<[u8]>::len);
+    let old = e.store.string_to_change(&a[1], &mut digits)?.map(StrRef::len);
     if a[3].is_empty() {
         e.out.int(old.unwrap_or(0) as i64);
         return Ok(());
@@ -341,13 +347,13 @@ fn setrange(e: &mut Engine, a: &Args) -> Result {
 fn getrange(e: &mut Engine, a: &Args) -> Result {
     let (start, end) = (int(&a[2])?, int(&a[3])?);
     let mut digits = [0; 20];
-    let bytes = e.store.string(&a[1], &mut digits)?.unwrap_or(b"");
+    let bytes = e.store.string(&a[1], &mut digits)?.unwrap_or_default();
     // Both ends before the start of the string, and in the wrong order, is empty even where
     // clamping would make it one byte.
     let reversed = start < 0 && end < 0 && start > end;
     let absolute_end = if end < 0 { end.saturating_add(bytes.len() as i64).max(0) } else { end };
     match index_range(start, absolute_end, bytes.len()) {
-        Some((first, last)) if !reversed => e.out.bulk(&bytes[first..=last]),
+        Some((first, last)) if !reversed => e.out.bulk_pieces(bytes.pieces(first..last + 1)),
         _ => e.out.bulk(b""),
     }
     Ok(())
@@ -362,6 +368,7 @@ fn mget(e: &mut Engine, a: &Args) -> Result {
         match e.store.get(key).map(Entry::value) {
             Some(ValueRef::Bytes(bytes)) => e.out.bulk(bytes),
             Some(ValueRef::Int(n)) => e.out.bulk_int(n),
+            Some(ValueRef::Chunked(chunked)) => reply_chunked(&mut e.out, chunked.into()),
             _ => e.out.null(),
         }
     }
@@ -457,7 +464,9 @@ fn increment(e: &mut Engine, key: &[u8], by: i64) -> Result {
             by
         }
         Some(entry) => {
-            let old = match entry.value().as_elem().ok_or(error::WRONG_TYPE)? {
+            let value = entry.value();
+            let refusal = || if matches!(value, ValueRef::Chunked(_)) { error::NOT_INTEGER } else { error::WRONG_TYPE };
+            let old = match value.as_elem().ok_or_else(refusal)? {
                 Elem::Int(n) => n,
                 Elem::Bytes(bytes) => int(bytes)?,
             };
@@ -474,7 +483,7 @@ fn increment(e: &mut Engine, key: &[u8], by: i64) -> Result {
 fn incrbyfloat(e: &mut Engine, a: &Args) -> Result {
     let mut digits = [0; 20];
     let old = match e.store.string_to_change(&a[1], &mut digits)? {
-        Some(bytes) => LongDouble::parse(bytes).ok_or(error::NOT_FLOAT)?,
+        Some(bytes) => LongDouble::parse(&bytes.to_flat()).ok_or(error::NOT_FLOAT)?,
         None => LongDouble::from_i64(0),
     };
     let by = LongDouble::parse(&a[2]).ok_or(error::NOT_FLOAT)?;
@@ -496,7 +505,8 @@ fn lcs(e: &mut Engine, a: &Args) -> Result {
     let wrong = |_| Error::fixed("ERR The specified keys must contain string values");
     let mut digits = [0; 20];
     // Both keys are read before either is found wrong, and before the options.
-    let mut read = |key: &[u8]| e.store.string(key, &mut digits).map(|text| text.unwrap_or(b"").to_vec());
+    let mut read =
+        |key: &[u8]| e.store.string(key, &mut digits).map(|text| text.unwrap_or_default().to_flat().into_owned());
     let (x, y) = (read(&a[1]), read(&a[2]));
     let (x, y) = (x.map_err(wrong)?, y.map_err(wrong)?);
     let (mut want_len, mut want_idx, mut with_match_len, mut min_match_len) = (false, false, false, 0);

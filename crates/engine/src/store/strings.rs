@@ -2,34 +2,18 @@
 
 use super::Store;
 use crate::error::{Result, WRONG_TYPE};
-use keyspace::{Entry, StrRef, ValueRef};
+use keyspace::{Entry, StrRef};
 
 impl Store {
-    /// The bytes of a string; digits of an integer go to `digits`.
-    #[inline]
-    pub fn string<'a>(&'a mut self, key: &[u8], digits: &'a mut [u8; 20]) -> Result<Option<&'a [u8]>> {
-        match self.get(key).map(Entry::value) {
-            None => Ok(None),
-            Some(ValueRef::Bytes(bytes)) => Ok(Some(bytes)),
-            Some(ValueRef::Int(n)) => Ok(Some(base::num::format_i64(n, digits))),
-            Some(_) => Err(WRONG_TYPE),
-        }
-    }
-
-    /// As [`Store::string`] for a command that is going to change the key: the look is no read, so nothing is counted.
-    pub fn string_to_change<'a>(&'a mut self, key: &[u8], digits: &'a mut [u8; 20]) -> Result<Option<&'a [u8]>> {
-        match self.peek(key).map(Entry::value) {
-            None => Ok(None),
-            Some(ValueRef::Bytes(bytes)) => Ok(Some(bytes)),
-            Some(ValueRef::Int(n)) => Ok(Some(base::num::format_i64(n, digits))),
-            Some(_) => Err(WRONG_TYPE),
-        }
-    }
-
     /// Reads the string under a key; an integer is printed into `digits`.
     #[inline]
-    pub fn str_ref<'a>(&'a mut self, key: &[u8], digits: &'a mut [u8; 20]) -> Result<Option<StrRef<'a>>> {
+    pub fn string<'a>(&'a mut self, key: &[u8], digits: &'a mut [u8; 20]) -> Result<Option<StrRef<'a>>> {
         self.get(key).map(|entry| entry.string(digits).ok_or(WRONG_TYPE)).transpose()
+    }
+
+    /// The string under a key, for a command that is going to change it: neither a hit nor a miss is counted.
+    pub fn string_to_change<'a>(&'a mut self, key: &[u8], digits: &'a mut [u8; 20]) -> Result<Option<StrRef<'a>>> {
+        self.peek(key).map(|entry| entry.string(digits).ok_or(WRONG_TYPE)).transpose()
     }
 
     /// The entry of a key, whatever its type, to be changed. A missing key is created as an empty string.

@@ -62,7 +62,7 @@ macro_rules! with_type {
     ($entry:expr, $value:ident => $then:expr) => {{
         use keyspace::ValueRef;
         match $entry.value() {
-            ValueRef::None | ValueRef::Bytes(_) | ValueRef::Int(_) | ValueRef::Score(_) => {
+            ValueRef::None | ValueRef::Bytes(_) | ValueRef::Chunked(_) | ValueRef::Int(_) | ValueRef::Score(_) => {
                 let $value = $crate::types::string::Text($entry);
                 $then
             }

@@ -3,7 +3,7 @@
 use super::{Commands, DataType, Written};
 use crate::digest::Digest;
 use base::listpack::Elem;
-use keyspace::Entry;
+use keyspace::{Entry, StrRef};
 use persist::visitor::KeyMeta;
 use persist::writer::{Sink, Writer};
 
@@ -15,34 +15,37 @@ const EMBEDDED_MAX: usize = 44;
 pub(crate) struct Text<'a>(pub(crate) &'a Entry);
 
 impl<'a> Text<'a> {
-    #[inline]
-    fn elem(self) -> Elem<'a> {
-        self.0.value().as_elem().unwrap_or(Elem::Bytes(b""))
+    fn string(self, digits: &'a mut [u8; 20]) -> StrRef<'a> {
+        self.0.string(digits).unwrap_or_default()
     }
 }
 
 impl DataType for Text<'_> {
     fn encoding_name(self) -> &'static str {
-        match self.elem() {
-            Elem::Int(_) => "int",
-            Elem::Bytes(bytes) if bytes.len() <= EMBEDDED_MAX && !self.0.is_edited() => "embstr",
-            Elem::Bytes(_) => "raw",
+        match self.0.value().as_elem() {
+            Some(Elem::Int(_)) => "int",
+            Some(Elem::Bytes(bytes)) if bytes.len() <= EMBEDDED_MAX && !self.0.is_edited() => "embstr",
+            Some(Elem::Bytes(_)) | None => "raw",
         }
     }
 
     fn begin_rdb<K: Sink>(self, w: &mut Writer<K>, meta: &KeyMeta<'_>) -> Written {
-        match self.elem() {
-            Elem::Bytes(bytes) => w.string(meta, bytes),
-            Elem::Int(n) => w.int(meta, n),
+        match self.0.value().as_elem() {
+            Some(Elem::Bytes(bytes)) => w.string(meta, bytes),
+            Some(Elem::Int(n)) => w.int(meta, n),
+            None => w.string_pieces(meta, self.string(&mut [0; 20]).all()),
         }
     }
 
     fn rewrite(self, key: &[u8], out: &mut dyn Commands) -> Written {
-        out.command(&[b"SET", key, self.elem().as_bytes(&mut [0; 20])])
+        let digits = &mut [0; 20];
+        let mut pieces = self.string(digits).all();
+        out.command(&[b"SET", key, pieces.next().unwrap_or_default()])?;
+        pieces.try_for_each(|piece| out.command(&[b"APPEND", key, piece]))
     }
 
     fn digest(self, digest: &mut Digest) {
-        digest.follow(self.elem().as_bytes(&mut [0; 20]));
+        digest.follow(&self.string(&mut [0; 20]).to_flat());
     }
 
     fn is_ordered(self) -> bool {
@@ -50,7 +53,7 @@ impl DataType for Text<'_> {
     }
 
     fn verify(self) {
-        assert!(self.0.value().as_elem().is_some(), "a key holds no member or score");
+        assert!(self.0.string(&mut [0; 20]).is_some(), "a key holds no member or score");
     }
 
     fn probes(self) -> &'static [&'static str] {

@@ -12,4 +12,5 @@ mod field_model;
 mod geo;
 mod grammar;
 mod hyperloglog;
+mod long_strings;
 mod newer;

@@ -9,13 +9,13 @@ use crate::value::{Value, ValueMut, ValueRef, containers};
 /// The pattern of the kinds whose value is the entry's payload.
 macro_rules! payload {
     () => {
-        Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Blob | Kind::Fields
+        Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Blob | Kind::Chunked | Kind::Fields
     };
 }
 
 macro_rules! objects {
     ($($name:ident = $tag:literal),*) => {
-        /// How an entry holds its value. Containers come last, and among them those with a handle.
+        /// How an entry holds its value. Containers lie between `Fields` and `Chunked`.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         #[repr(u32)]
         pub(super) enum Kind {
@@ -29,6 +29,8 @@ macro_rules! objects {
             /// A hash that is a table.
             Table = 6,
             $($name = $tag,)*
+            /// A long string, whose payload is a pointer to its chunks.
+            Chunked = 15,
         }
 
         $(const _: () = assert!($tag <= super::KIND_MASK);)*
@@ -51,6 +53,7 @@ macro_rules! objects {
                     5 => Kind::Fields,
                     6 => Kind::Table,
                     $($tag => Kind::$name,)*
+                    15 => Kind::Chunked,
                     _ => unknown_kind(),
                 }
             }
@@ -110,7 +113,7 @@ macro_rules! objects {
             #[inline]
             pub fn value_mut(&mut self) -> Option<ValueMut<'_>> {
                 match self.kind() {
-                    Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Blob => None,
+                    Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Blob | Kind::Chunked => None,
                     Kind::Fields | Kind::Table => Some(ValueMut::Hash(HashMut::new(self))),
                     $(Kind::$name => {
                         self.make_unique();

@@ -1,11 +1,12 @@
 //! Strings in an entry: set whole, appended to, written into.
 //!
-//! Why: short ones lie in the entry, long ones in a [`Blob`], numbers as such; whoever changes a string needs not know.
+//! Why: short ones lie in the entry, longer ones in a [`Blob`], the longest in chunks, numbers as such; whoever changes a string needs not know.
 //!
 //! Limits: the caller sees to it that strings stay below `proto-max-bulk-len`.
 
 use super::{EDITED, Entry, INLINE_MAX, Kind};
 use crate::blob::Blob;
+use crate::chunked::{Chunked, FLAT_MAX};
 use crate::size_class::size_class;
 use crate::string::StrRef;
 use crate::value::ValueRef;
@@ -14,6 +15,9 @@ use std::sync::atomic::Ordering;
 impl Entry {
     /// An entry with a string of `len` bytes. `fill` gets each piece of it, zeroed, with its offset.
     pub fn new_filled(key: &[u8], len: usize, mut fill: impl FnMut(usize, &mut [u8])) -> Entry {
+        if len > FLAT_MAX {
+            return Entry::with_chunks(key, Chunked::filled(len, fill).into(), None, 0);
+        }
         let mut entry = Entry::new_bytes(key, b"", None);
         fill(0, entry.bytes_mut(len).expect("the entry holds a string"));
         entry.mark_edited(true);
@@ -26,6 +30,9 @@ impl Entry {
         let value = self.value();
         if let ValueRef::Int(n) = value {
             return Some(base::num::format_i64(n, digits).into());
+        }
+        if let ValueRef::Chunked(chunked) = value {
+            return Some(chunked.into());
         }
         if let ValueRef::Bytes(bytes) = value { Some(bytes.into()) } else { None }
     }
@@ -104,6 +111,10 @@ impl Entry {
 
     /// Appends to a string and returns its new length in bytes; `None` if the entry holds no string.
     pub fn append(&mut self, more: &[u8]) -> Option<usize> {
+        let end = self.string(&mut [0; 20])?.len();
+        if end + more.len() > FLAT_MAX {
+            return self.write_chunked(end, more);
+        }
         let len = self.append_bytes(more)?;
         self.mark_edited(true);
         Some(len)
@@ -155,7 +166,7 @@ impl Entry {
     }
 
     /// The bytes of a string, to be changed in place, at least `min_len` of them (new ones are zero).
-    /// `None` if the entry holds no string. A number becomes its decimal string.
+    /// `None` if the entry holds no string, or a chunked one. A number becomes its decimal string.
     pub fn bytes_mut(&mut self, min_len: usize) -> Option<&mut [u8]> {
         if !self.make_bytes() {
             return None;
@@ -181,6 +192,9 @@ impl Entry {
     /// Writes into a string at an offset in bytes, padding with zeros; returns its new length, `None` if the entry holds no string.
     pub fn set_range(&mut self, offset: usize, bytes: &[u8]) -> Option<usize> {
         let end = offset.checked_add(bytes.len()).expect("strings are far shorter than the address space");
+        if self.kind() == Kind::Chunked || (end > FLAT_MAX && !bytes.is_empty()) {
+            return self.write_chunked(offset, bytes);
+        }
         let target = self.bytes_mut(if bytes.is_empty() { 0 } else { end })?;
         if !bytes.is_empty() {
             target[offset..end].copy_from_slice(bytes);
