@@ -36,6 +36,14 @@ enum Run {
         #[arg(long, value_delimiter = ',')]
         only: Vec<String>,
     },
+    /// CPU per request for bitmaps, HyperLogLog, geo, expiring hash fields and long strings
+    Families {
+        #[command(flatten)]
+        common: Common,
+        /// Only the cases whose names start with one of these, for example PF,GEO
+        #[arg(long, value_delimiter = ',')]
+        only: Vec<String>,
+    },
     /// Latency and replication lag at a rate that the server can bear
     Latency {
         #[command(flatten)]
@@ -142,6 +150,7 @@ type Measurement = fn(&Plan) -> Result<()>;
 fn measure(run: Run) -> Result<()> {
     match run {
         Run::Throughput { common, only } => runs::throughput::run(&plan(common)?, &only),
+        Run::Families { common, only } => runs::families::run(&plan(common)?, &only),
         Run::Latency { common, rate } => runs::latency::run(&plan(common)?, rate),
         Run::Messaging { common, only } => runs::messaging::run(&plan(common)?, &only),
         Run::Replicas(common) => runs::replicas::run(&plan(common)?),
@@ -157,12 +166,13 @@ fn measure(run: Run) -> Result<()> {
         Run::Watching { common, down_after } => runs::failover::watching(&plan(common)?, down_after),
         Run::All(common) => {
             let plan = plan(common)?;
-            let all: [(&str, Measurement); 12] = [
+            let all: [(&str, Measurement); 14] = [
                 ("throughput", |plan| runs::throughput::run(plan, &[])),
                 ("latency", |plan| runs::latency::run(plan, RATE)),
                 ("messaging", |plan| runs::messaging::run(plan, &[])),
                 ("replicas", runs::replicas::run),
                 ("memory", runs::memory::run),
+                ("families", |plan| runs::families::run(plan, &[])),
                 ("snapshot", runs::sync::snapshot),
                 ("fullsync", |plan| runs::sync::full(plan, runs::sync::Syncs::default())),
                 ("stalls", runs::sync::stalls),

@@ -3,6 +3,7 @@
 pub mod connections;
 pub mod durability;
 pub mod failover;
+pub mod families;
 pub mod growth;
 pub mod latency;
 pub mod memory;
