@@ -93,6 +93,12 @@ impl Chunked {
         }
     }
 
+    /// Whether to free it in the background, where shared parts are accounted for. A few chunks are better freed at once: the next
+    /// value then reuses memory that is mapped and cached.
+    pub(crate) fn is_heavy(&self) -> bool {
+        self.groups.len() > 1 || self.usage(false).shared > 0
+    }
+
     /// Heap memory, by who holds it. `shared`: somebody else holds the root, too.
     pub(crate) fn usage(&self, shared: bool) -> Usage {
         let counted = |bytes| size_class(size_of::<usize>() + bytes);

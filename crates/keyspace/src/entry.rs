@@ -553,7 +553,8 @@ impl Entry {
     pub fn is_heavy(&self) -> bool {
         match self.kind() {
             Kind::Blob => self.blob_bits().allocated() > 64 << 10,
-            Kind::Chunked | object!() => true,
+            Kind::Chunked => !self.chunks_bits().is_unique() || self.chunks_bits().is_heavy(),
+            object!() => true,
             Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Fields => false,
         }
     }
