@@ -497,3 +497,12 @@ fn errors_name_register_function_as_the_library_spells_it() {
         assert!(error.ends_with(&format!("wrong number of arguments to {table}.register_function")), "{error}");
     }
 }
+
+#[test]
+fn script_show_returns_the_source_until_it_is_flushed() {
+    let server = ours(&[]);
+    let sha = server.text(&["SCRIPT", "LOAD", "return 1"]);
+    assert_eq!(server.text(&["SCRIPT", "SHOW", &sha]), "return 1");
+    server.ok(&["SCRIPT", "FLUSH"]);
+    assert!(server.text(&["SCRIPT", "SHOW", &sha]).contains("NOSCRIPT"));
+}

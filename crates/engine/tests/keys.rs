@@ -352,3 +352,12 @@ fn each_command_counts_as_one_use_of_its_key() {
         assert_eq!(show(&s.run("OBJECT FREQ k")), uses.to_string(), "{line}");
     }
 }
+
+#[test]
+fn reads_of_a_client_with_no_touch_leave_the_idle_time() {
+    let mut server = Server::new();
+    server.check(&[("SET k v", "+OK"), ("CLIENT NO-TOUCH ON", "+OK")]);
+    server.pass(5000);
+    server.check(&[("STRLEN k", "1"), ("OBJECT IDLETIME k", "5")]);
+    server.check(&[("CLIENT NO-TOUCH OFF", "+OK"), ("STRLEN k", "1"), ("OBJECT IDLETIME k", "0")]);
+}

@@ -221,3 +221,15 @@ fn a_vote_is_given_once_in_an_epoch_and_none_in_an_impossible_one() {
     let mut again = Bench::new(&bench.saved());
     assert_eq!(ask(&mut again, "4", OTHER), "0 * 4");
 }
+
+#[test]
+fn valkeys_names_mean_what_the_old_ones_do() {
+    let mut bench = Bench::new(MONITOR);
+    for (new, old) in [
+        ("SENTINEL PRIMARIES", "SENTINEL MASTERS"),
+        ("SENTINEL PRIMARY mymaster", "SENTINEL MASTER mymaster"),
+        ("SENTINEL IS-PRIMARY-DOWN-BY-ADDR 10.0.0.1 6379 0 *", "SENTINEL IS-MASTER-DOWN-BY-ADDR 10.0.0.1 6379 0 *"),
+    ] {
+        assert_eq!(bench.ask(new), bench.ask(old));
+    }
+}
