@@ -43,6 +43,7 @@ const PARTICULAR: &[(&str, Keys)] = &[
     ("set", set),
     ("sort", sort),
     ("sort_ro", sort_ro),
+    ("xreadgroup", xreadgroup),
 ];
 
 /// The keys of a request for this command. Where the arguments make no sense there are none: the command says so itself.
@@ -127,6 +128,15 @@ fn migrate(args: &Args) -> Vec<KeyUse> {
         i += 1;
     }
     vec![KeyUse { at: 3, flags: MOVED }]
+}
+
+/// The facts look for the first word STREAMS, which may be the name of the group or the consumer.
+fn xreadgroup(args: &Args) -> Vec<KeyUse> {
+    let mut i = 1;
+    while let Some(word) = args.get(i).filter(|word| !is(word, "STREAMS")) {
+        i += if is(word, "GROUP") { 3 } else { 1 };
+    }
+    (i + 1..).take(args.len().saturating_sub(i + 1) / 2).map(|at| KeyUse { at, flags: READ }).collect()
 }
 
 #[cfg(test)]

@@ -152,3 +152,12 @@ fn a_payload_of_redis_5_gets_the_counters_that_redis_gives_it() {
         assert_eq!([s.run(line)], *values(&peer.run(&words(line))));
     }
 }
+
+#[test]
+fn a_name_that_looks_like_an_option_hides_no_key_from_the_acl() {
+    let mut s = Server::new();
+    run(&mut s, "XGROUP CREATE secret g 0 MKSTREAM; XGROUP CREATE stream g 0 MKSTREAM");
+    run(&mut s, "ACL SETUSER u on nopass +@all ~stream*; AUTH u any");
+    assert!(show(&s.run("XREADGROUP NOACK GROUP g streams streams secret >")).starts_with("-NOPERM"));
+    s.check(&[("XREADGROUP NOACK GROUP g streams STREAMS stream >", "nil")]);
+}
