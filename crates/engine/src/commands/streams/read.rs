@@ -184,7 +184,9 @@ pub(super) fn xread(e: &mut Engine, a: &Args) -> Result {
         reply_each(&mut e.out, stream.log().starting_at(start).take(read.count), reply_entry);
         Ok(true)
     })?;
-    if !served {
+    if !served && newest.is_empty() {
+        read.wait(e, a, Wake::Holds(KeyKind::Stream));
+    } else if !served {
         let mut words: Vec<&[u8]> = a.iter().collect();
         newest.iter().for_each(|(at, id)| words[*at] = id);
         read.wait(e, &Kept::of_words(words.into_iter()).args(), Wake::Holds(KeyKind::Stream));
