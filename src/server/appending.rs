@@ -14,7 +14,7 @@ use super::outside::Outside;
 use super::worker::{self, Teller};
 use crate::disk::RealDisk;
 use crate::replay::Base;
-use aof::{Action, Aof, Context, Directory, Fsync, Job, Location, Outcome, Settings};
+use aof::{Action, Aof, Context, Directory, Fsync, Gathering, Job, Location, Outcome, Settings};
 use engine::config::Config;
 use engine::config::values::AppendFsync;
 use engine::engine::Engine;
@@ -64,6 +64,7 @@ pub struct Appending {
     pub last_sync_ns: Option<u64>,
     /// `DEBUG AOF-FLUSH-SLEEP`: the pause before each write.
     pub write_delay: Duration,
+    gathering: Gathering,
     /// The channels of the thread `rk-aof`, which starts with its first job.
     thread: Option<(Sender<Job>, Receiver<Finished>)>,
     /// The snapshot of a rewrite whose file is not ready yet.
@@ -107,10 +108,19 @@ impl Appending {
             loop_ns: 0,
             last_sync_ns: None,
             write_delay: Duration::ZERO,
+            gathering: Gathering::default(),
             thread: None,
             base: None,
             ticket: Arc::default(),
         }
+    }
+
+    /// How long the event loop may sleep while a sync waits for more writers, nanoseconds.
+    pub fn gathers_ns(&self) -> Option<u64> {
+        self.gathering
+            .deadline_ns()
+            .filter(|_| !self.aof.is_idle())
+            .map(|until_ns| until_ns.saturating_sub(monotonic_ns()))
     }
 
     /// The outcome of the running job, if it has ended or we `wait` for it.
@@ -139,6 +149,7 @@ impl Outside {
             stream_db: self.node.is_replica().then(|| self.wire.stream_db(engine)),
             can_snapshot: !self.awaits_data() && !engine.has_script_aside(),
             is_saving: self.saving.running_since_ms.is_some(),
+            expects_writers: false,
         }
     }
 
@@ -186,8 +197,11 @@ impl Server {
             if let Some(Finished { outcome, sync_ns }) = finished.take() {
                 self.outside.appending.aof.job_done(outcome, &context);
                 self.note_sync(sync_ns);
+                self.release_replies();
             }
             let write_ns = monotonic_ns();
+            context.expects_writers =
+                self.outside.appending.gathering.expects_more(write_ns, self.withheld.connections()) && !wait;
             self.outside.appending.aof.advance(&mut self.outside.node, &context);
             self.engine.stats.latency_event(
                 "aof-write",
@@ -231,6 +245,7 @@ impl Server {
     fn note_sync(&mut self, sync_ns: Option<u64>) {
         let Some(sync_ns) = sync_ns else { return };
         self.outside.appending.last_sync_ns = Some(sync_ns);
+        self.outside.appending.gathering.synced(monotonic_ns(), sync_ns, self.withheld.connections());
         let event =
             if self.engine.config.appendfsync == AppendFsync::Always { "aof-fsync-always" } else { "aof-fsync" };
         self.engine.stats.latency_event(event, self.engine.store.now_ms / 1000, sync_ns / 1_000_000);

@@ -107,7 +107,8 @@ impl Server {
             next = next.min(now + driver.wakes_in_ms());
         }
         let timeout = Duration::from_millis((next - now).clamp(0, 1000) as u64);
-        let held_ns = self.outside.node.held_ns(self.engine.tick_ns);
+        let held_ns =
+            self.outside.node.held_ns(self.engine.tick_ns).into_iter().chain(self.outside.appending.gathers_ns()).min();
         Some(held_ns.map_or(timeout, |held| timeout.min(Duration::from_nanos(held))))
     }
 

@@ -54,6 +54,8 @@ pub struct Context {
     pub can_snapshot: bool,
     /// A background save is running.
     pub is_saving: bool,
+    /// More writers are about to join the next sync: see [`Gathering`](crate::Gathering).
+    pub expects_writers: bool,
 }
 
 /// Names all changes up to some moment. Unlike an offset it also counts local writes and never goes back.

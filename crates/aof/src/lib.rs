@@ -19,6 +19,7 @@ mod archive;
 mod directory;
 mod error;
 pub mod fuzz;
+mod gathering;
 mod manifest;
 mod reader;
 mod record;
@@ -31,6 +32,7 @@ pub use api::{Action, Context, Fsync, Job, Outcome, Settings, Stats, Ticket, Ver
 pub use archive::Archive;
 pub use directory::{Directory, Location};
 pub use error::{AofError, Damage, Operation};
+pub use gathering::Gathering;
 pub use manifest::{Entry, Manifest, ManifestFault};
 pub use reader::{End, Preamble, Refusal, Replay, Scan, has_preamble, read_file};
 pub use record::{Position, timestamp};

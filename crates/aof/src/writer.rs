@@ -171,7 +171,8 @@ impl Aof {
         if !self.follows_log() {
             self.skip_to_end();
         }
-        let waits_for_group = self.running.is_some() && self.syncs_first(context);
+        let gathers = context.expects_writers && !self.is_flushing;
+        let waits_for_group = (self.running.is_some() || gathers) && self.syncs_first(context);
         if !waits_for_group && !self.rewrites.is_preparing() {
             self.append(node, context, false);
         }

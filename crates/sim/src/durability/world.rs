@@ -159,7 +159,14 @@ impl Process {
 impl World<'_> {
     fn context(&self) -> Context {
         let stream_db = self.process.db.filter(|_| self.primary.is_some());
-        Context { now_ms: self.now_ms, unix_s: self.now_ms / 1000, stream_db, can_snapshot: true, is_saving: false }
+        Context {
+            now_ms: self.now_ms,
+            unix_s: self.now_ms / 1000,
+            stream_db,
+            can_snapshot: true,
+            is_saving: false,
+            expects_writers: self.now_ms % 7 == 3,
+        }
     }
 
     fn step(&mut self) -> Result<(), Violation> {

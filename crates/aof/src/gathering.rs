@@ -1,0 +1,66 @@
+//! Decides how long the next sync under `always` waits for the writers that the last one released.
+//!
+//! ```text
+//!   without   │ sync A │ sync B │ sync A │ sync B │    A returns just after B's sync began: each write takes two syncs
+//!   with      │ sync A │·│ sync A B │·│ sync A B │
+//! ```
+//! Writers that do not return at once make the wait useless, so after a timeout the next few syncs do not wait.
+
+/// The longest wait, nanoseconds. It is also never longer than the last sync, beyond which two groups are faster than one.
+const WAIT_NS_MAX: u64 = 10_000_000;
+/// How many syncs do not wait after a timeout.
+const SKIPS: u32 = 16;
+
+/// The wait before a sync. Times are nanoseconds on a steady clock.
+#[derive(Debug, Default)]
+pub struct Gathering {
+    /// How many writers are expected, and until when.
+    wait: Option<(usize, u64)>,
+    skips: u32,
+}
+
+impl Gathering {
+    /// A sync has completed after `took_ns`, while so many `writers` waited for it or for the next.
+    pub fn synced(&mut self, now_ns: u64, took_ns: u64, writers: usize) {
+        self.wait = (writers > 1 && self.skips == 0).then_some((writers, now_ns + took_ns.min(WAIT_NS_MAX)));
+        self.skips = self.skips.saturating_sub(1);
+    }
+
+    /// Whether the next sync should wait for more than these `writers`.
+    pub fn expects_more(&mut self, now_ns: u64, writers: usize) -> bool {
+        self.wait.take_if(|(expected, _)| writers >= *expected);
+        if self.wait.take_if(|(_, until_ns)| now_ns >= *until_ns).is_some() {
+            self.skips = SKIPS;
+        }
+        self.wait.is_some()
+    }
+
+    /// When to call [`Gathering::expects_more`] again at the latest.
+    pub fn deadline_ns(&self) -> Option<u64> {
+        self.wait.map(|(_, until_ns)| until_ns)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_wait_ends_when_all_writers_are_back() {
+        let mut gathering = Gathering::default();
+        gathering.synced(1000, 400, 50);
+        assert!(gathering.expects_more(1100, 49) && !gathering.expects_more(1200, 50));
+        gathering.synced(2000, 400, 50);
+        assert_eq!(gathering.deadline_ns(), Some(2400));
+    }
+
+    #[test]
+    fn writers_that_stay_away_delay_few_syncs() {
+        let mut gathering = Gathering::default();
+        let delayed = (0..170).filter(|round| {
+            gathering.synced(round * 1000, 400, 50);
+            gathering.expects_more(round * 1000, 20) && !gathering.expects_more(round * 1000 + 400, 20)
+        });
+        assert_eq!(delayed.count(), 10);
+    }
+}
