@@ -180,6 +180,12 @@ struct Transaction {
 }
 
 impl Stream {
+    /// Whether replicas or the append-only file read effects. If not, a handler may skip building them.
+    #[inline]
+    pub fn is_read(&self) -> bool {
+        self.enabled | self.keeps_local
+    }
+
     /// The database that a reader at the stream's end has selected, if any.
     pub fn selected(&self) -> Option<usize> {
         self.selected
@@ -296,7 +302,7 @@ impl Stream {
     /// Writes a step's effects; `request` is the request as it came. Says whether any byte was written.
     #[inline]
     pub fn record(&mut self, effects: &Effects, db: usize, request: &[u8]) -> bool {
-        if !(self.enabled | self.keeps_local) || effects.is_nothing() {
+        if !self.is_read() || effects.is_nothing() {
             return false;
         }
         let takes_request = effects.takes_request();

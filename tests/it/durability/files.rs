@@ -235,3 +235,26 @@ fn a_server_that_never_had_a_replica_evicts_no_keys_for_a_backlog() {
     (0..300).for_each(|n| server.ok(&["SET", &(n % 10).to_string(), &value]));
     assert_eq!(server.number("evicted_keys"), 0);
 }
+
+#[test]
+fn streams_and_expiring_fields_survive_in_commands_and_in_both_kinds_of_base() {
+    let primary = ours(&[]);
+    for mut server in [appending(&[]), replica_of(&primary, &["--replica-read-only", "no"])] {
+        let run = |server: &Server, lines: &str| -> Vec<_> {
+            lines.split(", ").map(|line| server.call(&line.split(' ').collect::<Vec<_>>())).collect()
+        };
+        let writes = "XADD s * a 1, XADD s * b 2, XGROUP CREATE s g 0, XREADGROUP GROUP g c COUNT 1 STREAMS s >, \
+            HSETEX h EX 1000 FIELDS 1 f v, HSET h g w, GEOADD geo 13 38 p, PFADD hll a b, SETBIT bits 20000000 1";
+        let reads = "XRANGE s - +, XPENDING s g, XINFO GROUPS s, HPEXPIRETIME h FIELDS 2 f g, DEBUG DIGEST";
+        assert!(!run(&server, writes).iter().any(|reply| matches!(reply, resp::Value::Error(_))));
+        let expected = run(&server, reads);
+        for preamble in [None, Some("no"), Some("yes")] {
+            if let Some(preamble) = preamble {
+                server.ok(&["CONFIG", "SET", "aof-use-rdb-preamble", preamble]);
+                rewrite(&server);
+            }
+            crash(&mut server);
+            assert_eq!(run(&server, reads), expected, "preamble {preamble:?}");
+        }
+    }
+}

@@ -325,7 +325,7 @@ fn hsetex(e: &mut Engine, a: &Args) -> Result {
     if o.change.is_some() {
         e.store.notify(Classes::HASH, "hexpire", key);
     }
-    if e.stream.enabled {
+    if e.stream.is_read() {
         e.store.fx.rewrite(e.store.db, &[b"HSET", key].into_iter().chain(a.iter_from(o.first)).collect::<Vec<_>>());
         if let Some(change) = o.change {
             propagate(e, key, change, &fields().collect::<Vec<_>>());

@@ -18,7 +18,13 @@ pub(super) struct GroupEffects {
 
 impl GroupEffects {
     pub(super) fn new(e: &Engine) -> Self {
-        Self { is_replicated: e.stream.enabled, claims: Vec::new(), changes: 0, is_new_consumer: false, progress: None }
+        Self {
+            is_replicated: e.stream.is_read(),
+            claims: Vec::new(),
+            changes: 0,
+            is_new_consumer: false,
+            progress: None,
+        }
     }
 
     /// The consumer was created.

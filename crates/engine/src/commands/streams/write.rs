@@ -134,7 +134,7 @@ pub(super) fn xadd(e: &mut Engine, a: &Args) -> Result {
         store.notify(Classes::STREAM, "xtrim", key);
     }
     store.signal(store.db, key);
-    if e.stream.enabled {
+    if e.stream.is_read() {
         let words = (0..a.len()).map(|i| if i == at { &*text } else { &a[i] });
         match reached {
             Some(threshold) => replicate_exact(store, a, threshold, words.skip(at)),
