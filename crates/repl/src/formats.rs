@@ -109,8 +109,7 @@ impl Node {
         let deferred =
             self.can_serve_replicas().is_err() || self.doubts_data() || (offset > 0 && self.has_started_empty(now_ms));
         let (format, name) = (contact.field_format, self.replicas.name(client));
-        if matches!(self.lineage.decide(id, offset), Decision::Continue { .. })
-            || (deferred && format == FieldFormat::Unknown)
+        if matches!(self.decide(id, offset), Decision::Continue { .. }) || (deferred && format == FieldFormat::Unknown)
         {
             return Ok(());
         }
