@@ -122,8 +122,12 @@ impl Server {
         let repl::Transfer { line, by_mark } = self.outside.node.begin_transfer(self.engine.steady_ms, id)?;
         let cancel = Arc::new(AtomicBool::new(false));
         let parts = self.outside.node.replicas().contact(id).map_or(Parts::All, |contact| contact.parts);
-        let format = self.outside.node.replicas().contact(id).map(|contact| contact.field_format);
-        let for_valkey = format == Some(FieldFormat::Valkey) && self.engine.store.keyspace.has_expiring_fields();
+        // A backup becomes a file, so the option for files decides.
+        let files_are_valkey = self.engine.config.rdb_dialect == RdbDialect::Valkey;
+        let contact = self.outside.node.replicas().contact(id);
+        let for_valkey = contact.is_some_and(|contact| {
+            if contact.data_only { files_are_valkey } else { contact.field_format == FieldFormat::Valkey }
+        }) && self.engine.store.keyspace.has_expiring_fields();
         let (group, targets) = groups.entry(Kind { by_mark, parts, for_valkey }).or_default();
         group.left.fetch_add(1, Ordering::Relaxed);
         let has_begun = Arc::new(Mutex::new(by_mark));

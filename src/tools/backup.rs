@@ -135,7 +135,7 @@ fn connect(options: &Options) -> Result<Connection, ToolError> {
         }
     }
     // An older server refuses some of these and sends its data anyway. Valkey sends newer types only to a version that reads them.
-    for (option, value) in [("capa", "eof"), ("rdb-only", "1"), ("version", "9.0.0")] {
+    for (option, value) in [("capa", "eof"), ("rdb-only", "1"), ("version", repl::FieldFormat::ANNOUNCED)] {
         connection.call(&[b"REPLCONF", option.as_bytes(), value.as_bytes()]).map_err(failed)?;
     }
     Ok(connection)

@@ -130,3 +130,13 @@ fn the_checks_print_statistics_and_fix_keeps_what_it_cuts() {
     server.restart();
     assert_eq!(server.int(&["DBSIZE"]), 3);
 }
+
+#[test]
+fn a_backup_of_expiring_fields_has_the_dialect_for_files() {
+    for (dialect, magic) in [("redis", b"REDIS0012"), ("valkey", b"VALKEY080")] {
+        let server = ours(&["--rdb-dialect", dialect]);
+        server.int(&["HSETEX", "h", "EX", "1000", "FIELDS", "1", "f", "v"]);
+        says(&server, &["backup", &format!("127.0.0.1:{}", server.port), "copy.rdb"], true, "copy.rdb");
+        assert!(fs::read(server.folder.file("copy.rdb")).unwrap().starts_with(magic));
+    }
+}

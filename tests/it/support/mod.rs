@@ -105,16 +105,12 @@ pub fn missing(what: &str) {
 
 /// The servers of others that are here: those in the path, and further ones in the folder that `NEWEST_PEERS` names.
 pub fn peers(tool: &str) -> Vec<PathBuf> {
-    let further = std::env::var_os("NEWEST_PEERS").map(PathBuf::from).or_else(|| {
-        std::env::var_os("HOME").map(|home| Path::new(&home).join(".cache").join("newest-peers").join("bin"))
-    });
     let mut found = Vec::new();
     if have(&format!("redis-{tool}")) {
         found.push(PathBuf::from(format!("redis-{tool}")));
     }
     for maker in ["redis", "valkey"] {
-        let path = further.as_ref().map(|folder| folder.join(format!("{maker}-{tool}")));
-        match path.filter(|path| path.is_file()) {
+        match Some(newest_peers().join(format!("{maker}-{tool}"))).filter(|path| path.is_file()) {
             Some(path) => found.push(path),
             None => println!("skipped: no further {maker}-{tool} (NEWEST_PEERS names the folder)"),
         }
