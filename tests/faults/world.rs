@@ -42,6 +42,7 @@ impl Node {
             (Product::Ours, true) => command.args([program(), "sentinel"]),
             (Product::Redis, false) => command.arg("redis-server"),
             (Product::Redis, true) => command.arg("redis-sentinel"),
+            (Product::Newest(name), _) => panic!("{name} of the newest peers takes no part in these tests"),
         };
         let log = std::fs::OpenOptions::new().create(true).append(true).open(self.folder.file("log")).unwrap();
         command.arg(self.folder.file("conf")).stdin(Stdio::null());
