@@ -10,7 +10,7 @@
 //!                             takes what does not fit
 //! ```
 //! Bytes come out in the order in which they went in: nothing goes to memory while there is something in the file. Strings are compressed
-//! only when much is waiting to be sent.
+//! only when much is waiting to be sent, or when they are very repetitive.
 //!
 //! Limits: the file may grow as long as the whole data file. Where there can be none, or the disk has no more room than saving the data
 //! needs, the writer waits for the reader.

@@ -68,7 +68,7 @@ impl Compressor {
             }
             let longest = (data.len() - at).min(COPY_MAX);
             let (before, here) = (&data[at - distance..], &data[at..at + longest]);
-            let copy = here.iter().zip(before).take_while(|(a, b)| a == b).count();
+            let copy = common_prefix(here, &before[..longest]);
             push_literals(&data[literals..at], out);
             push_copy(distance - 1, copy, out);
             if out.len() > max {
@@ -90,6 +90,18 @@ impl Compressor {
         push_literals(&data[literals..], out);
         out.len() <= max
     }
+}
+
+/// How many bytes two slices of the same length have in common at their start.
+fn common_prefix(left: &[u8], right: &[u8]) -> usize {
+    let ((left_words, left_rest), (right_words, right_rest)) = (left.as_chunks::<8>(), right.as_chunks::<8>());
+    for (index, (a, b)) in left_words.iter().zip(right_words).enumerate() {
+        let difference = u64::from_le_bytes(*a) ^ u64::from_le_bytes(*b);
+        if difference != 0 {
+            return index * 8 + difference.trailing_zeros() as usize / 8;
+        }
+    }
+    left_words.len() * 8 + left_rest.iter().zip(right_rest).take_while(|(a, b)| a == b).count()
 }
 
 fn hash(three: &[u8]) -> usize {
@@ -159,6 +171,10 @@ pub fn decompress(data: &[u8], len: usize, out: &mut Vec<u8>) -> Result<(), &'st
         }
         // A copy may overlap itself: what it has written so far is then a whole number of periods, so it can be doubled.
         let start = out.len() - distance;
+        if distance == 1 {
+            out.resize(out.len() + copy, out[start]);
+            continue;
+        }
         while copy > 0 {
             let part = copy.min(out.len() - start);
             out.extend_from_within(start..start + part);

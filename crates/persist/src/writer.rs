@@ -30,6 +30,11 @@ const BUFFER_LEN: usize = 64 * 1024;
 const DIRECT_LEN: usize = 16 * 1024;
 /// Strings up to this length in bytes are not compressed.
 const COMPRESS_MIN: usize = 20;
+/// Lengths of the strings that are tried for a sink that prefers speed. If one shrinks to a quarter it consists of long matches, and finding
+/// those costs less than moving the bytes.
+const CHEAP_LENS: core::ops::Range<usize> = 512..BUFFER_LEN;
+/// After such a string did not shrink enough, this many are not tried.
+const CHEAP_SKIPS: u32 = 256;
 /// The first version with sets in listpacks.
 pub const VERSION_SET_LISTPACK: u32 = 11;
 /// The first version with expiries of fields.
@@ -43,7 +48,7 @@ pub trait Sink {
     /// They could not be taken; what has been written is then incomplete.
     fn write(&mut self, bytes: &[u8]) -> Result;
 
-    /// Whether fewer bytes are worth the time that compressing them takes.
+    /// Whether fewer bytes are worth the time that compressing them takes. If not, only very repetitive strings are compressed.
     fn saves_bytes(&self) -> bool {
         true
     }
@@ -104,6 +109,8 @@ pub struct Writer<K> {
     sent: u64,
     compressor: Compressor,
     compressed: Vec<u8>,
+    /// What is left of [`CHEAP_SKIPS`].
+    skips: u32,
     /// How many parts of the current value are to come.
     parts: u64,
     /// The base of the expiries of the current hash, if it has any.
@@ -139,6 +146,7 @@ impl<K: Sink> Writer<K> {
             sent: 0,
             compressor: Compressor::new(),
             compressed: Vec::new(),
+            skips: 0,
             parts: 0,
             least_expire_ms: None,
             bare: true,
@@ -419,10 +427,25 @@ impl<K: Sink> Writer<K> {
         self.bytes_text(text)
     }
 
+    /// The length that a string has to shrink to, if compressing it is to be tried.
+    fn compressed_len_max(&mut self, len: usize) -> Option<usize> {
+        if !self.options.compress || len <= COMPRESS_MIN {
+            None
+        } else if self.sink.saves_bytes() {
+            Some(len - 4)
+        } else if CHEAP_LENS.contains(&len) {
+            self.skips = self.skips.saturating_sub(1);
+            (self.skips == 0).then_some(len / 4)
+        } else {
+            None
+        }
+    }
+
     fn bytes_text(&mut self, text: &[u8]) -> Result {
-        if self.options.compress && text.len() > COMPRESS_MIN && self.sink.saves_bytes() {
+        if let Some(len_max) = self.compressed_len_max(text.len()) {
             let mut compressed = core::mem::take(&mut self.compressed);
-            let shorter = self.compressor.compress(text, text.len() - 4, &mut compressed);
+            let shorter = self.compressor.compress(text, len_max, &mut compressed);
+            self.skips = if shorter { 0 } else { CHEAP_SKIPS };
             if shorter {
                 self.put(&[0xc3])?;
                 self.len(compressed.len() as u64)?;
@@ -494,5 +517,35 @@ impl<K: Sink> Writer<K> {
         buffer.clear();
         self.buffer = buffer;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Hurried;
+
+    impl Sink for Hurried {
+        fn write(&mut self, _: &[u8]) -> Result {
+            Ok(())
+        }
+
+        fn saves_bytes(&self) -> bool {
+            false
+        }
+    }
+
+    #[test]
+    fn a_sink_that_prefers_speed_gets_only_very_repetitive_strings_compressed() {
+        let mut writer = Writer::bare(Hurried, WriterOptions::default());
+        let mut shrinks = |text: &[u8]| {
+            writer.buffer.clear();
+            writer.bytes_text(text).unwrap();
+            writer.buffer.len() < text.len()
+        };
+        let twice: Vec<u8> = (0..=255).chain(0..=255).collect();
+        assert!(shrinks(&[0; 512]) && !shrinks(&[0; 511]) && !shrinks(&twice));
+        assert_eq!((1..1000).find(|_| shrinks(&[0; 512])), Some(CHEAP_SKIPS));
     }
 }
