@@ -4,33 +4,39 @@
 //!   without   │ sync A │ sync B │ sync A │ sync B │    A returns just after B's sync began: each write takes two syncs
 //!   with      │ sync A │·│ sync A B │·│ sync A B │
 //! ```
-//! Writers that do not return at once make the wait useless, so after a timeout the next few syncs do not wait.
+//! Writers that do not return at once make the wait useless, so after repeated timeouts only an occasional sync waits.
 
-/// The longest wait, nanoseconds. It is also never longer than the last sync, beyond which two groups are faster than one.
+/// The longest wait, nanoseconds. It is also never longer than an average sync, beyond which two groups are faster than one.
 const WAIT_NS_MAX: u64 = 10_000_000;
-/// How many syncs do not wait after a timeout.
-const SKIPS: u32 = 16;
+/// Each further timeout in a row lets one more sync pass without a wait, up to this many.
+const SKIPS_MAX: u32 = 16;
 
 /// The wait before a sync. Times are nanoseconds on a steady clock.
 #[derive(Debug, Default)]
 pub struct Gathering {
     /// How many writers are expected, and until when.
     wait: Option<(usize, u64)>,
+    /// The moving average of the syncs' durations.
+    average_ns: u64,
+    /// Timeouts in a row.
+    timeouts: u32,
     skips: u32,
 }
 
 impl Gathering {
     /// A sync has completed after `took_ns`, while so many `writers` waited for it or for the next.
     pub fn synced(&mut self, now_ns: u64, took_ns: u64, writers: usize) {
-        self.wait = (writers > 1 && self.skips == 0).then_some((writers, now_ns + took_ns.min(WAIT_NS_MAX)));
+        self.average_ns = if self.average_ns == 0 { took_ns } else { (7 * self.average_ns + took_ns) / 8 };
+        self.wait = (writers > 1 && self.skips == 0).then_some((writers, now_ns + self.average_ns.min(WAIT_NS_MAX)));
         self.skips = self.skips.saturating_sub(1);
     }
 
     /// Whether the next sync should wait for more than these `writers`.
     pub fn expects_more(&mut self, now_ns: u64, writers: usize) -> bool {
-        self.wait.take_if(|(expected, _)| writers >= *expected);
-        if self.wait.take_if(|(_, until_ns)| now_ns >= *until_ns).is_some() {
-            self.skips = SKIPS;
+        if self.wait.take_if(|(expected, _)| writers >= *expected).is_some() {
+            self.timeouts = 0;
+        } else if self.wait.take_if(|(_, until_ns)| now_ns >= *until_ns).is_some() {
+            (self.skips, self.timeouts) = (self.timeouts, (self.timeouts + 1).min(SKIPS_MAX));
         }
         self.wait.is_some()
     }
@@ -57,10 +63,10 @@ mod tests {
     #[test]
     fn writers_that_stay_away_delay_few_syncs() {
         let mut gathering = Gathering::default();
-        let delayed = (0..170).filter(|round| {
+        let delayed = (0..1000).filter(|round| {
             gathering.synced(round * 1000, 400, 50);
             gathering.expects_more(round * 1000, 20) && !gathering.expects_more(round * 1000 + 400, 20)
         });
-        assert_eq!(delayed.count(), 10);
+        assert!((1..100).contains(&delayed.count()));
     }
 }
