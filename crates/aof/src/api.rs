@@ -174,7 +174,7 @@ pub(crate) enum Done {
 /// Figures for `INFO`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Stats {
-    /// The size of all files after the last rewrite or at startup, bytes.
+    /// The size of all files after the last rewrite, or of the base at startup, bytes.
     pub base_bytes: u64,
     /// Rewrites started.
     pub rewrites: u64,

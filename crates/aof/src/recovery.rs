@@ -55,6 +55,8 @@ pub struct Opened {
     pub(crate) archive: Archive,
     /// The size of the files before the tail, bytes.
     pub(crate) closed_bytes: u64,
+    /// The size of the base, bytes. Growth is measured from it, so that restarts do not postpone the automatic rewrite.
+    pub(crate) base_bytes: u64,
     /// The files do not join where the manifest says, so they prove no position until they are rewritten.
     pub(crate) is_disjointed: bool,
 }
@@ -151,7 +153,7 @@ pub fn recover(
     let files = open_listed(directory.disk(), &directory.location().dir, &manifest)?;
     let mut archive = if options.reads_history { index_history(directory) } else { Archive::default() };
     let (mut position, mut joint, mut is_disjointed) = (None, None, false);
-    let (mut bytes, mut torn, mut last) = (0, None, None);
+    let (mut bytes, mut base_bytes, mut torn, mut last) = (0, 0, None, None);
     for (index, (entry, (path, file))) in manifest.files().zip(&files).enumerate() {
         let scan = read_file(file, path, replay, &mut archive)?;
         if scan.end != End::Whole {
@@ -166,6 +168,7 @@ pub fn recover(
             torn = Some(cut(directory.disk(), path, scan.intact)?);
         }
         if manifest.base.as_ref() == Some(entry) {
+            base_bytes = scan.intact;
             joint = scan.preamble.map_or(entry.position, |preamble| preamble.position);
         } else {
             is_disjointed |= entry.position.is_some() && entry.position != joint;
@@ -199,7 +202,16 @@ pub fn recover(
         archive.clear();
     }
     let backlog = read_backlog(directory.disk(), &mut archive, options.backlog_bytes).unwrap_or_default();
-    Ok(Opened { position, backlog, cut: torn, closed_bytes: bytes - tail.len(), tail, archive, is_disjointed })
+    Ok(Opened {
+        position,
+        backlog,
+        cut: torn,
+        closed_bytes: bytes - tail.len(),
+        base_bytes,
+        tail,
+        archive,
+        is_disjointed,
+    })
 }
 
 fn read_backlog(disk: &dyn Disk, archive: &mut Archive, bytes: u64) -> Option<Vec<u8>> {
@@ -259,6 +271,7 @@ pub fn create(
         tail,
         archive: Archive::default(),
         closed_bytes,
+        base_bytes: closed_bytes,
         is_disjointed: false,
     })
 }

@@ -100,11 +100,11 @@ pub struct Aof {
 impl Aof {
     /// Continues the files that the server loaded at startup. `node` has restored their position already.
     pub fn resume(opened: Opened, settings: Settings, node: &mut Node, context: &Context) -> Self {
-        let Opened { mut tail, archive, closed_bytes, is_disjointed, .. } = opened;
+        let Opened { mut tail, archive, closed_bytes, base_bytes, is_disjointed, .. } = opened;
         node.set_aof_reader(Some(AofReader::default()));
         tail.select_first(context.stream_db);
         let point = Point { ticket: Ticket::default(), offset: node.offset() };
-        let stats = Stats { base_bytes: closed_bytes + tail.len(), ..Stats::default() };
+        let stats = Stats { base_bytes, ..Stats::default() };
         let mut aof = Self {
             settings,
             state: State::On,

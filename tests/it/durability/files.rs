@@ -258,3 +258,12 @@ fn streams_and_expiring_fields_survive_in_commands_and_in_both_kinds_of_base() {
         }
     }
 }
+
+#[test]
+fn a_restart_does_not_postpone_the_automatic_rewrite() {
+    let mut server = appending(&["--auto-aof-rewrite-min-size", "10000"]);
+    server.ok(&["SET", "k", &"x".repeat(8000)]);
+    crash(&mut server);
+    server.ok(&["SET", "k", &"x".repeat(3000)]);
+    wait_until(PATIENCE, || server.number("aof_rewrites") == 1);
+}
