@@ -22,6 +22,7 @@ const FAILURES_MAX: u32 = 3;
 const BACKOFF_MINUTES_MAX: i64 = 60;
 /// The longest pause between attempts while there is no usable base, seconds.
 const RETRY_S_MAX: u32 = 5;
+const CANCELLED: &str = "Killing running AOF rewrite child: thread rk-rewrite";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
@@ -105,6 +106,10 @@ impl Aof {
     }
 
     fn is_rewrite_due(&self, now_ms: i64) -> bool {
+        // Closing the file cancels a running rewrite, so a request waits for that.
+        if self.state != State::Off && !self.settings.enabled {
+            return false;
+        }
         self.rewrites.requested_rdb.is_some()
             || match self.state {
                 State::Off => false,
@@ -201,10 +206,17 @@ impl Aof {
         self.stats.last_rewrite_ms = Some(context.now_ms - self.rewrites.began_ms);
     }
 
+    /// The client was told that the rewrite had started, so it ends like one that has.
+    pub(crate) fn cancel_request(&mut self) {
+        if self.rewrites.requested_rdb.take().is_some() {
+            self.log(Level::Notice, CANCELLED.into());
+        }
+    }
+
     pub(crate) fn cancel_rewrite(&mut self) {
         if self.rewrites.stage.take().is_some() {
             self.actions.push_back(Action::CancelBase);
-            self.log(Level::Notice, "Killing running AOF rewrite child: thread rk-rewrite".into());
+            self.log(Level::Notice, CANCELLED.into());
         }
     }
 

@@ -131,6 +131,9 @@ impl Aof {
     pub fn configure(&mut self, settings: Settings) {
         let retention = |settings: &Settings| (settings.keeps_history, settings.archive_bytes);
         self.is_untidy |= retention(&settings) != retention(&self.settings);
+        if self.settings.enabled && !settings.enabled {
+            self.cancel_request();
+        }
         self.settings = settings;
     }
 

@@ -267,3 +267,13 @@ fn a_restart_does_not_postpone_the_automatic_rewrite() {
     server.ok(&["SET", "k", &"x".repeat(3000)]);
     wait_until(PATIENCE, || server.number("aof_rewrites") == 1);
 }
+
+#[test]
+fn switching_the_aof_off_cancels_a_rewrite_that_has_not_begun() {
+    let server = appending(&["--rdb-key-save-delay", "100000000"]);
+    for request in ["SET k v", "MULTI", "BGREWRITEAOF", "CONFIG SET appendonly no", "EXEC"] {
+        server.call(&request.split(' ').collect::<Vec<_>>());
+    }
+    wait_for_rewrite(&server);
+    assert_eq!(server.number("aof_rewrites"), 0);
+}
