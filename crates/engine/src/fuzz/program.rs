@@ -67,6 +67,7 @@ pub(super) const SAMPLES: &[(&str, &str, &str)] = &[
 ];
 
 /// Settings that a program may change, so that small values meet every encoding.
+/// `hll-sparse-max-bytes` is not one: it changes the bytes of a string, so a replica must have the same value.
 pub(super) const SETTINGS: &[&str] = &[
     "hash-max-listpack-entries",
     "hash-max-listpack-value",
@@ -78,7 +79,6 @@ pub(super) const SETTINGS: &[&str] = &[
     "list-max-listpack-size",
     "stream-node-max-entries",
     "stream-node-max-bytes",
-    "hll-sparse-max-bytes",
 ];
 
 /// One step of a program.
