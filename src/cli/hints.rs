@@ -361,7 +361,7 @@ mod tests {
             ("MGET k ", "[key ...]"),
             ("config set a ", "value [parameter value ...]"),
             ("SCAN 2 COUNT ", "count [MATCH pattern] [TYPE type]"),
-            ("SET k v EX ", "seconds [NX|XX] [GET]"),
+            ("SET k v EX ", "seconds [NX|XX|IFEQ comparison-value] [GET]"),
             ("SET k v EX x ", ""),
             ("SET k v FOO ", ""),
             ("ZADD k CH LT ", "[NX|XX] [INCR] score member [score member ...]"),

@@ -228,7 +228,7 @@ fn what_a_command_deletes_makes_room_for_the_next_one() {
             client.send(&["ZADD", "big", &i.to_string(), &format!("member:{i}")]);
         }
         (0..200_000).for_each(|_| drop(client.reply()));
-        client.call(&["SETRANGE", "long", "30000000", "end"]);
+        (0..29).for_each(|_| drop(client.call(&["APPEND", "long", &big])));
     };
     fill(&mut client);
     limit_memory(&server, 3 << 20);
