@@ -79,6 +79,9 @@ fn a_backup_under_load_holds_the_data_of_its_moment() {
         fill(&server, 300, 1);
         // Keys that are about to expire would change the digest.
         server.call(&["EVAL", "for db = 0, 15 do redis.call('select', db) for _, k in ipairs(redis.call('keys', '*')) do redis.call('persist', k) end end", "0"]);
+        wait_until(PATIENCE, || {
+            server.text(&["INFO", "keyspace"]).split(",expires=").skip(1).all(|rest| rest.starts_with('0'))
+        });
         let digest = |server: &Server| {
             let copy = appending(&["--masterauth", "secret"]);
             copy.follow(server);

@@ -4,6 +4,13 @@ import redis
 from rq import Queue, Retry, SimpleWorker
 
 
+class Worker(SimpleWorker):
+    def unsubscribe(self):
+        # RQ stops its listener after UNSUBSCRIBE. If the reply comes first, the listener sleeps for another minute, on Redis too.
+        self.pubsub_thread.stop(timeout=0)
+        super().unsubscribe()
+
+
 def divide(a, b):
     return a // b
 
@@ -13,7 +20,7 @@ def main(port):
     queue = Queue(connection=connection)
     first = queue.enqueue(divide, 12, 3)
     jobs = [first, queue.enqueue(divide, 9, 3, depends_on=first), queue.enqueue(divide, 1, 0, retry=Retry(max=2))]
-    SimpleWorker([queue], connection=connection).work(burst=True, logging_level="CRITICAL")
+    Worker([queue], connection=connection).work(burst=True, logging_level="CRITICAL")
     for job in jobs:
         print(job.get_status(), job.return_value(), [result.type.name for result in job.results()])
     print(first.latest_result(timeout=1).return_value)
