@@ -362,7 +362,11 @@ fn hints_come_from_a_file_of_examples() {
     let server = Server::ours();
     let path = server.dir.join("hints.txt");
     let run = || server.run(PROGRAM, &["cli"], &["--test_hint_file", path.to_str().unwrap()], b"");
-    std::fs::write(&path, "# examples\n\"GET \" \"key\"\n\"SET k v EX \" \"seconds [NX|XX] [GET]\"\n").unwrap();
+    std::fs::write(
+        &path,
+        "# examples\n\"GET \" \"key\"\n\"SET k v EX \" \"seconds [NX|XX|IFEQ comparison-value] [GET]\"\n",
+    )
+    .unwrap();
     let output = run();
     assert!(output.status.success() && output.stdout == b"SUCCESS: 2/2 passed\n", "{output:?}");
     std::fs::write(&path, "\"GET \" \"lock\"\n").unwrap();
