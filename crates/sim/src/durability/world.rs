@@ -486,6 +486,11 @@ impl World<'_> {
             self.work();
             self.process.aof.flush();
             self.round(false)?;
+            // A flush is two jobs: it verifies the files, then syncs.
+            for _ in 0..2 {
+                self.work();
+                self.round(false)?;
+            }
             let Process { aof, waiting, .. } = &self.process;
             if aof.is_healthy() && !aof.is_busy() && waiting.is_empty() {
                 self.model.synced = self.model.versions.len() - 1;
