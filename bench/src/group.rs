@@ -38,7 +38,7 @@ impl Group {
         );
         let sentinels = (0..3).map(|_| product.start_sentinel(&lines)).collect::<Result<Vec<_>>>()?;
         let group = Group { servers, sentinels };
-        group.settle()?;
+        group.await_agreement()?;
         Ok(group)
     }
 
@@ -55,7 +55,7 @@ impl Group {
     }
 
     /// Waits until all sentinels agree on a primary with two replicas that are in sync, and see nobody down.
-    pub fn settle(&self) -> Result<()> {
+    pub fn await_agreement(&self) -> Result<()> {
         let limit = Instant::now() + PATIENCE;
         while !self.is_settled().unwrap_or(false) {
             ensure!(Instant::now() < limit, "the group did not come to rest");

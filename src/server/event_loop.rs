@@ -72,9 +72,9 @@ impl Server {
             // The engine looks at the clock after each command, so this look costs nothing.
             let ran_ns = if commands > 0 { self.engine.tick_ns - self.engine.time_set_ns } else { 0 };
             let began_ns = self.engine.time_set_ns;
-            self.settle();
+            self.end_round();
             if !self.leaving.is_empty() {
-                self.see_off();
+                self.close_leaving();
             }
             self.run_timers();
             let now_ns = super::clock::monotonic_ns();
@@ -467,7 +467,7 @@ impl Server {
     }
 
     /// After each batch: orders of the engine, effects to the log, replies to the sockets.
-    pub fn settle(&mut self) {
+    pub fn end_round(&mut self) {
         let freeing_bytes = self.freer.counts.pending_bytes();
         if freeing_bytes != self.engine.freeing_bytes {
             // In this order nothing counts that has been freed meanwhile.
@@ -661,7 +661,7 @@ impl Server {
     }
 
     /// Closes the connections that ended with requests in the batch. Who has only ended its own side still reads the replies.
-    fn see_off(&mut self) {
+    fn close_leaving(&mut self) {
         for (id, error) in std::mem::take(&mut self.leaving) {
             let Some(conn) = self.conns.get(id) else { continue };
             let reads_nothing = conn.held && error.is_some();

@@ -238,7 +238,7 @@ impl Server {
         for (db, key) in expired {
             let word = self.engine.store.expire_word;
             self.engine.store.fx.rewrite(*db, &[word, key]);
-            self.engine.settle(*db, b"");
+            self.engine.propagate(*db, b"");
         }
         self.outside.take_effects(&mut self.engine);
     }

@@ -37,7 +37,7 @@ pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
     {
         return Err("replicaof needs a host and a port, such as: replicaof 192.0.2.1 6379".into());
     }
-    config.settle().map_err(|refusal| refusal.to_string())?;
+    config.reject_unsupported().map_err(|refusal| refusal.to_string())?;
     config.users().map_err(|e| e.to_string())?;
     Ok(config)
 }

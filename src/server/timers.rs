@@ -25,13 +25,13 @@ impl Server {
         let now_ms = self.engine.steady_ms;
         if now_ms < self.next_tick_ms {
             if !self.engine.orders.is_empty() || !self.engine.dirty_clients.is_empty() {
-                self.settle();
+                self.end_round();
             }
             return;
         }
         self.next_tick_ms = now_ms + TICK_MS;
         if self.outside.cron_paused {
-            self.settle();
+            self.end_round();
             return;
         }
         super::clock::adjust();
@@ -53,7 +53,7 @@ impl Server {
             self.seconds += 1;
             self.each_second();
         }
-        self.settle();
+        self.end_round();
         self.engine.stats.rounds.timer_ns += super::clock::monotonic_ns().saturating_sub(began_ns);
     }
 
@@ -95,7 +95,7 @@ impl Server {
             while self.engine.store.expire_own(EXPIRE_PORTION) == EXPIRE_PORTION
                 && super::clock::monotonic_ns() - started < EXPIRE_NS
             {}
-            self.engine.settle(0, b"");
+            self.engine.propagate(0, b"");
         }
         let store = &self.engine.store;
         if store.is_replica
@@ -116,7 +116,7 @@ impl Server {
             }
             loop {
                 let removed = self.engine.store.expire_some(db, EXPIRE_PORTION);
-                self.engine.settle(db, b"");
+                self.engine.propagate(db, b"");
                 if removed < EXPIRE_PORTION {
                     break;
                 }

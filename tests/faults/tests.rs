@@ -54,7 +54,7 @@ fn count(name: &str, world: &World, outcome: &Outcome, primary: usize) -> usize 
 /// Waits until all are of one mind. They must have stayed with the primary that they had chosen; only Redis's sentinels may
 /// have gone on to another one, as they do when a busy machine keeps them from hearing it for the time that makes it down.
 /// What is lost then is their loss, and only printed.
-fn settle(name: &str, world: &World, chosen: usize) -> (usize, bool) {
+fn await_agreement(name: &str, world: &World, chosen: usize) -> (usize, bool) {
     let settled = world.wait_until_settled();
     let stayed = settled == chosen;
     if !stayed {
@@ -68,7 +68,7 @@ fn settle(name: &str, world: &World, chosen: usize) -> (usize, bool) {
 fn settle_and_count(name: &str, world: &World, chosen: usize, writer: Writer, loss_max: usize) {
     world.wait_until_settled();
     let outcome = writer.finish();
-    let (settled, stayed) = settle(name, world, chosen);
+    let (settled, stayed) = await_agreement(name, world, chosen);
     let lost = count(name, world, &outcome, settled);
     assert!(lost <= loss_max || !stayed, "{name}: {lost} lost");
 }
@@ -120,7 +120,7 @@ fn the_primary_is_on_the_minority_side_for_fifteen_seconds() {
         world.wait_until_settled();
         near.wait_for_more(100);
         let (near, far) = (near.finish(), far.finish());
-        let (settled, stayed) = settle(&format!("partition, {name}"), &world, new);
+        let (settled, stayed) = await_agreement(&format!("partition, {name}"), &world, new);
         count(&format!("partition, far side, {name}"), &world, &far, settled);
         count(&format!("partition, near side, {name}"), &world, &near, settled);
         if !stayed {
@@ -279,7 +279,7 @@ fn mixed_groups_fail_over_with_either_maker_as_leader() {
             let new = world.wait_for_another(old, &[0, 1, 2]);
             println!("by hand, leader {maker:?}, {name}: agreed after {} ms", began.elapsed().as_millis());
             assert!(world.sentinels[leader].log().contains("+elected-leader"), "{}", world.sentinels[leader].log());
-            let (settled, _) = settle(name, &world, new);
+            let (settled, _) = await_agreement(name, &world, new);
             assert_eq!(world.call(settled, SERVER, &["SET", "k", "1"]), Some(resp::Value::Simple(b"OK".to_vec())));
         }
     });

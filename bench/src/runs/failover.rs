@@ -118,7 +118,7 @@ fn kill(group: &mut Group, first: u64, phase: Duration, figures: &mut Figures) -
     let then = count_resyncs(new, &before, figures)?;
     let dead = group.servers.iter_mut().find(|s| s.port == old).context("the old primary")?;
     dead.restart()?;
-    group.settle()?;
+    group.await_agreement()?;
     let last = Group::resyncs(new)?;
     figures.old_full += last.0 - then.0;
     figures.old_partial += last.1 - then.1;
@@ -145,7 +145,7 @@ fn by_hand(
         std::thread::sleep(Duration::from_millis(5));
     }
     std::thread::sleep(Duration::from_secs(2));
-    group.settle()?;
+    group.await_agreement()?;
     let acknowledged = writer.finish();
     figures.gap_ms.push(longest_gap(&acknowledged).as_secs_f64() * 1000.0);
     figures.lost.push(group.lost(&acknowledged)? as f64);

@@ -544,7 +544,7 @@ impl Engine {
         {
             self.feed_monitors(command, args);
         }
-        self.settle(db, args.raw());
+        self.propagate(db, args.raw());
         if self.origin.is_nested() {
             self.free_much_trash();
         }
@@ -564,7 +564,7 @@ impl Engine {
 
     /// Propagates what the step that ends here has changed.
     #[inline]
-    pub fn settle(&mut self, db: usize, request: &[u8]) {
+    pub fn propagate(&mut self, db: usize, request: &[u8]) {
         #[cfg(debug_assertions)]
         self.audited.note(&self.store.fx);
         let store = &mut self.store;
@@ -588,9 +588,9 @@ impl Engine {
 
     /// Propagates what has been changed so far by itself: keys that a walk has found to be expired are no
     /// transaction, however many they are.
-    pub fn settle_apart(&mut self) {
+    pub fn propagate_apart(&mut self) {
         let db = self.store.db;
-        self.settle(db, b"");
+        self.propagate(db, b"");
     }
 
     /// Tells watchers, subscribers of keyspace events and clients that track what has happened.

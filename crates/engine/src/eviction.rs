@@ -182,7 +182,7 @@ impl Engine {
             let word = self.store.evict_word;
             self.store.fx.rewrite(db, &[word, &key]);
             let before = self.store.meter.used();
-            self.settle(db, b"");
+            self.propagate(db, b"");
             told = self.store.meter.used().saturating_sub(before);
         }
         self.store.db = outer_db;

@@ -60,7 +60,7 @@ fn time_memory_and_flushes_change_keys() {
     server.run("GET k");
     server.pass(20);
     server.engine.store.expire_some(0, 10);
-    server.engine.settle(0, b"");
+    server.engine.propagate(0, b"");
     gets(&mut server, reader, &[">[\"invalidate\", [\"k\"]]"]);
 
     server.run("GET k");
@@ -71,7 +71,7 @@ fn time_memory_and_flushes_change_keys() {
     server.run_as(writer, "SET big xxxxxxxx");
     server.run("GET big");
     server.engine.store.touch_evicted(b"big");
-    server.engine.settle(0, b"");
+    server.engine.propagate(0, b"");
     gets(&mut server, reader, &[">[\"invalidate\", [\"big\"]]"]);
 }
 

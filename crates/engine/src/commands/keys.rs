@@ -215,7 +215,7 @@ fn randomkey(e: &mut Engine, _: &Args) -> Result {
         }
         let key = entry.key().to_vec();
         e.store.expire_seen(&key);
-        e.settle_apart();
+        e.propagate_apart();
     }
     e.out.null();
     Ok(())

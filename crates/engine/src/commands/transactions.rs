@@ -62,7 +62,7 @@ fn exec(e: &mut Engine, host: &mut dyn Host, _: &Args) -> Result {
     e.scripts.unwanted_exec = is_unwanted.then_some(e.out.buf.len());
     e.out.array(queued.len());
     let db = e.store.db;
-    e.settle(db, b"");
+    e.propagate(db, b"");
     e.stream.begin_transaction();
     let exec = e.running.expect("a transaction runs in a command");
     e.run_queued(host, queued.into_commands(), exec);

@@ -195,7 +195,7 @@ mod tests {
     fn load(text: &str) -> Result<Config, String> {
         let mut config = Config::default();
         config.load(text.as_bytes(), &mut |_| Err(String::new())).map_err(|e| e.reason)?;
-        config.settle().map_err(|e| e.to_string())?;
+        config.reject_unsupported().map_err(|e| e.to_string())?;
         config.users().map_err(|e| e.reason)?;
         Ok(config)
     }

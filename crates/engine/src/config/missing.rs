@@ -104,7 +104,7 @@ impl Config {
     ///
     /// # Errors
     /// All that was asked for and is not there.
-    pub fn settle(&mut self) -> Result<(), Refusal> {
+    pub fn reject_unsupported(&mut self) -> Result<(), Refusal> {
         let mut asks = std::mem::take(&mut self.asks);
         for option in OPTIONS {
             if let Some(missing) = self.lacking(option.name) {
@@ -139,9 +139,9 @@ mod tests {
 
     #[test]
     fn all_that_is_missing_is_named_with_its_place() {
-        assert_eq!(load("appendonly no\ncluster-enabled no\naclfile ''\n").settle(), Ok(()));
+        assert_eq!(load("appendonly no\ncluster-enabled no\naclfile ''\n").reject_unsupported(), Ok(()));
         let mut config = load("port 1\nappendonly yes\ncluster-enabled yes\nloadmodule x.so\n");
-        let Refusal(asks) = config.settle().unwrap_err();
+        let Refusal(asks) = config.reject_unsupported().unwrap_err();
         let found: Vec<_> = asks.iter().map(|ask| (ask.place.line, ask.missing)).collect();
         let expected = [(4, Missing::Modules), (3, Missing::Cluster)];
         assert_eq!(found, expected);
@@ -149,14 +149,14 @@ mod tests {
 
     #[test]
     fn a_later_line_takes_the_question_back() {
-        assert_eq!(load("cluster-enabled yes\ncluster-enabled no\n").settle(), Ok(()));
+        assert_eq!(load("cluster-enabled yes\ncluster-enabled no\n").reject_unsupported(), Ok(()));
     }
 
     #[test]
     fn who_starts_all_the_same_is_not_told_that_it_is_there() {
         let text = "cluster-enabled yes\nunsupported-options warn\nloadmodule x.so\n";
         let mut config = load(text);
-        config.settle().unwrap();
+        config.reject_unsupported().unwrap();
         assert!(!config.cluster_enabled);
         assert_eq!(config.ignored.len(), 2);
         assert_eq!(super::super::file::rewritten(text, &config, &config.users().unwrap()), text);

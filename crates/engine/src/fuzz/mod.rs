@@ -131,7 +131,7 @@ impl Side {
             *word = payload;
         }
         // The lookup may have removed an expired key.
-        self.engine.settle(self.engine.store.db, b"");
+        self.engine.propagate(self.engine.store.db, b"");
     }
 
     fn replace(&mut self, client: usize) {
@@ -173,7 +173,7 @@ impl Side {
         for db in 0..self.engine.store.keyspace.databases() {
             self.engine.store.db = db;
             self.engine.store.expire_some(db, 20);
-            self.engine.settle(db, b"");
+            self.engine.propagate(db, b"");
         }
         self.orders();
     }

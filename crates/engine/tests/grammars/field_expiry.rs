@@ -86,7 +86,7 @@ fn expiry_is_announced_propagated_and_seen_by_watchers() {
     s.check(&[("HGET h a", "nil"), ("MULTI", "+OK"), ("EXEC", "nil")]);
     s.pass(5000);
     s.engine.store.expire_some(0, 10);
-    s.engine.settle_apart();
+    s.engine.propagate_apart();
     assert_eq!(s.effects(), ["HDEL h a", "HDEL h b"]);
     assert_eq!(s.events(), ["hexpired h", "hexpired h", "del h"]);
 }

@@ -83,7 +83,7 @@ proptest! {
                 }
                 13 => {
                     while s.engine.store.expire_some(0, 2) == 2 {}
-                    s.engine.settle_apart();
+                    s.engine.propagate_apart();
                     prop_assert!(earliest(&s).iter().all(|at| *at > now));
                 }
                 14 => snapshots.push((s.engine.store.keyspace.copy(), model.clone(), now)),

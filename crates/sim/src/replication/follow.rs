@@ -121,7 +121,7 @@ impl World {
             }
             self.replace_data(s, conn, Data::EMPTY);
         }
-        self.settle(s);
+        self.end_round(s);
         self.receive_more(s);
     }
 
@@ -183,7 +183,7 @@ impl World {
             server.file = Some(DataFile { data, position: Some((id, offset)) });
             if server.node.as_mut().is_some_and(|node| node.data_is_whole(attempt)) {
                 self.replace_data(s, conn, Data::EMPTY);
-                self.settle(s);
+                self.end_round(s);
             }
         }
         self.plan_inside(s, load_ms, Inside::Built { attempt });
@@ -204,7 +204,7 @@ impl World {
         self.replace_data(s, conn, data);
         self.checker.judged.full_syncs += 1;
         self.servers[s].full_syncs += 1;
-        self.settle(s);
+        self.end_round(s);
         self.run_stream(s);
         if !self.conns[conn].ends[0].open {
             self.link_ended(conn);
@@ -267,7 +267,7 @@ impl World {
         if asked {
             self.acknowledge(s);
         }
-        self.settle(s);
+        self.end_round(s);
     }
 
     /// The stream of a replica holds what no primary sends, and what came just before was wrong already.
@@ -292,7 +292,7 @@ impl World {
             None => node.promote(now_ms),
         }
         server.led_at = self.now;
-        self.settle(s);
+        self.end_round(s);
         true
     }
 }

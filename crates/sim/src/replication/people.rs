@@ -30,7 +30,7 @@ impl World {
         let first_tick = self.rng.below(100);
         self.plan_inside(s, first_tick, Inside::Tick);
         self.plan_inside(s, load_ms, Inside::Loaded);
-        self.settle(s);
+        self.end_round(s);
     }
 
     pub(super) fn loaded(&mut self, s: usize) {
@@ -50,7 +50,7 @@ impl World {
         }
         server.serves = true;
         self.save_later(s);
-        self.settle(s);
+        self.end_round(s);
     }
 
     /// The process ends. With `reset` those who talk to it are told.
@@ -134,14 +134,14 @@ impl World {
             let replicas = 1 + self.rng.below(3) as usize;
             self.wait(s, replicas);
         }
-        self.settle(s);
+        self.end_round(s);
     }
 
     /// One write, by a client of the world of sentinels; its number.
     pub(crate) fn write_one(&mut self, s: usize) -> u32 {
         let number = self.next_write;
         self.write(s, 1, 0);
-        self.settle(s);
+        self.end_round(s);
         number
     }
 
@@ -172,7 +172,7 @@ impl World {
         for _ in 0..3 {
             if self.servers[s].takes_writes() {
                 self.write(s, 1, bytes / 3);
-                self.settle(s);
+                self.end_round(s);
             }
         }
         if self.now < until {
@@ -265,7 +265,7 @@ impl World {
         let (Some(node), force) = (&mut server.node, request.force) else { return Ok(()) };
         node.request_failover(now_ms, request)?;
         (server.is_forced, server.gives_since) = (force, now);
-        self.settle(s);
+        self.end_round(s);
         Ok(())
     }
 
@@ -275,7 +275,7 @@ impl World {
         if let Some(node) = &mut server.node {
             let _ = node.request_abort(now_ms);
             server.gives = false;
-            self.settle(s);
+            self.end_round(s);
         }
     }
 
@@ -307,11 +307,11 @@ impl World {
         let server = &mut self.servers[s];
         let (Some(node), Some(stopping)) = (&server.node, &mut server.stopping) else { return };
         match advice {
-            StopAdvice::Wait => self.settle(s),
+            StopAdvice::Wait => self.end_round(s),
             StopAdvice::HandedOver => {
                 stopping.has_successor = true;
                 self.judge_successor(s);
-                self.settle(s);
+                self.end_round(s);
             }
             StopAdvice::Go => {
                 let (stopping, position) = (*stopping, node.lineage().position());
@@ -360,7 +360,7 @@ impl World {
         if let (Some(node), Some(_)) = (&mut server.node, server.stopping.take()) {
             node.cancel_stop(now_ms);
             server.gives = false;
-            self.settle(s);
+            self.end_round(s);
         }
     }
 

@@ -39,7 +39,7 @@ impl World {
         if let Some(client) = self.servers[s].clients.get_mut(&conn) {
             client.input.extend_from_slice(&input[at..]);
         }
-        self.settle(s);
+        self.end_round(s);
     }
 
     fn reply(&mut self, conn: ConnId, line: &str) {
@@ -136,7 +136,7 @@ impl World {
         server.clients.remove(&conn);
         if let Some(node) = &mut server.node {
             node.forget_client(id_of(conn));
-            self.settle(s);
+            self.end_round(s);
         }
     }
 

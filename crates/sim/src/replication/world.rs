@@ -199,7 +199,7 @@ impl World {
                 self.watch_reception(server);
                 self.give(server, Event::Tick);
             }
-            Inside::Feed => self.settle(server),
+            Inside::Feed => self.end_round(server),
             Inside::Sent { attempt } => self.give(server, Event::LinkSent { attempt }),
             Inside::TakeOver { attempt } => self.take_over(server, attempt),
             Inside::Received { attempt } => self.received(server, attempt),
@@ -225,7 +225,7 @@ impl World {
     pub(crate) fn wake(&mut self, server: usize) {
         let (now_ms, process) = (self.now_ms(), &mut self.servers[server]);
         if process.hung_until <= self.now && process.node.as_mut().is_some_and(|node| node.wake(now_ms)) {
-            self.settle(server);
+            self.end_round(server);
         }
     }
 
@@ -234,12 +234,12 @@ impl World {
         let now_ms = self.now_ms();
         if let Some(node) = &mut self.servers[server].node {
             node.handle(now_ms, event);
-            self.settle(server);
+            self.end_round(server);
         }
     }
 
     /// What a driver does after each batch: all that the node wants, in order; then replicas are fed.
-    pub(super) fn settle(&mut self, server: usize) {
+    pub(super) fn end_round(&mut self, server: usize) {
         let now_ms = self.now_ms();
         if let Some(node) = &mut self.servers[server].node {
             node.advance_failover(now_ms);
