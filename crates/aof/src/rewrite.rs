@@ -3,7 +3,7 @@
 //! ```text
 //!   snapshot ─► Preparing ─────────► Writing ─────────► Written ─► Installing
 //!               the files are made;  a thread fills the            the manifest
-//!               the log waits        base; appends go on           changes
+//!               writers wait         base; appends go on           changes
 //! ```
 //! There is no rewrite buffer: what arrives meanwhile is appended once, to the file that follows the new base.
 
@@ -22,6 +22,10 @@ const FAILURES_MAX: u32 = 3;
 const BACKOFF_MINUTES_MAX: i64 = 60;
 /// The longest pause between attempts while there is no usable base, seconds.
 const RETRY_S_MAX: u32 = 5;
+/// Writers wait while the old file gets its last sync, so beyond this many unsynced bytes it is synced ahead of the rewrite.
+const SWITCH_BYTES_MAX: u64 = 1 << 20;
+/// A rewrite starts after this many such syncs even if the writers are faster than the disk.
+const EARLY_SYNCS_MAX: u8 = 3;
 const CANCELLED: &str = "Killing running AOF rewrite child: thread rk-rewrite";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +43,8 @@ pub(crate) struct Rewrites {
     /// The number of the current or last rewrite.
     number: u64,
     began_ms: i64,
+    /// Syncs that have run ahead of the next rewrite.
+    early_syncs: u8,
     /// A rewrite was requested while `aof-use-rdb-preamble` had this value.
     requested_rdb: Option<bool>,
     /// When the next automatic rewrite, and the next attempt at a missing base, may start.
@@ -99,6 +105,14 @@ impl Aof {
                 Some(Work::Install(self.kept_history()))
             }
             None if context.can_snapshot && self.is_rewrite_due(context.now_ms) => {
+                if self.is_healthy()
+                    && self.unsynced_bytes() > SWITCH_BYTES_MAX
+                    && self.rewrites.early_syncs < EARLY_SYNCS_MAX
+                {
+                    self.rewrites.early_syncs += 1;
+                    return Some(Work::Sync);
+                }
+                self.rewrites.early_syncs = 0;
                 Some(self.begin_rewrite(node, context))
             }
             None | Some(Stage::Preparing(_) | Stage::Writing | Stage::Installing) => None,

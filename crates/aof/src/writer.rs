@@ -272,6 +272,11 @@ impl Aof {
         self.seen.offset.saturating_sub(self.written.offset)
     }
 
+    /// The bytes of the log that are written but not synced.
+    pub(crate) fn unsynced_bytes(&self) -> u64 {
+        self.written.offset.saturating_sub(self.synced.offset)
+    }
+
     /// The size of the base and the incremental files, bytes.
     pub fn size(&self) -> u64 {
         self.closed_bytes + self.tail.as_ref().map_or(0, Tail::len)
@@ -410,7 +415,16 @@ impl Aof {
             self.unsynced_since_ms = self.unsynced_since_ms.map(|_| context.now_ms);
         }
         let waits = is_delayed || self.syncs_first(context) && !breaks(Mutant::AofReplyBeforeSync);
-        self.decided = self.decided.max(if waits { self.synced.ticket } else { self.seen.ticket });
+        // While a rewrite switches files nothing is written, and a killed process would take acknowledged writes with it.
+        let is_switching = self.rewrites.is_preparing() && self.is_healthy() && !breaks(Mutant::AofReplyBeforeWrite);
+        let allowed = if waits {
+            self.synced
+        } else if is_switching {
+            self.written
+        } else {
+            self.seen
+        };
+        self.decided = self.decided.max(allowed.ticket);
     }
 
     fn register(&self, node: &mut Node, context: &Context) {

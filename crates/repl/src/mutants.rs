@@ -90,6 +90,8 @@ pub enum Mutant {
     AofListsAfterGap,
     /// Under `always` a reply leaves before its sync.
     AofReplyBeforeSync,
+    /// A write is acknowledged while a rewrite keeps it from the file.
+    AofReplyBeforeWrite,
     /// Replies that waited for a failed sync are sent.
     AofFailureAcknowledges,
     /// A failed sync is retried on the same file.

@@ -32,6 +32,7 @@ fn each_broken_rule_is_found() {
         AofRecoveredUnsynced,
         AofListsAfterGap,
         AofReplyBeforeSync,
+        AofReplyBeforeWrite,
         AofFailureAcknowledges,
         AofRetriesSync,
         AofNoBackPressure,

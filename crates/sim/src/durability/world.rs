@@ -312,6 +312,9 @@ impl World<'_> {
                 continue;
             }
             answered.push(reply);
+            if aof.is_healthy() {
+                self.model.written = self.model.written.max(reply.version);
+            }
             let promised = match self.settings.fsync {
                 Fsync::Always => Some(&reply),
                 Fsync::EverySec => answered.iter().rfind(|old| reply.ran_ms - old.ran_ms >= 2000),
