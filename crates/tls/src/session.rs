@@ -103,6 +103,8 @@ impl io::Write for Pipe {
 pub struct Session {
     stream: SslStream<Pipe>,
     broken: bool,
+    /// The last read took everything that has arrived, so OpenSSL need not be asked again.
+    is_drained: bool,
     /// Bytes to be sent that reading has brought about and that wait for what the caller sends next.
     unasked: usize,
 }
@@ -129,11 +131,17 @@ impl Session {
     }
 
     fn new(ssl: Ssl) -> Self {
-        Self { stream: SslStream::new(ssl, Pipe::default()).expect("only memory is needed"), broken: false, unasked: 0 }
+        Self {
+            stream: SslStream::new(ssl, Pipe::default()).expect("only memory is needed"),
+            broken: false,
+            is_drained: false,
+            unasked: 0,
+        }
     }
 
     /// Takes over bytes that the socket gave.
     pub fn feed(&mut self, encrypted: &[u8]) {
+        self.is_drained = false;
         let pipe = self.stream.get_mut();
         pipe.input.drain(..pipe.at);
         pipe.at = 0;
@@ -179,6 +187,9 @@ impl Session {
         if self.broken {
             return Ok(Read::Closed);
         }
+        if self.is_drained {
+            return Ok(Read::Waiting);
+        }
         let waiting = self.stream.get_ref().output.len();
         let read = self.stream.ssl_read(buf);
         self.unasked += self.stream.get_ref().output.len() - waiting;
@@ -187,7 +198,10 @@ impl Session {
             return Err(Error::Protocol("the peer asks for new keys again and again".into()));
         }
         match read {
-            Ok(len) => Ok(Read::Bytes(len)),
+            Ok(len) => {
+                self.is_drained = self.stream.get_ref().input.is_empty() && self.stream.ssl().pending() == 0;
+                Ok(Read::Bytes(len))
+            }
             Err(error) => self.pending(&error),
         }
     }
