@@ -28,6 +28,8 @@ pub struct Seen {
     pub pings: Histogram<u64>,
     /// The most memory at one moment, children included, in bytes.
     pub peak: u64,
+    /// The longest turn of the event loop, preemptions included, in milliseconds; `None` before Redis 7.2.
+    pub longest_turn_ms: Option<f64>,
     /// How long the phase was.
     pub took: Duration,
 }
@@ -52,14 +54,15 @@ struct Shared {
 
 /// A running watch.
 #[derive(Debug)]
-pub struct Watch {
+pub struct Watch<'a> {
+    server: &'a Server,
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<Result<()>>>,
 }
 
-impl Watch {
+impl<'a> Watch<'a> {
     /// Begins to watch a server.
-    pub fn start(server: &Server) -> Result<Watch> {
+    pub fn start(server: &'a Server) -> Result<Self> {
         let seen = Mutex::new((histogram(), 0, Instant::now()));
         let shared = Arc::new(Shared { seen, stop: AtomicBool::new(false) });
         let (pinging, looking) = (shared.clone(), shared.clone());
@@ -92,18 +95,22 @@ impl Watch {
             }
             Ok(())
         });
-        Ok(Watch { shared, threads: vec![pings, memory] })
+        Ok(Watch { server, shared, threads: vec![pings, memory] })
     }
 
     /// Ends a phase: gives what was seen since the last cut.
     pub fn cut(&self) -> Result<Seen> {
         let mut seen = self.shared.seen.lock().map_err(|_| anyhow!("a watching thread failed"))?;
         let (pings, peak, since) = std::mem::replace(&mut *seen, (histogram(), 0, Instant::now()));
-        Ok(Seen { pings, peak, took: since.elapsed() })
+        drop(seen);
+        let (took, mut control) = (since.elapsed(), self.server.control()?);
+        let turn_us = control.info("debug", "eventloop_duration_max").ok().and_then(|us| us.parse::<f64>().ok());
+        control.ask("CONFIG RESETSTAT")?;
+        Ok(Seen { pings, peak, longest_turn_ms: turn_us.map(|us| us / 1000.0), took })
     }
 }
 
-impl Drop for Watch {
+impl Drop for Watch<'_> {
     fn drop(&mut self) {
         self.shared.stop.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {

@@ -38,6 +38,8 @@ impl Rng {
 pub enum Number {
     /// Random, below this bound.
     Random(u64),
+    /// Random, from the first number up to below the second.
+    Between(u64, u64),
     /// The number of the request, divided by the first and then modulo the second.
     Counted(u64, u64),
 }
@@ -107,6 +109,7 @@ impl Work {
         for &(at, number) in &self.holes {
             let mut n = match number {
                 Number::Random(bound) => self.rng.below(bound),
+                Number::Between(least, bound) => least + self.rng.below(bound - least),
                 Number::Counted(each, bound) => (self.count / each) % bound,
             };
             let mut place = base + at + HOLE.len();

@@ -7,7 +7,7 @@ use super::{Plan, measure, note};
 use crate::load::fill;
 use crate::server::{Product, Server};
 use crate::table::{Table, median, ratio};
-use crate::work::Number::{Counted, Random};
+use crate::work::Number::{Between, Counted, Random};
 use crate::work::{Number, Work};
 use anyhow::Result;
 
@@ -24,7 +24,12 @@ const PLACES: Requests = (100_000, "GEOADD geo 13.# 52.# place:#", &[ANY, ANY, C
 
 /// A name, the requests that prepare the data, and those that are measured.
 const CASES: &[(&str, Option<Requests>, Requests)] = &[
-    ("SETBIT", None, (800_000, "SETBIT bits:# 4000 1", &[Random(100_000)])),
+    ("SETBIT in many keys", None, (800_000, "SETBIT bits:# 4000 1", &[Random(100_000)])),
+    (
+        "SETBIT anywhere in 1 MB",
+        Some((1, "SETBIT bits 1008000000 1", &[])),
+        (800_000, "SETBIT bits # 1", &[Between(1_000_000_000, 1_008_000_000)]),
+    ),
     ("BITCOUNT of 1 MB", Some(BITMAPS), (6_400, "BITCOUNT bits:#", &[Random(4)])),
     ("BITOP of 2 x 1 MB", Some(BITMAPS), (4_800, "BITOP AND result bits:# bits:#", &[Random(4); 2])),
     ("PFADD sparse", None, (400_000, "PFADD hll:# #", &[Random(2000), ANY])),
@@ -46,20 +51,17 @@ const CASES: &[(&str, Option<Requests>, Requests)] = &[
 ];
 
 const FIELDS: u64 = 300_000;
-const SHAPES: &[(&str, Requests)] = &[
-    ("fields in one hash", (FIELDS, "HSETEX hash EX 9000 FIELDS 1 field:# @64", &[Counted(1, FIELDS)])),
-    (
-        "fields in hashes of 5",
-        (FIELDS, "HSETEX hash:# EX 9000 FIELDS 1 field:# @64", &[Counted(5, FIELDS), Counted(1, 5)]),
-    ),
-];
+/// Fields per hash.
+const HASH_SIZES: [u64; 2] = [FIELDS, 5];
+/// Bytes per value. The allocator rounds to 16, so one size alone would favour one product.
+const VALUE_SIZES: [usize; 4] = [8, 28, 52, 64];
 
 fn work((_, words, numbers): Requests) -> Work {
     Work::new(&words.replace('#', "##########"), numbers)
 }
 
-/// Starts a product, unless it lacks the command of the requests.
-fn start(product: &Product, (_, words, _): Requests) -> Result<Option<Server>> {
+/// Starts a product, unless it lacks the command that `words` begin with.
+fn start(product: &Product, words: &str) -> Result<Option<Server>> {
     let server = product.start(&[])?;
     let answer = server.control()?.ask(words.split(' ').next().unwrap_or_default());
     Ok((!answer.unwrap_or_else(|error| format!("{error:#}")).contains("unknown command")).then_some(server))
@@ -81,7 +83,7 @@ pub fn run(plan: &Plan, only: &[String]) -> Result<()> {
         note(name);
         let mut cpu = vec![Vec::new(); plan.products.len()];
         for i in (0..plan.rounds).flat_map(|round| plan.order(round)) {
-            let Some(server) = start(&plan.products[i], requests)? else { continue };
+            let Some(server) = start(&plan.products[i], requests.1)? else { continue };
             if let Some(data) = data {
                 fill(server.port, data.0, work(data))?;
             }
@@ -91,14 +93,19 @@ pub fn run(plan: &Plan, only: &[String]) -> Result<()> {
     }
     table.print(plan.csv);
     let mut table = Table::new("Resident bytes per field with a TTL", &plan.columns(&["shape"], &ratios));
-    for &(name, requests) in SHAPES.iter().filter(|shape| wanted(shape.0)) {
+    for (fields, len) in HASH_SIZES.into_iter().flat_map(|fields| VALUE_SIZES.map(|len| (fields, len))) {
+        let name = &format!("fields of {len} B in hashes of {fields}");
+        if !wanted(name) {
+            continue;
+        }
+        let words = format!("HSETEX hash:########## EX 9000 FIELDS 1 field:########## @{len}");
         let mut bytes = vec![Vec::new(); plan.products.len()];
         for (product, bytes) in plan.products.iter().zip(&mut bytes) {
-            let Some(server) = start(product, requests)? else { continue };
+            let Some(server) = start(product, &words)? else { continue };
             // The buffers of connections are not part of the data.
             fill(server.port, 100_000, Work::new("ECHO @100", &[]))?;
             let before = server.rss_at_rest()?;
-            fill(server.port, FIELDS, work(requests))?;
+            fill(server.port, FIELDS, Work::new(&words, &[Counted(fields, FIELDS), Counted(1, fields)]))?;
             bytes.push((server.rss_at_rest()? as f64 - before as f64) / FIELDS as f64);
         }
         table.row(row(name, &bytes));

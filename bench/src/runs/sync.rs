@@ -5,6 +5,7 @@
 //! measures how fast it reads what it has missed.
 
 use super::{Plan, fill_keys, note, overwrite};
+use crate::cores::Apart;
 use crate::load::Load;
 use crate::server::{Product, Server};
 use crate::table::{Table, median};
@@ -60,6 +61,7 @@ struct Phase {
     max_ms: Vec<f64>,
     p99_ms: Vec<f64>,
     p999_ms: Vec<f64>,
+    turn_ms: Vec<f64>,
     growth: Vec<f64>,
     rate: Vec<f64>,
 }
@@ -70,6 +72,7 @@ impl Phase {
         self.max_ms.push(seen.max_ms());
         self.p99_ms.push(seen.ping_ms(0.99));
         self.p999_ms.push(seen.ping_ms(0.999));
+        self.turn_ms.extend(seen.longest_turn_ms);
         self.growth.push(growth(seen, before));
         self.rate.push(rate);
     }
@@ -84,13 +87,14 @@ impl Phase {
             format!("{worst:.2}"),
             format!("{:.2}", median(&self.p99_ms)),
             format!("{:.2}", median(&self.p999_ms)),
+            if self.turn_ms.is_empty() { "–".into() } else { format!("{:.2}", median(&self.turn_ms)) },
             format!("{:+.1}", median(&self.growth)),
             format!("{:.0}", median(&self.rate)),
         ]
     }
 }
 
-const COLUMNS: [&str; 9] = [
+const COLUMNS: [&str; 10] = [
     "phase",
     "product",
     "seconds",
@@ -98,6 +102,7 @@ const COLUMNS: [&str; 9] = [
     "worst round ms",
     "p99 ping ms",
     "p99.9 ping ms",
+    "longest turn ms",
     "memory %",
     "writes/s",
 ];
@@ -137,7 +142,10 @@ impl Data {
             (Self::Zset, _) => (vec![Number::Counted(1, count); 2], vec![Number::Random(count); 2]),
             (Self::Strings | Self::Hashes, _) => (vec![Number::Counted(1, count)], vec![Number::Random(count)]),
         };
-        (Work::new(words, &all), count, Work::new(words, &random))
+        // Values are random digits, which do not shrink on the wire as one repeated byte does.
+        let digits = vec![Number::Random(10_000_000_000); 6 * words.matches("@64").count()];
+        let words = words.replace("@64", &format!("val:{}", "#".repeat(60)));
+        (Work::new(&words, &[all, digits.clone()].concat()), count, Work::new(&words, &[random, digits].concat()))
     }
 }
 
@@ -153,11 +161,14 @@ pub struct Syncs {
     /// Writes per second meanwhile
     #[arg(long, default_value_t = 20_000)]
     rate: u32,
+    /// Give the primary one core, and the replicas and clients another
+    #[arg(long)]
+    apart: bool,
 }
 
 impl Default for Syncs {
     fn default() -> Self {
-        Self { data: Data::Strings, replicas: 1, rate: 20_000 }
+        Self { data: Data::Strings, replicas: 1, rate: 20_000, apart: false }
     }
 }
 
@@ -240,23 +251,16 @@ pub fn snapshot(plan: &Plan) -> Result<()> {
     Ok(())
 }
 
-/// The longest turn of a server's event loop since the last call, preemptions included; `None` before Redis 7.2.
-fn take_longest_turn_ms(server: &Server) -> Result<Option<f64>> {
-    let mut control = server.control()?;
-    let us = control.info("debug", "eventloop_duration_max").ok().and_then(|us| us.parse::<f64>().ok());
-    control.ask("CONFIG RESETSTAT")?;
-    Ok(us.map(|us| us / 1000.0))
-}
-
 /// Measures full syncs while clients write, and prints.
 pub fn full(plan: &Plan, how: Syncs) -> Result<()> {
     let (filling, count, work) = how.data.work(plan);
     let mut found = vec![vec![Phase::default(); 2]; plan.products.len()];
-    let mut turns = vec![[Vec::new(), Vec::new()]; plan.products.len()];
+    let apart = how.apart.then(Apart::new).transpose()?;
     for round in 0..plan.rounds {
         note(&format!("fullsync, round {} of {}", round + 1, plan.rounds));
         for i in plan.order(round) {
             let server = plan.products[i].start(&[])?;
+            apart.iter().try_for_each(|apart| apart.give_core_to(server.id()))?;
             let replicas: Vec<Server> =
                 (0..how.replicas).map(|_| plan.products[i].start(&[])).collect::<Result<_>>()?;
             crate::load::fill(server.port, count, filling.clone())?;
@@ -271,34 +275,26 @@ pub fn full(plan: &Plan, how: Syncs) -> Result<()> {
             };
             let watch = Watch::start(&server)?;
             let ((before, during), rate) = under_load(load, || {
-                take_longest_turn_ms(&server)?;
+                watch.cut()?;
                 std::thread::sleep(Duration::from_secs(2));
                 let before = watch.cut()?;
-                turns[i][0].extend(take_longest_turn_ms(&server)?);
                 for replica in &replicas {
                     replica.control()?.ask(&format!("REPLICAOF 127.0.0.1 {}", server.port))?;
                 }
                 replicas.iter().try_for_each(|replica| in_sync(&server, replica))?;
-                turns[i][1].extend(take_longest_turn_ms(&server)?);
                 Ok((before, watch.cut()?))
             })?;
             found[i][0].add(&before, &before, rate);
             found[i][1].add(&during, &before, rate);
         }
     }
-    let Syncs { data, replicas, rate } = how;
+    let Syncs { data, replicas, rate, .. } = how;
     let title = format!("Full sync of {} to {replicas} at once, under {rate} writes/s", data.name());
     let mut table = Table::new(&title, &COLUMNS);
     for (phase, name) in ["writes only", "full sync"].iter().enumerate() {
         for (product, of) in plan.products.iter().zip(&found) {
             table.row(of[phase].row(name, product));
         }
-    }
-    table.print(plan.csv);
-    let mut table =
-        Table::new("Longest turn of the primary's event loop, ms", &["product", "writes only", "full sync"]);
-    for (product, [before, during]) in plan.products.iter().zip(&turns).filter(|(_, turns)| !turns[0].is_empty()) {
-        table.row(vec![product.name.clone(), format!("{:.2}", median(before)), format!("{:.2}", median(during))]);
     }
     table.print(plan.csv);
     Ok(())
