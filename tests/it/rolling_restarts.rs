@@ -2,7 +2,7 @@
 //! acknowledged write is lost, with no option set.
 
 use crate::support::sentinel::{Group, Sentinel};
-use crate::support::{Client, PATIENCE, Product, Server, wait_until};
+use crate::support::{Client, PATIENCE, Product, Server, have, wait_until};
 use resp::Value;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -90,15 +90,26 @@ fn from_environment(name: &str, default: u32) -> u32 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap_or_else(|_| panic!("{name} is a number")))
 }
 
-/// With `RESTART_RATE` writes a second, and `RESTART_KEYS` thousand keys beside them, whose loading may outlast `down-after-milliseconds`.
 #[test]
 fn a_rolling_restart_loses_no_acknowledged_write() {
+    restart_in_turn([Product::Ours; 3]);
+}
+
+#[test]
+fn a_rolling_restart_with_a_sentinel_of_redis_loses_no_acknowledged_write() {
+    if have("redis-sentinel") {
+        restart_in_turn([Product::Ours, Product::Redis, Product::Ours]);
+    }
+}
+
+/// With `RESTART_RATE` writes a second, and `RESTART_KEYS` thousand keys beside them, whose loading may outlast `down-after-milliseconds`.
+fn restart_in_turn(products: [Product; 3]) {
     let mut group = servers();
     let fill = "for i=1,1000 do redis.call('SET','fill:'..ARGV[1]..':'..i,'some value') end";
     for thousand in 0..from_environment("RESTART_KEYS", 0) {
         group.0[0].call(&["EVAL", fill, "0", &thousand.to_string()]);
     }
-    let mut sentinels = Sentinel::group(&[Product::Ours; 3], &group.0[0], 2);
+    let mut sentinels = Sentinel::group(&products, &group.0[0], 2);
     let writer = Writer::start(group.0.iter().map(|s| s.port).collect(), from_environment("RESTART_RATE", 1200));
     writer.wait_for_more(2000);
     for host in 0..3 {
