@@ -29,6 +29,8 @@ pub struct Outside {
     pub saving: Saving,
     /// The append-only file.
     pub appending: super::appending::Appending,
+    /// Active defragmentation.
+    pub defragmenter: engine::defrag::Defragmenter,
     /// How far loading at startup is.
     pub load_progress: std::sync::Arc<super::loading::Progress>,
     /// Facts that do not change while the server runs.

@@ -227,6 +227,7 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
             ..Default::default()
         },
         appending: super::appending::Appending::new(&engine.config),
+        defragmenter: engine::defrag::Defragmenter::default(),
         load_progress: std::sync::Arc::default(),
         facts: Facts {
             has_unplaced_start: false,

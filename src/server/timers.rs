@@ -67,6 +67,18 @@ impl Server {
             self.next_tick_ms = now_ms + EVICTION_TICK_MS;
         }
         self.saving_cron();
+        self.defragment(now_ms);
+    }
+
+    fn defragment(&mut self, now_ms: i64) {
+        let (engine, clock) = (&mut self.engine, super::clock::monotonic_ns);
+        let began_ns = clock();
+        if let Some(next_ms) = self.outside.defragmenter.run(now_ms, &engine.config, &mut engine.store.keyspace, clock)
+        {
+            self.next_tick_ms = self.next_tick_ms.min(next_ms);
+            let took_ms = clock().saturating_sub(began_ns) / 1_000_000;
+            engine.stats.latency_event("active-defrag-cycle", engine.store.now_ms / 1000, took_ms);
+        }
     }
 
     fn each_second(&mut self) {
@@ -78,6 +90,9 @@ impl Server {
         self.outside.targets.close_idle(self.engine.steady_ms);
         self.engine.count_all_client_memory();
         self.engine.store.meter.refresh();
+        if self.engine.config.activedefrag {
+            self.outside.defragmenter.review(self.engine.steady_ms, &self.engine.config, keyspace::memory::allocator());
+        }
     }
 
     /// The process works in the data folder, which may have been renamed, or removed and created again.

@@ -11,6 +11,7 @@ mod clients;
 mod crashes;
 mod cut_streams;
 mod debugger;
+mod defrag;
 mod dispatch;
 mod documented;
 mod durability;

@@ -15,6 +15,7 @@ pub mod client_memory;
 pub mod commands;
 pub mod compat;
 pub mod config;
+pub mod defrag;
 pub mod digest;
 mod divergence;
 pub mod effects;

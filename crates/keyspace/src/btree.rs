@@ -28,6 +28,7 @@ use crate::size_class::size_class;
 use triomphe::Arc;
 
 mod branch;
+mod defrag;
 mod drain;
 mod iter;
 mod map;

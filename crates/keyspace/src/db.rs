@@ -14,6 +14,7 @@ use crate::trail::Intents;
 use crate::trie::{Slot, Trie};
 use crate::value::{Value, parse_canonical_int};
 
+mod defrag;
 mod field_expiry;
 
 use field_expiry::FieldIndex;

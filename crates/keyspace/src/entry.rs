@@ -517,7 +517,7 @@ impl Entry {
     }
 
     /// The table of a big hash, to be changed. Unshares the entry.
-    pub(crate) fn table_mut(&mut self) -> &mut Table {
+    pub(crate) fn table_mut(&mut self) -> &mut Box<Table> {
         assert!(self.kind() == Kind::Table, "only a big hash has a table");
         self.make_unique();
         // SAFETY: the kind says that the initialised handle of a table is there, and this entry's handle is the only one.
@@ -605,6 +605,7 @@ impl fmt::Debug for Entry {
 }
 
 mod chunks;
+mod defrag;
 mod objects;
 mod strings;
 #[cfg(test)]

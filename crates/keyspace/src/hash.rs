@@ -23,6 +23,7 @@ use base::fields::{self, Edit, FIELDS_MAX_BYTES, Fields, NO_FIELDS};
 use base::listpack::{Elem, Listpack};
 
 use crate::db::Expiry;
+use crate::defrag::Mover;
 use crate::entry::Entry;
 use crate::hasher::hash;
 use crate::limits::Limits;
@@ -297,6 +298,16 @@ impl<'a> HashMut<'a> {
     #[inline]
     pub fn as_ref(&self) -> HashRef<'_> {
         self.0.hash().expect("the entry holds a hash")
+    }
+
+    /// One step through a table. Packed fields move with their entry.
+    pub(crate) fn defragment(self, cursor: u64, mover: &mut Mover) -> u64 {
+        if self.as_ref().is_packed() {
+            return 0;
+        }
+        let table = self.0.table_mut();
+        mover.boxed(table);
+        table.defragment(cursor, mover)
     }
 
     /// Leaves the packed form.

@@ -21,6 +21,7 @@ mod blob;
 pub mod btree;
 pub mod chunked;
 pub mod db;
+pub mod defrag;
 pub mod elements;
 pub mod entry;
 pub mod hash;

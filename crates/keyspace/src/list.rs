@@ -18,6 +18,7 @@
 use base::listpack::{self, Elem, Needle};
 
 use crate::btree::BTree;
+use crate::defrag::Mover;
 use crate::limits::Limits;
 use crate::memory::Usage;
 use crate::value::Container;
@@ -95,6 +96,19 @@ fn as_index(position: u64) -> usize {
 }
 
 impl Container for List {
+    fn defragment(&mut self, cursor: u64, mover: &mut Mover) -> u64 {
+        match &mut self.0 {
+            Form::Short(listpack) => {
+                mover.shared_listpack(listpack);
+                0
+            }
+            Form::Long(chunks) => {
+                mover.boxed(chunks);
+                chunks.defragment(cursor, mover)
+            }
+        }
+    }
+
     fn usage(&self, _: usize, shared: bool) -> Usage {
         match &self.0 {
             Form::Short(listpack) => chunk::usage(listpack, shared),

@@ -13,6 +13,7 @@ use base::intset::{INTSET_MAX_LEN, Intset};
 use base::listpack::{self, Elem, Listpack};
 use base::num::{I64_TEXT_MAX, i64_text_len, parse_i64};
 
+use crate::defrag::Mover;
 use crate::entry::Entry;
 use crate::hasher::hash;
 use crate::limits::Limits;
@@ -52,6 +53,15 @@ fn intset_max(limits: &Limits) -> usize {
 }
 
 impl Container for Set {
+    fn defragment(&mut self, cursor: u64, mover: &mut Mover) -> u64 {
+        match &mut self.0 {
+            Form::Ints(intset) => mover.intset(intset),
+            Form::Packed(listpack) => mover.listpack(listpack),
+            Form::Table(table) => return table.defragment(cursor, mover, Entry::relocate),
+        }
+        0
+    }
+
     fn usage(&self, members: usize, shared: bool) -> Usage {
         match &self.0 {
             Form::Ints(_) | Form::Packed(_) => Usage::new(self.flat_bytes(), shared),

@@ -12,6 +12,7 @@
 //! Limits: trimming visits each node that it removes. Only the first node can be without live entries (`MINID` leaves one, as in Redis).
 
 use crate::btree::{BTree, Item};
+use crate::defrag::Mover;
 use crate::limits::Limits;
 use crate::list::shared::Shared;
 use crate::memory::Usage;
@@ -183,6 +184,15 @@ fn allocated(len: usize) -> usize {
 }
 
 impl Container for Stream {
+    fn defragment(&mut self, cursor: u64, mover: &mut Mover) -> u64 {
+        mover.boxed(&mut self.0);
+        self.0.log.nodes.defragment(cursor, mover, |node, mover| {
+            if mover.wants_buffer(node.buffer()) {
+                node.shrink_to_fit();
+            }
+        })
+    }
+
     fn usage(&self, elements: usize, shared: bool) -> Usage {
         let bytes =
             |node: &Node, shared| Usage::new(allocated(node.buffer().len()), shared || !node.buffer().is_unique());

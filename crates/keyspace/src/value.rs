@@ -4,6 +4,7 @@
 //! frees a handle (`entry/objects.rs`) are generated from that table. Strings and hashes are not in it, because small ones are
 //! stored inside their entry. See `docs/adding-a-type.md`.
 
+use crate::defrag::Mover;
 use crate::hash::{Hash, HashMut, HashRef};
 use crate::memory::Usage;
 use base::kind::KeyKind;
@@ -23,6 +24,10 @@ pub(crate) trait Container: Clone + Send + Sync {
     /// Bytes of heap memory beside the entry, with the allocator's rounding, estimated from about `elements` of the elements.
     /// `shared`: somebody else holds the entry, too.
     fn usage(&self, elements: usize, shared: bool) -> Usage;
+
+    /// Reallocates a bounded number of its parts, from `cursor` on. A walk starts with 0, and ends when this returns 0. The cursor may
+    /// come from an earlier value of the same key, so any number must be accepted.
+    fn defragment(&mut self, cursor: u64, mover: &mut Mover) -> u64;
 
     /// Bytes beside the entry that a clone copies instead of sharing.
     fn flat_bytes(&self) -> usize {
@@ -64,6 +69,16 @@ macro_rules! values {
         pub enum ValueMut<'a> {
             Hash(HashMut<'a>),
             $($name(&'a mut crate::$name),)*
+        }
+
+        impl ValueMut<'_> {
+            /// [`Container::defragment`] of any container.
+            pub(crate) fn defragment(self, cursor: u64, mover: &mut Mover) -> u64 {
+                match self {
+                    ValueMut::Hash(hash) => hash.defragment(cursor, mover),
+                    $(ValueMut::$name(value) => value.defragment(cursor, mover),)*
+                }
+            }
         }
 
         impl<'a> ValueRef<'a> {

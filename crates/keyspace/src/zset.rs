@@ -17,6 +17,7 @@ use base::listpack::{Elem, Listpack};
 use base::num::{F64_TEXT_MAX, I64_TEXT_MAX, format_f64, parse_f64};
 use std::ops::Range;
 
+use crate::defrag::Mover;
 use crate::limits::Limits;
 use crate::memory::Usage;
 use crate::packed::{PackedError, check_distinct, pick};
@@ -82,6 +83,19 @@ fn score_of(elem: Elem<'_>) -> Option<f64> {
 }
 
 impl Container for ZSet {
+    fn defragment(&mut self, cursor: u64, mover: &mut Mover) -> u64 {
+        match &mut self.0 {
+            Form::Packed(listpack) => {
+                mover.listpack(listpack);
+                0
+            }
+            Form::Table(table) => {
+                mover.boxed(table);
+                table.defragment(cursor, mover)
+            }
+        }
+    }
+
     fn usage(&self, members: usize, shared: bool) -> Usage {
         match &self.0 {
             Form::Packed(_) => Usage::new(self.flat_bytes(), shared),

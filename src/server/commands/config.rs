@@ -223,6 +223,7 @@ pub fn help(e: &mut Engine) -> Result {
 pub fn reset_stat(o: &mut Outside, e: &mut Engine) -> Result {
     e.stats.reset();
     o.appending.aof.reset_stats();
+    o.defragmenter.reset_stats();
     o.appending.loop_ns = 0;
     (o.saving.saves, o.saving.snapshot_us) = (0, 0);
     if let Some(freed) = &o.saving.freed {

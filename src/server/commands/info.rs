@@ -255,7 +255,7 @@ fn memory(o: &mut Outside, e: &mut Engine, text: &mut String) {
         "mem_cluster_links": 0,
         "mem_aof_buffer": 0,
         "mem_allocator": "jemalloc",
-        "active_defrag_running": 0,
+        "active_defrag_running": o.defragmenter.percent(),
         "lazyfree_pending_objects": o.saving.freed.as_ref().map_or(0, |c| c.pending()),
         "lazyfreed_objects": o.saving.freed.as_ref().map_or(0, |c| c.freed()),
     );
@@ -333,8 +333,7 @@ fn persistence(o: &mut Outside, e: &mut Engine, text: &mut String) {
 }
 
 fn stats(o: &mut Outside, e: &mut Engine, text: &mut String) {
-    let _ = o;
-    let s = &e.stats;
+    let (s, moves) = (&e.stats, o.defragmenter.moves());
     let store = &e.store.stats;
     let over_memory_ms = s.over_memory_ms(e.steady_ms);
     fields!(text,
@@ -372,12 +371,12 @@ fn stats(o: &mut Outside, e: &mut Engine, text: &mut String) {
         "total_forks": 0,
         "migrate_cached_sockets": o.targets.len(),
         "slave_expires_tracked_keys": e.store.own_expiring.values().map(keyspace::Db::len).sum::<usize>(),
-        "active_defrag_hits": 0,
-        "active_defrag_misses": 0,
-        "active_defrag_key_hits": 0,
-        "active_defrag_key_misses": 0,
-        "total_active_defrag_time": 0,
-        "current_active_defrag_time": 0,
+        "active_defrag_hits": moves.parts,
+        "active_defrag_misses": moves.skipped_parts,
+        "active_defrag_key_hits": moves.keys,
+        "active_defrag_key_misses": moves.skipped_keys,
+        "total_active_defrag_time": o.defragmenter.total_ms(e.steady_ms),
+        "current_active_defrag_time": o.defragmenter.current_ms(e.steady_ms),
         "tracking_total_keys": e.store.tracking.keys(),
         "tracking_total_items": e.store.tracking.items,
         "tracking_total_prefixes": e.store.tracking.prefixes(),

@@ -19,6 +19,7 @@ use crate::host::{Host, HostCommand};
 use crate::rdb::{LoadOptions, load};
 use crate::types::{DataType, with_type};
 use contents::{contents, survives_a_save};
+use keyspace::defrag::{Moves, Pass};
 use program::{Step, program};
 use resp::{Args, Limits, RequestParser, Status, encode_command};
 
@@ -175,6 +176,7 @@ impl Side {
             self.engine.store.expire_some(db, 20);
             self.engine.propagate(db, b"");
         }
+        Pass::default().advance(&mut self.engine.store.keyspace, &mut Moves::default(), || true);
         self.orders();
     }
 }

@@ -5,6 +5,7 @@ use crate::support::{Server, values, words};
 use engine::digest::Digest;
 use engine::rdb::SaveOptions;
 use engine::rewrite::write_commands;
+use keyspace::defrag::{Moves, Pass};
 use resp::Value;
 
 /// Requests that add one element: `K` stands for the key, `#` for the element's number.
@@ -89,4 +90,29 @@ fn payloads_go_to_redis_and_back() {
     }
     assert_same_digest(&s, &mut peer);
     assert_same_digest(&back, &mut peer);
+}
+
+#[test]
+fn defragmenting_between_writes_changes_neither_the_data_nor_a_snapshot() {
+    let ((mut moved, keys), (mut still, _)) = (filled(), filled());
+    let digest = |s: &Server| Digest::of_data(&s.engine.store.keyspace).to_string();
+    let (mut pass, mut moves, mut passes, mut frozen) = (Pass::default(), Moves::default(), 0, None);
+    for (step, (key, sample)) in keys.iter().zip(SAMPLES.iter().cycle()).cycle().take(2000).enumerate() {
+        let request = match step % 97 {
+            // A cursor meets a value of another type, or a shared one.
+            0 => format!("COPY {} {key} REPLACE", keys[step % SAMPLES.len()]),
+            _ => sample.replace(" K", &format!(" {key}")).replace('#', &step.to_string()),
+        };
+        assert_eq!(moved.run(&request), still.run(&request), "{request}");
+        if step == 1000 {
+            frozen = Some((moved.engine.store.keyspace.copy(), digest(&moved)));
+        }
+        if pass.advance(&mut moved.engine.store.keyspace, &mut moves, || false) {
+            (pass, passes) = (Pass::default(), passes + 1);
+        }
+    }
+    assert!(passes >= 3 && moves.parts > 10_000, "{passes} passes, {moves:?}");
+    assert_eq!(digest(&moved), digest(&still));
+    let (snapshot, before) = frozen.unwrap();
+    assert_eq!(Digest::of_data(&snapshot).to_string(), before);
 }

@@ -7,6 +7,7 @@
 //! The database maintains it as keys come and go; whoever changes a hash in place calls [`Db::field_expiry_moved`].
 
 use super::Db;
+use crate::defrag::Mover;
 use crate::entry::Entry;
 use crate::hasher::hash;
 use crate::trie::Trie;
@@ -31,6 +32,13 @@ impl FieldIndex {
     pub(super) fn forget(&mut self, entry: &Entry) {
         if !self.0.is_empty() && bound(entry).is_some() {
             self.set(entry.key(), None);
+        }
+    }
+
+    /// Moves the name of a key's entry, if it is listed.
+    pub(super) fn relocate(&mut self, entry: &Entry, mover: &mut Mover) {
+        if let Some(name) = bound(entry).and_then(|_| self.0.find_mut(hash(entry.key()), entry.key())) {
+            name.relocate(mover);
         }
     }
 

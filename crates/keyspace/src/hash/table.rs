@@ -3,6 +3,7 @@
 //! The trie's bounds find due fields, but may be stale. Whether a hash needs a newer RDB format has to be exact, hence the count.
 
 use crate::db::Expiry;
+use crate::defrag::Mover;
 use crate::entry::Entry;
 use crate::hasher::hash;
 use crate::trie::{Slot, Trie};
@@ -55,6 +56,10 @@ impl Table {
                 true
             }
         }
+    }
+
+    pub(super) fn defragment(&mut self, cursor: u64, mover: &mut Mover) -> u64 {
+        self.fields.defragment(cursor, mover, Entry::relocate)
     }
 
     pub(super) fn set_expire(&mut self, field: &[u8], at: Option<i64>) {

@@ -5,6 +5,7 @@ use triomphe::Arc;
 
 use super::{Listpack, Shared};
 use crate::btree::Item;
+use crate::defrag::Mover;
 use crate::limits::{COUNTED_BYTES_MAX, Limits};
 use crate::memory::Usage;
 use crate::trie::prefetch;
@@ -78,6 +79,14 @@ impl Chunk {
     /// A chunk of one element that is too long to share a chunk.
     pub(super) fn plain(bytes: Vec<u8>) -> Chunk {
         Chunk { len: 1, data: Data::Plain(Arc::new(bytes)) }
+    }
+
+    /// Moves the chunk's bytes, unless they are shared.
+    pub(super) fn relocate(&mut self, mover: &mut Mover) {
+        match &mut self.data {
+            Data::Packed(listpack) => mover.shared_listpack(listpack),
+            Data::Plain(bytes) => mover.vector(bytes),
+        }
     }
 
     /// A chunk of one element, of the kind that fits its length.

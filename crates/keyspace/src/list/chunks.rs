@@ -15,6 +15,7 @@
 
 use super::chunk::Chunk;
 use crate::btree::{self, BTree};
+use crate::defrag::Mover;
 use crate::trail::End;
 
 /// The chunks of a long list, in order. Their clone costs O(1).
@@ -141,6 +142,14 @@ impl Chunks {
             return self.middle.get(position);
         };
         self.back.as_ref().filter(|chunk| position < chunk.len() as u64).map(|chunk| (chunk, position))
+    }
+
+    /// Moves one leaf of chunks, and with the first leaf those at the ends.
+    pub(super) fn defragment(&mut self, cursor: u64, mover: &mut Mover) -> u64 {
+        if cursor == 0 {
+            self.front.iter_mut().chain(&mut self.back).for_each(|chunk| chunk.relocate(mover));
+        }
+        self.middle.defragment(cursor, mover, Chunk::relocate)
     }
 
     /// About how many bytes the nodes of the tree take.

@@ -23,6 +23,7 @@
 //! Limits: keys whose 63-bit hashes are equal share a leaf that cannot be split; it is searched through its tags like any other,
 //! up to 65,535 of them.
 
+mod defrag;
 mod drain;
 mod expiry;
 mod prefetch;

@@ -15,6 +15,7 @@
 //!
 //! Limits: more than 65,535 keys with one and the same 63-bit hash are refused by a panic; a keyed hash never gets there.
 
+use crate::defrag::Mover;
 use crate::entry::Entry;
 use crate::memory::Usage;
 use crate::size_class::size_class;
@@ -102,7 +103,7 @@ fn node_layout(cap: usize) -> Layout {
 
 /// The smallest leaf capacity that holds `len` entries. The steps fill the allocator's classes well.
 pub(crate) fn leaf_cap(len: usize) -> usize {
-    const CAPS: [usize; 10] = [2, 4, 8, 12, 16, 24, 32, 40, 48, LEAF_MAX];
+    const CAPS: [usize; 10] = [3, 5, 8, 12, 16, 24, 32, 40, 48, LEAF_MAX];
     match CAPS.iter().find(|cap| **cap >= len) {
         Some(cap) => *cap,
         // Only leaves of equal hashes get here.
@@ -548,6 +549,22 @@ impl Link {
         // SAFETY: the old memory was given back by `moved`, so its link must not be dropped.
         unsafe { std::ptr::write(self, leaf.into_link()) };
         leaf
+    }
+
+    /// Moves the part to a new allocation without spare room, unless it is shared.
+    pub(crate) fn relocate(&mut self, mover: &mut Mover) {
+        let layout = if self.is_node() { node_layout } else { leaf_layout }(usize::from(self.head().cap));
+        // SAFETY: a part is one allocation of this layout. It moves only if this link is the only one; `moved` frees the old memory, so
+        // the old link must not be dropped.
+        unsafe {
+            if mover.wants(self.address(), layout.size(), self.is_unique()) {
+                let moved = match self.part() {
+                    Part::Leaf(leaf) => leaf.moved(leaf.len()).into_link(),
+                    Part::Node(node) => node.moved(node.len()).into_link(),
+                };
+                std::ptr::write(self, moved);
+            }
+        }
     }
 
     /// Pushes the children onto `stack`, the first last. A sole holder's links are moved, otherwise they are shared.

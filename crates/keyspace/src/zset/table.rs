@@ -6,6 +6,7 @@ use std::cmp::Ordering;
 
 use super::Change;
 use crate::btree::{BTree, Item};
+use crate::defrag::Mover;
 use crate::entry::Entry;
 use crate::hasher::hash;
 use crate::memory::Usage;
@@ -106,6 +107,24 @@ impl Table {
 
     pub(super) fn usage(&self, members: usize, shared: bool) -> Usage {
         self.members.usage(members, shared).and_alike(self.order.node_bytes())
+    }
+
+    /// Walks the tree, where the members move, and then the trie. The cursor's top bit tells which.
+    pub(super) fn defragment(&mut self, cursor: u64, mover: &mut Mover) -> u64 {
+        const IN_TRIE: u64 = 1 << 63;
+        if cursor < IN_TRIE {
+            let next = self.order.defragment(cursor, mover, |scored, mover| {
+                if let Some(moved) = scored.entry.relocated(mover) {
+                    self.members.insert(hash(moved.key()), moved.clone());
+                    scored.entry = moved;
+                }
+            });
+            return if next == 0 { IN_TRIE } else { next };
+        }
+        match self.members.defragment(cursor - IN_TRIE, mover, |_, _| {}) {
+            0 => 0,
+            next => IN_TRIE + next,
+        }
     }
 
     pub(super) fn score(&self, member: &[u8]) -> Option<f64> {
