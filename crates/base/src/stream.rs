@@ -118,16 +118,24 @@ impl Counters {
         is_known.then(|| self.entries_added - self.len as i64 + i64::from(id == self.first_id))
     }
 
+    /// A group's count of entries read, unless entries that it has not read may have been deleted or trimmed.
+    fn reliable_count(&self, progress: Progress) -> Option<i64> {
+        progress.entries_read.filter(|_| progress.last_id >= self.first_id && !self.has_gap_from(progress.last_id))
+    }
+
     /// A group's progress after its next entry, `id`, has been delivered.
     #[inline]
     pub fn advance(&self, progress: Progress, id: StreamId) -> Progress {
-        let counted = progress.entries_read.filter(|_| !self.has_gap_from(id)).map(|read| read.saturating_add(1));
+        let counted = self.reliable_count(progress).map(|read| read.saturating_add(1));
         Progress { last_id: id, entries_read: counted.or_else(|| self.added_up_to(id)) }
     }
 
-    /// How many entries a group has yet to read, by Redis's rules; `None` where deletions make that unknown.
+    /// How many entries a group has yet to read, as Redis 8 reports it; `None` where deletions make that unknown.
     pub fn lag(&self, progress: Progress) -> Option<i64> {
-        let counted = progress.entries_read.filter(|_| self.entries_added > 0 && !self.has_gap_from(progress.last_id));
+        if self.len == 0 {
+            return Some(0);
+        }
+        let counted = self.reliable_count(progress);
         Some(self.entries_added - counted.or_else(|| self.added_up_to(progress.last_id))?)
     }
 }

@@ -14,3 +14,4 @@ mod grammar;
 mod hyperloglog;
 mod long_strings;
 mod newer;
+mod stream_lag;

@@ -98,7 +98,9 @@ impl Generator {
 
 /// A reply without what depends on the clock or on Redis's version. Times are rounded to the 1000 s.
 fn essence(value: &Value, now_ms: i64) -> String {
-    const LEFT_OUT: [&str; 6] = ["radix-tree-keys", "radix-tree-nodes", "seen-time", "active-time", "idle", "inactive"];
+    // `grammars/stream_lag.rs` compares the last two with a newer Redis.
+    const LEFT_OUT: [&str; 8] =
+        ["radix-tree-keys", "radix-tree-nodes", "seen-time", "active-time", "idle", "inactive", "entries-read", "lag"];
     let is_left_out = |name: &Value| LEFT_OUT.iter().any(|other| name.as_bytes() == Some(other.as_bytes()));
     let join = |items: Vec<&Value>| {
         let kept = items.chunks(2).filter(|pair| !is_left_out(pair[0])).flatten();
