@@ -47,3 +47,17 @@ fn every_command_of_the_newest_peers_is_known_or_named_with_a_reason() {
         }
     }
 }
+
+#[test]
+fn commands_are_refused_without_memory_where_both_newest_peers_refuse_them() {
+    let Some((mut redis, mut valkey)) = Oracle::Redis8.start("flags").zip(Oracle::Valkey9.start("flags")) else {
+        return;
+    };
+    let denies = |reply: Vec<u8>| String::from_utf8_lossy(&reply).contains("+denyoom");
+    let mut ours = Server::new();
+    for spec in engine::spec::SPECS.iter().filter(|spec| spec.flags.has(engine::spec::Flags::WRITE)) {
+        let request = ["COMMAND", "INFO", spec.name].map(Vec::from);
+        let theirs = [denies(redis.run(&request)), denies(valkey.run(&request))];
+        assert!(theirs.contains(&denies(crate::compare::ask(&mut ours, &request))), "{}", spec.name);
+    }
+}
