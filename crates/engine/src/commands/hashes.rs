@@ -158,7 +158,7 @@ fn hdel(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn hlen(e: &mut Engine, a: &Args) -> Result {
-    let len = e.store.hash_value(&a[1])?.map_or(0, LiveHash::len);
+    let len = e.store.whole_hash(&a[1])?.map_or(0, LiveHash::len);
     e.out.int(len as i64);
     Ok(())
 }
@@ -176,7 +176,7 @@ fn hexists(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn hgetall(e: &mut Engine, a: &Args) -> Result {
-    let hash = e.store.hash_value(&a[1])?;
+    let hash = e.store.whole_hash(&a[1])?;
     e.out.map(hash.map_or(0, LiveHash::len));
     for (field, value) in hash.into_iter().flat_map(LiveHash::iter) {
         bulk_elem(&mut e.out, field);
@@ -186,14 +186,14 @@ fn hgetall(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn hkeys(e: &mut Engine, a: &Args) -> Result {
-    let hash = e.store.hash_value(&a[1])?;
+    let hash = e.store.whole_hash(&a[1])?;
     e.out.array(hash.map_or(0, LiveHash::len));
     hash.into_iter().flat_map(LiveHash::iter).for_each(|(field, _)| bulk_elem(&mut e.out, field));
     Ok(())
 }
 
 fn hvals(e: &mut Engine, a: &Args) -> Result {
-    let hash = e.store.hash_value(&a[1])?;
+    let hash = e.store.whole_hash(&a[1])?;
     e.out.array(hash.map_or(0, LiveHash::len));
     hash.into_iter().flat_map(LiveHash::iter).for_each(|(_, value)| bulk_elem(&mut e.out, value));
     Ok(())
@@ -226,12 +226,12 @@ fn hscan(e: &mut Engine, a: &Args) -> Result {
 fn hrandfield(e: &mut Engine, a: &Args) -> Result {
     let Some(count) = a.get(2) else {
         let rng = &mut e.rng;
-        let field = e.store.hash_value(&a[1])?.and_then(|hash| hash.random(|| rng.next_u64()));
+        let field = e.store.whole_hash(&a[1])?.and_then(|hash| hash.random(|| rng.next_u64()));
         reply_value(&mut e.out, field.map(|(field, _)| field));
         return Ok(());
     };
     let count = signed_count(count)?;
-    if count < -(sampling::REPEATED_MAX as i64) {
+    if sampling::repeats_too_often(count, e.reply_cap()) {
         return Err(error::OUT_OF_RANGE);
     }
     let with_values = match a.get(3) {
@@ -243,7 +243,7 @@ fn hrandfield(e: &mut Engine, a: &Args) -> Result {
         return Err(error::OUT_OF_RANGE);
     }
     let cap = e.reply_cap();
-    let hash = match e.store.hash_value(&a[1])? {
+    let hash = match e.store.whole_hash(&a[1])? {
         Some(hash) if count != 0 && !hash.is_empty() => hash,
         _ => {
             e.out.array(0);

@@ -9,7 +9,12 @@ use base::rng::Rng;
 use std::collections::BTreeSet;
 
 /// Members that one reply may repeat: a larger count would only be a way to exhaust the memory.
-pub(super) const REPEATED_MAX: usize = 1 << 28;
+const REPEATED_MAX: i64 = 1 << 28;
+
+/// Whether a count asks for more repetitions than memory may hold. `cap` is the number of bytes at which the reply is cut off.
+pub(super) fn repeats_too_often(count: i64, cap: usize) -> bool {
+    count < -REPEATED_MAX && cap > REPEATED_MAX as usize
+}
 
 /// How many times as many elements as wanted there must be for drawing to be cheaper than a walk.
 const DRAW_FACTOR: usize = 3;

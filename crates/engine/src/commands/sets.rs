@@ -151,7 +151,7 @@ fn srandmember(e: &mut Engine, a: &Args) -> Result {
         return Ok(());
     };
     let count = signed_count(count)?;
-    if count < -(sampling::REPEATED_MAX as i64) {
+    if sampling::repeats_too_often(count, e.reply_cap()) {
         return Err(error::OUT_OF_RANGE);
     }
     let cap = e.reply_cap();

@@ -11,6 +11,8 @@ use keyspace::{Entry, Hash, HashMut, HashRef, LiveHash, Value, ValueMut, ValueRe
 
 /// The most expired fields that a command removes in passing.
 const LAZY_MAX: usize = 128;
+/// A command that walks over all expired fields removes one in so many, which takes about as long as its walk.
+const LAZY_SHARE: usize = 16;
 
 #[inline(always)]
 fn hash_of(entry: &Entry) -> Result<HashRef<'_>> {
@@ -39,6 +41,22 @@ impl Store {
     #[inline]
     pub fn hash_value(&mut self, key: &[u8]) -> Result<Option<LiveHash<'_>>> {
         self.expire_fields(key, std::iter::empty());
+        self.live_hash(key)
+    }
+
+    /// [`Store::hash_value`] for a command that counts the fields or reads all of them. It walks over all expired ones, so it removes a
+    /// share of them: a pipeline of such commands would otherwise repeat the same walk.
+    #[inline]
+    pub fn whole_hash(&mut self, key: &[u8]) -> Result<Option<LiveHash<'_>>> {
+        if self.current().may_have_due_fields(self.field_cutoff_ms()) {
+            let limit = |hash: HashRef<'_>, now| LAZY_MAX.max((hash.len() - hash.live_at(now).len()) / LAZY_SHARE);
+            self.remove_due_fields(key, &mut std::iter::empty(), limit);
+        }
+        self.live_hash(key)
+    }
+
+    #[inline]
+    fn live_hash(&mut self, key: &[u8]) -> Result<Option<LiveHash<'_>>> {
         let cutoff = self.field_cutoff_ms();
         self.get(key).map(|entry| Ok(hash_of(entry)?.live_at(cutoff))).transpose()
     }
@@ -82,18 +100,23 @@ impl Store {
     #[inline]
     fn expire_fields<'f>(&mut self, key: &[u8], mut written: impl Iterator<Item = &'f [u8]>) {
         if self.current().may_have_due_fields(self.field_cutoff_ms()) {
-            self.remove_due_fields(key, &mut written);
+            self.remove_due_fields(key, &mut written, |_, _| LAZY_MAX);
         }
     }
 
     #[cold]
-    fn remove_due_fields(&mut self, key: &[u8], written: &mut dyn Iterator<Item = &[u8]>) {
+    fn remove_due_fields(
+        &mut self,
+        key: &[u8],
+        written: &mut dyn Iterator<Item = &[u8]>,
+        limit: fn(HashRef<'_>, i64) -> usize,
+    ) {
         let now = self.now_ms;
         let is_due = |at: Option<i64>| at.is_some_and(|at| at <= now);
         let stored = self.kept(key).filter(|entry| !self.is_expired(entry)).and_then(|entry| hash_of(entry).ok());
         let Some(hash) = stored.filter(|hash| is_due(hash.expiry_bound())) else { return };
         let mut fields: Vec<&[u8]> = written.filter(|field| is_due(hash.expire_at(field))).collect();
-        let limit = if self.is_replica || self.frozen { 0 } else { LAZY_MAX };
+        let limit = if self.is_replica || self.frozen { 0 } else { limit(hash, now) };
         if fields.is_empty() && limit == 0 {
             return;
         }

@@ -110,3 +110,14 @@ fn a_command_removes_few_of_many_expired_fields_and_sees_none() {
     ]);
     assert!(s.engine.store.stats.expired_fields < 1500);
 }
+
+#[test]
+fn repeated_counting_does_not_walk_over_the_same_expired_fields() {
+    let mut s = Server::new();
+    let pairs: String = (0..20_000).map(|i| format!(" f{i} 5")).collect();
+    s.run(&format!("HSETEX h PX 10 FIELDS 20000{pairs}"));
+    s.run("HSET h live 1");
+    s.pass(20);
+    (0..60).for_each(|_| s.check(&[("HLEN h", "1")]));
+    assert_eq!(s.engine.store.stats.expired_fields, 20_000);
+}

@@ -54,7 +54,7 @@ pub fn zrandmember(e: &mut Engine, a: &Args) -> Result {
     };
     let (out, rng, len) = (&mut e.out, &mut e.rng, zset.len());
     if count < 0 {
-        if wanted > sampling::REPEATED_MAX {
+        if sampling::repeats_too_often(count, cap) {
             return Err(error::OUT_OF_RANGE);
         }
         reply_header(out, wanted, with_scores);
