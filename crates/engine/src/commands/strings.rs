@@ -483,6 +483,7 @@ fn increment(e: &mut Engine, key: &[u8], by: i64) -> Result {
 fn incrbyfloat(e: &mut Engine, a: &Args) -> Result {
     let mut digits = [0; 20];
     let old = match e.store.string_to_change(&a[1], &mut digits)? {
+        Some(bytes) if bytes.len() > keyspace::chunked::FLAT_MAX => return Err(error::NOT_FLOAT),
         Some(bytes) => LongDouble::parse(&bytes.to_flat()).ok_or(error::NOT_FLOAT)?,
         None => LongDouble::from_i64(0),
     };
@@ -502,13 +503,15 @@ fn incrbyfloat(e: &mut Engine, a: &Args) -> Result {
 const LCS_CELLS_MAX: usize = 1 << 28;
 
 fn lcs(e: &mut Engine, a: &Args) -> Result {
-    let wrong = |_| Error::fixed("ERR The specified keys must contain string values");
-    let mut digits = [0; 20];
     // Both keys are read before either is found wrong, and before the options.
-    let mut read =
-        |key: &[u8]| e.store.string(key, &mut digits).map(|text| text.unwrap_or_default().to_flat().into_owned());
-    let (x, y) = (read(&a[1]), read(&a[2]));
-    let (x, y) = (x.map_err(wrong)?, y.map_err(wrong)?);
+    let entries = [&a[1], &a[2]].map(|key| e.store.get(key).cloned());
+    let string = |index: usize, digits| {
+        entries[index].as_ref().map_or(Some(keyspace::StrRef::default()), |entry| entry.string(digits))
+    };
+    let [x_digits, y_digits] = &mut [[0; 20]; 2];
+    let (x, y) = string(0, x_digits)
+        .zip(string(1, y_digits))
+        .ok_or(Error::fixed("ERR The specified keys must contain string values"))?;
     let (mut want_len, mut want_idx, mut with_match_len, mut min_match_len) = (false, false, false, 0);
     let mut i = 3;
     while i < a.len() {
@@ -531,6 +534,8 @@ fn lcs(e: &mut Engine, a: &Args) -> Result {
     if rows.checked_mul(columns).is_none_or(|cells| cells > LCS_CELLS_MAX) {
         return Err(Error::fixed("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len"));
     }
+    let (x, y) = (x.to_flat(), y.to_flat());
+    let (x, y) = (&x[..], &y[..]);
     let mut table = vec![0u32; rows * columns];
     for i in 1..rows {
         for j in 1..columns {
