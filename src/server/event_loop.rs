@@ -585,6 +585,7 @@ impl Server {
                 self.outside.ask_later = true;
                 self.ask_replicas_if_wanted();
             }
+            Order::WarnOfOldReplicas => self.outside.node.warn_of_old_replicas(),
             Order::Save => self.begin_save(),
             Order::ReloadAof(key) => self.reload_aof(key),
             Order::Stop(mode) => self.begin_shutdown(mode),

@@ -114,3 +114,17 @@ fn a_replica_that_reads_neither_dialect_does_not_sync_in_a_loop() {
     replica.wait_for_link();
     assert_eq!(replica.text(&["HGET", "h", "a"]), "1");
 }
+
+#[test]
+fn an_old_replica_that_is_in_sync_is_named_in_the_log_and_keeps_its_databases_apart() {
+    let (primary, Some(replica)) = (ours(&[]), redis(&[])) else { return };
+    replica.follow(&primary);
+    replica.wait_for_link();
+    let mut client = primary.client();
+    for line in ["SET k zero", "SELECT 1", "HSETEX h EX 999 FIELDS 1 a 1", "SET k one"] {
+        client.call(&line.split(' ').collect::<Vec<_>>());
+    }
+    replica.wait_for_offset_of(&primary);
+    assert_eq!(replica.text(&["GET", "k"]), "zero");
+    wait_until(PATIENCE, || primary.log().contains(&format!("If replica 127.0.0.1:{} is older", replica.port)));
+}

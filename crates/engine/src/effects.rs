@@ -166,6 +166,8 @@ pub struct Stream {
     selected: Option<usize>,
     /// The commands of the transaction that is running: how many, and their bytes with the SELECTs between them.
     transaction: Option<Transaction>,
+    /// The stream has had a command that old replicas do not know.
+    has_newer_commands: bool,
 }
 
 /// A transaction's commands, kept until its end tells whether they are several.
@@ -174,9 +176,11 @@ struct Transaction {
     /// Transactions that have begun inside this one and not ended: a script in EXEC, a command with several effects in a script.
     inner: usize,
     commands: usize,
+    has_select: bool,
     bytes: Vec<u8>,
     /// Local effects, each with its place in `bytes`.
     local: Vec<(u64, Vec<u8>)>,
+    local_bytes: usize,
 }
 
 impl Stream {
@@ -193,7 +197,7 @@ impl Stream {
 
     /// A reader begins at the end: the next command selects its database first.
     pub fn forget_selected(&mut self) {
-        self.selected = None;
+        (self.selected, self.has_newer_commands) = (None, false);
     }
 
     /// Nobody reads the stream from here on. Says whether commands of a transaction that has not ended go with it, though the data has
@@ -204,6 +208,18 @@ impl Stream {
         transaction.bytes.clear();
         transaction.local.iter_mut().for_each(|(place, _)| *place = 0);
         std::mem::take(&mut transaction.commands) > 0
+    }
+
+    /// The next effects include a command that old replicas do not know. They discard its whole transaction, so from now on a `SELECT`
+    /// inside one is repeated after it, or they would apply later writes to the wrong database. Returns whether it is the first one
+    /// since a reader began.
+    pub fn note_newer_command(&mut self) -> bool {
+        self.enabled && !std::mem::replace(&mut self.has_newer_commands, true)
+    }
+
+    /// The size of the effects that wait for the end of the running transaction, bytes.
+    pub fn pending_bytes(&self) -> usize {
+        self.transaction.as_ref().map_or(0, |transaction| transaction.bytes.len() + transaction.local_bytes)
     }
 
     /// Whether a step is under way.
@@ -241,6 +257,9 @@ impl Stream {
         }
         self.append(&transaction.bytes);
         wrap(self, EXEC);
+        if let Some(db) = self.selected.filter(|_| is_wrapped && transaction.has_select && self.has_newer_commands) {
+            self.select(db);
+        }
         transaction.commands > 0
     }
 
@@ -274,7 +293,10 @@ impl Stream {
         let select = encode_select(db);
         match &mut self.transaction {
             None => self.append(&select),
-            Some(transaction) => transaction.bytes.extend_from_slice(&select),
+            Some(transaction) => {
+                transaction.has_select = true;
+                transaction.bytes.extend_from_slice(&select);
+            }
         }
         self.selected = Some(db);
     }
@@ -295,7 +317,10 @@ impl Stream {
         let bytes = [&encode_select(db), command, &back].concat();
         match &mut self.transaction {
             None => self.local.push((self.end_offset, bytes)),
-            Some(transaction) => transaction.local.push((transaction.bytes.len() as u64, bytes)),
+            Some(transaction) => {
+                transaction.local_bytes += bytes.len();
+                transaction.local.push((transaction.bytes.len() as u64, bytes));
+            }
         }
     }
 

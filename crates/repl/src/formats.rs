@@ -128,6 +128,20 @@ impl Node {
         Err(PsyncError::UnreadableFormat)
     }
 
+    /// Call when the first hash field gets an expiry: warns of the replicas that may not know the commands in the stream.
+    pub fn warn_of_old_replicas(&mut self) {
+        let may_be_old = |id: &ReplicaId| {
+            self.replicas.contact(*id).is_some_and(|contact| contact.field_format != FieldFormat::Valkey)
+        };
+        let ids: alloc::vec::Vec<_> = self.replicas.iter().map(|(id, _)| id).filter(may_be_old).collect();
+        for id in ids {
+            let name = self.replicas.name(id);
+            self.warn(format!(
+                "Hash fields now have expiries. If replica {name} is older than Redis 7.4 or Valkey 9, it drops these writes and the transactions around them: upgrade it and let it resync"
+            ));
+        }
+    }
+
     /// A replica has acknowledged, so it has loaded what it was sent.
     pub(crate) fn confirm_format(&mut self, replica: ReplicaId) {
         if !self.replicas.unconfirmed.0.is_empty() {

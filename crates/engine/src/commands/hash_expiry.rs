@@ -91,6 +91,9 @@ pub(super) fn propagate(e: &mut Engine, key: &[u8], change: Change, fields: &[&[
         Change::Persist => &[b"HPERSIST", key, b"FIELDS", count],
         Change::Delete => &[b"HDEL", key],
     };
+    if change != Change::Delete && e.stream.note_newer_command() {
+        e.orders.push_back(crate::order::Order::WarnOfOldReplicas);
+    }
     e.store.fx.rewrite(e.store.db, &[head, fields].concat());
 }
 

@@ -151,6 +151,7 @@ impl Engine {
                 | Order::Acknowledge
                 | Order::Heartbeat(_)
                 | Order::AskReplicas
+                | Order::WarnOfOldReplicas
                 | Order::ReloadAof(_)
                 | Order::Save
                 | Order::Stop(_)
