@@ -87,37 +87,32 @@ impl Engine {
         let policy = self.config.maxmemory_policy;
         let started_ns = (self.monotonic_ns)();
         // Telling clients and replicas of evicted keys takes memory too; that must not make more keys go.
-        let (mut evicted, mut told, mut timed_out) = (0, 0, false);
+        let (mut evicted, mut told) = (0, 0);
         let limit_ns = time_limit_ns(self.config.maxmemory_eviction_tenacity.get());
-        for round in 1.. {
-            if self.memory_to_come().saturating_sub(told) <= limit {
-                break;
+        let mut is_late = false;
+        // The loop decides: noting its latency takes memory, which must not turn success into an OOM error.
+        let room = loop {
+            // While writes wait nothing is evicted; what needs memory waits, too.
+            if self.memory_to_come().saturating_sub(told) <= limit || self.store.frozen {
+                break Room::Enough;
             }
-            if policy == NoEviction || self.store.frozen {
-                break;
+            if is_late {
+                break Room::Later;
             }
-            let Some(took) = self.evict_one(policy) else { break };
+            let Some(took) = (policy != NoEviction).then(|| self.evict_one(policy)).flatten() else {
+                break Room::Lacking;
+            };
             told += took;
             evicted += 1;
-            if round % ROUNDS == 0 && (self.monotonic_ns)().saturating_sub(started_ns) > limit_ns {
-                timed_out = true;
-                break;
-            }
-        }
+            is_late = evicted % ROUNDS == 0 && (self.monotonic_ns)().saturating_sub(started_ns) > limit_ns;
+        };
         if evicted > 0 {
             let took_ms = (self.monotonic_ns)().saturating_sub(started_ns) / 1_000_000;
             self.stats.latency_event("eviction-cycle", self.store.now_ms / 1000, took_ms);
             // The command that needs the room begins now.
             self.tick_ns = (self.monotonic_ns)();
         }
-        // While writes wait nothing is evicted; what needs memory waits, too.
-        if self.memory_to_come().saturating_sub(told) <= limit || self.store.frozen {
-            Room::Enough
-        } else if timed_out {
-            Room::Later
-        } else {
-            Room::Lacking
-        }
+        room
     }
 
     /// Takes a sample of keys that active expiry has left although they are due; `all_done`: there are none.

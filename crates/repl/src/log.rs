@@ -96,7 +96,10 @@ impl Log {
 
     /// Bytes of memory that it takes.
     pub fn memory_bytes(&self) -> usize {
-        self.blocks.len() * BLOCK_BYTES
+        /// The counts and the vector's handle in front of each block, as the allocator rounds them.
+        const HEADER_BYTES: usize = 48;
+        let slots = if self.blocks.is_empty() { 0 } else { self.blocks.capacity() * size_of::<usize>() };
+        self.blocks.len() * (BLOCK_BYTES + HEADER_BYTES) + slots
     }
 
     /// Appends to the stream.
@@ -209,7 +212,7 @@ mod tests {
         assert!(log.lend(501).is_none() && log.lend(500 + 10 * block).is_none() && log.lend(499).is_none());
         log.stored(500 + 3 * block + 1);
         assert_eq!((log.first(), log.held()), (500, 500 + 3 * block));
-        assert_eq!(log.memory_bytes(), 8 * BLOCK_BYTES);
+        assert_eq!(log.memory_bytes() / BLOCK_BYTES, 8);
         log.trim([Needs::From(500 + block), Needs::Nothing].into_iter());
         assert_eq!((log.first(), log.held()), (500 + block, 500 + 3 * block));
         log.trim([Needs::From(500 + 5 * block), Needs::Last(1)].into_iter());
