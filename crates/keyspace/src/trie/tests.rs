@@ -238,7 +238,7 @@ fn a_scan_gives_exactly_as_many_as_asked_for() {
         if cursor == 0 {
             break;
         }
-        assert!(cursor <= i64::MAX as u64, "clients may keep cursors in signed numbers");
+        assert!(cursor < 10u64.pow(14), "Lua prints 14 digits of a number");
     }
     assert_eq!((all, calls), (1000, 100));
     assert_eq!(trie.scan(u64::MAX, 10, |_| {}), 0, "a cursor that was never given is harmless");

@@ -6,13 +6,17 @@
 //! Idea: the cursor is a position in the order of hashes: everything before it has been given. Nothing that a write does to
 //! nodes and leaves moves an entry to another position, so entries that are there throughout are given exactly once.
 //!
-//! Limits: entries with equal 63-bit hashes are given in one call, even beyond the count asked for.
+//! Limits: entries with hashes that are equal in their first 46 bits are given in one call, even beyond the count asked for.
 
 use super::raw::{Link, Node, Part, prefetch};
 use super::{Trie, byte_at, ordered};
 use crate::entry::Entry;
 use crate::hasher::KeyHash;
 use std::marker::PhantomData;
+
+/// The bits of a position that a cursor leaves out. The other 46 make at most 14 decimal digits, which survive clients that keep the
+/// cursor in a double, and Lua's `tostring`.
+const CURSOR_SHIFT: u32 = 17;
 
 /// All entries of a trie, in no promised order.
 pub struct Iter<'a> {
@@ -135,8 +139,11 @@ impl<H: KeyHash> Trie<H> {
     /// go on from, 0 when all have been given. A walk begins with cursor 0.
     pub fn scan(&self, cursor: u64, count: usize, mut f: impl FnMut(&Entry)) -> u64 {
         // A cursor comes from outside; positions have 63 bits.
-        let mut position = cursor & (u64::MAX >> 1);
-        let mut given = 0;
+        let mut position = (cursor << CURSOR_SHIFT) & (u64::MAX >> 1);
+        let (mut given, mut last) = (0, None);
+        let stop_at = |at: u64, given: usize, last: Option<u64>| {
+            Some(at >> CURSOR_SHIFT).filter(|next| given >= count.max(1) && last != Some(*next))
+        };
         let mut sorted: Vec<(u64, &Entry)> = Vec::new();
         while let Some(found) = self.leaf_at(position) {
             for entry in found.entries {
@@ -152,16 +159,19 @@ impl<H: KeyHash> Trie<H> {
             );
             sorted.sort_unstable_by_key(|(at, _)| *at);
             for (at, entry) in &sorted {
-                if given >= count.max(1) && *at != position {
-                    return *at;
+                if let Some(next) = stop_at(*at, given, last) {
+                    return next;
                 }
                 f(entry);
                 given += 1;
-                position = *at;
+                last = Some(*at >> CURSOR_SHIFT);
             }
             position = found.end;
-            if position == 0 || given >= count.max(1) {
-                return position;
+            if position == 0 {
+                return 0;
+            }
+            if let Some(next) = stop_at(position, given, last) {
+                return next;
             }
         }
         0
