@@ -59,7 +59,7 @@ const VALUE_AT: usize = 16;
 pub(crate) const GLANCE: usize = 256;
 const BLOB_LEN: usize = size_of::<Blob>();
 const _: () = assert!(SMALL_HEADER == 12);
-const _: () = assert!(align_of::<Value>() <= 8 && Kind::List.handle_len() == 16 && Kind::Table.handle_len() == 8);
+const _: () = assert!(align_of::<Value>() <= 8 && Kind::List.handle_len() == 16 && Kind::Table.handle_len() == 24);
 const _: () = assert!(Kind::ZSet.handle_len() == 16 && Kind::Set.handle_len() == 24);
 const _: () = assert!(SMALL_HEADER + 16 + 64 <= 96);
 
@@ -517,11 +517,11 @@ impl Entry {
     }
 
     /// The table of a big hash, to be changed. Unshares the entry.
-    pub(crate) fn table_mut(&mut self) -> &mut Box<Table> {
+    pub(crate) fn table_mut(&mut self) -> &mut Table {
         assert!(self.kind() == Kind::Table, "only a big hash has a table");
         self.make_unique();
         // SAFETY: the kind says that the initialised handle of a table is there, and this entry's handle is the only one.
-        unsafe { &mut *self.handle::<Box<Table>>() }
+        unsafe { &mut *self.handle::<Table>() }
     }
 
     /// Bytes of memory that the entry and all it holds take, with the allocator's rounding; of big containers it is an estimate.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! "listpack"   entry: … key │ number of fields │ field │ value │ field │ value │ …      (base::fields)
-//! "hashtable"  entry: … pointer … key;   trie ─► entry: field → value
+//! "hashtable"  entry: … root, counts … key;   trie ─► entry: field → value
 //! ```
 //!
 //! A small hash is the commonest object that people keep, and it is most of all its bytes: inside the entry it costs no pointer, no
@@ -49,7 +49,7 @@ pub struct Hash(pub(crate) Form);
 pub(crate) enum Form {
     /// Fields as `base::fields` spells them; without any byte if there are none.
     Packed(Vec<u8>),
-    Table(Box<Table>),
+    Table(Table),
 }
 
 impl Form {
@@ -120,7 +120,7 @@ impl Hash {
 
     /// The hash of a table of fields.
     pub(crate) fn from_table(table: Table) -> Hash {
-        Hash(Form::Table(Box::new(table)))
+        Hash(Form::Table(table))
     }
 
     /// The hash, to be read.
@@ -142,14 +142,14 @@ fn fits(edit: &Edit<'_>, limits: &Limits) -> bool {
 }
 
 /// A table of some fields.
-fn table_of<'a>(pairs: impl Iterator<Item = (Elem<'a>, Elem<'a>)>) -> Box<Table> {
+fn table_of<'a>(pairs: impl Iterator<Item = (Elem<'a>, Elem<'a>)>) -> Table {
     let mut table = Trie::new();
     for (field, value) in pairs {
         let (field_buffer, value_buffer) = (&mut [0; 20], &mut [0; 20]);
         let field = field.as_bytes(field_buffer);
         table.insert(hash(field), Entry::new_bytes(field, value.as_bytes(value_buffer), None));
     }
-    Box::new(Table::new(table, 0))
+    Table::new(table, 0)
 }
 
 impl<'a> HashRef<'a> {
@@ -194,7 +194,7 @@ impl<'a> HashRef<'a> {
     pub fn to_hash(self) -> Hash {
         Hash(match self.0 {
             Shape::Packed(fields) => Form::Packed(fields.as_bytes().to_vec()),
-            Shape::Table(table) => Form::Table(Box::new(table.clone())),
+            Shape::Table(table) => Form::Table(table.clone()),
         })
     }
 
@@ -202,9 +202,7 @@ impl<'a> HashRef<'a> {
     pub(crate) fn usage(self, fields: usize, shared: bool) -> Usage {
         match self.0 {
             Shape::Packed(_) => Usage::default(),
-            Shape::Table(table) => {
-                Usage::new(crate::size_class(size_of::<Table>()), shared) + table.usage(fields, shared)
-            }
+            Shape::Table(table) => table.usage(fields, shared),
         }
     }
 
@@ -305,9 +303,7 @@ impl<'a> HashMut<'a> {
         if self.as_ref().is_packed() {
             return 0;
         }
-        let table = self.0.table_mut();
-        mover.boxed(table);
-        table.defragment(cursor, mover)
+        self.0.table_mut().defragment(cursor, mover)
     }
 
     /// Leaves the packed form.

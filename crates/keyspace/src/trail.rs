@@ -67,8 +67,6 @@ pub(crate) enum Trail<'a> {
     Packed(&'a Listpack),
     /// A short list, or a packed chunk at a list's end, of which the first line is there.
     Chunk(&'a list::Listpack),
-    /// The fields of a big hash.
-    Fields(&'a Trie),
     /// A big sorted set.
     Scores(&'a Table),
     /// The order of a big sorted set, beside its members.
@@ -124,10 +122,6 @@ impl<'a> Trail<'a> {
                 ask_packed(listpack.as_bytes());
                 *self = Trail::End;
             }
-            Trail::Fields(fields) => {
-                *self = Trail::End;
-                return Some((fields, Sought::Member));
-            }
             Trail::Scores(table) => {
                 *self = Trail::Order(Branch::new(table.order()), table.members());
                 return Some((table.members(), Sought::Scored));
@@ -181,10 +175,7 @@ impl<'a> Trail<'a> {
         }
         match value {
             ValueRef::Set(set) => return set.table().map(|members| (members, Sought::Member)),
-            ValueRef::Hash(HashRef(Shape::Table(table))) => {
-                prefetch(std::ptr::from_ref(table).cast());
-                *self = Trail::Fields(table);
-            }
+            ValueRef::Hash(HashRef(Shape::Table(table))) => return Some((table, Sought::Member)),
             ValueRef::ZSet(zset) => {
                 if let Some(table) = zset.table() {
                     prefetch(std::ptr::from_ref(table).cast());

@@ -68,7 +68,7 @@ macro_rules! objects {
             pub(super) const fn handle_len(self) -> usize {
                 match self {
                     payload!() => 0,
-                    Kind::Table => size_of::<Box<Table>>(),
+                    Kind::Table => size_of::<Table>(),
                     $(Kind::$name => size_of::<crate::$name>(),)*
                 }
             }
@@ -86,7 +86,7 @@ macro_rules! objects {
                 unsafe {
                     match value {
                         Value::Hash(Hash(Form::Packed(_))) => unknown_kind(),
-                        Value::Hash(Hash(Form::Table(table))) => entry.handle::<Box<Table>>().write(table),
+                        Value::Hash(Hash(Form::Table(table))) => entry.handle::<Table>().write(table),
                         $(Value::$name(value) => entry.handle::<crate::$name>().write(value),)*
                     }
                 }
@@ -103,7 +103,7 @@ macro_rules! objects {
                 unsafe {
                     match kind {
                         payload!() => unknown_kind(),
-                        Kind::Table => ValueRef::Hash(HashRef(Shape::Table(&*self.handle::<Box<Table>>()))),
+                        Kind::Table => ValueRef::Hash(HashRef(Shape::Table(&*self.handle::<Table>()))),
                         $(Kind::$name => ValueRef::$name(&*self.handle()),)*
                     }
                 }
@@ -132,7 +132,7 @@ macro_rules! objects {
                 unsafe {
                     match self.kind() {
                         payload!() => {}
-                        Kind::Table => std::ptr::drop_in_place(self.handle::<Box<Table>>()),
+                        Kind::Table => std::ptr::drop_in_place(self.handle::<Table>()),
                         $(Kind::$name => std::ptr::drop_in_place(self.handle::<crate::$name>()),)*
                     }
                 }
