@@ -136,10 +136,8 @@ pub(super) fn raise(
     if size > run.size && old.len() + size - run.size > len_max {
         return Ok(Outcome::NeedsDense);
     }
-    let replaced = at.offset..at.offset + run.size;
-    if replaced.end > old.len() {
-        return Err(Invalid::Body);
-    }
+    // The last opcode may lack its second byte.
+    let replaced = at.offset..old.len().min(at.offset + run.size);
     match bytes {
         Cow::Borrowed(old) => *bytes = [&old[..replaced.start], &split[..size], &old[replaced.end..]].concat().into(),
         Cow::Owned(own) => drop(own.splice(replaced, split[..size].iter().copied())),
