@@ -169,7 +169,11 @@ const SCRIPTS: &[&str] = &[
     "return ('abc'):gsub('b', '%2')",
     "return ('hello'):gsub('l', {l = 'L'}, 1)",
     "return ('x'):gsub('x', function() return {} end)",
+    "return struct.unpack('bc0', '\\255a')",
+    "for i = 1, 999 do redis.call('sadd', 'walked', 'm' .. i) end local seen, n, at = {}, 0, 0 repeat local r = redis.call('sscan', 'walked', tostring(at)) at = tonumber(r[1]) for _, m in ipairs(r[2]) do n = n + (seen[m] or 1) seen[m] = 0 end until at == 0 redis.call('del', 'walked') return n",
     // cjson
+    "local own = cjson.new() own.encode_number_precision(3) return {own.encode(1/3), cjson.encode(1/3), own.new().encode(1/3)}",
+    "local decode = cjson.new().decode collectgarbage() return decode('[null]')[1] == cjson.null",
     "return cjson.encode({1, 2, 3})",
     "return cjson.encode({a = 'x'})",
     "return cjson.encode({})",

@@ -111,6 +111,9 @@ const SLOW_ARGS_MAX: usize = 32;
 const SLOW_ARG_BYTES_MAX: usize = 128;
 /// Kinds of error that are counted apart, against an attack by endless codes.
 const ERROR_CODES_MAX: usize = 128;
+/// The codes that get a counter of their own beyond that limit.
+const OWN_ERROR_CODES: &str = "BUSY BUSYGROUP BUSYKEY ERR EXECABORT INVALIDOBJ IOERR LOADING MASTERDOWN MISCONF NOAUTH NOGROUP \
+    NOMASTERLINK NOPERM NOPROTO NOREPLICAS NOSCRIPT NOTBUSY OOM READONLY REDIRECT UNBLOCKED UNKILLABLE WRONGPASS WRONGTYPE";
 
 /// All counters.
 #[derive(Debug, Default)]
@@ -256,8 +259,11 @@ impl Stats {
         self.errors_total += 1;
         if let Some(n) = self.errors.get_mut(code) {
             *n += 1;
-        } else if self.errors.len() < ERROR_CODES_MAX {
-            self.errors.insert(code.into(), 1);
+        } else {
+            // Scripts can invent any number of codes. They must not hide the server's own.
+            let is_listed =
+                self.errors.len() < ERROR_CODES_MAX || OWN_ERROR_CODES.split(' ').any(|own| own.as_bytes() == code);
+            *self.errors.entry(if is_listed { code } else { b"ERRORSTATS_OVERFLOW" }.into()).or_default() += 1;
         }
     }
 

@@ -45,3 +45,34 @@ fn the_memory_of_scripts_does_not_count_towards_maxmemory() {
         assert_eq!(show(&s.run("SET k v")), "+OK");
     }
 }
+
+#[test]
+fn code_that_compiles_in_quadratic_time_is_refused() {
+    let (mut s, code) = (Server::new(), format!("return {}a", "a or ".repeat(1_000_000)));
+    let reply = show(&s.run_words(s.first, &["EVAL", &code, "0"]));
+    assert!(reply.contains("compiling takes more than a second"), "{reply}");
+    s.engine.monotonic_ns = || std::time::UNIX_EPOCH.elapsed().unwrap().as_nanos() as u64;
+    let reply = show(&s.run_words(s.first, &["FUNCTION", "LOAD", &format!("#!lua name=slow\n{code}")]));
+    assert!(reply.contains("FUNCTION LOAD timeout"), "{reply}");
+    assert_eq!(show(&s.run_words(s.first, &["EVAL", "return 1", "0"])), "1");
+}
+
+#[test]
+fn endless_writes_end_when_their_effects_fill_the_memory_limit() {
+    let mut s = Server::new();
+    s.configure(|config| config.lua_memory_limit.0 = 5_000_000);
+    for call in ["'SET', 'k'", "'PUBLISH', 'c'"] {
+        let script = format!("local v = ('x'):rep(1e5) for i = 1, 500 do redis.call({call}, v) end");
+        let reply = show(&s.run_words(s.first, &["EVAL", &script, "0"]));
+        assert!(reply.contains("exceed lua-memory-limit"), "{reply}");
+        assert!(std::mem::take(&mut s.engine.stream.bytes).len() < 5_200_000);
+    }
+}
+
+#[test]
+fn invented_error_codes_do_not_hide_those_of_the_server() {
+    let mut s = Server::new();
+    (0..200).for_each(|n| drop(s.run_words(s.first, &["EVAL", &format!("return {{err='E{n} x'}}"), "0"])));
+    s.run("EVALSHA none 0");
+    assert_eq!(["ERRORSTATS_OVERFLOW", "NOSCRIPT"].map(|code| s.engine.stats.errors[code.as_bytes()]), [72, 1]);
+}

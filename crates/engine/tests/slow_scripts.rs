@@ -144,3 +144,14 @@ fn expired_keys_go_on_replicas_whatever_a_script_keeps_from_them() {
     let stream = String::from_utf8(s.engine.stream.bytes.clone()).unwrap();
     assert!(stream.ends_with("UNLINK\r\n$1\r\nk\r\n") && !stream.contains("x"), "{stream}");
 }
+
+#[test]
+fn keys_do_not_expire_in_a_script_that_has_become_busy() {
+    let mut s = server();
+    s.configure(|config| config.lua_time_limit.0 = 1);
+    let caller = s.client();
+    begin(&mut s, caller, "redis.call('set', 'k', 7, 'px', 5) redis.call('ping') return redis.call('incr', 'k')", "0");
+    s.engine.set_time(s.engine.store.now_ms + 1000);
+    s.finish_scripts();
+    assert_eq!(s.shown_replies(caller), ["8"]);
+}

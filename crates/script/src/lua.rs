@@ -6,6 +6,7 @@
 use crate::vm::{Answer, note_work, obey};
 use mlua_sys as ffi;
 use std::ffi::{CStr, c_int, c_void};
+use std::time::{Duration, Instant};
 
 pub(crate) use ffi::{LUA_GLOBALSINDEX as GLOBALS, LUA_REGISTRYINDEX as REGISTRY, lua_State};
 
@@ -250,6 +251,14 @@ impl Lua {
         call!(self, lua_pushcclosure, callback, upvalues);
     }
 
+    /// Pushes a userdata that holds a plain value. [`Lua::pointer`] gives its address.
+    pub fn push_userdata<T: Copy>(self, value: T) {
+        const { assert!(align_of::<T>() <= 8) };
+        let place = call!(self, lua_newuserdata, size_of::<T>());
+        // SAFETY: the block has this size, and Lua aligns it for any number.
+        unsafe { place.cast::<T>().write(value) };
+    }
+
     pub fn push_copy(self, index: c_int) {
         call!(self, lua_pushvalue, index);
     }
@@ -363,7 +372,7 @@ impl Lua {
     pub fn load(self, source: &[u8], name: &CStr) -> Loaded {
         // The interpreter reads compiled code wherever the first byte says so.
         let is_compiled = source.first() == ffi::LUA_SIGNATURE.first();
-        let mut parts = Parts { lua: self, prefix: if is_compiled { b" " } else { b"" }, rest: source };
+        let mut parts = Parts { lua: self, prefix: if is_compiled { b" " } else { b"" }, rest: source, began: None };
         // While it compiles, the interpreter holds the chunk's name by nothing that the collector sees: it is kept on the stack.
         self.push_bytes(name.to_bytes());
         let status = call!(self, lua_load, read_part, (&raw mut parts).cast(), name.as_ptr());
@@ -488,22 +497,35 @@ impl Lua {
     }
 }
 
+/// How long a compilation may take that nothing can pause or kill. Ordinary code compiles at tens of megabytes a second.
+const COMPILE_MAX: Duration = Duration::from_secs(1);
+
 /// A source text that is being compiled.
 struct Parts<'a> {
     lua: Lua,
     prefix: &'a [u8],
     rest: &'a [u8],
+    /// When the first part was handed out, if nothing can pause the compiler.
+    began: Option<Instant>,
 }
 
 impl<'a> Parts<'a> {
     /// The next part; after the last one it is empty. Raises an error where the script is to end.
     fn next(&mut self) -> &'a [u8] {
         /// Bytes that are compiled without a look at the clock.
-        const PART: usize = 16 << 10;
+        const PART: usize = 2 << 10;
         /// How many bytes are compared in the time that it takes to compile one.
         const COMPILING: usize = 32;
         if !self.prefix.is_empty() {
             return std::mem::take(&mut self.prefix);
+        }
+        // Some texts, such as a long chain of `or`, compile in quadratic time.
+        if self.lua.shared().yielder.is_null()
+            && self.rest.len() > PART
+            && self.began.get_or_insert_with(Instant::now).elapsed() > COMPILE_MAX
+        {
+            self.lua.push_bytes(b"compiling takes more than a second");
+            self.lua.raise();
         }
         let (part, rest) = self.rest.split_at(self.rest.len().min(PART));
         self.rest = rest;

@@ -420,13 +420,15 @@ callbacks! {
             }
             Words::Library { code } => {
                 // SAFETY: as above.
-                let code = unsafe { &*code };
+                lua.push_bytes(unsafe { &*code });
+                // The interpreter's own copy outlives pauses, so compiling can be interrupted too.
+                let code = lua.bytes(-1).unwrap_or_default();
+                lua.shared().yielder = run.yielder;
                 sandbox::show_library_globals(lua);
                 let compiled = lua.load(code, run.kind.chunk_name()) == Loaded::Function;
-                lua.shared().yielder = run.yielder;
                 let succeeded = compiled && lua.protected_call(0, 1, 0);
                 sandbox::show_globals(lua);
-                if !compiled {
+                if !compiled && lua.shared().killed.is_none() {
                     library::note_compile_error(lua);
                 } else if !succeeded {
                     lua.shared().failure = Some(api::failure(lua));

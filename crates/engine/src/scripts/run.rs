@@ -77,6 +77,8 @@ pub(super) struct Run {
     out_of_memory: bool,
     /// It has changed data, or has tried to: it can no longer be stopped halfway.
     wrote: bool,
+    /// The size that the running transaction's effects may reach, bytes.
+    effects_max: usize,
     began_ns: u64,
     /// What it hears next.
     pub answer: Answer,
@@ -208,6 +210,7 @@ impl Engine {
             allow_oom: declares(Declared::ALLOW_OOM),
             out_of_memory,
             wrote: false,
+            effects_max: self.stream.pending_bytes().saturating_add(self.vm_memory_max()),
             began_ns: self.tick_ns,
             answer: Answer::Go,
             debugged,
@@ -327,6 +330,10 @@ impl Engine {
         }
         if run.read_only && flags.any(Flags::WRITE | Flags::MAY_REPLICATE) {
             return refuse(Error::fixed("ERR Write commands are not allowed from read-only scripts."));
+        }
+        // Effects stay in memory until the script ends, however little data they leave behind.
+        if !obeyed && flags.any(Flags::WRITE | Flags::MAY_REPLICATE) && self.stream.pending_bytes() > run.effects_max {
+            return refuse(Error::fixed("ERR not enough memory: the script's writes exceed lua-memory-limit"));
         }
         // Who has begun to write must be able to end it.
         if obeyed || run.wrote {
@@ -470,8 +477,9 @@ impl Engine {
         }
         let Aside { mut run, own, client, mut time, mut rest, told, gone, unwanted_from } = *aside;
         if told && run.debugged.is_none() {
-            // A script that runs too long may wait for a time that never comes while its clock stands still.
-            time = (self.store.now_ms, self.time_us());
+            // A script that runs too long may wait for a time that never comes while its clock stands still. So `TIME` moves
+            // on, but keys still must not expire between two of its commands.
+            time.1 = self.time_us();
         }
         let outer = self.lay_down();
         let outer_ms = self.store.now_ms;

@@ -1,12 +1,13 @@
 //! `cjson`: JSON as the library lua-cjson 2.1 writes and reads it (RFC 8259, with `inf`, `nan` and hexadecimal numbers on request).
 
-use crate::lua::{Callback, Lua, Type, callbacks};
+use crate::lua::{Callback, GLOBALS, Lua, Type, callbacks};
 use crate::shared::{InvalidNumbers, JsonOptions, Scratch};
 use crate::vm::{charge, charge_elements};
 use std::ffi::{CStr, c_int};
 use std::io::Write;
 
 pub(super) const FUNCTIONS: &[(&str, Callback)] = &[
+    ("new", new),
     ("encode", encode),
     ("decode", decode),
     ("encode_sparse_array", encode_sparse_array),
@@ -28,6 +29,12 @@ pub(super) fn add_constants(lua: Lua) {
     lua.set_raw_field(-2, b"_VERSION");
 }
 
+/// The options of the running function: its upvalue if it comes from `cjson.new`, otherwise those of the global `cjson`.
+fn options<'a>(lua: Lua) -> &'a mut JsonOptions {
+    // SAFETY: only `new` gives these functions an upvalue. It holds options, lives as long as the function, and scripts cannot replace it.
+    unsafe { lua.pointer(GLOBALS - 1).cast::<JsonOptions>().as_mut() }.unwrap_or_else(|| &mut lua.shared().json)
+}
+
 /// Reads an argument that is a whole number in a range, if it is there, and gives the setting as it is then.
 fn number_option(lua: Lua, n: c_int, (min, max): (i32, i32), setting: fn(&mut JsonOptions) -> &mut i32) {
     if !matches!(lua.kind(n), Type::Absent | Type::Nil) {
@@ -37,9 +44,9 @@ fn number_option(lua: Lua, n: c_int, (min, max): (i32, i32), setting: fn(&mut Js
             let _ = write!(&mut text[..63], "expected integer between {min} and {max}");
             lua.refuse_argument(1, CStr::from_bytes_until_nul(&text).unwrap_or_default());
         }
-        *setting(&mut lua.shared().json) = value as i32;
+        *setting(options(lua)) = value as i32;
     }
-    lua.push_number(f64::from(*setting(&mut lua.shared().json)));
+    lua.push_number(f64::from(*setting(options(lua))));
 }
 
 /// Reads an argument that is a boolean, `on` or `off`, if it is there, and gives the setting as it is then.
@@ -56,9 +63,9 @@ fn switch_option(lua: Lua, n: c_int, setting: fn(&mut JsonOptions) -> &mut bool)
         }
     };
     if let Some(value) = value {
-        *setting(&mut lua.shared().json) = value;
+        *setting(options(lua)) = value;
     }
-    lua.push_boolean(*setting(&mut lua.shared().json));
+    lua.push_boolean(*setting(options(lua)));
 }
 
 fn at_most(lua: Lua, arguments: c_int) {
@@ -68,6 +75,17 @@ fn at_most(lua: Lua, arguments: c_int) {
 }
 
 callbacks! {
+    fn new(lua) {
+        lua.push_userdata(JsonOptions::default());
+        lua.new_table(0, FUNCTIONS.len() + 3);
+        for (name, function) in FUNCTIONS {
+            lua.push_copy(-2);
+            lua.push_callback(*function, 1);
+            lua.set_raw_field(-2, name.as_bytes());
+        }
+        add_constants(lua);
+        1
+    }
     fn encode_sparse_array(lua) {
         at_most(lua, 3);
         lua.set_top(3);
@@ -99,7 +117,7 @@ callbacks! {
     fn encode_invalid_numbers(lua) {
         at_most(lua, 1);
         let value = match lua.kind(1) {
-            Type::Absent | Type::Nil => lua.shared().json.encode_invalid,
+            Type::Absent | Type::Nil => options(lua).encode_invalid,
             Type::Boolean if lua.boolean(1) => InvalidNumbers::Spelled,
             Type::Boolean => InvalidNumbers::Refused,
             Type::Pointer | Type::Number | Type::String | Type::Table | Type::Function | Type::Userdata | Type::Thread => match lua.need_bytes(1) {
@@ -109,7 +127,7 @@ callbacks! {
                 _ => lua.refuse_argument(1, c"invalid option"),
             },
         };
-        lua.shared().json.encode_invalid = value;
+        options(lua).encode_invalid = value;
         match value {
             InvalidNumbers::Refused => lua.push_boolean(false),
             InvalidNumbers::Spelled => lua.push_boolean(true),
@@ -127,7 +145,7 @@ callbacks! {
         if lua.top() != 1 {
             lua.refuse_argument(1, c"expected 1 argument");
         }
-        let mut encoder = Encoder { lua, options: lua.shared().json, text: Scratch::new(lua) };
+        let mut encoder = Encoder { lua, options: *options(lua), text: Scratch::new(lua) };
         encoder.value(0);
         encoder.text.finish();
         1
@@ -141,7 +159,7 @@ callbacks! {
         if text.len() >= 2 && (text[0] == 0 || text[1] == 0) {
             lua.fail(b"JSON parser does not support UTF-16 or UTF-32");
         }
-        let mut decoder = Decoder { lua, options: lua.shared().json, text, at: 0, counted: 0, depth: 0 };
+        let mut decoder = Decoder { lua, options: *options(lua), text, at: 0, counted: 0, depth: 0 };
         let token = decoder.token();
         decoder.value(token);
         let token = decoder.token();

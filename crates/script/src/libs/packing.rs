@@ -221,7 +221,8 @@ callbacks! {
                     if results == 0 || !lua.is(-1, Type::Number) {
                         lua.fail(b"format 'c0' needs a previous size");
                     }
-                    size = lua.number(-1) as usize;
+                    // A negative size wraps, and is too long for any data.
+                    size = lua.number(-1) as i64 as usize;
                     lua.pop(1);
                     results -= 1;
                     lua.push_bytes(bytes(position, size));
