@@ -92,9 +92,7 @@ fn a_target_that_is_silent_is_given_up() {
         "IOERR error or timeout reading to target instance"
     );
     let nobody = free_port().to_string();
-    assert!(
-        a.text(&["MIGRATE", "127.0.0.1", &nobody, "a", "0", "100"]).starts_with("IOERR error or timeout connecting")
-    );
+    assert!(a.text(&["MIGRATE", "127.0.0.1", &nobody, "a", "0", "100"]).starts_with("IOERR error or timeout writing"));
     assert_eq!(a.call(&["GET", "a"]), bulk("1"));
 }
 

@@ -156,7 +156,14 @@ pub fn migrate(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
         Some(Err((why, what))) if is_timeout(&why) => return Err(failed(what)),
         // One that was kept has been closed there meanwhile.
         Some(Err(_)) | None => {
-            let fresh = connect(a, timeout, connector.as_ref()).map_err(|_| failed("connecting to the client"))?;
+            let fresh = connect(a, timeout, connector.as_ref()).map_err(|why| {
+                // Redis notices a refused connection only when it writes.
+                failed(if why.kind() == io::ErrorKind::ConnectionRefused {
+                    "writing to target instance"
+                } else {
+                    "connecting to the client"
+                })
+            })?;
             ask(fresh).map_err(|(_, what)| failed(what))?
         }
     };
