@@ -6,13 +6,24 @@
 
 use engine::config::values::LogLevel;
 use std::io::Write;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Mutex, OnceLock};
 
 static MINIMUM: AtomicU8 = AtomicU8::new(2);
 static ROLE: AtomicU8 = AtomicU8::new(b'M');
+static IS_VALKEY: AtomicBool = AtomicBool::new(false);
 static FILE: Mutex<Option<String>> = Mutex::new(None);
 static SYSLOG: OnceLock<super::process::Syslog> = OnceLock::new();
+
+/// Phrases of Redis's log, and what Valkey writes instead.
+const VALKEY_WORDS: [(&str, &str); 6] = [
+    ("MASTER <->", "PRIMARY <->"),
+    ("MASTER MODE", "PRIMARY MODE"),
+    ("to MASTER", "to PRIMARY"),
+    ("from MASTER", "from PRIMARY"),
+    ("the MASTER", "the PRIMARY"),
+    ("This master", "This primary"),
+];
 
 /// How much a line matters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,11 +93,20 @@ pub fn enabled(level: Level) -> bool {
     level as u8 >= MINIMUM.load(Ordering::Relaxed)
 }
 
+/// Takes the name under which the server was started. Whoever runs it in Valkey's place searches the log for Valkey's words.
+pub fn set_program(path: &str) {
+    IS_VALKEY.store(path.rsplit('/').next().is_some_and(|name| name.starts_with("valkey-")), Ordering::Relaxed);
+}
+
 /// Writes a line.
 pub fn write(level: Level, text: &str) {
     if !enabled(level) {
         return;
     }
+    let reworded = IS_VALKEY
+        .load(Ordering::Relaxed)
+        .then(|| VALKEY_WORDS.iter().fold(text.to_owned(), |text, (old, new)| text.replace(old, new)));
+    let text = reworded.as_deref().unwrap_or(text);
     let mark = [".", "-", "*", "#"][level as usize];
     let now = jiff::Zoned::now();
     let role = ROLE.load(Ordering::Relaxed) as char;

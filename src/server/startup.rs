@@ -152,6 +152,7 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
     }
     let signals = super::signals::take()?;
     let program = program();
+    super::log::set_program(&program);
     // Both want the thread that stays, and before there are others.
     if config.set_proc_title && !sys::title::prepare() {
         log!(Verbose, "There is no room for the process's title");
