@@ -146,3 +146,13 @@ pub fn umask() -> u32 {
     let umask = status.lines().find_map(|line| line.strip_prefix("Umask:"));
     umask.and_then(|text| u32::from_str_radix(text.trim(), 8).ok()).unwrap_or(0o077)
 }
+
+/// A file that a background thread fills. After each block the event loop gets its core back, if it is waiting for it.
+pub struct BackgroundFile(pub persist::disk::Appender);
+
+impl persist::Sink for BackgroundFile {
+    fn write(&mut self, bytes: &[u8]) -> Result<(), persist::SinkError> {
+        sys::scheduling::preemption_point();
+        persist::Sink::write(&mut self.0, bytes)
+    }
+}

@@ -129,13 +129,13 @@ impl Base {
 
     /// Writes the snapshot into an empty file and syncs it.
     pub fn write(self, file: Handle) -> Result<(), SinkError> {
-        let mut sink = Appender::new(file, self.options.syncs_incrementally);
+        let mut sink = crate::disk::BackgroundFile(Appender::new(file, self.options.syncs_incrementally));
         if self.is_rdb {
             rdb::write_snapshot(self.snapshot, &mut sink, &self.options).map_err(SinkError::new)?;
         } else {
             self.unix_s.map_or(Ok(()), |unix_s| sink.write(aof::timestamp(unix_s).as_bytes()))?;
             engine::rewrite::write_commands(self.snapshot, &mut sink, &self.options)?;
         }
-        sink.file().sync().map_err(|error| SinkError::new(error.to_string()))
+        sink.0.file().sync().map_err(|error| SinkError::new(error.to_string()))
     }
 }

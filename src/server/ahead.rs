@@ -110,6 +110,7 @@ impl Writer {
 
 impl persist::Sink for Writer {
     fn write(&mut self, bytes: &[u8]) -> Result<(), SinkError> {
+        sys::scheduling::preemption_point();
         let shared = self.shared.clone();
         let mut state = shared.lock();
         loop {

@@ -323,7 +323,9 @@ struct Heartbeat {
 }
 
 impl Heartbeat {
+    /// Call before each read.
     fn give(&mut self) {
+        sys::scheduling::preemption_point();
         if self.at.elapsed() >= Duration::from_secs(1) {
             self.at = Instant::now();
             // A full send buffer means that the primary has our earlier signs of life to read.

@@ -7,7 +7,7 @@ use super::log::log;
 use super::notes::Note;
 use super::worker::{self, Teller};
 use super::{Server, files};
-use crate::disk::RealDisk;
+use crate::disk::{BackgroundFile, RealDisk};
 use engine::engine::{Engine, Order};
 use engine::rdb::{SaveOptions, Ticket, write_snapshot};
 use keyspace::Snapshot;
@@ -92,7 +92,7 @@ pub fn data_path(engine: &Engine) -> PathBuf {
 /// Writes a snapshot to a new file that only we may read.
 pub fn write_file(snapshot: Snapshot, options: &SaveOptions, path: &Path) -> Result<(), String> {
     let file = RealDisk.open(path, Mode::CreatePrivate).map_err(|e| format!("{}: {e}", path.display()))?;
-    write_snapshot(snapshot, &mut Appender::new(file, options.syncs_incrementally), options)
+    write_snapshot(snapshot, &mut BackgroundFile(Appender::new(file, options.syncs_incrementally)), options)
 }
 
 /// The file that a save writes before it takes the data file's place: of the save in the background with this number,
@@ -106,7 +106,11 @@ pub fn temporary_path(path: &Path, number: Option<u64>) -> PathBuf {
 fn save_snapshot(snapshot: Snapshot, options: &SaveOptions, path: &Path, temporary: &Path) -> Result<(), String> {
     let replacement =
         files::Replacement::begin(path, temporary.to_owned()).map_err(|e| format!("{}: {e}", temporary.display()))?;
-    write_snapshot(snapshot, &mut Appender::new(replacement.file().clone(), options.syncs_incrementally), options)?;
+    write_snapshot(
+        snapshot,
+        &mut BackgroundFile(Appender::new(replacement.file().clone(), options.syncs_incrementally)),
+        options,
+    )?;
     replacement.file().sync().map_err(|e| format!("{}: {e}", temporary.display()))?;
     if options.ticket.as_ref().is_some_and(|ticket| !ticket.commit()) {
         return Err("cancelled".into());

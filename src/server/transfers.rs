@@ -279,6 +279,7 @@ impl Outputs<'_> {
     fn write_all(&mut self, bytes: &[u8]) -> Result<(), TransferError> {
         let mut any = false;
         for target in self.targets.iter_mut().filter(|t| t.error.is_none()) {
+            sys::scheduling::preemption_point();
             match target.writer.write_all(bytes) {
                 Ok(()) => any = true,
                 Err(error) => *target.error = Some(failure(&error)),

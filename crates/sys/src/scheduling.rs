@@ -10,7 +10,31 @@ pub fn never_interrupt_others() -> io::Result<()> {
     if unsafe { libc::sched_setscheduler(0, libc::SCHED_BATCH, &raw const priority) } != 0 {
         return Err(io::Error::last_os_error());
     }
+    shorten_slices();
     Ok(())
+}
+
+/// Asks for turns of a quarter of a millisecond instead of several milliseconds; the thread's share stays the same. Kernels before 6.12
+/// ignore the request.
+fn shorten_slices() {
+    // SAFETY: the structure consists of integers. Both calls use it only while they run, within the given size.
+    unsafe {
+        let mut attributes: libc::sched_attr = std::mem::zeroed();
+        if libc::syscall(libc::SYS_sched_getattr, 0, &raw mut attributes, size_of::<libc::sched_attr>(), 0) == 0 {
+            attributes.sched_runtime = 250_000;
+            libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0);
+        }
+    }
+}
+
+/// Lets a waiting thread run if the calling one has used up its turn.
+///
+/// The kernel checks that only when it updates the thread's run time: at the next timer tick, up to 10 ms away, or when the thread reads
+/// its CPU clock. Unlike `sched_yield`, this gives up none of the thread's share.
+pub fn preemption_point() {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the call writes the structure, which lives until it returns.
+    unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
 }
 
 #[cfg(test)]
