@@ -178,12 +178,12 @@ impl Random {
     }
 }
 
-/// A write to one of the five types or to a key's expiry.
+/// A write to a value of any type or to a key's expiry.
 fn write(random: &mut Random) -> Vec<Vec<u8>> {
     let r = &mut *random;
     let (n, m, x) = (r.below(200), r.below(60), r.below(100_000));
     let text = "v".repeat(r.below(120) as usize);
-    let line = match r.below(40) {
+    let line = match r.below(46) {
         0..=2 => format!("SET s:{n} {x}{text}"),
         3 => format!("SET s:{n} {x} EX {}", 1000 + m),
         4 => format!("SET brief:{n} {x} PX {}", 20 + m),
@@ -219,6 +219,11 @@ fn write(random: &mut Random) -> Vec<Vec<u8>> {
         38 => {
             format!("EVAL redis.call('INCR',KEYS[1]);redis.call('PEXPIRE',KEYS[1],ARGV[1]) 1 e:{n} {}", 1_000_000 + x)
         }
+        39..=40 => format!("XADD x:{m} MAXLEN ~ 30 * f{n} {x}{text}"),
+        41 => format!("XTRIM x:{m} MAXLEN {}", n % 20),
+        42 => format!("BITFIELD b:{m} INCRBY u9 {} {n}", x % 4000),
+        43 => format!("PFADD p:{m} {x} {n}"),
+        44 => format!("GEOADD g:{m} 13.{x} 52.{n} m{n}"),
         _ => format!("SELECT {}", r.below(DATABASES)),
     };
     words(&line)
