@@ -37,7 +37,12 @@ pub fn run(plan: &Plan) -> Result<()> {
         for (case, values) in CASES.iter().zip(&mut all) {
             for i in plan.order(round) {
                 let (server, port) = &servers[i];
-                values[i].push(load(plan, server, *port, &certificate, case)?);
+                let &(command, pipeline, full) = case;
+                let cpu = |requests| load(plan, server, *port, &certificate, (command, pipeline, requests));
+                // A run with hardly any requests tells what the handshakes cost.
+                let (few, many) = (50 * pipeline as u64, plan.scaled(full));
+                let handshakes = cpu(few)?;
+                values[i].push((cpu(few + many)? - handshakes) * 1e6 / many as f64);
             }
         }
     }
@@ -56,15 +61,14 @@ pub fn run(plan: &Plan) -> Result<()> {
     Ok(())
 }
 
-/// CPU µs per request of one case.
+/// CPU seconds of the server for one run.
 fn load(
     plan: &Plan,
     server: &Server,
     port: u16,
     trusted: &Path,
-    (command, pipeline, full): &(&str, usize, u64),
+    (command, pipeline, requests): (&str, usize, u64),
 ) -> Result<f64> {
-    let requests = plan.scaled(*full);
     let before = server.cpu()?;
     let numbers = [port.to_string(), requests.to_string(), pipeline.to_string()];
     let output = Command::new(&plan.products[0].path)
@@ -89,5 +93,5 @@ fn load(
         ])
         .output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    Ok((server.cpu()? - before) * 1e6 / requests as f64)
+    Ok(server.cpu()? - before)
 }
