@@ -1,5 +1,6 @@
 //! Random programs over all families beside a real Redis: transactions, keys past their time, hostile words, in RESP2
-//! and RESP3. Every reply is the same, but for what Redis leaves to chance or prints with more digits.
+//! and RESP3. Every reply is the same, but for what Redis leaves to chance or prints with more digits. After each
+//! program a second Redis replays our effects, and must then hold the same data as the first.
 //!
 //! A share runs with the tests. More of it: `PROGRAMS=200 cargo test -p engine --test random_programs` (a program is
 //! 1,000 commands; `SEED=n` begins elsewhere, `COLLECT=1` shows one difference of each command and goes on).
@@ -460,6 +461,7 @@ fn agree(ours: &Value, theirs: &Value, same: Same) -> bool {
 struct Run {
     ours: Server,
     theirs: Peer,
+    replica: Peer,
     queued: Option<Vec<Same>>,
     history: Vec<String>,
 }
@@ -498,6 +500,23 @@ impl Run {
         (!alike).then(|| (show(&ours), show(&theirs)))
     }
 
+    /// Replays our effects on the replica, and tells whether it then holds what Redis holds.
+    fn replica_agrees(&mut self) -> bool {
+        /// Removes expired keys, which the digest would include, and returns the others.
+        const ALL_KEYS: &str = "local all = {} for db = 0, 15 do redis.call('SELECT', db) local keys = redis.call('SCAN', 0, 'COUNT', 9999)[2]
+            table.sort(keys) all[db + 1] = keys end return all";
+        self.step(&[b"DISCARD".to_vec()], All);
+        self.replica.write(&std::mem::take(&mut self.ours.engine.stream.bytes));
+        self.replica.send(&["ECHO", "replayed"]);
+        let mut replies = Vec::new();
+        while !replies.ends_with(b"replayed\r\n") {
+            self.replica.receive(&mut replies);
+        }
+        let [theirs, replica] = [&mut self.theirs, &mut self.replica]
+            .map(|peer| (peer.run(&["EVAL", ALL_KEYS, "0"]), peer.run(&["DEBUG", "DIGEST"])));
+        theirs == replica
+    }
+
     /// Lets a key's time pass on both.
     fn expire(&mut self, rng: &mut Rng) {
         let key = format!("{}{}", b"slhez"[rng.below(5) as usize] as char, rng.below(4)).into_bytes();
@@ -514,7 +533,8 @@ fn run(v3: bool, first_seed: u64, programs: u64) -> BTreeMap<String, String> {
     let mut differences = BTreeMap::new();
     let collect = std::env::var("COLLECT").is_ok();
     let Some(theirs) = Peer::start(&format!("programs-{v3}")) else { return differences };
-    let mut run = Run { ours: Server::new(), theirs, queued: None, history: Vec::new() };
+    let replica = Peer::start(&format!("programs-{v3}-replica")).expect("the first one has started");
+    let mut run = Run { ours: Server::new(), theirs, replica, queued: None, history: Vec::new() };
     run.theirs.run(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
     if v3 {
         run.theirs.run(&["HELLO", "3"]);
@@ -550,6 +570,9 @@ fn run(v3: bool, first_seed: u64, programs: u64) -> BTreeMap<String, String> {
                 }
                 break;
             }
+        }
+        if !run.replica_agrees() {
+            differences.entry("effects".into()).or_insert(format!("v3 {v3}, seed {seed}: the replica has other data"));
         }
     }
     differences
