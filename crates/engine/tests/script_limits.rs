@@ -58,13 +58,13 @@ fn code_that_compiles_in_quadratic_time_is_refused() {
 }
 
 #[test]
-fn endless_writes_end_when_their_effects_fill_the_memory_limit() {
+fn endless_writes_end_when_their_effects_reach_the_limit_of_a_transaction() {
     let mut s = Server::new();
-    s.configure(|config| config.lua_memory_limit.0 = 5_000_000);
+    s.configure(|config| config.client_query_buffer_limit.0 = 5_000_000);
     for call in ["'SET', 'k'", "'PUBLISH', 'c'"] {
         let script = format!("local v = ('x'):rep(1e5) for i = 1, 500 do redis.call({call}, v) end");
         let reply = show(&s.run_words(s.first, &["EVAL", &script, "0"]));
-        assert!(reply.contains("exceed lua-memory-limit"), "{reply}");
+        assert!(reply.contains("exceed client-query-buffer-limit"), "{reply}");
         assert!(std::mem::take(&mut s.engine.stream.bytes).len() < 5_200_000);
     }
 }

@@ -372,7 +372,13 @@ impl Lua {
     pub fn load(self, source: &[u8], name: &CStr) -> Loaded {
         // The interpreter reads compiled code wherever the first byte says so.
         let is_compiled = source.first() == ffi::LUA_SIGNATURE.first();
-        let mut parts = Parts { lua: self, prefix: if is_compiled { b" " } else { b"" }, rest: source, began: None };
+        let mut parts = Parts {
+            lua: self,
+            prefix: if is_compiled { b" " } else { b"" },
+            rest: source,
+            last_part: None,
+            spent: Duration::ZERO,
+        };
         // While it compiles, the interpreter holds the chunk's name by nothing that the collector sees: it is kept on the stack.
         self.push_bytes(name.to_bytes());
         let status = call!(self, lua_load, read_part, (&raw mut parts).cast(), name.as_ptr());
@@ -505,11 +511,19 @@ struct Parts<'a> {
     lua: Lua,
     prefix: &'a [u8],
     rest: &'a [u8],
-    /// When the first part was handed out, if nothing can pause the compiler.
-    began: Option<Instant>,
+    /// When the last part was handed out, and how long those before it took. Only kept if nothing can pause the compiler.
+    last_part: Option<Instant>,
+    spent: Duration,
 }
 
 impl<'a> Parts<'a> {
+    fn is_overdue(&mut self) -> bool {
+        // One part counts for a tenth at most, so that a stall of the process does not refuse a harmless script.
+        self.spent +=
+            self.last_part.replace(Instant::now()).map_or(Duration::ZERO, |at| at.elapsed().min(COMPILE_MAX / 10));
+        self.spent > COMPILE_MAX
+    }
+
     /// The next part; after the last one it is empty. Raises an error where the script is to end.
     fn next(&mut self) -> &'a [u8] {
         /// Bytes that are compiled without a look at the clock.
@@ -520,10 +534,7 @@ impl<'a> Parts<'a> {
             return std::mem::take(&mut self.prefix);
         }
         // Some texts, such as a long chain of `or`, compile in quadratic time.
-        if self.lua.shared().yielder.is_null()
-            && self.rest.len() > PART
-            && self.began.get_or_insert_with(Instant::now).elapsed() > COMPILE_MAX
-        {
+        if self.lua.shared().yielder.is_null() && self.rest.len() > PART && self.is_overdue() {
             self.lua.push_bytes(b"compiling takes more than a second");
             self.lua.raise();
         }

@@ -210,7 +210,10 @@ impl Engine {
             allow_oom: declares(Declared::ALLOW_OOM),
             out_of_memory,
             wrote: false,
-            effects_max: self.stream.pending_bytes().saturating_add(self.vm_memory_max()),
+            effects_max: self
+                .stream
+                .pending_bytes()
+                .saturating_add(self.config.client_query_buffer_limit.get() as usize),
             began_ns: self.tick_ns,
             answer: Answer::Go,
             debugged,
@@ -331,9 +334,9 @@ impl Engine {
         if run.read_only && flags.any(Flags::WRITE | Flags::MAY_REPLICATE) {
             return refuse(Error::fixed("ERR Write commands are not allowed from read-only scripts."));
         }
-        // Effects stay in memory until the script ends, however little data they leave behind.
+        // Effects stay in memory until the script ends, however little data they leave behind. Replicas have the same limit.
         if !obeyed && flags.any(Flags::WRITE | Flags::MAY_REPLICATE) && self.stream.pending_bytes() > run.effects_max {
-            return refuse(Error::fixed("ERR not enough memory: the script's writes exceed lua-memory-limit"));
+            return refuse(Error::fixed("ERR not enough memory: the script's writes exceed client-query-buffer-limit"));
         }
         // Who has begun to write must be able to end it.
         if obeyed || run.wrote {
