@@ -128,12 +128,14 @@ impl Node {
         Err(PsyncError::UnreadableFormat)
     }
 
-    /// Call when the first hash field gets an expiry: warns of the replicas that may not know the commands in the stream.
+    /// Call when the first hash field gets an expiry: warns once of each of the replicas that may not know the commands in the stream.
     pub fn warn_of_old_replicas(&mut self) {
-        let may_be_old = |id: &ReplicaId| {
-            self.replicas.contact(*id).is_some_and(|contact| contact.field_format != FieldFormat::Valkey)
-        };
-        let ids: alloc::vec::Vec<_> = self.replicas.iter().map(|(id, _)| id).filter(may_be_old).collect();
+        let mut ids: alloc::vec::Vec<_> = self.replicas.iter().map(|(id, _)| id).collect();
+        ids.retain(|id| {
+            self.replicas.contacts.get_mut(id).is_some_and(|contact| {
+                contact.field_format != FieldFormat::Valkey && !core::mem::replace(&mut contact.is_warned_of, true)
+            })
+        });
         for id in ids {
             let name = self.replicas.name(id);
             self.warn(format!(
