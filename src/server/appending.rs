@@ -5,12 +5,12 @@
 //!                takes a snapshot ───────────► rk-rewrite: the new base ────► Note::BaseWritten
 //! ```
 
-use super::Server;
+use super::EventLoop;
 use super::clock::monotonic_ns;
 use super::freer::Size;
 use super::log::log;
 use super::notes::Note;
-use super::outside::Outside;
+use super::services::Services;
 use super::worker::{self, Teller};
 use crate::disk::RealDisk;
 use crate::replay::Base;
@@ -140,7 +140,7 @@ impl Appending {
     }
 }
 
-impl Outside {
+impl Services {
     /// What the append-only file needs to know about the server now.
     pub fn aof_context(&self, engine: &Engine) -> Context {
         Context {
@@ -162,11 +162,11 @@ impl Outside {
     }
 }
 
-impl Server {
+impl EventLoop {
     /// After each batch, before replicas are fed and replies are sent.
     #[inline]
     pub fn drive_aof(&mut self) {
-        if !self.outside.appending.aof.is_idle() {
+        if !self.services.appending.aof.is_idle() {
             self.advance_aof(false);
             self.obey_orders();
         }
@@ -174,50 +174,50 @@ impl Server {
 
     /// Writes and syncs everything, and waits for it.
     pub fn flush_aof(&mut self) {
-        if !self.outside.appending.aof.is_idle() {
-            self.outside.appending.aof.flush();
+        if !self.services.appending.aof.is_idle() {
+            self.services.appending.aof.flush();
             self.advance_aof(true);
         }
     }
 
     fn advance_aof(&mut self, wait: bool) {
         let began_ns = monotonic_ns();
-        self.outside.take_effects(&mut self.engine);
-        let mut context = self.outside.aof_context(&self.engine);
+        self.services.take_effects(&mut self.engine);
+        let mut context = self.services.aof_context(&self.engine);
         context.can_snapshot &= !wait && self.exit.is_none();
-        let Outside { appending: Appending { aof, .. }, node, .. } = &mut self.outside;
+        let Services { appending: Appending { aof, .. }, node, .. } = &mut self.services;
         let (was_synced, had_failed) = (aof.synced_offset(), aof.failure().is_some());
         let ticket = aof.observe(node, &mut self.engine.stream.local, &context);
-        if aof.unwritten_bytes() > 0 && !self.outside.appending.write_delay.is_zero() {
-            std::thread::sleep(self.outside.appending.write_delay);
+        if aof.unwritten_bytes() > 0 && !self.services.appending.write_delay.is_zero() {
+            std::thread::sleep(self.services.appending.write_delay);
         }
         self.withhold_replies(ticket);
-        let mut finished = self.outside.appending.finished(false);
+        let mut finished = self.services.appending.finished(false);
         loop {
             if let Some(Finished { outcome, sync_ns }) = finished.take() {
-                self.outside.appending.aof.job_done(outcome, &context);
+                self.services.appending.aof.job_done(outcome, &context);
                 self.note_sync(sync_ns);
                 self.release_replies();
             }
             let write_ns = monotonic_ns();
             context.expects_writers =
-                self.outside.appending.gathering.expects_more(write_ns, self.withheld.connections()) && !wait;
-            self.outside.appending.aof.advance(&mut self.outside.node, &context);
+                self.services.appending.gathering.expects_more(write_ns, self.withheld.connections()) && !wait;
+            self.services.appending.aof.advance(&mut self.services.node, &context);
             self.engine.stats.latency_event(
                 "aof-write",
                 context.unix_s,
                 monotonic_ns().saturating_sub(write_ns) / 1_000_000,
             );
             self.release_replies();
-            while let Some(action) = self.outside.appending.aof.poll_action() {
+            while let Some(action) = self.services.appending.aof.poll_action() {
                 finished = self.obey_aof(action).or(finished);
             }
-            finished = finished.or_else(|| wait.then(|| self.outside.appending.finished(true)).flatten());
+            finished = finished.or_else(|| wait.then(|| self.services.appending.finished(true)).flatten());
             if finished.is_none() {
                 break;
             }
         }
-        let aof = &self.outside.appending.aof;
+        let aof = &self.services.appending.aof;
         let (is_synced, has_failed) = (aof.synced_offset(), aof.failure().is_some());
         self.engine.aof_is_complete = aof.is_healthy();
         if has_failed && !had_failed {
@@ -226,26 +226,26 @@ impl Server {
             if let Some(key) = self
                 .engine
                 .client_of_script()
-                .filter(|_| self.engine.config.appendfsync == AppendFsync::Always && !self.outside.node.is_replica())
+                .filter(|_| self.engine.config.appendfsync == AppendFsync::Always && !self.services.node.is_replica())
             {
                 self.engine.close(key);
             }
         }
         if has_failed != had_failed || self.engine.stream.keeps_local != self.engine.config.appendonly {
             self.engine.stream.keeps_local = self.engine.config.appendonly;
-            self.outside.reflect(&mut self.engine);
+            self.services.reflect(&mut self.engine);
         }
         if is_synced != was_synced {
-            self.outside.answer_fsync_waiters(&mut self.engine);
+            self.services.answer_fsync_waiters(&mut self.engine);
             self.acknowledge();
         }
-        self.outside.appending.loop_ns += monotonic_ns().saturating_sub(began_ns);
+        self.services.appending.loop_ns += monotonic_ns().saturating_sub(began_ns);
     }
 
     fn note_sync(&mut self, sync_ns: Option<u64>) {
         let Some(sync_ns) = sync_ns else { return };
-        self.outside.appending.last_sync_ns = Some(sync_ns);
-        self.outside.appending.gathering.synced(monotonic_ns(), sync_ns, self.withheld.connections());
+        self.services.appending.last_sync_ns = Some(sync_ns);
+        self.services.appending.gathering.synced(monotonic_ns(), sync_ns, self.withheld.connections());
         let event =
             if self.engine.config.appendfsync == AppendFsync::Always { "aof-fsync-always" } else { "aof-fsync" };
         self.engine.stats.latency_event(event, self.engine.store.now_ms / 1000, sync_ns / 1_000_000);
@@ -256,21 +256,21 @@ impl Server {
         match action {
             // With nobody else to serve, handing the sync to a thread would only add two wake-ups.
             Action::Run(job) if job.is_sync() && self.syncs_inline() => {
-                return Some(self.outside.appending.directory.run(job));
+                return Some(self.services.appending.directory.run(job));
             }
             Action::Run(job) => self.send_job(job),
             Action::Snapshot { position, rdb } => {
                 self.engine.stream.forget_selected();
-                let mut base = Base::new(&self.engine, rdb, position.and(self.outside.position(&self.engine)));
-                let appending = &mut self.outside.appending;
+                let mut base = Base::new(&self.engine, rdb, position.and(self.services.position(&self.engine)));
+                let appending = &mut self.services.appending;
                 appending.ticket = Arc::default();
                 base.options.ticket = Some(appending.ticket.clone());
                 appending.base = Some(base);
             }
             Action::WriteBase { rewrite, file } => self.write_base(rewrite, file),
             Action::CancelBase => {
-                self.outside.appending.ticket.cancel();
-                self.freer.free(self.outside.appending.base.take(), Size::default());
+                self.services.appending.ticket.cancel();
+                self.freer.free(self.services.appending.base.take(), Size::default());
             }
             Action::Close(files) => self.freer.free(files, Size::default()),
             Action::Log(level, text) => super::log::write(level.into(), &text),
@@ -279,16 +279,16 @@ impl Server {
     }
 
     fn syncs_inline(&self) -> bool {
-        let clients = self.conns.len().saturating_sub(self.outside.node.replicas().len());
-        let is_fast = self.outside.appending.last_sync_ns.is_some_and(|took_ns| took_ns < INLINE_SYNC_NS_MAX);
+        let clients = self.conns.len().saturating_sub(self.services.node.replicas().len());
+        let is_fast = self.services.appending.last_sync_ns.is_some_and(|took_ns| took_ns < INLINE_SYNC_NS_MAX);
         is_fast && clients > 0 && self.withheld.connections() >= clients
     }
 
     fn send_job(&mut self, job: Job) {
-        if self.outside.appending.thread.is_none() {
+        if self.services.appending.thread.is_none() {
             let ((jobs, inbox), (outbox, outcomes)) = (channel(), channel());
             let (directory, processors) =
-                (self.outside.appending.directory.clone(), self.engine.config.bio_cpulist.get().to_owned());
+                (self.services.appending.directory.clone(), self.engine.config.bio_cpulist.get().to_owned());
             let (waker, after_panic) = (self.net.waker(), self.net.waker());
             let work = move || {
                 super::process::bind_to_processors(&processors);
@@ -300,16 +300,16 @@ impl Server {
             if let Err(error) = worker::run("rk-aof", work, move || after_panic.wake()) {
                 log!(Warning, "Can't start the thread rk-aof: {error}");
             }
-            self.outside.appending.thread = Some((jobs, outcomes));
+            self.services.appending.thread = Some((jobs, outcomes));
         }
-        if let Some((jobs, _)) = &self.outside.appending.thread {
+        if let Some((jobs, _)) = &self.services.appending.thread {
             // If the thread is gone, its other channel reports that.
             let _ = jobs.send(job);
         }
     }
 
     fn write_base(&mut self, rewrite: u64, file: Handle) {
-        let base = self.outside.appending.base.take().expect("the snapshot comes before its file");
+        let base = self.services.appending.base.take().expect("the snapshot comes before its file");
         let (processors, nice) =
             (self.engine.config.aof_rewrite_cpulist.get().to_owned(), self.engine.config.background_nice.get());
         let work = move |teller: &Teller| {
@@ -325,7 +325,7 @@ impl Server {
 
     /// The thread `rk-rewrite` has ended.
     pub fn base_written(&mut self, rewrite: u64, result: Result<(), SinkError>) {
-        let context = self.outside.aof_context(&self.engine);
-        self.outside.appending.aof.base_written(rewrite, result, &context);
+        let context = self.services.aof_context(&self.engine);
+        self.services.appending.aof.base_written(rewrite, result, &context);
     }
 }

@@ -1,9 +1,9 @@
 //! Replacing the whole data set: by that of a primary, of a file, or by nothing.
 
-use super::Server;
+use super::EventLoop;
 use super::log::log;
 
-impl Server {
+impl EventLoop {
     /// Empties all databases; what was in them is freed elsewhere.
     pub fn drop_data(&mut self) {
         log!(Notice, "MASTER <-> REPLICA sync: Flushing old data");

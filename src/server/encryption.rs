@@ -1,13 +1,13 @@
 //! Encrypted connections: what the options `tls-*` make, and the thread that runs handshakes.
 //!
 //! ```text
-//!   CONFIG SET tls-… ─► Encryption::change reads all files ─► (reply is still held back) ─► Server::take_encryption
+//!   CONFIG SET tls-… ─► Encryption::change reads all files ─► (reply is still held back) ─► EventLoop::take_encryption
 //!   Handshake ─► rk-tls runs it ─► Note::Handshaken ─► the connection goes on
 //! ```
 //!
 //! A change that cannot be used changes nothing. Connections that are there keep the certificate that they began with.
 
-use super::Server;
+use super::EventLoop;
 use super::log::log;
 use super::notes::Note;
 use crate::disk::RealDisk;
@@ -124,17 +124,17 @@ impl Encryption {
     }
 }
 
-impl Server {
+impl EventLoop {
     /// Takes over what a command, or the start, has read.
     pub fn take_encryption(&mut self) {
-        if let Some(acceptor) = self.outside.encryption.acceptor.take() {
+        if let Some(acceptor) = self.services.encryption.acceptor.take() {
             self.net.set_acceptor(acceptor);
         }
     }
 
     /// A step of a handshake is to be run.
     pub fn run_handshake(&mut self, handshake: Handshake) {
-        let encryption = &mut self.outside.encryption;
+        let encryption = &mut self.services.encryption;
         let handshake = match &encryption.worker {
             Some(worker) => match worker.send(handshake) {
                 Ok(()) => return,
@@ -158,7 +158,7 @@ impl Server {
     /// The thread that runs handshakes has failed; the next one gets a new thread.
     pub fn handshakes_lost(&mut self, why: &str) {
         log!(Warning, "TLS handshakes were broken off: {why}");
-        self.outside.encryption.worker = None;
+        self.services.encryption.worker = None;
         self.net.give_up_handshakes(why);
     }
 
@@ -183,13 +183,13 @@ impl Server {
 
     /// Once a second: reads files anew that have changed, where that is wanted, and warns of certificates that are about to expire.
     pub fn tend_certificates(&mut self) {
-        let Some(settings) = &self.outside.encryption.settings else { return };
+        let Some(settings) = &self.services.encryption.settings else { return };
         let interval = self.engine.config.tls_auto_reload_interval.get() as u64;
         if interval > 0
             && self.seconds.is_multiple_of(interval)
-            && changed_at(settings) != self.outside.encryption.changed_at
+            && changed_at(settings) != self.services.encryption.changed_at
         {
-            match self.outside.encryption.change(&self.engine.config) {
+            match self.services.encryption.change(&self.engine.config) {
                 Ok(()) => {
                     log!(Notice, "TLS: the certificates were read again");
                     self.take_encryption();
@@ -206,7 +206,7 @@ impl Server {
     /// Warns of certificates that are about to expire.
     pub fn warn_of_expiry(&self) {
         let now_s = self.engine.store.now_ms / 1000;
-        for (what, certificate) in self.outside.encryption.certificates() {
+        for (what, certificate) in self.services.encryption.certificates() {
             let left_s = certificate.expires_s - now_s;
             let days = left_s / 86_400;
             if left_s <= 0 {

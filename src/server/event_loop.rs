@@ -12,7 +12,7 @@
 //!   └───────────────── timers: expiry, time-outs, saving, heartbeats
 //! ```
 
-use super::Server;
+use super::EventLoop;
 use super::batch::{Part, Request};
 use super::conns::Peer;
 use super::freer::Size;
@@ -38,7 +38,7 @@ const INPUT_HELD_BYTES: usize = 256 << 20;
 /// A buffer larger than this is given back to the allocator after use.
 pub const SPARE_BYTES_MAX: usize = 256 << 10;
 
-impl Server {
+impl EventLoop {
     /// Runs until the server is told to stop.
     pub fn run(&mut self) -> std::process::ExitCode {
         let mut events = Vec::new();
@@ -50,8 +50,8 @@ impl Server {
                 return std::process::ExitCode::FAILURE;
             }
             self.engine.set_clocks(super::clock::unix_us(), super::clock::steady_ms());
-            if self.outside.node.wake(self.engine.steady_ms) {
-                self.outside.reflect(&mut self.engine);
+            if self.services.node.wake(self.engine.steady_ms) {
+                self.services.reflect(&mut self.engine);
             }
             self.take_events(&mut events);
             self.begin_loading();
@@ -63,7 +63,7 @@ impl Server {
             self.evict_clients();
             let commands = self.engine.stats.commands_total;
             self.run_batch();
-            self.engine.go_on_with_script(&mut self.outside);
+            self.engine.go_on_with_script(&mut self.services);
             if !self.held_notes.is_empty() && !self.engine.has_script_aside() {
                 self.take_notes();
             }
@@ -100,15 +100,20 @@ impl Server {
         if let Some(at) = self.engine.blocking.next_deadline_ms() {
             next = next.min(at);
         }
-        if self.outside.braked {
-            next = next.min(self.outside.node.brake_ends_ms());
+        if self.services.braked {
+            next = next.min(self.services.node.brake_ends_ms());
         }
-        if let Some(driver) = &self.outside.sentinel {
+        if let Some(driver) = &self.services.sentinel {
             next = next.min(now + driver.wakes_in_ms());
         }
         let timeout = Duration::from_millis((next - now).clamp(0, 1000) as u64);
-        let held_ns =
-            self.outside.node.held_ns(self.engine.tick_ns).into_iter().chain(self.outside.appending.gathers_ns()).min();
+        let held_ns = self
+            .services
+            .node
+            .held_ns(self.engine.tick_ns)
+            .into_iter()
+            .chain(self.services.appending.gathers_ns())
+            .min();
         Some(held_ns.map_or(timeout, |held| timeout.min(Duration::from_nanos(held))))
     }
 
@@ -155,7 +160,7 @@ impl Server {
             Peer::Client | Peer::Replica | Peer::Watched => self.engine.stats.net_in += len as u64,
             Peer::Primary => {
                 self.engine.stats.repl_in += len as u64;
-                self.outside.node.heard(self.engine.steady_ms);
+                self.services.node.heard(self.engine.steady_ms);
             }
         }
         if conn.in_batch {
@@ -258,7 +263,7 @@ impl Server {
             && let Some(replica) = conn.client.and_then(|key| replica_id(&self.engine, key))
         {
             // It is loading the data that it was sent.
-            self.outside.node.hear_replica(self.engine.steady_ms, replica);
+            self.services.node.hear_replica(self.engine.steady_ms, replica);
         }
         conn.in_batch = true;
         batch.parts.push(Part { conn: id, slot, consumed: at, cut: false, more, requests, error });
@@ -318,7 +323,7 @@ impl Server {
     /// Runs some requests of one part, whose client is the running one, as far as they can be run now.
     fn run_part(&mut self, part_index: usize, requests: std::ops::Range<usize>) {
         let output_pause = self.output_pause();
-        let Server { net, conns, engine, outside, batch, postponed, .. } = self;
+        let EventLoop { net, conns, engine, services, batch, postponed, .. } = self;
         let part = &batch.parts[part_index];
         let (Some(bytes), Some(conn)) = (bytes_of(net, conns, part), conns.get(part.conn)) else { return };
         let from_primary = conn.peer == Peer::Primary;
@@ -329,11 +334,11 @@ impl Server {
             if let Some(name) = request.first_key(&args) {
                 engine.store.hint(name, batch.hashes[i]);
             }
-            let flow = engine.execute(outside, request.command, &args);
+            let flow = engine.execute(services, request.command, &args);
             engine.store.clear_hint();
             // What was not run is not ours yet: it is asked for again, or comes when the pause is over.
             if from_primary && !matches!(flow, Flow::Dropped | Flow::Postponed) {
-                outside.applied(engine, engine.current, args.raw());
+                services.applied(engine, engine.current, args.raw());
             }
             let consumed = match flow {
                 Flow::Done if engine.out.buf.len() < output_pause => continue,
@@ -476,8 +481,8 @@ impl Server {
         }
         self.engine.store.keyspace.forget_kept();
         self.engine.broadcast_invalidations();
-        self.outside.take_effects(&mut self.engine);
-        self.outside.node.note_change(self.engine.has_script_aside());
+        self.services.take_effects(&mut self.engine);
+        self.services.node.note_change(self.engine.has_script_aside());
         self.obey_orders();
         self.drive_replication();
         self.drive_sentinel();
@@ -496,7 +501,7 @@ impl Server {
         }
         self.evict_clients();
         self.trim_log();
-        self.engine.uncounted_bytes = self.outside.uncounted_bytes(&self.engine);
+        self.engine.uncounted_bytes = self.services.uncounted_bytes(&self.engine);
         let keyspace = &mut self.engine.store.keyspace;
         if keyspace.has_trash() {
             let counts = self.engine.config.maxmemory.get() > 0 || keyspace.snapshots_alive() > 0;
@@ -578,14 +583,14 @@ impl Server {
             Order::Acknowledge => self.acknowledge(),
             Order::Heartbeat(sent_ms) => {
                 let age_ms = self.engine.store.now_ms.saturating_sub(sent_ms).max(0);
-                self.outside.node.heartbeat(self.engine.steady_ms, age_ms);
+                self.services.node.heartbeat(self.engine.steady_ms, age_ms);
                 self.engine.stats.data_was_late(self.engine.store.now_ms / 1000, age_ms as u64);
             }
             Order::AskReplicas => {
-                self.outside.ask_later = true;
+                self.services.ask_later = true;
                 self.ask_replicas_if_wanted();
             }
-            Order::WarnOfOldReplicas => self.outside.node.warn_of_old_replicas(),
+            Order::WarnOfOldReplicas => self.services.node.warn_of_old_replicas(),
             Order::Save => self.begin_save(),
             Order::ReloadAof(key) => self.reload_aof(key),
             Order::Stop(mode) => self.begin_shutdown(mode),
@@ -710,7 +715,7 @@ impl Server {
     /// Closes a connection and forgets its client. Where it is the link to our primary, the link is made anew, whatever the
     /// reason is.
     pub fn close(&mut self, id: ConnId) {
-        if self.outside.wire.has_conn(id) {
+        if self.services.wire.has_conn(id) {
             // It comes back here when the link has let go of the connection.
             return self.link_lost(id, None);
         }
@@ -724,8 +729,8 @@ impl Server {
         }
         self.net.close(id);
         if let Some(key) = conn.client {
-            self.outside.forget_replica(&self.engine, key);
-            if self.outside.sentinel.is_some()
+            self.services.forget_replica(&self.engine, key);
+            if self.services.sentinel.is_some()
                 && let Some(client) = self.engine.clients.get(key)
             {
                 self.forget_sentinel_client(client.id);
@@ -746,7 +751,7 @@ impl Server {
 
 /// Some requests of the batch. What they say of themselves before they run are guesses that cost little where they are wrong.
 struct Window<'a> {
-    server: &'a Server,
+    server: &'a EventLoop,
     /// The number of the first one.
     first: usize,
 }
@@ -754,7 +759,7 @@ struct Window<'a> {
 impl Window<'_> {
     #[inline]
     fn args(&self, i: usize) -> Option<Args<'_>> {
-        let Server { net, conns, batch, .. } = self.server;
+        let EventLoop { net, conns, batch, .. } = self.server;
         let request = &batch.requests[self.first + i];
         Some(batch.args(bytes_of(net, conns, &batch.parts[request.part])?, request))
     }

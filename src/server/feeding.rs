@@ -1,22 +1,22 @@
 //! Feeding replicas from the replication log, after each batch and before its replies.
 
-use super::Server;
+use super::EventLoop;
 use super::log::log;
-use super::outside::Outside;
 use super::replication::client_of;
+use super::services::Services;
 use net::How;
 use repl::{Feed, ReplicaId};
 
 /// Bytes of the log that one send to a replica takes.
 const FEED_BYTES: usize = 256 << 10;
 
-impl Server {
+impl EventLoop {
     /// Sends each replica what the log holds for it.
     pub fn feed_replicas(&mut self) {
-        let lets_go = self.outside.node.begin_feeding(self.engine.steady_ms, self.engine.tick_ns);
+        let lets_go = self.services.node.begin_feeding(self.engine.steady_ms, self.engine.tick_ns);
         self.drive_replication();
         let mut last = None;
-        while let Some(id) = self.outside.node.next_due(last, lets_go) {
+        while let Some(id) = self.services.node.next_due(last, lets_go) {
             self.feed_replica(id, lets_go);
             last = Some(id);
         }
@@ -36,7 +36,7 @@ impl Server {
                 return;
             }
             let mut buf = std::mem::take(&mut conn.spare);
-            let Outside { node, spill, appending, .. } = &mut self.outside;
+            let Services { node, spill, appending, .. } = &mut self.services;
             let mut feed = node.feed(replica, lets_go, FEED_BYTES, &mut buf);
             if let Feed::Stored { position, len } = feed {
                 let read = if position < node.log().first() {
@@ -82,7 +82,7 @@ impl Server {
 
     /// Drops what neither the backlog nor a replica needs, and moves what only replicas need to the disk.
     pub fn trim_log(&mut self) {
-        let Outside { node, spill, .. } = &mut self.outside;
+        let Services { node, spill, .. } = &mut self.services;
         if let Some(window) = node.trim() {
             // A data file is smaller than the data in memory.
             let reserve = self.engine.store.meter.used() as u64;

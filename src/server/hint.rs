@@ -14,7 +14,7 @@
 //!
 //! Limits: it does not log in to sentinels with a password; such a one counts as silent, and writes wait for it (`watchers.rs`).
 
-use super::Server;
+use super::EventLoop;
 use super::loading::StartData;
 use super::log::log;
 use super::notes::Note;
@@ -275,7 +275,7 @@ fn find_role(question: &Question, own: &Own) -> Verdict {
     }
 }
 
-impl Server {
+impl EventLoop {
     /// At the start of a server that is configured as a primary: asks the sentinels, if there are any to ask.
     pub fn ask_for_role(&mut self) {
         let Some(question) = self.question() else { return };
@@ -288,9 +288,9 @@ impl Server {
         let work = move |teller: &Teller| {
             teller.tell(Note::Role(find_role(&question, &own)));
         };
-        self.outside.loading_since_ms = Some(self.engine.store.now_ms);
-        self.outside.asking.get_or_insert_default().waiting = Some(Waiting::default());
-        self.outside.set_gates(&mut self.engine);
+        self.services.loading_since_ms = Some(self.engine.store.now_ms);
+        self.services.asking.get_or_insert_default().waiting = Some(Waiting::default());
+        self.services.set_gates(&mut self.engine);
         worker::start("rk-hint", self.teller(), work, move |why| {
             log!(Warning, "{source}: the sentinels are not asked, {why}: serving as a primary");
             vec![Note::Role(Verdict::Silent)]
@@ -299,10 +299,10 @@ impl Server {
 
     /// Whom a server that is configured as a primary asks for its role, if anybody.
     fn question(&mut self) -> Option<Question> {
-        let connector = self.outside.encryption.connector(&self.engine.config);
+        let connector = self.services.encryption.connector(&self.engine.config);
         let memory = watchers::recall(&self.engine);
         if let Some(memory) = &memory {
-            self.outside.asking.get_or_insert_default().watchers.memory = memory.clone();
+            self.services.asking.get_or_insert_default().watchers.memory = memory.clone();
         }
         if let Some((name, sentinels)) = self.engine.config.sentinel_hint.0.clone() {
             return Some(Question {
@@ -324,13 +324,13 @@ impl Server {
 
     /// The sentinels have said whom to follow, if anybody.
     pub fn role_told(&mut self, verdict: Verdict) {
-        let Some(asking) = &mut self.outside.asking else { return };
+        let Some(asking) = &mut self.services.asking else { return };
         let Some(waiting) = asking.waiting.take() else { return };
         asking.verdict = Some(verdict.clone());
         if let Verdict::Follow(host, port) = verdict {
-            self.outside.node.follow(self.engine.steady_ms, host, port);
+            self.services.node.follow(self.engine.steady_ms, host, port);
         }
-        self.outside.reflect(&mut self.engine);
+        self.services.reflect(&mut self.engine);
         if let Some(data) = waiting.data {
             self.begin_to_serve(data);
         }
@@ -338,10 +338,10 @@ impl Server {
 
     /// The data set of the start is there, or there is none: it is served as soon as the role is known.
     pub fn start_data(&mut self, data: Option<Box<StartData>>) {
-        match self.outside.asking.as_mut().and_then(|asking| asking.waiting.as_mut()) {
+        match self.services.asking.as_mut().and_then(|asking| asking.waiting.as_mut()) {
             Some(waiting) => {
                 waiting.data = Some(data);
-                self.outside.set_gates(&mut self.engine);
+                self.services.set_gates(&mut self.engine);
             }
             None => self.begin_to_serve(data),
         }

@@ -1,6 +1,6 @@
 //! What clients may leave unread: `client-output-buffer-limit`. Replicas have a rule of their own, see [`super::replicas`].
 
-use super::Server;
+use super::EventLoop;
 use super::log::log;
 use engine::client::{Class, Client, ClientFlags, OUTPUT_LIMIT_BYTES_MIN};
 use engine::tracking::{Interest, Mode};
@@ -12,7 +12,7 @@ fn hears_of_others(client: &Client) -> bool {
     client.flags.any(ClientFlags::MONITOR) || client.tracking.as_deref().is_some_and(is_broadcast)
 }
 
-impl Server {
+impl EventLoop {
     /// A reply that is longer than its client may leave unread is not begun to be sent.
     pub fn exceeds_hard_limit(&mut self, id: ConnId) -> bool {
         let limits = &self.engine.config.client_output_buffer_limit.0;

@@ -5,7 +5,7 @@
 //!                                                              └─► a thread receives and builds the data ─► the stream
 //! ```
 
-use super::Server;
+use super::EventLoop;
 use super::conns::Peer;
 use super::freer::Size;
 use super::log::log;
@@ -114,11 +114,11 @@ impl Wire {
     }
 }
 
-impl Server {
+impl EventLoop {
     /// Finds the primary's address and connects to it.
     pub fn find_primary(&mut self, attempt: u64) {
-        let Some((host, port)) = self.outside.node.primary().cloned() else { return };
-        self.outside.wire.attempt = attempt;
+        let Some((host, port)) = self.services.node.primary().cloned() else { return };
+        self.services.wire.attempt = attempt;
         if let Ok(ip) = host.parse::<IpAddr>() {
             return self.connect_primary(Ok((ip, port).into()));
         }
@@ -136,14 +136,14 @@ impl Server {
 
     /// The primary's name has been looked up.
     pub fn resolved(&mut self, attempt: u64, result: io::Result<SocketAddr>) {
-        if attempt == self.outside.node.attempt() {
+        if attempt == self.services.node.attempt() {
             self.connect_primary(result);
         }
     }
 
     fn connect_primary(&mut self, addr: io::Result<SocketAddr>) {
         let source = self.engine.config.bind_source_addr.0;
-        let connector = self.outside.encryption.connector(&self.engine.config);
+        let connector = self.services.encryption.connector(&self.engine.config);
         let connected = addr.and_then(|addr| match &connector {
             Some(connector) => self.net.connect_secure(addr, source, connector),
             None => self.net.connect(addr, source),
@@ -151,23 +151,23 @@ impl Server {
         match connected {
             Ok(id) => {
                 self.conns.add(id, None, Peer::Primary);
-                self.outside.wire.conn = Some(id);
+                self.services.wire.conn = Some(id);
                 log!(Notice, "MASTER <-> REPLICA sync started");
             }
             Err(error) => {
-                let name = self.outside.node.primary().map_or(String::new(), |(host, port)| format!("{host}:{port}"));
+                let name = self.services.node.primary().map_or(String::new(), |(host, port)| format!("{host}:{port}"));
                 log!(Warning, "Unable to connect to MASTER {name}: {error}");
-                self.tell_node(Event::LinkFailed { attempt: self.outside.wire.attempt });
+                self.tell_node(Event::LinkFailed { attempt: self.services.wire.attempt });
             }
         }
     }
 
     /// The connection to the primary is made, or could not be.
     pub fn link_connected(&mut self, id: ConnId, result: io::Result<()>) {
-        if !self.outside.wire.has_conn(id) {
+        if !self.services.wire.has_conn(id) {
             return;
         }
-        let attempt = self.outside.wire.attempt;
+        let attempt = self.services.wire.attempt;
         if let Err(error) = result {
             log!(Warning, "Error condition on socket for SYNC: {error}");
             return self.tell_node(Event::LinkFailed { attempt });
@@ -193,7 +193,7 @@ impl Server {
 
     /// Sends a question of the handshake.
     pub fn link_send(&mut self, attempt: u64, bytes: Vec<u8>) {
-        let Some(id) = self.outside.wire.conn.filter(|_| attempt == self.outside.wire.attempt) else { return };
+        let Some(id) = self.services.wire.conn.filter(|_| attempt == self.services.wire.attempt) else { return };
         let sent = self.net.send(id, bytes).is_some();
         if let Some(conn) = self.conns.get_mut(id) {
             conn.sending = !sent;
@@ -205,23 +205,23 @@ impl Server {
 
     /// The kernel has taken what was sent to the primary.
     pub fn link_sent(&mut self, id: ConnId) {
-        if self.outside.wire.has_conn(id) {
-            self.tell_node(Event::LinkSent { attempt: self.outside.wire.attempt });
+        if self.services.wire.has_conn(id) {
+            self.tell_node(Event::LinkSent { attempt: self.services.wire.attempt });
         }
     }
 
     /// The primary has sent something during the handshake.
     pub fn link_received(&mut self, id: ConnId, slot: DataSlot) {
-        if self.outside.wire.has_conn(id) {
+        if self.services.wire.has_conn(id) {
             let bytes = self.net.data(slot).to_vec();
-            self.tell_node(Event::LinkData { attempt: self.outside.wire.attempt, bytes });
+            self.tell_node(Event::LinkData { attempt: self.services.wire.attempt, bytes });
         }
     }
 
     /// The stream follows the answers of the handshake.
     pub fn stream_follows(&mut self, attempt: u64, rest: Vec<u8>) {
-        if let Some(id) = self.outside.wire.conn.filter(|_| attempt == self.outside.wire.attempt) {
-            self.run_stream(id, rest, self.outside.wire.db);
+        if let Some(id) = self.services.wire.conn.filter(|_| attempt == self.services.wire.attempt) {
+            self.run_stream(id, rest, self.services.wire.db);
         }
     }
 
@@ -238,17 +238,17 @@ impl Server {
         if let Some(conn) = self.conns.get_mut(id) {
             conn.input = rest.into();
         }
-        self.outside.wire.client = Some(key);
+        self.services.wire.client = Some(key);
         self.resumed.push(id);
     }
 
     /// Tells the primary how far we are.
     pub fn acknowledge(&mut self) {
-        let Some(key) = self.outside.wire.client else { return };
-        let offset = self.outside.node.offset().to_string();
+        let Some(key) = self.services.wire.client else { return };
+        let offset = self.services.node.offset().to_string();
         let priority = self.engine.config.replica_priority.get();
         let shown = priority.to_string();
-        let synced = self.outside.appending.aof.synced_offset_in(&self.outside.node).map(|offset| offset.to_string());
+        let synced = self.services.appending.aof.synced_offset_in(&self.services.node).map(|offset| offset.to_string());
         let mut words = vec![&b"REPLCONF"[..], b"ACK", offset.as_bytes()];
         words.extend(synced.iter().flat_map(|offset| [b"FACK", offset.as_bytes()]));
         // Primaries of other products read no further than this.
@@ -258,26 +258,26 @@ impl Server {
         if let Some(client) = self.engine.clients.get_mut(key) {
             resp::encode_command(&mut client.out.buf, words.into_iter());
         }
-        if let Some(id) = self.outside.wire.conn {
+        if let Some(id) = self.services.wire.conn {
             self.touch(id);
         }
     }
 
     /// The link's connection has ended.
     pub fn link_lost(&mut self, id: ConnId, error: Option<io::Error>) {
-        if !self.outside.wire.has_conn(id) {
+        if !self.services.wire.has_conn(id) {
             return self.close(id);
         }
-        let (attempt, error) = (self.outside.wire.attempt, error.map(|error| error.to_string()));
+        let (attempt, error) = (self.services.wire.attempt, error.map(|error| error.to_string()));
         self.tell_node(Event::LinkClosed { attempt, error });
-        if self.outside.wire.has_conn(id) {
+        if self.services.wire.has_conn(id) {
             self.release_wire();
         }
     }
 
     /// Closes the link's connection and stops the thread that receives data.
     pub fn release_wire(&mut self) {
-        let wire = &mut self.outside.wire;
+        let wire = &mut self.services.wire;
         wire.announced = false;
         if let Some(incoming) = wire.reception.take() {
             incoming.cancel.store(true, Ordering::Relaxed);
@@ -289,33 +289,33 @@ impl Server {
 
     /// The primary's stream is not one.
     pub fn stream_broken(&mut self, id: ConnId, what: &str) {
-        if self.outside.wire.has_conn(id) {
+        if self.services.wire.has_conn(id) {
             self.tell_node(Event::StreamBroken { what: what.to_owned() });
         }
     }
 
     /// The primary sends everything, if it has said so in this round: a thread takes the socket over and builds the data.
     pub fn begin_loading(&mut self) {
-        if !self.outside.wire.announced {
+        if !self.services.wire.announced {
             return;
         }
         if self.engine.has_script_aside() {
             // It may be working on the old data. The new data waits where it is.
-            if let Some(id) = self.outside.wire.conn {
+            if let Some(id) = self.services.wire.conn {
                 self.net.pause(id);
             }
             return;
         }
-        self.outside.wire.announced = false;
-        let Some(id) = self.outside.wire.conn.take() else { return };
-        let attempt = self.outside.wire.attempt;
+        self.services.wire.announced = false;
+        let Some(id) = self.services.wire.conn.take() else { return };
+        let attempt = self.services.wire.attempt;
         self.conns.remove(id);
         let Some(detached) = self.net.detach(id) else {
             return self.tell_node(Event::LinkFailed { attempt });
         };
         let is_empty = !self.engine.has_data();
         let now_ms = self.engine.steady_ms;
-        let Some(reception) = self.outside.node.receive_data(now_ms, attempt, is_empty) else { return };
+        let Some(reception) = self.services.node.receive_data(now_ms, attempt, is_empty) else { return };
         let mut input = reception.input;
         input.extend_from_slice(&detached.received);
         let folder = (reception.old_data == OldData::Kept).then(|| self.engine.config.dir.get().into());
@@ -329,8 +329,8 @@ impl Server {
             to_disk: folder.is_some(),
         };
         let (cancelled, arrival) = (incoming.cancel.clone(), incoming.arrival.clone());
-        self.outside.wire.reception = Some(incoming);
-        self.outside.reflect(&mut self.engine);
+        self.services.wire.reception = Some(incoming);
+        self.services.reflect(&mut self.engine);
         self.drive_replication();
         if reception.old_data == OldData::Dropped {
             self.drop_data();
@@ -357,11 +357,11 @@ impl Server {
 
     /// The data of a full sync lies in a file and is whole: the old data gives way to it.
     pub fn sync_received(&mut self, attempt: u64, path: &Path) {
-        if !self.outside.node.data_is_whole(attempt) {
+        if !self.services.node.data_is_whole(attempt) {
             let _ = RealDisk.remove(path);
             return;
         }
-        self.outside.reflect(&mut self.engine);
+        self.services.reflect(&mut self.engine);
         self.drive_replication();
         self.drop_data();
         log!(Notice, "MASTER <-> REPLICA sync: Loading DB in memory");
@@ -381,13 +381,13 @@ impl Server {
             self.freer.free(old, Size::default());
             result
         } else {
-            self.outside.saving.scheduled = true;
+            self.services.saving.scheduled = true;
             RealDisk.remove(path)
         };
         if let Err(error) = result {
             log!(Warning, "Can't put the received data file {} in its place: {error}", path.display());
             let _ = RealDisk.remove(path);
-            self.outside.saving.scheduled |= !unwanted;
+            self.services.saving.scheduled |= !unwanted;
         }
     }
 
@@ -401,22 +401,22 @@ impl Server {
             }
         };
         let Received { loaded, connection, rest } = *received;
-        if !self.outside.node.data_is_built(self.engine.steady_ms, attempt) {
+        if !self.services.node.data_is_built(self.engine.steady_ms, attempt) {
             self.freer.free(loaded.keyspace, Size::default());
             return;
         }
         let (db, keys) = (loaded.stream_db, loaded.keys);
         self.take_over(loaded);
-        self.outside.reflect(&mut self.engine);
+        self.services.reflect(&mut self.engine);
         let id = self.net.adopt(connection);
         self.conns.add(id, None, Peer::Primary);
-        if let Some(incoming) = self.outside.wire.reception.take() {
+        if let Some(incoming) = self.services.wire.reception.take() {
             if !incoming.to_disk && !self.engine.config.save.0.is_empty() {
                 // What came straight from the socket is in no file yet, and a save of the old data is of no use.
                 self.cancel_save();
-                self.outside.saving.scheduled = true;
+                self.services.saving.scheduled = true;
             }
-            self.outside.wire.last_sync = Some(LastSync {
+            self.services.wire.last_sync = Some(LastSync {
                 reason: if incoming.was_refused { "refused" } else { "nodata" },
                 way: if incoming.to_disk { "disk" } else { "memory" },
                 took_ms: self.engine.steady_ms - incoming.since_ms,
@@ -424,7 +424,7 @@ impl Server {
                 keys,
             });
         }
-        self.outside.wire.conn = Some(id);
+        self.services.wire.conn = Some(id);
         self.net.recv(id);
         self.run_stream(id, rest, db);
         self.drive_replication();

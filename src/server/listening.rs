@@ -6,14 +6,14 @@
 //! kernel accept connections from then on, and the event loop takes them over after the batch.
 //!
 //! ```text
-//! CONFIG SET ─► Sockets::change ─► opened, closed ─► (reply is still held back) ─► Server::take_sockets
+//! CONFIG SET ─► Sockets::change ─► opened, closed ─► (reply is still held back) ─► EventLoop::take_sockets
 //! ```
 //!
 //! An address that stays is left alone. One that overlaps with another on the same port (`127.0.0.1` and `*`) can only be
 //! opened when the other is closed; if it then fails, the other is opened again.
 
 use super::log::log;
-use super::{Listening, Server};
+use super::{EventLoop, Listening};
 use engine::config::Config;
 use net::ListenerId;
 use std::io;
@@ -232,7 +232,7 @@ fn listen_patiently(addr: SocketAddr, backlog: i32) -> io::Result<OwnedFd> {
     net::listen_tcp(addr, backlog)
 }
 
-impl Server {
+impl EventLoop {
     /// Opens all sockets, at the start.
     pub fn open_sockets(&mut self) -> Result<(), String> {
         let config = &self.engine.config;
@@ -241,7 +241,7 @@ impl Server {
         for Wanted { place, optional } in wanted(config)? {
             let Place { addr, is_secure } = place;
             match listen_patiently(addr, backlog) {
-                Ok(fd) => self.outside.sockets.add(place, fd).map_err(|e| e.to_string())?,
+                Ok(fd) => self.services.sockets.add(place, fd).map_err(|e| e.to_string())?,
                 Err(error) => {
                     let (port, kind) = (addr.port(), if is_secure { "tls" } else { "tcp" });
                     log!(Warning, "Warning: Could not create server TCP listening socket {addr}: bind: {error}");
@@ -289,7 +289,7 @@ impl Server {
     pub fn take_sockets(&mut self) {
         self.take_encryption();
         let (opened, closed) =
-            (std::mem::take(&mut self.outside.sockets.opened), std::mem::take(&mut self.outside.sockets.closed));
+            (std::mem::take(&mut self.services.sockets.opened), std::mem::take(&mut self.services.sockets.closed));
         let net = &mut self.net;
         self.listeners.retain(|listener| {
             let goes = listener.place.is_some_and(|place| closed.contains(&place));

@@ -11,7 +11,7 @@ use super::log::log;
 use super::notes::Note;
 use super::saving::data_path;
 use super::worker::{self, Teller};
-use super::{Server, files};
+use super::{EventLoop, files};
 use crate::disk::RealDisk;
 use crate::replay::{self, Base, Rebuild};
 use aof::{Aof, AofError, Archive, Cut, Damage, End, Manifest, Opened, RecoverOptions};
@@ -188,7 +188,7 @@ fn load_aof(
     Ok(StartData { loaded, opened: Some(opened), is_replayed })
 }
 
-impl Server {
+impl EventLoop {
     /// Begins to load the data, if there is any.
     pub fn begin_start_load(&mut self) {
         let (path, appends) = (data_path(&self.engine), self.engine.config.appendonly);
@@ -196,18 +196,18 @@ impl Server {
             self.start_data(None);
             return;
         }
-        self.outside.loading_since_ms = Some(self.engine.store.now_ms);
-        self.outside.set_gates(&mut self.engine);
+        self.services.loading_since_ms = Some(self.engine.store.now_ms);
+        self.services.set_gates(&mut self.engine);
         let mut options = LoadOptions::from_config(&self.engine.config, self.engine.store.now_ms);
         options.name_expired = true;
         options.threads = builder_threads();
         // Who goes on from a primary's stream may still be told that a key lives on; a primary removes them, and says so.
         options.keep_expired = appends
-            || self.outside.node.is_replica()
-            || self.outside.asking.as_ref().is_some_and(super::hint::Asking::is_waiting);
+            || self.services.node.is_replica()
+            || self.services.asking.as_ref().is_some_and(super::hint::Asking::is_waiting);
         log!(Notice, "Loading DB in memory...");
-        let (config, directory) = (self.engine.config.clone(), self.outside.appending.directory.clone());
-        let progress = self.outside.load_progress.clone();
+        let (config, directory) = (self.engine.config.clone(), self.services.appending.directory.clone());
+        let progress = self.services.load_progress.clone();
         let (running, ended) = std::sync::mpsc::channel::<()>();
         let work = move |teller: &Teller| {
             let (_registered, _running) = (keyspace::memory::register_thread(), running);
@@ -240,7 +240,7 @@ impl Server {
             self.engine.store.fx.rewrite(*db, &[word, key]);
             self.engine.propagate(*db, b"");
         }
-        self.outside.take_effects(&mut self.engine);
+        self.services.take_effects(&mut self.engine);
     }
 
     /// The loading thread has ended.
@@ -282,12 +282,12 @@ impl Server {
 
     /// The role is known and the data is there, if there is any: the start is over.
     pub fn begin_to_serve(&mut self, data: Option<Box<StartData>>) {
-        self.outside.loading_since_ms = None;
+        self.services.loading_since_ms = None;
         if let Some(data) = data {
             self.take_start_data(*data);
         }
-        self.outside.appending.aof.configure(appending::settings(&self.engine.config));
-        self.outside.set_gates(&mut self.engine);
+        self.services.appending.aof.configure(appending::settings(&self.engine.config));
+        self.services.set_gates(&mut self.engine);
         self.ready();
     }
 
@@ -297,21 +297,21 @@ impl Server {
         {
             // The file says whose data it is and how far it goes, so that we, or those who
             // followed us, can go on from there.
-            self.outside.node.restore_with_backlog(id, offset, opened.as_ref().map_or(&[], |opened| &opened.backlog));
-            self.outside.wire.db = db;
+            self.services.node.restore_with_backlog(id, offset, opened.as_ref().map_or(&[], |opened| &opened.backlog));
+            self.services.wire.db = db;
         }
-        self.outside.facts.has_unplaced_start = is_replayed && loaded.replication.is_none();
+        self.services.facts.has_unplaced_start = is_replayed && loaded.replication.is_none();
         if let Some(opened) = opened {
             let (settings, context) =
-                (appending::settings(&self.engine.config), self.outside.aof_context(&self.engine));
-            self.outside.appending.aof = Aof::resume(opened, settings, &mut self.outside.node, &context);
+                (appending::settings(&self.engine.config), self.services.aof_context(&self.engine));
+            self.services.appending.aof = Aof::resume(opened, settings, &mut self.services.node, &context);
             self.engine.stream.keeps_local = true;
         }
-        self.outside.reflect(&mut self.engine);
+        self.services.reflect(&mut self.engine);
         let expired = std::mem::take(&mut loaded.expired_names);
         self.take_over(loaded);
         self.tell_of_expired(&expired);
-        self.outside.saving.note_saved(&self.engine);
+        self.services.saving.note_saved(&self.engine);
     }
 
     /// `DEBUG LOADAOF`: replaces the data with that of the files, on the event loop, and answers the client.

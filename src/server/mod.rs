@@ -1,6 +1,6 @@
 //! The server: wires the engine to sockets, files, threads, signals and the clock.
 //!
-//! [`event_loop`] is the heart; [`outside`] is what commands reach beyond the engine;
+//! [`event_loop`] is the heart; [`services`] is what commands reach beyond the engine;
 //! [`replication`] drives the node that holds its rules, [`transfers`] and [`link`] are the sockets and threads of its two sides; [`saving`] and [`appending`] write
 //! data files, [`loading`] reads them; [`settings`] reads the settings, [`startup`] opens the sockets. [`sentinel`] is what makes
 //! a sentinel of the same loop.
@@ -27,7 +27,7 @@ mod loading;
 pub mod log;
 mod notes;
 mod output;
-mod outside;
+mod services;
 
 mod process;
 mod receive;
@@ -50,7 +50,7 @@ use engine::engine::Engine;
 use freer::Freer;
 use net::{ConnId, DataSlot, Net};
 use notes::Note;
-use outside::Outside;
+use services::Services;
 use std::process::ExitCode;
 use std::sync::mpsc::{Receiver, Sender};
 
@@ -59,12 +59,12 @@ pub use startup::{main, sentinel_main};
 
 pub use engine::REDIS_VERSION;
 
-/// The server.
-pub struct Server {
+/// The thread that owns the sockets and drives the engine. It lends [`Services`] to each command, which cannot reach the sockets.
+pub struct EventLoop {
     net: Net,
     conns: Conns,
     engine: Engine,
-    outside: Outside,
+    services: Services,
     batch: batch::Batch,
     freer: Freer,
     /// Listening sockets.

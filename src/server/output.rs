@@ -1,6 +1,6 @@
 //! What goes out to clients: one send per connection and batch.
 
-use super::Server;
+use super::EventLoop;
 use super::conns::Peer;
 use super::event_loop::SPARE_BYTES_MAX;
 use engine::client::ClientFlags;
@@ -13,7 +13,7 @@ const OUTPUT_PAUSE_BYTES_LIMITED: usize = 64 << 20;
 /// A send buffer up to this size is kept for the next send.
 const SPARE_BYTES: usize = 16 << 10;
 
-impl Server {
+impl EventLoop {
     /// Unsent replies above which a client's further requests wait.
     pub fn output_pause(&self) -> usize {
         if self.engine.client_memory.is_limited() { OUTPUT_PAUSE_BYTES_LIMITED } else { OUTPUT_PAUSE_BYTES }
@@ -39,7 +39,7 @@ impl Server {
                 }
                 return;
             }
-            if conn.peer == Peer::Replica && self.outside.is_transferring(&self.engine, key) {
+            if conn.peer == Peer::Replica && self.services.is_transferring(&self.engine, key) {
                 return;
             }
             if self.exceeds_hard_limit(id) {

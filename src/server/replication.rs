@@ -6,12 +6,12 @@
 //!   PSYNC, REPLICAOF, FAILOVER … ──────┘                └─► reflect: what the engine must know at once
 //! ```
 //! Actions are done in the round in which they arise. What changes how commands are run (the role, who may write, what is recorded) is
-//! taken over by [`Outside::reflect`] before the next command.
+//! taken over by [`Services::reflect`] before the next command.
 
-use super::Server;
+use super::EventLoop;
 use super::hint::Asking;
 use super::log::log;
-use super::outside::Outside;
+use super::services::Services;
 use engine::client::ClientKey;
 use engine::config::Config;
 use engine::config::values::DisklessLoad;
@@ -66,7 +66,7 @@ pub fn seen_ip(engine: &Engine, key: ClientKey) -> &str {
     addr.rsplit_once(':').map_or(addr, |(ip, _)| ip).trim_start_matches('[').trim_end_matches(']')
 }
 
-impl Outside {
+impl Services {
     /// Tells the node what happened, with all that was written before in the log.
     pub fn tell_node(&mut self, engine: &mut Engine, event: Event) {
         self.take_effects(engine);
@@ -121,21 +121,21 @@ impl Outside {
     }
 }
 
-impl Server {
+impl EventLoop {
     /// Tells the node what happened and does what follows from it.
     pub fn tell_node(&mut self, event: Event) {
-        self.outside.tell_node(&mut self.engine, event);
+        self.services.tell_node(&mut self.engine, event);
         self.drive_replication();
     }
 
     /// Does what the node says.
     pub fn drive_replication(&mut self) {
-        while let Some(action) = self.outside.node.poll_action() {
+        while let Some(action) = self.services.node.poll_action() {
             match action {
                 Action::Log { level, text } => super::log::write(level.into(), &text),
                 Action::Connect { attempt } => self.find_primary(attempt),
                 Action::Send { attempt, bytes } => self.link_send(attempt, bytes),
-                Action::Receive { attempt } => self.outside.wire.announce(attempt),
+                Action::Receive { attempt } => self.services.wire.announce(attempt),
                 Action::Stream { attempt, rest } => self.stream_follows(attempt, rest),
                 Action::CloseLink => self.release_wire(),
                 Action::Acknowledge => self.acknowledge(),
@@ -147,7 +147,7 @@ impl Server {
                     if self.engine.stream.enabled {
                         let bytes = signal.encode(self.engine.store.now_ms);
                         self.engine.stream.append_raw(&bytes);
-                        self.outside.take_effects(&mut self.engine);
+                        self.services.take_effects(&mut self.engine);
                     }
                 }
                 Action::SaveRole => self.save_role(),
@@ -167,7 +167,7 @@ impl Server {
     /// Started again with its old file, a server would take back a role that it has given away, or follow one that has given it to this one.
     fn save_role(&mut self) {
         if self.engine.config.file.is_some()
-            && let Err(error) = super::commands::config::rewrite_file(&self.outside, &self.engine)
+            && let Err(error) = super::commands::config::rewrite_file(&self.services, &self.engine)
         {
             log!(Warning, "The configuration file still has the role from before the fail-over: {error}");
         }
@@ -191,34 +191,34 @@ impl Server {
     pub fn replication_cron(&mut self) {
         let is_expected = |asking: &Asking| self.engine.steady_ms < asking.watchers.expected_until_ms;
         let is_watched = self.engine.pubsub.channels.contains_key(HELLO_CHANNEL);
-        self.outside.node.watch(is_watched || self.outside.asking.as_ref().is_some_and(is_expected));
+        self.services.node.watch(is_watched || self.services.asking.as_ref().is_some_and(is_expected));
         self.tell_node(Event::Tick);
-        self.outside.spill.close_unused(self.outside.node.log());
+        self.services.spill.close_unused(self.services.node.log());
     }
 
     /// After each batch: whether a fail-over can go on.
     pub fn advance_failover(&mut self) {
-        if self.outside.node.failover_holds_writes() {
-            self.outside.take_effects(&mut self.engine);
-            self.outside.node.advance_failover(self.engine.steady_ms);
-            self.outside.reflect(&mut self.engine);
+        if self.services.node.failover_holds_writes() {
+            self.services.take_effects(&mut self.engine);
+            self.services.node.advance_failover(self.engine.steady_ms);
+            self.services.reflect(&mut self.engine);
             self.drive_replication();
         }
     }
 
     /// After each batch: slows writers down while a replica is about to be cut off.
     pub fn brake(&mut self) {
-        let brakes = self.outside.node.brake(self.engine.steady_ms);
-        if brakes != std::mem::replace(&mut self.outside.braked, brakes) {
-            self.outside.reflect(&mut self.engine);
+        let brakes = self.services.node.brake(self.engine.steady_ms);
+        if brakes != std::mem::replace(&mut self.services.braked, brakes) {
+            self.services.reflect(&mut self.engine);
         }
     }
 
     /// Asks the replicas to acknowledge, if somebody waits for that and the stream may grow.
     pub fn ask_replicas_if_wanted(&mut self) {
-        if self.outside.ask_later && !self.engine.pause.holds_writes(self.engine.steady_ms) {
-            self.outside.ask_later = false;
-            self.outside.node.ask_replicas();
+        if self.services.ask_later && !self.engine.pause.holds_writes(self.engine.steady_ms) {
+            self.services.ask_later = false;
+            self.services.node.ask_replicas();
             self.drive_replication();
         }
     }
@@ -227,7 +227,7 @@ impl Server {
     pub fn replica_lost(&mut self, conn: net::ConnId, error: Option<&std::io::Error>) {
         let key = self.conns.get(conn).and_then(|c| c.client);
         let Some(id) = key.and_then(|key| replica_id(&self.engine, key)) else { return };
-        let Some(contact) = self.outside.node.replicas().contact(id) else { return };
+        let Some(contact) = self.services.node.replicas().contact(id) else { return };
         match error {
             Some(error) => log!(Notice, "Connection with replica {contact} lost: {error}"),
             None => log!(Notice, "Connection with replica {contact} lost."),

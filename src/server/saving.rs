@@ -6,7 +6,7 @@
 use super::log::log;
 use super::notes::Note;
 use super::worker::{self, Teller};
-use super::{Server, files};
+use super::{EventLoop, files};
 use crate::disk::{BackgroundFile, RealDisk};
 use engine::engine::{Engine, Order};
 use engine::rdb::{SaveOptions, Ticket, write_snapshot};
@@ -121,24 +121,24 @@ fn save_snapshot(snapshot: Snapshot, options: &SaveOptions, path: &Path, tempora
 }
 
 /// Saves at once, on the calling thread.
-pub fn save_now(outside: &mut super::outside::Outside, engine: &mut Engine) -> Result<(), String> {
-    if outside.awaits_data() {
+pub fn save_now(services: &mut super::services::Services, engine: &mut Engine) -> Result<(), String> {
+    if services.awaits_data() {
         return Err("the data has not been loaded yet".into());
     }
-    if !outside.saving.cancel(engine) {
+    if !services.saving.cancel(engine) {
         return Err("a save in the background is just ending, try again".into());
     }
-    outside.take_effects(engine);
-    let options = options(outside, engine);
+    services.take_effects(engine);
+    let options = options(services, engine);
     let path = data_path(engine);
     let result = save_snapshot(engine.store.keyspace.snapshot(), &options, &path, &temporary_path(&path, None));
-    outside.saving.last_try_ms = engine.steady_ms;
+    services.saving.last_try_ms = engine.steady_ms;
     match &result {
         Ok(()) => {
             engine.stats.dirty = 0;
-            outside.saving.saves += 1;
-            outside.saving.note_saved(engine);
-            outside.saving.last_failed = false;
+            services.saving.saves += 1;
+            services.saving.note_saved(engine);
+            services.saving.last_failed = false;
             log!(Notice, "DB saved on disk");
         }
         // Whoever asked for it hears of the error. Writes are refused after failed saves in the background only, as in Redis.
@@ -148,21 +148,21 @@ pub fn save_now(outside: &mut super::outside::Outside, engine: &mut Engine) -> R
 }
 
 /// What a data file says besides the data: with a replication id and offset a restarted server can go on.
-pub fn options(outside: &super::outside::Outside, engine: &Engine) -> SaveOptions {
-    SaveOptions::new(engine, keyspace::memory::used_memory(), outside.position(engine))
+pub fn options(services: &super::services::Services, engine: &Engine) -> SaveOptions {
+    SaveOptions::new(engine, keyspace::memory::used_memory(), services.position(engine))
 }
 
-impl Server {
+impl EventLoop {
     /// Begins a save in the background.
     pub fn begin_save(&mut self) {
-        let is_busy = self.outside.saving.running_since_ms.is_some() || self.engine.has_script_aside();
-        if is_busy || self.outside.awaits_data() {
-            self.outside.saving.scheduled = true;
+        let is_busy = self.services.saving.running_since_ms.is_some() || self.engine.has_script_aside();
+        if is_busy || self.services.awaits_data() {
+            self.services.saving.scheduled = true;
             return;
         }
-        self.outside.take_effects(&mut self.engine);
+        self.services.take_effects(&mut self.engine);
         let now_ms = self.engine.steady_ms;
-        let saving = &mut self.outside.saving;
+        let saving = &mut self.services.saving;
         saving.running_since_ms = Some(now_ms);
         saving.last_try_ms = now_ms;
         saving.scheduled = false;
@@ -172,7 +172,7 @@ impl Server {
         let (number, ticket) = (saving.number, saving.ticket.clone());
         // A FLUSHALL of this batch is in the snapshot already.
         self.engine.orders.retain(|order| !matches!(order, Order::Flushed));
-        let mut options = options(&self.outside, &self.engine);
+        let mut options = options(&self.services, &self.engine);
         options.ticket = Some(ticket);
         let path = data_path(&self.engine);
         let begun_ns = super::clock::monotonic_ns();
@@ -194,16 +194,16 @@ impl Server {
             let _ = RealDisk.remove(&left_over);
             vec![Note::Saved { number, error: Some(why.to_owned()), took_ms: 0 }]
         };
-        match self.outside.saving.thread.take() {
+        match self.services.saving.thread.take() {
             Some(thread) => thread.start(self.teller(), work, failed),
             None => worker::start("rk-save", self.teller(), work, failed),
         }
-        self.outside.saving.snapshot_us = (super::clock::monotonic_ns() - begun_ns) / 1000;
+        self.services.saving.snapshot_us = (super::clock::monotonic_ns() - begun_ns) / 1000;
     }
 
     /// A background save has ended.
     pub fn saved(&mut self, number: u64, error: Option<String>, took_ms: u64) {
-        let saving = &mut self.outside.saving;
+        let saving = &mut self.services.saving;
         if number != saving.number || saving.running_since_ms.is_none() {
             return;
         }
@@ -224,16 +224,16 @@ impl Server {
                 log!(Warning, "Background saving error: {error}");
             }
         }
-        self.outside.set_gates(&mut self.engine);
-        if self.outside.saving.scheduled {
+        self.services.set_gates(&mut self.engine);
+        if self.services.saving.scheduled {
             self.begin_save();
         }
     }
 
     /// Ends the save that is running, if any; whether none is running now.
     pub fn cancel_save(&mut self) -> bool {
-        let was_running = self.outside.saving.running_since_ms.is_some();
-        let ended = self.outside.saving.cancel(&self.engine);
+        let was_running = self.services.saving.running_since_ms.is_some();
+        let ended = self.services.saving.cancel(&self.engine);
         if was_running && ended {
             log!(Notice, "Background saving cancelled");
         }
@@ -246,30 +246,30 @@ impl Server {
         if self.engine.has_script_aside() {
             // Half of what it does must not be in a file.
             self.cancel_save();
-            self.outside.saving.scheduled |= !self.engine.config.save.0.is_empty();
+            self.services.saving.scheduled |= !self.engine.config.save.0.is_empty();
             return;
         }
         if !self.cancel_save() {
             // It is too late for the old data's file; the next one follows it.
-            self.outside.saving.scheduled |= !self.engine.config.save.0.is_empty();
-        } else if self.outside.saving.scheduled {
+            self.services.saving.scheduled |= !self.engine.config.save.0.is_empty();
+        } else if self.services.saving.scheduled {
             self.begin_save();
         }
-        let wanted = !self.engine.config.save.0.is_empty() && self.outside.saving.running_since_ms.is_none();
+        let wanted = !self.engine.config.save.0.is_empty() && self.services.saving.running_since_ms.is_none();
         if wanted && self.engine.has_data() {
             // What has been written since may take long to save.
             self.begin_save();
-        } else if wanted && self.outside.receiving().is_none() && !self.outside.awaits_data() {
+        } else if wanted && self.services.receiving().is_none() && !self.services.awaits_data() {
             // The error is logged.
-            let _ = save_now(&mut self.outside, &mut self.engine);
-            self.outside.set_gates(&mut self.engine);
+            let _ = save_now(&mut self.services, &mut self.engine);
+            self.services.set_gates(&mut self.engine);
         }
     }
 
     /// Each tick: the save points.
     pub fn saving_cron(&mut self) {
-        let saving = &self.outside.saving;
-        if saving.running_since_ms.is_some() || self.outside.awaits_data() || self.outside.shutdown.is_some() {
+        let saving = &self.services.saving;
+        if saving.running_since_ms.is_some() || self.services.awaits_data() || self.services.shutdown.is_some() {
             return;
         }
         if saving.scheduled {

@@ -8,10 +8,10 @@
 //! While a stop hands over or waits, writes wait with it; they are never acknowledged and then lost. What it waits for is decided by
 //! [`repl::Node`].
 
-use super::Server;
+use super::EventLoop;
 use super::log::log;
-use super::outside::Outside;
 use super::saving::{data_path, save_now, temporary_path};
+use super::services::Services;
 use crate::disk::RealDisk;
 use engine::config::values::ShutdownMode;
 use engine::engine::Engine;
@@ -52,7 +52,7 @@ pub struct Pending {
     signalled: bool,
 }
 
-impl Outside {
+impl Services {
     /// The server goes on after all: those who have asked for the stop are told so.
     pub fn cancel_shutdown(&mut self, engine: &mut Engine) {
         self.shutdown = None;
@@ -65,7 +65,7 @@ impl Outside {
     }
 }
 
-impl Server {
+impl EventLoop {
     /// A signal has come.
     pub fn signalled(&mut self, signal: i32) {
         let name = super::signals::name_of_stop(signal);
@@ -73,19 +73,19 @@ impl Server {
             signal_hook::consts::SIGINT => self.engine.config.shutdown_on_sigint,
             _ => self.engine.config.shutdown_on_sigterm,
         };
-        if self.outside.shutdown.is_some_and(|pending| pending.signalled) && signal == signal_hook::consts::SIGINT {
+        if self.services.shutdown.is_some_and(|pending| pending.signalled) && signal == signal_hook::consts::SIGINT {
             log!(Warning, "You insist... exiting now.");
             self.leave(ExitCode::FAILURE);
             return;
         }
         log!(Warning, "Received {name} scheduling shutdown...");
-        if self.outside.cron_paused {
+        if self.services.cron_paused {
             // What a signal asks for is done by the timers.
-            self.outside.shutdown = Some(Pending { mode, deadline_ms: i64::MAX, is_due: true, signalled: true });
+            self.services.shutdown = Some(Pending { mode, deadline_ms: i64::MAX, is_due: true, signalled: true });
             return;
         }
         self.begin_shutdown(mode);
-        if let Some(pending) = &mut self.outside.shutdown {
+        if let Some(pending) = &mut self.services.shutdown {
             pending.signalled = true;
         }
     }
@@ -95,42 +95,42 @@ impl Server {
     pub fn begin_shutdown(&mut self, mut mode: ShutdownMode) {
         let now_ms = self.engine.steady_ms;
         let mut deadline_ms = now_ms + self.engine.config.shutdown_timeout.get() * 1000;
-        if let Some(pending) = self.outside.shutdown.filter(|pending| !pending.is_due) {
+        if let Some(pending) = self.services.shutdown.filter(|pending| !pending.is_due) {
             let is_freed = mode.nosave && !pending.mode.nosave && self.engine.has_script_aside();
-            if !is_freed || self.outside.node.failover_stage() != Stage::None {
+            if !is_freed || self.services.node.failover_stage() != Stage::None {
                 return;
             }
             mode = ShutdownMode { nosave: true, save: false, ..pending.mode };
             deadline_ms = pending.deadline_ms;
-            self.outside.node.cancel_stop(now_ms);
+            self.services.node.cancel_stop(now_ms);
         }
         log!(Notice, "User requested shutdown...");
-        self.outside.take_effects(&mut self.engine);
-        let signalled = self.outside.shutdown.is_some_and(|pending| pending.signalled);
-        self.outside.shutdown = Some(Pending { mode, deadline_ms, is_due: false, signalled });
+        self.services.take_effects(&mut self.engine);
+        let signalled = self.services.shutdown.is_some_and(|pending| pending.signalled);
+        self.services.shutdown = Some(Pending { mode, deadline_ms, is_due: false, signalled });
         // Nobody would come to tell a script that stands still in the debugger to go on.
         self.engine.hasten_debugged_script();
         let is_replaced = self.engine.pause.is_held_by(Holder::Sentinel, now_ms);
         let hand_over = mode.failover && !is_replaced;
         let plan = StopPlan { deadline_ms, hand_over, wait: !mode.now, abandons_change: mode.nosave };
-        let advice = self.outside.node.begin_stop(now_ms, plan);
+        let advice = self.services.node.begin_stop(now_ms, plan);
         self.go_on_stopping(advice);
     }
 
     /// Each tick: whether the stop can go on, or the time is up.
     pub fn shutdown_cron(&mut self) {
-        match self.outside.shutdown {
+        match self.services.shutdown {
             None => {}
             Some(pending) if pending.is_due => self.begin_shutdown(pending.mode),
             Some(_) => {
-                let advice = self.outside.node.advance_stop(self.engine.steady_ms);
+                let advice = self.services.node.advance_stop(self.engine.steady_ms);
                 self.go_on_stopping(advice);
             }
         }
     }
 
     fn go_on_stopping(&mut self, advice: StopAdvice) {
-        self.outside.reflect(&mut self.engine);
+        self.services.reflect(&mut self.engine);
         self.drive_replication();
         match advice {
             StopAdvice::Wait | StopAdvice::HandedOver => {}
@@ -139,7 +139,7 @@ impl Server {
     }
 
     fn finish_shutdown(&mut self) {
-        let Some(Pending { mode, .. }) = self.outside.shutdown else { return };
+        let Some(Pending { mode, .. }) = self.services.shutdown else { return };
         if self.engine.has_script_aside() && !mode.nosave {
             // What a script is in the middle of must not be saved; the next tick asks again.
             return;
@@ -152,13 +152,13 @@ impl Server {
         if !self.close_aof(mode) {
             return self.fail_shutdown();
         }
-        let mut is_on_disk = self.outside.appending.aof.is_healthy() && !self.engine.has_script_aside();
-        let has_data = self.outside.sentinel.is_none();
+        let mut is_on_disk = self.services.appending.aof.is_healthy() && !self.engine.has_script_aside();
+        let has_data = self.services.sentinel.is_none();
         let wanted = has_data && (mode.save || (!self.engine.config.save.0.is_empty() && !mode.nosave));
-        if wanted && !self.outside.awaits_data() {
+        if wanted && !self.services.awaits_data() {
             log!(Notice, "Saving the final RDB snapshot before exiting.");
             set_last_save(Some(temporary_path(&data_path(&self.engine), None)));
-            let saved = save_now(&mut self.outside, &mut self.engine);
+            let saved = save_now(&mut self.services, &mut self.engine);
             set_last_save(None);
             if saved.is_err() && !mode.force {
                 log!(Warning, "Error trying to save the DB, can't exit.");
@@ -174,12 +174,12 @@ impl Server {
 
     /// Syncs the append-only file. Returns false if the next start would load less data than there is, unless `mode` accepts that.
     fn close_aof(&mut self, mode: ShutdownMode) -> bool {
-        if !self.engine.config.appendonly || self.outside.sentinel.is_some() || self.outside.awaits_data() {
+        if !self.engine.config.appendonly || self.services.sentinel.is_some() || self.services.awaits_data() {
             return true;
         }
         log!(Notice, "Calling fsync() on the AOF file.");
         self.flush_aof();
-        let aof = &self.outside.appending.aof;
+        let aof = &self.services.appending.aof;
         let (problem, may_exit) = match aof.failure() {
             None if aof.is_healthy() => return true,
             None => ("Writing initial AOF".into(), mode.force),
@@ -191,12 +191,12 @@ impl Server {
 
     fn fail_shutdown(&mut self) {
         log!(Warning, "Errors trying to shut down the server. Check the logs for more information.");
-        self.outside.cancel_shutdown(&mut self.engine);
+        self.services.cancel_shutdown(&mut self.engine);
     }
 
     fn tell_of_replicas(&self) {
-        let end = self.outside.node.offset();
-        let replicas = self.outside.node.replicas();
+        let end = self.services.node.offset();
+        let replicas = self.services.node.replicas();
         let has_all = |replica: &repl::Progress| replica.is_online() && replica.acknowledged() >= end;
         for (id, replica) in replicas.iter().filter(|(_, replica)| !has_all(replica)) {
             log!(

@@ -14,7 +14,7 @@
 //! limit: in Redis it hits the child that saves, here it would hit the server. TSTP, TTIN and TTOU stop the process until CONT, as
 //! everywhere.
 
-use super::Server;
+use super::EventLoop;
 use super::log::log;
 use super::notes::Note;
 use signal_hook::consts::{
@@ -43,7 +43,7 @@ const IGNORED: [(i32, &str); 7] = [
     (SIGXFSZ, "SIGXFSZ: a file has reached the limit of its size (ulimit -f)"),
 ];
 
-/// Takes the signals over. They wait until [`Server::watch_signals`].
+/// Takes the signals over. They wait until [`EventLoop::watch_signals`].
 ///
 /// # Errors
 /// As of the operating system.
@@ -64,7 +64,7 @@ pub fn name_of_stop(signal: i32) -> &'static str {
     STOPS.iter().find(|(number, _)| *number == signal).map_or("a signal", |(_, name)| name)
 }
 
-impl Server {
+impl EventLoop {
     /// Acts upon signals from now on, by a thread of its own.
     pub fn watch_signals(&mut self, mut signals: Signals) -> Result<(), String> {
         let (sender, waker) = (self.notes_sender.clone(), self.net.waker());

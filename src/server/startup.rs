@@ -3,10 +3,10 @@
 use super::conns::{Conns, Peer};
 use super::freer::Freer;
 use super::log::{self, log};
-use super::outside::{Facts, Outside};
 use super::process::{self, Syslog};
+use super::services::{Facts, Services};
 use super::settings;
-use super::{Listening, REDIS_VERSION, Server, clock, fill_random};
+use super::{EventLoop, Listening, REDIS_VERSION, clock, fill_random};
 use crate::disk;
 use engine::config::Config;
 use engine::config::values::{IoBackend, Supervised};
@@ -110,7 +110,7 @@ fn program() -> String {
     }
 }
 
-fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Result<Server, String> {
+fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Result<EventLoop, String> {
     if sentinel.is_some() {
         log::set_role(b'X');
     }
@@ -212,7 +212,7 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
     }
     let started_ms = engine.steady_ms;
     let freer = Freer::start(engine.config.bio_cpulist.get()).map_err(|e| format!("Can't start a thread: {e}"))?;
-    let outside = Outside {
+    let services = Services {
         node: repl::Node::new(entropy, super::replication::settings(&engine.config)),
         spill: super::spill::Spill::default(),
         transfers: super::transfers::Transfers::default(),
@@ -254,11 +254,11 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
         sentinel,
     };
     let (notes_sender, notes) = channel();
-    let mut server = Server {
+    let mut server = EventLoop {
         net,
         conns: Conns::default(),
         engine,
-        outside,
+        services,
         batch: super::batch::Batch::default(),
         freer,
         listeners: Vec::new(),
@@ -277,7 +277,7 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
         exit: None,
     };
     server.banner();
-    let encryption = server.outside.encryption.change(&server.engine.config);
+    let encryption = server.services.encryption.change(&server.engine.config);
     encryption.map_err(|error| format!("Failed to configure TLS: {error}"))?;
     server.warn_of_expiry();
     server.open_sockets()?;
@@ -289,18 +289,18 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
         log!(Warning, "Failed to write PID file {pidfile}: {error}");
     }
     server.watch_signals(signals)?;
-    process::set_title(&server.engine.config, &server.outside.facts.program);
-    server.outside.apply_oom_score(&server.engine);
+    process::set_title(&server.engine.config, &server.services.facts.program);
+    server.services.apply_oom_score(&server.engine);
     process::set_watchdog(server.engine.config.watchdog_period.get());
     log!(Warning, "Server initialized");
-    if server.outside.sentinel.is_some() {
+    if server.services.sentinel.is_some() {
         server.drive_sentinel();
         server.ready();
         return Ok(server);
     }
     if let Some((host, port)) = server.engine.config.replicaof.0.clone() {
-        server.outside.node.follow(started_ms, host, port);
-        server.outside.reflect(&mut server.engine);
+        server.services.node.follow(started_ms, host, port);
+        server.services.reflect(&mut server.engine);
     } else {
         server.ask_for_role();
     }
@@ -308,10 +308,10 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
     Ok(server)
 }
 
-impl Server {
+impl EventLoop {
     fn banner(&self) {
         let port = self.engine.config.any_port();
-        let mode = self.outside.mode();
+        let mode = self.services.mode();
         if self.engine.config.always_show_logo {
             log::raw(&format!(
                 "\n    Rekindle {} (Redis {REDIS_VERSION}) 64 bit\n    Running in {mode} mode\n    Port: {port}\n    PID: {}\n\n",
@@ -325,15 +325,15 @@ impl Server {
 
     /// The data is loaded: clients are served, a primary is followed.
     pub fn ready(&mut self) {
-        if let Some((host, port)) = self.outside.node.primary() {
+        if let Some((host, port)) = self.services.node.primary() {
             log!(Notice, "Ready to accept connections in read-only mode.");
             log!(Notice, "Connecting to MASTER {host}:{port}");
         }
         self.expect_watchers();
         let is_empty = !self.engine.has_data();
-        self.outside.node.begin_to_serve(self.engine.steady_ms, is_empty);
+        self.services.node.begin_to_serve(self.engine.steady_ms, is_empty);
         self.doubt_data();
-        self.outside.reflect(&mut self.engine);
+        self.services.reflect(&mut self.engine);
         self.drive_replication();
         process::tell_systemd(&self.engine.config, "STATUS=Ready to accept connections\nREADY=1\n");
         for (kind, name) in [(Listening::Tcp, "tcp"), (Listening::Tls, "tls"), (Listening::Unix, "unix")] {
@@ -405,13 +405,13 @@ impl Server {
             _ if name.starts_with("tls-") && name != "tls-port" => self.take_encryption(),
             "port" | "tls-port" | "bind" => {
                 self.take_sockets();
-                process::set_title(&self.engine.config, &self.outside.facts.program);
+                process::set_title(&self.engine.config, &self.services.facts.program);
             }
-            "proc-title-template" => process::set_title(&self.engine.config, &self.outside.facts.program),
+            "proc-title-template" => process::set_title(&self.engine.config, &self.services.facts.program),
             "masterauth" | "masteruser" => self.tell_node(repl::Event::LinkSettingsChanged),
             "appendonly" if !self.engine.config.appendonly => {
                 self.flush_aof();
-                self.outside.answer_fsync_waiters(&mut self.engine);
+                self.services.answer_fsync_waiters(&mut self.engine);
             }
             "aof-disable-auto-gc" => self.flush_aof(),
             "repl-timeout" => self.set_transfer_timeout(),

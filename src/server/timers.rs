@@ -1,6 +1,6 @@
 //! What happens by time: expiry, time-outs, saving, samples of rates, heartbeats.
 
-use super::Server;
+use super::EventLoop;
 use super::log::log;
 use super::notes::Note;
 use engine::client::{ClientFlags, ClientKey};
@@ -18,7 +18,7 @@ const EXPIRE_NS: u64 = 1_000_000;
 /// Keys removed between two looks at the clock.
 const EXPIRE_PORTION: usize = 32;
 
-impl Server {
+impl EventLoop {
     /// Runs the timers that are due.
     pub fn run_timers(&mut self) {
         self.engine.end_waits();
@@ -30,7 +30,7 @@ impl Server {
             return;
         }
         self.next_tick_ms = now_ms + TICK_MS;
-        if self.outside.cron_paused {
+        if self.services.cron_paused {
             self.end_round();
             return;
         }
@@ -40,7 +40,7 @@ impl Server {
             self.tend_data(now_ms);
             // A stream that has expired or was evicted wakes its blocked consumers.
             if self.engine.store.has_ready() {
-                self.engine.serve_blocked(&mut self.outside);
+                self.engine.serve_blocked(&mut self.services);
             }
         }
         self.sample();
@@ -73,7 +73,7 @@ impl Server {
     fn defragment(&mut self, now_ms: i64) {
         let (engine, clock) = (&mut self.engine, super::clock::monotonic_ns);
         let began_ns = clock();
-        if let Some(next_ms) = self.outside.defragmenter.run(now_ms, &engine.config, &mut engine.store.keyspace, clock)
+        if let Some(next_ms) = self.services.defragmenter.run(now_ms, &engine.config, &mut engine.store.keyspace, clock)
         {
             self.next_tick_ms = self.next_tick_ms.min(next_ms);
             let took_ms = clock().saturating_sub(began_ns) / 1_000_000;
@@ -87,11 +87,15 @@ impl Server {
         self.close_idle_clients();
         self.check_soft_limits();
         self.tend_certificates();
-        self.outside.targets.close_idle(self.engine.steady_ms);
+        self.services.targets.close_idle(self.engine.steady_ms);
         self.engine.count_all_client_memory();
         self.engine.store.meter.refresh();
         if self.engine.config.activedefrag {
-            self.outside.defragmenter.review(self.engine.steady_ms, &self.engine.config, keyspace::memory::allocator());
+            self.services.defragmenter.review(
+                self.engine.steady_ms,
+                &self.engine.config,
+                keyspace::memory::allocator(),
+            );
         }
     }
 
@@ -116,7 +120,7 @@ impl Server {
         if store.is_replica
             || !store.active_expire
             || self.engine.pause.holds_writes(self.engine.steady_ms)
-            || self.outside.loading_since_ms.is_some()
+            || self.services.loading_since_ms.is_some()
         {
             return true;
         }

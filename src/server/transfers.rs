@@ -6,7 +6,7 @@
 //! ```
 //! Who is sent everything, and when, is decided by [`repl::Node`].
 
-use super::Server;
+use super::EventLoop;
 use super::ahead;
 use super::conns::Peer;
 use super::log::log;
@@ -74,7 +74,7 @@ impl Transfers {
     }
 }
 
-impl Server {
+impl EventLoop {
     /// A client has become a replica: its connection is fed from the log now.
     pub fn replica_attached(&mut self, key: ClientKey) {
         let Some(id) = self.conns.of_client(key) else { return };
@@ -96,9 +96,9 @@ impl Server {
             // The data is in the middle of a change; the next tick asks again.
             return;
         }
-        self.outside.take_effects(&mut self.engine);
+        self.services.take_effects(&mut self.engine);
         self.engine.stream.forget_selected();
-        let replicas = self.outside.node.replicas();
+        let replicas = self.services.node.replicas();
         let waiting: Vec<ReplicaId> = replicas.iter().filter(|(_, r)| r.is_waiting()).map(|(id, _)| id).collect();
         // Those who want the same in the same way share a transfer.
         let mut groups: BTreeMap<Kind, (Arc<Group>, Vec<Target>)> = BTreeMap::new();
@@ -119,12 +119,12 @@ impl Server {
             return None;
         }
         let connection = self.net.lend(conn_id)?;
-        let repl::Transfer { line, by_mark } = self.outside.node.begin_transfer(self.engine.steady_ms, id)?;
+        let repl::Transfer { line, by_mark } = self.services.node.begin_transfer(self.engine.steady_ms, id)?;
         let cancel = Arc::new(AtomicBool::new(false));
-        let parts = self.outside.node.replicas().contact(id).map_or(Parts::All, |contact| contact.parts);
+        let parts = self.services.node.replicas().contact(id).map_or(Parts::All, |contact| contact.parts);
         // A backup becomes a file, so the option for files decides.
         let files_are_valkey = self.engine.config.rdb_dialect == RdbDialect::Valkey;
-        let contact = self.outside.node.replicas().contact(id);
+        let contact = self.services.node.replicas().contact(id);
         let for_valkey = contact.is_some_and(|contact| {
             if contact.data_only { files_are_valkey } else { contact.field_format == FieldFormat::Valkey }
         }) && self.engine.store.keyspace.has_expiring_fields();
@@ -132,14 +132,14 @@ impl Server {
         group.left.fetch_add(1, Ordering::Relaxed);
         let has_begun = Arc::new(Mutex::new(by_mark));
         let running = Running { has_begun: has_begun.clone(), cancel: cancel.clone(), group: group.clone() };
-        self.outside.transfers.running.insert(id, running);
+        self.services.transfers.running.insert(id, running);
         targets.push(Target { id, connection, cancel, has_begun, line, error: None });
         Some(())
     }
 
     fn spawn_transfer(&mut self, kind: Kind, mut targets: Vec<Target>, ticket: Arc<Ticket>) {
         let Kind { by_mark, parts, for_valkey } = kind;
-        let replicas = self.outside.node.replicas();
+        let replicas = self.services.node.replicas();
         let names: Vec<String> =
             targets.iter().filter_map(|t| replicas.contact(t.id)).map(|contact| contact.to_string()).collect();
         log!(
@@ -149,7 +149,7 @@ impl Server {
             names.join(", ")
         );
         let begun_ns = super::clock::monotonic_ns();
-        let mut options = super::saving::options(&self.outside, &self.engine);
+        let mut options = super::saving::options(&self.services, &self.engine);
         options.ticket = Some(ticket);
         options.dialect = if for_valkey { RdbDialect::Valkey } else { RdbDialect::Redis };
         if parts == Parts::Nothing {
@@ -161,7 +161,7 @@ impl Server {
             Parts::Functions | Parts::Nothing => keyspace::Keyspace::new(keyspace.databases()).snapshot(),
         };
         self.set_transfer_timeout();
-        let stall = self.outside.transfers.stall.clone();
+        let stall = self.services.transfers.stall.clone();
         let waiting: Vec<ReplicaId> = targets.iter().map(|target| target.id).collect();
         let dir = self.engine.config.dir.get().to_owned();
         // A data file is smaller than the data in memory.
@@ -202,12 +202,12 @@ impl Server {
             let ended = |replica| Note::Transferred { replica, result: Err(TransferError::Failed(why.to_owned())) };
             waiting.into_iter().map(ended).collect()
         });
-        self.outside.saving.snapshot_us = (super::clock::monotonic_ns() - begun_ns) / 1000;
+        self.services.saving.snapshot_us = (super::clock::monotonic_ns() - begun_ns) / 1000;
     }
 
     /// Once a second: replicas whose data file is being made get an empty line each, so that they see that we live.
     pub fn keep_waiting_replicas(&mut self) {
-        for (id, running) in &self.outside.transfers.running {
+        for (id, running) in &self.services.transfers.running {
             let has_begun = running.has_begun.lock().unwrap_or_else(PoisonError::into_inner);
             let conn = client_of(&self.engine, *id).and_then(|key| self.conns.of_client(key));
             if !*has_begun && let Some(conn) = conn {
@@ -220,12 +220,12 @@ impl Server {
     /// Lets the transfers know of `repl-timeout`, those too that are under way.
     pub fn set_transfer_timeout(&self) {
         let seconds = self.engine.config.repl_timeout.get().max(1) as u64;
-        self.outside.transfers.stall.set(Duration::from_secs(seconds));
+        self.services.transfers.stall.set(Duration::from_secs(seconds));
     }
 
     /// A transfer thread has ended.
     pub fn transferred(&mut self, replica: ReplicaId, result: Result<u64, TransferError>) {
-        self.outside.transfers.running.remove(&replica);
+        self.services.transfers.running.remove(&replica);
         self.tell_node(repl::Event::TransferEnded { replica, result });
     }
 }

@@ -13,7 +13,7 @@
 //! The file lies beside the data. It is text, and safe to delete: then the next start asks nobody. It also says whether the server was stopped
 //! properly; where it was not, its replicas may have more data than its file ([`repl::Node::doubt_data`]).
 
-use super::Server;
+use super::EventLoop;
 use super::hint::Verdict;
 use super::log::log;
 use super::saving::data_path;
@@ -206,25 +206,25 @@ impl Watchers {
     }
 }
 
-impl Server {
+impl EventLoop {
     /// A replica begins to serve: its sentinels need a moment to come back, and its first question to the primary does not wait for them.
     pub fn expect_watchers(&mut self) {
-        if self.outside.node.is_replica()
+        if self.services.node.is_replica()
             && let Some(memory) = recall(&self.engine).filter(|memory| !memory.sentinels.is_empty())
         {
-            let watchers = &mut self.outside.asking.get_or_insert_default().watchers;
+            let watchers = &mut self.services.asking.get_or_insert_default().watchers;
             // It may be promoted before they have introduced themselves again.
             if watchers.memory.sentinels.is_empty() {
                 watchers.memory = Memory { replicas: BTreeMap::new(), ..memory };
             }
             watchers.expected_until_ms = self.engine.steady_ms + BACK_MS;
-            self.outside.node.watch(true);
+            self.services.node.watch(true);
         }
     }
 
     /// The server stops, and its data file has everything.
     pub fn remember_proper_stop(&mut self) {
-        let Some(asking) = self.outside.asking.as_mut().filter(|asking| !asking.watchers.memory.sentinels.is_empty())
+        let Some(asking) = self.services.asking.as_mut().filter(|asking| !asking.watchers.memory.sentinels.is_empty())
         else {
             return;
         };
@@ -238,40 +238,40 @@ impl Server {
     /// The server begins to serve: its data may be older than what its replicas have, unless it was stopped properly; and another one may have
     /// its role, unless the sentinels have said that it is the primary.
     pub fn doubt_data(&mut self) {
-        let Some(asking) = &mut self.outside.asking else { return };
+        let Some(asking) = &mut self.services.asking else { return };
         let (watchers, verdict) = (&mut asking.watchers, asking.verdict.take());
         let (sentinels, replicas) = watchers.memory.places();
         let is_whole = std::mem::take(&mut watchers.memory.is_whole);
-        if !sentinels.is_empty() && !replicas.is_empty() && !self.outside.node.is_replica() {
+        if !sentinels.is_empty() && !replicas.is_empty() && !self.services.node.is_replica() {
             let now_ms = self.engine.steady_ms;
             match verdict {
-                Some(Verdict::Stranger) => self.outside.node.doubt_role(now_ms, replicas.len()),
+                Some(Verdict::Stranger) => self.services.node.doubt_role(now_ms, replicas.len()),
                 Some(Verdict::Silent) if is_whole => {
                     log!(
                         Notice,
                         "No sentinel has named the primary: writes wait for the replicas, for a second at most"
                     );
-                    self.outside.node.doubt_data(now_ms, replicas.len());
+                    self.services.node.doubt_data(now_ms, replicas.len());
                 }
                 Some(Verdict::Primary | Verdict::Silent | Verdict::Follow(..)) | None if !is_whole => {
                     log!(
                         Notice,
                         "The server was not stopped properly: writes wait for its replicas, for a second at most"
                     );
-                    self.outside.node.doubt_data(now_ms, replicas.len());
+                    self.services.node.doubt_data(now_ms, replicas.len());
                 }
                 Some(Verdict::Primary | Verdict::Silent | Verdict::Follow(..)) | None => {}
             }
         }
         if is_whole {
-            self.outside.asking.get_or_insert_default().watchers.changed = true;
+            self.services.asking.get_or_insert_default().watchers.changed = true;
             self.remember_watchers();
         }
     }
 
     /// Writes down who watches this server, where that has changed.
     pub fn remember_watchers(&mut self) {
-        let Some(watchers) = self.outside.asking.as_mut().map(|asking| &mut asking.watchers) else { return };
+        let Some(watchers) = self.services.asking.as_mut().map(|asking| &mut asking.watchers) else { return };
         if !watchers.changed || watchers.writing.swap(true, Ordering::Relaxed) {
             return;
         }

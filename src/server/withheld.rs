@@ -9,7 +9,7 @@
 //!
 //! So no client sees data that a power loss can take back. A connection's replies keep their order.
 
-use super::Server;
+use super::EventLoop;
 use super::conns::Peer;
 use aof::{Ticket, Verdict};
 use engine::client::ClientFlags;
@@ -91,12 +91,12 @@ impl Withheld {
     }
 }
 
-impl Server {
+impl EventLoop {
     /// Holds back the new replies that depend on unsynced changes. `now` covers all changes so far.
     pub fn withhold_replies(&mut self, now: Ticket) {
         let is_unprompted = std::mem::take(&mut self.withheld.has_unprompted_output);
         let is_new_batch = !std::mem::replace(&mut self.batch.is_judged, true);
-        let (aof, withheld) = (&self.outside.appending.aof, &mut self.withheld);
+        let (aof, withheld) = (&self.services.appending.aof, &mut self.withheld);
         if aof.verdict(now) != Verdict::Wait {
             return;
         }
@@ -127,7 +127,7 @@ impl Server {
     fn withhold(&mut self, id: ConnId, ticket: Ticket) {
         let Some(conn) = self.conns.get_mut(id).filter(|conn| conn.peer == Peer::Client) else { return };
         let len = conn.client.and_then(|key| self.engine.clients.get(key)).map_or(0, |client| client.out.buf.len());
-        if len > 0 && self.outside.appending.aof.verdict(ticket) == Verdict::Wait {
+        if len > 0 && self.services.appending.aof.verdict(ticket) == Verdict::Wait {
             if conn.holds.is_empty() {
                 self.withheld.conns.push(id);
                 conn.holds.released = 0;
@@ -143,7 +143,7 @@ impl Server {
             while let Some(conn) = self.conns.get_mut(id)
                 && let Some(&(ticket, len)) = conn.holds.waiting.front()
             {
-                match self.outside.appending.aof.verdict(ticket) {
+                match self.services.appending.aof.verdict(ticket) {
                     Verdict::Wait => return true,
                     Verdict::Send => {
                         conn.holds.waiting.pop_front();
@@ -160,7 +160,7 @@ impl Server {
 
     /// Replaces the waiting output with one error. If that was more than one reply, the client is out of step and is closed.
     fn refuse_replies(&mut self, id: ConnId) {
-        let error = self.outside.aof_error();
+        let error = self.services.aof_error();
         let Some(conn) = self.conns.get_mut(id) else { return };
         let released = std::mem::take(&mut conn.holds).released;
         let Some((key, client)) = conn.client.and_then(|key| Some((key, self.engine.clients.get_mut(key)?))) else {

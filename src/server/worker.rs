@@ -5,7 +5,7 @@
 //!
 //! [`start`] is for one piece of work that ends with a note to the event loop, [`run`] for all others.
 
-use super::Server;
+use super::EventLoop;
 use super::log::log;
 use super::notes::Note;
 use net::Waker;
@@ -129,7 +129,7 @@ impl Reserved {
     }
 }
 
-impl Server {
+impl EventLoop {
     /// The way to this event loop, for a thread.
     pub fn teller(&self) -> Teller {
         Teller { sender: self.notes_sender.clone(), waker: self.net.waker() }

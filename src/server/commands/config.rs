@@ -2,7 +2,7 @@
 
 use crate::disk::RealDisk;
 use crate::server::log::{self, log};
-use crate::server::outside::Outside;
+use crate::server::services::Services;
 use base::glob::glob_matches;
 use engine::config::{self, OPTIONS, OptionSpec};
 use engine::engine::{Engine, Order};
@@ -44,7 +44,7 @@ fn refused(name: &[u8], reason: &str) -> Error {
 }
 
 /// CONFIG SET name value … : all of them or none.
-pub fn set(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
+pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if !a.len().is_multiple_of(2) {
         return Err(error::SYNTAX);
     }
@@ -57,14 +57,14 @@ pub fn set(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
         if !option.mutability.is_live() {
             return Err(refused(name, "can't set immutable config"));
         }
-        let loading = o.loading_since_ms.is_some() || o.receiving().is_some();
+        let loading = services.loading_since_ms.is_some() || services.receiving().is_some();
         if loading && matches!(option.name, "dir" | "dbfilename" | "appendonly") {
             return Err(error::LOADING);
         }
         if is_protected(option.name) && !protected_allowed(e) {
             return Err(refused(name, "can't set protected config"));
         }
-        if chosen.iter().any(|(o, _)| std::ptr::eq(*o, option)) {
+        if chosen.iter().any(|(services, _)| std::ptr::eq(*services, option)) {
             return Err(refused(name, "duplicate parameter"));
         }
         chosen.push((option, name));
@@ -87,18 +87,18 @@ pub fn set(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
     }
     // Sockets come last: what else is refused then leaves them alone.
     let (sockets, others): (Vec<_>, Vec<_>) =
-        chosen.iter().partition(|(o, _)| matches!(o.name, "port" | "tls-port" | "bind"));
+        chosen.iter().partition(|(services, _)| matches!(services.name, "port" | "tls-port" | "bind"));
     let mut applied = Vec::new();
     for (option, name) in others.into_iter().chain(sockets) {
         // What already is as asked for needs nothing done.
         if option.show(&next) == option.show(&e.config) && !names_a_file_to_read(option.name) {
             continue;
         }
-        if let Err(reason) = apply_outside(o, option.name, &mut next) {
+        if let Err(reason) = apply_outside(services, option.name, &mut next) {
             // All of them or none: what has been applied is taken back.
             let mut old = e.config.clone();
             for name in applied {
-                if let Err(error) = apply_outside(o, name, &mut old) {
+                if let Err(error) = apply_outside(services, name, &mut old) {
                     log!(Warning, "{name} could not be set back: {error}");
                 }
             }
@@ -111,11 +111,11 @@ pub fn set(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
         e.orders.push_back(Order::SettingChanged(option.name));
     }
     e.apply_config();
-    o.node.configure(crate::server::replication::settings(&e.config));
-    if o.loading_since_ms.is_none() {
-        o.appending.aof.configure(crate::server::appending::settings(&e.config));
+    services.node.configure(crate::server::replication::settings(&e.config));
+    if services.loading_since_ms.is_none() {
+        services.appending.aof.configure(crate::server::appending::settings(&e.config));
     }
-    o.set_gates(e);
+    services.set_gates(e);
     e.out.ok();
     Ok(())
 }
@@ -139,11 +139,11 @@ fn protected_allowed(e: &mut Engine) -> bool {
 }
 
 /// What a change does at once, and may fail at.
-fn apply_outside(o: &mut Outside, name: &str, next: &mut config::Config) -> std::result::Result<(), String> {
+fn apply_outside(services: &mut Services, name: &str, next: &mut config::Config) -> std::result::Result<(), String> {
     match name {
         "loglevel" => log::set_level(next.loglevel),
-        "appendonly" if next.appendonly => o.appending.directory.lock().attach().map_err(|error| format!("Unable to turn on AOF: {error}"))?,
-        "dir" if !o.appending.aof.is_idle() => return Err("the append only file would stay behind: turn appendonly off first".into()),
+        "appendonly" if next.appendonly => services.appending.directory.lock().attach().map_err(|error| format!("Unable to turn on AOF: {error}"))?,
+        "dir" if !services.appending.aof.is_idle() => return Err("the append only file would stay behind: turn appendonly off first".into()),
         "dir" => {
             std::env::set_current_dir(next.dir.get()).map_err(|e| format!("Changing directory: {e}"))?;
             let absolute = std::env::current_dir().map_err(|e| format!("Changing directory: {e}"))?;
@@ -151,18 +151,18 @@ fn apply_outside(o: &mut Outside, name: &str, next: &mut config::Config) -> std:
         }
         // Both in one command are one change: the second finds what it wants.
         "oom-score-adj" | "oom-score-adj-values" => {
-            let is_replica = o.node.is_replica();
-            o.oom_score.apply(next, is_replica).map_err(|e| format!("Failed to set oom_score_adj: {e}"))?;
+            let is_replica = services.node.is_replica();
+            services.oom_score.apply(next, is_replica).map_err(|e| format!("Failed to set oom_score_adj: {e}"))?;
         }
-        "port" => o.sockets.change(next).map_err(|e| format!("Unable to listen on this port: {e}"))?,
+        "port" => services.sockets.change(next).map_err(|e| format!("Unable to listen on this port: {e}"))?,
         "tls-port" => {
-            o.encryption.change(next).map_err(|e| format!("Unable to update TLS configuration: {e}"))?;
-            o.sockets.change(next).map_err(|e| format!("Unable to listen on this port: {e}"))?;
+            services.encryption.change(next).map_err(|e| format!("Unable to update TLS configuration: {e}"))?;
+            services.sockets.change(next).map_err(|e| format!("Unable to listen on this port: {e}"))?;
         }
         _ if name.starts_with("tls-") => {
-            o.encryption.change(next).map_err(|e| format!("Unable to update TLS configuration: {e}"))?;
+            services.encryption.change(next).map_err(|e| format!("Unable to update TLS configuration: {e}"))?;
         }
-        "bind" => o.sockets.change(next).map_err(|e| format!("Failed to bind to specified addresses: {e}"))?,
+        "bind" => services.sockets.change(next).map_err(|e| format!("Failed to bind to specified addresses: {e}"))?,
         "maxclients" => crate::server::process::make_room_for_clients(next.maxclients.get()).map_err(|clients| {
             format!(
                 "The operating system is not able to handle the specified number of clients, try with {clients}. Raise the limit of open files (ulimit -n) to serve more."
@@ -174,14 +174,14 @@ fn apply_outside(o: &mut Outside, name: &str, next: &mut config::Config) -> std:
 }
 
 /// CONFIG REWRITE.
-pub fn rewrite(o: &Outside, e: &mut Engine) -> Result {
-    rewrite_file(o, e)?;
+pub fn rewrite(services: &Services, e: &mut Engine) -> Result {
+    rewrite_file(services, e)?;
     e.out.ok();
     Ok(())
 }
 
 /// Writes the present settings into the configuration file.
-pub fn rewrite_file(o: &Outside, e: &Engine) -> Result {
+pub fn rewrite_file(services: &Services, e: &Engine) -> Result {
     let Some(path) = e.config.file.clone() else {
         return Err(Error::fixed("ERR The server is running without a config file"));
     };
@@ -198,7 +198,7 @@ pub fn rewrite_file(o: &Outside, e: &Engine) -> Result {
     };
     crate::server::files::replace(
         std::path::Path::new(&path),
-        &config::rewrite(&old, &e.config, &e.acl.users, o.rewrite_all),
+        &config::rewrite(&old, &e.config, &e.acl.users, services.rewrite_all),
     )
     .map_err(failed)?;
     log!(Notice, "CONFIG REWRITE executed with success.");
@@ -220,13 +220,13 @@ pub fn help(e: &mut Engine) -> Result {
 }
 
 /// CONFIG RESETSTAT.
-pub fn reset_stat(o: &mut Outside, e: &mut Engine) -> Result {
+pub fn reset_stat(services: &mut Services, e: &mut Engine) -> Result {
     e.stats.reset();
-    o.appending.aof.reset_stats();
-    o.defragmenter.reset_stats();
-    o.appending.loop_ns = 0;
-    (o.saving.saves, o.saving.snapshot_us) = (0, 0);
-    if let Some(freed) = &o.saving.freed {
+    services.appending.aof.reset_stats();
+    services.defragmenter.reset_stats();
+    services.appending.loop_ns = 0;
+    (services.saving.saves, services.saving.snapshot_us) = (0, 0);
+    if let Some(freed) = &services.saving.freed {
         freed.reset();
     }
     e.store.stats = engine::store::StoreStats::default();

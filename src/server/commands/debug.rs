@@ -1,7 +1,7 @@
 //! DEBUG, as far as test suites and operators need it.
 
-use crate::server::outside::Outside;
 use crate::server::saving;
+use crate::server::services::Services;
 use crate::server::worker::{self, Fault};
 use engine::commands::options::{float, int, is};
 use engine::config::values::Protected;
@@ -14,7 +14,7 @@ use engine::types::encoding_of;
 use resp::Args;
 
 /// DEBUG subcommand ….
-pub fn debug(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
+pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let allowed = match e.config.enable_debug_command {
         Protected::Yes => true,
         Protected::No => false,
@@ -58,11 +58,11 @@ pub fn debug(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
             e.out.ok();
         }
         () if is(word, "aof-flush-sleep") && a.len() == 3 => {
-            o.appending.write_delay = std::time::Duration::from_micros(int(&a[2])?.max(0) as u64);
+            services.appending.write_delay = std::time::Duration::from_micros(int(&a[2])?.max(0) as u64);
             e.out.ok();
         }
         () if is(word, "pause-cron") && a.len() == 3 => {
-            o.cron_paused = int(&a[2])? != 0;
+            services.cron_paused = int(&a[2])? != 0;
             e.out.ok();
         }
         () if is(word, "fail-thread") && a.len() == 4 => {
@@ -75,9 +75,9 @@ pub fn debug(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
             e.out.ok();
         }
         () if is(word, "config-rewrite-force-all") && a.len() == 2 => {
-            o.rewrite_all = true;
-            let result = crate::server::commands::config::rewrite(o, e);
-            o.rewrite_all = false;
+            services.rewrite_all = true;
+            let result = crate::server::commands::config::rewrite(services, e);
+            services.rewrite_all = false;
             result?;
         }
         () if is(word, "digest") && a.len() == 2 => e.out.simple(&Digest::of_data(&e.store.keyspace).to_string()),
@@ -93,12 +93,12 @@ pub fn debug(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
         () if is(word, "loadaof") && e.origin.is_nested() => {
             return Err(Error::fixed("ERR DEBUG LOADAOF is not allowed inside a transaction"));
         }
-        () if is(word, "loadaof") && o.is_loading() => return Err(error::LOADING),
+        () if is(word, "loadaof") && services.is_loading() => return Err(error::LOADING),
         () if is(word, "loadaof") => {
             e.block_for_answer(a);
             e.orders.push_back(Order::ReloadAof(e.current));
         }
-        () if is(word, "reload") => reload(o, e, a)?,
+        () if is(word, "reload") => reload(services, e, a)?,
         () if is(word, "log") && a.len() == 3 => {
             crate::server::log::write(
                 crate::server::log::Level::Warning,
@@ -107,7 +107,7 @@ pub fn debug(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
             e.out.ok();
         }
         () if is(word, "change-repl-id") => {
-            o.node.rename_history();
+            services.node.rename_history();
             e.out.ok();
         }
         () if is(word, "stringmatch-len") && a.len() == 4 => {
@@ -198,7 +198,7 @@ fn populate(e: &mut Engine, a: &Args) -> Result {
 }
 
 /// Saves and loads again, on this thread: what comes back must be what was there.
-fn reload(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
+fn reload(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let (mut save, mut flush, mut merge) = (true, true, false);
     for word in a.iter_from(2) {
         match () {
@@ -209,7 +209,7 @@ fn reload(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
         }
     }
     if save {
-        saving::save_now(o, e).map_err(|error| Error::new(format!("ERR {error}")))?;
+        saving::save_now(services, e).map_err(|error| Error::new(format!("ERR {error}")))?;
     }
     let mut options = LoadOptions::from_config(&e.config, e.store.now_ms);
     options.keep_expired = !flush;
@@ -219,7 +219,7 @@ fn reload(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
         (false, true) => RestorePolicy::Replace,
         (false, false) => RestorePolicy::Append,
     };
-    let loaded = crate::server::loading::load_file(&saving::data_path(e), &options, &o.load_progress);
+    let loaded = crate::server::loading::load_file(&saving::data_path(e), &options, &services.load_progress);
     let loaded = loaded.map_err(|error| error.to_string()).and_then(|loaded| {
         let restored = e.restore_libraries(&loaded.functions.texts(), policy).map_err(|error| error.to_string());
         restored.map(|()| loaded)

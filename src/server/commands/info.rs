@@ -1,7 +1,7 @@
 //! INFO: sections and fields as Redis 7.2 prints them, and what only we can tell.
 
 use super::memory::{Figures, more, ratio};
-use crate::server::outside::Outside;
+use crate::server::services::Services;
 use crate::server::{REDIS_VERSION, clock};
 use engine::acl::log::Reason;
 use engine::client::{Class, ClientFlags};
@@ -11,7 +11,7 @@ use engine::scripts::Kind;
 use resp::Args;
 use std::fmt::Write;
 
-type Section = (&'static str, fn(&mut Outside, &mut Engine, &mut String));
+type Section = (&'static str, fn(&mut Services, &mut Engine, &mut String));
 
 /// Sections in the order of their output; those of [`ON_REQUEST`] come only when asked for.
 const SECTIONS: &[Section] = &[
@@ -39,15 +39,15 @@ const SENTINEL_SECTIONS: &[Section] =
     &[("server", server), ("clients", clients), ("stats", stats), ("cpu", cpu), ("sentinel", sentinel), ("tls", tls)];
 
 /// INFO [section …].
-pub fn info(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
+pub fn info(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let words: Vec<String> = a.iter_from(1).map(|w| String::from_utf8_lossy(w).to_lowercase()).collect();
     let has = |w: &str| words.iter().any(|x| x == w);
     let all = has("all") || has("everything");
     let default = words.is_empty() || has("default");
     let mut text = String::new();
-    let sections = if o.sentinel.is_some() { SENTINEL_SECTIONS } else { SECTIONS };
+    let sections = if services.sentinel.is_some() { SENTINEL_SECTIONS } else { SECTIONS };
     for (name, write) in sections {
-        if *name == "tls" && o.encryption.certificates().is_empty() {
+        if *name == "tls" && services.encryption.certificates().is_empty() {
             continue;
         }
         // Figures for those who look into the server itself come only under their own name.
@@ -61,7 +61,7 @@ pub fn info(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
                 other => other[..1].to_uppercase() + &other[1..],
             };
             let _ = write!(text, "# {title}\r\n");
-            write(o, e, &mut text);
+            write(services, e, &mut text);
         }
     }
     e.out.verbatim("txt", text.as_bytes());
@@ -74,25 +74,25 @@ macro_rules! fields {
     };
 }
 
-fn server(o: &mut Outside, e: &mut Engine, text: &mut String) {
-    let uptime_s = (e.steady_ms - o.facts.started_ms) / 1000;
+fn server(services: &mut Services, e: &mut Engine, text: &mut String) {
+    let uptime_s = (e.steady_ms - services.facts.started_ms) / 1000;
     fields!(text,
         "redis_version": REDIS_VERSION,
         "redis_git_sha1": "00000000",
         "redis_git_dirty": 0,
         "redis_build_id": "0",
-        "redis_mode": o.mode(),
+        "redis_mode": services.mode(),
         "server_name": "rekindle",
         "rekindle_version": env!("CARGO_PKG_VERSION"),
         "os": operating_system(),
         "arch_bits": 64,
         "monotonic_clock": "POSIX clock_gettime",
-        "multiplexing_api": o.facts.backend,
+        "multiplexing_api": services.facts.backend,
         "atomicvar_api": "rust-atomics",
         "gcc_version": "0.0.0",
         "process_id": std::process::id(),
         "process_supervised": engine::config::values::OptionValue::show(&crate::server::process::supervisor(&e.config)),
-        "run_id": o.facts.run_id,
+        "run_id": services.facts.run_id,
         "tcp_port": e.config.any_port(),
         "server_time_usec": clock::unix_us(),
         "uptime_in_seconds": uptime_s,
@@ -100,11 +100,11 @@ fn server(o: &mut Outside, e: &mut Engine, text: &mut String) {
         "hz": e.config.hz.get(),
         "configured_hz": e.config.hz.get(),
         "lru_clock": (e.store.now_ms / 1000) & 0xFF_FFFF,
-        "executable": o.facts.executable,
+        "executable": services.facts.executable,
         "config_file": e.config.file.as_deref().unwrap_or(""),
         "io_threads_active": 0,
     );
-    if let Some(pending) = &o.shutdown {
+    if let Some(pending) = &services.shutdown {
         fields!(text, "shutdown_in_milliseconds": (pending.deadline_ms - e.steady_ms).max(0));
     }
     let binds: String = e.config.bind.0.iter().map(|bind| format!(",bind={bind}")).collect();
@@ -121,8 +121,8 @@ fn server(o: &mut Outside, e: &mut Engine, text: &mut String) {
 }
 
 /// The certificates in use, with the fields of Valkey 9.1.
-fn tls(o: &mut Outside, e: &mut Engine, text: &mut String) {
-    for (what, certificate) in o.encryption.certificates() {
+fn tls(services: &mut Services, e: &mut Engine, text: &mut String) {
+    for (what, certificate) in services.encryption.certificates() {
         let left_s = (certificate.expires_s - e.store.now_ms / 1000).max(0);
         let _ = write!(text, "tls_{what}_cert_serial:{}\r\n", certificate.serial);
         let _ = write!(text, "tls_{what}_cert_expires_in_seconds:{left_s}\r\n");
@@ -135,14 +135,14 @@ fn operating_system() -> String {
     format!("{} {} {}", of("ostype").trim(), of("osrelease").trim(), std::env::consts::ARCH)
 }
 
-fn sentinel(o: &mut Outside, _: &mut Engine, text: &mut String) {
-    if let Some(driver) = &o.sentinel {
+fn sentinel(services: &mut Services, _: &mut Engine, text: &mut String) {
+    if let Some(driver) = &services.sentinel {
         text.push_str(&driver.info_fields());
     }
 }
 
-fn clients(o: &mut Outside, e: &mut Engine, text: &mut String) {
-    let _ = o;
+fn clients(services: &mut Services, e: &mut Engine, text: &mut String) {
+    let _ = services;
     let connected = e.count_class(Class::Normal) + e.count_class(Class::PubSub);
     let largest = |f: fn(&engine::client::Client) -> usize| e.clients.iter().map(|(_, c)| f(c)).max().unwrap_or(0);
     fields!(text,
@@ -197,8 +197,8 @@ pub fn client_bytes(e: &Engine) -> [usize; 2] {
     bytes
 }
 
-fn memory(o: &mut Outside, e: &mut Engine, text: &mut String) {
-    let f = Figures::of(o, e);
+fn memory(services: &mut Services, e: &mut Engine, text: &mut String) {
+    let f = Figures::of(services, e);
     let a = f.allocator;
     let total = total_memory();
     let limit = e.config.maxmemory.get() as u64;
@@ -249,26 +249,27 @@ fn memory(o: &mut Outside, e: &mut Engine, text: &mut String) {
         "mem_fragmentation_bytes": more(f.resident, f.used),
         "mem_not_counted_for_evict": e.uncounted_bytes,
         "mem_replication_backlog": f.backlog,
-        "mem_total_replication_buffers": o.node.log().memory_bytes(),
+        "mem_total_replication_buffers": services.node.log().memory_bytes(),
         "mem_clients_slaves": f.replicas,
         "mem_clients_normal": f.clients,
         "mem_cluster_links": 0,
         "mem_aof_buffer": 0,
         "mem_allocator": "jemalloc",
-        "active_defrag_running": o.defragmenter.percent(),
-        "lazyfree_pending_objects": o.saving.freed.as_ref().map_or(0, |c| c.pending()),
-        "lazyfreed_objects": o.saving.freed.as_ref().map_or(0, |c| c.freed()),
+        "active_defrag_running": services.defragmenter.percent(),
+        "lazyfree_pending_objects": services.saving.freed.as_ref().map_or(0, |c| c.pending()),
+        "lazyfreed_objects": services.saving.freed.as_ref().map_or(0, |c| c.freed()),
     );
 }
 
-fn persistence(o: &mut Outside, e: &mut Engine, text: &mut String) {
-    let (saving, aof) = (&o.saving, &o.appending.aof);
+fn persistence(services: &mut Services, e: &mut Engine, text: &mut String) {
+    let (saving, aof) = (&services.saving, &services.appending.aof);
     let now_ms = e.steady_ms;
     // A missing base counts as being written from the moment that it is wanted, unless something delays it.
-    let is_rewriting = aof.is_rewriting() || aof.lacks_base() && aof.stats().failed_rewrites == 0 && !o.awaits_data();
+    let is_rewriting =
+        aof.is_rewriting() || aof.lacks_base() && aof.stats().failed_rewrites == 0 && !services.awaits_data();
     fields!(text,
-        "loading": u8::from(o.is_loading()),
-        "async_loading": u8::from(o.receiving() == Some(repl::OldData::Served)),
+        "loading": u8::from(services.is_loading()),
+        "async_loading": u8::from(services.receiving() == Some(repl::OldData::Served)),
         "current_cow_peak": 0,
         "current_cow_size": 0,
         "current_cow_size_age": 0,
@@ -276,7 +277,7 @@ fn persistence(o: &mut Outside, e: &mut Engine, text: &mut String) {
         "current_save_keys_processed": 0,
         "current_save_keys_total": 0,
         "rdb_changes_since_last_save": e.stats.dirty,
-        "rdb_bgsave_in_progress": u8::from(saving.running_since_ms.is_some() || o.node.replicas().is_writing()),
+        "rdb_bgsave_in_progress": u8::from(saving.running_since_ms.is_some() || services.node.replicas().is_writing()),
         "rdb_last_save_time": saving.last_save_s,
         "rdb_last_bgsave_status": if saving.last_failed { "err" } else { "ok" },
         "rdb_last_bgsave_time_sec": saving.last_took_s,
@@ -308,8 +309,8 @@ fn persistence(o: &mut Outside, e: &mut Engine, text: &mut String) {
             "aof_delayed_fsync": aof.stats().delayed_fsyncs,
         );
     }
-    if let Some(since_ms) = o.loading_since_ms {
-        let (loaded, total) = o.load_progress.bytes();
+    if let Some(since_ms) = services.loading_since_ms {
+        let (loaded, total) = services.load_progress.bytes();
         let elapsed_s = (e.store.now_ms - since_ms) as f64 / 1000.0;
         fields!(text,
             "loading_start_time": since_ms / 1000,
@@ -322,9 +323,9 @@ fn persistence(o: &mut Outside, e: &mut Engine, text: &mut String) {
     if e.config.appendonly {
         fields!(text,
             "aof_fsyncs": aof.stats().fsyncs,
-            "aof_last_fsync_usec": o.appending.last_sync_ns.map_or(-1, |ns| ns as i64 / 1000),
+            "aof_last_fsync_usec": services.appending.last_sync_ns.map_or(-1, |ns| ns as i64 / 1000),
             "aof_fsynced_offset": aof.synced_offset().map_or(-1, |offset| offset as i64),
-            "aof_loaded_without_position": u8::from(o.facts.has_unplaced_start),
+            "aof_loaded_without_position": u8::from(services.facts.has_unplaced_start),
         );
         if let Some(error) = aof.failure() {
             fields!(text, "aof_last_write_error": error.to_string().replace(['\r', '\n'], " "),);
@@ -332,8 +333,8 @@ fn persistence(o: &mut Outside, e: &mut Engine, text: &mut String) {
     }
 }
 
-fn stats(o: &mut Outside, e: &mut Engine, text: &mut String) {
-    let (s, moves) = (&e.stats, o.defragmenter.moves());
+fn stats(services: &mut Services, e: &mut Engine, text: &mut String) {
+    let (s, moves) = (&e.stats, services.defragmenter.moves());
     let store = &e.store.stats;
     let over_memory_ms = s.over_memory_ms(e.steady_ms);
     fields!(text,
@@ -367,16 +368,16 @@ fn stats(o: &mut Outside, e: &mut Engine, text: &mut String) {
         "pubsub_channels": e.pubsub.channels.len(),
         "pubsub_patterns": e.pubsub.patterns.len(),
         "pubsubshard_channels": e.pubsub.shard.len(),
-        "latest_fork_usec": o.saving.snapshot_us,
+        "latest_fork_usec": services.saving.snapshot_us,
         "total_forks": 0,
-        "migrate_cached_sockets": o.targets.len(),
+        "migrate_cached_sockets": services.targets.len(),
         "slave_expires_tracked_keys": e.store.own_expiring.values().map(keyspace::Db::len).sum::<usize>(),
         "active_defrag_hits": moves.parts,
         "active_defrag_misses": moves.skipped_parts,
         "active_defrag_key_hits": moves.keys,
         "active_defrag_key_misses": moves.skipped_keys,
-        "total_active_defrag_time": o.defragmenter.total_ms(e.steady_ms),
-        "current_active_defrag_time": o.defragmenter.current_ms(e.steady_ms),
+        "total_active_defrag_time": services.defragmenter.total_ms(e.steady_ms),
+        "current_active_defrag_time": services.defragmenter.current_ms(e.steady_ms),
         "tracking_total_keys": e.store.tracking.keys(),
         "tracking_total_items": e.store.tracking.items,
         "tracking_total_prefixes": e.store.tracking.prefixes(),
@@ -403,25 +404,25 @@ fn stats(o: &mut Outside, e: &mut Engine, text: &mut String) {
     );
 }
 
-fn replication(o: &mut Outside, e: &mut Engine, text: &mut String) {
-    o.take_effects(e);
+fn replication(services: &mut Services, e: &mut Engine, text: &mut String) {
+    services.take_effects(e);
     let now_ms = e.steady_ms;
-    fields!(text, "role": if o.node.is_replica() { "slave" } else { "master" });
-    if let Some(link) = o.node.link() {
+    fields!(text, "role": if services.node.is_replica() { "slave" } else { "master" });
+    if let Some(link) = services.node.link() {
         let (host, port) = link.primary();
         // Sentinels promote who has most: an offset counts only with the data that it stands for.
-        let has_data = o.node.lineage().position().is_some();
-        let end = if has_data { o.node.offset() } else { 0 };
+        let has_data = services.node.lineage().position().is_some();
+        let end = if has_data { services.node.offset() } else { 0 };
         fields!(text,
             "master_host": host,
             "master_port": port,
             "master_link_status": if link.is_up() { "up" } else { "down" },
             "master_last_io_seconds_ago": if link.is_up() { (now_ms - link.heard_ms()) / 1000 } else { -1 },
             "master_sync_in_progress": u8::from(link.receiving().is_some()),
-            "slave_read_repl_offset": end + o.node.lineage().transaction_len() as u64 + o.wire.unapplied_bytes(e),
+            "slave_read_repl_offset": end + services.node.lineage().transaction_len() as u64 + services.wire.unapplied_bytes(e),
             "slave_repl_offset": end,
         );
-        if let Some(arrival) = o.wire.arrival() {
+        if let Some(arrival) = services.wire.arrival() {
             let (total, read) = (arrival.total_bytes(), arrival.bytes() as i64);
             let percent = if total == 0 { 0.0 } else { 100.0 * read as f64 / total as f64 };
             fields!(text,
@@ -442,7 +443,7 @@ fn replication(o: &mut Outside, e: &mut Engine, text: &mut String) {
             "replica_announced": u8::from(e.config.replica_announced),
         );
     }
-    let replicas = o.node.replicas();
+    let replicas = services.node.replicas();
     fields!(text, "connected_slaves": replicas.len());
     if e.config.min_replicas_to_write.get() > 0 {
         fields!(text, "min_slaves_good_slaves": replicas.good(now_ms, e.config.min_replicas_max_lag.get()));
@@ -456,31 +457,31 @@ fn replication(o: &mut Outside, e: &mut Engine, text: &mut String) {
             replica.state_name(),
             replica.acknowledged(),
             if replica.is_online() { replica.lag_ms(now_ms) } else { 0 },
-            o.node.offset().saturating_sub(replica.acknowledged())
+            services.node.offset().saturating_sub(replica.acknowledged())
         );
     }
-    let backlog = o.node.lineage().has_backlog();
-    let first = if backlog { o.node.log().first() + 1 } else { 0 };
+    let backlog = services.node.lineage().has_backlog();
+    let first = if backlog { services.node.log().first() + 1 } else { 0 };
     fields!(text,
-        "master_failover_state": o.node.failover_stage().name(),
-        "master_replid": o.node.history().id,
-        "master_replid2": o.node.history().second_id,
-        "master_repl_offset": o.node.offset(),
-        "second_repl_offset": o.node.history().second_offset,
+        "master_failover_state": services.node.failover_stage().name(),
+        "master_replid": services.node.history().id,
+        "master_replid2": services.node.history().second_id,
+        "master_repl_offset": services.node.offset(),
+        "second_repl_offset": services.node.history().second_offset,
         "repl_backlog_active": u8::from(backlog),
-        "repl_backlog_size": o.node.settings().backlog_bytes,
+        "repl_backlog_size": services.node.settings().backlog_bytes,
         "repl_backlog_first_byte_offset": first,
-        "repl_backlog_histlen": if backlog { o.node.log().len() } else { 0 },
+        "repl_backlog_histlen": if backlog { services.node.log().len() } else { 0 },
         // Valkey counts those between the two connections of its own way of syncing here; nobody takes that way.
         "replicas_waiting_psync": 0,
-        "repl_log_spilled_bytes": super::super::spill::Spill::bytes(o.node.log()),
-        "repl_backpressure_ms": o.node.replicas().backpressure_ms(),
+        "repl_log_spilled_bytes": super::super::spill::Spill::bytes(services.node.log()),
+        "repl_backpressure_ms": services.node.replicas().backpressure_ms(),
     );
-    if let Some(link) = o.node.link() {
-        let period_ms = o.node.settings().heartbeat_s.saturating_mul(1000);
+    if let Some(link) = services.node.link() {
+        let period_ms = services.node.settings().heartbeat_s.saturating_mul(1000);
         fields!(text, "master_lag_ms": link.data_age_ms(now_ms, period_ms).unwrap_or(-1));
     }
-    if let Some(sync) = o.wire.last_sync.as_ref().filter(|_| o.node.is_replica()) {
+    if let Some(sync) = services.wire.last_sync.as_ref().filter(|_| services.node.is_replica()) {
         fields!(text,
             "master_sync_last_reason": sync.reason,
             "master_sync_last_way": sync.way,
@@ -500,7 +501,7 @@ fn cpu_seconds(stat_file: &str) -> [f64; 4] {
     [(); 4].map(|()| fields.next().and_then(|f| f.parse::<f64>().ok()).unwrap_or(0.0) / 100.0)
 }
 
-fn cpu(_: &mut Outside, _: &mut Engine, text: &mut String) {
+fn cpu(_: &mut Services, _: &mut Engine, text: &mut String) {
     let [user, sys, children_user, children_sys] = cpu_seconds("/proc/self/stat");
     // Commands run on the main thread, and INFO is one.
     let [main_user, main_sys, ..] = cpu_seconds("/proc/thread-self/stat");
@@ -515,29 +516,29 @@ fn cpu(_: &mut Outside, _: &mut Engine, text: &mut String) {
 }
 
 /// Modules that are loaded; there is nothing that could load one.
-fn modules(_: &mut Outside, _: &mut Engine, _: &mut String) {}
+fn modules(_: &mut Services, _: &mut Engine, _: &mut String) {}
 
-fn debug(o: &mut Outside, e: &mut Engine, text: &mut String) {
+fn debug(services: &mut Services, e: &mut Engine, text: &mut String) {
     let rounds = &e.stats.rounds;
     fields!(text,
-        "eventloop_duration_aof_sum": o.appending.loop_ns / 1000,
+        "eventloop_duration_aof_sum": services.appending.loop_ns / 1000,
         "eventloop_duration_cron_sum": rounds.timer_ns / 1000,
         "eventloop_duration_max": rounds.longest_ns / 1000,
         "eventloop_cmd_per_cycle_max": rounds.commands_max,
     );
 }
 
-fn errorstats(_: &mut Outside, e: &mut Engine, text: &mut String) {
+fn errorstats(_: &mut Services, e: &mut Engine, text: &mut String) {
     for (code, count) in &e.stats.errors {
         let _ = write!(text, "errorstat_{}:count={count}\r\n", String::from_utf8_lossy(code));
     }
 }
 
-fn cluster(_: &mut Outside, _: &mut Engine, text: &mut String) {
+fn cluster(_: &mut Services, _: &mut Engine, text: &mut String) {
     fields!(text, "cluster_enabled": 0);
 }
 
-fn keyspace_section(_: &mut Outside, e: &mut Engine, text: &mut String) {
+fn keyspace_section(_: &mut Services, e: &mut Engine, text: &mut String) {
     let now_ms = e.store.now_ms;
     for (i, db) in e.store.keyspace.iter().enumerate() {
         if !db.is_empty() {
@@ -549,7 +550,7 @@ fn keyspace_section(_: &mut Outside, e: &mut Engine, text: &mut String) {
     }
 }
 
-fn commandstats(_: &mut Outside, e: &mut Engine, text: &mut String) {
+fn commandstats(_: &mut Services, e: &mut Engine, text: &mut String) {
     for command in e.table.iter_all() {
         let s = &e.stats.commands[usize::from(command.index)];
         if s.calls == 0 && s.rejected == 0 && s.failed == 0 {
@@ -565,7 +566,7 @@ fn commandstats(_: &mut Outside, e: &mut Engine, text: &mut String) {
     }
 }
 
-fn latencystats(_: &mut Outside, e: &mut Engine, text: &mut String) {
+fn latencystats(_: &mut Services, e: &mut Engine, text: &mut String) {
     for command in e.table.iter_all() {
         let s = &e.stats.commands[usize::from(command.index)];
         if s.calls == 0 || s.histogram.is_none() {

@@ -1,7 +1,7 @@
 //! MEMORY STATS, DOCTOR, MALLOC-STATS, PURGE: where the memory goes.
 
 use super::info::{client_bytes, resident_bytes};
-use crate::server::outside::Outside;
+use crate::server::services::Services;
 use engine::client::Class;
 use engine::engine::Engine;
 use engine::error::{Error, Result};
@@ -34,10 +34,10 @@ pub struct Figures {
 
 impl Figures {
     /// Takes them.
-    pub fn of(o: &Outside, e: &Engine) -> Self {
+    pub fn of(services: &Services, e: &Engine) -> Self {
         let used = keyspace::memory::used_memory() as u64;
         let [clients, mut replicas] = client_bytes(e);
-        let beyond = o.log_beyond_backlog(e);
+        let beyond = services.log_beyond_backlog(e);
         if e.count_class(Class::Replica) > 0 {
             replicas += beyond;
         }
@@ -45,8 +45,8 @@ impl Figures {
             used,
             peak: used.max(e.stats.peak_memory as u64),
             resident: resident_bytes(),
-            startup: o.saving.startup_memory as u64,
-            backlog: (o.node.log().memory_bytes() - beyond) as u64,
+            startup: services.saving.startup_memory as u64,
+            backlog: (services.node.log().memory_bytes() - beyond) as u64,
             replicas: replicas as u64,
             clients: clients as u64,
             tables: (e.store.keyspace.iter().map(|db| db.trie().rough_part_bytes()).sum::<usize>()
@@ -105,9 +105,9 @@ fn write_lines(out: &mut resp::Out, lines: &[(&str, Line)]) {
 }
 
 /// MEMORY STATS.
-pub fn stats(o: &mut Outside, e: &mut Engine) -> Result {
+pub fn stats(services: &mut Services, e: &mut Engine) -> Result {
     use Line::{Bytes, Difference, Fraction};
-    let f = Figures::of(o, e);
+    let f = Figures::of(services, e);
     let a = f.allocator;
     let before = [
         ("peak.allocated", Bytes(f.peak)),
@@ -166,10 +166,10 @@ pub fn stats(o: &mut Outside, e: &mut Engine) -> Result {
 }
 
 /// MEMORY DOCTOR.
-pub fn doctor(o: &mut Outside, e: &mut Engine) -> Result {
+pub fn doctor(services: &mut Services, e: &mut Engine) -> Result {
     /// Below this nothing can be told from ratios.
     const TOO_SMALL: u64 = 5 << 20;
-    let f = Figures::of(o, e);
+    let f = Figures::of(services, e);
     let mut text = String::new();
     if f.used < TOO_SMALL {
         text.push_str("This instance holds too little data to say anything of its memory.\n");

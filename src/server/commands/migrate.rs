@@ -4,7 +4,7 @@
 //! is always at one of the two places, or with COPY at both.
 //! Values and expiry travel as arguments of `RESTORE`, all keys in one pipeline.
 
-use crate::server::outside::Outside;
+use crate::server::services::Services;
 use crate::wire::Connection;
 use engine::commands::dump::dumped;
 use engine::commands::options::{int, is};
@@ -114,7 +114,7 @@ impl<'a> Migration<'a> {
 }
 
 /// MIGRATE host port key|"" db timeout [COPY] [REPLACE] [AUTH password | AUTH2 user password] [KEYS key …]
-pub fn migrate(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
+pub fn migrate(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let Migration { copy, replace, login, keys } = Migration::parse(a)?;
     let (timeout, db) = (int(&a[5])?, int(&a[4])?);
     let timeout = Duration::from_millis(if timeout > 0 { timeout } else { TIMEOUT_MS } as u64);
@@ -138,7 +138,7 @@ pub fn migrate(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
         return Ok(());
     }
     let failed = |what: &str| Error::new(format!("IOERR error or timeout {what}"));
-    let connector = o.encryption.migration_connector(&e.config);
+    let connector = services.encryption.migration_connector(&e.config);
     let place = Place {
         host: a[1].into(),
         port: a[2].into(),
@@ -151,7 +151,7 @@ pub fn migrate(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
         let first = target.reply().map_err(|why| (why, "reading to target instance"))?;
         Ok((target, first))
     };
-    let (mut target, first) = match o.targets.take(&place).map(ask) {
+    let (mut target, first) = match services.targets.take(&place).map(ask) {
         Some(Ok(answered)) => answered,
         Some(Err((why, what))) if is_timeout(&why) => return Err(failed(what)),
         // One that was kept has been closed there meanwhile.
@@ -196,7 +196,7 @@ pub fn migrate(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
         }
     }
     if !broken && is_ready {
-        o.targets.keep(place, target, e.steady_ms);
+        services.targets.keep(place, target, e.steady_ms);
     }
     if !copy {
         remove(e, &moved);

@@ -1,8 +1,8 @@
 //! SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE, SHUTDOWN.
 
 use crate::server::log::log;
-use crate::server::outside::Outside;
 use crate::server::saving::save_now;
+use crate::server::services::Services;
 use crate::server::worker::Reserved;
 use engine::commands::options::is;
 use engine::config::values::ShutdownMode;
@@ -11,12 +11,12 @@ use engine::error::{self, Error, Result};
 use resp::Args;
 
 /// SAVE: on the event loop's own thread, as asked for.
-pub fn save(o: &mut Outside, e: &mut Engine) -> Result {
-    if o.saving.running_since_ms.is_some() {
+pub fn save(services: &mut Services, e: &mut Engine) -> Result {
+    if services.saving.running_since_ms.is_some() {
         return Err(Error::fixed("ERR Background save already in progress"));
     }
-    let result = save_now(o, e);
-    o.set_gates(e);
+    let result = save_now(services, e);
+    services.set_gates(e);
     match result {
         Ok(()) => {
             e.out.ok();
@@ -27,21 +27,21 @@ pub fn save(o: &mut Outside, e: &mut Engine) -> Result {
 }
 
 /// BGSAVE [SCHEDULE].
-pub fn bgsave(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
+pub fn bgsave(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     // SCHEDULE makes Redis wait for a rewrite of the append-only file. Here both run at once.
     if !(a.len() == 1 || (a.len() == 2 && is(&a[1], "SCHEDULE"))) {
         return Err(error::SYNTAX);
     }
-    if o.saving.running_since_ms.is_some() {
+    if services.saving.running_since_ms.is_some() {
         return Err(Error::fixed("ERR Background save already in progress"));
     }
-    if o.saving.thread.is_none() {
+    if services.saving.thread.is_none() {
         let thread = Reserved::new("rk-save").map_err(|error| {
             log!(Warning, "Can't save in background: {error}");
-            (o.saving.last_failed, o.saving.last_try_ms) = (true, e.steady_ms);
+            (services.saving.last_failed, services.saving.last_try_ms) = (true, e.steady_ms);
             Error::new(format!("ERR Can't save in background: no thread can be started: {error}"))
         })?;
-        o.saving.thread = Some(thread);
+        services.saving.thread = Some(thread);
     }
     e.orders.push_back(Order::Save);
     e.out.simple("Background saving started");
@@ -49,24 +49,24 @@ pub fn bgsave(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
 }
 
 /// BGREWRITEAOF.
-pub fn bgrewriteaof(o: &mut Outside, e: &mut Engine) -> Result {
-    if o.appending.aof.is_rewriting() {
+pub fn bgrewriteaof(services: &mut Services, e: &mut Engine) -> Result {
+    if services.appending.aof.is_rewriting() {
         return Err(Error::fixed("ERR Background append only file rewriting already in progress"));
     }
-    o.appending.aof.request_rewrite();
+    services.appending.aof.request_rewrite();
     let state = if e.origin.is_nested() { "scheduled" } else { "started" };
     e.out.simple(&format!("Background append only file rewriting {state}"));
     Ok(())
 }
 
 /// LASTSAVE.
-pub fn lastsave(o: &mut Outside, e: &mut Engine) -> Result {
-    e.out.int(o.saving.last_save_s);
+pub fn lastsave(services: &mut Services, e: &mut Engine) -> Result {
+    e.out.int(services.saving.last_save_s);
     Ok(())
 }
 
 /// SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE] [ABORT].
-pub fn shutdown(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
+pub fn shutdown(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let (mut mode, mut abort) = (ShutdownMode::default(), false);
     for word in a.iter_from(1) {
         match () {
@@ -82,11 +82,11 @@ pub fn shutdown(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
         return Err(error::SYNTAX);
     }
     if abort {
-        if o.shutdown.is_none() {
+        if services.shutdown.is_none() {
             return Err(Error::fixed("ERR No shutdown in progress."));
         }
         log!(Warning, "Shutdown manually aborted.");
-        o.cancel_shutdown(e);
+        services.cancel_shutdown(e);
         e.out.ok();
         return Ok(());
     }

@@ -1,8 +1,8 @@
 //! REPLICAOF, FAILOVER, PSYNC, SYNC, REPLCONF, WAIT, WAITAOF, ROLE: what clients ask of [`repl::Node`], and its answers in Redis's words.
 
 use crate::server::log::log;
-use crate::server::outside::Outside;
 use crate::server::replication::{replica_id, seen_ip};
+use crate::server::services::Services;
 use crate::server::watchers::Memory;
 use engine::blocking::{Acknowledgements, LocalSync};
 use engine::client::ClientFlags;
@@ -14,28 +14,28 @@ use repl::{Contact, FailoverError, FailoverRequest, OldData, Parts, PsyncAnswer,
 use resp::Args;
 
 /// REPLICAOF host port | NO ONE.
-pub fn replicaof(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
+pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if e.client().flags.any(ClientFlags::REPLICA) {
         return Err(Error::fixed("ERR Command is not valid when client is a replica."));
     }
-    if o.node.failover_stage() != Stage::None {
+    if services.node.failover_stage() != Stage::None {
         return Err(Error::fixed("ERR REPLICAOF not allowed while failing over."));
     }
     if is(&a[1], "NO") && is(&a[2], "ONE") {
-        if o.receiving() == Some(OldData::Dropped) {
+        if services.receiving() == Some(OldData::Dropped) {
             // It would be a primary without data.
             return Err(error::LOADING);
         }
-        if o.node.lineage().is_missing() {
+        if services.node.lineage().is_missing() {
             return Err(Error::fixed(
                 "ERR This replica dropped its data for a full sync that has not succeeded yet, and would be an empty master. Let it follow a master, or restart it to load its data file",
             ));
         }
-        if let Some(primary) = o.node.primary().cloned() {
+        if let Some(primary) = services.node.primary().cloned() {
             log!(Notice, "MASTER MODE enabled (user request from '{}')", e.client().addr);
-            promoted(o, e, primary);
-            o.node.promote(e.steady_ms);
-            o.reflect(e);
+            promoted(services, e, primary);
+            services.node.promote(e.steady_ms);
+            services.reflect(e);
         }
         e.out.ok();
         return Ok(());
@@ -45,7 +45,7 @@ pub fn replicaof(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
         Some(_) | None => return Err(Error::fixed("ERR Invalid master port")),
     };
     let host = String::from_utf8_lossy(&a[1]).into_owned();
-    if o.node.primary() == Some(&(host.clone(), port)) {
+    if services.node.primary() == Some(&(host.clone(), port)) {
         log!(
             Notice,
             "REPLICAOF would result into synchronization with the master we are already connected with. No operation performed."
@@ -55,19 +55,19 @@ pub fn replicaof(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
     }
     log!(Notice, "REPLICAOF {host}:{port} enabled (user request from '{}')", e.client().addr);
     log!(Notice, "Connecting to MASTER {host}:{port}");
-    o.take_effects(e);
-    o.node.follow(e.steady_ms, host, port);
-    o.reflect(e);
+    services.take_effects(e);
+    services.node.follow(e.steady_ms, host, port);
+    services.reflect(e);
     e.out.ok();
     Ok(())
 }
 
 /// FAILOVER [TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds].
-pub fn failover(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
+pub fn failover(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let refused = |error: FailoverError| Error::new(format!("ERR {error}"));
     if a.len() == 2 && is(&a[1], "abort") {
-        o.node.request_abort(e.steady_ms).map_err(refused)?;
-        o.reflect(e);
+        services.node.request_abort(e.steady_ms).map_err(refused)?;
+        services.reflect(e);
         e.out.ok();
         return Ok(());
     }
@@ -95,9 +95,9 @@ pub fn failover(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
     if e.pause.is_held_by(Holder::Sentinel, e.steady_ms) {
         return Err(refused(FailoverError::InProgress));
     }
-    o.take_effects(e);
-    o.node.request_failover(e.steady_ms, request).map_err(refused)?;
-    o.reflect(e);
+    services.take_effects(e);
+    services.node.request_failover(e.steady_ms, request).map_err(refused)?;
+    services.reflect(e);
     e.out.ok();
     Ok(())
 }
@@ -118,30 +118,30 @@ fn refuse_pending_output(e: &Engine) -> Result {
 }
 
 /// PSYNC id offset [FAILOVER]. With the last word our primary asks us to take its role, and becomes our replica with this request.
-pub fn psync(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
+pub fn psync(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if e.client().flags.any(ClientFlags::REPLICA) {
         return Ok(());
     }
     let (client, now_ms) = (current(e), e.steady_ms);
-    o.take_effects(e);
+    services.take_effects(e);
     refuse_pending_output(e)?;
     if a.get(3).is_some_and(|word| is(word, "failover")) {
-        let old_primary = o.node.primary().cloned();
-        o.node.take_role_over(now_ms, &a[1]).map_err(refused)?;
-        if let (Some(asking), Some(old_primary)) = (&mut o.asking, old_primary) {
+        let old_primary = services.node.primary().cloned();
+        services.node.take_role_over(now_ms, &a[1]).map_err(refused)?;
+        if let (Some(asking), Some(old_primary)) = (&mut services.asking, old_primary) {
             asking.watchers.take_over_from(old_primary, e);
         }
         log!(Notice, "MASTER MODE enabled (failover request from '{}')", e.client_line(e.current, 0));
-        o.reflect(e);
+        services.reflect(e);
     }
     let Some(offset) = base::num::parse_i64(&a[2]) else {
         log!(Warning, "Replica {} asks for synchronization but with a wrong offset", seen_ip(e, e.current));
         return Err(error::NOT_INTEGER);
     };
     if e.store.keyspace.has_expiring_fields() {
-        o.node.check_field_format(now_ms, client, &a[1], offset).map_err(refused)?;
+        services.node.check_field_format(now_ms, client, &a[1], offset).map_err(refused)?;
     }
-    match o.node.psync(now_ms, client, seen_ip(e, e.current), &a[1], offset).map_err(refused)? {
+    match services.node.psync(now_ms, client, seen_ip(e, e.current), &a[1], offset).map_err(refused)? {
         PsyncAnswer::Continue(line) => {
             e.stats.partial_syncs += 1;
             e.out.simple(&line);
@@ -151,44 +151,44 @@ pub fn psync(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
             e.stats.full_syncs += 1;
         }
     }
-    attached(o, e);
+    attached(services, e);
     Ok(())
 }
 
 /// SYNC: everything, without an answer line.
-pub fn sync(o: &mut Outside, e: &mut Engine) -> Result {
+pub fn sync(services: &mut Services, e: &mut Engine) -> Result {
     if e.client().flags.any(ClientFlags::REPLICA) {
         return Ok(());
     }
     refuse_pending_output(e)?;
-    o.take_effects(e);
-    o.node.sync(e.steady_ms, current(e), seen_ip(e, e.current)).map_err(refused)?;
+    services.take_effects(e);
+    services.node.sync(e.steady_ms, current(e), seen_ip(e, e.current)).map_err(refused)?;
     e.stats.full_syncs += 1;
-    attached(o, e);
+    attached(services, e);
     Ok(())
 }
 
 /// The running client is a replica now.
-fn attached(o: &mut Outside, e: &mut Engine) {
-    if !o.node.is_replica()
-        && let Some(asking) = &mut o.asking
-        && let Some(contact) = o.node.replicas().contact(current(e)).filter(|contact| contact.port != 0)
+fn attached(services: &mut Services, e: &mut Engine) {
+    if !services.node.is_replica()
+        && let Some(asking) = &mut services.asking
+        && let Some(contact) = services.node.replicas().contact(current(e)).filter(|contact| contact.port != 0)
     {
         let place = (contact.ip().to_owned(), contact.port);
         asking.watchers.changed |= asking.watchers.memory.add_replica(place, e.steady_ms);
     }
     e.client().flags.set(ClientFlags::REPLICA, true);
-    o.reflect(e);
+    services.reflect(e);
     e.orders.push_back(Order::FeedReplica(e.current));
 }
 
 /// What is known of the running client as a replica.
-fn contact<'a>(o: &'a mut Outside, e: &Engine) -> &'a mut Contact {
-    o.node.contact_mut(current(e), seen_ip(e, e.current))
+fn contact<'a>(services: &'a mut Services, e: &Engine) -> &'a mut Contact {
+    services.node.contact_mut(current(e), seen_ip(e, e.current))
 }
 
 /// REPLCONF option value …
-pub fn replconf(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
+pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if a.len().is_multiple_of(2) {
         return Err(error::SYNTAX);
     }
@@ -198,7 +198,7 @@ pub fn replconf(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
         match () {
             () if is(option, "listening-port") => {
                 let port = number()?;
-                contact(o, e).port = u16::try_from(port).map_err(|_| error::NOT_INTEGER)?;
+                contact(services, e).port = u16::try_from(port).map_err(|_| error::NOT_INTEGER)?;
             }
             () if is(option, "ip-address") => {
                 if value.len() > 255 {
@@ -207,42 +207,42 @@ pub fn replconf(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
                         value.len()
                     )));
                 }
-                contact(o, e).announced_ip = String::from_utf8_lossy(value).into_owned();
+                contact(services, e).announced_ip = String::from_utf8_lossy(value).into_owned();
             }
             () if is(option, "capa") => {
-                let capabilities = &mut contact(o, e).capabilities;
+                let capabilities = &mut contact(services, e).capabilities;
                 capabilities.eof |= is(value, "eof");
                 capabilities.psync2 |= is(value, "psync2");
             }
-            () if is(option, "version") => contact(o, e).field_format = repl::FieldFormat::of_version(value),
-            () if is(option, "sentinel-hello") => watched(o, e, value)?,
-            () if is(option, "rdb-only") => contact(o, e).data_only = number()? != 0,
+            () if is(option, "version") => contact(services, e).field_format = repl::FieldFormat::of_version(value),
+            () if is(option, "sentinel-hello") => watched(services, e, value)?,
+            () if is(option, "rdb-only") => contact(services, e).data_only = number()? != 0,
             () if is(option, "rdb-filter-only") => {
                 let names = resp::split_args(value).map_err(|_| Error::fixed("ERR Missing rdb-filter-only values"))?;
                 if let Some(name) = names.iter().find(|name| !is(name, "functions")) {
                     return Err(Error::quoting("ERR Unsupported rdb-filter-only option: ", name, ""));
                 }
-                contact(o, e).parts = if names.is_empty() { Parts::Nothing } else { Parts::Functions };
+                contact(services, e).parts = if names.is_empty() { Parts::Nothing } else { Parts::Functions };
             }
             () if is(option, "ack") => {
-                acknowledged(o, e, number()?);
+                acknowledged(services, e, number()?);
                 for at in (i + 2..a.len()).step_by(2) {
                     let number = base::num::parse_i64(&a[at + 1]);
                     if is(&a[at], "priority") {
                         // Only our replicas send it, and only if it is not the default.
-                        contact(o, e).priority =
+                        contact(services, e).priority =
                             Some(number.and_then(|number| u32::try_from(number).ok()).ok_or(error::NOT_INTEGER)?);
                     } else if is(&a[at], "fack")
                         && let Some(offset) = number.and_then(|number| u64::try_from(number).ok())
                     {
-                        o.node.acknowledge_fsync(current(e), offset);
-                        o.answer_fsync_waiters(e);
+                        services.node.acknowledge_fsync(current(e), offset);
+                        services.answer_fsync_waiters(e);
                     }
                 }
                 return Ok(());
             }
             () if is(option, "getack") => {
-                if o.node.is_replica() && e.client().flags.any(ClientFlags::PRIMARY) {
+                if services.node.is_replica() && e.client().flags.any(ClientFlags::PRIMARY) {
                     e.orders.push_back(Order::Acknowledge);
                 }
                 return Ok(());
@@ -258,9 +258,9 @@ pub fn replconf(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
 
 /// This replica becomes a primary. Where a sentinel says so, and the server dies at once, it may have to follow its old primary at its next start;
 /// where a person does, its data is its own from now on, and the sentinels of its old group are forgotten.
-fn promoted(o: &mut Outside, e: &mut Engine, old_primary: (String, u16)) {
+fn promoted(services: &mut Services, e: &mut Engine, old_primary: (String, u16)) {
     let is_sentinel = e.client().flags.any(ClientFlags::SENTINEL);
-    let Some(asking) = &mut o.asking else { return };
+    let Some(asking) = &mut services.asking else { return };
     if is_sentinel {
         asking.watchers.take_over_from(old_primary, e);
     } else {
@@ -270,7 +270,7 @@ fn promoted(o: &mut Outside, e: &mut Engine, old_primary: (String, u16)) {
 }
 
 /// A sentinel that watches this server introduces itself, with the hello that it also publishes.
-fn watched(o: &mut Outside, e: &mut Engine, hello: &[u8]) -> Result {
+fn watched(services: &mut Services, e: &mut Engine, hello: &[u8]) -> Result {
     let Ok(hello) = sentinel::Hello::parse(hello) else {
         return Err(Error::fixed("ERR REPLCONF sentinel-hello needs the message that sentinels publish"));
     };
@@ -279,49 +279,49 @@ fn watched(o: &mut Outside, e: &mut Engine, hello: &[u8]) -> Result {
         return Err(Error::fixed("NOPERM this user may not run 'replicaof', as a sentinel has to"));
     }
     e.client().flags.set(ClientFlags::SENTINEL, true);
-    let replicas = o.node.replicas();
-    let contacts = replicas.iter().filter(|_| !o.node.is_replica()).filter_map(|(id, _)| replicas.contact(id));
+    let replicas = services.node.replicas();
+    let contacts = replicas.iter().filter(|_| !services.node.is_replica()).filter_map(|(id, _)| replicas.contact(id));
     let replicas = contacts.filter(|contact| contact.port != 0).map(|c| (c.ip().to_owned(), c.port)).collect();
-    if let Some(asking) = &mut o.asking {
+    if let Some(asking) = &mut services.asking {
         asking.watchers.changed |= asking.watchers.memory.hear(&hello, replicas, e.steady_ms);
     }
     Ok(())
 }
 
 /// A replica says how far it is; it gets no reply.
-fn acknowledged(o: &mut Outside, e: &mut Engine, offset: i64) {
+fn acknowledged(services: &mut Services, e: &mut Engine, offset: i64) {
     let id = current(e);
-    o.node.acknowledge(e.steady_ms, id, offset);
-    if let Some(replica) = o.node.replicas().get(id).filter(|replica| replica.is_online()) {
+    services.node.acknowledge(e.steady_ms, id, offset);
+    if let Some(replica) = services.node.replicas().get(id).filter(|replica| replica.is_online()) {
         e.stats.data_was_late(e.store.now_ms / 1000, replica.lag_ms(e.steady_ms) as u64);
     }
     if !e.blocking.is_empty() {
-        let offsets: Vec<u64> = o.node.replicas().acknowledged().collect();
+        let offsets: Vec<u64> = services.node.replicas().acknowledged().collect();
         e.replicas_acknowledged(&offsets);
     }
 }
 
 /// WAIT numreplicas timeout: until so many replicas have what this client has written.
-pub fn wait(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
-    if o.node.is_replica() {
+pub fn wait(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
+    if services.node.is_replica() {
         return Err(Error::fixed(
             "ERR WAIT cannot be used with replica instances. Please also note that since Redis 4.0 if a replica is configured to be writable (which is not the default) writes to replicas are just local and are not propagated.",
         ));
     }
     let replicas = int(&a[1])?.max(0) as usize;
-    let reported: Vec<_> = o.node.replicas().acknowledged().collect();
-    wait_for(o, e, a, replicas, None, &reported)
+    let reported: Vec<_> = services.node.replicas().acknowledged().collect();
+    wait_for(services, e, a, replicas, None, &reported)
 }
 
 /// WAITAOF numlocal numreplicas timeout: until this server, and so many replicas, have synced what this client has written.
-pub fn waitaof(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
+pub fn waitaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let local = int(&a[1])?;
     if !(0..=1).contains(&local) {
         return Err(Error::fixed("ERR value is out of range, value must between 0 and 1"));
     }
     let replicas = base::num::parse_i64(&a[2]).and_then(|count| usize::try_from(count).ok());
     let replicas = replicas.ok_or(Error::fixed("ERR value is out of range, must be positive"))?;
-    if o.node.is_replica() {
+    if services.node.is_replica() {
         return Err(Error::fixed(
             "ERR WAITAOF cannot be used with replica instances. Please also note that writes to replicas are just local and are not propagated.",
         ));
@@ -329,14 +329,14 @@ pub fn waitaof(o: &mut Outside, e: &mut Engine, a: &Args) -> Result {
     if local == 1 && !e.config.appendonly {
         return Err(error::AOF_DISABLED);
     }
-    o.appending.has_waiters = true;
-    let reported: Vec<_> = o.node.replicas().iter().filter_map(|(_, replica)| replica.fsynced()).collect();
-    wait_for(o, e, a, replicas, Some(LocalSync { is_wanted: local == 1, is_done: false }), &reported)
+    services.appending.has_waiters = true;
+    let reported: Vec<_> = services.node.replicas().iter().filter_map(|(_, replica)| replica.fsynced()).collect();
+    wait_for(services, e, a, replicas, Some(LocalSync { is_wanted: local == 1, is_done: false }), &reported)
 }
 
 /// Answers WAIT or WAITAOF if the offsets that replicas have `reported` are enough, and blocks the client otherwise.
 fn wait_for(
-    o: &Outside,
+    services: &Services,
     e: &mut Engine,
     a: &Args,
     replicas: usize,
@@ -353,7 +353,7 @@ fn wait_for(
     // The client's last write may belong to a longer history that a full sync has replaced.
     let offset = e.client().write_offset.min(e.stream.end_offset);
     let mut wanted = Acknowledgements { offset, replicas, have: 0, local };
-    if wanted.count(o.appending.aof.synced_offset_in(&o.node), reported) || e.origin.is_nested() {
+    if wanted.count(services.appending.aof.synced_offset_in(&services.node), reported) || e.origin.is_nested() {
         wanted.reply(&mut e.out);
         return Ok(());
     }
@@ -365,22 +365,22 @@ fn wait_for(
 }
 
 /// ROLE.
-pub fn role(o: &mut Outside, e: &mut Engine) -> Result {
-    o.take_effects(e);
-    if let Some(link) = o.node.link() {
+pub fn role(services: &mut Services, e: &mut Engine) -> Result {
+    services.take_effects(e);
+    if let Some(link) = services.node.link() {
         let (host, port) = link.primary();
         e.out.array(5);
         e.out.bulk(b"slave");
         e.out.bulk(host.as_bytes());
         e.out.int(i64::from(*port));
         e.out.bulk(link.state_name().as_bytes());
-        e.out.int(if link.is_up() { o.node.offset() as i64 } else { -1 });
+        e.out.int(if link.is_up() { services.node.offset() as i64 } else { -1 });
         return Ok(());
     }
-    let replicas = o.node.replicas();
+    let replicas = services.node.replicas();
     e.out.array(3);
     e.out.bulk(b"master");
-    e.out.int(o.node.offset() as i64);
+    e.out.int(services.node.offset() as i64);
     e.out.array(replicas.iter().filter(|(_, replica)| replica.is_online()).count());
     for (id, replica) in replicas.iter().filter(|(_, replica)| replica.is_online()) {
         let (ip, port) = replicas.contact(id).map_or(("", 0), |contact| (contact.ip(), contact.port));

@@ -1,6 +1,6 @@
 //! A sentinel's own connections: to the servers that it watches and to other sentinels.
 
-use crate::server::Server;
+use crate::server::EventLoop;
 use crate::server::conns::Peer;
 use ::sentinel::{Event, LinkId, Reply};
 use net::{ConnId, DataSlot};
@@ -22,18 +22,18 @@ pub struct Link {
     output: Vec<u8>,
 }
 
-impl Server {
+impl EventLoop {
     /// Begins to connect.
     pub(super) fn open_link(&mut self, link: LinkId, address: IpAddr, port: u16) {
         let address = SocketAddr::new(address, port);
-        let connected = match self.outside.encryption.connector(&self.engine.config) {
+        let connected = match self.services.encryption.connector(&self.engine.config) {
             Some(connector) => self.net.connect_secure(address, None, &connector),
             None => self.net.connect(address, None),
         };
         match connected {
             Ok(conn) => {
                 self.conns.add(conn, None, Peer::Watched);
-                let Some(driver) = &mut self.outside.sentinel else { return };
+                let Some(driver) = &mut self.services.sentinel else { return };
                 driver.links.insert(link, Link { conn, input: Vec::new(), output: Vec::new() });
                 driver.by_conn.insert(conn, link);
             }
@@ -63,12 +63,14 @@ impl Server {
     pub fn watched_received(&mut self, id: ConnId, slot: DataSlot) {
         let Some(link) = self.link_of(id) else { return };
         let bytes = self.net.data(slot);
-        let Some(entry) = self.outside.sentinel.as_mut().and_then(|driver| driver.links.get_mut(&link)) else { return };
+        let Some(entry) = self.services.sentinel.as_mut().and_then(|driver| driver.links.get_mut(&link)) else {
+            return;
+        };
         entry.input.extend_from_slice(bytes);
         let mut at = 0;
         loop {
             // What the machine does about one reply may close the link.
-            let Some(driver) = &mut self.outside.sentinel else { return };
+            let Some(driver) = &mut self.services.sentinel else { return };
             let Some(entry) = driver.links.get_mut(&link) else { return };
             match resp::parse_value(&entry.input[at..]) {
                 Ok(Some((value, len))) => {
@@ -104,7 +106,9 @@ impl Server {
     }
 
     pub(super) fn send_on_link(&mut self, link: LinkId, args: &[Vec<u8>]) {
-        let Some(entry) = self.outside.sentinel.as_mut().and_then(|driver| driver.links.get_mut(&link)) else { return };
+        let Some(entry) = self.services.sentinel.as_mut().and_then(|driver| driver.links.get_mut(&link)) else {
+            return;
+        };
         resp::encode_command(&mut entry.output, args.iter().map(Vec::as_slice));
         if entry.output.len() > OUTPUT_BYTES_MAX {
             self.lose_link(link, "it does not read what is sent to it".into());
@@ -114,7 +118,9 @@ impl Server {
     }
 
     fn flush_link(&mut self, link: LinkId) {
-        let Some(entry) = self.outside.sentinel.as_mut().and_then(|driver| driver.links.get_mut(&link)) else { return };
+        let Some(entry) = self.services.sentinel.as_mut().and_then(|driver| driver.links.get_mut(&link)) else {
+            return;
+        };
         let Some(conn) = self.conns.get_mut(entry.conn) else { return };
         if conn.sending || entry.output.is_empty() {
             return;
@@ -129,7 +135,7 @@ impl Server {
 
     /// Closes a connection at the machine's wish.
     pub(super) fn close_link(&mut self, link: LinkId) {
-        let Some(driver) = &mut self.outside.sentinel else { return };
+        let Some(driver) = &mut self.services.sentinel else { return };
         if let Some(entry) = driver.links.remove(&link) {
             driver.by_conn.remove(&entry.conn);
             self.close(entry.conn);
@@ -142,7 +148,7 @@ impl Server {
     }
 
     fn link_of(&self, id: ConnId) -> Option<LinkId> {
-        self.outside.sentinel.as_ref()?.by_conn.get(&id).copied()
+        self.services.sentinel.as_ref()?.by_conn.get(&id).copied()
     }
 }
 

@@ -19,8 +19,8 @@ pub use setup::read as read_setup;
 
 use super::log::{self, Level, log};
 use super::notes::Note;
-use super::outside::Outside;
-use super::{Server, clock, worker};
+use super::services::Services;
+use super::{EventLoop, clock, worker};
 use ::sentinel::{Action, ClientId, Event, LinkId, LogLevel, Millis, Reply, SaveId, ScriptId, Sentinel};
 use engine::client::ClientKey;
 use engine::config::values;
@@ -111,8 +111,8 @@ impl Driver {
 }
 
 /// SENTINEL, PUBLISH and ROLE of a client.
-pub fn command(outside: &mut Outside, engine: &mut Engine, args: &Args) -> Result {
-    let driver = outside.sentinel.as_mut().expect("only a sentinel's table has these commands");
+pub fn command(services: &mut Services, engine: &mut Engine, args: &Args) -> Result {
+    let driver = services.sentinel.as_mut().expect("only a sentinel's table has these commands");
     let id = ClientId(engine.client().id);
     driver.handle(Event::Command { client: id, args: args.iter().map(<[u8]>::to_vec).collect() });
     let at = driver.todo.iter().position(|action| matches!(action, Action::Answer { client, .. } if *client == id));
@@ -153,21 +153,21 @@ fn write_reply(out: &mut Out, reply: &Reply) {
     }
 }
 
-impl Server {
+impl EventLoop {
     /// Each round: what is due by time, and everything that the machine wants done.
     pub fn drive_sentinel(&mut self) {
-        let Some(driver) = &mut self.outside.sentinel else { return };
+        let Some(driver) = &mut self.services.sentinel else { return };
         if driver.wakes_in_ms() == 0 {
             driver.handle(Event::Tick);
         }
-        while let Some(action) = self.outside.sentinel.as_mut().and_then(|driver| driver.todo.pop_front()) {
+        while let Some(action) = self.services.sentinel.as_mut().and_then(|driver| driver.todo.pop_front()) {
             self.act(action);
         }
     }
 
     /// A thread reports.
     pub fn tell_sentinel(&mut self, event: Event) {
-        let Some(driver) = &mut self.outside.sentinel else { return };
+        let Some(driver) = &mut self.services.sentinel else { return };
         if let Event::ScriptEnded { script, .. } = &event {
             driver.scripts.remove(script);
         }
@@ -176,7 +176,7 @@ impl Server {
 
     /// A client is gone.
     pub fn forget_sentinel_client(&mut self, id: u64) {
-        if let Some(driver) = &mut self.outside.sentinel
+        if let Some(driver) = &mut self.services.sentinel
             && driver.waiting.remove(&id).is_some()
         {
             driver.handle(Event::ClientGone { client: ClientId(id) });
@@ -184,7 +184,7 @@ impl Server {
     }
 
     fn act(&mut self, action: Action) {
-        let Some(driver) = &mut self.outside.sentinel else { return };
+        let Some(driver) = &mut self.services.sentinel else { return };
         match action {
             Action::Connect { link, address, port } => self.open_link(link, address, port),
             Action::Close { link } => self.close_link(link),

@@ -3,7 +3,7 @@
 //! A process is killed by its number, which the system may give to another one as soon as its end has been asked for. So the thread
 //! waits without asking, and asks under the same lock that a kill takes.
 
-use crate::server::Server;
+use crate::server::EventLoop;
 use crate::server::notes::Note;
 use ::sentinel::{Event, ScriptEnd, ScriptId};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
@@ -69,11 +69,11 @@ impl Script {
     }
 }
 
-impl Server {
+impl EventLoop {
     /// Starts a script; notes tell when it runs and how it ended.
     pub(super) fn run_script(&mut self, id: ScriptId, argv: Vec<String>) {
         let script = Script::default();
-        let Some(driver) = &mut self.outside.sentinel else { return };
+        let Some(driver) = &mut self.services.sentinel else { return };
         driver.scripts.insert(id, script.clone());
         let (sender, waker) = (self.notes_sender.clone(), self.net.waker());
         self.in_background(move || {

@@ -15,8 +15,8 @@ use engine::rdb::Position;
 use repl::{Node, OldData};
 use resp::Args;
 
-/// The surroundings.
-pub struct Outside {
+/// What the server offers to commands besides the engine.
+pub struct Services {
     /// Our part in replication.
     pub node: Node,
     /// The part of the log that is on the disk.
@@ -82,7 +82,7 @@ pub struct Facts {
     pub has_unplaced_start: bool,
 }
 
-impl Outside {
+impl Services {
     /// What kind of process this is, as INFO names it.
     pub fn mode(&self) -> &'static str {
         if self.sentinel.is_some() { "sentinel" } else { "standalone" }
@@ -223,7 +223,7 @@ impl Outside {
     }
 }
 
-impl Host for Outside {
+impl Host for Services {
     fn command(&mut self, command: HostCommand, engine: &mut Engine, args: &Args) -> Result {
         use super::commands::{acl, config, debug, info, memory, migrate, persistence, replication};
         match command {
