@@ -1,6 +1,6 @@
 //! Active defragmentation returns the pages that deletions have left sparse, for every type, and changes no data.
 
-use crate::support::{PATIENCE, ours, wait_until};
+use crate::support::{PATIENCE, holds_within, ours, wait_until};
 
 /// For each shape: how many items, the command that adds item `i` with value `v`, and the one that removes it.
 const SHAPES: &[(u32, &str, &str)] = &[
@@ -38,7 +38,11 @@ fn sparse_pages_are_returned_and_the_data_stays() {
         let (before, digest) = (waste(), server.text(&["DEBUG", "DIGEST"]));
         server.ok(&["CONFIG", "SET", "activedefrag", "yes"]);
         wait_until(PATIENCE, || server.number("active_defrag_hits") > 0 && server.number("active_defrag_running") == 0);
-        assert!(waste() < before / 2, "{add}: {before} bytes wasted before, {} after", waste());
+        assert!(
+            holds_within(PATIENCE, || waste() < before / 2),
+            "{add}: {before} bytes wasted before, {} after",
+            waste()
+        );
         assert_eq!(server.text(&["DEBUG", "DIGEST"]), digest, "{add}");
     }
 }

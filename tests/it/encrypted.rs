@@ -301,3 +301,27 @@ fn keys_migrate_encrypted_among_servers_of_a_cluster() {
     let words = ["MIGRATE", "127.0.0.1", &target.port.to_string(), "k2", "0", "1000"];
     assert_eq!(source.text(&words), "OK");
 }
+
+#[test]
+fn sessions_are_resumed_and_dh_parameters_are_used() {
+    if !have("openssl") {
+        return;
+    }
+    let certificates = Certificates::new();
+    let ((options, port), dh) = (certificates.options(), certificates.file("dh.pem"));
+    let openssl = |line: String| {
+        let output = Command::new("openssl").args(line.split(' ')).stdin(Stdio::null()).output().unwrap();
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
+    openssl(format!("genpkey -genparam -algorithm DH -pkeyopt group:ffdhe3072 -out {dh}"));
+    let server = start(Product::Ours, &options, &["--tls-auth-clients", "no", "--tls-dh-params-file", &dh]);
+    let connect = |more: &str| openssl(format!("s_client -connect 127.0.0.1:{port} -tls1_2 {more}"));
+    assert!(connect("-reconnect").contains("Reused, "));
+    server.ok(&["CONFIG", "SET", "tls-session-caching", "no"]);
+    assert_eq!(connect("-reconnect").matches("New, TLS").count(), 6);
+    // Key exchange by DH needs an RSA certificate.
+    let (certificate, key) = (certificates.file("rsa.crt"), certificates.file("rsa.key"));
+    openssl(format!("req -x509 -newkey rsa:2048 -nodes -subj /CN=rsa -out {certificate} -keyout {key}"));
+    server.ok(&["CONFIG", "SET", "tls-cert-file", &certificate, "tls-key-file", &key]);
+    assert!(connect("-cipher DHE").contains("DH, 3072 bits"));
+}

@@ -50,6 +50,7 @@ mod signals;
 mod stopping;
 mod streams;
 mod support;
+mod sync_options;
 mod threads;
 mod told_alike;
 mod tools;

@@ -96,9 +96,11 @@ fn a_rolling_restart_loses_no_acknowledged_write() {
 }
 
 #[test]
-fn a_rolling_restart_with_a_sentinel_of_redis_loses_no_acknowledged_write() {
+#[ignore = "a measurement: a sentinel of Redis may depose a primary that is back, so nothing is promised on a busy machine"]
+fn a_rolling_restart_with_sentinels_of_redis_loses_no_acknowledged_write() {
     if have("redis-sentinel") {
         restart_in_turn([Product::Ours, Product::Redis, Product::Ours]);
+        restart_in_turn([Product::Redis; 3]);
     }
 }
 

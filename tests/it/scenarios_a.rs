@@ -3,7 +3,8 @@
 use crate::support::client::{bulk, text, texts};
 use crate::support::data::{Writer, assert_same, fill};
 use crate::support::{
-    Client, Folder, PATIENCE, Product, Server, free_port, have, holds_within, missing, ours, program, redis, wait_until,
+    Client, Folder, PATIENCE, Product, Server, free_port, have, holds_within, missing, newest_products, ours,
+    peer_products, program, redis, wait_until,
 };
 use resp::Value;
 use std::process::{Command, Stdio};
@@ -505,9 +506,28 @@ fn a19_chain_ours_redis_ours() {
     replicate_under_writes(&[ours(&[]), middle, ours(&[])], 230);
 }
 
+// Scenario A19.
+#[test]
+fn the_newest_peers_fall_back_from_their_second_channel() {
+    for peer in newest_products() {
+        let channel = if peer == Product::Newest("valkey-server") {
+            "--dual-channel-replication-enabled"
+        } else {
+            "--repl-rdb-channel"
+        };
+        let start = || Server::start(peer, &[channel, "yes", "--repl-diskless-load", "swapdb"]);
+        replicate_under_writes(&[start(), ours(&[]), start()], 240);
+        replicate_under_writes(&[ours(&[]), start(), ours(&[])], 250);
+    }
+}
+
 #[test]
 fn a20_moving_from_redis_to_ours_and_back() {
-    let Some(old) = redis(&[]) else { return };
+    peer_products().into_iter().for_each(move_here_and_back);
+}
+
+fn move_here_and_back(peer: Product) {
+    let old = Server::start(peer, &[]);
     fill(&old, 2000, 20);
     let new = ours(&[]);
     let writer = Writer::start(&old, 21);

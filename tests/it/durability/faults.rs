@@ -176,3 +176,41 @@ fn a_shutdown_notices_files_that_were_just_emptied() {
         assert_eq!(server.text(&["GET", "k"]), "v");
     }
 }
+
+#[test]
+fn syncs_pause_during_a_save_on_request() {
+    let server = super::appending(&[
+        "--appendfsync",
+        "always",
+        "--no-appendfsync-on-rewrite",
+        "yes",
+        "--rdb-key-save-delay",
+        "100000000",
+    ]);
+    server.ok(&["SET", "k", "before"]);
+    server.text(&["BGSAVE"]);
+    let synced = server.number("aof_fsynced_offset");
+    server.ok(&["SET", "k", "during"]);
+    assert_eq!(server.number("aof_fsynced_offset"), synced);
+    server.text(&["BGSAVE", "CANCEL"]);
+    wait_until(PATIENCE, || server.number("aof_fsynced_offset") > synced);
+}
+
+#[test]
+fn big_files_are_synced_in_steps_on_request() {
+    let (disk, server) = FaultyDisk::start(&["--rdbcompression", "no", "--appendfsync", "no"]);
+    server.ok(&["DEBUG", "POPULATE", "170", "key", "100000"]);
+    let syncs = || std::fs::metadata(disk.0.file("syncs")).unwrap().len();
+    for (option, command) in [("aof-rewrite-incremental-fsync", "BGREWRITEAOF"), ("rdb-save-incremental-fsync", "SAVE")]
+    {
+        let [without, with] = ["no", "yes"].map(|value| {
+            server.ok(&["CONFIG", "SET", option, value]);
+            let before = syncs();
+            server.text(&[command]);
+            super::wait_for_rewrite(&server);
+            syncs() - before
+        });
+        // 17 MB in steps of 4 MiB.
+        assert!(with >= without + 3, "{option}: {without} and {with} syncs");
+    }
+}

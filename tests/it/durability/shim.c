@@ -1,7 +1,7 @@
 /* Preloaded into a server, this injects disk faults and records what a power loss would keep.
  *
  * Faults are switched on by files in the directory $FAULTS. The record goes there too: `len.INODE` has the size of a file at its last
- * sync, and `names` links to a directory of hard links that mirrors appendonlydir at its last sync. */
+ * sync, `syncs` has a byte for each sync, and `names` links to a directory of hard links that mirrors appendonlydir at its last sync. */
 #define _GNU_SOURCE
 #include <dirent.h>
 #include <errno.h>
@@ -49,6 +49,7 @@ ssize_t pwrite64(int fd, const void *bytes, size_t len, off64_t at) {
 }
 
 int fdatasync(int fd) {
+    static _Atomic int count;
     struct stat before;
     char name[64];
     fstat(fd, &before);
@@ -59,6 +60,7 @@ int fdatasync(int fd) {
     int result = syscall(SYS_fdatasync, fd);
     snprintf(name, sizeof name, "len.%llu", (unsigned long long)before.st_ino);
     if (result == 0) record(name, before.st_size);
+    record("syncs", ++count);
     return result;
 }
 

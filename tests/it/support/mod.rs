@@ -168,6 +168,19 @@ pub fn products() -> Vec<Product> {
     if have("redis-server") { vec![Product::Ours, Product::Redis] } else { vec![Product::Ours] }
 }
 
+/// The newest peers that are installed.
+pub fn newest_products() -> Vec<Product> {
+    let (found, missing): (Vec<_>, _) =
+        ["redis-server", "valkey-server"].into_iter().partition(|name| newest_peers().join(name).exists());
+    missing.iter().for_each(|name| println!("skipped: newest {name} not found"));
+    found.into_iter().map(Product::Newest).collect()
+}
+
+/// All peers that are installed.
+pub fn peer_products() -> Vec<Product> {
+    have("redis-server").then_some(Product::Redis).into_iter().chain(newest_products()).collect()
+}
+
 /// A process that a test has started by itself; it is killed at the end.
 #[derive(Debug)]
 pub struct Killed(pub Child);

@@ -79,8 +79,12 @@ fn redis_rebuilds_the_data_from_rewritten_commands() {
 }
 
 #[test]
-fn payloads_go_to_redis_and_back() {
-    let Some(mut peer) = Peer::start("payloads") else { return };
+fn payloads_go_to_each_peer_and_back() {
+    let newest = ["redis-server", "valkey-server"].map(|name| Peer::start_newest(name, &format!("payloads-{name}")));
+    newest.into_iter().chain([Peer::start("payloads")]).flatten().for_each(exchange_payloads);
+}
+
+fn exchange_payloads(mut peer: Peer) {
     let ((mut s, keys), mut back) = (filled(), Server::new());
     for key in keys {
         let ours = s.run(&format!("DUMP {key}"));
