@@ -361,3 +361,12 @@ fn reads_of_a_client_with_no_touch_leave_the_idle_time() {
     server.check(&[("STRLEN k", "1"), ("OBJECT IDLETIME k", "5")]);
     server.check(&[("CLIENT NO-TOUCH OFF", "+OK"), ("STRLEN k", "1"), ("OBJECT IDLETIME k", "0")]);
 }
+
+#[test]
+fn sorting_by_hexadecimal_weights_propagates_the_result() {
+    let mut s = Server::new();
+    s.run("RPUSH l 0x10 2");
+    s.effects();
+    s.check(&[("SORT l STORE d", "2")]);
+    assert_eq!(s.effects(), ["MULTI", "UNLINK d", "RPUSH d 2 0x10", "EXEC"]);
+}

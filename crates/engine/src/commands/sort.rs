@@ -158,9 +158,7 @@ fn run(e: &mut Engine, a: &Args, read_only: bool) -> Result {
         // Elements with equal weights stay in this order.
         items.sort_by(|x, y| x.element.cmp(&y.element));
     }
-    if sorted {
-        rank_and_sort(&mut e.store, &mut items, &o)?;
-    }
+    let is_portable = !sorted || rank_and_sort(&mut e.store, &mut items, &o)?;
     let part = part.unwrap_or_else(|| selected(o.limit, items.len()));
     let chosen = &items[part];
     let n = chosen.len() * o.get.len().max(1);
@@ -191,6 +189,9 @@ fn run(e: &mut Engine, a: &Args, read_only: bool) -> Result {
                     list.push_back(&text, &limits);
                 }
             }
+            if !is_portable {
+                propagate_list(e, destination, &list);
+            }
             if n > 0 {
                 e.store.expire_if_due(destination);
                 e.store.insert(destination, Value::List(list), None);
@@ -204,9 +205,22 @@ fn run(e: &mut Engine, a: &Args, read_only: bool) -> Result {
     Ok(())
 }
 
-/// Finds what each element is sorted by, and sorts.
-fn rank_and_sort(store: &mut Store, items: &mut [Item], o: &Options<'_>) -> Result {
-    let mut unreadable = false;
+/// Propagates the stored list in place of the request.
+#[cold]
+fn propagate_list(e: &mut Engine, key: &[u8], list: &List) {
+    let elements: Vec<_> = list.iter().map(|element| element.to_vec()).collect();
+    e.store.fx.rewrite(e.store.db, &[b"UNLINK", key]);
+    for some in elements.chunks(1024) {
+        e.store.fx.rewrite(
+            e.store.db,
+            &[b"RPUSH", key].into_iter().chain(some.iter().map(Vec::as_slice)).collect::<Vec<_>>(),
+        );
+    }
+}
+
+/// Finds what each element is sorted by, and sorts. Returns whether every product reads the weights alike: they are plain decimals.
+fn rank_and_sort(store: &mut Store, items: &mut [Item], o: &Options<'_>) -> Result<bool> {
+    let (mut unreadable, mut is_portable) = (false, true);
     for item in items.iter_mut() {
         let by = match o.by {
             Some(pattern) => resolve(store, pattern, &item.element),
@@ -221,6 +235,7 @@ fn rank_and_sort(store: &mut Store, items: &mut [Item], o: &Options<'_>) -> Resu
             (None, None) => &item.element,
             (None, Some(_)) => continue,
         };
+        is_portable &= !text.is_empty() && text.iter().all(|byte| matches!(byte, b'0'..=b'9' | b'.' | b'-'));
         match c_double(text, parse_f64) {
             Some(number) => item.number = number,
             None => unreadable = true,
@@ -239,5 +254,5 @@ fn rank_and_sort(store: &mut Store, items: &mut [Item], o: &Options<'_>) -> Resu
         (true, None) => x.element.cmp(&y.element),
     };
     items.sort_by(|x, y| if o.descending { compare(y, x) } else { compare(x, y) });
-    Ok(())
+    Ok(is_portable)
 }
