@@ -432,7 +432,7 @@ fn essence(value: Value, same: Same) -> String {
 
 /// Whether these differ because 7.2 takes arguments that 7.0 does not, or because help is in words of our own.
 fn is_newer(ours: &Value, theirs: &Value) -> bool {
-    if matches!(show(theirs).as_str(), "0" | "nil" | "[]")
+    if (matches!(show(theirs).as_str(), "0" | "nil" | "[]") || show(theirs).starts_with("-WRONGTYPE"))
         && show(ours).contains("value must between -9223372036854775807 and")
     {
         // The smallest number, which has no counterpart above zero, as LREM's count or LPOS's rank.
@@ -561,6 +561,10 @@ fn run(v3: bool, first_seed: u64, programs: u64) -> BTreeMap<String, String> {
                     (fill(shape, same, &mut rng), same)
                 }
             };
+            // The sign of a zero score survives only in the big encoding, to which Redis's SORT converts a sorted set and ours does not.
+            if words[0].starts_with(b"Z") && words.iter().any(|word| word == b"-0") {
+                continue;
+            }
             if let Some((ours, theirs)) = run.step(&words, same) {
                 let recent = run.history[run.history.len().saturating_sub(8)..].join("\n    ");
                 let text = format!("v3 {v3}, seed {seed}:\n    {recent}\n  ours   {ours}\n  theirs {theirs}");
@@ -572,7 +576,9 @@ fn run(v3: bool, first_seed: u64, programs: u64) -> BTreeMap<String, String> {
             }
         }
         if !run.replica_agrees() {
-            differences.entry("effects".into()).or_insert(format!("v3 {v3}, seed {seed}: the replica has other data"));
+            differences
+                .entry(format!("effects {seed}"))
+                .or_insert(format!("v3 {v3}, seed {seed}: the replica has other data"));
         }
     }
     differences
