@@ -374,7 +374,7 @@ impl SocketSource {
         let length = header.strip_prefix(b"$").and_then(base::num::parse_i64).and_then(|n| u64::try_from(n).ok());
         length.map(End::Length).ok_or_else(|| {
             format!(
-                "Bad protocol from MASTER, the first byte is not '$' (we received '{}'), are you sure the host and port are right?",
+                "Bad protocol from MASTER, expected '$' and a length or an end mark (we received '{}'), are you sure the host and port are right?",
                 String::from_utf8_lossy(&header)
             )
         })

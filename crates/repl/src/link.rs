@@ -126,6 +126,8 @@ pub struct Link {
     shorter_since_ms: Option<i64>,
     /// Attempts in a row that failed for a reason that most likely stays; a link that was up for long ends the row.
     refusals: u32,
+    /// Full syncs that have broken off since the link was up.
+    broken_receptions: u8,
     /// A link that was lost has been tried again at once. The next time it waits, unless it was up for a while.
     retried_at_once: bool,
 }
@@ -142,6 +144,7 @@ impl Link {
             heartbeats: Heartbeats::default(),
             shorter_since_ms: None,
             refusals: 0,
+            broken_receptions: 0,
             retried_at_once: false,
         }
     }
@@ -214,14 +217,23 @@ impl Link {
     pub(crate) fn come_up(&mut self, now_ms: i64) {
         self.state = LinkState::Up;
         (self.heard_ms, self.up_since_ms) = (now_ms, Some(now_ms));
-        self.shorter_since_ms = None;
+        (self.shorter_since_ms, self.broken_receptions) = (None, 0);
         self.heartbeats = Heartbeats::default();
     }
 
-    /// The primary offers another history that ends before our data. Since when it does so; nothing where it never had
-    /// the history of our data.
-    pub(crate) fn offers_less(&mut self, now_ms: i64) -> Option<i64> {
-        (self.was_ever_up() || self.from_start).then(|| *self.shorter_since_ms.get_or_insert(now_ms))
+    /// The primary offers another history, which may end before our data. Returns since when it is known to lack some of that, which its
+    /// new writes do not make up for; nothing where it never had the history of our data.
+    pub(crate) fn offers_history(&mut self, now_ms: i64, is_shorter: bool) -> Option<i64> {
+        if is_shorter && (self.was_ever_up() || self.from_start) {
+            self.shorter_since_ms.get_or_insert(now_ms);
+        }
+        self.shorter_since_ms
+    }
+
+    /// A full sync has broken off: how long the next attempt waits, milliseconds. The pause grows from the third time in a row.
+    pub(crate) fn reception_broke(&mut self) -> i64 {
+        self.broken_receptions = self.broken_receptions.saturating_add(1);
+        (RETRY_MS * (i64::from(self.broken_receptions) - 1)).clamp(RETRY_MS, REFUSED_MS_MAX)
     }
 
     /// An attempt has failed for a reason that most likely stays: how long the next one waits, milliseconds, of which there are `max_ms` at
@@ -269,6 +281,14 @@ mod tests {
         ] {
             assert_eq!(OldData::choose(policy, same_history, is_empty), expected, "{policy:?}");
         }
+    }
+
+    #[test]
+    fn full_syncs_that_keep_breaking_are_retried_less_often() {
+        let mut link = Link::new(("primary".into(), 1), None);
+        assert_eq!([(); 7].map(|()| link.reception_broke() / 1000), [1, 1, 2, 3, 4, 5, 5]);
+        link.come_up(0);
+        assert_eq!(link.reception_broke(), 1000);
     }
 
     #[test]

@@ -55,6 +55,8 @@ pub struct Node {
     pub(crate) is_watched: bool,
     /// A replica has shown that it has more data than this server had at its start.
     pub(crate) has_less: bool,
+    /// When it began to serve, if it has been a primary ever since.
+    pub(crate) primary_from_start_ms: Option<i64>,
     /// A change is under way whose end is not in the log.
     pub(crate) is_changing: bool,
     /// Its replicas may have more than it has.
@@ -93,6 +95,7 @@ impl Node {
             empty_since_ms: None,
             is_watched: false,
             has_less: false,
+            primary_from_start_ms: None,
             is_changing: false,
             doubt: None,
             awake_ms: 0,
@@ -178,12 +181,18 @@ impl Node {
     /// The data of the start is loaded, or there is none: from now on others are served, and a primary is followed.
     pub fn begin_to_serve(&mut self, now_ms: i64, is_empty: bool) {
         self.serves = true;
+        self.primary_from_start_ms = self.link.is_none().then_some(now_ms);
         self.empty_since_ms = is_empty.then_some(now_ms);
         self.second_ms = now_ms;
         if self.link.is_some() {
             self.connect(now_ms);
         }
         self.check();
+    }
+
+    /// For how long it has served, milliseconds, if it has been a primary since it started.
+    pub fn started_as_primary_ms_ago(&self, now_ms: i64) -> Option<i64> {
+        self.primary_from_start_ms.map(|since_ms| now_ms - since_ms)
     }
 
     /// Whether sentinels watch this server: told with each tick.

@@ -301,7 +301,8 @@ fn a_watched_replica_keeps_its_data_when_its_primary_is_back_with_less() {
         node.handle(0, Event::LinkClosed { attempt: node.attempt(), error: None });
         node.handle(0, Event::Tick);
         for now_ms in [0, 9999, 10_000] {
-            answer_psync(&mut node, now_ms, &format!("+FULLRESYNC {OTHER} {offset}"));
+            // The primary takes writes meanwhile.
+            answer_psync(&mut node, now_ms, &format!("+FULLRESYNC {OTHER} {}", offset + now_ms));
             let expected = if keeps && now_ms < 10_000 { "connect" } else { "sync" };
             assert_eq!(node.link().unwrap().state_name(), expected, "{is_watched} {offset} {now_ms}");
             if expected == "sync" {

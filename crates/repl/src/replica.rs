@@ -33,6 +33,7 @@ impl Node {
         self.leave_link(now_ms);
         let is_private = !core::mem::replace(&mut self.is_shared, true) && self.lineage.is_recording();
         self.lineage.follow();
+        self.primary_from_start_ms = None;
         if is_private {
             // Only the append-only file has read this history, so no primary can continue it.
             self.lineage.lose_data();
@@ -279,7 +280,7 @@ impl Node {
     }
 
     fn handshake_failed(&mut self, now_ms: i64, error: &HandshakeError) {
-        self.warn(format!("{error}"));
+        self.warn_of_primary(error);
         let refused = match error {
             // It has taken over when it was asked first, and its answer was lost.
             HandshakeError::IsPrimary(_)
@@ -313,9 +314,9 @@ impl Node {
     /// has most likely lost its own. Sentinels get time to make a primary of a server that still has the data. Says when to ask again,
     /// in milliseconds: less and less often, since each time the primary begins to send everything.
     fn keeps_data(&mut self, now_ms: i64, offset: u64) -> Option<i64> {
-        let (_, own) = self.lineage.position().filter(|(_, own)| offset < *own)?;
+        let (_, own) = self.lineage.position()?;
         let link = self.link.as_mut().filter(|_| self.is_watched)?;
-        let since_ms = link.offers_less(now_ms)?;
+        let since_ms = link.offers_history(now_ms, offset < own)?;
         if since_ms == now_ms {
             self.warn(format!(
                 "The primary is back with another history that ends at offset {offset}, and the data here goes to {own}: it is kept for {} s, so that a sentinel can name a server that has it",
@@ -409,8 +410,19 @@ impl Node {
     }
 
     pub(crate) fn reception_failed(&mut self, now_ms: i64, error: &str, lasting: bool) {
-        self.warn(format!("Failed trying to load the MASTER synchronization DB: {error}"));
-        if lasting { self.retry_link_later(now_ms, RETRY_MS_MAX) } else { self.retry_link(now_ms, RETRY_MS) }
+        self.warn_of_primary(format_args!("Failed trying to load the MASTER synchronization DB: {error}"));
+        if lasting {
+            self.retry_link_later(now_ms, RETRY_MS_MAX)
+        } else {
+            let wait_ms = self.link.as_mut().map_or(RETRY_MS, Link::reception_broke);
+            self.retry_link(now_ms, wait_ms)
+        }
+    }
+
+    fn warn_of_primary(&mut self, what: impl core::fmt::Display) {
+        if let Some((host, port)) = self.primary() {
+            self.warn(format!("{what} (primary {host}:{port})"));
+        }
     }
 
     pub(crate) fn link_closed(&mut self, now_ms: i64, error: Option<String>) {

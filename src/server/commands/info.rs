@@ -477,6 +477,9 @@ fn replication(services: &mut Services, e: &mut Engine, text: &mut String) {
         "repl_log_spilled_bytes": super::super::spill::Spill::bytes(services.node.log()),
         "repl_backpressure_ms": services.node.replicas().backpressure_ms(),
     );
+    if let Some(ms) = services.node.started_as_primary_ms_ago(now_ms) {
+        fields!(text, "started_as_primary_ms_ago": ms);
+    }
     if let Some(link) = services.node.link() {
         let period_ms = services.node.settings().heartbeat_s.saturating_mul(1000);
         fields!(text, "master_lag_ms": link.data_age_ms(now_ms, period_ms).unwrap_or(-1));
