@@ -191,6 +191,8 @@ fn a_primary_that_comes_back_without_its_data_is_replaced_by_a_replica_that_has_
 fn lose_the_disk(mut group: Group) {
     let sentinels = Sentinel::group(&[Product::Ours; 3], &group.0[0], 2);
     group.0[0].ok(&["MSET", "a", "1", "b", "2", "c", "3"]);
+    // A session store has no key without an expiry.
+    ["a", "b", "c"].into_iter().for_each(|key| assert_eq!(group.0[0].int(&["EXPIRE", key, "9000"]), 1));
     for replica in &group.0[1..] {
         replica.wait_for_offset_of(&group.0[0]);
     }

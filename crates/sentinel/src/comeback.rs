@@ -15,7 +15,7 @@
 //! | of | `INFO` says |
 //! |---|---|
 //! | the primary | another `run_id`; `loading:0`; no AOF, or one with positions; up to which offset its data goes: `second_repl_offset`, or 0 where it has no second id |
-//! | a replica | asked since: `role:slave`, the replication id that the primary had, a greater offset, its link lost no earlier than the primary was (or itself restarted since), keys that never expire |
+//! | a replica | asked since: `role:slave`, the replication id that the primary had, a greater offset, its link lost no earlier than the primary was (or itself restarted since), some keys |
 //!
 //! Offsets count on when a history gets another name, at a restart or a fail-over. So the offset tells how old the primary's file is, whatever
 //! history that names.
@@ -24,9 +24,12 @@
 //! primary has now says nothing: clients write at once. A server that does not tell how it began (before Redis 7.0), or that keeps an AOF without positions, is
 //! believed to have its data.
 //!
-//! Limits: a sentinel that was itself restarted meanwhile does not know what the primary had. A replica that has copied the primary before it
+//! A sentinel that was restarted too knows the replicas from its file, but not the primary's last process. A primary of ours tells it that it
+//! has only just started. The history that it had is then the one in its data file; or, if it has loaded nothing, any but its present one.
+//!
+//! Limits: such a sentinel misses a loss if the data file is older than the last change of primary. A replica that has copied the primary before it
 //! is asked has nothing to be saved: servers have to wait a moment before they do so. Whoever restores an older file on purpose stops the
-//! replicas, or the sentinels, until the primary is back.
+//! replicas, or the sentinels, until the primary has been back for ten seconds.
 
 use crate::api::LogLevel;
 use crate::info::{InfoReport, NEVER_LINKED, Role};
@@ -43,12 +46,12 @@ const ROUNDING_MS: u64 = 2000;
 /// What a primary was before it restarted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Past {
-    /// Its replication id.
-    replid: String,
+    /// Its replication id; `None` if we did not see it and it has loaded nothing.
+    replid: Option<String>,
     /// The one that it had last, where it was restarted again soon. Whether its replicas had gone on from its data by then is not known.
     last_replid: Option<String>,
-    /// When it last answered.
-    gone_at: u64,
+    /// When it last answered, if we saw that.
+    gone_at: Option<u64>,
     /// When it was seen again.
     back_at: u64,
 }
@@ -58,6 +61,8 @@ enum State {
     /// It has its data, as far as we know.
     #[default]
     Known,
+    /// We see it for the first time, and it has not said yet whether it has just started.
+    FirstSeen,
     /// It was restarted and has not said yet what it has loaded.
     Loading(Past),
     /// The data that it has loaded goes no further than this offset.
@@ -76,10 +81,15 @@ impl Comeback {
             // It died again before it had its data: what counts is what it had when it was whole.
             State::Loading(past) => State::Loading(Past { back_at: now, ..past }),
             State::Less(past, _) if !accepted => State::Loading(Past { last_replid: replid, back_at: now, ..past }),
-            State::Known | State::Less(..) => replid.map_or(State::Known, |replid| {
-                State::Loading(Past { replid, last_replid: None, gone_at, back_at: now })
+            State::Known | State::FirstSeen | State::Less(..) => replid.map_or(State::Known, |replid| {
+                State::Loading(Past { replid: Some(replid), last_replid: None, gone_at: Some(gone_at), back_at: now })
             }),
         };
+    }
+
+    /// A primary whose replicas we know from our file answers for the first time.
+    pub fn first_seen(&mut self) {
+        self.0 = State::FirstSeen;
     }
 
     /// What it says of itself. Whether it is now known how far its data goes, so that its replicas are to be compared with it.
@@ -87,12 +97,19 @@ impl Comeback {
         if report.loading {
             return false;
         }
+        let end = report.second_replid.as_ref().and(report.second_offset).map_or(0, |next| next.saturating_sub(1));
+        let is_told = report.role == Role::Primary && report.tells_start;
+        let is_new = report.served_ms.is_some_and(|ms| ms < KEPT_MS);
         self.0 = match core::mem::take(&mut self.0) {
-            State::Loading(past) if report.role == Role::Primary && report.tells_start => {
-                let next = report.second_replid.as_ref().and(report.second_offset);
-                State::Less(Past { back_at: now, ..past }, next.map_or(0, |next| next.saturating_sub(1)))
+            State::Loading(past) if is_told => State::Less(Past { back_at: now, ..past }, end),
+            State::FirstSeen if is_told && is_new && (report.second_replid.is_some() || report.loaded_nothing) => {
+                let back_at = now.saturating_sub(report.served_ms.unwrap_or(0));
+                State::Less(
+                    Past { replid: report.second_replid.clone(), last_replid: None, gone_at: None, back_at },
+                    end,
+                )
             }
-            State::Loading(_) => State::Known,
+            State::Loading(_) | State::FirstSeen => State::Known,
             // Somebody has made it a replica, and it has copied another server's data.
             State::Less(..) if report.role == Role::Replica && report.link_up == Some(true) => State::Known,
             state @ (State::Known | State::Less(..)) => {
@@ -105,14 +122,14 @@ impl Comeback {
 
     /// Whether its next INFO is waited for.
     pub fn is_open(&self) -> bool {
-        matches!(self.0, State::Loading(_))
+        matches!(self.0, State::Loading(_) | State::FirstSeen)
     }
 
     /// What it was, and how far its data goes.
     fn lost(&self, now: u64) -> Option<(&Past, u64)> {
         match &self.0 {
             State::Less(past, end) if now < past.back_at + KEPT_MS => Some((past, *end)),
-            State::Known | State::Loading(_) | State::Less(..) => None,
+            State::Known | State::FirstSeen | State::Loading(_) | State::Less(..) => None,
         }
     }
 }
@@ -135,17 +152,26 @@ impl Sentinel {
         let (s_down, replica) = (self.at(replica).s_down, self.at(replica).replica());
         let reports = &replica.reports;
         // One that was restarted with the primary has no link yet, and its data from its file.
-        let restarted = replica.link_down_ms == NEVER_LINKED
-            && reports.restarted_at.is_some_and(|at| at + ROUNDING_MS >= past.gone_at);
+        let restarted = |gone_at| {
+            replica.link_down_ms == NEVER_LINKED && reports.restarted_at.is_some_and(|at| at + ROUNDING_MS >= gone_at)
+        };
+        let followed = |at: u64| {
+            past.gone_at.map_or(!replica.link_up, |gone_at| {
+                restarted(gone_at) || replica.link_down_ms <= at - gone_at + ROUNDING_MS
+            })
+        };
+        let has_old_history = match past.replid {
+            Some(_) => reports.replid == past.replid || reports.replid == past.last_replid,
+            None => reports.replid != self.at(id).primary().reports.replid,
+        };
         !s_down
             && replica.priority != 0
-            && reports.at.is_some_and(|at| {
-                at >= past.back_at && (restarted || replica.link_down_ms <= at - past.gone_at + ROUNDING_MS)
-            })
+            && reports.at.is_some_and(|at| at >= past.back_at && followed(at))
             && reports.role == Role::Replica
-            && reports.replid.as_ref().is_some_and(|id| *id == past.replid || Some(id) == past.last_replid.as_ref())
+            && reports.replid.is_some()
+            && has_old_history
             && replica.offset > end
-            && replica.has_lasting_keys
+            && replica.has_keys
     }
 
     /// Whether a replica may be promoted as far as its data goes: after such a loss only one that has it.
@@ -238,6 +264,23 @@ mod tests {
     }
 
     #[test]
+    fn a_primary_seen_for_the_first_time_is_judged_only_if_it_has_just_started() {
+        let new = format!("{EMPTY}started_as_primary_ms_ago:300\r\n");
+        for (report, expected) in [
+            (EMPTY, None),
+            (&new, Some(0)),
+            (&new.replace(":300", ":10000"), None),
+            (&new.replace("keys_loaded:0", "keys_loaded:9"), None),
+            (&new.replace(&"0".repeat(40), OLD).replace(":-1", ":501"), Some(500)),
+        ] {
+            let mut comeback = Comeback::default();
+            comeback.first_seen();
+            comeback.judge(&InfoReport::parse(report.as_bytes()), 1000);
+            assert_eq!(end(&comeback, 1100), expected, "{report}");
+        }
+    }
+
+    #[test]
     fn a_server_that_loads_is_not_judged_yet() {
         let comeback = after(&[&EMPTY.replace("loading:0", "loading:1")]);
         assert!(comeback.is_open() && end(&comeback, 1100).is_none());
@@ -250,10 +293,13 @@ mod tests {
         comeback.restarted(Some("new".into()), 4900, 5000);
         comeback.judge(&InfoReport::parse(EMPTY.as_bytes()), 5000);
         let (past, _) = comeback.lost(5100).expect("a replica may have more");
-        assert_eq!((past.replid.as_str(), past.last_replid.as_deref(), past.gone_at), (OLD, Some("new"), 900));
+        assert_eq!(
+            (past.replid.as_deref(), past.last_replid.as_deref(), past.gone_at),
+            (Some(OLD), Some("new"), Some(900))
+        );
         // Accepted long ago: what it has now is its data.
         comeback.restarted(Some("new".into()), 59_900, 60_000);
         comeback.judge(&InfoReport::parse(EMPTY.as_bytes()), 60_000);
-        assert_eq!(comeback.lost(60_100).map(|(past, _)| past.replid.as_str()), Some("new"));
+        assert_eq!(comeback.lost(60_100).and_then(|(past, _)| past.replid.as_deref()), Some("new"));
     }
 }

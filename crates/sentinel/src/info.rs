@@ -65,8 +65,10 @@ pub struct InfoReport {
     pub tells_start: bool,
     /// Its data began with nothing: no keys were loaded at its start, and none expired meanwhile.
     pub loaded_nothing: bool,
-    /// Some database has keys that never expire.
-    pub has_lasting_keys: bool,
+    /// Some database has keys.
+    pub has_keys: bool,
+    /// `started_as_primary_ms_ago`: for how long it has served, if it has been a primary since it started.
+    pub served_ms: Option<u64>,
 }
 
 /// Fields that mean something together only.
@@ -102,7 +104,8 @@ impl InfoReport {
             second_offset: None,
             tells_start: false,
             loaded_nothing: false,
-            has_lasting_keys: false,
+            has_keys: false,
+            served_ms: None,
         };
         let mut loaded = Loaded::default();
         let text = &text[..text.len().min(INFO_BYTES_MAX)];
@@ -155,9 +158,10 @@ impl InfoReport {
             "master_repl_offset" => self.offset = offset(value),
             "second_repl_offset" => self.second_offset = offset(value),
             "rekindle_version" => self.remembers = true,
+            "started_as_primary_ms_ago" => self.served_ms = value.parse().ok(),
             "loading" => self.loading = value != "0",
             "master_failover_state" => self.hands_over = value != "no-failover",
-            _ if is_numbered(name, "db") => self.has_lasting_keys |= lasting_keys(value) > 0,
+            _ if is_numbered(name, "db") => self.has_keys |= keys(value) > 0,
             _ => {
                 if is_numbered(name, "slave")
                     && let Some(replica) = replica(value)
@@ -175,11 +179,9 @@ fn is_numbered(name: &str, prefix: &str) -> bool {
     name.strip_prefix(prefix).is_some_and(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()))
 }
 
-/// `keys=7,expires=2,avg_ttl=0`: at least how many keys have no time limit. A hash goes when its last field expires.
-fn lasting_keys(value: &str) -> u64 {
-    let field = |name: &str| value.split(',').find_map(|part| part.strip_prefix(name)?.parse::<u64>().ok());
-    let hashes = field("subexpiry=").or(field("keys_with_volatile_items=")).unwrap_or(0);
-    field("keys=").unwrap_or(0).saturating_sub(field("expires=").unwrap_or(u64::MAX)).saturating_sub(hashes)
+/// The number of keys in `keys=7,expires=2,avg_ttl=0`.
+fn keys(value: &str) -> u64 {
+    value.split(',').find_map(|part| part.strip_prefix("keys=")?.parse().ok()).unwrap_or(0)
 }
 
 /// A replication offset that a stream can have.
@@ -251,16 +253,16 @@ mod tests {
                 assert!(!InfoReport::parse(text.as_bytes()).loaded_nothing, "{text}");
             }
         }
-        for (line, lasting) in [
+        for (line, expected) in [
             ("db0:keys=2,expires=1,avg_ttl=5", true),
             ("db15:keys=1,expires=0,avg_ttl=0,subexpiry=0", true),
-            ("db0:keys=1,expires=0,avg_ttl=0,subexpiry=1", false),
-            ("db0:keys=2,expires=2,avg_ttl=5", false),
-            ("db0:keys=2", false),
+            ("db0:keys=1,expires=0,avg_ttl=0,subexpiry=1", true),
+            ("db0:keys=2,expires=2,avg_ttl=5", true),
+            ("db0:keys=0", false),
             ("db0:", false),
             ("dbx:keys=2,expires=1", false),
         ] {
-            assert_eq!(InfoReport::parse(line.as_bytes()).has_lasting_keys, lasting, "{line}");
+            assert_eq!(InfoReport::parse(line.as_bytes()).has_keys, expected, "{line}");
         }
     }
 

@@ -205,8 +205,8 @@ pub(crate) struct Replica {
     pub link_up: bool,
     /// `slave_repl_offset`: how much of the primary's history it has.
     pub offset: u64,
-    /// It has keys that never expire.
-    pub has_lasting_keys: bool,
+    /// It has keys.
+    pub has_keys: bool,
     /// When the address that it follows last changed.
     pub conf_changed_at: u64,
     pub reconf: Reconf,

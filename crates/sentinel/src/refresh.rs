@@ -86,6 +86,10 @@ impl Sentinel {
                 instance.replica_mut().comeback.restarted(replid, gone_at, now);
             }
             self.emit_for(LogLevel::Notice, "+reboot", id, "");
+        } else if let Kind::Primary(primary) = &mut instance.kind
+            && !primary.replicas.is_empty()
+        {
+            primary.comeback.first_seen();
         }
     }
 
@@ -145,7 +149,7 @@ impl Sentinel {
         replica.priority = report.priority.unwrap_or(replica.priority);
         replica.offset = report.replica_offset.unwrap_or(replica.offset);
         replica.announced = report.announced.unwrap_or(replica.announced);
-        replica.has_lasting_keys = report.has_lasting_keys;
+        replica.has_keys = report.has_keys;
         // Whatever it was before, now it follows somebody.
         replica.deposed = None;
         replica.comeback = Comeback::default();

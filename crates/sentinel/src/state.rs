@@ -475,7 +475,7 @@ impl Sentinel {
             primary_port: 0,
             link_up: false,
             offset: 0,
-            has_lasting_keys: false,
+            has_keys: false,
             conf_changed_at: self.now,
             reconf: Reconf::None,
             deposed: None,

@@ -177,6 +177,9 @@ impl World {
                 self.group.tree.len(process.loaded)
             );
         }
+        if let Some(ms) = node.started_as_primary_ms_ago(now_ms).filter(|_| !self.plan.old_servers) {
+            let _ = write!(text, "started_as_primary_ms_ago:{ms}\r\n");
+        }
         let keys = self.group.tree.len(group.data);
         if keys > 0 {
             let _ = write!(text, "db0:keys={keys},expires=0,avg_ttl=0\r\n");

@@ -423,7 +423,8 @@ impl World {
 
     // Sentinels.
 
-    pub(crate) fn start_sentinel(&mut self, node: NodeId) {
+    /// Starts a sentinel from its file.
+    pub fn start_sentinel(&mut self, node: NodeId) {
         if self.nodes[node].sentinel.is_some() {
             return;
         }

@@ -83,3 +83,19 @@ fn replicated_writes_survive_a_successor_that_dies_right_after_failover() {
     }
     assert!(bad.is_empty(), "{bad:#?}");
 }
+
+#[test]
+fn sentinels_that_restart_with_the_primary_still_save_the_data() {
+    for restarted in [2, 3] {
+        let mut world = written(3);
+        let (number, _) = *world.acknowledged.last().unwrap();
+        world.crash_server(0, true);
+        (0..restarted).for_each(|node| world.crash_sentinel(node, true));
+        world.run_for(200);
+        world.start_server(0, Disk::Lost);
+        (0..restarted).for_each(|node| world.start_sentinel(node));
+        assert!(world.run_until_so(3000, |w| (1..3).any(|s| w.group.follows(s).is_none())), "{restarted} restarted");
+        let primary = agreed(&mut world, 20_000);
+        keeps(&mut world, primary, number, &format!("{restarted} restarted"));
+    }
+}
