@@ -319,6 +319,9 @@ fn sessions_are_resumed_and_dh_parameters_are_used() {
     assert!(connect("-reconnect").contains("Reused, "));
     server.ok(&["CONFIG", "SET", "tls-session-caching", "no"]);
     assert_eq!(connect("-reconnect").matches("New, TLS").count(), 6);
+    if openssl("ciphers DHE".into()).is_empty() {
+        return println!("skipped: DHE ciphers not found");
+    }
     // Key exchange by DH needs an RSA certificate.
     let (certificate, key) = (certificates.file("rsa.crt"), certificates.file("rsa.key"));
     openssl(format!("req -x509 -newkey rsa:2048 -nodes -subj /CN=rsa -out {certificate} -keyout {key}"));
