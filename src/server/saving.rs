@@ -57,7 +57,7 @@ pub struct Saving {
 
 impl Saving {
     /// Ends the save that is running, if it is not about to end anyway; whether none is running now.
-    fn cancel(&mut self, engine: &Engine) -> bool {
+    pub fn cancel(&mut self, engine: &Engine) -> bool {
         if self.running_since_ms.is_none() {
             return true;
         }

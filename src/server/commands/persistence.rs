@@ -28,6 +28,9 @@ pub fn save(services: &mut Services, e: &mut Engine) -> Result {
 
 /// BGSAVE [SCHEDULE].
 pub fn bgsave(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
+    if a.len() == 2 && is(&a[1], "CANCEL") {
+        return cancel_bgsave(services, e);
+    }
     // SCHEDULE makes Redis wait for a rewrite of the append-only file. Here both run at once.
     if !(a.len() == 1 || (a.len() == 2 && is(&a[1], "SCHEDULE"))) {
         return Err(error::SYNTAX);
@@ -45,6 +48,16 @@ pub fn bgsave(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     }
     e.orders.push_back(Order::Save);
     e.out.simple("Background saving started");
+    Ok(())
+}
+
+/// BGSAVE CANCEL, from Valkey 8.1. A save that is already replacing the file counts as finished.
+fn cancel_bgsave(services: &mut Services, e: &mut Engine) -> Result {
+    if services.saving.running_since_ms.is_none() || !services.saving.cancel(e) {
+        return Err(Error::fixed("ERR Background saving is currently not in progress or scheduled"));
+    }
+    log!(Notice, "Background saving cancelled");
+    e.out.simple("Background saving cancelled");
     Ok(())
 }
 

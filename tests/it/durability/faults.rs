@@ -192,7 +192,7 @@ fn syncs_pause_during_a_save_on_request() {
     let synced = server.number("aof_fsynced_offset");
     server.ok(&["SET", "k", "during"]);
     assert_eq!(server.number("aof_fsynced_offset"), synced);
-    server.text(&["BGSAVE", "CANCEL"]);
+    assert_eq!(server.text(&["BGSAVE", "CANCEL"]), "Background saving cancelled");
     wait_until(PATIENCE, || server.number("aof_fsynced_offset") > synced);
 }
 
