@@ -565,6 +565,11 @@ fn run(v3: bool, first_seed: u64, programs: u64) -> BTreeMap<String, String> {
             if words[0].starts_with(b"Z") && words.iter().any(|word| word == b"-0") {
                 continue;
             }
+            // Popping a part of a set is random.
+            if matches!(&words[..], [name, _, count] if name == b"SPOP" && matches!(base::num::parse_i64(count), Some(1..100)))
+            {
+                continue;
+            }
             if let Some((ours, theirs)) = run.step(&words, same) {
                 let recent = run.history[run.history.len().saturating_sub(8)..].join("\n    ");
                 let text = format!("v3 {v3}, seed {seed}:\n    {recent}\n  ours   {ours}\n  theirs {theirs}");
@@ -584,13 +589,19 @@ fn run(v3: bool, first_seed: u64, programs: u64) -> BTreeMap<String, String> {
     differences
 }
 
-#[test]
-fn random_programs_are_answered_as_by_redis() {
+fn check(v3: bool) {
     let of = |name: &str, otherwise| std::env::var(name).ok().and_then(|n| n.parse().ok()).unwrap_or(otherwise);
     let (first_seed, programs) = (of("SEED", 1), of("PROGRAMS", 20));
-    for v3 in [false, true] {
-        let differences = run(v3, first_seed, programs);
-        let text: Vec<String> = differences.into_values().collect();
-        assert!(text.is_empty(), "{}", text.join("\n"));
-    }
+    let text: Vec<String> = run(v3, first_seed, programs).into_values().collect();
+    assert!(text.is_empty(), "{}", text.join("\n"));
+}
+
+#[test]
+fn random_programs_are_answered_as_by_redis_in_resp2() {
+    check(false);
+}
+
+#[test]
+fn random_programs_are_answered_as_by_redis_in_resp3() {
+    check(true);
 }
