@@ -23,6 +23,7 @@ use repl::TransferError;
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 /// Bytes that may wait in memory.
 const MEMORY_MAX: usize = 1 << 20;
@@ -78,6 +79,8 @@ pub struct Writer {
     refused: bool,
     /// Much has still to be sent.
     far_ahead: bool,
+    /// When the first byte that is now in the file was written.
+    file_began: Instant,
 }
 
 /// The end where it comes out.
@@ -87,7 +90,23 @@ pub struct Reader(Arc<Shared>);
 /// Both ends. A file is made in `dir` if it is needed, and leaves `reserve` bytes of the disk free.
 pub fn channel(dir: &Path, reserve: u64) -> (Writer, Reader) {
     let shared = Arc::<Shared>::default();
-    (Writer { shared: shared.clone(), dir: dir.into(), reserve, refused: false, far_ahead: false }, Reader(shared))
+    (
+        Writer {
+            shared: shared.clone(),
+            dir: dir.into(),
+            reserve,
+            refused: false,
+            far_ahead: false,
+            file_began: Instant::now(),
+        },
+        Reader(shared),
+    )
+}
+
+/// Whether the `waiting` bytes are many, and need more than a second at the pace at which `sent` bytes have left in `elapsed`.
+/// Compressing slows the reading of the snapshot tenfold, and writes copy what they change for that much longer.
+fn is_far_ahead(waiting: u64, sent: u64, elapsed: Duration) -> bool {
+    waiting > FAR && waiting as f64 * elapsed.as_secs_f64() > sent as f64
 }
 
 impl Writer {
@@ -130,6 +149,7 @@ impl persist::Sink for Writer {
             }
             if in_order {
                 (state.read, state.written) = (0, 0);
+                self.file_began = Instant::now();
             }
             let (file, at) = (state.file.clone(), state.written);
             drop(state);
@@ -139,7 +159,7 @@ impl persist::Sink for Writer {
                 Ok(file) => {
                     state.file = Some(file);
                     state.written = at + bytes.len() as u64;
-                    self.far_ahead = state.written - state.read > FAR;
+                    self.far_ahead = is_far_ahead(state.written - state.read, state.read, self.file_began.elapsed());
                     break;
                 }
                 Err(error) => {
@@ -281,6 +301,12 @@ mod tests {
         }
         writer.write(&block).unwrap();
         assert!(!writer.saves_bytes());
+    }
+
+    #[test]
+    fn a_fast_link_needs_no_compression() {
+        let waits_at = |megabytes_per_s: u64| is_far_ahead(100 << 20, megabytes_per_s << 20, Duration::from_secs(1));
+        assert!(waits_at(50) && !waits_at(200));
     }
 
     #[test]
