@@ -245,6 +245,7 @@ impl EventLoop {
     fn note_sync(&mut self, sync_ns: Option<u64>) {
         let Some(sync_ns) = sync_ns else { return };
         self.services.appending.last_sync_ns = Some(sync_ns);
+        self.engine.stats.fsyncs.add(sync_ns);
         self.services.appending.gathering.synced(monotonic_ns(), sync_ns, self.withheld.connections());
         let event =
             if self.engine.config.appendfsync == AppendFsync::Always { "aof-fsync-always" } else { "aof-fsync" };
@@ -309,6 +310,7 @@ impl EventLoop {
     }
 
     fn write_base(&mut self, rewrite: u64, file: Handle) {
+        let begun_ns = monotonic_ns();
         let base = self.services.appending.base.take().expect("the snapshot comes before its file");
         let (processors, nice) =
             (self.engine.config.aof_rewrite_cpulist.get().to_owned(), self.engine.config.background_nice.get());
@@ -321,6 +323,7 @@ impl EventLoop {
         worker::start("rk-rewrite", self.teller(), work, move |why| {
             vec![Note::BaseWritten { rewrite, result: Err(SinkError::new(why.to_owned())) }]
         });
+        self.note_snapshot_pause(begun_ns);
     }
 
     /// The thread `rk-rewrite` has ended.

@@ -31,7 +31,7 @@ const WARN_EVERY_S: u64 = 86_400;
 pub struct Encryption {
     /// For connections to other servers.
     connector: Option<Connector>,
-    /// For new connections, until the event loop has taken it over.
+    /// For new connections.
     acceptor: Option<Acceptor>,
     /// The settings in use.
     settings: Option<Settings>,
@@ -108,6 +108,11 @@ impl Encryption {
         Ok(())
     }
 
+    /// What accepts encrypted connections, where there is a port for them.
+    pub fn acceptor(&self, config: &Config) -> Option<Acceptor> {
+        self.acceptor.clone().filter(|_| config.tls_port.get() > 0)
+    }
+
     /// By what we connect to our primary, where this connection is encrypted.
     pub fn connector(&self, config: &Config) -> Option<Connector> {
         self.connector.clone().filter(|_| config.tls_replication)
@@ -127,9 +132,10 @@ impl Encryption {
 impl EventLoop {
     /// Takes over what a command, or the start, has read.
     pub fn take_encryption(&mut self) {
-        if let Some(acceptor) = self.services.encryption.acceptor.take() {
+        if let Some(acceptor) = self.services.encryption.acceptor.clone() {
             self.net.set_acceptor(acceptor);
         }
+        self.update_admin_access();
     }
 
     /// A step of a handshake is to be run.

@@ -80,7 +80,7 @@ impl EventLoop {
             let now_ns = super::clock::monotonic_ns();
             let rounds = &mut self.engine.stats.rounds;
             rounds.count += 1;
-            rounds.nanos += now_ns.saturating_sub(began_ns);
+            rounds.durations.add(now_ns.saturating_sub(began_ns));
             rounds.longest_ns = rounds.longest_ns.max(now_ns.saturating_sub(began_ns));
             rounds.command_ns += ran_ns;
             rounds.commands_max = rounds.commands_max.max(commands);

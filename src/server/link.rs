@@ -42,13 +42,46 @@ pub struct Wire {
     pub db: usize,
     /// The last full sync that was received whole.
     pub last_sync: Option<LastSync>,
+    /// All full syncs that were received whole, by [`SyncReason`].
+    pub sync_totals: [SyncTotal; SyncReason::ALL.len()],
+}
+
+/// Why a replica needed a full sync.
+#[derive(Clone, Copy, Debug)]
+pub enum SyncReason {
+    /// It had no position to continue from.
+    NoData,
+    /// The primary refused a partial resync.
+    Refused,
+}
+
+impl SyncReason {
+    /// All reasons, in their order.
+    pub const ALL: [Self; 2] = [Self::NoData, Self::Refused];
+
+    /// Its name in INFO and in labels.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::NoData => "nodata",
+            Self::Refused => "refused",
+        }
+    }
+}
+
+/// A sum of full syncs.
+#[derive(Debug, Default)]
+pub struct SyncTotal {
+    /// How many there were.
+    pub count: u64,
+    /// How long they took together, milliseconds.
+    pub took_ms: i64,
 }
 
 /// A full sync that was received whole.
 #[derive(Debug)]
 pub struct LastSync {
-    /// Why it was needed, in a word.
-    pub reason: &'static str,
+    /// Why it was needed.
+    pub reason: SyncReason,
     /// Where the data went on its way: `disk` or `memory`.
     pub way: &'static str,
     /// How long it took, from the announcement to the first byte of the stream, milliseconds.
@@ -416,13 +449,16 @@ impl EventLoop {
                 self.cancel_save();
                 self.services.saving.scheduled = true;
             }
-            self.services.wire.last_sync = Some(LastSync {
-                reason: if incoming.was_refused { "refused" } else { "nodata" },
+            let sync = self.services.wire.last_sync.insert(LastSync {
+                reason: if incoming.was_refused { SyncReason::Refused } else { SyncReason::NoData },
                 way: if incoming.to_disk { "disk" } else { "memory" },
                 took_ms: self.engine.steady_ms - incoming.since_ms,
                 bytes: incoming.arrival.bytes(),
                 keys,
             });
+            let total = &mut self.services.wire.sync_totals[sync.reason as usize];
+            total.count += 1;
+            total.took_ms += sync.took_ms;
         }
         self.services.wire.conn = Some(id);
         self.net.recv(id);

@@ -187,13 +187,27 @@ fn wanted(config: &Config) -> Result<Vec<Wanted>, String> {
     }
     let mut all = Vec::new();
     for (port, is_secure) in ports.into_iter().filter(|(port, _)| *port > 0) {
-        add_wanted(config, port, is_secure, &mut all)?;
+        add_wanted(&config.bind.0, port, is_secure, &mut all)?;
     }
     Ok(all)
 }
 
-fn add_wanted(config: &Config, port: u16, is_secure: bool, all: &mut Vec<Wanted>) -> Result<(), String> {
-    for bind in config.bind.0.iter().filter(|bind| !bind.is_empty()) {
+/// Opens the sockets of `admin-port`.
+pub fn listen_for_admin(config: &Config) -> Result<Vec<OwnedFd>, String> {
+    let (mut wanted, mut sockets) = (Vec::new(), Vec::new());
+    add_wanted(&config.admin_bind.0, config.admin_port.get() as u16, false, &mut wanted)?;
+    for Wanted { place, optional } in wanted {
+        match net::listen_tcp(place.addr, config.tcp_backlog.get() as i32) {
+            Ok(socket) => sockets.push(socket),
+            Err(error) if optional && is_missing(&error) => {}
+            Err(error) => return Err(format!("{}: {error}", place.addr)),
+        }
+    }
+    if sockets.is_empty() { Err("there is no address to listen on".into()) } else { Ok(sockets) }
+}
+
+fn add_wanted(binds: &[String], port: u16, is_secure: bool, all: &mut Vec<Wanted>) -> Result<(), String> {
+    for bind in binds.iter().filter(|bind| !bind.is_empty()) {
         let (optional, host) = bind.strip_prefix('-').map_or((false, bind.as_str()), |host| (true, host));
         let addresses = addresses(host, port);
         if addresses.is_empty() && !optional {

@@ -5,6 +5,7 @@
 //! data files, [`loading`] reads them; [`settings`] reads the settings, [`startup`] opens the sockets. [`sentinel`] is what makes
 //! a sentinel of the same loop.
 
+mod admin;
 mod ahead;
 mod appending;
 mod batch;
@@ -25,6 +26,7 @@ mod link;
 mod listening;
 mod loading;
 pub mod log;
+mod metrics;
 mod notes;
 mod output;
 mod services;
@@ -67,6 +69,8 @@ pub struct EventLoop {
     services: Services,
     batch: batch::Batch,
     freer: Freer,
+    /// The HTTP port for metrics and probes, if it is on.
+    admin: Option<admin::AdminPort>,
     /// Listening sockets.
     listeners: Vec<listening::Listener>,
     /// Connections whose kept input is to be run in the next round.

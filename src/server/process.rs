@@ -221,16 +221,22 @@ pub fn group_id(name: &str) -> Option<u32> {
 }
 
 /// Descriptors that the server needs beside those of its clients: files, listening sockets, links to other servers.
-pub const OWN_FILES: i64 = 64;
+const OWN_FILES: i64 = 64;
+
+/// Descriptors that are not for clients.
+pub fn reserved_files(config: &Config) -> i64 {
+    OWN_FILES + if config.admin_port.get() > 0 { super::admin::CONNECTIONS_MAX as i64 } else { 0 }
+}
 
 /// Sees to it that so many clients can be served.
 ///
 /// # Errors
 /// How many can be, for want of descriptors; at least one.
-pub fn make_room_for_clients(clients: i64) -> Result<(), i64> {
-    let wanted = u64::try_from(clients.saturating_add(OWN_FILES)).unwrap_or(0);
+pub fn make_room_for_clients(config: &Config) -> Result<(), i64> {
+    let (clients, reserved) = (config.maxclients.get(), reserved_files(config));
+    let wanted = u64::try_from(clients.saturating_add(reserved)).unwrap_or(0);
     let granted = net::raise_nofile(wanted);
-    if granted >= wanted { Ok(()) } else { Err((i64::try_from(granted).unwrap_or(i64::MAX) - OWN_FILES).max(1)) }
+    if granted >= wanted { Ok(()) } else { Err((i64::try_from(granted).unwrap_or(i64::MAX) - reserved).max(1)) }
 }
 
 /// How often the event loop has come round, and how long it may take for one round, milliseconds; 0 for ever.

@@ -198,7 +198,14 @@ impl EventLoop {
             Some(thread) => thread.start(self.teller(), work, failed),
             None => worker::start("rk-save", self.teller(), work, failed),
         }
-        self.services.saving.snapshot_us = (super::clock::monotonic_ns() - begun_ns) / 1000;
+        self.note_snapshot_pause(begun_ns);
+    }
+
+    /// The event loop has spent the time since `begun_ns` on handing a snapshot to a thread.
+    pub fn note_snapshot_pause(&mut self, begun_ns: u64) {
+        let took_ns = super::clock::monotonic_ns().saturating_sub(begun_ns);
+        self.services.saving.snapshot_us = took_ns / 1000;
+        self.engine.stats.snapshot_pauses.add(took_ns);
     }
 
     /// A background save has ended.

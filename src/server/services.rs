@@ -218,6 +218,7 @@ impl Services {
         let receiving = self.receiving();
         engine.gates.set(Gates::RECEIVING, receiving.is_some() || self.node.lineage().is_missing());
         engine.gates.set(Gates::ASYNC_LOADING, receiving == Some(OldData::Served));
+        engine.stats.promotions += u64::from(engine.store.is_replica && !following);
         engine.store.is_replica = following;
         super::log::set_role(if following { b'S' } else { b'M' });
     }

@@ -175,12 +175,12 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
         ),
     }
     settings::warn(&config);
-    let wanted = config.maxclients.get() + process::OWN_FILES;
-    if let Err(clients) = process::make_room_for_clients(config.maxclients.get()) {
+    let wanted = config.maxclients.get() + process::reserved_files(&config);
+    if let Err(clients) = process::make_room_for_clients(&config) {
         log!(
             Warning,
             "Only {} files may be open: maxclients is lowered to {clients}. Raise the limit (ulimit -n {wanted}) to serve more.",
-            clients + process::OWN_FILES
+            clients + process::reserved_files(&config)
         );
         config.maxclients.0 = clients;
     }
@@ -261,6 +261,7 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
         services,
         batch: super::batch::Batch::default(),
         freer,
+        admin: None,
         listeners: Vec::new(),
         resumed: Vec::new(),
         late: Vec::new(),
@@ -281,6 +282,7 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
     encryption.map_err(|error| format!("Failed to configure TLS: {error}"))?;
     server.warn_of_expiry();
     server.open_sockets()?;
+    server.open_admin_port()?;
     // Only now: another server may run with the same settings, and the file is its own.
     let pidfile = server.engine.config.pidfile.get();
     if !pidfile.is_empty()
@@ -405,8 +407,10 @@ impl EventLoop {
             _ if name.starts_with("tls-") && name != "tls-port" => self.take_encryption(),
             "port" | "tls-port" | "bind" => {
                 self.take_sockets();
+                self.update_admin_access();
                 process::set_title(&self.engine.config, &self.services.facts.program);
             }
+            "admin-token" => self.update_admin_access(),
             "proc-title-template" => process::set_title(&self.engine.config, &self.services.facts.program),
             "masterauth" | "masteruser" => self.tell_node(repl::Event::LinkSettingsChanged),
             "appendonly" if !self.engine.config.appendonly => {

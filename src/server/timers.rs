@@ -87,6 +87,7 @@ impl EventLoop {
         self.close_idle_clients();
         self.check_soft_limits();
         self.tend_certificates();
+        self.run_admin_thread();
         self.services.targets.close_idle(self.engine.steady_ms);
         self.engine.count_all_client_memory();
         self.engine.store.meter.refresh();
@@ -155,7 +156,7 @@ impl EventLoop {
 
     fn sample(&mut self) {
         let stats = &mut self.engine.stats;
-        let rounds = stats.rounds;
+        let rounds = &stats.rounds;
         let counters = [
             stats.commands_total,
             stats.net_in,
@@ -163,7 +164,7 @@ impl EventLoop {
             stats.repl_in,
             stats.repl_out,
             rounds.count,
-            rounds.nanos,
+            rounds.durations.nanos,
         ];
         stats.rates.sample(self.engine.steady_ms, counters);
         let used = self.engine.store.meter.used();
@@ -262,6 +263,8 @@ impl EventLoop {
                 Note::Sentinel(event) => self.tell_sentinel(event),
                 Note::Handshaken(handshake) => self.net.handshaken(handshake),
                 Note::HandshakesLost(why) => self.handshakes_lost(&why),
+                Note::Admin(query) => self.answer_admin(query),
+                Note::AdminFailed(why) => self.admin_failed(&why),
                 Note::Resolved { attempt, result } => self.resolved(attempt, result),
             }
         }

@@ -202,7 +202,7 @@ impl EventLoop {
             let ended = |replica| Note::Transferred { replica, result: Err(TransferError::Failed(why.to_owned())) };
             waiting.into_iter().map(ended).collect()
         });
-        self.services.saving.snapshot_us = (super::clock::monotonic_ns() - begun_ns) / 1000;
+        self.note_snapshot_pause(begun_ns);
     }
 
     /// Once a second: replicas whose data file is being made get an empty line each, so that they see that we live.

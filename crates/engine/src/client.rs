@@ -365,6 +365,11 @@ impl Clients {
         self.by_id.values().map(|&key| (key, &*self.slab[key.0 as usize]))
     }
 
+    /// The clients with a higher id than `id`, oldest first.
+    pub fn newer_than(&self, id: u64) -> impl Iterator<Item = (ClientKey, &Client)> {
+        self.by_id.range(id + 1..).map(|(_, &key)| (key, &*self.slab[key.0 as usize]))
+    }
+
     /// The keys of all clients, oldest first.
     pub fn keys(&self) -> Vec<ClientKey> {
         self.by_id.values().copied().collect()

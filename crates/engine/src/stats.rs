@@ -8,12 +8,12 @@ use resp::Args;
 use std::collections::{BTreeMap, VecDeque};
 
 /// What the rounds of the event loop took; a round lasts from the end of a wait to the next one.
-#[derive(Debug, Default, Clone, Copy)]
+#[derive(Debug, Default, Clone)]
 pub struct Rounds {
     /// How many there were.
     pub count: u64,
-    /// Nanoseconds in all.
-    pub nanos: u64,
+    /// How long they took.
+    pub durations: Timings,
     /// Nanoseconds of the longest.
     pub longest_ns: u64,
     /// Nanoseconds in which commands ran.
@@ -35,18 +35,68 @@ pub struct CommandStats {
     pub rejected: u64,
     /// How often it ran and failed.
     pub failed: u64,
-    /// How long single calls took: counts by bucket, see [`bucket_of`].
-    pub histogram: Option<Box<[u64; BUCKETS]>>,
+    /// How long single calls took.
+    pub histogram: Option<Box<Histogram>>,
 }
 
-impl CommandStats {
+/// Durations and their sum.
+#[derive(Clone, Debug, Default)]
+pub struct Timings {
+    /// How they are distributed.
+    pub histogram: Histogram,
+    /// Their sum, nanoseconds.
+    pub nanos: u64,
+}
+
+impl Timings {
+    /// Counts a duration.
+    #[inline]
+    pub fn add(&mut self, nanos: u64) {
+        self.histogram.add(nanos);
+        self.nanos = self.nanos.wrapping_add(nanos);
+    }
+}
+
+/// Counts of durations by bucket.
+#[derive(Clone, Debug)]
+pub struct Histogram([u64; BUCKETS]);
+
+impl Default for Histogram {
+    fn default() -> Self {
+        Self([0; BUCKETS])
+    }
+}
+
+impl Histogram {
+    /// Counts a duration.
+    #[inline]
+    pub fn add(&mut self, nanos: u64) {
+        self.0[bucket_of(nanos)] += 1;
+    }
+
+    /// How many durations it has counted.
+    pub fn count(&self) -> u64 {
+        self.0.iter().sum()
+    }
+
+    /// Each power of two from 1,024 ns to 17 s, in nanoseconds, and how many durations are below it.
+    pub fn cumulative(&self) -> impl Iterator<Item = (u64, u64)> {
+        (10..=LAST_BOUND_NS.ilog2()).map(|log| (1 << log, self.0[..bucket_of(1 << log)].iter().sum()))
+    }
+
+    /// What `LATENCY HISTOGRAM` shows: the bounds in microseconds at which the count rises. The last bound takes all longer durations too.
+    pub fn rising_us(&self) -> impl Iterator<Item = (u64, u64)> {
+        let mut before = 0;
+        self.cumulative()
+            .map(|(ns, count)| (ns / 1024, if ns == LAST_BOUND_NS { self.count() } else { count }))
+            .filter(move |(_, count)| *count > std::mem::replace(&mut before, *count))
+    }
+
     /// The duration, nanoseconds, that `percent` of the calls did not exceed.
     pub fn percentile_ns(&self, percent: f64) -> u64 {
-        let Some(histogram) = &self.histogram else { return 0 };
-        let total: u64 = histogram.iter().sum();
-        let wanted = (total as f64 * percent / 100.0).ceil() as u64;
+        let wanted = (self.count() as f64 * percent / 100.0).ceil() as u64;
         let mut seen = 0;
-        for (bucket, count) in histogram.iter().enumerate() {
+        for (bucket, count) in self.0.iter().enumerate() {
             seen += count;
             if seen >= wanted.max(1) {
                 return bucket_end(bucket);
@@ -56,12 +106,14 @@ impl CommandStats {
     }
 }
 
-/// Buckets of a latency histogram: four to each doubling, from 1 ns to 17 s.
-pub const BUCKETS: usize = 35 * 4;
+/// Buckets of a latency histogram: four to each doubling, from 4 ns to 137 s.
+const BUCKETS: usize = 35 * 4;
+/// The highest bound that is shown.
+const LAST_BOUND_NS: u64 = 1 << 34;
 
 /// The bucket of a duration.
 #[inline]
-pub fn bucket_of(nanos: u64) -> usize {
+fn bucket_of(nanos: u64) -> usize {
     let n = nanos.max(4);
     let log = 63 - n.leading_zeros() as usize;
     let fraction = (n >> (log - 2)) as usize & 3;
@@ -69,7 +121,7 @@ pub fn bucket_of(nanos: u64) -> usize {
 }
 
 /// The longest duration that falls into a bucket, nanoseconds.
-pub fn bucket_end(bucket: usize) -> u64 {
+fn bucket_end(bucket: usize) -> u64 {
     let (log, fraction) = (bucket / 4 + 2, bucket as u64 % 4);
     ((5 + fraction) << (log - 2)) - 1
 }
@@ -164,8 +216,18 @@ pub struct Stats {
     tracking: bool,
     /// Latency events by name.
     pub latency: BTreeMap<&'static str, LatencyEvents>,
-    /// How late the data of replicas was, ours and this server's own: counts by bucket, see [`bucket_of`].
-    pub lag: Option<Box<[u64; BUCKETS]>>,
+    /// How late the data of replicas was, ours and this server's own.
+    pub lag: Timings,
+    /// How long the syncs of the append-only file took.
+    pub fsyncs: Timings,
+    /// How long the starts of saves, rewrites and full syncs stopped the event loop.
+    pub snapshot_pauses: Timings,
+    /// How long the slices of scrapes stopped the event loop.
+    pub scrape_pauses: Timings,
+    /// The longest slice of the last complete scrape, nanoseconds.
+    pub last_scrape_pause_ns: u64,
+    /// How often this server changed from replica to primary.
+    pub promotions: u64,
     /// Keys written while loading the last data set, and expired ones left out.
     pub loaded_keys: u64,
     /// See [`Stats::loaded_keys`].
@@ -249,8 +311,7 @@ impl Stats {
         stats.nanos += took_ns;
         stats.failed += u64::from(failed);
         if self.tracking {
-            let histogram = stats.histogram.get_or_insert_with(|| Box::new([0; BUCKETS]));
-            histogram[bucket_of(took_ns)] += 1;
+            stats.histogram.get_or_insert_default().add(took_ns);
         }
     }
 
@@ -310,8 +371,7 @@ impl Stats {
     pub fn data_was_late(&mut self, at_s: i64, lag_ms: u64) {
         self.latency_event(LAG_EVENT, at_s, lag_ms);
         if self.tracking {
-            let histogram = self.lag.get_or_insert_with(|| Box::new([0; BUCKETS]));
-            histogram[bucket_of(lag_ms.max(1).saturating_mul(1_000_000))] += 1;
+            self.lag.add(lag_ms.max(1).saturating_mul(1_000_000));
         }
     }
 

@@ -257,6 +257,7 @@ impl Sentinel {
 
     /// `+switch-master`, which clients wait for.
     pub(crate) fn emit_switch(&mut self, primary: InstanceId, from: &Addr, to: &Addr) {
+        self.at_mut(primary).primary_mut().switches += 1;
         let name = &self.at(primary).name;
         let text = format!("{name} {} {} {} {}", self.announced(from), from.port, self.announced(to), to.port);
         self.emit_text(LogLevel::Warning, "+switch-master", primary, text);

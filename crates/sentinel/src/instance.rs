@@ -165,6 +165,8 @@ pub(crate) struct Primary {
     pub found_none: bool,
     /// Elections lost in a row for want of votes.
     pub elections_lost: u32,
+    /// How often its address has changed since we started.
+    pub switches: u64,
     /// The attempt whose delay was logged.
     pub delay_logged: Option<u64>,
     /// The moment drawn for our candidacy once the primary is objectively down.

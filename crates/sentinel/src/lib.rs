@@ -64,6 +64,7 @@ mod scripts;
 mod select;
 mod standstill;
 mod state;
+mod status;
 mod stranded;
 
 pub use api::{Action, ClientId, Event, LinkId, LogLevel, Millis, Reply, SaveId, ScriptEnd, ScriptId, Setup};
@@ -72,3 +73,4 @@ pub use hello::{Hello, HelloError};
 pub use info::{InfoReport, Role};
 pub(crate) use instance::InstanceId;
 pub use state::{PrimaryView, Sentinel};
+pub use status::{PrimaryStatus, Status};

@@ -443,6 +443,7 @@ impl Sentinel {
             attempt_not_before: 0,
             found_none: false,
             elections_lost: 0,
+            switches: 0,
             delay_logged: None,
             candidacy_at: None,
         }));

@@ -5,7 +5,7 @@ use openssl::asn1::Asn1Time;
 use openssl::dh::Dh;
 use openssl::pkey::PKey;
 use openssl::ssl::{
-    SslContext, SslContextBuilder, SslMethod, SslMode, SslOptions, SslSessionCacheMode, SslVerifyMode, SslVersion,
+    Ssl, SslContext, SslContextBuilder, SslMethod, SslMode, SslOptions, SslSessionCacheMode, SslVerifyMode, SslVersion,
 };
 use openssl::x509::X509;
 use std::fmt;
@@ -198,6 +198,24 @@ impl Certificate {
 /// Takes connections in. Cheap to clone.
 #[derive(Clone)]
 pub struct Acceptor(pub(crate) SslContext);
+
+impl Acceptor {
+    /// Whether clients must show a certificate.
+    pub fn requires_certificate(&self) -> bool {
+        self.0.verify_mode().contains(SslVerifyMode::FAIL_IF_NO_PEER_CERT)
+    }
+
+    /// A session for a library that does its own I/O. It verifies a certificate that the client shows, but admits a client that shows
+    /// none: the caller decides what such a client may do.
+    ///
+    /// # Errors
+    /// When OpenSSL has no memory.
+    pub fn lenient_session(&self) -> io::Result<Ssl> {
+        let mut session = Ssl::new(&self.0)?;
+        session.set_verify(self.0.verify_mode() - SslVerifyMode::FAIL_IF_NO_PEER_CERT);
+        Ok(session)
+    }
+}
 
 /// Makes connections. Cheap to clone.
 #[derive(Clone)]

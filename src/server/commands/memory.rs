@@ -1,8 +1,7 @@
 //! MEMORY STATS, DOCTOR, MALLOC-STATS, PURGE: where the memory goes.
 
-use super::info::{client_bytes, resident_bytes};
+use crate::server::metrics::{Census, Process};
 use crate::server::services::Services;
-use engine::client::Class;
 use engine::engine::Engine;
 use engine::error::{Error, Result};
 use keyspace::memory::Allocator;
@@ -34,17 +33,17 @@ pub struct Figures {
 
 impl Figures {
     /// Takes them.
-    pub fn of(services: &Services, e: &Engine) -> Self {
+    pub fn of(services: &Services, e: &Engine, process: &Process, census: &Census) -> Self {
         let used = keyspace::memory::used_memory() as u64;
-        let [clients, mut replicas] = client_bytes(e);
+        let [clients, mut replicas] = [census.other_bytes, census.replica_bytes];
         let beyond = services.log_beyond_backlog(e);
-        if e.count_class(Class::Replica) > 0 {
+        if census.replicas > 0 {
             replicas += beyond;
         }
         Self {
             used,
             peak: used.max(e.stats.peak_memory as u64),
-            resident: resident_bytes(),
+            resident: *process.resident,
             startup: services.saving.startup_memory as u64,
             backlog: (services.node.log().memory_bytes() - beyond) as u64,
             replicas: replicas as u64,
@@ -53,7 +52,7 @@ impl Figures {
                 + e.scripts.cache_memory()
                 + e.scripts.functions.memory()) as u64,
             keys: e.store.keyspace.iter().map(|db| db.len() as u64).sum(),
-            allocator: keyspace::memory::allocator(),
+            allocator: *process.allocator,
         }
     }
 
@@ -107,7 +106,7 @@ fn write_lines(out: &mut resp::Out, lines: &[(&str, Line)]) {
 /// MEMORY STATS.
 pub fn stats(services: &mut Services, e: &mut Engine) -> Result {
     use Line::{Bytes, Difference, Fraction};
-    let f = Figures::of(services, e);
+    let f = Figures::of(services, e, &Process::on_demand(), &Census::of(e));
     let a = f.allocator;
     let before = [
         ("peak.allocated", Bytes(f.peak)),
@@ -169,7 +168,7 @@ pub fn stats(services: &mut Services, e: &mut Engine) -> Result {
 pub fn doctor(services: &mut Services, e: &mut Engine) -> Result {
     /// Below this nothing can be told from ratios.
     const TOO_SMALL: u64 = 5 << 20;
-    let f = Figures::of(services, e);
+    let f = Figures::of(services, e, &Process::on_demand(), &Census::of(e));
     let mut text = String::new();
     if f.used < TOO_SMALL {
         text.push_str("This instance holds too little data to say anything of its memory.\n");

@@ -104,9 +104,9 @@ impl Driver {
         self.machine.next_deadline().saturating_sub(now().monotonic).min(1000) as i64
     }
 
-    /// The fields of the `Sentinel` section of INFO.
-    pub fn info_fields(&self) -> String {
-        self.machine.info_fields()
+    /// The state machine, to read from.
+    pub fn machine(&self) -> &Sentinel {
+        &self.machine
     }
 }
 

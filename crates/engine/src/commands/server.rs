@@ -4,7 +4,7 @@ use super::options::{int, is};
 use crate::client::ClientFlags;
 use crate::engine::{Engine, Gates};
 use crate::error::{self, Error, Result};
-use crate::stats::{BUCKETS, LAG_EVENT, bucket_end};
+use crate::stats::{Histogram, LAG_EVENT};
 use crate::table::{Command, Run};
 use resp::{Args, Out};
 use std::fmt::Write;
@@ -232,30 +232,16 @@ fn latency_doctor(e: &mut Engine, _: &Args) -> Result {
     Ok(())
 }
 
-/// Upper bounds of the histogram that clients see, microseconds: 1, 2, 4 … 2^24.
-const HISTOGRAM_BOUNDS: u32 = 25;
-
-fn histogram(out: &mut Out, calls: u64, buckets: &[u64; BUCKETS]) {
+fn histogram(out: &mut Out, durations: &Histogram) {
     out.map(2);
     out.bulk(b"calls");
-    out.int(calls as i64);
+    out.int(durations.count() as i64);
     out.bulk(b"histogram_usec");
-    out.counted(Out::map, |out| {
-        let (mut shown, mut before) = (0, 0);
-        for log in 0..HISTOGRAM_BOUNDS {
-            let bound_us = 1u64 << log;
-            // A bucket ends within 25 % of where it begins; what ends above all bounds falls under the last.
-            let fits = |i: usize| bucket_end(i) <= bound_us * 1024 || log + 1 == HISTOGRAM_BOUNDS;
-            let upto: u64 = buckets.iter().enumerate().filter(|(i, _)| fits(*i)).map(|(_, n)| n).sum();
-            if upto > before {
-                out.int(bound_us as i64);
-                out.int(upto as i64);
-                shown += 1;
-                before = upto;
-            }
-        }
-        shown
-    });
+    out.map(durations.rising_us().count());
+    for (bound_us, count) in durations.rising_us() {
+        out.int(bound_us as i64);
+        out.int(count as i64);
+    }
 }
 
 fn latency_histogram(e: &mut Engine, a: &Args) -> Result {
@@ -277,14 +263,14 @@ fn latency_histogram(e: &mut Engine, a: &Args) -> Result {
             let stats = &stats.commands[usize::from(command.index)];
             if let (Some(buckets), true) = (&stats.histogram, stats.calls > 0) {
                 out.bulk(command.spec.name.as_bytes());
-                histogram(out, buckets.iter().sum(), buckets);
+                histogram(out, buckets);
                 shown += 1;
             }
         }
         let wants_lag = a.len() == 2 || a.iter_from(2).any(|word| is(word, LAG_EVENT));
-        if let Some(buckets) = stats.lag.as_ref().filter(|_| wants_lag) {
+        if wants_lag && stats.lag.histogram.count() > 0 {
             out.bulk(LAG_EVENT.as_bytes());
-            histogram(out, buckets.iter().sum(), buckets);
+            histogram(out, &stats.lag.histogram);
             shown += 1;
         }
         shown
@@ -373,12 +359,12 @@ mod tests {
 
     #[test]
     fn a_histogram_counts_every_call_once() {
-        let mut buckets = [0; BUCKETS];
+        let mut buckets = Histogram::default();
         for nanos in [10, 900, 1500, 3_000_000, u64::MAX] {
-            buckets[crate::stats::bucket_of(nanos)] += 1;
+            buckets.add(nanos);
         }
         let mut out = Out::new(resp::Protocol::V3);
-        histogram(&mut out, 5, &buckets);
+        histogram(&mut out, &buckets);
         let Ok(Some((resp::Value::Map(pairs), _))) = resp::parse_value(&out.buf) else { panic!("a map") };
         let resp::Value::Map(bounds) = &pairs[1].1 else { panic!("a map of bounds") };
         let numbers: Vec<(i64, i64)> = bounds

@@ -31,22 +31,24 @@ pub enum Mutability {
     FixedHidden,
     /// By `CONFIG SET` at any time; its value is a secret or says who knows one, and stands in no log.
     Secret,
+    /// A secret that is only shown when asked for by its exact name: tools that publish `CONFIG GET *` do not know to redact it.
+    HiddenSecret,
 }
 
 impl Mutability {
     /// Whether it is left out where names are given by pattern.
     pub fn is_hidden(self) -> bool {
-        matches!(self, Self::Hidden | Self::FixedHidden)
+        matches!(self, Self::Hidden | Self::FixedHidden | Self::HiddenSecret)
     }
 
     /// Whether its value may be shown to nobody but those who ask for it with `CONFIG GET`.
     pub fn is_secret(self) -> bool {
-        matches!(self, Self::Secret)
+        matches!(self, Self::Secret | Self::HiddenSecret)
     }
 
     /// Whether it may be changed while the server runs.
     pub fn is_live(self) -> bool {
-        matches!(self, Self::Live | Self::Hidden | Self::Secret)
+        matches!(self, Self::Live | Self::Hidden | Self::Secret | Self::HiddenSecret)
     }
 }
 

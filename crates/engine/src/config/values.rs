@@ -428,7 +428,8 @@ pub struct OutputLimit {
 pub struct OutputLimits(pub [OutputLimit; 3]);
 
 impl OutputLimits {
-    const CLASSES: [&'static str; 3] = ["normal", "slave", "pubsub"];
+    /// The names of the classes.
+    pub const CLASSES: [&'static str; 3] = ["normal", "slave", "pubsub"];
 }
 
 impl OptionValue for OutputLimits {

@@ -1,4 +1,4 @@
-//! Commands that show: the fields of instances, addresses, help, the `INFO` section.
+//! Commands that show: the fields of instances, addresses, help.
 
 use super::{bulk, bulk_number, error};
 use crate::api::Reply;
@@ -6,10 +6,9 @@ use crate::info::Role;
 use crate::instance::{Instance, InstanceId, Kind, Peer, Primary, Reconf, Replica, Reports};
 use crate::state::Sentinel;
 use alloc::format;
-use alloc::string::{String, ToString};
+use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
-use core::fmt::Write;
 
 type Fields = Vec<(Reply, Reply)>;
 
@@ -142,6 +141,14 @@ impl Sentinel {
     }
 
     pub(super) fn show_quorum(&self, id: InstanceId) -> Reply {
+        match self.quorum_message(id) {
+            Ok(text) => Reply::Status(text.into_bytes()),
+            Err(text) => Reply::Error(text.into_bytes()),
+        }
+    }
+
+    /// The answer to `SENTINEL CKQUORUM`.
+    pub(crate) fn quorum_message(&self, id: InstanceId) -> Result<String, String> {
         let (usable, quorum, majority) = self.check_quorum(id);
         let mut problems = Vec::new();
         if !quorum {
@@ -151,43 +158,9 @@ impl Sentinel {
             problems.push("Not enough available Sentinels to reach the majority and authorize a failover");
         }
         if problems.is_empty() {
-            let text = format!("OK {usable} usable Sentinels. Quorum and failover authorization can be reached");
-            return Reply::Status(text.into_bytes());
+            return Ok(format!("OK {usable} usable Sentinels. Quorum and failover authorization can be reached"));
         }
-        Reply::Error(format!("NOQUORUM {usable} usable Sentinels. {}", problems.join(". ")).into_bytes())
-    }
-
-    /// The fields of the `Sentinel` section of `INFO`.
-    pub fn info_fields(&self) -> String {
-        let (running, queued) = self.scripts.counts();
-        let tilt_seconds = self.tilt_since.map_or("-1".to_string(), |since| ((self.now - since) / 1000).to_string());
-        let simulated =
-            u8::from(self.simulated.crash_after_election) | u8::from(self.simulated.crash_after_promotion) << 1;
-        let mut text = format!(
-            "sentinel_masters:{}\r\nsentinel_tilt:{}\r\nsentinel_tilt_since_seconds:{tilt_seconds}\r\n\
-             sentinel_running_scripts:{running}\r\nsentinel_scripts_queue_length:{queued}\r\n\
-             sentinel_simulate_failure_flags:{simulated}\r\n",
-            self.primaries.len(),
-            u8::from(self.in_tilt()),
-        );
-        for (i, id) in self.primaries.values().enumerate() {
-            let (instance, primary) = (self.at(*id), self.at(*id).primary());
-            let status = match (primary.o_down, instance.s_down) {
-                (true, _) => "odown",
-                (false, true) => "sdown",
-                (false, false) => "ok",
-            };
-            let _ = write!(
-                text,
-                "master{i}:name={},status={status},address={}:{},slaves={},sentinels={}\r\n",
-                instance.name,
-                self.announced(&instance.addr),
-                instance.addr.port,
-                primary.replicas.len(),
-                primary.sentinels.len() + 1,
-            );
-        }
-        text
+        Err(format!("NOQUORUM {usable} usable Sentinels. {}", problems.join(". ")))
     }
 }
 

@@ -105,12 +105,9 @@ fn replies_and_errors_are_those_of_redis() {
         bench.ask("ROLE"),
         Reply::Array(vec![Reply::Bulk(b"sentinel".to_vec()), Reply::Array(vec![Reply::Bulk(b"mymaster".to_vec())])])
     );
-    assert_eq!(
-        bench.sentinel.info_fields().replace("\r\n", "|"),
-        "sentinel_masters:1|sentinel_tilt:0|sentinel_tilt_since_seconds:-1|sentinel_running_scripts:0|\
-         sentinel_scripts_queue_length:0|sentinel_simulate_failure_flags:0|\
-         master0:name=mymaster,status=ok,address=10.0.0.1:6379,slaves=0,sentinels=1|"
-    );
+    assert_eq!(bench.sentinel.status(), sentinel::Status { primaries: 1, ..Default::default() });
+    let p = bench.sentinel.primary_statuses().next().unwrap();
+    assert_eq!((&*p.name, &*p.address, p.sdown, p.replicas, p.sentinels), ("mymaster", "10.0.0.1:6379", false, 0, 1));
     let Reply::Array(help) = bench.ask("SENTINEL HELP") else { panic!("an array") };
     assert!(Bench::word(&help[0]).contains("SENTINEL <subcommand> "));
     assert_eq!(Bench::word(&bench.ask("SENTINEL MYID")), bench.sentinel.id());

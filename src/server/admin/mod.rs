@@ -1,0 +1,165 @@
+//! The admin port: `/metrics`, `/healthz` and `/readyz` over HTTP, on a thread of its own. This file is the event loop's side.
+//!
+//! ```text
+//!   rk-admin:    connections ─► route ─► pages ─► Note::Admin(Query) ─► event loop: answer_admin
+//!                                          ▲────────── Snapshot, readiness ──────────┘
+//! ```
+//!
+//! A [`Query`] is all that the thread can ask of the event loop, so no request can run a command.
+
+mod connections;
+mod pages;
+mod route;
+
+pub use connections::CONNECTIONS_MAX;
+
+use super::clock::monotonic_ns;
+use super::log::log;
+use super::metrics::Scrape;
+use super::notes::Note;
+use super::services::Services;
+use super::{EventLoop, worker};
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use tokio::sync::{oneshot, watch};
+
+/// The open port.
+pub struct AdminPort {
+    /// They outlive a thread that fails.
+    sockets: Arc<[OwnedFd]>,
+    access: watch::Sender<Access>,
+    has_thread: bool,
+}
+
+/// The options that can change while the port is open.
+#[derive(Clone)]
+struct Access {
+    token: Option<route::Token>,
+    tls: Option<tls::Acceptor>,
+}
+
+/// What the thread asks the event loop.
+#[derive(Debug)]
+pub enum Query {
+    /// Whether clients should be sent here.
+    Readiness(oneshot::Sender<Result<(), NotReady>>),
+    /// The next slice of a scrape, whose longest slice so far took `longest_ns`.
+    Scrape { scrape: Box<Scrape>, longest_ns: u64, done: oneshot::Sender<Box<Scrape>> },
+}
+
+/// Why clients should not be sent to this process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotReady {
+    /// It has been told to stop.
+    Stopping,
+    /// It has restarted, and its sentinels have not confirmed its role or its data.
+    AskingSentinels,
+    /// It receives a full sync.
+    FullSync,
+    /// It loads its files.
+    Loading,
+    /// It is a replica without a link to its primary.
+    StaleLink,
+}
+
+impl NotReady {
+    fn text(self) -> &'static str {
+        match self {
+            Self::Stopping => "not ready: shutting down\n",
+            Self::AskingSentinels => "not ready: waiting for the sentinels to confirm this primary\n",
+            Self::FullSync => "not ready: receiving a full sync\n",
+            Self::Loading => "not ready: loading data\n",
+            Self::StaleLink => "not ready: the link to the primary is down\n",
+        }
+    }
+}
+
+impl Services {
+    /// What `/readyz` reports.
+    pub fn readiness(&self) -> Result<(), NotReady> {
+        let is_asking = self.asking.as_ref().is_some_and(super::hint::Asking::is_waiting);
+        let reasons = [
+            (self.shutdown.is_some(), NotReady::Stopping),
+            (is_asking || !self.node.is_replica() && self.node.doubts_data(), NotReady::AskingSentinels),
+            (self.receiving().is_some(), NotReady::FullSync),
+            (self.is_loading(), NotReady::Loading),
+            (self.node.is_replica() && !self.node.is_linked(), NotReady::StaleLink),
+        ];
+        reasons.into_iter().find(|(holds, _)| *holds).map_or(Ok(()), |(_, reason)| Err(reason))
+    }
+}
+
+impl EventLoop {
+    /// Opens the port if `admin-port` is set.
+    pub fn open_admin_port(&mut self) -> Result<(), String> {
+        let port = self.engine.config.admin_port.get();
+        if port == 0 {
+            return Ok(());
+        }
+        let sockets = super::listening::listen_for_admin(&self.engine.config).map_err(|error| {
+            format!("Can't open the admin port: {error}. Check the options `admin-port` and `admin-bind`.")
+        })?;
+        let access = self.admin_access();
+        let scheme = if access.tls.is_some() { "HTTPS" } else { "HTTP" };
+        log!(Notice, "Serving /metrics, /healthz and /readyz over {scheme} on port {port}");
+        self.admin = Some(AdminPort { sockets: sockets.into(), access: watch::Sender::new(access), has_thread: false });
+        self.run_admin_thread();
+        Ok(())
+    }
+
+    fn admin_access(&self) -> Access {
+        let config = &self.engine.config;
+        Access { token: route::Token::new(config.admin_token.get()), tls: self.services.encryption.acceptor(config) }
+    }
+
+    /// The token or the TLS options have changed.
+    pub fn update_admin_access(&self) {
+        if let Some(admin) = &self.admin {
+            admin.access.send_replace(self.admin_access());
+        }
+    }
+
+    /// Starts the port's thread if it has none.
+    pub fn run_admin_thread(&mut self) {
+        let Some(admin) = self.admin.as_mut().filter(|admin| !admin.has_thread) else { return };
+        admin.has_thread = true;
+        let (sockets, access) = (admin.sockets.clone(), admin.access.subscribe());
+        let nice = self.engine.config.background_nice.get();
+        let work = move |teller: &worker::Teller| {
+            let _registered = keyspace::memory::register_thread();
+            super::process::give_way(nice);
+            let Err(error) = connections::serve(&sockets, pages::Pages::new(teller.clone(), access));
+            teller.tell(Note::AdminFailed(error.to_string()));
+        };
+        worker::start("rk-admin", self.teller(), work, |why| vec![Note::AdminFailed(why.to_owned())]);
+    }
+
+    /// The port's thread has ended. The timers start another one.
+    pub fn admin_failed(&mut self, why: &str) {
+        log!(Warning, "The admin port is unavailable: {why}. Retrying in a second.");
+        if let Some(admin) = &mut self.admin {
+            admin.has_thread = false;
+        }
+    }
+
+    /// Answers the port's thread.
+    pub fn answer_admin(&mut self, query: Query) {
+        match query {
+            Query::Readiness(answer) => _ = answer.send(self.services.readiness()),
+            Query::Scrape { mut scrape, longest_ns, done } => {
+                let began_ns = monotonic_ns();
+                let is_complete = scrape.advance(&self.services, &self.engine);
+                let took_ns = monotonic_ns().saturating_sub(began_ns);
+                self.engine.stats.scrape_pauses.add(took_ns);
+                let longest_ns = longest_ns.max(took_ns);
+                if is_complete {
+                    self.engine.stats.last_scrape_pause_ns = longest_ns;
+                    let _ = done.send(scrape);
+                } else {
+                    // The next round takes this note.
+                    self.teller().tell(Note::Admin(Query::Scrape { scrape, longest_ns, done }));
+                }
+            }
+        }
+    }
+}
