@@ -1,0 +1,211 @@
+# Each test has a healthy and a sick instance, with a sample every minute. Only the sick one may raise an alert.
+rule_files: [rules.yml]
+evaluation_interval: 1m
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{group="healthy",instance="healthy",job="rekindle"}', values: 1x40}
+      - {series: 'up{group="sick",instance="sick",job="rekindle"}', values: 0x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleDown",group="sick"}', value: 1}]
+      - expr: count by (instance) (redis_up == 0)
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_ready{group="healthy",instance="healthy"}', values: 0x8 1x32}
+      - {series: 'rekindle_ready{group="sick",instance="sick"}', values: 0x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleNotReady",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'redis_instance_info{group="healthy",instance="healthy",role="slave"}', values: 1x40}
+      - {series: 'redis_instance_info{group="sick",instance="sick",role="slave"}', values: 1x40}
+      - {series: 'redis_instance_info{group="healthy",instance="healthy",role="master"}', values: 1x40}
+      - {series: 'redis_instance_info{group="sick",instance="sick",role="master"}', values: 1 stale}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleNoPrimary",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'redis_instance_info{group="healthy",instance="healthy",role="master",run_id="a"}', values: 1x40}
+      - {series: 'redis_instance_info{group="sick",instance="sick",role="master",run_id="a"}', values: 1x40}
+      - {series: 'redis_instance_info{group="healthy",instance="healthy",role="master",run_id="b"}', values: 1 stale}
+      - {series: 'redis_instance_info{group="sick",instance="sick",role="master",run_id="b"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleSeveralPrimaries",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'redis_master_link_up{group="healthy",instance="healthy"}', values: 0x40}
+      - {series: 'redis_master_link_up{group="sick",instance="sick"}', values: 0x40}
+      - {series: 'redis_master_sync_in_progress{group="healthy",instance="healthy"}', values: 1x40}
+      - {series: 'redis_master_sync_in_progress{group="sick",instance="sick"}', values: 0x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleLinkDown",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_replica_lag_milliseconds{group="healthy",instance="healthy"}', values: 900x40}
+      - {series: 'rekindle_replica_lag_milliseconds{group="sick",instance="sick"}', values: 6000x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleReplicaLags",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'redis_master_repl_offset{group="healthy",instance="healthy"}', values: 0+5000x40}
+      - {series: 'redis_master_repl_offset{group="sick",instance="sick"}', values: 0+7000x40}
+      - {series: 'redis_replication_backlog_bytes{group="healthy",instance="healthy"}', values: 1000x40}
+      - {series: 'redis_replication_backlog_bytes{group="sick",instance="sick"}', values: 1000x40}
+      - {series: 'redis_connected_slaves{group="healthy",instance="healthy"}', values: 1x40}
+      - {series: 'redis_connected_slaves{group="sick",instance="sick"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleBacklogTooSmall",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_full_syncs_received_total{group="healthy",instance="healthy",reason="refused"}', values: 0x10 1x30}
+      - {series: 'rekindle_full_syncs_received_total{group="sick",instance="sick",reason="refused"}', values: 0+1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleRepeatedFullSyncs",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_backpressure_seconds_total{group="healthy",instance="healthy"}', values: 0+3x40}
+      - {series: 'rekindle_backpressure_seconds_total{group="sick",instance="sick"}', values: 0+12x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleWritersThrottled",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'redis_memory_used_bytes{group="healthy",instance="healthy"}', values: 95x40}
+      - {series: 'redis_memory_used_bytes{group="sick",instance="sick"}', values: 95x40}
+      - {series: 'redis_memory_max_bytes{group="healthy",instance="healthy"}', values: 0x40}
+      - {series: 'redis_memory_max_bytes{group="sick",instance="sick"}', values: 100x40}
+      - {series: 'redis_instance_info{group="healthy",instance="healthy",maxmemory_policy="noeviction"}', values: 1x40}
+      - {series: 'redis_instance_info{group="sick",instance="sick",maxmemory_policy="noeviction"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleMemoryNearLimit",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'redis_evicted_keys_total{group="healthy",instance="healthy"}', values: 7x40}
+      - {series: 'redis_evicted_keys_total{group="sick",instance="sick"}', values: 0+9x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleEvicting",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'redis_rejected_connections_total{group="healthy",instance="healthy"}', values: 7x40}
+      - {series: 'redis_rejected_connections_total{group="sick",instance="sick"}', values: 0+1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleRefusingConnections",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'redis_rdb_last_bgsave_status{group="healthy",instance="healthy"}', values: 1x40}
+      - {series: 'redis_rdb_last_bgsave_status{group="sick",instance="sick"}', values: 0x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleSaveFails",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'redis_aof_last_write_status{group="healthy",instance="healthy"}', values: 1x40}
+      - {series: 'redis_aof_last_write_status{group="sick",instance="sick"}', values: 0x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleAppendFails",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_aof_fsync_seconds_sum{group="healthy",instance="healthy"}', values: 0+1x40}
+      - {series: 'rekindle_aof_fsync_seconds_sum{group="sick",instance="sick"}', values: 0+40x40}
+      - {series: 'rekindle_aof_fsync_seconds_count{group="healthy",instance="healthy"}', values: 0+60x40}
+      - {series: 'rekindle_aof_fsync_seconds_count{group="sick",instance="sick"}', values: 0+60x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleSlowDisk",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_event_loop_round_seconds_sum{group="healthy",instance="healthy"}', values: 0+30x40}
+      - {series: 'rekindle_event_loop_round_seconds_sum{group="sick",instance="sick"}', values: 0+55x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleSaturated",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_certificate_expiry_timestamp_seconds{group="healthy",instance="healthy"}', values: 2000000x40}
+      - {series: 'rekindle_certificate_expiry_timestamp_seconds{group="sick",instance="sick"}', values: 1000000x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleCertificateExpires",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'redis_sentinel_master_status{group="healthy",instance="healthy"}', values: 1x40}
+      - {series: 'redis_sentinel_master_status{group="sick",instance="sick"}', values: 0x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleSentinelSeesPrimaryDown",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'redis_sentinel_master_ckquorum_status{group="healthy",instance="healthy"}', values: 1x40}
+      - {series: 'redis_sentinel_master_ckquorum_status{group="sick",instance="sick"}', values: 0x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleSentinelLacksQuorum",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'redis_sentinel_tilt{group="healthy",instance="healthy"}', values: 0x40}
+      - {series: 'redis_sentinel_tilt{group="sick",instance="sick"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleSentinelTilt",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_sentinel_failovers_total{group="healthy",instance="healthy"}', values: 0 1x40}
+      - {series: 'rekindle_sentinel_failovers_total{group="sick",instance="sick"}', values: 0x15 1x25}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleFailedOver",group="sick"}', value: 1}]

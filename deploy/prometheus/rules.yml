@@ -1,0 +1,172 @@
+# Alerts for Rekindle's servers and sentinels; `promtool test rules rules.test.yml` tests them.
+# They expect jobs whose names start with "rekindle". With several primaries, give the targets of each the label `group`.
+groups:
+  - name: rekindle
+    rules:
+      # A server that is down cannot report `redis_up 0` as an exporter does. This rule keeps alerts on `redis_up == 0` working.
+      - record: redis_up
+        expr: up{job=~"rekindle.*"} == 0
+        labels: {source: rule}
+
+      - alert: RekindleDown
+        expr: up{job=~"rekindle.*"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer scrapes"
+          description: Check whether the process runs, and read its log.
+
+      - alert: RekindleNotReady
+        expr: rekindle_ready == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is not ready"
+          description: /readyz gives the reason.
+
+      - alert: RekindleNoPrimary
+        expr: count by (group) (redis_instance_info{role="slave"}) unless count by (group) (redis_instance_info{role="master"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The group {{ $labels.group }} has replicas but no primary"
+          description: Check the sentinels, or promote a replica with REPLICAOF NO ONE.
+
+      - alert: RekindleSeveralPrimaries
+        expr: count by (group) (redis_instance_info{role="master"}) > 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The group {{ $labels.group }} has more than one primary"
+          description: Writes to all but one will be lost. Look for a network partition.
+
+      - alert: RekindleLinkDown
+        expr: redis_master_link_up == 0 unless redis_master_sync_in_progress == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no link to its primary"
+          description: Its log gives the reason.
+
+      - alert: RekindleReplicaLags
+        expr: rekindle_replica_lag_milliseconds > 5000
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a replica that is more than 5 s behind"
+          description: Check the replica's CPU and network.
+
+      - alert: RekindleBacklogTooSmall
+        expr: rate(redis_master_repl_offset[5m]) * 10 > redis_replication_backlog_bytes and redis_connected_slaves > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps less than 10 s of writes in its backlog"
+          description: A short outage causes a full sync. Raise repl-backlog-size.
+
+      - alert: RekindleRepeatedFullSyncs
+        expr: increase(rekindle_full_syncs_received_total{reason="refused"}[30m]) > 2.5
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} needs one full sync after another"
+          description: Raise repl-backlog-size and client-output-buffer-limit on its primary.
+
+      - alert: RekindleWritersThrottled
+        expr: rate(rekindle_backpressure_seconds_total[5m]) > 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} delays writes for a slow replica"
+          description: Find it by rekindle_replica_lag_bytes.
+
+      - alert: RekindleMemoryNearLimit
+        expr: redis_memory_used_bytes / (redis_memory_max_bytes > 0) > 0.9 and on (instance) redis_instance_info{maxmemory_policy="noeviction"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses more than 90 % of maxmemory"
+          description: It refuses writes at the limit. Raise maxmemory or delete keys.
+
+      - alert: RekindleEvicting
+        expr: rate(redis_evicted_keys_total[5m]) > 0
+        for: 10m
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} evicts keys"
+          description: Raise maxmemory unless it is a cache.
+
+      - alert: RekindleRefusingConnections
+        expr: increase(redis_rejected_connections_total[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses connections"
+          description: Check maxclients and protected-mode.
+
+      - alert: RekindleSaveFails
+        expr: redis_rdb_last_bgsave_status == 0 or redis_aof_last_bgrewrite_status == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write a snapshot"
+          description: Check the free space and the permissions of its data folder.
+
+      - alert: RekindleAppendFails
+        expr: redis_aof_last_write_status == 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its append-only file and refuses writes"
+          description: INFO persistence has the error. The server recovers when the disk does.
+
+      - alert: RekindleSlowDisk
+        expr: rate(rekindle_aof_fsync_seconds_sum[5m]) / rate(rekindle_aof_fsync_seconds_count[5m]) > 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} needs more than 0.5 s for an fsync"
+          description: Check what else uses the disk.
+
+      - alert: RekindleSaturated
+        expr: rate(rekindle_event_loop_round_seconds_sum[5m]) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps its event loop busy more than 80 % of the time"
+          description: Latency rises. Read SLOWLOG, or move reads to replicas.
+
+      - alert: RekindleCertificateExpires
+        expr: rekindle_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a certificate that expires within 14 days"
+          description: Replace the file, then run CONFIG SET tls-cert-file.
+
+      - alert: RekindleSentinelSeesPrimaryDown
+        expr: max without (master_status) (redis_sentinel_master_status) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} sees a primary down that no fail-over has replaced"
+          description: Check the quorum, and whether a replica can be promoted.
+
+      - alert: RekindleSentinelLacksQuorum
+        expr: max without (message) (redis_sentinel_master_ckquorum_status) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reaches too few sentinels for a fail-over"
+          description: Restart the missing sentinels.
+
+      - alert: RekindleSentinelTilt
+        expr: redis_sentinel_tilt == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is in tilt mode and does not act"
+          description: Check its clock and whether it gets CPU time.
+
+      - alert: RekindleFailedOver
+        expr: increase(rekindle_sentinel_failovers_total[10m]) > 0
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} has seen a fail-over"
+          description: The old primary's log tells why it was unavailable.
