@@ -25,6 +25,7 @@ mod info;
 mod links;
 mod maxmemory;
 mod migrate;
+mod monitoring;
 mod mounted;
 mod other_options;
 mod positions;

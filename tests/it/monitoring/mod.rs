@@ -1,0 +1,98 @@
+//! The admin port, and what Prometheus and redis_exporter make of it.
+
+mod exporter;
+mod port;
+mod prometheus;
+
+use crate::support::sentinel::{Group, Sentinel};
+use crate::support::{PATIENCE, Product, Server, free_port, ours};
+use std::collections::BTreeMap;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+/// Sends bytes and returns all that comes back; nothing if the port is closed.
+fn exchange(port: u16, request: &[u8]) -> String {
+    let Ok(mut socket) = TcpStream::connect(("127.0.0.1", port)) else { return String::new() };
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    let mut response = Vec::new();
+    // The server may close before it has read everything.
+    let _ = socket.write_all(request);
+    let _ = socket.read_to_end(&mut response);
+    String::from_utf8(response).unwrap()
+}
+
+/// The status, 0 without a response, and the body.
+fn get_with(port: u16, path: &str, headers: &str) -> (u16, String) {
+    let response = exchange(port, format!("GET {path} HTTP/1.0\r\n{headers}\r\n").as_bytes());
+    response.split_once("\r\n\r\n").map(|(head, body)| (head[9..12].parse().unwrap(), body.into())).unwrap_or_default()
+}
+
+fn get(port: u16, path: &str) -> (u16, String) {
+    get_with(port, path, "")
+}
+
+/// A server and its admin port.
+fn monitored(options: &[&str]) -> (Server, u16) {
+    let port = free_port();
+    (ours(&[&["--admin-port", &port.to_string()], options].concat()), port)
+}
+
+type Labels = BTreeMap<String, String>;
+
+/// A page of metrics whose labels hold no quotes.
+#[derive(Default)]
+struct Page {
+    types: BTreeMap<String, String>,
+    samples: BTreeMap<(String, Labels), f64>,
+}
+
+impl Page {
+    fn of(port: u16) -> Self {
+        let (status, text) = get(port, "/metrics");
+        assert_eq!(status, 200, "{text}");
+        let mut page = Self::default();
+        for (series, value) in text.lines().filter_map(|line| line.rsplit_once(' ')) {
+            if let Some(name) = series.strip_prefix("# TYPE ") {
+                page.types.insert(name.into(), value.into());
+            } else if !series.starts_with('#') {
+                let (name, labels) = series.split_once('{').unwrap_or((series, ""));
+                let parts: Vec<_> = labels.split('"').collect();
+                let labels =
+                    parts.chunks_exact(2).map(|pair| (pair[0].trim_matches([',', '=']).into(), pair[1].into()));
+                assert!(page.samples.insert((name.into(), labels.collect()), value.parse().unwrap()).is_none());
+            }
+        }
+        page
+    }
+
+    /// The sum of the series with this name.
+    fn sum(&self, name: &str) -> f64 {
+        let values = self.samples.iter().filter(|((found, _), _)| found == name).map(|(_, value)| *value);
+        values.reduce(|a, b| a + b).unwrap_or_else(|| panic!("there is no {name}"))
+    }
+}
+
+/// A primary that has done a bit of everything, two replicas and a sentinel, and their admin ports in this order.
+fn busy_group() -> (Group, Sentinel, Vec<u16>) {
+    let options = "--appendonly yes --maxmemory 1gb --enable-debug-command yes --latency-monitor-threshold 15";
+    let (servers, mut ports): (Vec<_>, Vec<_>) =
+        (0..3).map(|_| monitored(&options.split(' ').collect::<Vec<_>>())).unzip();
+    servers[1..].iter().for_each(|replica| replica.follow(&servers[0]));
+    let group = Group(servers);
+    group.wait_for_replicas(0);
+    let mut client = group.0[0].client();
+    for i in 0..300 {
+        let (db, key) = ((i % 3 * 4).to_string(), format!("private:{i}"));
+        client.ok(&["SELECT", &db]);
+        client.call(&["GET", &key]);
+        client.ok(&["SET", &key, "value", "PX", if i % 7 == 0 { "1" } else { "100000000" }][..3 + i % 2 * 2]);
+        client.call(&["LPUSH", &key, "of the wrong type"]);
+        client.call(&["GET", &key][..1 + usize::from(i % 5 > 0)]);
+    }
+    client.ok(&["DEBUG", "SLEEP", "0.02"]);
+    client.call(&["EVAL", "return 1", "0"]);
+    ports.push(free_port());
+    let sentinel = Sentinel::start(Product::Ours, &group.watched(1, 3000, &format!("admin-port {}\n", ports[3])));
+    sentinel.wait_to_know(2, 0);
+    (group, sentinel, ports)
+}
