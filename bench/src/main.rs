@@ -85,6 +85,8 @@ enum Run {
     },
     /// What 10 000 idle connections cost
     Connections(Common),
+    /// What a scrape of /metrics costs, with 1000 clients and 100 replicas
+    Scrapes(Common),
     /// How long writes stop when the primary dies or hands over, and what is lost
     Failover(Common),
     /// CPU per request over encrypted connections
@@ -159,6 +161,7 @@ fn measure(run: Run) -> Result<()> {
         Run::Fullsync { common, how } => runs::sync::full(&plan(common)?, how),
         Run::Stalls(common) => runs::sync::stalls(&plan(common)?),
         Run::Durability { common, only } => runs::durability::run(&plan(common)?, &only),
+        Run::Scrapes(common) => runs::scrapes::run(&plan(common)?),
         Run::Connections(common) => runs::connections::run(&plan(common)?),
         Run::Failover(common) => runs::failover::run(&plan(common)?),
         Run::Growth { common, only } => runs::growth::run(&plan(common)?, &only),
@@ -166,7 +169,7 @@ fn measure(run: Run) -> Result<()> {
         Run::Watching { common, down_after } => runs::failover::watching(&plan(common)?, down_after),
         Run::All(common) => {
             let plan = plan(common)?;
-            let all: [(&str, Measurement); 14] = [
+            let all: [(&str, Measurement); 15] = [
                 ("throughput", |plan| runs::throughput::run(plan, &[])),
                 ("latency", |plan| runs::latency::run(plan, RATE)),
                 ("messaging", |plan| runs::messaging::run(plan, &[])),
@@ -177,6 +180,7 @@ fn measure(run: Run) -> Result<()> {
                 ("fullsync", |plan| runs::sync::full(plan, runs::sync::Syncs::default())),
                 ("stalls", runs::sync::stalls),
                 ("durability", |plan| runs::durability::run(plan, &[])),
+                ("scrapes", runs::scrapes::run),
                 ("connections", runs::connections::run),
                 ("failover", runs::failover::run),
                 ("watching", |plan| runs::failover::watching(plan, DOWN_AFTER_MS)),

@@ -9,6 +9,7 @@ pub mod latency;
 pub mod memory;
 pub mod messaging;
 pub mod replicas;
+pub mod scrapes;
 pub mod sync;
 pub mod throughput;
 pub mod tls;
