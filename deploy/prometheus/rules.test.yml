@@ -25,10 +25,10 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'redis_instance_info{group="healthy",instance="healthy",role="slave"}', values: 1x40}
-      - {series: 'redis_instance_info{group="sick",instance="sick",role="slave"}', values: 1x40}
-      - {series: 'redis_instance_info{group="healthy",instance="healthy",role="master"}', values: 1x40}
-      - {series: 'redis_instance_info{group="sick",instance="sick",role="master"}', values: 1 stale}
+      - {series: 'redis_instance_info{group="healthy",instance="healthy",job="rekindle",role="slave"}', values: 1x40}
+      - {series: 'redis_instance_info{group="sick",instance="sick",job="rekindle",role="slave"}', values: 1x40}
+      - {series: 'redis_instance_info{group="healthy",instance="healthy",job="rekindle",role="master"}', values: 1x40}
+      - {series: 'redis_instance_info{group="sick",instance="sick",job="rekindle",role="master"}', values: 1 stale}
     promql_expr_test:
       - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
         eval_time: 20m
@@ -36,10 +36,11 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'redis_instance_info{group="healthy",instance="healthy",role="master",run_id="a"}', values: 1x40}
-      - {series: 'redis_instance_info{group="sick",instance="sick",role="master",run_id="a"}', values: 1x40}
-      - {series: 'redis_instance_info{group="healthy",instance="healthy",role="master",run_id="b"}', values: 1 stale}
-      - {series: 'redis_instance_info{group="sick",instance="sick",role="master",run_id="b"}', values: 1x40}
+      - {series: 'redis_instance_info{group="healthy",instance="healthy",job="rekindle",role="master",run_id="a"}', values: 1x40}
+      - {series: 'redis_instance_info{group="sick",instance="sick",job="rekindle",role="master",run_id="a"}', values: 1x40}
+      - {series: 'redis_instance_info{group="healthy",instance="healthy",job="rekindle",role="master",run_id="b"}', values: 1 stale}
+      - {series: 'redis_instance_info{group="sick",instance="sick",job="rekindle",role="master",run_id="b"}', values: 1x40}
+      - {series: 'redis_instance_info{group="healthy",instance="other",job="legacy",role="master"}', values: 1x40}
     promql_expr_test:
       - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
         eval_time: 20m
@@ -80,8 +81,10 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'rekindle_full_syncs_received_total{group="healthy",instance="healthy",reason="refused"}', values: 0x10 1x30}
-      - {series: 'rekindle_full_syncs_received_total{group="sick",instance="sick",reason="refused"}', values: 0+1x40}
+      - {series: 'redis_replica_resyncs_full{group="healthy",instance="healthy"}', values: 0x10 5x30}
+      - {series: 'redis_replica_resyncs_full{group="sick",instance="sick"}', values: 0x10 5x30}
+      - {series: 'redis_connected_slaves{group="healthy",instance="healthy"}', values: 5x40}
+      - {series: 'redis_connected_slaves{group="sick",instance="sick"}', values: 1x40}
     promql_expr_test:
       - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
         eval_time: 20m
@@ -209,3 +212,12 @@ tests:
       - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{alertname="RekindleFailedOver",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'redis_errors_total{group="healthy",instance="healthy",err="ERR"}', values: 0+1x40}
+      - {series: 'redis_errors_total{group="sick",instance="sick",err="OOM"}', values: 0+1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleOutOfMemory",group="sick"}', value: 1}]

@@ -25,7 +25,7 @@ groups:
           description: /readyz gives the reason.
 
       - alert: RekindleNoPrimary
-        expr: count by (group) (redis_instance_info{role="slave"}) unless count by (group) (redis_instance_info{role="master"})
+        expr: count by (group) (redis_instance_info{job=~"rekindle.*",role="slave"}) unless count by (group) (redis_instance_info{job=~"rekindle.*",role="master"})
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -33,7 +33,7 @@ groups:
           description: Check the sentinels, or promote a replica with REPLICAOF NO ONE.
 
       - alert: RekindleSeveralPrimaries
-        expr: count by (group) (redis_instance_info{role="master"}) > 1
+        expr: count by (group) (redis_instance_info{job=~"rekindle.*",role="master"}) > 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -65,11 +65,11 @@ groups:
           description: A short outage causes a full sync. Raise repl-backlog-size.
 
       - alert: RekindleRepeatedFullSyncs
-        expr: increase(rekindle_full_syncs_received_total{reason="refused"}[30m]) > 2.5
+        expr: increase(redis_replica_resyncs_full[30m]) > 2.5 + max_over_time(redis_connected_slaves[30m])
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} needs one full sync after another"
-          description: Raise repl-backlog-size and client-output-buffer-limit on its primary.
+          summary: "{{ $labels.instance }} starts one full sync after another"
+          description: Raise repl-backlog-size and client-output-buffer-limit, and read the replicas' logs.
 
       - alert: RekindleWritersThrottled
         expr: rate(rekindle_backpressure_seconds_total[5m]) > 0.1
@@ -86,6 +86,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses more than 90 % of maxmemory"
           description: It refuses writes at the limit. Raise maxmemory or delete keys.
+
+      - alert: RekindleOutOfMemory
+        expr: rate(redis_errors_total{err="OOM"}[5m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes for lack of memory"
+          description: Raise maxmemory, delete keys, or choose a maxmemory-policy that finds keys to evict.
 
       - alert: RekindleEvicting
         expr: rate(redis_evicted_keys_total[5m]) > 0

@@ -64,8 +64,6 @@ pub enum Note {
     Handshaken(Handshake),
     /// Steps of TLS handshakes were lost with their thread, and why.
     HandshakesLost(String),
-    /// The admin port has a question.
-    Admin(super::admin::Query),
     /// The thread of the admin port has ended, and why.
     AdminFailed(String),
     /// The name of the primary has been looked up.

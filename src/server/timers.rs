@@ -244,6 +244,7 @@ impl EventLoop {
 
     /// Takes what other threads have sent.
     pub fn take_notes(&mut self) {
+        self.answer_admin();
         let held = if self.engine.has_script_aside() { Vec::new() } else { std::mem::take(&mut self.held_notes) };
         for note in held.into_iter().chain(std::iter::from_fn(|| self.notes.try_recv().ok()).collect::<Vec<_>>()) {
             match note {
@@ -263,7 +264,6 @@ impl EventLoop {
                 Note::Sentinel(event) => self.tell_sentinel(event),
                 Note::Handshaken(handshake) => self.net.handshaken(handshake),
                 Note::HandshakesLost(why) => self.handshakes_lost(&why),
-                Note::Admin(query) => self.answer_admin(query),
                 Note::AdminFailed(why) => self.admin_failed(&why),
                 Note::Resolved { attempt, result } => self.resolved(attempt, result),
             }

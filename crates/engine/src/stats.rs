@@ -167,6 +167,11 @@ const ERROR_CODES_MAX: usize = 128;
 const OWN_ERROR_CODES: &str = "BUSY BUSYGROUP BUSYKEY ERR EXECABORT INVALIDOBJ IOERR LOADING MASTERDOWN MISCONF NOAUTH NOGROUP \
     NOMASTERLINK NOPERM NOPROTO NOREPLICAS NOSCRIPT NOTBUSY OOM READONLY REDIRECT UNBLOCKED UNKILLABLE WRONGPASS WRONGTYPE";
 
+/// Whether the server itself has errors that begin with this word. Scripts can use any other.
+pub fn is_own_error_code(code: &[u8]) -> bool {
+    OWN_ERROR_CODES.split(' ').any(|own| own.as_bytes() == code)
+}
+
 /// All counters.
 #[derive(Debug, Default)]
 pub struct Stats {
@@ -323,7 +328,7 @@ impl Stats {
         } else {
             // Scripts can invent any number of codes. They must not hide the server's own.
             let is_listed =
-                self.errors.len() < ERROR_CODES_MAX || OWN_ERROR_CODES.split(' ').any(|own| own.as_bytes() == code);
+                self.errors.len() < ERROR_CODES_MAX || is_own_error_code(code);
             *self.errors.entry(if is_listed { code } else { b"ERRORSTATS_OVERFLOW" }.into()).or_default() += 1;
         }
     }

@@ -206,6 +206,15 @@ pub fn leave_out(bytes: usize) {
     registry().ended -= bytes as i64;
 }
 
+/// Runs `work`, and leaves what it allocates and frees out of all figures: for exchanging memory with a thread that is not registered.
+pub fn unmetered(work: impl FnOnce()) {
+    let own = || OWN.with(|own| own.map_or(0, |own| own.sum()));
+    let before = own();
+    work();
+    let grown = own() - before;
+    registry().ended -= grown;
+}
+
 /// Gives freed memory that the allocator keeps back to the system; whether it could.
 pub fn purge() -> bool {
     let call = |name: &std::ffi::CStr| {

@@ -1,7 +1,8 @@
 //! The connections of the admin port, and the limits that keep hostile ones cheap.
 //!
 //! A connection carries one request and has [`LIFETIME`] for all of it, which covers slow writers and slow readers alike. When all places
-//! are taken, a new connection evicts an old one, so idle connections cannot lock a probe out.
+//! are taken, a new connection evicts an old one, so idle connections cannot lock a probe out. A connection that waits for
+//! the event loop is never evicted: new ones then wait in the kernel.
 
 use super::pages::{Pages, Visitor};
 use crate::server::log::log;
@@ -30,13 +31,23 @@ const LIFETIME: Duration = Duration::from_secs(10);
 const HEAD_BYTES_MAX: usize = 8 << 10;
 /// The wait after `accept` has failed, usually for lack of descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+/// The wait while no connection can be evicted.
+const ROOM_RETRY: Duration = Duration::from_millis(5);
 
 trait Stream: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 
+/// How far a connection is, in the order in which connections are evicted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Reading,
+    Writing,
+    AwaitingAnswer,
+}
+
 struct Connection {
     task: JoinHandle<()>,
-    has_asked: Rc<Cell<bool>>,
+    stage: Rc<Cell<Stage>>,
 }
 
 /// Serves until the process ends.
@@ -58,23 +69,33 @@ pub fn serve(sockets: &[OwnedFd], pages: Pages) -> io::Result<Infallible> {
                 sleep(ACCEPT_RETRY).await;
                 continue;
             };
-            open.retain(|connection| !connection.task.is_finished());
-            if open.len() == CONNECTIONS_MAX {
-                // The newer half may only not have had the time to ask.
-                let idle = open[..CONNECTIONS_MAX / 2].iter().position(|connection| !connection.has_asked.get());
-                open.remove(idle.unwrap_or(0)).task.abort();
+            while !make_room(&mut open) {
+                sleep(ROOM_RETRY).await;
             }
-            let has_asked = Rc::new(Cell::new(false));
-            let exchange = timeout(LIFETIME, exchange(socket, address, pages.clone(), has_asked.clone()));
+            let stage = Rc::new(Cell::new(Stage::Reading));
+            let exchange = timeout(LIFETIME, exchange(socket, address, pages.clone(), stage.clone()));
             let task = spawn_local(async move {
                 if let Err(error) = exchange.await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                     log!(Verbose, "Admin port: closed the connection of {address}: {error}");
                 }
             });
-            open.push(Connection { task, has_asked });
+            open.push(Connection { task, stage });
             yield_now().await;
         }
     })
+}
+
+/// Evicts a connection if need be; returns whether there is room for another.
+fn make_room(open: &mut Vec<Connection>) -> bool {
+    open.retain(|connection| !connection.task.is_finished());
+    if open.len() < CONNECTIONS_MAX {
+        return true;
+    }
+    // The newer half has had too little time to be judged.
+    let oldest = |stage| open[..CONNECTIONS_MAX / 2].iter().position(|connection| connection.stage.get() == stage);
+    let Some(victim) = oldest(Stage::Reading).or(oldest(Stage::Writing)) else { return false };
+    open.remove(victim).task.abort();
+    true
 }
 
 /// The next connection of any listener. They take turns.
@@ -90,25 +111,29 @@ async fn exchange(
     socket: TcpStream,
     address: SocketAddr,
     pages: Rc<Pages>,
-    has_asked: Rc<Cell<bool>>,
+    stage: Rc<Cell<Stage>>,
 ) -> io::Result<()> {
     // A connection that sends nothing gets no buffers.
-    socket.readable().await?;
+    if socket.peek(&mut [0]).await? == 0 {
+        return Ok(());
+    }
     socket.set_nodelay(true)?;
     let mut visitor = Visitor { address, lacks_certificate: false };
     let stream: Box<dyn Stream> = match pages.acceptor() {
         Some(acceptor) => {
             let mut stream = tokio_openssl::SslStream::new(acceptor.lenient_session()?, socket)?;
-            Pin::new(&mut stream).accept().await.map_err(io::Error::other)?;
+            Pin::new(&mut stream).accept().await.inspect_err(|error| pages.log_refusal(visitor, format_args!("TLS: {error}"))).map_err(io::Error::other)?;
             visitor.lacks_certificate = acceptor.requires_certificate() && stream.ssl().peer_certificate().is_none();
             Box::new(stream)
         }
         None => Box::new(socket),
     };
-    let pages = &pages;
-    let service = service_fn(|request: hyper::Request<_>| {
-        has_asked.set(true);
-        async move { Ok::<_, Infallible>(pages.answer(&request.into_parts().0, visitor).await) }
+    let (pages, stage) = (&pages, &stage);
+    let service = service_fn(|request: hyper::Request<_>| async move {
+        stage.set(Stage::AwaitingAnswer);
+        let response = pages.answer(&request.into_parts().0, visitor).await;
+        stage.set(Stage::Writing);
+        Ok::<_, Infallible>(response)
     });
     let mut http = http1::Builder::new();
     http.keep_alive(false).half_close(true).max_buf_size(HEAD_BYTES_MAX);

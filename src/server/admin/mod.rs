@@ -1,11 +1,14 @@
 //! The admin port: `/metrics`, `/healthz` and `/readyz` over HTTP, on a thread of its own. This file is the event loop's side.
 //!
 //! ```text
-//!   rk-admin:    connections ─► route ─► pages ─► Note::Admin(Query) ─► event loop: answer_admin
+//!   rk-admin:    connections ─► route ─► pages ─────── Query ─────────► event loop: answer_admin
 //!                                          ▲────────── Snapshot, readiness ──────────┘
 //! ```
 //!
 //! A [`Query`] is all that the thread can ask of the event loop, so no request can run a command.
+//!
+//! The port's memory is no part of `used_memory`: otherwise anybody who reaches it could cause evictions. So the thread does not register
+//! with the meter, queries have a channel of their own, and the event loop handles them unmetered.
 
 mod connections;
 mod pages;
@@ -19,6 +22,8 @@ use super::metrics::Scrape;
 use super::notes::Note;
 use super::services::Services;
 use super::{EventLoop, worker};
+use engine::engine::Engine;
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use tokio::sync::{oneshot, watch};
@@ -28,7 +33,20 @@ pub struct AdminPort {
     /// They outlive a thread that fails.
     sockets: Arc<[OwnedFd]>,
     access: watch::Sender<Access>,
+    asker: Asker,
+    queries: Receiver<Query>,
     has_thread: bool,
+}
+
+/// Sends queries to the event loop.
+#[derive(Clone)]
+struct Asker(Sender<Query>, net::Waker);
+
+impl Asker {
+    fn send(&self, query: Query) {
+        let _ = self.0.send(query);
+        self.1.wake();
+    }
 }
 
 /// The options that can change while the port is open.
@@ -40,7 +58,7 @@ struct Access {
 
 /// What the thread asks the event loop.
 #[derive(Debug)]
-pub enum Query {
+enum Query {
     /// Whether clients should be sent here.
     Readiness(oneshot::Sender<Result<(), NotReady>>),
     /// The next slice of a scrape, whose longest slice so far took `longest_ns`.
@@ -60,6 +78,8 @@ pub enum NotReady {
     Loading,
     /// It is a replica without a link to its primary.
     StaleLink,
+    /// A script has run for longer than `busy-reply-threshold`.
+    Busy,
 }
 
 impl NotReady {
@@ -69,6 +89,7 @@ impl NotReady {
             Self::AskingSentinels => "not ready: waiting for the sentinels to confirm this primary\n",
             Self::FullSync => "not ready: receiving a full sync\n",
             Self::Loading => "not ready: loading data\n",
+            Self::Busy => "not ready: a script keeps the server busy\n",
             Self::StaleLink => "not ready: the link to the primary is down\n",
         }
     }
@@ -76,7 +97,7 @@ impl NotReady {
 
 impl Services {
     /// What `/readyz` reports.
-    pub fn readiness(&self) -> Result<(), NotReady> {
+    pub fn readiness(&self, engine: &Engine) -> Result<(), NotReady> {
         let is_asking = self.asking.as_ref().is_some_and(super::hint::Asking::is_waiting);
         let reasons = [
             (self.shutdown.is_some(), NotReady::Stopping),
@@ -84,6 +105,7 @@ impl Services {
             (self.receiving().is_some(), NotReady::FullSync),
             (self.is_loading(), NotReady::Loading),
             (self.node.is_replica() && !self.node.is_linked(), NotReady::StaleLink),
+            (engine.busy().is_some(), NotReady::Busy),
         ];
         reasons.into_iter().find(|(holds, _)| *holds).map_or(Ok(()), |(_, reason)| Err(reason))
     }
@@ -102,7 +124,9 @@ impl EventLoop {
         let access = self.admin_access();
         let scheme = if access.tls.is_some() { "HTTPS" } else { "HTTP" };
         log!(Notice, "Serving /metrics, /healthz and /readyz over {scheme} on port {port}");
-        self.admin = Some(AdminPort { sockets: sockets.into(), access: watch::Sender::new(access), has_thread: false });
+        let (sender, queries) = channel();
+        let asker = Asker(sender, self.net.waker());
+        self.admin = Some(AdminPort { asker, queries, sockets: sockets.into(), access: watch::Sender::new(access), has_thread: false });
         self.run_admin_thread();
         Ok(())
     }
@@ -123,12 +147,11 @@ impl EventLoop {
     pub fn run_admin_thread(&mut self) {
         let Some(admin) = self.admin.as_mut().filter(|admin| !admin.has_thread) else { return };
         admin.has_thread = true;
-        let (sockets, access) = (admin.sockets.clone(), admin.access.subscribe());
+        let (sockets, asker, access) = (admin.sockets.clone(), admin.asker.clone(), admin.access.subscribe());
         let nice = self.engine.config.background_nice.get();
         let work = move |teller: &worker::Teller| {
-            let _registered = keyspace::memory::register_thread();
             super::process::give_way(nice);
-            let Err(error) = connections::serve(&sockets, pages::Pages::new(teller.clone(), access));
+            let Err(error) = connections::serve(&sockets, pages::Pages::new(asker, access));
             teller.tell(Note::AdminFailed(error.to_string()));
         };
         worker::start("rk-admin", self.teller(), work, |why| vec![Note::AdminFailed(why.to_owned())]);
@@ -142,24 +165,36 @@ impl EventLoop {
         }
     }
 
-    /// Answers the port's thread.
-    pub fn answer_admin(&mut self, query: Query) {
-        match query {
-            Query::Readiness(answer) => _ = answer.send(self.services.readiness()),
-            Query::Scrape { mut scrape, longest_ns, done } => {
+    /// Answers the queries that have come.
+    pub fn answer_admin(&mut self) {
+        let Self { admin: Some(admin), services, engine, .. } = self else { return };
+        keyspace::memory::unmetered(|| {
+            // Collected first: what is sent again is for the next round.
+            let queries: Vec<_> = admin.queries.try_iter().collect();
+            queries.into_iter().filter_map(|query| query.answer(services, engine)).for_each(|rest| admin.asker.send(rest));
+        });
+        engine.store.meter.refresh();
+    }
+}
+
+impl Query {
+    /// Returns what is left to do.
+    fn answer(self, services: &Services, engine: &mut Engine) -> Option<Self> {
+        match self {
+            Self::Readiness(answer) => _ = answer.send(services.readiness(engine)),
+            Self::Scrape { mut scrape, longest_ns, done } => {
                 let began_ns = monotonic_ns();
-                let is_complete = scrape.advance(&self.services, &self.engine);
+                let is_complete = scrape.advance(services, engine);
                 let took_ns = monotonic_ns().saturating_sub(began_ns);
-                self.engine.stats.scrape_pauses.add(took_ns);
+                engine.stats.scrape_pauses.add(took_ns);
                 let longest_ns = longest_ns.max(took_ns);
-                if is_complete {
-                    self.engine.stats.last_scrape_pause_ns = longest_ns;
-                    let _ = done.send(scrape);
-                } else {
-                    // The next round takes this note.
-                    self.teller().tell(Note::Admin(Query::Scrape { scrape, longest_ns, done }));
+                if !is_complete {
+                    return Some(Self::Scrape { scrape, longest_ns, done });
                 }
+                engine.stats.last_scrape_pause_ns = longest_ns;
+                let _ = done.send(scrape);
             }
         }
+        None
     }
 }

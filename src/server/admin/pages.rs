@@ -4,13 +4,11 @@
 //! wait together share the answer, and none gets values that are older than itself.
 
 use super::route::{Request, Route, route};
-use super::{Access, NotReady, Query};
+use super::{Access, Asker, NotReady, Query};
 use crate::server::log::log;
 use crate::server::metrics::Scrape;
 use crate::server::metrics::prometheus::{Format, render};
 use crate::server::metrics::row::Snapshot;
-use crate::server::notes::Note;
-use crate::server::worker::Teller;
 use http_body_util::Full;
 use hyper::StatusCode;
 use hyper::body::Bytes;
@@ -43,7 +41,7 @@ pub struct Visitor {
 
 /// What all connections share.
 pub struct Pages {
-    teller: Teller,
+    asker: Asker,
     access: watch::Receiver<Access>,
     probes: Rc<Waiters<Result<(), NotReady>>>,
     scrapes: Rc<Waiters<Rc<Scraped>>>,
@@ -60,10 +58,10 @@ struct Scraped {
 }
 
 impl Pages {
-    /// Pages of the event loop that `teller` leads to.
-    pub(super) fn new(teller: Teller, access: watch::Receiver<Access>) -> Self {
+    /// Pages of the event loop that `asker` leads to.
+    pub(super) fn new(asker: Asker, access: watch::Receiver<Access>) -> Self {
         Self {
-            teller,
+            asker,
             access,
             probes: Rc::new(Waiters(RefCell::new(None))),
             scrapes: Rc::new(Waiters(RefCell::new(None))),
@@ -117,15 +115,15 @@ impl Pages {
     }
 
     async fn readiness(&self) -> Option<Result<(), NotReady>> {
-        let teller = self.teller.clone();
-        self.probes.wait(async move || ask(&teller, Query::Readiness).await).await
+        let asker = self.asker.clone();
+        self.probes.wait(async move || ask(&asker, Query::Readiness).await).await
     }
 
     async fn metrics(&self, format: Format) -> Option<Bytes> {
-        let (teller, items) = (self.teller.clone(), self.items.get());
+        let (asker, items) = (self.asker.clone(), self.items.get());
         let query = async move || {
             let scrape = Box::new(Scrape::prepare(items + items / 8));
-            let scrape = ask(&teller, |done| Query::Scrape { scrape, longest_ns: 0, done }).await?;
+            let scrape = ask(&asker, |done| Query::Scrape { scrape, longest_ns: 0, done }).await?;
             Some(Rc::new(Scraped { snapshot: scrape.into_snapshot(), pages: Default::default() }))
         };
         let scraped = self.scrapes.wait(query).await?;
@@ -133,19 +131,20 @@ impl Pages {
         Some(scraped.pages[format as usize].get_or_init(|| render(&scraped.snapshot, format).into()).clone())
     }
 
-    fn log_refusal(&self, visitor: Visitor, why: &str) {
+    /// Logs a refusal, unless another one was logged just now.
+    pub fn log_refusal(&self, visitor: Visitor, why: impl std::fmt::Display) {
         let count = self.refusals.get() + 1;
         self.refusals.set(count);
         if self.logged_at.get().is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
             self.logged_at.set(Some(Instant::now()));
-            log!(Warning, "Admin port: refused /metrics to {}: {why} ({count} refused so far)", visitor.address);
+            log!(Warning, "Admin port: refused {}: {why} ({count} refused so far)", visitor.address);
         }
     }
 }
 
-async fn ask<T>(teller: &Teller, query: impl FnOnce(oneshot::Sender<T>) -> Query) -> Option<T> {
+async fn ask<T>(asker: &Asker, query: impl FnOnce(oneshot::Sender<T>) -> Query) -> Option<T> {
     let (sender, answer) = oneshot::channel();
-    teller.tell(Note::Admin(query(sender)));
+    asker.send(query(sender));
     answer.await.ok()
 }
 

@@ -8,15 +8,16 @@ use subtle::ConstantTimeEq;
 pub struct Token([u8; 32]);
 
 impl Token {
-    /// Nothing for the empty text, which switches the check off.
+    /// Nothing for the empty text, which switches the check off. No header can carry the line feed at the end of a secret's file.
     pub fn new(text: &str) -> Option<Self> {
-        (!text.is_empty()).then(|| Self(Sha256::digest(text).into()))
+        (!text.is_empty()).then(|| Self(Sha256::digest(text.trim_ascii()).into()))
     }
 
     /// Whether the value of the header `Authorization` has this token (RFC 6750).
     fn is_in(&self, authorization: &[u8]) -> bool {
         let Some((scheme, token)) = authorization.split_at_checked("Bearer ".len()) else { return false };
-        scheme.eq_ignore_ascii_case(b"Bearer ") && Sha256::digest(token.trim_ascii_start()).ct_eq(&self.0).into()
+        let token = token.trim_ascii_start();
+        !token.is_empty() && scheme.eq_ignore_ascii_case(b"Bearer ") && Sha256::digest(token).ct_eq(&self.0).into()
     }
 }
 

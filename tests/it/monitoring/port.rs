@@ -45,12 +45,13 @@ fn a_starting_server_is_not_ready_while_it_asks_its_sentinels_or_loads() {
 }
 
 #[test]
-fn a_stuck_event_loop_is_unhealthy_and_a_long_script_is_not() {
+fn a_stuck_event_loop_is_unhealthy_and_a_long_script_only_unready() {
     let (server, port) = monitored(&["--enable-debug-command", "yes", "--busy-reply-threshold", "10"]);
     let mut client = server.client();
     client.send(&["EVAL", "while true do end", "0"]);
     wait_until(PATIENCE, || server.text(&["PING"]).starts_with("BUSY"));
     assert_eq!([get(port, "/healthz").0, get(port, "/metrics").0], [200, 200]);
+    becomes_unready(port, "script");
     server.ok(&["SCRIPT", "KILL"]);
     client.send(&["DEBUG", "SLEEP", "100"]);
     wait_until(PATIENCE, || get(port, "/healthz").0 == 503);
@@ -72,9 +73,9 @@ fn a_wrong_token_is_refused_and_logged_and_no_token_is_shown() {
     let (server, port) = monitored(&["--admin-token", "first-s3cret", "--slowlog-log-slower-than", "0"]);
     let status = |token: &str| get_with(port, "/metrics", &format!("Authorization: Bearer {token}\r\n")).0;
     assert_eq!([status("wrong-s3cret"), get(port, "/metrics").0, status("first-s3cret")], [401, 401, 200]);
-    server.ok(&["CONFIG", "SET", "admin-token", "second-s3cret"]);
+    server.ok(&["CONFIG", "SET", "admin-token", "second-s3cret\n"]);
     assert_eq!([status("first-s3cret"), status("second-s3cret"), get(port, "/readyz").0], [401, 200, 200]);
-    assert!(server.log().contains("refused /metrics to 127.0.0.1:"));
+    assert!(server.log().contains("refused 127.0.0.1:"));
     let mut client = server.client();
     for words in [["SLOWLOG", "GET", "-1"], ["CONFIG", "GET", "*"]] {
         client.send(&words);
@@ -96,6 +97,7 @@ fn a_server_with_tls_serves_https_and_wants_a_certificate_for_metrics() {
             .unwrap()
     };
     assert_eq!(get(port, "/metrics").0, 0);
+    assert!(server.log().contains("Admin port: refused"));
     assert_eq!([None, Some(&certificates), Some(&foreign)].map(|c| status("/metrics", c)), ["403", "200", "000"]);
     assert_eq!(status("/readyz", None), "200");
     server.ok(&["CONFIG", "SET", "tls-ca-cert-file", &foreign.file("ca.crt"), "tls-auth-clients", "optional"]);
@@ -137,7 +139,7 @@ fn requests_run_no_command_and_change_no_counter() {
 fn thousands_of_idle_and_slow_connections_lock_nobody_out() {
     let (server, port) = monitored(&["--tcp-backlog", "4096"]);
     let descriptors = || std::fs::read_dir(format!("/proc/{}/fd", server.pid())).unwrap().count();
-    let (memory, files) = (Page::of(port).sum("redis_memory_used_bytes"), descriptors());
+    let (memory, files) = (Page::of(port), descriptors());
     let count = (net::raise_nofile(8000) / 2).min(3000) as usize;
     let requests = ["GET /metrics HTTP/1.1\r\n\r\n", "", "GET /metrics HTTP/1.1\r\nSlow: "];
     let connect = |request: &str| {
@@ -146,8 +148,11 @@ fn thousands_of_idle_and_slow_connections_lock_nobody_out() {
         socket
     };
     let _hostile: Vec<_> = requests.into_iter().cycle().take(count).map(connect).collect();
-    assert!(Page::of(port).sum("redis_memory_used_bytes") < memory + 8e6);
-    assert!(descriptors() <= files + 129);
+    // What counts against `maxmemory` does not grow at all.
+    for (name, limit) in [("redis_memory_used_bytes", 2e4), ("redis_allocator_allocated_bytes", 2e7)] {
+        assert!((Page::of(port).sum(name) - memory.sum(name)).abs() < limit, "{name}");
+    }
+    assert!(descriptors() <= files + 130);
     let mut slow = connect(requests[2]);
     slow.set_read_timeout(Some(PATIENCE)).unwrap();
     assert_eq!(slow.read(&mut [0]).unwrap(), 0);
@@ -155,13 +160,38 @@ fn thousands_of_idle_and_slow_connections_lock_nobody_out() {
 }
 
 #[test]
+fn a_crowd_of_probes_is_answered_to_the_last() {
+    let (_server, port) = monitored(&[]);
+    let probe = |_| {
+        let mut socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
+        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.write_all(b"GET /healthz HTTP/1.1\r\n\r\n").unwrap();
+        socket
+    };
+    for socket in (0..400).map(probe).collect::<Vec<_>>() {
+        assert!(std::io::read_to_string(socket).unwrap().ends_with("ok\n"));
+    }
+}
+
+#[test]
+fn of_two_replicas_with_one_address_the_slower_is_shown() {
+    let (primary, port) = monitored(&[]);
+    let replicas = [(); 2].map(|()| ours(&["--replica-announce-port", "7000"]));
+    replicas.iter().for_each(|replica| replica.follow(&primary));
+    replicas[1].signal("STOP");
+    primary.ok(&["SET", "k", &"v".repeat(5000)]);
+    assert_eq!(primary.int(&["WAIT", "1", "0"]), 1);
+    assert!(Page::of(port).sum("rekindle_replica_lag_bytes") > 5000.0);
+}
+
+#[test]
 fn no_name_of_a_key_becomes_a_label() {
     let (server, port) = monitored(&["--slowlog-log-slower-than", "0"]);
     server.ok(&["SET", "private:1", "private"]);
     server.call(&["private:1"]);
-    server.call(&["EVAL", "return redis.error_reply(KEYS[1] .. ' is locked')", "1", "private:1"]);
+    server.call(&["EVAL", "return redis.error_reply(KEYS[1] .. ' is locked')", "1", "PRIVATE"]);
     let page = get(port, "/metrics").1;
-    assert!(page.contains("redis_errors_total{err=\"other\"} 1\n") && !page.contains("private"), "{page}");
+    assert!(page.contains("redis_errors_total{err=\"other\"} 1\n") && !page.to_lowercase().contains("private"), "{page}");
 }
 
 /// The blocks marked `sh`, as one script that stops at the first error.

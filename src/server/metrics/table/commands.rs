@@ -2,13 +2,13 @@
 
 use super::{Labels, RECORD_ID, Snapshot, Source, Value, rows};
 use engine::engine::Engine;
-use engine::stats::{CommandStats, Timings};
+use engine::stats::{CommandStats, Timings, is_own_error_code};
 use std::sync::Arc;
 
 const COMMAND: Labels = &[("cmd", RECORD_ID)];
 const ERROR: Labels = &[("err", RECORD_ID)];
 const EVENT: Labels = &[("event_name", RECORD_ID)];
-/// The label of all error codes that are not a word in capitals.
+/// The label of all error codes that scripts have made up.
 const OTHER_ERRORS: &str = "other";
 
 /// The commands that a client has sent, by name.
@@ -65,7 +65,7 @@ pub(super) fn errors(Source { e, .. }: Source, out: &mut Snapshot) {
     let mut others = 0;
     for (code, count) in &e.stats.errors {
         // A script's error can begin with any word, such as the name of a key.
-        if out.is_for_prometheus() && !code.iter().all(|byte| byte.is_ascii_uppercase() || *byte == b'_') {
+        if out.is_for_prometheus() && !is_own_error_code(code) {
             others += count;
         } else {
             add(out, String::from_utf8_lossy(code).into_owned(), *count);

@@ -67,7 +67,12 @@ pub(super) fn replication(Source { services, e, .. }: Source, out: &mut Snapshot
     if e.config.min_replicas_to_write.get() > 0 {
         rows!(out, "min_slaves_good_slaves" => replicas.good(now_ms, e.config.min_replicas_max_lag.get()););
     }
-    for (i, (id, replica)) in replicas.iter().enumerate() {
+    let mut listed: Vec<_> = replicas.iter().collect();
+    if out.is_for_prometheus() {
+        // Of two replicas that announce one address Prometheus gets only the first, which must be the one that lags.
+        listed.sort_by_key(|(_, replica)| replica.acknowledged());
+    }
+    for (i, (id, replica)) in listed.into_iter().enumerate() {
         let (ip, port) = replicas.contact(id).map_or(("", 0), |contact| (contact.ip(), contact.port));
         out.record("slave", i, |out| {
             rows!(out,
@@ -117,7 +122,7 @@ pub(super) fn replication(Source { services, e, .. }: Source, out: &mut Snapshot
         let period_ms = services.node.settings().heartbeat_s.saturating_mul(1000);
         rows!(out,
             "master_lag_ms" => link.data_age_ms(now_ms, period_ms),
-                Gauge "rekindle_primary_lag_milliseconds" by PRIMARY: "Age of this replica's data.";
+                Gauge "rekindle_primary_lag_milliseconds" by PRIMARY: "Age of the primary's last heartbeat on arrival, or its age now if the next one is overdue.";
         );
     }
     if let Some(sync) = services.wire.last_sync.as_ref().filter(|_| services.node.is_replica()) {

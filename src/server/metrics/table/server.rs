@@ -80,7 +80,7 @@ pub(super) fn server(Source { services, e, process, .. }: Source, out: &mut Snap
             Gauge "redis_start_time_seconds": "Unix time at which the server started.";
         "_" => 1,
             Gauge "rekindle_build_info" by BUILD: "Always 1; the labels describe the program.";
-        "_" => services.readiness().is_ok(),
+        "_" => services.readiness(e).is_ok(),
             Gauge "rekindle_ready": "1 if /readyz answers 200.";
     );
 }
