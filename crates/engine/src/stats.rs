@@ -327,8 +327,7 @@ impl Stats {
             *n += 1;
         } else {
             // Scripts can invent any number of codes. They must not hide the server's own.
-            let is_listed =
-                self.errors.len() < ERROR_CODES_MAX || is_own_error_code(code);
+            let is_listed = self.errors.len() < ERROR_CODES_MAX || is_own_error_code(code);
             *self.errors.entry(if is_listed { code } else { b"ERRORSTATS_OVERFLOW" }.into()).or_default() += 1;
         }
     }

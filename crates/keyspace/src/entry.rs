@@ -340,7 +340,12 @@ impl Entry {
     /// The hash that the entry holds.
     #[inline]
     pub(crate) fn hash(&self) -> Option<HashRef<'_>> {
-        if let ValueRef::Hash(hash) = self.value() { Some(hash) } else { None }
+        // Every write to a hash asks several times, and `value` is too large to be inlined.
+        if self.kind() == Kind::Table {
+            // SAFETY: the kind says that the initialised handle of a table is there, and it stays while `self` is borrowed.
+            return Some(HashRef(Shape::Table(unsafe { &*self.handle::<Table>() })));
+        }
+        (self.kind() == Kind::Fields).then(|| HashRef(Shape::Packed(self.fields())))
     }
 
     /// The handle of the blob without a count of its own.

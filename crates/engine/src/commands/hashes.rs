@@ -50,7 +50,7 @@ fn set_fields(e: &mut Engine, a: &Args, command: &str) -> Result<i64> {
     }
     let limits = e.store.limits;
     let n = (a.len() - 2) / 2;
-    let added = e.store.change_or_create_hash(&a[1], a.iter_from(2).step_by(2), |hash| {
+    let added = e.store.change_or_create_hash(&a[1], (1..=n).map(|i| &a[2 * i]), |hash| {
         if n == 1 {
             usize::from(hash.insert(&a[2], &a[3], &limits))
         } else {

@@ -286,7 +286,7 @@ impl<H: KeyHash> Trie<H> {
 
     /// The place of a key, found in one descent. `earliest` is the earliest expiry that will be given to the entry
     /// there (in Unix milliseconds); entries without expiry need none.
-    #[inline]
+    #[inline(always)]
     pub fn slot(&mut self, hash: u64, key: &[u8], earliest: Option<i64>) -> Slot<'_, H> {
         let earliest = raw::bound_of(earliest);
         let Some(root) = &mut self.root else {
