@@ -27,7 +27,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 
 /// Bytes beyond the backlog that stay in memory.
-const SLACK_BYTES: u64 = 2 << 20;
+const SLACK_BYTES: u64 = 512 << 10;
 /// Blocks handed to the thread and not written yet.
 const QUEUE_BLOCKS: usize = 256;
 

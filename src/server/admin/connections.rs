@@ -107,12 +107,7 @@ async fn accept(listeners: &mut [TcpListener]) -> io::Result<(TcpStream, SocketA
     .await
 }
 
-async fn exchange(
-    socket: TcpStream,
-    address: SocketAddr,
-    pages: Rc<Pages>,
-    stage: Rc<Cell<Stage>>,
-) -> io::Result<()> {
+async fn exchange(socket: TcpStream, address: SocketAddr, pages: Rc<Pages>, stage: Rc<Cell<Stage>>) -> io::Result<()> {
     // A connection that sends nothing gets no buffers.
     if socket.peek(&mut [0]).await? == 0 {
         return Ok(());
@@ -122,7 +117,11 @@ async fn exchange(
     let stream: Box<dyn Stream> = match pages.acceptor() {
         Some(acceptor) => {
             let mut stream = tokio_openssl::SslStream::new(acceptor.lenient_session()?, socket)?;
-            Pin::new(&mut stream).accept().await.inspect_err(|error| pages.log_refusal(visitor, format_args!("TLS: {error}"))).map_err(io::Error::other)?;
+            Pin::new(&mut stream)
+                .accept()
+                .await
+                .inspect_err(|error| pages.log_refusal(visitor, format_args!("TLS: {error}")))
+                .map_err(io::Error::other)?;
             visitor.lacks_certificate = acceptor.requires_certificate() && stream.ssl().peer_certificate().is_none();
             Box::new(stream)
         }

@@ -23,9 +23,9 @@ use super::notes::Note;
 use super::services::Services;
 use super::{EventLoop, worker};
 use engine::engine::Engine;
-use std::sync::mpsc::{Receiver, Sender, channel};
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, channel};
 use tokio::sync::{oneshot, watch};
 
 /// The open port.
@@ -126,7 +126,13 @@ impl EventLoop {
         log!(Notice, "Serving /metrics, /healthz and /readyz over {scheme} on port {port}");
         let (sender, queries) = channel();
         let asker = Asker(sender, self.net.waker());
-        self.admin = Some(AdminPort { asker, queries, sockets: sockets.into(), access: watch::Sender::new(access), has_thread: false });
+        self.admin = Some(AdminPort {
+            asker,
+            queries,
+            sockets: sockets.into(),
+            access: watch::Sender::new(access),
+            has_thread: false,
+        });
         self.run_admin_thread();
         Ok(())
     }
@@ -171,7 +177,10 @@ impl EventLoop {
         keyspace::memory::unmetered(|| {
             // Collected first: what is sent again is for the next round.
             let queries: Vec<_> = admin.queries.try_iter().collect();
-            queries.into_iter().filter_map(|query| query.answer(services, engine)).for_each(|rest| admin.asker.send(rest));
+            queries
+                .into_iter()
+                .filter_map(|query| query.answer(services, engine))
+                .for_each(|rest| admin.asker.send(rest));
         });
         engine.store.meter.refresh();
     }

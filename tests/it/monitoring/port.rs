@@ -191,7 +191,10 @@ fn no_name_of_a_key_becomes_a_label() {
     server.call(&["private:1"]);
     server.call(&["EVAL", "return redis.error_reply(KEYS[1] .. ' is locked')", "1", "PRIVATE"]);
     let page = get(port, "/metrics").1;
-    assert!(page.contains("redis_errors_total{err=\"other\"} 1\n") && !page.to_lowercase().contains("private"), "{page}");
+    assert!(
+        page.contains("redis_errors_total{err=\"other\"} 1\n") && !page.to_lowercase().contains("private"),
+        "{page}"
+    );
 }
 
 /// The blocks marked `sh`, as one script that stops at the first error.
