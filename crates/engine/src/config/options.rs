@@ -308,8 +308,8 @@ options! {
     oom_score_adj_values: Scores = Scores([0, 200, 800]), "oom-score-adj-values", Live;
     notify_keyspace_events: Events = Events::default(), "notify-keyspace-events", Live;
     bind: Words = Words(vec!["*".into(), "-::*".into()]), "bind", Live;
-    admin_port: Port = Int(0), "admin-port", FixedHidden;
-    admin_bind: Words = Words(vec!["127.0.0.1".into(), "-::1".into()]), "admin-bind", FixedHidden;
+    admin_port: Port = Int(0), "admin-port", Fixed;
+    admin_bind: Words = Words(vec!["127.0.0.1".into(), "-::1".into()]), "admin-bind", Fixed;
     admin_token: Text = "".into(), "admin-token", HiddenSecret;
     replicaof: ReplicaOf = ReplicaOf(None), "replicaof" | "slaveof", Fixed;
     sentinel_hint: SentinelHint = SentinelHint::default(), "sentinel-hint", Live;
