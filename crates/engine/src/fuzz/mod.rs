@@ -221,7 +221,7 @@ fn work_with(file: &[u8]) {
     survives_a_save(&side.engine);
     let keys: Vec<_> = contents(&side.engine.store.keyspace).into_keys().take(20).collect();
     for (db, key) in keys {
-        side.send(0, &[b"SELECT", db.to_string().as_bytes()]);
+        side.send(0, &[b"SELECT".as_slice(), db.to_string().as_bytes()]);
         let Some(entry) = side.engine.store.keyspace.db(db).get(&key) else { continue };
         let requests = with_type!(entry, value => value.probes());
         let general = [
