@@ -36,6 +36,19 @@ fn sentinels_follow_a_failover_of_the_primary_at_once() {
 }
 
 #[test]
+fn a_primary_that_a_client_has_paused_can_be_failed_over() {
+    let (group, sentinels) = watched();
+    group.0[0].ok(&["SET", "k", "1"]);
+    group.0[0].ok(&["CLIENT", "PAUSE", "600000", "WRITE"]);
+    // A hello is stuck, and other commands behind it.
+    wait_until(PATIENCE, || sentinels[0].primary("last-ping-sent").parse::<u64>().unwrap() > 500);
+    sentinels[0].ok(&["SENTINEL", "FAILOVER", NAME]);
+    let new = wait_for_switch(&group, &sentinels);
+    group.wait_for_replicas(new);
+    assert_eq!(group.0[new].int(&["INCR", "k"]), 2);
+}
+
+#[test]
 fn sentinels_follow_who_has_taken_over_from_a_primary_that_stops() {
     let (mut group, sentinels) = watched();
     group.0[0].ok(&["SET", "k", "1"]);

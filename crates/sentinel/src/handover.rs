@@ -14,6 +14,9 @@
 //! the pause is lifted and the fail-over given up: the user can try again, but lost writes do not come back. `FAILOVER` gets more time,
 //! since a Redis primary waits for its replicas to acknowledge, which they do once a second. An old server that knows no such pause is failed over
 //! as by Redis, but told at once.
+//!
+//! Somebody else may have paused the writers already, as Bitnami's chart does before it asks for a fail-over. Then our own hello may be
+//! held back, and our pause behind it: that is sent again on a new connection.
 
 use crate::api::{LogLevel, Reply};
 use crate::failover::FailoverStep;
@@ -38,6 +41,8 @@ const GRACE_MS: u64 = 500;
 pub(crate) enum HandOver {
     /// That the primary has paused its writers.
     Pausing,
+    /// A new connection to the primary, since the pause was stuck behind a hello.
+    Reconnecting,
     /// That the replica has all that the primary has.
     CatchingUp,
     /// That the primary accepts `FAILOVER`.
@@ -81,11 +86,16 @@ impl Sentinel {
             self.send(id, false, Asked::HandOver(id), &words);
             self.enter(id, FailoverStep::HandOver(HandOver::Accepting));
         } else {
-            self.send(id, false, Asked::Pause(id), &["CLIENT", "PAUSE", &pause.to_string(), "WRITE"]);
-            self.enter(id, FailoverStep::HandOver(HandOver::Pausing));
+            self.ask_for_pause(id);
         }
         self.at_mut(id).primary_mut().failover.as_mut().expect("under way").paused_until = Some(until);
         true
+    }
+
+    fn ask_for_pause(&mut self, id: InstanceId) {
+        let pause = self.pause_ms(id);
+        self.send(id, false, Asked::Pause(id), &["CLIENT", "PAUSE", &pause.to_string(), "WRITE"]);
+        self.enter(id, FailoverStep::HandOver(HandOver::Pausing));
     }
 
     /// Goes on with a hand-over.
@@ -94,9 +104,15 @@ impl Sentinel {
         // Time is needed for the promotion, too.
         let pause = until - self.failover(id).step_since.min(until);
         let limit = match stage {
-            HandOver::Pausing | HandOver::CatchingUp => until - pause / 4,
+            HandOver::Pausing | HandOver::Reconnecting | HandOver::CatchingUp => until - pause / 4,
             HandOver::Accepting | HandOver::Switching => until + GRACE_MS,
         };
+        if stage == HandOver::Reconnecting && self.now <= limit {
+            if self.is_open(id) {
+                self.ask_for_pause(id);
+            }
+            return limit + 1;
+        }
         if !self.is_open(id) && stage != HandOver::Switching {
             self.abort_failover(id, "-failover-abort-slave-timeout", "the link to the primary was lost");
             return NEVER;
@@ -114,6 +130,14 @@ impl Sentinel {
         if stage == HandOver::CatchingUp && self.has_caught_up(id) {
             self.enter_promotion(id);
             return NEVER;
+        }
+        if stage == HandOver::Pausing && self.link(id).command.asked.contains(&Asked::Publish(id)) {
+            let stuck_at = until - pause / 2;
+            if self.now < stuck_at {
+                return stuck_at;
+            }
+            self.close_channel(self.at(id).link, false);
+            self.enter(id, FailoverStep::HandOver(HandOver::Reconnecting));
         }
         limit + 1
     }
