@@ -6,6 +6,7 @@
 use super::log::log;
 use engine::config::Config;
 use engine::config::values::{OomScoreAdj, Supervised, SyslogFacility};
+use rustix::process::WaitOptions;
 use rustix::thread::{CpuSet, sched_setaffinity};
 use std::ffi::OsStr;
 use std::io;
@@ -100,6 +101,16 @@ fn notify(path: &OsStr, state: &str) -> io::Result<()> {
         None => SocketAddr::from_pathname(Path::new(path))?,
     };
     UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &addr).map(|_| ())
+}
+
+/// As a container's first process, reaps the orphans that have ended: probes and scripts leave them, and nobody else would.
+/// For the main thread, which the kernel gives them to.
+pub fn reap_orphans() {
+    /// Linux's `__WNOTHREAD`. A sentinel's scripts are children of other threads, which want their exit status.
+    const OF_THIS_THREAD: WaitOptions = WaitOptions::from_bits_retain(0x2000_0000);
+    if std::process::id() == 1 {
+        while let Ok(Some(_)) = rustix::process::wait(WaitOptions::NOHANG | OF_THIS_THREAD) {}
+    }
 }
 
 const OOM_FILE: &str = "/proc/self/oom_score_adj";

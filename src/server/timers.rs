@@ -52,6 +52,7 @@ impl EventLoop {
             self.second_ms = now_ms;
             self.seconds += 1;
             self.each_second();
+            super::process::reap_orphans();
         }
         self.end_round();
         self.engine.stats.rounds.timer_ns += super::clock::monotonic_ns().saturating_sub(began_ns);
