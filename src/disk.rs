@@ -4,7 +4,7 @@
 //! permissions, the log file, the pid file and the kernel's files under `/proc`.
 
 use persist::disk::{Disk, File, Handle, Mode, Stat, found};
-use rustix::fs::{FallocateFlags, FlockOperation};
+use rustix::fs::{Access, FallocateFlags, FlockOperation, StatVfsMountFlags};
 use std::ffi::OsString;
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, Read, Write};
@@ -118,6 +118,15 @@ impl Disk for RealDisk {
 /// Appends to a text file, creating it if necessary, without syncing.
 pub fn append_unsynced(path: impl AsRef<Path>, text: &str) -> io::Result<()> {
     OpenOptions::new().create(true).append(true).open(path)?.write_all(text.as_bytes())
+}
+
+/// Checks that this process may create files in a folder.
+pub fn check_writable(folder: &Path) -> io::Result<()> {
+    // `access` looks at the permissions first, and changing those would not help.
+    if rustix::fs::statvfs(folder).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY)) {
+        return Err(rustix::io::Errno::ROFS.into());
+    }
+    Ok(rustix::fs::access(folder, Access::WRITE_OK | Access::EXEC_OK)?)
 }
 
 /// Gives `new` the owner and permissions of the file it replaces, or the default permissions if there is none.

@@ -164,6 +164,21 @@ pub fn copy_of(path: &Path) -> PathBuf {
     path.with_file_name(name)
 }
 
+/// What to do where `path` cannot be written for want of rights; nothing for other errors.
+pub fn cure(path: &Path, error: &io::Error) -> String {
+    let (uid, gid) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let path = path.display();
+    let cure = if error.kind() == io::ErrorKind::PermissionDenied {
+        format!("Run it as the owner (docker: --user), or change the owner: chown {uid}:{gid} {path}")
+    } else if error.kind() == io::ErrorKind::ReadOnlyFilesystem {
+        format!("Mount {path} for writing (docker: a volume without :ro; systemd: ReadWritePaths=)")
+    } else {
+        return String::new();
+    };
+    format!(" This process runs as uid {uid}. {cure}")
+}
+
 /// What to say of the copy of a file that cannot be read, if there is one.
 pub fn hint_at_copy(path: &Path) -> String {
     let copy = copy_of(path);

@@ -1,4 +1,4 @@
-//! The settings that a start begins with: from a file, the standard input and the command line, in this order.
+//! The settings that a start begins with: from [`DEFAULTS`], a file, the standard input and the command line, in this order.
 //!
 //! Later ones win, whatever they come from. What they ask for and is not there ends the start, unless `unsupported-options warn`
 //! says otherwise: then [`warn`] says in the log what the server does without.
@@ -11,11 +11,15 @@ use persist::Disk;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+/// The environment variable with options that a file can override, unlike those of the command line. The image sets it.
+const DEFAULTS: &str = "REKINDLE_DEFAULTS";
+
 /// The settings that these arguments mean, on top of `config`.
 ///
 /// # Errors
 /// Text for the operator: which line of what cannot be taken, why, and what to do.
 pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
+    read_defaults(&mut config)?;
     let mut args = args;
     if let Some(path) = args.first().filter(|a| !a.starts_with('-')) {
         args = &args[1..];
@@ -40,6 +44,18 @@ pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
     config.reject_unsupported().map_err(|refusal| refusal.to_string())?;
     config.users().map_err(|e| e.to_string())?;
     Ok(config)
+}
+
+fn read_defaults(config: &mut Config) -> Result<(), String> {
+    let Some(text) = std::env::var_os(DEFAULTS) else { return Ok(()) };
+    let words = resp::split_args(text.as_encoded_bytes()).map_err(|_| format!("Unbalanced quotes in {DEFAULTS}"))?;
+    let words: Result<Vec<_>, _> = words.iter().map(|word| str::from_utf8(word).map(str::to_owned)).collect();
+    let (lines, reads_input) = option_lines(&words.map_err(|_| format!("{DEFAULTS} is not UTF-8"))?);
+    if reads_input {
+        return Err(format!("{DEFAULTS} takes only options: put the `-` on the command line"));
+    }
+    config.source = Source::Environment(DEFAULTS);
+    config.load_defaults(lines.as_bytes(), &mut include).map_err(|e| e.to_string())
 }
 
 fn read_file(path: &str, config: &mut Config) -> Result<(), String> {
@@ -150,10 +166,18 @@ fn append_only_data(config: &Config) -> Option<PathBuf> {
     Some(dir.join(&config.appendfilename.0)).filter(|file| has_bytes(file))
 }
 
-/// Says in the log what was asked for and is not there, and what data is not loaded. The present folder is the one of the option `dir`.
+/// Says in the log what was asked for and is not there, and what data is not loaded or cannot be saved. The present folder is the one of the option `dir`.
 pub fn warn(config: &Config) {
     for ask in &config.ignored {
         log!(Warning, "WARNING: {}", ask.to_string().replace('\n', " "));
+    }
+    let writes_files = config.appendonly || !config.save.0.is_empty() || config.replicaof.0.is_some();
+    let dir = Path::new(config.dir.get());
+    if !config.sentinel
+        && writes_files
+        && let Err(error) = crate::disk::check_writable(dir)
+    {
+        log!(Warning, "WARNING: No data can be saved in {}: {error}.{}", dir.display(), files::cure(dir, &error));
     }
     if !config.sentinel
         && !config.appendonly

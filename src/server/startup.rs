@@ -6,7 +6,7 @@ use super::log::{self, log};
 use super::process::{self, Syslog};
 use super::services::{Facts, Services};
 use super::settings;
-use super::{EventLoop, Listening, REDIS_VERSION, clock, fill_random};
+use super::{EventLoop, Listening, REDIS_VERSION, clock, files, fill_random};
 use crate::disk;
 use engine::config::Config;
 use engine::config::values::{IoBackend, Supervised};
@@ -16,7 +16,8 @@ use std::net::IpAddr;
 use std::process::ExitCode;
 use std::sync::mpsc::channel;
 
-const USAGE: &str = "Usage: rekindle server [/path/to/rekindle.conf] [options] [-]
+/// What `server --help` prints.
+pub const USAGE: &str = "Usage: rekindle server [/path/to/rekindle.conf] [options] [-]
        rekindle server - (read config from stdin)
        rekindle server -v or --version
        rekindle server -h or --help
@@ -29,7 +30,8 @@ Examples:
        rekindle server /etc/redis.conf --loglevel verbose -
 ";
 
-const SENTINEL_USAGE: &str = "Usage: rekindle sentinel /path/to/sentinel.conf [options]
+/// What `sentinel --help` prints.
+pub const SENTINEL_USAGE: &str = "Usage: rekindle sentinel /path/to/sentinel.conf [options]
        rekindle sentinel -v or --version
        rekindle sentinel -h or --help
 
@@ -121,7 +123,11 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
         None => {}
     }
     std::env::set_current_dir(config.dir.get()).map_err(|e| {
-        format!("Can't chdir to '{}': {e}. Choose a folder that exists with the option `dir`.", config.dir.get())
+        let dir = config.dir.get();
+        match files::cure(dir.as_ref(), &e).as_str() {
+            "" => format!("Can't chdir to '{dir}': {e}. Choose a folder that exists with the option `dir`."),
+            cure => format!("Can't chdir to '{dir}': {e}.{cure}"),
+        }
     })?;
     let mut config = config;
     // Relative paths are from this folder now, so the option must not be one itself.
@@ -129,7 +135,11 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
     // Its name, too, is meant from there.
     let logfile = config.logfile.get();
     if !logfile.is_empty() {
-        disk::append_unsynced(logfile, "").map_err(|e| format!("Can't open the log file: {logfile}: {e}"))?;
+        disk::append_unsynced(logfile, "").map_err(|e| {
+            let path = std::path::Path::new(logfile);
+            let cure = files::cure(if path.exists() { path } else { persist::disk::parent(path) }, &e);
+            format!("Can't open the log file: {logfile}: {e}.{cure}")
+        })?;
         let absolute = disk::canonicalize(logfile).map_or_else(|_| logfile.to_owned(), |p| p.display().to_string());
         log::set_file(&absolute);
     }
@@ -191,10 +201,10 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
     };
     let (net, fallback) =
         Net::new(choice, net::Limits { slots: 256, ..net::Limits::default() }).map_err(|e| e.to_string())?;
-    if let Some(why) = fallback {
-        log!(Notice, "{why}");
+    match fallback {
+        Some(why) => log!(Notice, "I/O backend: {}, since {why}", net.backend()),
+        None => log!(Notice, "I/O backend: {}", net.backend()),
     }
-    log!(Notice, "I/O backend: {}", net.backend());
     keyspace::memory::leave_out(net.slot_bytes());
 
     let mut seeds = [0u8; 40];

@@ -44,6 +44,29 @@ fn an_address_that_cannot_be_had_changes_nothing() {
 }
 
 #[test]
+fn defaults_from_the_environment_yield_to_the_file_also_after_a_rewrite() {
+    let folder = Folder::new();
+    let file = folder.file("a.conf");
+    std::fs::write(&file, "hz 30\nsave 500 5\n").unwrap();
+    let mut server = Server::prepare(Product::Ours, &[&file]);
+    server.env.push(("REKINDLE_DEFAULTS", "--protected-mode no --hz 20 --save '900 9'".into()));
+    server.restart();
+    let values = |server: &Server| {
+        ["protected-mode", "hz", "save"].map(|name| texts(&server.call(&["CONFIG", "GET", name])).remove(1))
+    };
+    assert_eq!(values(&server), ["no", "30", "500 5"]);
+    // It is the built-in default, which a rewrite leaves out otherwise: the next start would be open to all.
+    server.ok(&["CONFIG", "SET", "protected-mode", "yes"]);
+    server.ok(&["CONFIG", "REWRITE"]);
+    server.shutdown(&[]);
+    server.restart();
+    assert_eq!(values(&server), ["yes", "30", "500 5"]);
+    server.shutdown(&[]);
+    server.env[0].1 = "--hz often".into();
+    assert!(!server.launch() && server.log().contains("environment variable REKINDLE_DEFAULTS"));
+}
+
+#[test]
 fn commands_are_renamed_and_taken_away() {
     let folder = Folder::new();
     let file = folder.file("a.conf");

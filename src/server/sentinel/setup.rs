@@ -20,12 +20,14 @@ pub fn read(config: &Config) -> Result<Box<Driver>, String> {
     };
     let shown = file.display();
     let text = crate::disk::read_text(file).map_err(|e| format!("Can't read the config file {shown}: {e}"))?;
-    RealDisk
-        .open(file, persist::disk::Mode::Write)
-        .map_err(|e| format!("Sentinel config file {shown} is not writable: {e}. Sentinel keeps its state there."))?;
+    RealDisk.open(file, persist::disk::Mode::Write).map_err(|e| {
+        let cure = files::cure(file, &e);
+        format!("Sentinel config file {shown} is not writable: {e}. Sentinel keeps its state there.{cure}")
+    })?;
     // Without it there are no votes, so whether it can be saved is tried, and not concluded from permissions.
     files::replace(file, text.as_bytes()).map_err(|e| {
-        format!("Sentinel config file {shown} cannot be replaced: {e}. Sentinel keeps its state there, and writes a new file beside it first.")
+        let cure = files::cure(persist::disk::parent(file), &e);
+        format!("Sentinel config file {shown} cannot be replaced: {e}. Sentinel keeps its state there, and writes a new file beside it first.{cure}")
     })?;
     let mut seed = [0; 8];
     fill_random(&mut seed);

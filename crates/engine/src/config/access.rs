@@ -116,6 +116,7 @@ impl Config {
             Source::File(name) if Some(name) != self.file.as_ref() => Some(name),
             Source::File(_) | Source::Unnamed => None,
             Source::StandardInput => Some("the standard input"),
+            Source::Environment(name) => Some(*name),
             Source::CommandLine => Some("the command line"),
         }
     }

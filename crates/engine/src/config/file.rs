@@ -27,6 +27,8 @@ pub enum Source {
     StandardInput,
     /// The options of the command line, each a line.
     CommandLine,
+    /// The environment variable with this name.
+    Environment(&'static str),
 }
 
 /// Where a line stands.
@@ -51,6 +53,7 @@ impl fmt::Display for Place {
                 write!(f, "In the standard input:\nReading the configuration file, at line {line}")?;
             }
             Source::CommandLine => write!(f, "Reading the options of the command line")?,
+            Source::Environment(name) => write!(f, "Reading the environment variable {name}")?,
         }
         write!(f, "\n>>> '{text}'")
     }
@@ -85,6 +88,17 @@ impl Config {
         include: &mut dyn FnMut(&str) -> Result<Vec<u8>, String>,
     ) -> Result<(), FileError> {
         self.load_at_depth(text, include, 0).map(drop)
+    }
+
+    /// Takes over lines as other defaults: as [`Self::load`], but later `save` lines replace theirs.
+    pub fn load_defaults(
+        &mut self,
+        text: &[u8],
+        include: &mut dyn FnMut(&str) -> Result<Vec<u8>, String>,
+    ) -> Result<(), FileError> {
+        self.load(text, include)?;
+        self.saves_given = false;
+        Ok(())
     }
 
     /// Whether there are `save` lines in the file, or in those that it includes.
@@ -145,7 +159,7 @@ impl Config {
             (b"rename-command", [old, new]) => return self.rename_command(old, new),
             // Sentinel reads these lines itself.
             (b"sentinel", _) if self.sentinel => {
-                if place.source == Source::CommandLine {
+                if matches!(place.source, Source::CommandLine | Source::Environment(_)) {
                     let words = values.iter().map(|word| file_word(&String::from_utf8_lossy(word)));
                     self.sentinel_lines.push(words.fold("sentinel".into(), |line, word| line + " " + &word));
                 }
@@ -272,7 +286,7 @@ pub fn rewrite(old: &[u8], config: &Config, users: &Users, all: bool) -> Vec<u8>
     let mut added = user_lines.rest();
     for option in OPTIONS {
         let is_default = !all && option.show(config) == option.show(&defaults);
-        // An included file that says something else would be right again at the next start.
+        // An included file or a variable that says something else would be right again at the next start.
         let is_included = config.given.get(option.name).is_some_and(|place| place.source != Source::CommandLine);
         if !done.contains(option.name) && (!is_default || is_included) {
             let mut lines = option.lines(config, option.name);
