@@ -31,7 +31,8 @@ use std::ffi::OsString;
 use std::io::{IsTerminal, Read};
 use std::process::ExitCode;
 
-const HELP: &str = "\
+/// What `--help` prints.
+pub const HELP: &str = "\
 Usage: rekindle cli [options] [COMMAND [argument ...]]
 
 Without a command: an interactive session. Options come before the command.
@@ -49,6 +50,16 @@ The server
   -n DB                   the database
   -2, -3                  the protocol
   -c                      follow MOVED and ASK to other nodes of a cluster
+
+Encryption
+  --tls                   connect with TLS; so does a URI with rediss://
+  --cacert FILE, --cacertdir FOLDER
+                          the authorities to trust (those of the system)
+  --cert FILE, --key FILE the client's certificate and its private key
+  --sni NAME              the server name to ask for
+  --insecure              do not check the server's certificate
+  --tls-ciphers LIST, --tls-ciphersuites LIST
+                          the ciphers for TLS 1.2, and for TLS 1.3
 
 The command
   -r N, -i SECONDS        run it N times (-1: for ever), with pauses
