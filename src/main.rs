@@ -5,6 +5,7 @@
 mod benchmark;
 mod cli;
 mod disk;
+mod manuals;
 mod replay;
 mod server;
 mod tools;
@@ -30,14 +31,27 @@ Commands:
   backup        copy a running server's data into an RDB file
   restore       build a data directory from a backup, or from an append-only file up to a point in time
   up            start a primary, two replicas and three sentinels on this machine and show them live
+  manuals       write man pages and shell completions into a folder
 
 A link to this program named redis-server, valkey-server or rekindle-server acts as the command after the dash;
 so do links for the other commands.
 Try: rekindle help COMMAND; rekindle --version
 ";
 
-const COMMANDS: [&str; 11] =
-    ["server", "sentinel", "cli", "benchmark", "check-rdb", "check-aof", "backup", "restore", "up", "help", "version"];
+const COMMANDS: [&str; 12] = [
+    "server",
+    "sentinel",
+    "cli",
+    "benchmark",
+    "check-rdb",
+    "check-aof",
+    "backup",
+    "restore",
+    "up",
+    "manuals",
+    "help",
+    "version",
+];
 
 fn main() -> ExitCode {
     let mut args: Vec<OsString> = std::env::args_os().collect();
@@ -89,6 +103,7 @@ fn run(command: &str, args: &[OsString]) -> ExitCode {
         "backup" => tools::backup::main(args),
         "restore" => tools::restore::main(args),
         "up" => up::main(args),
+        "manuals" => manuals::main(args),
         "-h" | "--help" | "help" => {
             print!("{USAGE}");
             ExitCode::SUCCESS

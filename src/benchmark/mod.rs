@@ -25,7 +25,7 @@ const PROGRESS_PERIOD: Duration = Duration::from_millis(250);
 /// Measures a server's throughput and latency.
 #[derive(Parser, Debug)]
 #[command(name = "rekindle benchmark", disable_help_flag = true, version)]
-struct Options {
+pub struct Options {
     /// The server's name or address.
     #[arg(short = 'h', default_value = "127.0.0.1")]
     host: String,

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 /// Copies the data of a running Rekindle, Redis or Valkey server into an RDB file.
 #[derive(clap::Parser, Debug)]
 #[command(name = "rekindle backup", version)]
-struct Options {
+pub struct Options {
     /// HOST:PORT, or a redis:// or rediss:// URI.
     server: String,
     /// The file to write, or a directory to write dump.rdb into.

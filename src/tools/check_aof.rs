@@ -15,7 +15,7 @@ use std::process::ExitCode;
 /// Checks that an append-only file can be loaded; the exit status is 1 if it can't.
 #[derive(clap::Parser, Debug)]
 #[command(name = "rekindle check-aof", version)]
-struct Options {
+pub struct Options {
     /// A manifest, the directory that holds it, or a single AOF file.
     file: PathBuf,
     /// Truncate the last file before its first damaged command, after asking.

@@ -17,7 +17,7 @@ use std::process::ExitCode;
 /// Checks that an RDB file can be read to its end; the exit status is 1 if it can't.
 #[derive(Parser, Debug)]
 #[command(name = "rekindle check-rdb", version)]
-struct Options {
+pub struct Options {
     /// The file to check.
     file: String,
     /// Load the data into memory, and print the keys and memory of each type and the biggest keys.

@@ -14,7 +14,7 @@ use std::process::ExitCode;
 /// Builds a data directory from a backup or an append-only file, without changing either.
 #[derive(clap::Parser, Debug)]
 #[command(name = "rekindle restore", version)]
-struct Options {
+pub struct Options {
     /// A data directory, an appendonlydir, a manifest, or a single RDB or AOF file.
     source: PathBuf,
     /// Stop at the end of this second: '2026-03-01 12:00:03' in local time, 2026-03-01T12:00:03Z, or Unix seconds.

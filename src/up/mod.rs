@@ -58,7 +58,7 @@ const EVENTS_AT_ONCE: usize = 100;
 /// Starts a primary, its replicas and sentinels on this machine and shows them; Ctrl-C stops them all.
 #[derive(Parser, Debug)]
 #[command(name = "rekindle up")]
-struct Options {
+pub struct Options {
     /// The first primary's port; the replicas take the ones after it.
     #[arg(long, default_value_t = 6379, value_parser = clap::value_parser!(u16).range(1..))]
     port: u16,

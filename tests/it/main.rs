@@ -23,6 +23,7 @@ mod hand_overs;
 mod hostile_primary;
 mod info;
 mod links;
+mod manuals;
 mod maxmemory;
 mod migrate;
 mod monitoring;

@@ -66,6 +66,7 @@ pub struct OptionSpec {
     parse: fn(&mut Config, &[&[u8]]) -> Result<(), String>,
     lines: fn(&Config, &str) -> Vec<String>,
     takes_many: fn() -> bool,
+    choices: fn() -> Vec<&'static str>,
     copy: fn(&Config, &mut Config),
 }
 
@@ -88,6 +89,11 @@ impl OptionSpec {
     /// Whether it is given as several words.
     pub fn takes_many(&self) -> bool {
         (self.takes_many)()
+    }
+
+    /// All the words that it can be; none for a number or a text.
+    pub fn choices(&self) -> Vec<&'static str> {
+        (self.choices)()
     }
 
     /// Gives `to` the value that `from` has.

@@ -33,6 +33,7 @@ macro_rules! options {
             parse: |c, words| OptionValue::parse(&mut c.options.$field, words),
             lines: |c, name| OptionValue::lines(&c.options.$field, name),
             takes_many: || OptionValue::takes_many(&Options::default().$field),
+            choices: <$type as OptionValue>::choices,
             copy: |from, to| to.options.$field.clone_from(&from.options.$field),
         },)*];
     };

@@ -17,6 +17,11 @@ pub trait OptionValue: Clone {
     fn takes_many(&self) -> bool {
         false
     }
+
+    /// All the words that it can be, where they are few.
+    fn choices() -> Vec<&'static str> {
+        Vec::new()
+    }
 }
 
 /// A word as a configuration file can hold it: in quotes where it would not be read back as it is.
@@ -51,6 +56,10 @@ impl OptionValue for bool {
 
     fn show(&self) -> String {
         if *self { "yes".into() } else { "no".into() }
+    }
+
+    fn choices() -> Vec<&'static str> {
+        vec!["yes", "no"]
     }
 }
 
@@ -621,6 +630,10 @@ macro_rules! choices {
 
             fn show(&self) -> String {
                 Self::WORDS.iter().find(|(_, v)| v == self).map_or(String::new(), |(name, _)| (*name).into())
+            }
+
+            fn choices() -> Vec<&'static str> {
+                Self::WORDS.iter().map(|(name, _)| *name).collect()
             }
         }
     )*};
