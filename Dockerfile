@@ -1,0 +1,26 @@
+# docker build -t rekindle .
+# docker buildx build --platform linux/amd64,linux/arm64 -t rekindle .
+# image/build makes the same image without pulling anything. See docs/containers.md.
+FROM rust:1.95-bookworm AS build
+RUN apt-get update && apt-get install -y --no-install-recommends busybox-static
+WORKDIR /src
+COPY . .
+RUN program=$(image/compile) && image/assemble "$program" /rootfs
+
+# image/build reads this stage, too.
+FROM scratch
+COPY --from=build /rootfs /
+LABEL org.opencontainers.image.title="Rekindle" \
+      org.opencontainers.image.description="A Redis-compatible in-memory data server built around replication" \
+      org.opencontainers.image.version="0.1.0" \
+      org.opencontainers.image.licenses="Apache-2.0 AND GPL-2.0-only AND LGPL-2.1-or-later"
+# In protected mode nobody outside the container would get an answer. `docker stop` kills after 10 s, so waiting for a slow replica
+# must leave time to save.
+ENV PATH=/usr/local/bin:/usr/bin:/bin \
+    REKINDLE_DEFAULTS="--protected-mode no --shutdown-timeout 5"
+WORKDIR /data
+VOLUME /data
+EXPOSE 6379
+HEALTHCHECK --interval=10s --timeout=5s --retries=6 CMD ["docker-healthcheck"]
+ENTRYPOINT ["docker-entrypoint.sh"]
+CMD ["redis-server"]
