@@ -1,0 +1,102 @@
+//! Sessions at a terminal: those of the documents, and those in `sessions/`, which check more than a reader wants to type.
+
+use crate::engine::Engine;
+
+fn replay(document: &str) {
+    let Some(engine) = Engine::start() else { return };
+    engine.replay(document);
+}
+
+fn follow_readme(folder: &str) {
+    let Some(mut engine) = Engine::start() else { return };
+    engine.enter(folder);
+    engine.replay(&format!("{folder}/README.md"));
+}
+
+// D1
+#[test]
+fn replicas_follow_with_options_in_the_command() {
+    follow_readme("compose/replicas");
+}
+
+// D1
+#[test]
+fn replicas_follow_with_passwords_in_mounted_files() {
+    follow_readme("compose/files");
+}
+
+// D2
+#[test]
+fn sentinels_fail_over_by_host_names() {
+    follow_readme("compose/sentinel");
+}
+
+// D3
+#[test]
+fn announced_ports_lead_to_fixed_addresses() {
+    follow_readme("compose/addresses");
+}
+
+#[test]
+fn replicas_and_clients_speak_tls() {
+    follow_readme("compose/tls");
+}
+
+#[test]
+fn the_examples_of_the_document_work() {
+    replay("docs/containers.md");
+}
+
+#[test]
+fn the_entrypoint_keeps_the_rules_of_the_official_images() {
+    replay("tests/containers/sessions/entrypoint.md");
+}
+
+#[test]
+fn the_server_does_the_duties_of_a_first_process() {
+    replay("tests/containers/sessions/first-process.md");
+}
+
+#[test]
+fn the_health_check_finds_the_server_and_notices_its_silence() {
+    replay("tests/containers/sessions/health.md");
+}
+
+#[test]
+fn a_confined_container_works_or_says_what_it_lacks() {
+    replay("tests/containers/sessions/confined.md");
+}
+
+// D1, D3, A2, A6 to A9, A11, B13
+#[test]
+fn lines_written_for_redis_need_only_another_image() {
+    replay("tests/containers/sessions/unchanged.md");
+}
+
+#[test]
+fn the_shell_lines_of_bitnami_s_chart_work() {
+    replay("tests/containers/sessions/bitnami.md");
+}
+
+#[test]
+fn the_shell_lines_of_valkey_helm_and_the_operators_work() {
+    replay("tests/containers/sessions/operators.md");
+}
+
+#[test]
+#[ignore = "needs what .ci/packages builds"]
+fn the_package_replaces_debian_s_redis_under_systemd() {
+    replay("tests/containers/sessions/package.md");
+}
+
+#[test]
+#[ignore = "needs what .ci/packages builds"]
+fn the_release_image_is_small_and_reproducible() {
+    replay("tests/containers/sessions/release.md");
+}
+
+#[test]
+#[ignore = "needs what .ci/arm64 builds"]
+fn the_image_for_arm64_holds_programs_for_arm64() {
+    replay("tests/containers/sessions/arm64.md");
+}
