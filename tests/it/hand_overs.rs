@@ -37,12 +37,17 @@ fn sentinels_follow_a_failover_of_the_primary_at_once() {
 
 #[test]
 fn a_primary_that_a_client_has_paused_can_be_failed_over() {
+    fail_over_a_paused_primary(&["SENTINEL", "FAILOVER", NAME]);
+    fail_over_a_paused_primary(&["SENTINEL", "FAILOVER", NAME, "COORDINATED"]);
+}
+
+fn fail_over_a_paused_primary(command: &[&str]) {
     let (group, sentinels) = watched();
     group.0[0].ok(&["SET", "k", "1"]);
     group.0[0].ok(&["CLIENT", "PAUSE", "600000", "WRITE"]);
     // A hello is stuck, and other commands behind it.
     wait_until(PATIENCE, || sentinels[0].primary("last-ping-sent").parse::<u64>().unwrap() > 500);
-    sentinels[0].ok(&["SENTINEL", "FAILOVER", NAME]);
+    sentinels[0].ok(command);
     let new = wait_for_switch(&group, &sentinels);
     group.wait_for_replicas(new);
     assert_eq!(group.0[new].int(&["INCR", "k"]), 2);

@@ -16,7 +16,7 @@
 //! as by Redis, but told at once.
 //!
 //! Somebody else may have paused the writers already, as Bitnami's chart does before it asks for a fail-over. Then our own hello may be
-//! held back, and our pause behind it: that is sent again on a new connection.
+//! held back, and our request behind it: that is sent again on a new connection.
 
 use crate::api::{LogLevel, Reply};
 use crate::failover::FailoverStep;
@@ -41,7 +41,7 @@ const GRACE_MS: u64 = 500;
 pub(crate) enum HandOver {
     /// That the primary has paused its writers.
     Pausing,
-    /// A new connection to the primary, since the pause was stuck behind a hello.
+    /// A new connection to the primary, since our request was stuck behind a hello.
     Reconnecting,
     /// That the replica has all that the primary has.
     CatchingUp,
@@ -80,22 +80,23 @@ impl Sentinel {
         }
         let pause = self.pause_ms(id).max(if manual.coordinated { COORDINATED_MIN_MS } else { 0 });
         let until = self.now + pause;
-        if manual.coordinated {
-            let (host, port) = self.new_primary(id).expect("a replica was chosen");
-            let words = ["FAILOVER", "TO", &host, &port.to_string(), "TIMEOUT", &pause.to_string()];
-            self.send(id, false, Asked::HandOver(id), &words);
-            self.enter(id, FailoverStep::HandOver(HandOver::Accepting));
-        } else {
-            self.ask_for_pause(id);
-        }
+        self.ask_primary(id, until);
         self.at_mut(id).primary_mut().failover.as_mut().expect("under way").paused_until = Some(until);
         true
     }
 
-    fn ask_for_pause(&mut self, id: InstanceId) {
-        let pause = self.pause_ms(id);
-        self.send(id, false, Asked::Pause(id), &["CLIENT", "PAUSE", &pause.to_string(), "WRITE"]);
-        self.enter(id, FailoverStep::HandOver(HandOver::Pausing));
+    /// Asks the primary to pause its writers, or to hand over before `until`.
+    fn ask_primary(&mut self, id: InstanceId, until: u64) {
+        if self.failover(id).manual.is_some_and(|manual| manual.coordinated) {
+            let (host, port) = self.new_primary(id).expect("a replica was chosen");
+            let words = ["FAILOVER", "TO", &host, &port.to_string(), "TIMEOUT", &(until - self.now).to_string()];
+            self.send(id, false, Asked::HandOver(id), &words);
+            self.enter(id, FailoverStep::HandOver(HandOver::Accepting));
+        } else {
+            let pause = self.pause_ms(id);
+            self.send(id, false, Asked::Pause(id), &["CLIENT", "PAUSE", &pause.to_string(), "WRITE"]);
+            self.enter(id, FailoverStep::HandOver(HandOver::Pausing));
+        }
     }
 
     /// Goes on with a hand-over.
@@ -109,7 +110,7 @@ impl Sentinel {
         };
         if stage == HandOver::Reconnecting && self.now <= limit {
             if self.is_open(id) {
-                self.ask_for_pause(id);
+                self.ask_primary(id, until);
             }
             return limit + 1;
         }
@@ -131,7 +132,9 @@ impl Sentinel {
             self.enter_promotion(id);
             return NEVER;
         }
-        if stage == HandOver::Pausing && self.link(id).command.asked.contains(&Asked::Publish(id)) {
+        if matches!(stage, HandOver::Pausing | HandOver::Accepting)
+            && self.link(id).command.asked.contains(&Asked::Publish(id))
+        {
             let stuck_at = until - pause / 2;
             if self.now < stuck_at {
                 return stuck_at;
