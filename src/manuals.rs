@@ -74,21 +74,23 @@ fn write_all(folder: &Path) -> io::Result<()> {
 
 /// A command that takes a configuration file and every option of the table.
 fn with_settings(name: &'static str, defaults: &Config) -> Command {
-    let options = OPTIONS.iter().filter(|option| !option.mutability.is_hidden()).map(|option| {
-        let mut help = format!("Default: \"{}\".", option.show(defaults));
-        if let Some(missing) = option.lacks {
-            help += &format!(" No other value is supported: {}", missing.reason());
-        } else if option.mutability.is_live() && !defaults.sentinel {
-            help += " CONFIG SET can change it.";
-        }
-        if !option.aliases.is_empty() {
-            help += &format!(" Also called {}.", option.aliases.join(", "));
-        }
-        let value = if option.takes_many() { "VALUES" } else { "VALUE" };
-        let arg = Arg::new(option.name).long(option.name).visible_aliases(option.aliases).value_name(value).help(help);
-        let choices = option.choices();
-        if choices.is_empty() { arg } else { arg.value_parser(choices) }
-    });
+    let options =
+        OPTIONS.iter().filter(|option| !option.mutability.is_hidden() || option.mutability.is_secret()).map(|option| {
+            let mut help = format!("Default: \"{}\".", option.show(defaults));
+            if let Some(missing) = option.lacks {
+                help += &format!(" No other value is supported: {}", missing.reason());
+            } else if option.mutability.is_live() && !defaults.sentinel {
+                help += " CONFIG SET can change it.";
+            }
+            if !option.aliases.is_empty() {
+                help += &format!(" Also called {}.", option.aliases.join(", "));
+            }
+            let value = if option.takes_many() { "VALUES" } else { "VALUE" };
+            let arg =
+                Arg::new(option.name).long(option.name).visible_aliases(option.aliases).value_name(value).help(help);
+            let choices = option.choices();
+            if choices.is_empty() { arg } else { arg.value_parser(choices) }
+        });
     let mut options: Vec<Arg> = options.collect();
     options.sort_by(|a, b| a.get_id().cmp(b.get_id()));
     let file =

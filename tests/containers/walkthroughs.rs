@@ -42,6 +42,20 @@ fn replicas_and_clients_speak_tls() {
     follow_readme("compose/tls");
 }
 
+// D4
+#[test]
+fn prometheus_scrapes_a_group_and_alerts_on_its_failover() {
+    let Some(mut engine) = crate::support::have("prometheus").then(Engine::start).flatten() else { return };
+    // Nothing can be pulled, so this machine's Prometheus stands in for the official image.
+    engine.run(
+        r#"program=$(command -v prometheus)
+        tar -ch $program $(ldd $program | grep -o '/[^ ]*') |
+          docker import -c "ENTRYPOINT [\"$program\", \"--config.file=/etc/prometheus/prometheus.yml\"]" - prom/prometheus"#,
+    );
+    engine.enter("compose/monitoring");
+    engine.replay("compose/monitoring/README.md");
+}
+
 #[test]
 fn the_examples_of_the_document_work() {
     replay("docs/containers.md");
