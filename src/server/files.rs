@@ -93,10 +93,10 @@ impl Replacement {
     fn write_in_place(mut self) -> io::Result<()> {
         // Where it can't be written at all there is nothing that a copy could mend.
         let target = RealDisk.open(&self.path, Mode::Write)?;
-        let copy = copy_of(&self.path);
+        let copy = copy_of(&self.temporary.with_file_name(self.path.file_name().unwrap_or_default()));
         RealDisk.rename(&self.temporary, &copy)?;
         self.temporary.clone_from(&copy);
-        RealDisk.sync_dir(parent(&self.path))?;
+        RealDisk.sync_dir(parent(&copy))?;
         self.overwrite(&target).map_err(|error| {
             self.done = true;
             io::Error::new(
@@ -150,11 +150,30 @@ pub fn put_in_place(new: &Path, old: &Path) -> io::Result<()> {
 /// # Errors
 /// As of [`Replacement::finish`].
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    prepare(path, bytes, parent(path))?.finish()
+}
+
+/// As [`replace`]. Where the file can be written but its folder cannot, it is written in place, with its copy in `spare_folder`.
+///
+/// # Errors
+/// As of [`Replacement::finish`].
+pub fn replace_or_overwrite(path: &Path, bytes: &[u8], spare_folder: &Path) -> io::Result<()> {
+    match prepare(path, bytes, parent(path)) {
+        Err(error) if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem) => {
+            let replacement = prepare(path, bytes, spare_folder).map_err(|_| error)?;
+            replacement.file.sync()?;
+            replacement.write_in_place()
+        }
+        prepared => prepared?.finish(),
+    }
+}
+
+fn prepare(path: &Path, bytes: &[u8], folder: &Path) -> io::Result<Replacement> {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(format!(".{}.tmp", std::process::id()));
-    let replacement = Replacement::begin(path, path.with_file_name(name))?;
+    let replacement = Replacement::begin(path, folder.join(name))?;
     replacement.file().write_at(bytes, 0)?;
-    replacement.finish()
+    Ok(replacement)
 }
 
 /// The copy that lies beside a file while it is written in place. It stays if that breaks off.

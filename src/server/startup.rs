@@ -138,7 +138,7 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
         disk::append_unsynced(logfile, "").map_err(|e| {
             let path = std::path::Path::new(logfile);
             let cure = files::cure(if path.exists() { path } else { persist::disk::parent(path) }, &e);
-            format!("Can't open the log file: {logfile}: {e}.{cure}")
+            format!("Can't open the log file: {logfile}: {e}. With `logfile \"\"` the log goes to the standard output.{cure}")
         })?;
         let absolute = disk::canonicalize(logfile).map_or_else(|_| logfile.to_owned(), |p| p.display().to_string());
         log::set_file(&absolute);

@@ -132,7 +132,8 @@ fn b1_a_sentinel_that_cannot_keep_its_state_does_not_start() {
     assert!(status == 1 && said.contains(&format!("can't open config file '{missing}'")), "{status} {said}");
     // A file, or its folder, that may be read only. What root may do says nothing, so somebody else tries.
     let file = folder.file("sentinel.conf");
-    std::fs::write(&file, "port 26379\nsentinel monitor mymaster 127.0.0.1 1 1\n").unwrap();
+    let lines = format!("port 26379\ndir {}\nsentinel monitor mymaster 127.0.0.1 1 1\n", folder.path().display());
+    std::fs::write(&file, lines).unwrap();
     let mode = |path: &std::path::Path, mode: u32| {
         use std::os::unix::fs::PermissionsExt;
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();

@@ -51,8 +51,8 @@ pub struct Driver {
 }
 
 /// Writes the configuration file, and tells how that went.
-fn saved(save: SaveId, file: &Path, text: &str) -> Event {
-    let error = super::files::replace(file, text.as_bytes()).err();
+fn saved(save: SaveId, file: &Path, dir: &Path, text: &str) -> Event {
+    let error = super::files::replace_or_overwrite(file, text.as_bytes(), dir).err();
     Event::Saved { save, error: error.map(|e| format!("{}: {e}", file.display())) }
 }
 
@@ -62,8 +62,8 @@ fn now() -> Millis {
 }
 
 impl Driver {
-    /// A driver for this machine, whose configuration is kept in `file`.
-    pub fn new(machine: Sentinel, file: &Path) -> Self {
+    /// A driver for this machine, whose configuration is kept in `file`, and whose working directory will be `dir`.
+    pub fn new(machine: Sentinel, file: &Path, dir: &Path) -> Self {
         let mut driver = Self {
             machine,
             todo: VecDeque::new(),
@@ -74,16 +74,16 @@ impl Driver {
             file: file.to_owned(),
         };
         driver.collect();
-        driver.save_first();
+        driver.save_first(dir);
         driver
     }
 
     /// A new sentinel writes its id into its file before anybody can ask for it.
-    fn save_first(&mut self) {
+    fn save_first(&mut self, dir: &Path) {
         let is_save = |action: &Action| matches!(action, Action::Save { .. });
         let at = self.todo.iter().position(is_save);
         if let Some(Action::Save { save, text }) = at.and_then(|at| self.todo.remove(at)) {
-            self.handle(saved(save, &self.file, &text));
+            self.handle(saved(save, &self.file, dir, &text));
         }
     }
 
@@ -193,7 +193,7 @@ impl EventLoop {
                 let file = driver.file.clone();
                 // The machine keeps the lines of others as they came, and users are the engine's.
                 let text = engine::config::rewrite_users(&text, &self.engine.config, &self.engine.acl.users);
-                self.in_background(move || saved(save, &file, &text));
+                self.in_background(move || saved(save, &file, Path::new("."), &text));
             }
             Action::Answer { client, reply } => {
                 if let Some(key) = driver.waiting.remove(&client.0) {

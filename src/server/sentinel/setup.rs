@@ -25,9 +25,10 @@ pub fn read(config: &Config) -> Result<Box<Driver>, String> {
         format!("Sentinel config file {shown} is not writable: {e}. Sentinel keeps its state there.{cure}")
     })?;
     // Without it there are no votes, so whether it can be saved is tried, and not concluded from permissions.
-    files::replace(file, text.as_bytes()).map_err(|e| {
-        let cure = files::cure(persist::disk::parent(file), &e);
-        format!("Sentinel config file {shown} cannot be replaced: {e}. Sentinel keeps its state there, and writes a new file beside it first.{cure}")
+    let dir = std::path::Path::new(config.dir.get());
+    files::replace_or_overwrite(file, text.as_bytes(), dir).map_err(|e| {
+        let cure = files::cure(dir, &e);
+        format!("Sentinel config file {shown} cannot be replaced: {e}. Sentinel keeps its state there, and writes a new file first, beside it or in `dir`.{cure}")
     })?;
     let mut seed = [0; 8];
     fill_random(&mut seed);
@@ -42,7 +43,7 @@ pub fn read(config: &Config) -> Result<Box<Driver>, String> {
     let machine = Sentinel::new(setup, now()).map_err(|e| {
         format!("In {shown}:\nReading the configuration file, at line {}\n>>> '{}'\n{}", e.line, e.text, e.reason)
     })?;
-    Ok(Box::new(Driver::new(machine, file)))
+    Ok(Box::new(Driver::new(machine, file, dir)))
 }
 
 /// The text of the file with the lines of the command line. A primary that it names may have been saved to the file at an earlier start.
