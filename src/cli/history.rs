@@ -113,20 +113,8 @@ pub fn is_secret(words: &[Vec<u8>]) -> bool {
 
 /// Whether an option, in lower case, has a password or a user's name for its value.
 fn is_secret_option(name: &[u8]) -> bool {
-    [
-        &b"requirepass"[..],
-        b"masterauth",
-        b"masteruser",
-        b"primaryauth",
-        b"primaryuser",
-        b"tls-key-file-pass",
-        b"tls-client-key-file-pass",
-        b"auth-pass",
-        b"auth-user",
-        b"sentinel-pass",
-        b"sentinel-user",
-    ]
-    .contains(&name)
+    let of_sentinels = [&b"auth-pass"[..], b"auth-user", b"sentinel-pass", b"sentinel-user"];
+    of_sentinels.contains(&name) || engine::config::find(name).is_some_and(|option| option.mutability.is_secret())
 }
 
 #[cfg(test)]
@@ -142,6 +130,8 @@ mod tests {
             "acl setuser a on >x",
             "ACL GETUSER a",
             "config set requirepass x",
+            "config set admin-token x",
+            "config set primaryauth x",
             "CONFIG SET maxmemory 1 PrimaryAuth x",
             "config set tls-key-file-pass x",
             "hello 3 auth a b",
