@@ -135,7 +135,7 @@ impl Docs {
                 _ => {}
             }
         }
-        let name = name.to_lowercase().replace('|', " ");
+        let name = name.to_ascii_lowercase().replace('|', " ");
         // `help @…` asks for a group.
         if !name.is_empty() && !name.starts_with('@') && !command.group.is_empty() {
             self.commands.insert(name, command);
@@ -144,15 +144,15 @@ impl Docs {
 
     /// Names of commands that begin so, in upper case.
     pub fn completions(&self, typed: &str) -> Vec<String> {
-        let typed = typed.to_lowercase();
-        self.commands.keys().filter(|name| name.starts_with(&typed)).map(|name| name.to_uppercase()).collect()
+        let typed = typed.to_ascii_lowercase();
+        self.commands.keys().filter(|name| name.starts_with(&typed)).map(|name| name.to_ascii_uppercase()).collect()
     }
 
     /// The command that the words begin with, and how many words its name has.
     fn find(&self, words: &[String]) -> Option<(&Command, usize)> {
-        let first = words.first()?.to_lowercase();
+        let first = words.first()?.to_ascii_lowercase();
         if let Some(second) = words.get(1)
-            && let Some(command) = self.commands.get(&format!("{first} {}", second.to_lowercase()))
+            && let Some(command) = self.commands.get(&format!("{first} {}", second.to_ascii_lowercase()))
         {
             return Some((command, 2));
         }
@@ -177,7 +177,7 @@ impl Docs {
 
     /// The help for a command, its subcommands, or with `@` before it a group.
     pub fn help(&self, wanted: &str) -> String {
-        let wanted = wanted.to_lowercase();
+        let wanted = wanted.to_ascii_lowercase();
         let mut out = String::new();
         for (name, command) in &self.commands {
             let matches = match wanted.strip_prefix('@') {
@@ -186,7 +186,7 @@ impl Docs {
             };
             if matches {
                 let arguments: Vec<String> = command.arguments.iter().map(syntax).collect();
-                out += &format!("\n  {} {}\n", name.to_uppercase(), arguments.join(" "));
+                out += &format!("\n  {} {}\n", name.to_ascii_uppercase(), arguments.join(" "));
                 for (title, value) in
                     [("summary", &command.summary), ("since", &command.since), ("group", &command.group)]
                 {
@@ -212,8 +212,8 @@ fn once(arg: &Argument) -> String {
     match (arg.token.is_empty(), inner.is_empty()) {
         (true, _) => inner,
         // Words are written large, whatever form the facts have: `M|KM`.
-        (false, true) => arg.token.to_uppercase(),
-        (false, false) => format!("{} {inner}", arg.token.to_uppercase()),
+        (false, true) => arg.token.to_ascii_uppercase(),
+        (false, false) => format!("{} {inner}", arg.token.to_ascii_uppercase()),
     }
 }
 
@@ -350,6 +350,12 @@ pub fn test_file(docs: &Docs, path: &str) -> Result<bool, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_token_whose_upper_case_has_another_length_is_shown_as_it_is() {
+        let arg = Argument { name: "n".into(), token: "ııı".into(), multiple: true, ..Argument::default() };
+        assert_eq!(syntax(&arg), "ııı n [n ...]");
+    }
 
     #[test]
     fn hints_follow_the_arguments() {
