@@ -4,4 +4,6 @@
 #[path = "../../src/server/admin/route.rs"]
 mod route;
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| _ = route::fuzz_route(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    route::fuzz_route(data);
+});
