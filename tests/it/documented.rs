@@ -18,6 +18,7 @@ fn servers_and_sentinels_start_with_the_examples() {
     let folder = certificates.file("");
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let documents = std::fs::read_dir(root.join("docs")).unwrap().map(|file| file.unwrap().path());
+    let documents = documents.filter(|path| path.is_file());
     let mut seen = 0;
     for document in documents.chain([root.join("README.md"), root.join("COMPAT.md")]) {
         for example in examples(&std::fs::read_to_string(document).unwrap()) {
