@@ -182,7 +182,8 @@ fn another_value(option: &OptionSpec) -> Option<String> {
 }
 
 /// Options whose values must fit this machine or the test.
-const NOT_TRIED: [&str; 19] = [
+const NOT_TRIED: [&str; 20] = [
+    "admin-port",
     "tls-port",
     "tls-replication",
     "tls-cluster",

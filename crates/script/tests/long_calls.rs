@@ -62,7 +62,7 @@ const SHORT: &[&str] = &[
     "table.getn table.setn string.byte string.char string.dump string.len os.clock",
     "coroutine.create coroutine.resume coroutine.running coroutine.status coroutine.wrap coroutine.yield",
     "redis.acl_check_cmd redis.breakpoint redis.debug redis.log redis.replicate_commands redis.set_repl redis.setresp",
-    "redis.status_reply cjson.decode_invalid_numbers cjson.decode_max_depth cjson.encode_invalid_numbers",
+    "redis.status_reply cjson.new cjson.decode_invalid_numbers cjson.decode_max_depth cjson.encode_invalid_numbers",
     "cjson.encode_keep_buffer cjson.encode_max_depth cjson.encode_number_precision cjson.encode_sparse_array",
 ];
 
