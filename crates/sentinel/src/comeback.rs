@@ -50,7 +50,7 @@ struct Past {
     replid: Option<String>,
     /// The one that it had last, where it was restarted again soon. Whether its replicas had gone on from its data by then is not known.
     last_replid: Option<String>,
-    /// When it last answered, if we saw that.
+    /// When it was last certainly alive, if we saw that.
     gone_at: Option<u64>,
     /// When it was seen again.
     back_at: u64,

@@ -141,6 +141,9 @@ pub(crate) struct Link {
     pub last_ping: Option<u64>,
     /// When it last answered well.
     pub last_available: u64,
+    /// When it was last certainly alive: when the PING was sent that it last answered well. A reply that a partition has delayed may arrive
+    /// long after the process has died.
+    pub alive_at: u64,
     /// When it last answered anything to a PING.
     pub last_pong: u64,
     pub pubsub_activity: u64,
@@ -173,6 +176,7 @@ impl Sentinel {
             ping_pending_since: None,
             last_ping: None,
             last_available: self.now,
+            alive_at: self.now,
             last_pong: self.now,
             pubsub_activity: self.now,
         };
@@ -222,7 +226,7 @@ impl Sentinel {
         let now = self.now;
         let link = self.link_mut(id);
         (link.ping_pending_since, link.last_ping, link.reconnect_at) = (None, None, None);
-        (link.last_available, link.last_pong, link.pubsub_activity) = (now, now, now);
+        (link.last_available, link.alive_at, link.last_pong, link.pubsub_activity) = (now, now, now, now);
     }
 
     /// Closes both connections; they are made anew.

@@ -171,7 +171,7 @@ impl Sentinel {
         let good = [&b"PONG"[..], b"LOADING", b"MASTERDOWN"].iter().any(|good| text.starts_with(good));
         if good {
             link.last_available = now;
-            link.ping_pending_since = None;
+            link.alive_at = link.ping_pending_since.take().unwrap_or(link.alive_at);
         }
         let users = link.users.clone();
         for id in users {

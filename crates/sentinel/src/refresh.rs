@@ -67,7 +67,7 @@ impl Sentinel {
     }
 
     fn note_run_id(&mut self, id: InstanceId, report: &InfoReport, replid: Option<String>) {
-        let (now, gone_at) = (self.now, self.link(id).last_available);
+        let (now, gone_at) = (self.now, self.link(id).alive_at);
         let instance = self.at_mut(id);
         if report.run_id.is_none() || instance.run_id == report.run_id {
             return;
