@@ -108,8 +108,9 @@ pub struct Crash {
 }
 
 fn thread_number() -> i32 {
+    // The standard library declares `gettid` as weak. Link-time optimization makes our reference weak too, and in a static program it is null.
     // SAFETY: the call has no arguments and cannot fail.
-    unsafe { libc::gettid() }
+    unsafe { libc::syscall(libc::SYS_gettid) as i32 }
 }
 
 type Handler = extern "C" fn(c_int, *mut libc::siginfo_t, *mut libc::c_void);
