@@ -203,18 +203,16 @@ impl Engine {
 
     /// Sets the time of the following commands, on both clocks: Unix milliseconds.
     pub fn set_time(&mut self, now_ms: i64) {
-        self.set_time_us(now_ms * 1000);
+        self.set_clocks(now_ms * 1000, now_ms);
     }
 
     /// Sets both clocks: the time of day in Unix microseconds, and `steady_ms`.
     pub fn set_clocks(&mut self, now_us: i64, steady_ms: i64) {
-        self.set_time_us(now_us);
-        self.steady_ms = steady_ms;
-    }
-
-    fn set_time_us(&mut self, now_us: i64) {
         self.store.set_time(now_us / 1000);
-        self.steady_ms = now_us / 1000;
+        self.steady_ms = steady_ms;
+        if self.gates.any(Gates::PAUSED) {
+            self.freeze_while_paused();
+        }
         self.time_set_us = now_us;
         self.tick_ns = (self.monotonic_ns)();
         self.time_set_ns = self.tick_ns;
@@ -674,9 +672,15 @@ impl Engine {
             // What still has to wait is postponed again.
             self.orders.push_back(Order::ResumePostponed);
         }
-        let paused = self.pause.holds_writes(self.steady_ms);
-        self.gates.set(Gates::PAUSED, paused);
-        self.store.frozen = paused;
+        self.gates.set(Gates::PAUSED, self.pause.holds_writes(self.steady_ms));
+        self.freeze_while_paused();
+    }
+
+    /// Keeps expired keys only while no write can run: a write that skips such a key does something else on a replica, which still sees it.
+    /// A transaction or script that began before the pause may go on writing.
+    fn freeze_while_paused(&mut self) {
+        let may_still_write = !self.store.frozen && self.stream.is_in_transaction();
+        self.store.frozen = self.pause.holds_writes(self.steady_ms) && !may_still_write;
     }
 
     /// Bytes of replies from which on the running client will be closed for its output limit: what would come

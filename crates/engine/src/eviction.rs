@@ -93,7 +93,7 @@ impl Engine {
         // The loop decides: noting its latency takes memory, which must not turn success into an OOM error.
         let room = loop {
             // While writes wait nothing is evicted; what needs memory waits, too.
-            if self.memory_to_come().saturating_sub(told) <= limit || self.store.frozen {
+            if self.memory_to_come().saturating_sub(told) <= limit || self.pause.holds_writes(self.steady_ms) {
                 break Room::Enough;
             }
             if is_late {

@@ -77,7 +77,7 @@ pub struct Store {
     pub from_primary: bool,
     /// Whether the running client's reads count as accesses.
     pub no_touch: bool,
-    /// Expiry and eviction wait (CLIENT PAUSE).
+    /// Reads do not remove what has expired (CLIENT PAUSE).
     pub frozen: bool,
     /// On a replica that takes writes: the names of keys that its own clients gave a time, with that time, by database.
     pub own_expiring: BTreeMap<usize, Db>,

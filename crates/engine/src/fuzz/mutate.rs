@@ -46,7 +46,8 @@ const NAMED: &[(&str, &str)] = &[
 ];
 
 /// Lines that change how the following ones are run.
-const MODES: &[&str] = &[":other", ":other", ":pass 1", ":pass 1500", ":pass 200000", "HELLO 3", "SELECT 1"];
+const MODES: &[&str] =
+    &[":other", ":other", ":pass 1", ":pass 1500", ":pass 200000", "HELLO 3", "SELECT 1", "CLIENT PAUSE 1000 WRITE"];
 
 /// The commands that have a handler.
 static COMMANDS: LazyLock<Vec<&Spec>> = LazyLock::new(|| {
