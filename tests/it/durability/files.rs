@@ -120,7 +120,7 @@ fn a_crash_while_the_aof_is_switched_on_does_not_go_back_to_an_older_rdb_file() 
     server.ok(&["SET", "k", "appended"]);
     server.ok(&["CONFIG", "SET", "appendonly", "no"]);
     let lock = fs::File::open(aof_dir(&server).join("appendonly.aof.lock")).unwrap();
-    wait_until(PATIENCE, || lock.try_lock().is_ok());
+    wait_until(PATIENCE, || rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive).is_ok());
     drop(lock);
     server.ok(&["CONFIG", "SET", "rdb-key-save-delay", "100000000", "appendonly", "yes"]);
     wait_until(PATIENCE, || fs::read_to_string(manifest(&server)).unwrap().contains("outdated"));

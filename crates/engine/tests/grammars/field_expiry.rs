@@ -67,7 +67,7 @@ fn payloads_of_both_dialects_are_restored_and_propagated_as_commands() {
         b"\x16\x02\x01a\xc0\x01\xf4\x91\xcdy/\x08\0\0\x01b\xc0\x02\xff\xff\xff\xff\xff\xff\xff\xffP\0\xdeB@\xde\xc0m!r";
     for payload in [&redis[..], valkey] {
         let mut s = Server::new();
-        assert_eq!(show(&s.run_words(s.first, &[b"RESTORE", &b"h"[..], b"0", payload])), "+OK");
+        assert_eq!(show(&s.run_words(s.first, &[&b"RESTORE"[..], b"h", b"0", payload])), "+OK");
         s.check(&[("HPEXPIRETIME h FIELDS 2 a b", "[9000000000500, -1]")]);
         assert_eq!(s.effects()[4], "HPEXPIREAT h 9000000000500 FIELDS 1 a");
         let digest = Digest::of_value(s.engine.store.kept(b"h").unwrap());

@@ -88,9 +88,9 @@ fn exchange_payloads(mut peer: Peer) {
     let ((mut s, keys), mut back) = (filled(), Server::new());
     for key in keys {
         let ours = s.run(&format!("DUMP {key}"));
-        assert_eq!(peer.run(&[b"RESTORE", key.as_bytes(), b"0", ours.as_bytes().unwrap()]), b"+OK\r\n", "{key}");
+        assert_eq!(peer.run(&[&b"RESTORE"[..], key.as_bytes(), b"0", ours.as_bytes().unwrap()]), b"+OK\r\n", "{key}");
         let theirs = values(&peer.run(&["DUMP", &key])).remove(0);
-        back.run_words(back.first, &[b"RESTORE", key.as_bytes(), b"0", theirs.as_bytes().unwrap()]);
+        back.run_words(back.first, &[&b"RESTORE"[..], key.as_bytes(), b"0", theirs.as_bytes().unwrap()]);
     }
     assert_same_digest(&s, &mut peer);
     assert_same_digest(&back, &mut peer);
