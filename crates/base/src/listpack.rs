@@ -213,8 +213,10 @@ impl Listpack {
     /// # Errors
     /// The first fault, with its offset.
     pub fn validate(bytes: impl Into<Vec<u8>>) -> Result<Listpack, ListpackError> {
-        let bytes = bytes.into();
-        check_listpack(&bytes)?;
+        let mut bytes = bytes.into();
+        let count = check_listpack(&bytes)?;
+        // Any listpack may say "count them", but those who use ours take that for a long one.
+        bytes[4..HEADER_LEN].copy_from_slice(&u16::try_from(count).unwrap_or(COUNT_UNKNOWN).to_le_bytes());
         Ok(Listpack(Room::from_bytes(bytes)))
     }
 
