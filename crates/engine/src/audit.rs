@@ -15,8 +15,7 @@ use crate::effects::Effects;
 use crate::engine::Engine;
 use crate::spec::Flags;
 use crate::table::{Command, Run};
-use keyspace::{Entry, Keyspace, StrRef};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use keyspace::{Entry, Keyspace, StrRef, hash};
 
 /// Keys and elements up to which data is compared.
 const ELEMENTS_MAX: usize = 256;
@@ -99,7 +98,8 @@ fn fingerprint(keyspace: &Keyspace) -> Option<u64> {
             if elements > ELEMENTS_MAX || bytes > BYTES_MAX {
                 return None;
             }
-            sum = sum.wrapping_add(hash((number, entry.key(), entry.expire_at(), content(entry))));
+            let expiry = entry.expire_at().map_or(u64::MAX, |at| at as u64);
+            sum = sum.wrapping_add(mix([number as u64, hash(entry.key()), expiry, content(entry)]));
         }
     }
     Some(sum)
@@ -113,17 +113,17 @@ fn extent(entry: &Entry) -> (usize, usize) {
 fn content(entry: &Entry) -> u64 {
     let (mut sum, mut sequence) = (0u64, 0u64);
     let is_ordered = crate::types::describe(entry, |words| {
-        let line = hash(words);
+        let line = mix(words.iter().map(|word| hash(word)));
         sum = sum.wrapping_add(line);
         sequence = sequence.wrapping_mul(31).wrapping_add(line);
     });
-    hash((entry.value().kind(), if is_ordered { sequence } else { sum }))
+    mix([entry.value().kind() as u64, if is_ordered { sequence } else { sum }])
 }
 
-fn hash(value: impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
+/// One number for several, which depends on their order. It runs for each element before each command, so it is cheap.
+fn mix(numbers: impl IntoIterator<Item = u64>) -> u64 {
+    const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
+    numbers.into_iter().fold(ODD, |mixed, number| (mixed ^ number).wrapping_mul(ODD).rotate_left(29))
 }
 
 #[cfg(test)]
