@@ -165,7 +165,7 @@ impl Engine {
     }
 
     /// Evicts a key, if there is one; the bytes that telling of it took.
-    fn evict_one(&mut self, policy: MaxMemoryPolicy) -> Option<usize> {
+    pub(crate) fn evict_one(&mut self, policy: MaxMemoryPolicy) -> Option<usize> {
         let (db, key) = self.pick_victim(policy)?;
         let mut told = 0;
         let outer_db = std::mem::replace(&mut self.store.db, db);

@@ -1,10 +1,11 @@
 //! What databases hold, in a form that depends neither on encodings nor on the order of tables: to be compared.
 
+use crate::config::Config;
 use crate::engine::Engine;
 use crate::rdb::{LoadOptions, SaveOptions, load, write_snapshot};
 use crate::types::{DataType, describe, with_type};
 use base::kind::KeyKind;
-use keyspace::{Entry, Keyspace};
+use keyspace::{Entry, Keyspace, Snapshot};
 use std::collections::BTreeMap;
 
 /// A value: its type, and the words of each line of its description.
@@ -40,19 +41,26 @@ pub(super) fn contents(keyspace: &Keyspace) -> Contents {
     contents
 }
 
-/// Saves databases and loads them again: the same must come out.
-pub(super) fn survives_a_save(engine: &Engine) {
-    let (keyspace, config, now_ms) = (&engine.store.keyspace, &engine.config, engine.store.now_ms);
+/// Writes a snapshot as a file and loads that, with its expired keys.
+pub(super) fn reloaded(snapshot: Snapshot, options: &SaveOptions, config: &Config, now_ms: i64) -> Keyspace {
+    let mut file = Vec::new();
+    write_snapshot(snapshot, &mut file, options).expect("a vector takes everything");
+    let mut options = LoadOptions::from_config(config, now_ms);
+    options.keep_expired = true;
+    let (loaded, rest, read_ahead) = load(&file[..], &options).expect("what was saved can be loaded");
+    assert!(rest.is_empty() && read_ahead.is_empty(), "a file ends where its data does");
+    loaded.keyspace
+}
+
+/// Saves databases and loads them again: the same must come out. Returns what they hold.
+pub(super) fn survives_a_save(engine: &Engine) -> Contents {
+    let keyspace = &engine.store.keyspace;
     let before = contents(keyspace);
     for compress in [false, true] {
         let mut options = SaveOptions::new(engine, 0, None);
         options.compress = compress;
-        let mut file = Vec::new();
-        write_snapshot(keyspace.snapshot(), &mut file, &options).expect("a vector takes everything");
-        let mut options = LoadOptions::from_config(config, now_ms);
-        options.keep_expired = true;
-        let (loaded, rest, read_ahead) = load(&file[..], &options).expect("what was saved can be loaded");
-        assert!(rest.is_empty() && read_ahead.is_empty(), "a file ends where its data does");
-        assert!(contents(&loaded.keyspace) == before, "what was saved is what is loaded");
+        let loaded = reloaded(keyspace.snapshot(), &options, &engine.config, engine.store.now_ms);
+        assert!(contents(&loaded) == before, "what was saved is what is loaded");
     }
+    before
 }

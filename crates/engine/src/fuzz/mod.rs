@@ -7,6 +7,7 @@ mod acl;
 mod contents;
 mod mutate;
 mod program;
+mod sync;
 
 pub use acl::fuzz_acl;
 pub use mutate::mutate_commands;
@@ -19,16 +20,18 @@ use crate::host::{Host, HostCommand};
 use crate::rdb::{LoadOptions, load};
 use crate::types::{DataType, with_type};
 use contents::{contents, survives_a_save};
+use keyspace::Keyspace;
 use keyspace::defrag::{Moves, Pass};
 use program::{Step, program};
 use resp::{Args, Limits, RequestParser, Status, encode_command};
+use sync::{FullSync, Start};
 
 /// When everything begins: Unix milliseconds.
 const START_MS: i64 = 1_700_000_000_000;
 /// How many clients there are: two for the program, and one that fills its sample keys.
 const CLIENTS: usize = 3;
-/// `proto-max-bulk-len`: `SETRANGE` and `SETBIT` create no longer strings.
-const STRING_BYTES_MAX: i64 = 100_000;
+/// `proto-max-bulk-len`: `SETRANGE` and `SETBIT` create no longer strings. It leaves room for strings that are stored in chunks.
+const STRING_BYTES_MAX: i64 = 400_000;
 
 /// An outside that refuses everything.
 struct Nowhere;
@@ -59,8 +62,9 @@ impl Side {
     }
 
     /// An engine that follows another one, with its link as the only client.
-    fn replica() -> Side {
+    fn replica(keyspace: Keyspace) -> Side {
         let mut side = Side::new();
+        side.engine.store.keyspace.replace(keyspace);
         side.engine.store.is_replica = true;
         side.clients.truncate(1);
         side.engine.clients[side.clients[0]].flags.set(ClientFlags::PRIMARY, true);
@@ -103,9 +107,10 @@ impl Side {
         self.feed(client, &bytes);
     }
 
-    fn run(&mut self, text: &[u8]) {
+    /// Runs a program. Returns the results of its full syncs.
+    fn run(&mut self, text: &[u8]) -> Vec<Start> {
         self.engine.config.proto_max_bulk_len.0 = STRING_BYTES_MAX;
-        let mut client = 0;
+        let (mut client, mut sync, mut starts) = (0, None::<FullSync>, Vec::new());
         for step in program(text) {
             match step {
                 Step::Send(mut request) => {
@@ -115,14 +120,26 @@ impl Side {
                 Step::Fill(request) => self.send(CLIENTS - 1, &request),
                 Step::Other => client = 1 - client,
                 Step::Pass(ms) => self.pass(ms.into()),
+                Step::Skip(ms) => self.engine.set_time(self.engine.store.now_ms + i64::from(ms)),
                 Step::Set(name, value) => {
                     let option = crate::config::find(name.as_bytes()).expect("these are options");
                     if option.parse(&mut self.engine.config, &[&value]).is_ok() {
                         self.engine.apply_config();
+                        self.orders();
                     }
+                }
+                Step::Sync => match sync.take() {
+                    Some(sync) => starts.push(sync.finish(&self.engine)),
+                    None => sync = Some(FullSync::begin(&mut self.engine)),
+                },
+                Step::Evict => {
+                    self.engine.evict_one(self.engine.config.maxmemory_policy);
+                    self.orders();
                 }
             }
         }
+        starts.extend(sync.map(|sync| sync.finish(&self.engine)));
+        starts
     }
 
     /// Replaces `@key` with what `DUMP key` returns.
@@ -181,23 +198,27 @@ impl Side {
     }
 }
 
-/// The entry of the fuzz target `commands`: a program; its effects are given to a replica, which must end with the same data.
+/// The entry of the fuzz target `commands`: a program. One replica gets all its effects, and each full sync starts another one. All must
+/// end with the primary's data.
 ///
 /// # Panics
 /// If a command does, or data differs, or does not survive a save.
 pub fn fuzz_commands(data: &[u8]) {
     let mut primary = Side::new();
-    primary.run(data);
+    let starts = primary.run(data);
     let effects = std::mem::take(&mut primary.engine.stream.bytes);
     if effects.is_empty() && !primary.engine.has_data() {
         return;
     }
-    let mut replica = Side::replica();
-    replica.engine.set_time(primary.engine.store.now_ms);
-    replica.feed(0, &effects);
-    let (ours, theirs) = (contents(&primary.engine.store.keyspace), contents(&replica.engine.store.keyspace));
-    assert!(ours == theirs, "the replica has other data: {ours:?}, {theirs:?}, after {}", effects.escape_ascii());
-    survives_a_save(&primary.engine);
+    let ours = survives_a_save(&primary.engine);
+    let empty = Start { keyspace: Keyspace::new(primary.engine.store.keyspace.databases()), offset: 0 };
+    for Start { keyspace, offset } in [empty].into_iter().chain(starts) {
+        let (mut replica, effects) = (Side::replica(keyspace), &effects[offset..]);
+        replica.engine.set_time(primary.engine.store.now_ms);
+        replica.feed(0, effects);
+        let theirs = contents(&replica.engine.store.keyspace);
+        assert!(ours == theirs, "the replica has other data: {ours:?}, {theirs:?}, after {}", effects.escape_ascii());
+    }
 }
 
 /// The entry of the fuzz target `data`: bytes as a data file, and as the type and value of one key in one. What can be loaded is read and
@@ -218,9 +239,7 @@ fn work_with(file: &[u8]) {
     options.keep_expired = true;
     let Ok((loaded, _, _)) = load(file, &options) else { return };
     side.engine.store.keyspace.replace(loaded.keyspace);
-    survives_a_save(&side.engine);
-    let keys: Vec<_> = contents(&side.engine.store.keyspace).into_keys().take(20).collect();
-    for (db, key) in keys {
+    for (db, key) in survives_a_save(&side.engine).into_keys().take(20) {
         side.send(0, &[b"SELECT".as_slice(), db.to_string().as_bytes()]);
         let Some(entry) = side.engine.store.keyspace.db(db).get(&key) else { continue };
         let requests = with_type!(entry, value => value.probes());

@@ -3,7 +3,7 @@
 //! Random bytes rarely get past a command's syntax. These requests mostly do, and name keys of the right type or keys that the program has
 //! used already. A new command is covered as soon as it has a handler. Malformed requests come from mutating well-formed ones.
 
-use super::program::{SAMPLES, SETTINGS};
+use super::program::{SAMPLES, SETTINGS, SMALL};
 use crate::spec::{Arg, Flags, SPECS, Spec};
 use crate::table::CommandTable;
 use base::rng::Rng;
@@ -11,19 +11,19 @@ use std::sync::LazyLock;
 
 // Each vocabulary is a list of words with spaces between them.
 const KEYS: &str = "k0 k1 k2 m0 m1 k^300";
-const SMALL: &str = "0 0 1 1 2 3 -1 -1 -2 5 10 100";
 const INTEGERS: &str = "-3 -100 7 8 15 16 40 63 64 65 127 128 129 255 256 1000 1024 4096 -4097 32768 65536 8388608 2147483647 \
     2147483648 -2147483649 4294967296 9223372036854775 4611686018427387904 9223372036854775807 -9223372036854775807 \
     -9223372036854775808 9223372036854775808 18446744073709551615 007 +1 -0 %201 1%20";
 const DOUBLES: &str = "0 1 2 5 100 -1 1.5 0.1 0.001 -0.0 inf -inf +inf nan 3.0e3 1e17 1e308 1e400 1e-320 1e4932 1e-4940 0x1.8p3 .5 9^40 85 -180";
 const TIMES: &str = "1 1700000000 1700000002 1700000000000 1700000000500 1700000100000";
-const ELEMENTS: &str =
-    "m0 m0 m0 m1 m1 m2 m7 m39 a 1 1 0 300 -70000 1.5 ^0 %ff%00 x^63 x^64 x^65 x^130 x^300 x^1025 x^2500 y^9000";
+const ELEMENTS: &str = "m0 m0 m0 m0 m1 m1 m1 m2 m7 m39 a 1 1 0 300 5000 -70000 10000000 5000000000 1.5 ^0 %ff%00 \
+    x^63 x^64 x^65 x^130 x^300 x^1025 x^2500 x^4100 y^9000";
 const PATTERNS: &str = "* * m* k? *1 [a-m]* [^a]? *:*t* \\m0 m0 # nosort hash*->m0 k*->m1 m*->";
 const BOUNDS: &str = "- + - + [a (a [m1 (m1 [m5 (z -inf +inf 0 -1 1 5 100 (1 (5 (100";
 const IDS: &str = "* * > > $ - + 0 0-0 1-1 2-0 2 3-0 3-* 5-1 (1-1 18446744073709551615-18446744073709551615";
 const RULES: &str = "on off nopass >p <p resetpass reset ~* ~k* %R~m* %W~* allkeys resetkeys &* &m0 resetchannels +@all -@all \
-    +@read -@write -get +set +select|0 +client|id -client|kill (~k*%20+get) (+@all ~*) clearselectors #a^64 !a^64";
+    +@read -@write -get +set +select|0 +client|id -client|kill (~k*%20+get) (+@all ~*) clearselectors #a^64 !a^64 \
+    allchannels allcommands nocommands sanitize-payload skip-sanitize-payload";
 const ALL: &[&str] = &[KEYS, SMALL, INTEGERS, INTEGERS, DOUBLES, TIMES, ELEMENTS, PATTERNS, BOUNDS, IDS, RULES];
 
 /// Vocabularies of string arguments, by the arguments' names.
@@ -46,8 +46,19 @@ const NAMED: &[(&str, &str)] = &[
 ];
 
 /// Lines that change how the following ones are run.
-const MODES: &[&str] =
-    &[":other", ":other", ":pass 1", ":pass 1500", ":pass 200000", "HELLO 3", "SELECT 1", "CLIENT PAUSE 1000 WRITE"];
+const MODES: &[&str] = &[
+    ":other",
+    ":other",
+    ":pass 1",
+    ":pass 1500",
+    ":pass 200000",
+    ":skip 1500",
+    ":sync",
+    ":evict",
+    "HELLO 3",
+    "SELECT 1",
+    "CLIENT PAUSE 1000 WRITE",
+];
 
 /// The commands that have a handler.
 static COMMANDS: LazyLock<Vec<&Spec>> = LazyLock::new(|| {
@@ -183,7 +194,10 @@ impl Mutator {
         let used = self.used_word(0).and_then(|name| CommandTable::get().find(&name));
         match (self.below(12), used) {
             (0, _) => split(self.pick(MODES).as_bytes()),
-            (1, _) => vec![":set".into(), (*self.pick(SETTINGS)).into(), self.word_of(SMALL)],
+            (1, _) => {
+                let (name, values) = *self.pick(SETTINGS);
+                vec![":set".into(), name.into(), self.word_of(values)]
+            }
             (2, _) => self.request_where(|spec| spec.group == "generic" && spec.flags.has(Flags::WRITE)),
             (3..9, Some(used)) => self.request_where(|spec| spec.group == used.spec.group),
             _ => self.request_where(|_| true),
@@ -217,6 +231,17 @@ impl Mutator {
         }
     }
 
+    /// Replaces a sample that this line names, in all lines, with one of the same group: the same requests meet another encoding.
+    /// False if the line names none.
+    fn swap_sample(&mut self, at: usize) -> bool {
+        let sample = |word: &Vec<u8>| SAMPLES.iter().find(|(_, key, _)| key.as_bytes() == word);
+        let Some((group, old, _)) = self.lines[at].iter().find_map(sample) else { return false };
+        let others: Vec<_> = SAMPLES.iter().filter(|(other, ..)| other == group).collect();
+        let (_, new, _) = self.pick(&others);
+        self.lines.iter_mut().flatten().filter(|word| *word == old.as_bytes()).for_each(|word| *word = (*new).into());
+        true
+    }
+
     fn mutate(&mut self, mutate_bytes: &mut dyn FnMut(&mut Vec<u8>)) {
         let len = self.lines.len();
         let at = self.below(len.max(1));
@@ -232,6 +257,12 @@ impl Mutator {
                 self.lines.push(split(b"EXEC"));
             }
             12 => self.lines[at] = self.new_line(),
+            14 if self.swap_sample(at) => {}
+            // A sample is filled where it is first named, so the snapshot has it only if an earlier line names it.
+            13 if self.one_in(3) => {
+                let key = self.lines[at].get(1).cloned().unwrap_or_default();
+                self.lines.splice(at..at, [vec![b"TYPE".into(), key], split(b":sync")]);
+            }
             _ => {
                 let mut line = self.lines[at].clone();
                 self.change_words(&mut line, mutate_bytes);
