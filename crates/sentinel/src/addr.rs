@@ -41,7 +41,7 @@ pub(crate) struct Names {
     /// The last answer for each.
     known: BTreeMap<String, Option<IpAddr>>,
     /// Asked for and not answered yet.
-    asked: BTreeSet<String>,
+    pub(crate) asked: BTreeSet<String>,
     /// Instances whose `INFO` named an unknown host; they are asked again once it is known.
     pub waiting: BTreeSet<InstanceId>,
 }

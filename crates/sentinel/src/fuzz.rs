@@ -174,7 +174,7 @@ const WORDS: &[&str] = &[
 ];
 
 /// The entry of the fuzz target `sentinel_config`: a file, or words for one ([`base::fuzz::spelled`]). What is accepted can be written and read
-/// again, with the same meaning.
+/// again, with the same meaning. It can still be read after all its names have resolved to one address.
 pub fn fuzz_config(data: &[u8]) {
     let data = base::fuzz::spelled(data, WORDS);
     let Ok(text) = core::str::from_utf8(&data) else { return };
@@ -183,6 +183,14 @@ pub fn fuzz_config(data: &[u8]) {
     let mut second = sentinel(&written).expect("what we write we can read");
     assert_eq!(first.views(), second.views());
     assert_eq!(saved(&mut second), written, "writing again changes nothing");
+    let names = first.names.asked.clone();
+    if !names.is_empty() {
+        for name in names {
+            let address = Some(Ipv4Addr::new(10, 0, 0, 2).into());
+            first.handle(Millis { monotonic: 2, wall: 2 }, Event::Resolved { name, address });
+        }
+        sentinel(&saved(&mut first)).expect("a sentinel starts again whatever its names resolve to");
+    }
 }
 
 /// The file as a sentinel writes it.
