@@ -123,3 +123,20 @@ fn a_client_may_write_any_pipeline_before_it_reads() {
         assert!(replies.ends_with(&b"+OK\r\n".repeat(30)));
     }
 }
+
+#[test]
+fn no_offset_decides_an_allocation_whatever_the_settings_allow() {
+    let max = i64::MAX.to_string();
+    let server = ours(&["--proto-max-bulk-len", &max, "--enable-debug-command", "yes"]);
+    for request in [
+        &["SETRANGE", "k", "9223372036854775806", "x"][..],
+        &["SETBIT", "k", &max, "1"],
+        &["BITFIELD", "k", "SET", "u8", "9223372036854775804", "1"],
+        &["DEBUG", "POPULATE", "1", "k", &max],
+    ] {
+        assert!(server.text(request).starts_with("ERR"), "{request:?}");
+    }
+    assert_eq!(server.int(&["DBSIZE"]), 0);
+    // Beyond 32 bits, as Redis allows it.
+    assert_eq!(server.int(&["SETRANGE", "k", "5000000000", "x"]), 5_000_000_001);
+}

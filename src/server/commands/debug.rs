@@ -180,7 +180,8 @@ fn object(e: &mut Engine, key: &[u8]) -> Result {
 fn populate(e: &mut Engine, a: &Args) -> Result {
     let count = int(&a[2])?;
     let prefix = a.get(3).unwrap_or(b"key");
-    let size = a.get(4).map(int).transpose()?;
+    let size = a.get(4).map(int).transpose()?.map(|size| size.max(0) as usize);
+    engine::commands::strings::check_length(e, Some(size.unwrap_or(0)))?;
     for i in 0..count {
         let mut key = prefix.to_vec();
         key.extend_from_slice(format!(":{i}").as_bytes());
@@ -189,7 +190,7 @@ fn populate(e: &mut Engine, a: &Args) -> Result {
         }
         let mut value = format!("value:{i}").into_bytes();
         if let Some(size) = size {
-            value.resize(size.max(0) as usize, 0);
+            value.resize(size, 0);
         }
         e.store.set_string(&key, &value);
     }

@@ -38,7 +38,7 @@ mod sets;
 mod sort;
 mod sorted_sets;
 mod streams;
-mod strings;
+pub mod strings;
 mod transactions;
 
 pub use command::summary;

@@ -297,10 +297,19 @@ fn strlen(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-/// Refuses a string that would become longer than `proto-max-bulk-len`. What a primary has, its replicas take.
-pub(super) fn check_length(e: &Engine, len: Option<usize>) -> Result {
+/// The longest string that a command creates, in bytes, whatever the settings or a primary allow. An offset of a few digits must not decide
+/// an allocation that ends the process; the index of this many zeros takes 128 KiB.
+const STRING_BYTES_MAX: u64 = 64 << 30;
+
+/// Refuses a string that would become longer than `proto-max-bulk-len`. What a primary has, its replicas take. `None` is a length that
+/// has overflowed.
+///
+/// # Errors
+/// [`error::STRING_TOO_LONG`].
+pub fn check_length(e: &Engine, len: Option<usize>) -> Result {
+    let allowed = if e.store.from_primary { u64::MAX } else { e.config.proto_max_bulk_len.get() as u64 };
     match len {
-        Some(len) if e.store.from_primary || len as u64 <= e.config.proto_max_bulk_len.get() as u64 => Ok(()),
+        Some(len) if len as u64 <= allowed.min(STRING_BYTES_MAX) => Ok(()),
         _ => Err(error::STRING_TOO_LONG),
     }
 }
