@@ -253,13 +253,45 @@ fn what_a_replica_cannot_run_is_told_with_its_name() {
     let replica = ours(&FAST);
     let impostor = Impostor::new();
     impostor.be_followed_by(&replica);
-    let mut stream = link_up(&impostor, &replica, &empty_data());
     for (request, named) in [(&[&b"SET"[..], b"k"][..], "'set' command"), (&[b"XYZZY", b"key"], "XYZZY")] {
+        let mut stream = link_up(&impostor, &replica, &empty_data());
         stream.write_all(&encoded(request)).unwrap();
         let is_told = |line: &str| line.contains("== CRITICAL ==") && line.contains(named);
         wait_until(PATIENCE, || replica.log().lines().any(is_told));
     }
-    assert_eq!(replica.number("unexpected_error_replies"), 1);
+    assert_eq!(replica.number("unexpected_error_replies"), 2);
+}
+
+#[test]
+fn nothing_that_a_primary_sends_spoils_the_append_only_file() {
+    let data = empty_data();
+    for lines in [
+        "EXEC",
+        "DISCARD",
+        "SET k",
+        "MULTI,MULTI,SET k new,EXEC",
+        "MULTI,SELECT 1,DISCARD",
+        "MULTI,SET k,EXEC",
+        "MULTI,SELECT 99,SET k new,EXEC",
+        "MULTI,SET a b bogus,SET k new,EXEC",
+        "SETRANGE k 9223372036854775806 x",
+    ] {
+        let mut replica = ours(&["--save", "", "--appendonly", "yes"]);
+        let impostor = Impostor::new();
+        impostor.be_followed_by(&replica);
+        let mut stream = link_up(&impostor, &replica, &data);
+        let is_written =
+            || ["aof_rewrite_in_progress", "aof_rewrite_scheduled"].map(|field| replica.number(field)) == [0; 2];
+        wait_until(PATIENCE, is_written);
+        for line in ["SET k old"].into_iter().chain(lines.split(',')).chain(["SET k new"]) {
+            let _ = stream.write_all(&encoded(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>()));
+        }
+        wait_until(PATIENCE, || replica.log().contains("The link is dropped"));
+        assert_eq!(replica.text(&["GET", "k"]), "old", "{lines}");
+        replica.shutdown(&[]);
+        replica.restart();
+        assert_eq!(replica.text(&["GET", "k"]), "old", "{lines}");
+    }
 }
 
 #[test]

@@ -1,11 +1,30 @@
 //! Errors on the link between a primary and its replica: signs that their data differs.
 
-use crate::client::{Class, Client};
+use crate::client::{Class, Client, ClientFlags};
 use crate::config::values::PropagationError;
 use crate::engine::{Engine, Order};
 use crate::error::{self, Error};
 
+/// Errors of a primary's command after which the rest of its stream must not run. The primary has a database, a type, an option or a string
+/// that we lack, and what follows relies on it; or its transactions do not pair up, and our append-only file could not be loaded with them.
+const BREAK_THE_STREAM: [Error; 7] = [
+    error::DB_OUT_OF_RANGE,
+    error::BAD_DATA,
+    error::BAD_DUMP,
+    error::SYNTAX,
+    error::STRING_TOO_LONG,
+    error::NESTED_MULTI,
+    error::EXEC_WITHOUT_MULTI,
+];
+
 impl Engine {
+    /// Whether the running client is our primary, and nothing more of its stream may run.
+    #[inline]
+    pub(crate) fn is_stream_broken(&self) -> bool {
+        let flags = self.clients.get(self.current).map_or(ClientFlags::default(), |client| client.flags);
+        flags.any(ClientFlags::CLOSING) && flags.any(ClientFlags::PRIMARY)
+    }
+
     /// An error on the link between a primary and its replica reaches nobody, and may mean that their data is no longer
     /// the same: the operator is to know.
     ///
@@ -21,10 +40,7 @@ impl Engine {
         };
         self.stats.unexpected_errors += 1;
         let text = String::from_utf8_lossy(error.text());
-        if class == Some(Class::Primary)
-            && [error::DB_OUT_OF_RANGE, error::BAD_DATA, error::BAD_DUMP, error::SYNTAX].contains(error)
-        {
-            // The primary has the database, the type or the option, and what follows relies on it.
+        if class == Some(Class::Primary) && BREAK_THE_STREAM.contains(error) {
             let what = format!("the command '{command}', which this server cannot carry out: {text}");
             return self.break_stream(what);
         }

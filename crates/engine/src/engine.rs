@@ -373,9 +373,10 @@ impl Engine {
     /// Errors before a command runs: they spoil a transaction that is being queued.
     #[cold]
     pub(crate) fn refuse(&mut self, command: Option<&'static Command>, error: Error) -> Flow {
-        if command.is_none() && self.client().flags.any(ClientFlags::PRIMARY) {
-            // Its data changes in a way that ours does not.
-            self.break_stream(format!("{}; this server does not have it", String::from_utf8_lossy(error.reason())));
+        if self.client().flags.any(ClientFlags::PRIMARY) {
+            // Its data changes in a way that ours does not, and in our append-only file the request would stop the next start.
+            self.stats.unexpected_errors += 1;
+            self.break_stream(format!("{}; this server cannot run it", String::from_utf8_lossy(error.reason())));
             return Flow::Dropped;
         }
         if let Some(command) = command {

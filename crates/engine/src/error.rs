@@ -124,6 +124,10 @@ texts! {
     NAN_OR_INFINITY = "ERR increment would produce NaN or Infinity";
     /// A string would be longer than is allowed.
     STRING_TOO_LONG = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
+    /// `MULTI` inside a transaction.
+    NESTED_MULTI = "ERR MULTI calls can not be nested";
+    /// `EXEC` outside a transaction.
+    EXEC_WITHOUT_MULTI = "ERR EXEC without MULTI";
     /// A negative offset into a string.
     OFFSET_OUT_OF_RANGE = "ERR offset is out of range";
     /// A database that is not there.

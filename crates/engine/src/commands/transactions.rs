@@ -25,7 +25,7 @@ pub const COMMANDS: super::Family = &[
 fn multi(e: &mut Engine, _: &Args) -> Result {
     let flags = &mut e.client().flags;
     if flags.any(ClientFlags::MULTI) {
-        return Err(Error::fixed("ERR MULTI calls can not be nested"));
+        return Err(error::NESTED_MULTI);
     }
     flags.set(ClientFlags::MULTI, true);
     e.out.ok();
@@ -45,7 +45,7 @@ fn exec(e: &mut Engine, host: &mut dyn Host, _: &Args) -> Result {
     let key = e.current;
     let flags = e.client().flags;
     if !flags.any(ClientFlags::MULTI) {
-        return Err(Error::fixed("ERR EXEC without MULTI"));
+        return Err(error::EXEC_WITHOUT_MULTI);
     }
     if flags.any(ClientFlags::DIRTY_EXEC) {
         e.discard_transaction();
@@ -114,6 +114,10 @@ impl Engine {
                 self.scripts.keep_rest(queued, exec);
                 self.origin = Origin::Client;
                 return false;
+            }
+            // What follows relies on the command that failed: after a refused SELECT it would write to another database.
+            if self.is_stream_broken() {
+                break;
             }
         }
         self.origin = Origin::Client;
