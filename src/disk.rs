@@ -90,6 +90,12 @@ impl Disk for RealDisk {
         fs::rename(from, to)
     }
 
+    fn replace(&self, new: &Path, old: &Path) -> io::Result<()> {
+        // Only root can give a file away, and some file systems keep no permissions. Neither may keep a file from being saved.
+        let _ = inherit_rights(new, old);
+        fs::rename(new, old)
+    }
+
     fn remove(&self, path: &Path) -> io::Result<()> {
         fs::remove_file(path)
     }

@@ -2,7 +2,7 @@
 //!
 //! The mounts are made in a namespace of the process; the file is mounted over itself, so that the test sees from outside what it holds.
 
-use crate::support::{Client, Folder, PATIENCE, free_port, missing, program, wait_until};
+use crate::support::{Client, Folder, PATIENCE, free_port, missing, ours, program, wait_until};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -15,7 +15,7 @@ struct Running {
 
 impl Running {
     /// Starts `command` with the file mounted over itself; nothing where this machine does not allow that.
-    fn start(mounted: &str, args: &[&str], port: u16, folder: &Folder) -> Option<Self> {
+    fn spawn(mounted: &str, args: &[&str], port: u16, folder: &Folder) -> Option<Self> {
         let mount = format!("mount --bind {mounted} {mounted} && exec \"$@\"");
         let allowed =
             Command::new("unshare").args(["-m", "sh", "-c", &mount, "sh", "true"]).stderr(Stdio::null()).status();
@@ -32,7 +32,12 @@ impl Running {
             .current_dir(folder.path())
             .spawn()
             .unwrap();
-        let running = Self { child, port };
+        Some(Self { child, port })
+    }
+
+    /// Spawns the process and waits until it answers.
+    fn start(mounted: &str, args: &[&str], port: u16, folder: &Folder) -> Option<Self> {
+        let running = Self::spawn(mounted, args, port, folder)?;
         wait_until(PATIENCE, || Client::tcp(port).is_ok_and(|mut client| client.answers()));
         Some(running)
     }
@@ -115,4 +120,31 @@ fn a_server_saves_its_settings_and_data_in_files_that_cannot_be_replaced() {
     drop(running);
     let again = Running::start(&data, &["server", &file], port, &folder).unwrap();
     assert_eq!(again.client().text(&["GET", "k"]), "short");
+}
+
+#[test]
+fn a_manifest_that_cannot_be_replaced_is_refused_at_the_start_and_by_config_set() {
+    let mut server = ours(&["--appendonly", "yes"]);
+    server.ok(&["SET", "k", "v"]);
+    let (folder, port) = (Folder::new(), free_port());
+    let manifest = server.folder.file("appendonlydir/appendonly.aof.manifest");
+    // A rewrite and a restart keep the permissions that the operator has set.
+    std::fs::set_permissions(&manifest, std::fs::Permissions::from_mode(0o640)).unwrap();
+    server.text(&["BGREWRITEAOF"]);
+    wait_until(PATIENCE, || std::fs::read_to_string(&manifest).unwrap().contains(".2.base."));
+    server.shutdown(&[]);
+    server.restart();
+    server.shutdown(&[]);
+    assert_eq!(mode(&manifest), 0o640);
+
+    let (dir, port_text) = (server.folder.path().to_str().unwrap(), port.to_string());
+    let args = |appendonly| ["server", "--port", &port_text, "--dir", dir, "--save", "", "--appendonly", appendonly];
+    let cure =
+        "appendonly.aof.manifest is mounted by itself, so no rewrite could replace it: mount its whole directory";
+    let Some(mut running) = Running::spawn(&manifest, &args("yes"), port, &folder) else { return };
+    wait_until(PATIENCE, || running.child.try_wait().unwrap().is_some_and(|status| !status.success()));
+    assert!(std::fs::read_to_string(folder.file("log")).unwrap().contains(cure));
+    let running = Running::start(&manifest, &args("no"), port, &folder).unwrap();
+    assert!(running.client().text(&["CONFIG", "SET", "appendonly", "yes"]).contains(cure));
+    assert!(!Path::new(&server.folder.file("appendonlydir/temp-appendonly.aof.manifest")).exists());
 }

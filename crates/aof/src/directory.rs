@@ -127,7 +127,7 @@ impl Directory {
     /// Creates and locks the directory and reads its manifest, unless we hold its lock already.
     ///
     /// # Errors
-    /// If the directory is locked or not writable, or its manifest is invalid.
+    /// If the directory is locked or not writable, or its manifest is invalid or cannot be replaced.
     pub fn attach(&mut self) -> Result<(), AofError> {
         if self.lock.as_ref().is_some_and(|lock| self.check_name(lock, &self.location.lock_file()).is_ok()) {
             return Ok(());
@@ -139,8 +139,23 @@ impl Directory {
         self.sync_dir(parent(dir))?;
         let lock = self.location.lock(self.disk())?;
         self.manifest = if self.exists(&path)? { Manifest::read(self.disk(), &path)? } else { Manifest::default() };
+        if !self.manifest.is_empty() {
+            self.check_replaceable()?;
+        }
         self.lock = Some(lock);
         Ok(())
+    }
+
+    /// Replaces the manifest with a copy of itself. One that is mounted by itself refuses that, so no rewrite could ever commit. Other errors
+    /// may pass, and do not count: a server whose disk is full still serves its data.
+    fn check_replaceable(&self) -> Result<(), AofError> {
+        let path = self.location.manifest();
+        match self.replace_manifest(&self.disk.read(&path).map_err(Operation::Read.on(&path))?) {
+            Err(AofError::Disk { error, .. }) if error.kind() == io::ErrorKind::ResourceBusy => {
+                Err(AofError::Mounted(path))
+            }
+            Ok(()) | Err(_) => Ok(()),
+        }
     }
 
     /// Runs a job of [`Aof`](crate::Aof).
@@ -271,19 +286,27 @@ impl Directory {
 
     /// Replaces the manifest. After an error from a sync, either version may be the durable one.
     pub(crate) fn store(&mut self, manifest: Manifest) -> Result<(), AofError> {
-        let next = self.location.next_manifest();
-        let file = self.create(&next)?;
         // The names of new files must be durable before a manifest that lists them can be.
         if !breaks(Mutant::AofListsUnsyncedName) {
             self.sync_dir(&self.location.dir)?;
         }
-        file.write_at(manifest.text().as_bytes(), 0).map_err(Operation::Write.on(&next))?;
-        if !breaks(Mutant::AofManifestUnsynced) {
-            file.sync().map_err(Operation::Sync.on(&next))?;
-        }
-        self.disk.rename(&next, &self.location.manifest()).map_err(Operation::Rename.on(&next))?;
+        self.replace_manifest(manifest.text().as_bytes())?;
         self.manifest = manifest;
         if breaks(Mutant::AofNoDirectorySync) { Ok(()) } else { self.sync_dir(&self.location.dir) }
+    }
+
+    /// Writes a temporary file and renames it over the manifest. The temporary file is private, and is removed after an error.
+    fn replace_manifest(&self, text: &[u8]) -> Result<(), AofError> {
+        let next = self.location.next_manifest();
+        let file = self.disk.open(&next, Mode::CreatePrivate).map_err(Operation::Open.on(&next))?;
+        let replace = || {
+            file.write_at(text, 0).map_err(Operation::Write.on(&next))?;
+            if !breaks(Mutant::AofManifestUnsynced) {
+                file.sync().map_err(Operation::Sync.on(&next))?;
+            }
+            self.disk.replace(&next, &self.location.manifest()).map_err(Operation::Rename.on(&next))
+        };
+        replace().inspect_err(|_| drop(self.disk.remove(&next)))
     }
 
     /// Writes to an unlinked file succeed, so only a look at the names shows that the directory is gone.

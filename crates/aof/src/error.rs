@@ -76,6 +76,8 @@ pub enum AofError {
     Gone(PathBuf),
     /// This file holds data, but there is no manifest.
     Unlisted(PathBuf),
+    /// This manifest is a mount point, so no rename can replace it.
+    Mounted(PathBuf),
     /// The manifest is invalid.
     Manifest {
         /// The manifest.
@@ -138,6 +140,11 @@ impl fmt::Display for AofError {
             Self::Unlisted(path) => write!(
                 f,
                 "{} holds data, but the manifest is missing: restore the manifest, or move the directory away to start without it",
+                path.display()
+            ),
+            Self::Mounted(path) => write!(
+                f,
+                "{} is mounted by itself, so no rewrite could replace it: mount its whole directory instead",
                 path.display()
             ),
             Self::Manifest { path, line, fault } => write!(f, "{}, line {line}: {fault}", path.display()),

@@ -100,6 +100,12 @@ pub trait Disk: Debug + Send + Sync {
     /// The metadata of what `path` names, following links.
     fn stat(&self, path: &Path) -> io::Result<Stat>;
 
+    /// Renames a finished [private](Mode::CreatePrivate) file over `old`. It gets the owner and the permissions of `old`, or those of a new
+    /// file, where the disk keeps any.
+    fn replace(&self, new: &Path, old: &Path) -> io::Result<()> {
+        self.rename(new, old)
+    }
+
     /// Reads a whole file.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
