@@ -323,7 +323,7 @@ impl EventLoop {
         worker::start("rk-rewrite", self.teller(), work, move |why| {
             vec![Note::BaseWritten { rewrite, result: Err(SinkError::new(why.to_owned())) }]
         });
-        self.note_snapshot_pause(begun_ns);
+        self.services.note_snapshot_pause(&mut self.engine, begun_ns);
     }
 
     /// The thread `rk-rewrite` has ended.

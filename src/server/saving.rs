@@ -5,6 +5,7 @@
 
 use super::log::log;
 use super::notes::Note;
+use super::services::Services;
 use super::worker::{self, Teller};
 use super::{EventLoop, files};
 use crate::disk::{BackgroundFile, RealDisk};
@@ -27,8 +28,6 @@ pub struct Saving {
     pub ticket: Arc<Ticket>,
     /// The number of the running or last save in the background.
     pub number: u64,
-    /// The thread for the next save, where `BGSAVE` has promised one.
-    pub thread: Option<worker::Reserved>,
     /// Another one was asked for meanwhile.
     pub scheduled: bool,
     /// When the data was last saved, Unix seconds; and milliseconds on the steady clock, for the save points.
@@ -121,7 +120,7 @@ fn save_snapshot(snapshot: Snapshot, options: &SaveOptions, path: &Path, tempora
 }
 
 /// Saves at once, on the calling thread.
-pub fn save_now(services: &mut super::services::Services, engine: &mut Engine) -> Result<(), String> {
+pub fn save_now(services: &mut Services, engine: &mut Engine) -> Result<(), String> {
     if services.awaits_data() {
         return Err("the data has not been loaded yet".into());
     }
@@ -148,40 +147,36 @@ pub fn save_now(services: &mut super::services::Services, engine: &mut Engine) -
 }
 
 /// What a data file says besides the data: with a replication id and offset a restarted server can go on.
-pub fn options(services: &super::services::Services, engine: &Engine) -> SaveOptions {
+pub fn options(services: &Services, engine: &Engine) -> SaveOptions {
     SaveOptions::new(engine, keyspace::memory::used_memory(), services.position(engine))
 }
 
-impl EventLoop {
-    /// Begins a save in the background.
-    pub fn begin_save(&mut self) {
-        let is_busy = self.services.saving.running_since_ms.is_some() || self.engine.has_script_aside();
-        if is_busy || self.services.awaits_data() {
-            self.services.saving.scheduled = true;
-            return;
-        }
-        self.services.take_effects(&mut self.engine);
-        let now_ms = self.engine.steady_ms;
-        let saving = &mut self.services.saving;
+impl Services {
+    /// Takes a snapshot now and saves it in the background, on `thread` or a new one. No other save may be running, and no transaction or
+    /// script may be halfway through.
+    pub fn start_save(&mut self, engine: &mut Engine, thread: Option<worker::Reserved>) {
+        self.take_effects(engine);
+        let now_ms = engine.steady_ms;
+        let saving = &mut self.saving;
         saving.running_since_ms = Some(now_ms);
         saving.last_try_ms = now_ms;
         saving.scheduled = false;
-        saving.dirty_at_start = self.engine.stats.dirty;
+        saving.dirty_at_start = engine.stats.dirty;
         saving.ticket = Arc::default();
         saving.number += 1;
         let (number, ticket) = (saving.number, saving.ticket.clone());
         // A FLUSHALL of this batch is in the snapshot already.
-        self.engine.orders.retain(|order| !matches!(order, Order::Flushed));
-        let mut options = options(&self.services, &self.engine);
+        engine.orders.retain(|order| !matches!(order, Order::Flushed));
+        let mut options = options(self, engine);
         options.ticket = Some(ticket);
-        let path = data_path(&self.engine);
+        let path = data_path(engine);
         let begun_ns = super::clock::monotonic_ns();
-        let snapshot = self.engine.store.keyspace.snapshot();
+        let snapshot = engine.store.keyspace.snapshot();
         log!(Notice, "Background saving started by thread rk-save");
-        let processors = self.engine.config.bgsave_cpulist.get().to_owned();
+        let processors = engine.config.bgsave_cpulist.get().to_owned();
         let temporary = temporary_path(&path, Some(number));
         let left_over = temporary.clone();
-        let nice = self.engine.config.background_nice.get();
+        let nice = engine.config.background_nice.get();
         let work = move |teller: &Teller| {
             super::process::bind_to_processors(&processors);
             let _registered = keyspace::memory::register_thread();
@@ -194,18 +189,30 @@ impl EventLoop {
             let _ = RealDisk.remove(&left_over);
             vec![Note::Saved { number, error: Some(why.to_owned()), took_ms: 0 }]
         };
-        match self.services.saving.thread.take() {
-            Some(thread) => thread.start(self.teller(), work, failed),
-            None => worker::start("rk-save", self.teller(), work, failed),
+        match thread {
+            Some(thread) => thread.start(self.teller.clone(), work, failed),
+            None => worker::start("rk-save", self.teller.clone(), work, failed),
         }
-        self.note_snapshot_pause(begun_ns);
+        self.note_snapshot_pause(engine, begun_ns);
     }
 
     /// The event loop has spent the time since `begun_ns` on handing a snapshot to a thread.
-    pub fn note_snapshot_pause(&mut self, begun_ns: u64) {
+    pub fn note_snapshot_pause(&mut self, engine: &mut Engine, begun_ns: u64) {
         let took_ns = super::clock::monotonic_ns().saturating_sub(begun_ns);
-        self.services.saving.snapshot_us = took_ns / 1000;
-        self.engine.stats.snapshot_pauses.add(took_ns);
+        self.saving.snapshot_us = took_ns / 1000;
+        engine.stats.snapshot_pauses.add(took_ns);
+    }
+}
+
+impl EventLoop {
+    /// Begins a save in the background, or schedules one if it cannot begin now.
+    pub fn begin_save(&mut self) {
+        let is_busy = self.services.saving.running_since_ms.is_some() || self.engine.has_script_aside();
+        if is_busy || self.services.awaits_data() {
+            self.services.saving.scheduled = true;
+            return;
+        }
+        self.services.start_save(&mut self.engine, None);
     }
 
     /// A background save has ended.

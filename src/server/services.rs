@@ -25,6 +25,8 @@ pub struct Services {
     pub transfers: Transfers,
     /// The socket and the threads behind the link to our primary.
     pub wire: Wire,
+    /// How threads reach the event loop.
+    pub teller: super::worker::Teller,
     /// Saving.
     pub saving: Saving,
     /// The append-only file.

@@ -222,7 +222,9 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
     }
     let started_ms = engine.steady_ms;
     let freer = Freer::start(engine.config.bio_cpulist.get()).map_err(|e| format!("Can't start a thread: {e}"))?;
+    let (notes_sender, notes) = channel();
     let services = Services {
+        teller: super::worker::Teller::new(notes_sender.clone(), net.waker()),
         node: repl::Node::new(entropy, super::replication::settings(&engine.config)),
         spill: super::spill::Spill::default(),
         transfers: super::transfers::Transfers::default(),
@@ -263,7 +265,6 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
         oom_score: process::OomScore::default(),
         sentinel,
     };
-    let (notes_sender, notes) = channel();
     let mut server = EventLoop {
         net,
         conns: Conns::default(),

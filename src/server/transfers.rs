@@ -202,7 +202,7 @@ impl EventLoop {
             let ended = |replica| Note::Transferred { replica, result: Err(TransferError::Failed(why.to_owned())) };
             waiting.into_iter().map(ended).collect()
         });
-        self.note_snapshot_pause(begun_ns);
+        self.services.note_snapshot_pause(&mut self.engine, begun_ns);
     }
 
     /// Once a second: replicas whose data file is being made get an empty line each, so that they see that we live.

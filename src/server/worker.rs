@@ -22,6 +22,11 @@ pub struct Teller {
 }
 
 impl Teller {
+    /// Notes go into `sender`, and `waker` makes the event loop look at them.
+    pub fn new(sender: Sender<Note>, waker: Waker) -> Self {
+        Self { sender, waker }
+    }
+
     /// Tells the event loop. It is gone only when the process is about to end.
     pub fn tell(&self, note: Note) {
         let _ = self.sender.send(note);
@@ -132,7 +137,7 @@ impl Reserved {
 impl EventLoop {
     /// The way to this event loop, for a thread.
     pub fn teller(&self) -> Teller {
-        Teller { sender: self.notes_sender.clone(), waker: self.net.waker() }
+        self.services.teller.clone()
     }
 }
 

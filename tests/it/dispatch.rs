@@ -1,7 +1,7 @@
 //! What happens around commands: requests that are none, waiting clients at a change of role, how time is counted, what
 //! wrong words are answered. Each test runs against our server and against a real Redis, which says what is right.
 
-use crate::support::client::{bulk, encoded, text};
+use crate::support::client::{bulk, encoded, text, texts};
 use crate::support::{Client, PATIENCE, Product, Server, free_port, products, wait_until};
 use resp::Value;
 use std::time::Duration;
@@ -195,6 +195,35 @@ fn a_save_that_is_scheduled_beside_a_save_is_refused() {
             assert_eq!(server.text(again), "ERR Background save already in progress", "{product:?} {again:?}");
         }
         assert_eq!(server.text(&["BGSAVE", "x"]), "ERR syntax error");
+    }
+}
+
+#[test]
+fn a_background_save_has_begun_before_the_next_request_of_a_pipeline() {
+    let requests = |lines: &[&str]| -> Vec<Vec<Vec<u8>>> {
+        lines.iter().map(|line| line.split(' ').map(Vec::from).collect()).collect()
+    };
+    for product in products() {
+        let mut server = Server::start(product, &["--save", "", "--rdb-key-save-delay", "300000"]);
+        let wait_for_save = |server: &Server| wait_until(PATIENCE, || server.info("rdb_bgsave_in_progress") == "0");
+        server.ok(&["SET", "k", "before"]);
+        let lines = ["BGSAVE", "SET k after", "BGSAVE", "BGSAVE SCHEDULE", "SAVE", "INFO persistence"];
+        let replies: Vec<_> = server.client().pipeline(&requests(&lines)).iter().map(text).collect();
+        assert_eq!(replies[..2], ["Background saving started", "OK"], "{product:?}");
+        assert_eq!(replies[2..5], ["ERR Background save already in progress"; 3], "{product:?}");
+        assert!(replies[5].contains("rdb_bgsave_in_progress:1"), "{product:?}");
+        wait_for_save(&server);
+        server.kill();
+        server.restart();
+        assert_eq!(server.text(&["GET", "k"]), "before", "{product:?}");
+
+        // In a transaction it waits for the end.
+        let replies = server.client().pipeline(&requests(&["MULTI", "SET k first", "BGSAVE", "SET k last", "EXEC"]));
+        assert_eq!(texts(&replies[4]), ["OK", "Background saving scheduled", "OK"], "{product:?}");
+        wait_until(PATIENCE, || server.info("rdb_changes_since_last_save") == "0");
+        server.kill();
+        server.restart();
+        assert_eq!(server.text(&["GET", "k"]), "last", "{product:?}");
     }
 }
 

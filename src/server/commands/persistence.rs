@@ -26,7 +26,7 @@ pub fn save(services: &mut Services, e: &mut Engine) -> Result {
     }
 }
 
-/// BGSAVE [SCHEDULE].
+/// BGSAVE [SCHEDULE]. The snapshot is taken before the reply, so the next request of a pipeline cannot change what is saved.
 pub fn bgsave(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if a.len() == 2 && is(&a[1], "CANCEL") {
         return cancel_bgsave(services, e);
@@ -38,15 +38,18 @@ pub fn bgsave(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if services.saving.running_since_ms.is_some() {
         return Err(Error::fixed("ERR Background save already in progress"));
     }
-    if services.saving.thread.is_none() {
-        let thread = Reserved::new("rk-save").map_err(|error| {
-            log!(Warning, "Can't save in background: {error}");
-            (services.saving.last_failed, services.saving.last_try_ms) = (true, e.steady_ms);
-            Error::new(format!("ERR Can't save in background: no thread can be started: {error}"))
-        })?;
-        services.saving.thread = Some(thread);
+    // Half of a transaction must not be in a file.
+    if e.origin.is_nested() || e.has_script_aside() || services.awaits_data() {
+        e.orders.push_back(Order::Save);
+        e.out.simple("Background saving scheduled");
+        return Ok(());
     }
-    e.orders.push_back(Order::Save);
+    let thread = Reserved::new("rk-save").map_err(|error| {
+        log!(Warning, "Can't save in background: {error}");
+        (services.saving.last_failed, services.saving.last_try_ms) = (true, e.steady_ms);
+        Error::new(format!("ERR Can't save in background: no thread can be started: {error}"))
+    })?;
+    services.start_save(e, Some(thread));
     e.out.simple("Background saving started");
     Ok(())
 }
