@@ -136,6 +136,7 @@ impl EventLoop {
             self.net.set_acceptor(acceptor);
         }
         self.update_admin_access();
+        self.drop_unencrypted_link();
     }
 
     /// A step of a handshake is to be run.

@@ -31,6 +31,8 @@ pub struct Wire {
     /// The attempt's number.
     attempt: u64,
     conn: Option<ConnId>,
+    /// Whether the attempt's connection is encrypted.
+    is_encrypted: bool,
     /// The client as which the stream's commands are run.
     client: Option<ClientKey>,
     /// The primary is about to send everything: that begins when this round's events are taken, since some of them may hold its first
@@ -184,7 +186,7 @@ impl EventLoop {
         match connected {
             Ok(id) => {
                 self.conns.add(id, None, Peer::Primary);
-                self.services.wire.conn = Some(id);
+                (self.services.wire.conn, self.services.wire.is_encrypted) = (Some(id), connector.is_some());
                 log!(Notice, "MASTER <-> REPLICA sync started");
             }
             Err(error) => {
@@ -305,6 +307,16 @@ impl EventLoop {
         self.tell_node(Event::LinkClosed { attempt, error });
         if self.services.wire.has_conn(id) {
             self.release_wire();
+        }
+    }
+
+    /// Drops a link in plain text once `tls-replication` is on, so that the option holds from now on. The next attempt is encrypted.
+    pub fn drop_unencrypted_link(&mut self) {
+        let wire = &self.services.wire;
+        let is_open = wire.conn.is_some() || wire.reception.is_some();
+        if self.engine.config.tls_replication && is_open && !wire.is_encrypted {
+            let error = Some("it is not encrypted, and tls-replication is on now".to_owned());
+            self.tell_node(Event::LinkClosed { attempt: wire.attempt, error });
         }
     }
 

@@ -328,3 +328,22 @@ fn sessions_are_resumed_and_dh_parameters_are_used() {
     server.ok(&["CONFIG", "SET", "tls-cert-file", &certificate, "tls-key-file", &key]);
     assert!(connect("-cipher DHE").contains("DH, 3072 bits"));
 }
+
+#[test]
+fn turning_tls_replication_on_ends_a_link_in_plain_text() {
+    let certificates = Certificates::new();
+    let (options, tls_port) = certificates.options();
+    let primary = start(Product::Ours, &options, &[]);
+    let replica = start(Product::Ours, &certificates.options().0, &["--tls-replication", "no"]);
+    replica.follow(&primary);
+    replica.ok(&["CONFIG", "SET", "tls-replication", "yes"]);
+    wait_until(PATIENCE, || primary.number("connected_slaves") == 0);
+    assert!(replica.log().contains("it is not encrypted, and tls-replication is on now"));
+    primary.ok(&["SET", "k", "v"]);
+    replica.ok(&["REPLICAOF", "127.0.0.1", &tls_port.to_string()]);
+    wait_until(PATIENCE, || replica.call(&["GET", "k"]) == bulk("v"));
+    // Other changes leave an encrypted link alone, and no full sync was needed.
+    replica.ok(&["CONFIG", "SET", "tls-session-caching", "no"]);
+    assert_eq!(replica.info("master_link_status"), "up");
+    assert_eq!((primary.number("sync_full"), primary.number("sync_partial_ok")), (1, 1));
+}
