@@ -157,9 +157,17 @@ pub fn remove_written(path: &Path) {
 
 /// The process's umask. It comes from `/proc` because the system call would change it for a moment.
 pub fn umask() -> u32 {
-    let status = read_text("/proc/self/status").unwrap_or_default();
-    let umask = status.lines().find_map(|line| line.strip_prefix("Umask:"));
-    umask.and_then(|text| u32::from_str_radix(text.trim(), 8).ok()).unwrap_or(0o077)
+    process_status("Umask:", 8).map_or(0o077, |umask| umask as u32)
+}
+
+/// Whether this process ignores a signal, as it does SIGHUP under `nohup`.
+pub fn ignores_signal(signal: i32) -> bool {
+    process_status("SigIgn:", 16).is_some_and(|mask| mask >> (signal - 1) & 1 == 1)
+}
+
+fn process_status(label: &str, radix: u32) -> Option<u64> {
+    let status = read_text("/proc/self/status").ok()?;
+    u64::from_str_radix(status.lines().find_map(|line| line.strip_prefix(label))?.trim(), radix).ok()
 }
 
 /// A file that a background thread fills. After each block the event loop gets its core back, if it is waiting for it.

@@ -20,6 +20,16 @@ enum Socket {
 }
 
 impl Socket {
+    /// Reads, and retries after a signal. The kernel does not restart a read that has a timeout, not even after Ctrl-Z and `fg`.
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        loop {
+            match self.stream().read(buf) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                result => return result,
+            }
+        }
+    }
+
     fn stream(&mut self) -> &mut dyn Stream {
         match self {
             Self::Tcp(s) => s,
@@ -199,7 +209,7 @@ impl Connection {
             self.at += n;
             return Ok(n);
         }
-        self.socket.stream().read(buf)
+        self.socket.read(buf)
     }
 
     /// Gives back bytes that were read too far; they are the next to be read.
@@ -215,7 +225,7 @@ impl Connection {
             self.at = 0;
         }
         let mut more = [0; 16 << 10];
-        let n = self.socket.stream().read(&mut more)?;
+        let n = self.socket.read(&mut more)?;
         if n == 0 {
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "Server closed the connection"));
         }

@@ -57,6 +57,7 @@ use std::process::ExitCode;
 use std::sync::mpsc::{Receiver, Sender};
 
 pub use files::Replacement;
+pub use signals::remove_when_stopped;
 pub use startup::{SENTINEL_USAGE, USAGE, main, sentinel_main};
 
 pub use engine::REDIS_VERSION;

@@ -17,10 +17,13 @@
 use super::EventLoop;
 use super::log::log;
 use super::notes::Note;
+use crate::disk;
 use signal_hook::consts::{
     SIGALRM, SIGHUP, SIGINT, SIGIO, SIGPROF, SIGQUIT, SIGTERM, SIGUSR1, SIGVTALRM, SIGXCPU, SIGXFSZ,
 };
 use signal_hook::iterator::Signals;
+use std::io;
+use std::path::PathBuf;
 
 /// Not among those that signal-hook names; the same on all processors that Linux has but MIPS, SPARC and Alpha.
 const SIGSTKFLT: i32 = 16;
@@ -57,6 +60,22 @@ pub fn take() -> Result<Signals, String> {
         }
     }
     Ok(signals)
+}
+
+/// For the tools: a signal that ends the process removes this temporary file first. Signals that the process ignores stay ignored.
+///
+/// # Errors
+/// If the signals cannot be taken over, or no thread can be started.
+pub fn remove_when_stopped(temporary: PathBuf) -> io::Result<()> {
+    let fatal = [SIGHUP, SIGINT, SIGQUIT, SIGTERM].into_iter().filter(|signal| !disk::ignores_signal(*signal));
+    let mut signals = Signals::new(fatal)?;
+    let body = move || {
+        for signal in signals.forever() {
+            disk::remove_written(&temporary);
+            let _ = signal_hook::low_level::emulate_default_handler(signal);
+        }
+    };
+    super::worker::run("rk-signals", body, || {})
 }
 
 /// The name of a signal that stops the server.

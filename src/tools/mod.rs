@@ -135,6 +135,7 @@ fn find_manifest(dir: &Path) -> Result<Option<PathBuf>, ToolError> {
 /// Creates the file `path` with what `fill` writes, whole or not at all.
 fn write_whole<T>(path: &Path, fill: impl FnOnce(Handle) -> Result<T, ToolError>) -> Result<T, ToolError> {
     let temporary = path.with_file_name(format!("temp-{}.rdb", std::process::id()));
+    crate::server::remove_when_stopped(temporary.clone()).map_err(file_error(&temporary))?;
     let replacement = crate::server::Replacement::begin(path, temporary).map_err(file_error(path))?;
     let result = fill(replacement.file().clone())?;
     replacement.finish().map(|()| result).map_err(file_error(path))

@@ -3,7 +3,10 @@
 use super::*;
 use crate::support::client::texts;
 use crate::support::data::{Writer, fill};
+use crate::support::impostor::Impostor;
 use crate::support::{peers, program};
+use rustix::process::{Pid, Signal, kill_process};
+use std::os::unix::process::ExitStatusExt;
 
 /// Runs a tool in the server's directory, answering yes. Returns whether it succeeded, and what it printed.
 fn tool(server: &Server, args: &[&str]) -> (bool, String) {
@@ -142,4 +145,52 @@ fn a_backup_of_expiring_fields_has_the_dialect_for_files() {
         says(&server, &["backup", &format!("127.0.0.1:{}", server.port), "copy.rdb"], true, "copy.rdb");
         assert!(fs::read(server.folder.file("copy.rdb")).unwrap().starts_with(magic));
     }
+}
+
+#[test]
+fn a_backup_that_a_signal_ends_leaves_no_temporary_file() {
+    // It accepts connections and never answers.
+    let silent = Impostor::new();
+    let folder = Folder::new();
+    let files = || std::fs::read_dir(folder.path()).unwrap().count();
+    for (ignored, signals) in [
+        (None, &[Signal::INT][..]),
+        (None, &[Signal::TERM]),
+        (None, &[Signal::HUP]),
+        (Some("--ignore-signal=HUP"), &[Signal::HUP, Signal::TERM]),
+    ] {
+        let mut backup = Command::new("env")
+            .arg("--default-signal")
+            .args(ignored)
+            .args([program(), "backup", &format!("127.0.0.1:{}", silent.port())])
+            .arg(folder.path())
+            .spawn()
+            .unwrap();
+        let _connection = silent.accept();
+        assert_eq!(files(), 1);
+        signals.iter().for_each(|signal| kill_process(Pid::from_child(&backup), *signal).unwrap());
+        assert_eq!(backup.wait().unwrap().signal(), signals.last().map(|signal| signal.as_raw()));
+        assert_eq!(files(), 0, "{signals:?}");
+    }
+}
+
+#[test]
+fn a_backup_that_is_suspended_keeps_waiting_for_its_server() {
+    let (silent, folder) = (Impostor::new(), Folder::new());
+    let backup = Command::new(program())
+        .args(["backup", &format!("127.0.0.1:{}", silent.port())])
+        .arg(folder.path())
+        .stderr(std::process::Stdio::piped())
+        .spawn()
+        .unwrap();
+    let connection = silent.accept();
+    connection.peek(&mut [0]).unwrap();
+    let is_in = |state: &str| std::fs::read_to_string(format!("/proc/{}/stat", backup.id())).unwrap().contains(state);
+    wait_until(PATIENCE, || is_in(") S "));
+    kill_process(Pid::from_child(&backup), Signal::STOP).unwrap();
+    wait_until(PATIENCE, || is_in(") T "));
+    kill_process(Pid::from_child(&backup), Signal::CONT).unwrap();
+    connection.shutdown(std::net::Shutdown::Write).unwrap();
+    let said = String::from_utf8(backup.wait_with_output().unwrap().stderr).unwrap();
+    assert!(said.contains("Server closed the connection"), "{said}");
 }
