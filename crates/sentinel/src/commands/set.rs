@@ -252,6 +252,14 @@ impl Sentinel {
                 _ => options.log_level = level(value).ok_or_else(invalid)?,
             }
         }
+        if !options.resolve_hostnames
+            && let Some(unresolved) = self.instances.values().find(|instance| instance.addr.ip.is_none())
+        {
+            return Err(error(format!(
+                "resolve-hostnames can't be turned off while '{}' has no address: the next start would refuse that name",
+                unresolved.addr.host
+            )));
+        }
         if seen.contains(&"loglevel") {
             self.file.log_level_changed = true;
             self.push(Action::SetLogLevel(options.log_level));

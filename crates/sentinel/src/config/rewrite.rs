@@ -201,7 +201,11 @@ impl Sentinel {
             words.extend(values.iter().map(|v| (*v).to_owned()));
             lines.push((always, words));
         };
-        let place = |addr: &Addr| (self.announced(addr), addr.port.to_string());
+        let place = |addr: &Addr| {
+            // Without `resolve-hostnames` the next start would refuse a name.
+            let ip = addr.ip.filter(|_| !self.options.resolve_hostnames && addr.host.parse::<IpAddr>().is_err());
+            (ip.map_or_else(|| self.announced(addr), |ip| ip.to_string()), addr.port.to_string())
+        };
         let (host, port) = place(addr);
         add(true, "monitor", &[&host, &port, &primary.quorum.to_string()]);
         let mut number = |option: &str, value: u64, default: u64| add(value != default, option, &[&value.to_string()]);

@@ -31,6 +31,22 @@ fn a_command_waits_for_a_name() {
 }
 
 #[test]
+fn the_file_stays_readable_when_resolving_is_turned_off() {
+    let mut bench = Bench::new(
+        "sentinel resolve-hostnames yes\nsentinel announce-hostnames yes\nsentinel monitor m a.local 6379 1\n\
+         sentinel known-replica m b.local 6379\n",
+    );
+    let turn_off = "SENTINEL CONFIG SET resolve-hostnames no";
+    bench.give(Event::Resolved { name: "a.local".into(), address: Some("10.0.0.5".parse().unwrap()) });
+    assert!(Bench::word(&bench.ask(turn_off)).contains("while 'b.local' has no address"));
+    bench.give(Event::Resolved { name: "b.local".into(), address: Some("10.0.0.6".parse().unwrap()) });
+    assert_eq!(Bench::word(&bench.ask(turn_off)), "OK");
+    let mut again = Bench::new(&bench.saved());
+    assert_eq!(Bench::words(&again.ask("SENTINEL GET-MASTER-ADDR-BY-NAME m")), ["10.0.0.5", "6379"]);
+    assert!(bench.saved().contains("sentinel known-replica m 10.0.0.6 6379\n"));
+}
+
+#[test]
 fn a_replica_known_by_name_and_by_address_is_one() {
     let mut bench = Bench::new(&format!(
         "sentinel resolve-hostnames yes\n{MONITOR}sentinel known-replica mymaster 10.0.0.2 6379\n"
