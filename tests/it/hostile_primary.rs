@@ -269,6 +269,8 @@ fn nothing_that_a_primary_sends_spoils_the_append_only_file() {
         "EXEC",
         "DISCARD",
         "SET k",
+        "SELECT 4294967296",
+        "SELECT abc",
         "MULTI,MULTI,SET k new,EXEC",
         "MULTI,SELECT 1,DISCARD",
         "MULTI,SET k,EXEC",
@@ -280,9 +282,10 @@ fn nothing_that_a_primary_sends_spoils_the_append_only_file() {
         let impostor = Impostor::new();
         impostor.be_followed_by(&replica);
         let mut stream = link_up(&impostor, &replica, &data);
-        let is_written =
-            || ["aof_rewrite_in_progress", "aof_rewrite_scheduled"].map(|field| replica.number(field)) == [0; 2];
-        wait_until(PATIENCE, is_written);
+        wait_until(PATIENCE, || {
+            let info = replica.text(&["INFO", "persistence"]);
+            info.contains("aof_rewrite_in_progress:0") && info.contains("aof_rewrite_scheduled:0")
+        });
         for line in ["SET k old"].into_iter().chain(lines.split(',')).chain(["SET k new"]) {
             let _ = stream.write_all(&encoded(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>()));
         }

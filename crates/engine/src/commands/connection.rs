@@ -56,7 +56,8 @@ fn quit(e: &mut Engine, _: &Args) -> Result {
 }
 
 fn select(e: &mut Engine, a: &Args) -> Result {
-    let db = int32(&a[1])?;
+    // Whatever is wrong with a primary's number, we lack its database, and that error breaks the stream.
+    let db = int32(&a[1]).map_err(|error| if e.store.from_primary { error::DB_OUT_OF_RANGE } else { error })?;
     match usize::try_from(db) {
         Ok(db) if db < e.store.keyspace.databases() => {
             e.store.db = db;
