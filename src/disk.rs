@@ -92,7 +92,7 @@ impl Disk for RealDisk {
 
     fn replace(&self, new: &Path, old: &Path) -> io::Result<()> {
         // Only root can give a file away, and some file systems keep no permissions. Neither may keep a file from being saved.
-        let _ = inherit_rights(new, old);
+        let _ = inherit_rights(new, old, 0o644);
         fs::rename(new, old)
     }
 
@@ -135,13 +135,15 @@ pub fn check_writable(folder: &Path) -> io::Result<()> {
     Ok(rustix::fs::access(folder, Access::WRITE_OK | Access::EXEC_OK)?)
 }
 
-/// Gives `new` the owner and permissions of the file it replaces, or the default permissions if there is none.
+/// Gives `new` the owner and permissions of the file it replaces, or `default_mode` less the umask if there is none.
 ///
 /// # Errors
 /// If the file system refuses either. The other one is still applied.
-pub fn inherit_rights(new: &Path, replaced: &Path) -> io::Result<()> {
+pub fn inherit_rights(new: &Path, replaced: &Path, default_mode: u32) -> io::Result<()> {
     let file = OpenOptions::new().read(true).custom_flags(rustix::fs::OFlags::NOFOLLOW.bits() as i32).open(new)?;
-    let Ok(old) = fs::metadata(replaced) else { return file.set_permissions(Permissions::from_mode(0o666 & !umask())) };
+    let Ok(old) = fs::metadata(replaced) else {
+        return file.set_permissions(Permissions::from_mode(default_mode & !umask()));
+    };
     let own = file.metadata()?;
     let is_ours = (own.uid(), own.gid()) == (old.uid(), old.gid());
     let owned = if is_ours { Ok(()) } else { fchown(&file, Some(old.uid()), Some(old.gid())) };

@@ -139,7 +139,7 @@ impl Drop for Replacement {
 /// # Errors
 /// As of the operating system; the old file is as it was.
 pub fn put_in_place(new: &Path, old: &Path) -> io::Result<()> {
-    if let Err(error) = disk::inherit_rights(new, old) {
+    if let Err(error) = disk::inherit_rights(new, old, 0o666) {
         log!(Verbose, "{} changes its owner or permissions: {error}", old.display());
     }
     RealDisk.rename(new, old)

@@ -146,14 +146,15 @@ impl Directory {
         Ok(())
     }
 
-    /// Replaces the manifest with a copy of itself. One that is mounted by itself refuses that, so no rewrite could ever commit. Other errors
-    /// may pass, and do not count: a server whose disk is full still serves its data.
+    /// Replaces the manifest with a copy of itself. Where the rename is refused, no rewrite could ever commit. Other errors may pass, and
+    /// do not count: a server whose disk is full still serves its data.
     fn check_replaceable(&self) -> Result<(), AofError> {
         let path = self.location.manifest();
         match self.replace_manifest(&self.disk.read(&path).map_err(Operation::Read.on(&path))?) {
             Err(AofError::Disk { error, .. }) if error.kind() == io::ErrorKind::ResourceBusy => {
                 Err(AofError::Mounted(path))
             }
+            Err(error @ AofError::Disk { operation: Operation::Rename, .. }) if !error.is_disk_full() => Err(error),
             Ok(()) | Err(_) => Ok(()),
         }
     }
