@@ -8,7 +8,7 @@ use super::saving::Saving;
 use super::spill::Spill;
 use super::transfers::Transfers;
 use engine::client::{ClientFlags, ClientKey};
-use engine::engine::{Engine, Gates};
+use engine::engine::{Engine, Gates, Order};
 use engine::error::{self, Error, Result};
 use engine::host::{Host, HostCommand};
 use engine::rdb::Position;
@@ -149,6 +149,10 @@ impl Services {
 
     /// Where in the replication stream the data stands, if that is known.
     pub fn position(&self, engine: &Engine) -> Option<Position> {
+        // The node has not heard yet that the data may hold half of a transaction.
+        if engine.orders.iter().any(|order| matches!(order, Order::StreamBroken(..))) {
+            return None;
+        }
         let (id, offset) = self.node.lineage().position()?;
         let db =
             if self.node.is_replica() { self.wire.stream_db(engine) } else { engine.stream.selected().unwrap_or(0) };

@@ -227,6 +227,22 @@ fn a_background_save_has_begun_before_the_next_request_of_a_pipeline() {
     }
 }
 
+#[test]
+fn flushed_keys_stay_away_when_a_save_after_the_flush_is_cancelled() {
+    let mut server = Server::start(Product::Ours, &["--save", "3600 1"]);
+    server.ok(&["SET", "k", "v"]);
+    server.ok(&["SAVE"]);
+    let lines = ["FLUSHALL", "BGSAVE", "BGSAVE CANCEL"];
+    server.client().pipeline(&lines.map(|line| line.split(' ').map(Vec::from).collect()));
+    server.kill();
+    server.restart();
+    assert_eq!(server.int(&["DBSIZE"]), 0);
+    let lines = ["MULTI", "BGSAVE", "BGSAVE CANCEL", "EXEC"];
+    let replies = server.client().pipeline(&lines.map(|line| line.split(' ').map(Vec::from).collect()));
+    assert_eq!(texts(&replies[3]), ["Background saving scheduled", "Scheduled background saving cancelled"]);
+    assert_eq!((server.number("rdb_bgsave_in_progress"), server.number("rdb_saves")), (0, 0));
+}
+
 /// Requests one after another on one connection, and the bytes that answer each.
 type Dialogue<'a> = &'a [(&'a [&'a [u8]], &'a [u8])];
 

@@ -49,6 +49,12 @@ pub fn bgsave(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         (services.saving.last_failed, services.saving.last_try_ms) = (true, e.steady_ms);
         Error::new(format!("ERR Can't save in background: no thread can be started: {error}"))
     })?;
+    // The empty file of a FLUSHALL in this batch is due before its reply, and must not depend on a save that can be cancelled.
+    if e.orders.iter().any(|order| matches!(order, Order::Flushed)) && !e.config.save.0.is_empty() && !e.has_data() {
+        // The error is logged.
+        let _ = save_now(services, e);
+        services.set_gates(e);
+    }
     services.start_save(e, Some(thread));
     e.out.simple("Background saving started");
     Ok(())
@@ -56,6 +62,11 @@ pub fn bgsave(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
 
 /// BGSAVE CANCEL, from Valkey 8.1. A save that is already replacing the file counts as finished.
 fn cancel_bgsave(services: &mut Services, e: &mut Engine) -> Result {
+    if e.orders.iter().any(|order| matches!(order, Order::Save)) {
+        e.orders.retain(|order| !matches!(order, Order::Save));
+        e.out.simple("Scheduled background saving cancelled");
+        return Ok(());
+    }
     if services.saving.running_since_ms.is_none() || !services.saving.cancel(e) {
         return Err(Error::fixed("ERR Background saving is currently not in progress or scheduled"));
     }
