@@ -32,6 +32,8 @@ const START_MS: i64 = 1_700_000_000_000;
 const CLIENTS: usize = 3;
 /// `proto-max-bulk-len`: `SETRANGE` and `SETBIT` create no longer strings. It leaves room for strings that are stored in chunks.
 const STRING_BYTES_MAX: i64 = 400_000;
+/// The hard output limit of subscribers. `SRANDMEMBER` with a huge negative count fills it, which takes seconds with the default.
+const SUBSCRIBER_OUTPUT_BYTES_MAX: i64 = 500_000;
 
 /// An outside that refuses everything.
 struct Nowhere;
@@ -110,6 +112,8 @@ impl Side {
     /// Runs a program. Returns the results of its full syncs.
     fn run(&mut self, text: &[u8]) -> Vec<Start> {
         self.engine.config.proto_max_bulk_len.0 = STRING_BYTES_MAX;
+        let [_, _, subscribers] = &mut self.engine.config.client_output_buffer_limit.0;
+        subscribers.hard_bytes = SUBSCRIBER_OUTPUT_BYTES_MAX;
         let (mut client, mut sync, mut starts) = (0, None::<FullSync>, Vec::new());
         for step in program(text) {
             match step {
