@@ -370,3 +370,16 @@ fn sorting_by_hexadecimal_weights_propagates_the_result() {
     s.check(&[("SORT l STORE d", "2")]);
     assert_eq!(s.effects(), ["MULTI", "UNLINK d", "RPUSH d 2 0x10", "EXEC"]);
 }
+
+// The replies are those of Redis 7.0.15.
+#[test]
+fn the_table_of_lcs_takes_no_more_than_proto_max_bulk_len() {
+    let mut server = Server::new();
+    server.configure(|config| config.proto_max_bulk_len.0 = 1 << 20);
+    server.check(&[
+        ("SETRANGE a 510 x", "511"),
+        ("LCS a a LEN", "511"),
+        ("APPEND a x", "512"),
+        ("LCS a a LEN", "-ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len"),
+    ]);
+}

@@ -508,7 +508,7 @@ fn incrbyfloat(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-/// Cells of the table that LCS may fill: 4 bytes each.
+/// Cells of the table that LCS may fill, however high `proto-max-bulk-len` is: 4 bytes each.
 const LCS_CELLS_MAX: usize = 1 << 28;
 
 fn lcs(e: &mut Engine, a: &Args) -> Result {
@@ -540,7 +540,8 @@ fn lcs(e: &mut Engine, a: &Args) -> Result {
         return Err(Error::fixed("ERR If you want both the length and indexes, please just use IDX."));
     }
     let (rows, columns) = (x.len() + 1, y.len() + 1);
-    if rows.checked_mul(columns).is_none_or(|cells| cells > LCS_CELLS_MAX) {
+    let cells_max = LCS_CELLS_MAX.min(e.config.proto_max_bulk_len.get() as usize / size_of::<u32>());
+    if rows.checked_mul(columns).is_none_or(|cells| cells > cells_max) {
         return Err(Error::fixed("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len"));
     }
     let (x, y) = (x.to_flat(), y.to_flat());
