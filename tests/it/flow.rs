@@ -26,7 +26,8 @@ fn growth(server: &Server, act: impl FnOnce() + Send) -> u64 {
             act();
             done.store(true, Ordering::Relaxed);
         });
-        wait_until(PATIENCE, || {
+        // A debug build runs millions of commands meanwhile, and these tests are about memory, not speed.
+        wait_until(PATIENCE * 6, || {
             most.fetch_max(server.resident_bytes().saturating_sub(before), Ordering::Relaxed);
             done.load(Ordering::Relaxed)
         });
