@@ -380,6 +380,45 @@ fn a_reload_is_a_change_of_every_key() {
     }
 }
 
+/// A server with a key that has expired but is not deleted yet.
+fn with_an_expired_key(options: &[&str]) -> Server {
+    let server = ours(&[&["--enable-debug-command", "yes"], options].concat());
+    server.ok(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
+    server.ok(&["SET", "key", "10", "PX", "1"]);
+    wait_until(PATIENCE, || texts(&server.call(&["KEYS", "*"])).is_empty());
+    server
+}
+
+#[test]
+fn reloading_an_expired_key_keeps_a_primary_and_its_replica_equal() {
+    for command in ["RELOAD", "LOADAOF"] {
+        for on_primary in [true, false] {
+            let primary = with_an_expired_key(&["--appendonly", "yes"]);
+            let replica = ours(&["--enable-debug-command", "yes", "--appendonly", "yes"]);
+            replica.follow(&primary);
+            replica.wait_for_offset_of(&primary);
+            wait_until(PATIENCE, || {
+                replica.number("aof_rewrite_in_progress") + replica.number("aof_rewrite_scheduled") == 0
+            });
+            if on_primary { &primary } else { &replica }.ok(&["DEBUG", command]);
+            replica.wait_for_offset_of(&primary);
+            assert_eq!(replica.int(&["DBSIZE"]), primary.int(&["DBSIZE"]), "{command}, on the primary: {on_primary}");
+            assert_eq!(primary.int(&["INCR", "key"]), 1);
+            replica.wait_for_offset_of(&primary);
+            assert_eq!(replica.call(&["GET", "key"]), bulk("1"), "{command}, on the primary: {on_primary}");
+        }
+    }
+}
+
+#[test]
+fn a_write_to_an_expired_key_after_a_reload_survives_in_the_append_only_file() {
+    let server = with_an_expired_key(&["--appendonly", "yes"]);
+    server.ok(&["DEBUG", "RELOAD"]);
+    assert_eq!(server.int(&["INCR", "key"]), 1);
+    server.ok(&["DEBUG", "LOADAOF"]);
+    assert_eq!(server.call(&["GET", "key"]), bulk("1"));
+}
+
 #[test]
 fn options_are_named_as_they_were_asked_for() {
     for product in products() {

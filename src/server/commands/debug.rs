@@ -213,7 +213,8 @@ fn reload(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         saving::save_now(services, e).map_err(|error| Error::new(format!("ERR {error}")))?;
     }
     let mut options = LoadOptions::from_config(&e.config, e.store.now_ms);
-    options.keep_expired = !flush;
+    // Replicas and the append-only file must get a DEL for each key that expires, and a replica waits for that of its primary.
+    options.keep_expired = !flush || e.stream.is_read() || e.store.is_replica;
     options.checksum &= !e.store.skip_checksums;
     let policy = match (flush, merge) {
         (true, _) => RestorePolicy::Flush,
