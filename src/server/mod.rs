@@ -54,7 +54,7 @@ use net::{ConnId, DataSlot, Net};
 use notes::Note;
 use services::Services;
 use std::process::ExitCode;
-use std::sync::mpsc::{Receiver, Sender};
+use std::sync::mpsc::Receiver;
 
 pub use files::Replacement;
 pub use signals::remove_when_stopped;
@@ -89,7 +89,6 @@ pub struct EventLoop {
     notes: Receiver<Note>,
     /// Notes that wait for the end of a script.
     held_notes: Vec<Note>,
-    notes_sender: Sender<Note>,
     /// When the timers run next, milliseconds on the steady clock.
     next_tick_ms: i64,
     /// When they last ran for a whole second, milliseconds on the steady clock, and how many seconds ran.

@@ -86,7 +86,7 @@ pub fn name_of_stop(signal: i32) -> &'static str {
 impl EventLoop {
     /// Acts upon signals from now on, by a thread of its own.
     pub fn watch_signals(&mut self, mut signals: Signals) -> Result<(), String> {
-        let (sender, waker) = (self.notes_sender.clone(), self.net.waker());
+        let teller = self.services.teller.clone();
         let body = move || {
             for signal in signals.forever() {
                 if signal == SIGALRM {
@@ -104,10 +104,7 @@ impl EventLoop {
                 if signal == SIGINT {
                     super::shutdown::insist();
                 }
-                if sender.send(Note::Signal(signal)).is_err() {
-                    return;
-                }
-                waker.wake();
+                teller.tell(Note::Signal(signal));
             }
         };
         let panicked = || log!(Warning, "Signals are no longer heard: the thread for them has panicked");

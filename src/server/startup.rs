@@ -224,7 +224,7 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
     let freer = Freer::start(engine.config.bio_cpulist.get()).map_err(|e| format!("Can't start a thread: {e}"))?;
     let (notes_sender, notes) = channel();
     let services = Services {
-        teller: super::worker::Teller::new(notes_sender.clone(), net.waker()),
+        teller: super::worker::Teller::new(notes_sender, net.waker()),
         node: repl::Node::new(entropy, super::replication::settings(&engine.config)),
         spill: super::spill::Spill::default(),
         transfers: super::transfers::Transfers::default(),
@@ -282,7 +282,6 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
         withheld: super::withheld::Withheld::default(),
         notes,
         held_notes: Vec::new(),
-        notes_sender,
         next_tick_ms: 0,
         second_ms: started_ms,
         seconds: 0,

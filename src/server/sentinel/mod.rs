@@ -242,13 +242,8 @@ impl EventLoop {
 
     /// Does something that may take time, and tells the machine what came of it.
     fn in_background(&mut self, work: impl FnOnce() -> Event + Send + 'static) {
-        let (sender, waker) = (self.notes_sender.clone(), self.net.waker());
-        let told = move || {
-            // Without a receiver the process is ending.
-            if sender.send(Note::Sentinel(work())).is_ok() {
-                waker.wake();
-            }
-        };
+        let teller = self.services.teller.clone();
+        let told = move || teller.tell(Note::Sentinel(work()));
         // It would wait for the answer for ever, and vote for nobody.
         if let Err(error) = worker::run("rk-sentinel", told, || std::process::abort()) {
             log!(Warning, "Can't start a thread: {error}");

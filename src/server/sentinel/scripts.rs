@@ -75,14 +75,12 @@ impl EventLoop {
         let script = Script::default();
         let Some(driver) = &mut self.services.sentinel else { return };
         driver.scripts.insert(id, script.clone());
-        let (sender, waker) = (self.notes_sender.clone(), self.net.waker());
+        let teller = self.services.teller.clone();
         self.in_background(move || {
             let end = match script.start(&argv) {
                 Ok(Some(child)) => {
                     let started = Event::ScriptStarted { script: id, pid: i64::from(child.id()) };
-                    if sender.send(Note::Sentinel(started)).is_ok() {
-                        waker.wake();
-                    }
+                    teller.tell(Note::Sentinel(started));
                     script.wait(child)
                 }
                 Ok(None) => ScriptEnd::Signalled(Signal::KILL.as_raw()),
