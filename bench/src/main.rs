@@ -107,7 +107,15 @@ enum Run {
         #[arg(long, value_delimiter = ',')]
         only: Vec<String>,
     },
-    /// All of them but growth
+    /// Instructions per request under callgrind, for commands of every common type
+    Instructions {
+        #[command(flatten)]
+        common: Common,
+        /// Only the requests that start with one of these, for example H,ZADD
+        #[arg(long, value_delimiter = ',')]
+        only: Vec<String>,
+    },
+    /// All of them but growth and instructions
     All(Common),
 }
 
@@ -137,7 +145,9 @@ struct Common {
 
 fn peer(text: &str) -> Result<Product, String> {
     let (name, path) = text.split_once('=').ok_or("a peer is given as NAME=PATH")?;
-    Ok(Product { name: name.to_owned(), path: path.into() })
+    // Servers start in folders of their own, so a relative path would lead nowhere. A bare name is looked up in `PATH`.
+    let path = if path.contains('/') { std::path::absolute(path).map_err(|e| e.to_string())? } else { path.into() };
+    Ok(Product { name: name.to_owned(), path })
 }
 
 fn plan(common: Common) -> Result<Plan> {
@@ -165,6 +175,7 @@ fn measure(run: Run) -> Result<()> {
         Run::Connections(common) => runs::connections::run(&plan(common)?),
         Run::Failover(common) => runs::failover::run(&plan(common)?),
         Run::Growth { common, only } => runs::growth::run(&plan(common)?, &only),
+        Run::Instructions { common, only } => runs::instructions::run(&plan(common)?, &only),
         Run::Tls(common) => runs::tls::run(&plan(common)?),
         Run::Watching { common, down_after } => runs::failover::watching(&plan(common)?, down_after),
         Run::All(common) => {

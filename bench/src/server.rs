@@ -43,7 +43,17 @@ pub struct Product {
 impl Product {
     /// Starts the program on a free port of the loopback, without saving unless `options` ask for it.
     pub fn start(&self, options: &[&str]) -> Result<Server> {
-        self.start_in(folder()?, "server", &[], options)
+        let folder = folder()?;
+        let (args, port) = self.arguments(&folder, "server", &[], options)?;
+        self.launch(self.path.clone(), args, folder, port)
+    }
+
+    /// Starts the program as a server under a tool that takes its options first and the command line after them.
+    pub fn start_under(&self, tool: &str, tool_options: &[&str]) -> Result<Server> {
+        let folder = folder()?;
+        let (own, port) = self.arguments(&folder, "server", &[], &[])?;
+        let args = tool_options.iter().map(OsString::from).chain([self.path.clone().into()]).chain(own).collect();
+        self.launch(tool.into(), args, folder, port)
     }
 
     /// Starts the program as a sentinel with these lines in its file.
@@ -52,10 +62,12 @@ impl Product {
         let file = folder.join("sentinel.conf");
         fs::write(&file, lines)?;
         let file = file.display().to_string();
-        self.start_in(folder, "sentinel", &[&file, "--sentinel"], &[])
+        let (args, port) = self.arguments(&folder, "sentinel", &[&file, "--sentinel"], &[])?;
+        self.launch(self.path.clone(), args, folder, port)
     }
 
-    fn start_in(&self, folder: PathBuf, role: &str, first: &[&str], options: &[&str]) -> Result<Server> {
+    /// The program's arguments, and the free port that they name.
+    fn arguments(&self, folder: &Path, role: &str, first: &[&str], options: &[&str]) -> Result<(Vec<OsString>, u16)> {
         let port = TcpListener::bind(("127.0.0.1", 0))?.local_addr()?.port();
         let mut args: Vec<OsString> = Vec::new();
         if self.path.file_name().is_some_and(|n| n == "rekindle") {
@@ -63,13 +75,17 @@ impl Product {
         }
         args.extend(first.iter().map(OsString::from));
         args.extend(["--port", &port.to_string(), "--bind", "127.0.0.1", "--dir"].map(OsString::from));
-        args.push(folder.clone().into());
+        args.push(folder.into());
         if role == "server" {
             args.extend(["--save", "", "--appendonly", "no", "--repl-diskless-sync-delay", "0"].map(OsString::from));
         }
         args.extend(options.iter().map(OsString::from));
-        let child = spawn(&self.path, &args, &folder)?;
-        let mut server = Server { product: self.clone(), args, child, folder, port };
+        Ok((args, port))
+    }
+
+    fn launch(&self, program: PathBuf, args: Vec<OsString>, folder: PathBuf, port: u16) -> Result<Server> {
+        let child = spawn(&program, &args, &folder)?;
+        let mut server = Server { product: self.clone(), program, args, child, folder, port };
         server.wait_until_up()?;
         Ok(server)
     }
@@ -142,6 +158,8 @@ fn forget(child: &Child) {
 #[derive(Debug)]
 pub struct Server {
     product: Product,
+    /// The product's program, or the tool that it runs under.
+    program: PathBuf,
     args: Vec<OsString>,
     child: Child,
     folder: PathBuf,
@@ -185,13 +203,18 @@ impl Server {
 
     /// Starts it again after [`Server::kill`], on the same port and in the same folder.
     pub fn restart(&mut self) -> Result<()> {
-        self.child = spawn(&self.product.path, &self.args, &self.folder)?;
+        self.child = spawn(&self.program, &self.args, &self.folder)?;
         self.wait_until_up()
     }
 
     /// The id of the process.
     pub fn id(&self) -> u32 {
         self.child.id()
+    }
+
+    /// Its working directory.
+    pub fn folder(&self) -> &Path {
+        &self.folder
     }
 
     /// What it has written to its log.

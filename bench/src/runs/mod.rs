@@ -5,6 +5,7 @@ pub mod durability;
 pub mod failover;
 pub mod families;
 pub mod growth;
+pub mod instructions;
 pub mod latency;
 pub mod memory;
 pub mod messaging;
