@@ -66,15 +66,17 @@ fn cases() -> Vec<Case> {
     ]
 }
 
-fn start(plan: &Plan) -> Result<Vec<Server>> {
+fn start(plan: &Plan, with_scripts: bool) -> Result<Vec<Server>> {
     let mut servers = Vec::new();
     for product in &plan.products {
         let server = product.start(&[])?;
-        let mut control = server.control()?;
-        for (script, sha) in [ONE_CALL, TEN_CALLS] {
-            ensure!(control.ask_args(&["SCRIPT", "LOAD", script])? == sha, "another name for {script}");
+        if with_scripts {
+            let mut control = server.control()?;
+            for (script, sha) in [ONE_CALL, TEN_CALLS] {
+                ensure!(control.ask_args(&["SCRIPT", "LOAD", script])? == sha, "another name for {script}");
+            }
+            control.ask_args(&["FUNCTION", "LOAD", LIBRARY])?;
         }
-        control.ask_args(&["FUNCTION", "LOAD", LIBRARY])?;
         let counted = |words: &str, each, bound| Work::new(words, &[Number::Counted(each, bound)]);
         super::fill_keys(&server, KEYS)?;
         fill(server.port, KEYS, counted("INCR ctr:00##########", 1, KEYS))?;
@@ -106,9 +108,12 @@ struct Figures {
 pub fn run(plan: &Plan, only: &[String]) -> Result<()> {
     let mut all: BTreeMap<(usize, usize), Vec<Figures>> = BTreeMap::new();
     let wanted = |name: &str| only.is_empty() || only.iter().any(|o| o.eq_ignore_ascii_case(name));
+    // A build without scripts can be measured on the other commands.
+    let runs_script = |name: &str| name.starts_with("EVALSHA") || name.starts_with("FCALL");
+    let with_scripts = cases().iter().any(|case| wanted(case.name) && runs_script(case.name));
     for round in 0..plan.rounds {
         note(&format!("throughput, round {} of {}", round + 1, plan.rounds));
-        let servers = start(plan)?;
+        let servers = start(plan, with_scripts)?;
         for (c, case) in cases().into_iter().enumerate().filter(|(_, case)| wanted(case.name)) {
             for (p, &pipeline) in PIPELINES.iter().enumerate() {
                 let figures = all.entry((c, p)).or_insert_with(|| vec![Figures::default(); plan.products.len()]);
