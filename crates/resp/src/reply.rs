@@ -55,9 +55,11 @@ impl Out {
     /// Whether there may be so many bytes more.
     #[inline]
     fn has_room(&mut self, more: usize) -> bool {
-        let fits = self.buf.len() + more <= self.max;
-        self.is_cut |= !fits;
-        fits
+        if self.buf.len() + more > self.max {
+            self.is_cut = true;
+            return false;
+        }
+        true
     }
 
     #[inline]
@@ -66,7 +68,7 @@ impl Out {
     }
 
     /// Bytes that are encoded already (a shared fragment).
-    #[inline]
+    #[inline(always)]
     pub fn raw(&mut self, bytes: &[u8]) {
         if self.has_room(bytes.len()) {
             self.buf.extend_from_slice(bytes);
@@ -81,9 +83,11 @@ impl Out {
 
     /// A status line; `text` holds no line break.
     pub fn simple(&mut self, text: &str) {
-        self.buf.push(b'+');
-        self.raw(text.as_bytes());
-        self.raw(b"\r\n");
+        if self.has_room(text.len() + 3) {
+            self.buf.push(b'+');
+            self.buf.extend_from_slice(text.as_bytes());
+            self.buf.extend_from_slice(b"\r\n");
+        }
     }
 
     /// An error line: the code and the text, without the `-`. Line breaks become spaces.
@@ -96,11 +100,20 @@ impl Out {
     /// A type byte, a number and the line's end.
     #[inline]
     fn header(&mut self, kind: u8, n: i64) {
-        // Small numbers are by far the most frequent lengths.
+        // A single digit is the most frequent number, and needs none of the registers that longer ones save.
+        if (0..10).contains(&n) {
+            return self.raw(&[kind, b'0' + n as u8, b'\r', b'\n']);
+        }
+        self.long_header(kind, n);
+    }
+
+    /// A header whose number is negative or has several digits.
+    #[inline(never)]
+    fn long_header(&mut self, kind: u8, n: i64) {
+        // Short numbers need no loop.
         let digit = |n: u32| b'0' + (n % 10) as u8;
         let small = n as u32;
         match n {
-            0..10 => return self.raw(&[kind, digit(small), b'\r', b'\n']),
             10..100 => return self.raw(&[kind, digit(small / 10), digit(small), b'\r', b'\n']),
             100..1000 => {
                 return self.raw(&[kind, digit(small / 100), digit(small / 10), digit(small), b'\r', b'\n']);
@@ -143,9 +156,15 @@ impl Out {
             return;
         }
         self.buf.reserve(len);
-        self.header(b'$', bytes.len() as i64);
-        self.raw(bytes);
-        self.raw(b"\r\n");
+        // Replies of many elements spend their time here, so short strings need no further check or call.
+        let short = bytes.len() as u8;
+        match bytes.len() {
+            0..10 => self.buf.extend_from_slice(&[b'$', b'0' + short, b'\r', b'\n']),
+            10..100 => self.buf.extend_from_slice(&[b'$', b'0' + short / 10, b'0' + short % 10, b'\r', b'\n']),
+            _ => self.long_header(b'$', bytes.len() as i64),
+        }
+        self.buf.extend_from_slice(bytes);
+        self.buf.extend_from_slice(b"\r\n");
     }
 
     /// A string of bytes that is given in pieces.
@@ -182,6 +201,7 @@ impl Out {
     }
 
     /// The header of a map of `n` pairs (RESP2: an array of twice as many).
+    #[inline]
     pub fn map(&mut self, n: usize) {
         if self.v3() { self.header(b'%', n as i64) } else { self.header(b'*', 2 * n as i64) }
     }
@@ -298,6 +318,15 @@ mod tests {
         for n in near.chain([i64::MIN, i64::MAX]) {
             let text = alloc::format!(":{n}\r\n");
             check(|o| o.int(n), &text, &text);
+        }
+    }
+
+    #[test]
+    fn strings_of_any_length_announce_it() {
+        for len in (0..=300).chain([999, 1000, 9999, 10_000]) {
+            let string = "x".repeat(len);
+            let text = alloc::format!("${len}\r\n{string}\r\n");
+            check(|o| o.bulk(string.as_bytes()), &text, &text);
         }
     }
 
