@@ -53,6 +53,9 @@ pub trait Item: Clone {
     /// What the tree is ordered by; `()` for trees that are used by position only. Inner nodes hold clones of it.
     type Key: Clone;
 
+    /// Whether every item weighs 1, so that a position in a leaf is an index.
+    const WEIGHS_ONE: bool = false;
+
     /// The item's key.
     fn key(&self) -> &Self::Key;
 
@@ -71,14 +74,16 @@ pub(crate) struct Child<T: Item> {
 #[inline]
 fn own<E: Clone>(parts: &mut Arc<Vec<E>>) -> &mut Vec<E> {
     if !parts.is_unique() {
-        note_copy(parts);
+        unshare(parts);
     }
-    Arc::make_mut(parts)
+    // `make_mut` would bring the copy back into this function, which is then too large to be inlined.
+    Arc::get_mut(parts).expect("the parts were just unshared")
 }
 
 #[cold]
-fn note_copy<E>(parts: &Vec<E>) {
+fn unshare<E: Clone>(parts: &mut Arc<Vec<E>>) {
     crate::memory::note_kept(size_class(parts.capacity() * size_of::<E>()) + size_class(size_of::<(usize, Vec<E>)>()));
+    Arc::make_mut(parts);
 }
 
 pub(crate) enum Node<T: Item> {
@@ -158,6 +163,11 @@ impl<T: Item> Seek<T> for Covering {
     }
 
     fn slot(&mut self, items: &[T]) -> (usize, bool) {
+        if T::WEIGHS_ONE {
+            let index = self.left.min(items.len() as u64);
+            self.left -= index;
+            return (index as usize, index < items.len() as u64);
+        }
         for (index, item) in items.iter().enumerate() {
             if self.left < item.weight() {
                 return (index, true);

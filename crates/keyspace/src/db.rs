@@ -78,7 +78,7 @@ impl Trash {
     }
 
     /// Frees an entry if that is quick, and keeps it otherwise.
-    #[inline]
+    #[inline(always)]
     fn add(&mut self, entry: Entry) {
         if entry.is_heavy() {
             self.entries.push(entry);

@@ -26,7 +26,7 @@
 
 use crate::Hash;
 use crate::blob::Blob;
-use crate::hash::{HashRef, Shape, Table};
+use crate::hash::{HashMut, HashRef, Shape, Table};
 use crate::memory::Usage;
 use crate::size_class::size_class;
 use crate::trie::SURVEYED_ENTRIES;
@@ -209,8 +209,19 @@ impl Entry {
     }
 
     #[inline]
+    fn tag(&self) -> u32 {
+        (self.meta() >> KIND_SHIFT) & KIND_MASK
+    }
+
+    #[inline]
     fn kind(&self) -> Kind {
-        Kind::from_tag((self.meta() >> KIND_SHIFT) & KIND_MASK)
+        Kind::from_tag(self.tag())
+    }
+
+    /// Whether the entry has this kind. An unknown tag equals no kind, so this comparison needs no validation.
+    #[inline]
+    fn is(&self, kind: Kind) -> bool {
+        self.tag() == kind as u32
     }
 
     #[inline]
@@ -263,7 +274,7 @@ impl Entry {
     /// Whether the entry holds a container, a packed one included.
     #[inline]
     pub(crate) fn is_container(&self) -> bool {
-        (Kind::Fields as u32..Kind::Chunked as u32).contains(&(self.kind() as u32))
+        (Kind::Fields as u32..Kind::Chunked as u32).contains(&self.tag())
     }
 
     /// The key (or field, or member).
@@ -300,8 +311,8 @@ impl Entry {
         }
     }
 
-    /// What the entry holds.
-    #[inline]
+    /// What the entry holds. It is always inlined: most callers want one kind, and then little of the match remains.
+    #[inline(always)]
     pub fn value(&self) -> ValueRef<'_> {
         // SAFETY: the kind says what the payload is, and it stays as it is while `self` is borrowed.
         unsafe {
@@ -326,7 +337,15 @@ impl Entry {
     /// The score, if the entry is a member of a sorted set.
     #[inline]
     pub fn score(&self) -> Option<f64> {
-        if let ValueRef::Score(score) = self.value() { Some(score) } else { None }
+        // SAFETY: the payload of a score has eight initialised bytes.
+        self.is(Kind::Score).then(|| unsafe { self.payload().cast::<f64>().read_unaligned() })
+    }
+
+    /// The value, if it is a string that is stored as an integer.
+    #[inline]
+    pub fn int(&self) -> Option<i64> {
+        // SAFETY: the payload of an integer has eight initialised bytes.
+        self.is(Kind::Int).then(|| unsafe { self.payload().cast::<i64>().read_unaligned() })
     }
 
     /// The fields of a packed hash.
@@ -340,12 +359,18 @@ impl Entry {
     /// The hash that the entry holds.
     #[inline]
     pub(crate) fn hash(&self) -> Option<HashRef<'_>> {
-        // Every write to a hash asks several times, and `value` is too large to be inlined.
-        if self.kind() == Kind::Table {
+        // Every write to a hash asks several times, and two comparisons cost less than the match of `value`.
+        if self.is(Kind::Table) {
             // SAFETY: the kind says that the initialised handle of a table is there, and it stays while `self` is borrowed.
             return Some(HashRef(Shape::Table(unsafe { &*self.handle::<Table>() })));
         }
-        (self.kind() == Kind::Fields).then(|| HashRef(Shape::Packed(self.fields())))
+        self.is(Kind::Fields).then(|| HashRef(Shape::Packed(self.fields())))
+    }
+
+    /// The hash that the entry holds, to be changed.
+    #[inline]
+    pub fn hash_mut(&mut self) -> Option<HashMut<'_>> {
+        (self.is(Kind::Table) || self.is(Kind::Fields)).then(|| HashMut::new(self))
     }
 
     /// The handle of the blob without a count of its own.
@@ -357,7 +382,7 @@ impl Entry {
 
     /// Lets `change` work on the blob of an entry that this handle alone has.
     fn with_blob_mut<R>(&mut self, change: impl FnOnce(&mut Blob) -> R) -> R {
-        assert!(self.is_unique() && self.kind() == Kind::Blob, "only the sole holder may change a blob's handle");
+        assert!(self.is_unique() && self.is(Kind::Blob), "only the sole holder may change a blob's handle");
         let mut blob = self.blob_bits();
         let result = change(&mut blob);
         // SAFETY: the old handle's count has passed to `blob` (whatever `change` made of it), which moves back here.
@@ -375,9 +400,15 @@ impl Entry {
     #[inline]
     pub(crate) fn make_unique(&mut self) {
         if !self.is_unique() {
-            self.note_copy();
-            *self = self.rebuilt(self.key(), self.expire_at());
+            self.unshare();
         }
+    }
+
+    /// Out of line, so that the callers of `make_unique` stay small.
+    #[cold]
+    fn unshare(&mut self) {
+        self.note_copy();
+        *self = self.rebuilt(self.key(), self.expire_at());
     }
 
     /// Before this handle gets a copy of its own, while a snapshot keeps the old one.
@@ -466,7 +497,7 @@ impl Entry {
 
     /// Sets the score of a sorted set's member; an entry of another kind becomes one.
     pub fn set_score(&mut self, score: f64) {
-        if self.kind() != Kind::Score || !self.is_unique() {
+        if !self.is(Kind::Score) || !self.is_unique() {
             *self = Entry::new_score(self.key(), score);
             return;
         }
@@ -522,8 +553,9 @@ impl Entry {
     }
 
     /// The table of a big hash, to be changed. Unshares the entry.
+    #[inline]
     pub(crate) fn table_mut(&mut self) -> &mut Table {
-        assert!(self.kind() == Kind::Table, "only a big hash has a table");
+        assert!(self.is(Kind::Table), "only a big hash has a table");
         self.make_unique();
         // SAFETY: the kind says that the initialised handle of a table is there, and this entry's handle is the only one.
         unsafe { &mut *self.handle::<Table>() }
@@ -539,7 +571,7 @@ impl Entry {
     /// holds what this entry is in.
     pub(crate) fn usage(&self, elements: usize, shared: bool) -> Usage {
         // The two parts of a sorted set have a handle each of its members.
-        let handles = if self.kind() == Kind::Score { 2 } else { 1 };
+        let handles = if self.is(Kind::Score) { 2 } else { 1 };
         let shared = shared || self.header().refs.load(Ordering::Acquire) > handles;
         let own = Usage::new(size_class(self.total_len()), shared);
         match self.kind() {
@@ -554,7 +586,7 @@ impl Entry {
     }
 
     /// Whether freeing it may take long enough (more than some microseconds) to be left to a background thread.
-    #[inline]
+    #[inline(always)]
     pub fn is_heavy(&self) -> bool {
         match self.kind() {
             Kind::Blob => self.blob_bits().allocated() > 64 << 10,

@@ -24,9 +24,7 @@ fn default_state() -> RandomState {
 /// The 64-bit hash of a key; all tries use it.
 #[inline]
 pub fn hash(key: &[u8]) -> u64 {
-    let mut hasher = STATE.get_or_init(default_state).build_hasher();
-    hasher.write(key);
-    hasher.finish()
+    Seeded::hash(key)
 }
 
 /// How a trie finds the hash of an entry that it holds already (when a leaf splits or is scanned).
@@ -42,8 +40,11 @@ pub trait KeyHash {
 pub struct Seeded;
 
 impl KeyHash for Seeded {
-    #[inline]
+    // A scan hashes all keys of a leaf in one loop.
+    #[inline(always)]
     fn hash(key: &[u8]) -> u64 {
-        hash(key)
+        let mut hasher = STATE.get_or_init(default_state).build_hasher();
+        hasher.write(key);
+        hasher.finish()
     }
 }

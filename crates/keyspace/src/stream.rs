@@ -26,6 +26,7 @@ macro_rules! keyed {
     ($item:ty, $key:ty, |$this:ident| $get:expr) => {
         impl Item for $item {
             type Key = $key;
+            const WEIGHS_ONE: bool = true;
 
             #[inline]
             fn key(&self) -> &$key {

@@ -87,6 +87,15 @@ impl<'a> StrRef<'a> {
         self.pieces(0..self.len())
     }
 
+    /// All bytes, unless the string is chunked.
+    #[inline]
+    pub fn as_flat(self) -> Option<&'a [u8]> {
+        match self.0 {
+            Form::Flat(bytes) => Some(bytes),
+            Form::Chunked(_) => None,
+        }
+    }
+
     /// All bytes in one piece; a chunked string is copied.
     pub fn to_flat(self) -> Cow<'a, [u8]> {
         match self.0 {

@@ -50,6 +50,7 @@ impl<'a, T: Item> Iter<'a, T> {
     }
 
     /// Moves to the next leaf in the direction of the walk; false at the end.
+    #[inline(never)]
     fn next_leaf(&mut self) -> bool {
         let mut node = loop {
             let Some(depth) = self.depth.checked_sub(1) else {
@@ -80,6 +81,7 @@ impl<'a, T: Item> Iter<'a, T> {
 impl<'a, T: Item> Iterator for Iter<'a, T> {
     type Item = &'a T;
 
+    #[inline]
     fn next(&mut self) -> Option<&'a T> {
         loop {
             let split = if self.backwards { self.items.split_last() } else { self.items.split_first() };

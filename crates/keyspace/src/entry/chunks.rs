@@ -50,7 +50,7 @@ impl Entry {
 
     /// Writes into a string, which becomes chunked, and returns its length; `None` if the entry holds no string.
     pub(super) fn write_chunked(&mut self, offset: usize, bytes: &[u8]) -> Option<usize> {
-        if self.kind() != Kind::Chunked {
+        if !self.is(Kind::Chunked) {
             *self = Entry::chunked(self.key(), &self.string(&mut [0; 20])?.to_flat(), self.expire_at(), self.access());
         }
         self.make_unique();

@@ -20,7 +20,7 @@ impl Entry {
                 dealloc(std::mem::replace(&mut self.0, new.cast()).as_ptr().cast(), layout);
             }
         }
-        if self.kind() == Kind::Blob && self.is_unique() {
+        if self.is(Kind::Blob) && self.is_unique() {
             self.with_blob_mut(|blob| {
                 // SAFETY: the bytes follow the blob's header in one allocation of this size.
                 if unsafe { mover.wants(blob.bytes().as_ptr(), blob.allocated(), blob.is_unique()) } {

@@ -110,7 +110,7 @@ macro_rules! objects {
             }
 
             /// The container, to be changed; `None` if the entry holds none. Unshares the entry; the container unshares its own parts.
-            #[inline]
+            #[inline(always)]
             pub fn value_mut(&mut self) -> Option<ValueMut<'_>> {
                 match self.kind() {
                     Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Blob | Kind::Chunked => None,

@@ -25,7 +25,7 @@ impl Entry {
     }
 
     /// The string that the entry holds, if any; an integer is printed into `digits`.
-    #[inline]
+    #[inline(always)]
     pub fn string<'a>(&'a self, digits: &'a mut [u8; 20]) -> Option<StrRef<'a>> {
         let value = self.value();
         if let ValueRef::Int(n) = value {
@@ -57,7 +57,7 @@ impl Entry {
 
     #[inline]
     fn overwrite_bytes(&mut self, value: &[u8]) -> bool {
-        if self.kind() != Kind::Bytes || value.len() > INLINE_MAX || !self.is_unique() {
+        if !self.is(Kind::Bytes) || value.len() > INLINE_MAX || !self.is_unique() {
             return false;
         }
         if value.len() != self.val_len() {
@@ -91,7 +91,7 @@ impl Entry {
 
     /// Makes the entry hold this number; key, expiry and access clock stay.
     pub fn set_int(&mut self, value: i64) {
-        if self.kind() != Kind::Int || !self.is_unique() {
+        if !self.is(Kind::Int) || !self.is_unique() {
             let entry = Entry::new_int(self.key(), value, self.expire_at());
             entry.set_access(self.access());
             *self = entry;
@@ -103,10 +103,10 @@ impl Entry {
 
     /// Turns a number into its decimal string, so that bytes can be worked on; false if the entry holds no string.
     fn make_bytes(&mut self) -> bool {
-        if let ValueRef::Int(number) = self.value() {
+        if let Some(number) = self.int() {
             self.set_bytes(itoa::Buffer::new().format(number).as_bytes());
         }
-        matches!(self.value(), ValueRef::Bytes(_))
+        self.is(Kind::Bytes) || self.is(Kind::Blob)
     }
 
     /// Appends to a string and returns its new length in bytes; `None` if the entry holds no string.
@@ -124,7 +124,7 @@ impl Entry {
         if !self.make_bytes() {
             return None;
         }
-        if self.kind() == Kind::Blob {
+        if self.is(Kind::Blob) {
             self.make_unique();
             return Some(self.with_blob_mut(|blob| {
                 blob.append(more);
@@ -171,7 +171,7 @@ impl Entry {
         if !self.make_bytes() {
             return None;
         }
-        if self.kind() == Kind::Bytes {
+        if self.is(Kind::Bytes) {
             let len = self.val_len().max(min_len);
             if len <= INLINE_MAX {
                 self.resize_inline(len);
@@ -192,7 +192,7 @@ impl Entry {
     /// Writes into a string at an offset in bytes, padding with zeros; returns its new length, `None` if the entry holds no string.
     pub fn set_range(&mut self, offset: usize, bytes: &[u8]) -> Option<usize> {
         let end = offset.checked_add(bytes.len()).expect("strings are far shorter than the address space");
-        if self.kind() == Kind::Chunked || (end > FLAT_MAX && !bytes.is_empty()) {
+        if self.is(Kind::Chunked) || (end > FLAT_MAX && !bytes.is_empty()) {
             return self.write_chunked(offset, bytes);
         }
         let target = self.bytes_mut(if bytes.is_empty() { 0 } else { end })?;

@@ -54,6 +54,7 @@ impl<'a> LiveHash<'a> {
     }
 
     /// Whether there is such a field.
+    #[inline]
     pub fn contains(self, field: &[u8]) -> bool {
         self.stored.contains(field) && self.shows(Elem::Bytes(field))
     }

@@ -28,7 +28,7 @@ impl<H> Trie<H> {
         for (i, hashes) in hashes.chunks(WIDTH).enumerate() {
             let mut entries = [None; WIDTH];
             prefetch_entries(&mut [root; WIDTH], hashes, &mut entries);
-            if entries.iter().any(|entry| entry.is_some_and(Entry::is_container)) {
+            if entries[..hashes.len()].iter().any(|entry| entry.is_some_and(Entry::is_container)) {
                 prefetch_values(&entries, i * WIDTH, intents);
             }
         }

@@ -46,6 +46,7 @@ impl Scored {
 
 impl Item for Scored {
     type Key = Scored;
+    const WEIGHS_ONE: bool = true;
 
     fn key(&self) -> &Scored {
         self
