@@ -165,6 +165,7 @@ fn parse_soft_rounded<F: Float>(text: &str, shape: &Shape) -> Option<(F, Status)
 /// Reads the most frequent texts, a few digits with or without a point, without the general machinery.
 ///
 /// Up to 15 digits and the powers of ten up to 10^15 are exact doubles, so the one division rounds correctly.
+#[inline]
 fn parse_short_decimal(text: &[u8]) -> Option<f64> {
     const POWERS: [f64; 16] = [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15];
     let (negative, digits) = match text {

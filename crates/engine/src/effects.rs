@@ -120,6 +120,12 @@ impl Effects {
             self.before = 0;
         }
     }
+
+    /// Whether nothing has been reported since [`Effects::clear`].
+    #[inline]
+    pub(crate) fn is_clear(&self) -> bool {
+        self.dirty == 0 && self.verbatim == Verbatim::IfDirty && self.commands.is_empty()
+    }
 }
 
 /// Where the effects of the running command go (`redis.set_repl`). Keys that it finds expired are deleted everywhere regardless.

@@ -562,10 +562,17 @@ impl Engine {
     }
 
     /// Propagates what the step that ends here has changed.
-    #[inline]
+    #[inline(always)]
     pub fn propagate(&mut self, db: usize, request: &[u8]) {
         #[cfg(debug_assertions)]
         self.audited.note(&self.store.fx);
+        // Most reads leave nothing, and save the call.
+        if !self.store.fx.is_clear() || self.store.news {
+            self.propagate_effects(db, request);
+        }
+    }
+
+    fn propagate_effects(&mut self, db: usize, request: &[u8]) {
         let store = &mut self.store;
         if store.fx.dirty > 0 {
             self.stats.dirty += store.fx.dirty;

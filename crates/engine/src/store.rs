@@ -17,6 +17,7 @@ use base::rng::Rng;
 use keyspace::memory::Meter;
 use keyspace::{Db, Entry, Expiry, Keyspace, Limits, List, Set, Stream, Value, ValueMut, ValueRef, ZSet};
 use polonius_the_crab::prelude::*;
+use resp::Args;
 use std::collections::BTreeMap;
 
 mod hashes;
@@ -28,7 +29,9 @@ use observers::Queue;
 pub use observers::{Ticket, Wake};
 
 /// How many keys are looked up at the same time.
-pub const AHEAD: usize = 16;
+const AHEAD: usize = 16;
+/// A database with this many keys fits into a core's cache, where a second prefetch only costs.
+const CACHED_KEYS_MAX: usize = 2048;
 
 /// How accesses are noted in entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -228,16 +231,22 @@ impl Store {
         self.hinted = (key.as_ptr() as usize, key.len(), hash);
     }
 
-    /// Brings what lookups of the first [`AHEAD`] of these keys need into the cache, for all at once rather than for one after another.
-    /// Commands with many keys call it at every so many of them.
-    #[inline]
-    pub fn look_ahead<'a>(&self, keys: impl ExactSizeIterator<Item = &'a [u8]>) {
-        if keys.len() > 1 {
-            let mut hashes = [0; AHEAD];
-            let count = keys.len().min(AHEAD);
-            hashes.iter_mut().zip(keys).for_each(|(hash, key)| *hash = keyspace::hash(key));
-            self.current().prefetch(&hashes[..count], &());
+    /// Prefetches for a command whose keys are every `step`-th argument from the first on. The command calls it before it looks up the key
+    /// `a[at]`; for the first of each [`AHEAD`] keys it brings what their lookups need into the cache, for all at once.
+    #[inline(always)]
+    pub fn look_ahead(&self, a: &Args, at: usize, step: usize) {
+        if at + step < a.len() && (at - 1).is_multiple_of(AHEAD * step) && self.current().len() > CACHED_KEYS_MAX {
+            self.prefetch_keys(a, at, step);
         }
+    }
+
+    fn prefetch_keys(&self, a: &Args, first: usize, step: usize) {
+        let mut hashes = [0; AHEAD];
+        let count = (a.len() - first).div_ceil(step).min(AHEAD);
+        for (i, hash) in hashes[..count].iter_mut().enumerate() {
+            *hash = keyspace::hash(&a[first + i * step]);
+        }
+        self.current().prefetch(&hashes[..count], &());
     }
 
     /// The hash of a key.
@@ -292,6 +301,7 @@ impl Store {
     }
 
     /// The entry of a key as it is kept, also past its time: for those that look at memory and not at data.
+    #[inline]
     pub fn kept(&self, key: &[u8]) -> Option<&Entry> {
         self.current().get_hashed(self.hash(key), key)
     }
@@ -511,31 +521,36 @@ impl Store {
         match old {
             None => self.fresh_access(),
             Some(old) if self.no_touch => old,
-            Some(old) => self.next_access(old),
+            Some(old) => next_frequency(old, self.now_ms, self.lfu_log_factor, self.lfu_decay_minutes, &mut self.rng),
         }
     }
 
-    /// The access value after one more access.
-    fn next_access(&mut self, old: u32) -> u32 {
-        match self.access {
-            Access::Clock => self.clock,
-            Access::Frequency => {
-                next_frequency(old, self.now_ms, self.lfu_log_factor, self.lfu_decay_minutes, &mut self.rng)
+    /// The entry of a live key, for a command that may write it: an access, also where it writes nothing then.
+    #[inline]
+    pub fn look_to_change(&mut self, key: &[u8]) -> Option<&Entry> {
+        let mut this = self;
+        let hash = this.hash(key);
+        polonius!(|this| -> Option<&'polonius Entry> {
+            let Some(entry) = this.keyspace.db(this.db).get_hashed(hash, key) else { polonius_return!(None) };
+            if !this.is_expired(entry) {
+                if !this.no_touch {
+                    let (old, factor, decay) = (entry.access(), this.lfu_log_factor, this.lfu_decay_minutes);
+                    entry.set_access(match this.access {
+                        Access::Clock => this.clock,
+                        Access::Frequency => next_frequency(old, this.now_ms, factor, decay, &mut this.rng),
+                    });
+                }
+                polonius_return!(Some(entry));
             }
-        }
+        });
+        this.expire(key, false);
+        None
     }
 
-    /// Whether a live key is there, for a command that may write it: an access, also where it writes nothing then.
+    /// Whether [`Store::look_to_change`] finds the key.
+    #[inline]
     pub fn exists_to_change(&mut self, key: &[u8]) -> bool {
-        let Some(old) = self.peek(key).map(Entry::access) else { return false };
-        if !self.no_touch {
-            let next = self.next_access(old);
-            let hash = self.hash(key);
-            if let Some(entry) = self.current().get_hashed(hash, key) {
-                entry.set_access(next);
-            }
-        }
-        true
+        self.look_to_change(key).is_some()
     }
 
     /// The access value of an entry that is made now.

@@ -23,6 +23,26 @@ fn removing_and_finding() {
     server.check(&[("DEL z", "1"), ("RANDOMKEY", "\"c\""), ("DEL c", "1"), ("RANDOMKEY", "nil"), ("KEYS *", "[]")]);
 }
 
+// A large database prefetches the keys of one command in groups.
+#[test]
+fn commands_with_any_number_of_keys_reach_each_of_them_in_a_large_database() {
+    let mut server = Server::new();
+    for i in 0..5000 {
+        server.run(&format!("SET other:{i} x"));
+    }
+    for count in 1..=50 {
+        let each = |word: fn(usize) -> String, between| (0..count).map(word).collect::<Vec<_>>().join(between);
+        let (keys, all) = (each(|i| format!("key:{i}"), " "), count.to_string());
+        server.check(&[
+            (&format!("MSET {}", each(|i| format!("key:{i} v{i}"), " ")), "+OK"),
+            (&format!("MGET {keys}"), &format!("[{}]", each(|i| format!("\"v{i}\""), ", "))),
+            (&format!("EXISTS {keys}"), &all),
+            (&format!("DEL {keys}"), &all),
+            ("DBSIZE", "5000"),
+        ]);
+    }
+}
+
 #[test]
 fn renaming_copying_moving() {
     let mut server = Server::new();

@@ -8,6 +8,7 @@ use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::notify::Classes;
 use crate::table::Run;
+use keyspace::Entry;
 use resp::Args;
 
 /// The handlers of this family.
@@ -67,13 +68,10 @@ fn set(e: &mut Engine, a: &Args, unit: Unit, command: &str) -> Result {
     let n = int(&a[2])?;
     let at = unit.moment_ms(n, e.store.now_ms).ok_or_else(|| Error::invalid_expire(command))?;
     let key = &a[1];
-    let is_there = e.store.exists_to_change(key);
-    if conditions != Conditions::default() {
-        let allowed = is_there && e.store.peek(key).is_some_and(|entry| conditions.allow(entry.expire_at(), at));
-        if !allowed {
-            e.out.int(0);
-            return Ok(());
-        }
+    let present = e.store.look_to_change(key).map(Entry::expire_at);
+    if conditions != Conditions::default() && !present.is_some_and(|present| conditions.allow(present, at)) {
+        e.out.int(0);
+        return Ok(());
     }
     let db = e.store.db;
     let changed;
@@ -86,7 +84,9 @@ fn set(e: &mut Engine, a: &Args, unit: Unit, command: &str) -> Result {
             e.store.fx.rewrite(db, &[word, key]);
         }
     } else {
-        e.store.expire_if_due(key);
+        if present.is_none() {
+            e.store.expire_if_due(key);
+        }
         changed = e.store.set_expire(key, Some(at));
         if changed {
             e.store.changed(Classes::GENERIC, "expire", key, 1);
@@ -118,7 +118,7 @@ fn pexpireat(e: &mut Engine, a: &Args) -> Result {
 /// Replies with a key's expiry in some unit: −2 without the key, −1 without an expiry.
 fn show(e: &mut Engine, key: &[u8], unit: Unit) -> Result {
     let now_ms = e.store.now_ms;
-    let shown = match e.store.look(key).map(keyspace::Entry::expire_at) {
+    let shown = match e.store.look(key).map(Entry::expire_at) {
         None => -2,
         Some(None) => -1,
         Some(Some(at)) => {
@@ -147,8 +147,7 @@ fn pexpiretime(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn persist(e: &mut Engine, a: &Args) -> Result {
-    let is_there = e.store.exists_to_change(&a[1]);
-    let had_expiry = is_there && e.store.peek(&a[1]).is_some_and(|entry| entry.expire_at().is_some());
+    let had_expiry = e.store.look_to_change(&a[1]).is_some_and(|entry| entry.expire_at().is_some());
     if had_expiry {
         e.store.set_expire(&a[1], None);
         e.store.changed(Classes::GENERIC, "persist", &a[1], 1);

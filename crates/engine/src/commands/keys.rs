@@ -7,7 +7,7 @@ use super::options::{int, int32, is};
 use crate::engine::{Engine, Order};
 use crate::error::{self, Error, Result};
 use crate::notify::Classes;
-use crate::store::{AHEAD, Store};
+use crate::store::Store;
 use crate::table::Run;
 use base::glob::glob_matches;
 use keyspace::{Entry, ValueRef};
@@ -40,10 +40,9 @@ pub const COMMANDS: super::Family = &[
 /// DEL and UNLINK: what is slow to free is freed elsewhere in both.
 fn del(e: &mut Engine, a: &Args) -> Result {
     let mut n = 0;
-    for (i, key) in a.iter_from(1).enumerate() {
-        if i % AHEAD == 0 {
-            e.store.look_ahead(a.iter_from(1 + i));
-        }
+    for at in 1..a.len() {
+        e.store.look_ahead(a, at, 1);
+        let key = &a[at];
         if e.store.delete(key) {
             e.store.changed(Classes::GENERIC, "del", key, 1);
             n += 1;
@@ -55,10 +54,9 @@ fn del(e: &mut Engine, a: &Args) -> Result {
 
 fn count_keys(e: &mut Engine, a: &Args, is_there: impl Fn(&mut Store, &[u8]) -> bool) -> usize {
     let mut n = 0;
-    for (i, key) in a.iter_from(1).enumerate() {
-        if i % AHEAD == 0 {
-            e.store.look_ahead(a.iter_from(1 + i));
-        }
+    for at in 1..a.len() {
+        e.store.look_ahead(a, at, 1);
+        let key = &a[at];
         n += usize::from(is_there(&mut e.store, key));
     }
     n

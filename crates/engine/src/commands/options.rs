@@ -24,6 +24,10 @@ pub fn int32(arg: &[u8]) -> Result<i32> {
 /// A double that C's `strtod` reads: the text ends at its first zero byte, blanks may come before the number, and no
 /// text at all is zero. `parse` reads the number, of which nothing may be left.
 pub fn c_double(text: &[u8], parse: fn(&[u8]) -> Option<f64>) -> Option<f64> {
+    // Nearly every text is a bare number, which needs no search for blanks and zero bytes.
+    if let Some(value) = parse(text) {
+        return Some(value);
+    }
     let text = error::up_to_zero(text);
     if text.is_empty() {
         return Some(0.0);

@@ -86,10 +86,8 @@ pub fn cursor(arg: &[u8]) -> Result<u64> {
     if arg.is_empty() {
         return Ok(0);
     }
-    let value = match std::str::from_utf8(digits).ok().filter(|d| d.bytes().all(|b| b.is_ascii_digit())) {
-        Some(digits) => digits.parse::<u64>().ok(),
-        None => None,
-    };
+    let append = |value: u64, byte: &u8| value.checked_mul(10)?.checked_add(char::from(*byte).to_digit(10)?.into());
+    let value = digits.iter().try_fold(0, append).filter(|_| !digits.is_empty());
     let value = value.ok_or(Error::fixed("ERR invalid cursor"))?;
     Ok(if negative { value.wrapping_neg() } else { value })
 }

@@ -4,10 +4,9 @@ use super::options::{Unit, expiry, index_range, int, is, within};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
 use crate::notify::Classes;
-use crate::store::AHEAD;
 use crate::table::Run;
 use base::listpack::Elem;
-use base::num::LongDouble;
+use base::num::{LongDouble, format_i64};
 use keyspace::{Entry, Expiry, StrRef, ValueRef};
 use resp::Args;
 
@@ -75,6 +74,7 @@ struct SetOptions {
 }
 
 impl SetOptions {
+    #[inline]
     fn expiry(&self, e: &Engine, a: &Args, command: &str) -> Result<Expiry> {
         Ok(match self.time {
             Some((unit, at)) => expiry(&a[at], unit, e.store.now_ms, command)?,
@@ -85,6 +85,7 @@ impl SetOptions {
 }
 
 /// Reads the words alone: the expiry's number is looked at when they are known to be right.
+#[inline(always)]
 fn set_options(a: &Args, mut i: usize) -> Result<SetOptions> {
     let mut o = SetOptions::default();
     while i < a.len() {
@@ -168,8 +169,7 @@ fn store_expiring(e: &mut Engine, key: &[u8], value: &[u8], expiry: Expiry, keep
         Expiry::At(at) => {
             e.store.notify(Classes::GENERIC, "expire", key);
             if !verbatim {
-                let digits = at.to_string();
-                e.store.fx.rewrite(db, &[b"SET", key, value, b"PXAT", digits.as_bytes()]);
+                e.store.fx.rewrite(db, &[b"SET", key, value, b"PXAT", format_i64(at, &mut [0; 20])]);
             }
         }
         Expiry::Keep => e.store.fx.rewrite(db, &[b"SET", key, value, b"KEEPTTL"]),
@@ -278,7 +278,7 @@ fn getex(e: &mut Engine, a: &Args) -> Result {
         Some(Expiry::At(at)) => {
             e.store.set_expire(&a[1], Some(at));
             e.store.changed(Classes::GENERIC, "expire", &a[1], 1);
-            e.store.fx.rewrite(db, &[b"PEXPIREAT", &a[1], at.to_string().as_bytes()]);
+            e.store.fx.rewrite(db, &[b"PEXPIREAT", &a[1], format_i64(at, &mut [0; 20])]);
         }
         Some(Expiry::Clear) if had_expiry => {
             e.store.set_expire(&a[1], None);
@@ -362,7 +362,10 @@ fn getrange(e: &mut Engine, a: &Args) -> Result {
     let reversed = start < 0 && end < 0 && start > end;
     let absolute_end = if end < 0 { end.saturating_add(bytes.len() as i64).max(0) } else { end };
     match index_range(start, absolute_end, bytes.len()) {
-        Some((first, last)) if !reversed => e.out.bulk_pieces(bytes.pieces(first..last + 1)),
+        Some((first, last)) if !reversed => match bytes.as_flat() {
+            Some(flat) => e.out.bulk(&flat[first..last + 1]),
+            None => e.out.bulk_pieces(bytes.pieces(first..last + 1)),
+        },
         _ => e.out.bulk(b""),
     }
     Ok(())
@@ -370,11 +373,9 @@ fn getrange(e: &mut Engine, a: &Args) -> Result {
 
 fn mget(e: &mut Engine, a: &Args) -> Result {
     e.out.array(a.len() - 1);
-    for (i, key) in a.iter_from(1).enumerate() {
-        if i % AHEAD == 0 {
-            e.store.look_ahead(a.iter_from(1 + i));
-        }
-        match e.store.get(key).map(Entry::value) {
+    for at in 1..a.len() {
+        e.store.look_ahead(a, at, 1);
+        match e.store.get(&a[at]).map(Entry::value) {
             Some(ValueRef::Bytes(bytes)) => e.out.bulk(bytes),
             Some(ValueRef::Int(n)) => e.out.bulk_int(n),
             Some(ValueRef::Chunked(chunked)) => reply_chunked(&mut e.out, chunked.into()),
@@ -390,9 +391,7 @@ fn pairs(a: &Args, command: &str) -> Result {
 
 fn set_all(e: &mut Engine, a: &Args) {
     for i in (1..a.len()).step_by(2) {
-        if (i / 2) % AHEAD == 0 {
-            e.store.look_ahead(a.iter_from(i).step_by(2));
-        }
+        e.store.look_ahead(a, i, 2);
         e.store.set_string(&a[i], &a[i + 1]);
         e.store.changed(Classes::STRING, "set", &a[i], 1);
     }
@@ -430,7 +429,7 @@ fn msetex(e: &mut Engine, a: &Args) -> Result {
     let (fx, db) = (&mut e.store.fx, e.store.db);
     for (key, value) in pairs() {
         match expiry {
-            Expiry::At(at) => fx.rewrite(db, &[b"SET", key, value, b"PXAT", base::num::format_i64(at, &mut [0; 20])]),
+            Expiry::At(at) => fx.rewrite(db, &[b"SET", key, value, b"PXAT", format_i64(at, &mut [0; 20])]),
             Expiry::Keep => fx.rewrite(db, &[b"SET", key, value, b"KEEPTTL"]),
             Expiry::Clear => fx.rewrite(db, &[b"SET", key, value]),
         }
@@ -469,15 +468,13 @@ fn decrby(e: &mut Engine, a: &Args) -> Result {
 fn increment(e: &mut Engine, key: &[u8], by: i64) -> Result {
     let sum = match e.store.get_mut(key) {
         None => {
-            e.store.set_string(key, by.to_string().as_bytes());
+            e.store.set_string(key, format_i64(by, &mut [0; 20]));
             by
         }
         Some(entry) => {
-            let value = entry.value();
-            let refusal = || if matches!(value, ValueRef::Chunked(_)) { error::NOT_INTEGER } else { error::WRONG_TYPE };
-            let old = match value.as_elem().ok_or_else(refusal)? {
-                Elem::Int(n) => n,
-                Elem::Bytes(bytes) => int(bytes)?,
+            let old = match entry.int() {
+                Some(n) => n,
+                None => parse_counter(entry.value())?,
             };
             let sum = old.checked_add(by).ok_or(error::OVERFLOW)?;
             entry.set_int(sum);
@@ -487,6 +484,15 @@ fn increment(e: &mut Engine, key: &[u8], by: i64) -> Result {
     e.store.changed(Classes::STRING, "incrby", key, 1);
     e.out.int(sum);
     Ok(())
+}
+
+/// Reads any value as a counter.
+fn parse_counter(value: ValueRef<'_>) -> Result<i64> {
+    let refusal = || if matches!(value, ValueRef::Chunked(_)) { error::NOT_INTEGER } else { error::WRONG_TYPE };
+    match value.as_elem().ok_or_else(refusal)? {
+        Elem::Int(n) => Ok(n),
+        Elem::Bytes(bytes) => int(bytes),
+    }
 }
 
 fn incrbyfloat(e: &mut Engine, a: &Args) -> Result {

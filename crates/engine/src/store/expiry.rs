@@ -25,10 +25,14 @@ impl Store {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn is_due(&self, key: &[u8]) -> bool {
-        self.current().expires_len() != 0
-            && self.current().get_hashed(self.hash(key), key).is_some_and(|entry| self.is_expired(entry))
+        self.current().expires_len() != 0 && self.holds_expired(key)
+    }
+
+    #[inline(never)]
+    fn holds_expired(&self, key: &[u8]) -> bool {
+        self.kept(key).is_some_and(|entry| self.is_expired(entry))
     }
 
     #[cold]

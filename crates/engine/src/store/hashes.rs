@@ -7,7 +7,7 @@
 use super::Store;
 use crate::error::{Result, WRONG_TYPE};
 use crate::notify::Classes;
-use keyspace::{Entry, Hash, HashMut, HashRef, LiveHash, Value, ValueMut, ValueRef};
+use keyspace::{Entry, Hash, HashMut, HashRef, LiveHash, Value, ValueRef};
 
 /// The most expired fields that a command removes in passing.
 const LAZY_MAX: usize = 128;
@@ -24,7 +24,7 @@ type Bounds = (Option<i64>, Option<i64>);
 
 #[inline(always)]
 fn change_entry<R>(entry: &mut Entry, change: impl FnOnce(&mut HashMut<'_>) -> R) -> Result<(R, Bounds)> {
-    let Some(ValueMut::Hash(mut hash)) = entry.value_mut() else { return Err(WRONG_TYPE) };
+    let Some(mut hash) = entry.hash_mut() else { return Err(WRONG_TYPE) };
     let before = hash.as_ref().expiry_bound();
     let result = change(&mut hash);
     Ok((result, (before, hash.as_ref().expiry_bound())))
@@ -38,7 +38,7 @@ impl Store {
     }
 
     /// Reads the hash under a key; an error if the key holds another type.
-    #[inline]
+    #[inline(always)]
     pub fn hash_value(&mut self, key: &[u8]) -> Result<Option<LiveHash<'_>>> {
         self.expire_fields(key, std::iter::empty());
         self.live_hash(key)
@@ -46,7 +46,7 @@ impl Store {
 
     /// [`Store::hash_value`] for a command that counts the fields or reads all of them. It walks over all expired ones, so it removes a
     /// share of them: a pipeline of such commands would otherwise repeat the same walk.
-    #[inline]
+    #[inline(always)]
     pub fn whole_hash(&mut self, key: &[u8]) -> Result<Option<LiveHash<'_>>> {
         if self.current().may_have_due_fields(self.field_cutoff_ms()) {
             let limit = |hash: HashRef<'_>, now| LAZY_MAX.max((hash.len() - hash.live_at(now).len()) / LAZY_SHARE);
@@ -55,7 +55,7 @@ impl Store {
         self.live_hash(key)
     }
 
-    #[inline]
+    #[inline(always)]
     fn live_hash(&mut self, key: &[u8]) -> Result<Option<LiveHash<'_>>> {
         let cutoff = self.field_cutoff_ms();
         self.get(key).map(|entry| Ok(hash_of(entry)?.live_at(cutoff))).transpose()

@@ -6,12 +6,13 @@ use keyspace::{Entry, StrRef};
 
 impl Store {
     /// Reads the string under a key; an integer is printed into `digits`.
-    #[inline]
+    #[inline(always)]
     pub fn string<'a>(&'a mut self, key: &[u8], digits: &'a mut [u8; 20]) -> Result<Option<StrRef<'a>>> {
         self.get(key).map(|entry| entry.string(digits).ok_or(WRONG_TYPE)).transpose()
     }
 
     /// The string under a key, for a command that is going to change it: neither a hit nor a miss is counted.
+    #[inline(always)]
     pub fn string_to_change<'a>(&'a mut self, key: &[u8], digits: &'a mut [u8; 20]) -> Result<Option<StrRef<'a>>> {
         self.peek(key).map(|entry| entry.string(digits).ok_or(WRONG_TYPE)).transpose()
     }

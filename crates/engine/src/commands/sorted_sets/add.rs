@@ -78,8 +78,10 @@ fn add(e: &mut Engine, a: &Args, first: usize, conditions: Conditions) -> Result
         many = texts.map(|text| parse_f64(text).ok_or(error::NOT_FLOAT)).collect::<Result<Vec<_>>>()?;
         &many
     };
-    let outcome = add_members(e, &a[1], scores, || a.iter_from(first + 1).step_by(2), conditions)?;
-    if outcome.added + outcome.updated > 0 && a.iter_from(first).step_by(2).any(is_hexadecimal) {
+    // Indexes cost fewer instructions than `step_by`.
+    let pairs = || (0..scores.len()).map(|i| first + 2 * i);
+    let outcome = add_members(e, &a[1], scores, || pairs().map(|at| &a[at + 1]), conditions)?;
+    if outcome.added + outcome.updated > 0 && pairs().any(|at| is_hexadecimal(&a[at])) {
         pass_on_in_digits(e, a, |i| i >= first && (i - first).is_multiple_of(2));
     }
     Ok(outcome)
