@@ -566,7 +566,7 @@ impl Engine {
     pub fn propagate(&mut self, db: usize, request: &[u8]) {
         #[cfg(debug_assertions)]
         self.audited.note(&self.store.fx);
-        // Most reads leave nothing, and save the call.
+        // Most reads have no effects, so they skip the call.
         if !self.store.fx.is_clear() || self.store.news {
             self.propagate_effects(db, request);
         }

@@ -30,7 +30,7 @@ pub use observers::{Ticket, Wake};
 
 /// How many keys are looked up at the same time.
 const AHEAD: usize = 16;
-/// A database with this many keys fits into a core's cache, where a second prefetch only costs.
+/// Up to this many keys, a database is assumed to fit into a core's cache, and [`Store::look_ahead`] does not prefetch.
 const CACHED_KEYS_MAX: usize = 2048;
 
 /// How accesses are noted in entries.
@@ -231,8 +231,8 @@ impl Store {
         self.hinted = (key.as_ptr() as usize, key.len(), hash);
     }
 
-    /// Prefetches for a command whose keys are every `step`-th argument from the first on. The command calls it before it looks up the key
-    /// `a[at]`; for the first of each [`AHEAD`] keys it brings what their lookups need into the cache, for all at once.
+    /// Prefetches the keys of a command in groups of [`AHEAD`]. The keys are `a[1]`, `a[1 + step]` and so on. The command calls this before
+    /// it looks up `a[at]`; the call for the first key of a group prefetches the whole group.
     #[inline(always)]
     pub fn look_ahead(&self, a: &Args, at: usize, step: usize) {
         if at + step < a.len() && (at - 1).is_multiple_of(AHEAD * step) && self.current().len() > CACHED_KEYS_MAX {
@@ -525,7 +525,7 @@ impl Store {
         }
     }
 
-    /// The entry of a live key, for a command that may write it: an access, also where it writes nothing then.
+    /// The entry of a live key, for a command that may write it. The lookup counts as an access even if the command then writes nothing.
     #[inline]
     pub fn look_to_change(&mut self, key: &[u8]) -> Option<&Entry> {
         let mut this = self;

@@ -40,7 +40,7 @@ pub trait KeyHash {
 pub struct Seeded;
 
 impl KeyHash for Seeded {
-    // A scan hashes all keys of a leaf in one loop.
+    // Always inlined, because a scan calls it for every key of a leaf.
     #[inline(always)]
     fn hash(key: &[u8]) -> u64 {
         let mut hasher = STATE.get_or_init(default_state).build_hasher();

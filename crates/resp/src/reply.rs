@@ -100,7 +100,7 @@ impl Out {
     /// A type byte, a number and the line's end.
     #[inline]
     fn header(&mut self, kind: u8, n: i64) {
-        // A single digit is the most frequent number, and needs none of the registers that longer ones save.
+        // Most numbers have one digit. Longer ones are written out of line, which keeps this function small.
         if (0..10).contains(&n) {
             return self.raw(&[kind, b'0' + n as u8, b'\r', b'\n']);
         }

@@ -486,7 +486,7 @@ fn increment(e: &mut Engine, key: &[u8], by: i64) -> Result {
     Ok(())
 }
 
-/// Reads any value as a counter.
+/// The integer that a string holds; an error for other strings and other types.
 fn parse_counter(value: ValueRef<'_>) -> Result<i64> {
     let refusal = || if matches!(value, ValueRef::Chunked(_)) { error::NOT_INTEGER } else { error::WRONG_TYPE };
     match value.as_elem().ok_or_else(refusal)? {
