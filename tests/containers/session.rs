@@ -3,7 +3,7 @@
 //! A command begins with `$ ` and goes on in lines that begin with `> `. Without output below it, it runs once and must succeed. With
 //! output, it is repeated until it prints just that, as a person waits for a server to come up. `...` stands for any text.
 
-use crate::engine::{Engine, LIMIT, ROOT};
+use crate::containers::engine::{Engine, LIMIT, ROOT};
 use std::time::{Duration, Instant};
 
 fn matches(expected: &str, printed: &str) -> bool {

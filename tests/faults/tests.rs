@@ -1,10 +1,10 @@
 //! The faults, each over groups of different makers.
 
+use crate::faults::world::{Plan, SENTINEL, SERVER, World};
+use crate::faults::writer::{Outcome, Writer};
 use crate::support::Product::{Ours, Redis};
 use crate::support::sentinel::NAME;
 use crate::support::{PATIENCE, have};
-use crate::world::{Plan, SENTINEL, SERVER, World};
-use crate::writer::{Outcome, Writer};
 use std::time::{Duration, Instant};
 
 /// Our servers under Redis's sentinels.

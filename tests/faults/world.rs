@@ -1,6 +1,6 @@
 //! A group of servers and sentinels, one of each to a host, each of whichever maker; and what they say of themselves.
 
-use crate::net::{Net, ip};
+use crate::faults::net::{Net, ip};
 use crate::support::sentinel::NAME;
 use crate::support::{Client, Folder, PATIENCE, Product, client, holds_within, missing, program, wait_until};
 use std::collections::BTreeMap;

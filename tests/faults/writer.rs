@@ -1,10 +1,10 @@
 //! A client that writes key after key to the primary that the sentinels name, as the client libraries do it, and notes each write
 //! that was acknowledged, by whom and when.
 
-use crate::net::ip;
+use crate::faults::net::ip;
+use crate::faults::world::{SENTINEL, SERVER, World};
 use crate::support::sentinel::NAME;
 use crate::support::{Client, PATIENCE, client, wait_until};
-use crate::world::{SENTINEL, SERVER, World};
 use resp::Value;
 use std::io;
 use std::net::{SocketAddr, TcpStream};

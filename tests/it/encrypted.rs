@@ -1,5 +1,7 @@
 //! Encrypted connections: clients, replicas and sentinels, ours and Redis's at either end.
 
+use crate::it::unsupported::refused;
+use crate::it::up::{free_range, up};
 use crate::support::certificates::Certificates;
 use crate::support::client::{bulk, text};
 use crate::support::data::{assert_same, fill};
@@ -7,8 +9,6 @@ use crate::support::sentinel::{NAME, Sentinel};
 use crate::support::{
     Client, Folder, PATIENCE, Product, Server, have, holds_within, ours, products, program, wait_until,
 };
-use crate::unsupported::refused;
-use crate::up::{free_range, up};
 use resp::Value;
 use std::process::{Command, Stdio};
 

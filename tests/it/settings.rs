@@ -1,10 +1,10 @@
 //! Settings that change what clients meet: addresses, names of commands, the allocator.
 
+use crate::it::unsupported::refused;
 use crate::support::client::{Client, text, texts};
 use crate::support::{
     Folder, Killed, PATIENCE, Product, Server, free_port, holds_within, ours, program, redis, wait_until,
 };
-use crate::unsupported::refused;
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 

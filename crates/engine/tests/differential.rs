@@ -4,12 +4,10 @@
 //! A family joins by a row in [`FAMILIES`]: each command is a template whose words in capitals after `$` are filled in at
 //! random, and says how far Redis promises the reply.
 
-mod support;
-
+use crate::support::peer::Peer;
+use crate::support::{Server, show, sorted};
 use base::rng::Rng;
 use resp::{Value, parse_value};
-use support::peer::Peer;
-use support::{Server, show, sorted};
 
 /// What of a reply must be the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

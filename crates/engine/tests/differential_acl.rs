@@ -5,13 +5,11 @@
 //! user, and both must be the same to it. Needs `redis-server` (7.0); without it the tests say so and pass, or fail where `REQUIRE_PEERS=1`.
 //! `ACL_ROUNDS` sets how many users are tried.
 
-mod support;
-
+use crate::support::peer::Peer;
+use crate::support::{Server, show, words};
 use base::rng::Rng;
 use resp::{Value, encode_command, parse_value};
 use std::collections::BTreeSet;
-use support::peer::Peer;
-use support::{Server, show, words};
 
 type Request = Vec<Vec<u8>>;
 

@@ -1,12 +1,10 @@
 //! The same requests to the engine and to a real `redis-server` 7.0, in random order: sorted sets and keys.
-//! Where no such server is installed there is nothing to compare with: see [`support::peer`].
+//! Where no such server is installed there is nothing to compare with: see [`crate::support::peer`].
 
-mod support;
-
+use crate::support::peer::Peer;
+use crate::support::{Server, show, sorted, words};
 use base::rng::Rng;
 use resp::{Value, parse_value};
-use support::peer::Peer;
-use support::{Server, show, sorted, words};
 
 /// Requests with holes: `k` a key, `m` a member, `n` a score, `i` an index, `s` a bound of scores, `l` a bound of members.
 const SHAPES: &[&str] = &[

@@ -1,8 +1,6 @@
 //! The harness of the command tests, tried on commands that are simple.
 
-mod support;
-
-use support::{Server, show, sorted, values, words};
+use crate::support::{Server, show, sorted, values, words};
 
 #[test]
 fn lines_become_words() {

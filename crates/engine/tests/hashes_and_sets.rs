@@ -1,8 +1,6 @@
 //! What the commands on hashes and sets answer, propagate and announce, as Redis documents it.
 
-mod support;
-
-use support::{Server, show, sorted};
+use crate::support::{Server, show, sorted};
 
 const WRONG_TYPE: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value";
 

@@ -3,14 +3,12 @@
 //!
 //! Another connection of each side listens to the events; the answer to a PING there tells where they end.
 
-mod support;
-
+use crate::support::peer::{Connection, Peer};
+use crate::support::{Server, show, sorted, words};
 use engine::client::ClientKey;
 use engine::notify::Classes;
 use resp::Value;
 use std::time::{Duration, Instant};
-use support::peer::{Connection, Peer};
-use support::{Server, show, sorted, words};
 
 /// What DUMP gives of the string `x`.
 const PAYLOAD: &[u8] = b"\x00\x01x\x0a\x00\x22\x80\x86\x5f\xbd\xe8\x48\xd0";
@@ -316,7 +314,7 @@ impl Sides {
             replies = self.ours.take_replies(first);
         }
         let ours = (essence(&words, replies), events(self.ours.take_replies(self.our_listener)));
-        let reply = support::values(&self.theirs.run(&words));
+        let reply = crate::support::values(&self.theirs.run(&words));
         let theirs = (essence(&words, reply), self.their_events());
         [ours, theirs]
     }
@@ -330,7 +328,7 @@ impl Sides {
             self.their_listener.receive(&mut bytes);
         }
         bytes.truncate(bytes.len() - end.len());
-        events(support::values(&bytes))
+        events(crate::support::values(&bytes))
     }
 
     /// `expired_keys`, `keyspace_hits` and `keyspace_misses` of both.

@@ -1,8 +1,6 @@
 //! Keys of any type: what commands answer, what they propagate, whom they tell.
 
-mod support;
-
-use support::{START_MS, Server, show, words};
+use crate::support::{START_MS, Server, show, words};
 
 #[test]
 fn removing_and_finding() {

@@ -1,8 +1,6 @@
 //! What the list commands answer, propagate and announce, as Redis documents it.
 
-mod support;
-
-use support::Server;
+use crate::support::Server;
 
 #[test]
 fn pushing_popping_and_looking() {
@@ -131,7 +129,7 @@ fn nulls_of_both_protocols() {
     let v3 = s.client();
     s.speak_v3(v3);
     for line in ["LPOP l", "LPOP l 1", "LMPOP 1 l LEFT"] {
-        assert_eq!(support::show(&s.run_as(v3, line)), "nil", "{line}");
+        assert_eq!(crate::support::show(&s.run_as(v3, line)), "nil", "{line}");
     }
 }
 

@@ -1,12 +1,10 @@
 //! Random commands on a list, a hash and a set against a `Vec`, a map and a set of the standard library, and a snapshot
 //! taken on the way, which must go on showing the data of its moment.
 
-mod support;
-
+use crate::support::{Server, show, sorted};
 use keyspace::{Snapshot, ValueRef};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
-use support::{Server, show, sorted};
 
 /// What each of the three keys holds.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -2,17 +2,15 @@
 //! and RESP3. Every reply is the same, but for what Redis leaves to chance or prints with more digits. After each
 //! program a second Redis replays our effects, and must then hold the same data as the first.
 //!
-//! A share runs with the tests. More of it: `PROGRAMS=200 cargo test -p engine --test random_programs` (a program is
+//! A share runs with the tests. More of it: `PROGRAMS=200 cargo test -p engine --test commands random_programs` (a program is
 //! 1,000 commands; `SEED=n` begins elsewhere, `COLLECT=1` shows one difference of each command and goes on).
 
-mod support;
-
+use crate::support::peer::Peer;
+use crate::support::{Server, show, sorted, values};
 use base::rng::Rng;
 use resp::{Value, parse_value};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime};
-use support::peer::Peer;
-use support::{Server, show, sorted, values};
 
 /// Commands of a program.
 const PROGRAM: usize = 1000;

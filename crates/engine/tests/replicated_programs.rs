@@ -1,16 +1,14 @@
 //! Random writes, whose effects a real Redis replays as a replica does: it refuses none of them, and holds the same at the end.
 //! Requests are spelled in every way that is accepted here: words twice, numbers in hexadecimal, ranges that have no order.
 //!
-//! A share runs with the tests. More of it: `PROGRAMS=1000 cargo test -p engine --test replicated_programs`; `SEED=n` begins elsewhere.
+//! A share runs with the tests. More of it: `PROGRAMS=1000 cargo test -p engine --test commands replicated_programs`; `SEED=n` begins elsewhere.
 
-mod support;
-
+use crate::support::peer::{Connection, Peer};
+use crate::support::{Server, show, sorted, values};
 use base::num::parse_f64;
 use base::rng::Rng;
 use resp::{Value, parse_value};
 use std::time::SystemTime;
-use support::peer::{Connection, Peer};
-use support::{Server, show, sorted, values};
 
 /// Commands of a program; then both are compared.
 const PROGRAM: usize = 25;

@@ -1,9 +1,7 @@
 //! Packed encodings from outside: what `RESTORE` takes can be read from either end and changed, and what it refuses changes nothing.
 
+use crate::support::{Server, show, words};
 use persist::payload::dump_payload;
-use support::{Server, show, words};
-
-mod support;
 
 /// `RESTORE`s these bytes, an RDB type and a value, under `key`.
 fn restore(server: &mut Server, key: &str, value: &[u8]) -> String {

@@ -1,8 +1,6 @@
 //! What a script cannot do to the process.
 
-mod support;
-
-use support::{Server, show, words};
+use crate::support::{Server, show, words};
 
 /// Replies that are many times larger than the data are an error of the script, which it may catch.
 #[test]

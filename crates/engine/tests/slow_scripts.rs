@@ -1,11 +1,9 @@
 //! Scripts that take long: the engine puts them aside and goes on with them, and nobody notices but by the time.
 
-mod support;
-
+use crate::support::{Server, words};
 use engine::client::{ClientFlags, ClientKey};
 use engine::engine::Flow;
 use std::cell::Cell;
-use support::{Server, words};
 
 thread_local! {
     static NOW_NS: Cell<u64> = const { Cell::new(0) };
@@ -102,7 +100,7 @@ fn a_primary_is_never_told_that_a_script_runs() {
     s.engine.clients[primary].flags.set(ClientFlags::PRIMARY, true);
     NOW_NS.set(NOW_NS.get() + 60_000_000_000);
     assert_eq!(s.send(primary, &words("SET k v")), Flow::Postponed);
-    assert!(support::show(&s.run_as(other, "GET k")).starts_with("-BUSY"));
+    assert!(crate::support::show(&s.run_as(other, "GET k")).starts_with("-BUSY"));
     s.finish_scripts();
     assert_eq!(s.send(primary, &words("SET k v")), Flow::Done);
 }
@@ -126,7 +124,7 @@ fn scripts_are_kept_from_old_data_unless_they_want_it() {
         (["EVALSHA", "0123456789012345678901234567890123456789", "0"], "-NOSCRIPT"),
         (["FCALL", "f", "0"], "-ERR Function not found"),
     ] {
-        let reply = support::show(&s.run_words(s.first, &request));
+        let reply = crate::support::show(&s.run_words(s.first, &request));
         assert!(reply.starts_with(expected), "{request:?}: {reply}");
     }
 }
@@ -135,7 +133,7 @@ fn scripts_are_kept_from_old_data_unless_they_want_it() {
 fn expired_keys_go_on_replicas_whatever_a_script_keeps_from_them() {
     let mut s = Server::new();
     s.run("SET k old PX 5");
-    s.engine.set_time(support::START_MS + 10);
+    s.engine.set_time(crate::support::START_MS + 10);
     s.engine.stream.bytes.clear();
     s.run_words(
         s.first,

@@ -1,10 +1,8 @@
 //! Sorted sets: what commands answer, what they propagate, whom they tell and wake.
 
-mod support;
-
+use crate::support::{START_MS, Server, show};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
-use support::{START_MS, Server, show};
 
 #[test]
 fn zadd_and_its_options() {

@@ -1,16 +1,14 @@
 //! Client-side caching: who is told of which change, where, and in which order with replies.
 
-mod support;
-
+use crate::support::Server;
 use engine::client::ClientKey;
-use support::Server;
 
 /// A reader that speaks RESP3 and tracks with these options, and a writer.
 fn tracking(options: &str) -> (Server, ClientKey, ClientKey) {
     let mut server = Server::new();
     let (reader, writer) = (server.first, server.client());
     server.speak_v3(reader);
-    assert_eq!(support::show(&server.run(&format!("CLIENT TRACKING ON {options}"))), "+OK");
+    assert_eq!(crate::support::show(&server.run(&format!("CLIENT TRACKING ON {options}"))), "+OK");
     (server, reader, writer)
 }
 
@@ -161,9 +159,9 @@ fn messages_are_redirected_to_a_subscriber_of_the_channel() {
     server.speak_v3(first);
     server.run_as(writer, "SET k 2");
     gets(&mut server, first, &[&format!(">[\"tracking-redir-broken\", {id}]")]);
-    let info = support::show(&server.run("CLIENT TRACKINGINFO"));
+    let info = crate::support::show(&server.run("CLIENT TRACKINGINFO"));
     assert!(info.contains("\"broken_redirect\""), "{info}");
-    assert!(support::show(&server.run("CLIENT INFO")).contains(" flags=tR "));
+    assert!(crate::support::show(&server.run("CLIENT INFO")).contains(" flags=tR "));
 }
 
 #[test]

@@ -1,10 +1,8 @@
 //! What users' rights mean for their clients: when they are looked at, and who is cut off.
 
-mod support;
-
+use crate::support::{Server, show, words};
 use engine::client::{ClientFlags, ClientKey};
 use engine::engine::{Flow, Order};
-use support::{Server, show, words};
 
 /// A further client that has logged in as this user, who is made by these rules.
 fn user(s: &mut Server, name: &str, rules: &str) -> ClientKey {

@@ -1,8 +1,6 @@
 //! Every behaviour of `Net`, checked with both backends by the same code. Peers are plain blocking sockets on threads.
 //! Where io_uring cannot be had, say so with `NET_TEST_WITHOUT_IO_URING=1`; without it, a missing io_uring is a failure.
 
-mod support;
-
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsFd, OwnedFd};
@@ -11,8 +9,8 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use crate::support::{PATIENCE, adopt, drive, each, has_arrived, is_asleep, pattern, quiet, until};
 use net::{Choice, ConnId, Event, How, Limits, Net};
-use support::{PATIENCE, adopt, drive, each, has_arrived, is_asleep, pattern, quiet, until};
 
 /// An echo server's state for any number of connections.
 #[derive(Default)]

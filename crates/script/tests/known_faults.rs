@@ -2,9 +2,7 @@
 //!
 //! These run under a sanitizer as well (`.ci/nightly`).
 
-mod common;
-
-use common::{run, run_for};
+use crate::common::{run, run_for};
 use script::{Kind, Vm};
 
 /// CVE-2024-31449: `bit.tohex` wrote before its buffer.

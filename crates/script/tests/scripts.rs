@@ -1,8 +1,6 @@
 //! What scripts get and give, and what they cannot do.
 
-mod common;
-
-use common::{run, run_for};
+use crate::common::{run, run_for};
 use resp::Out;
 use script::{Job, Kind, LibraryError, Step, Vm};
 

@@ -61,7 +61,11 @@ impl<P: Explored> fmt::Display for Failure<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seed = self.plan.seed();
         writeln!(f, "seed {seed}: at {} ms: {}", self.violation.at, self.violation.what)?;
-        writeln!(f, "repeat it with SIM_SEED={seed} cargo test -p sim --test {} one_seed -- --nocapture", P::TEST)?;
+        writeln!(
+            f,
+            "repeat it with SIM_SEED={seed} cargo test -p sim --test worlds {}::one_seed -- --nocapture",
+            P::TEST
+        )?;
         write!(f, "the smallest plan that fails: {:#?}", self.plan)
     }
 }

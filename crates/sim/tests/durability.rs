@@ -12,7 +12,9 @@ fn every_crash_recovers_what_was_promised() {
     let (first, count, mut counts) = (from_env("SIM_FIRST", 1), from_env("CRASH_SEEDS", 2000), Counts::default());
     for seed in first..first + count {
         if let Err(violation) = run_seed(seed, &mut counts) {
-            panic!("{violation:?}\nTo repeat: SIM_FIRST={seed} CRASH_SEEDS=1 cargo test -p sim --test durability");
+            panic!(
+                "{violation:?}\nTo repeat: SIM_FIRST={seed} CRASH_SEEDS=1 cargo test -p sim --test worlds durability::"
+            );
         }
     }
     println!("{count} seeds: {counts:?}");

@@ -1,6 +1,6 @@
 //! Bitmaps and bit fields.
 
-use crate::compare::{Oracle, compare};
+use crate::grammars::compare::{Oracle, compare};
 use crate::support::Server;
 
 const RULES: &str = r#"

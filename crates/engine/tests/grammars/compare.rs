@@ -5,7 +5,7 @@
 //! - Our effects, replayed on another engine and another real server, give the same data.
 //! - A snapshot, which is held during every other round, does not change.
 
-use crate::grammar::{Grammar, Words};
+use crate::grammars::grammar::{Grammar, Words};
 use crate::support::peer::{Connection, Peer};
 use crate::support::{Server, show, values, words};
 use base::rng::Rng;

@@ -1,6 +1,6 @@
 //! Hash-field expiry beside Redis 8 and Valkey 9, with times in the past or far ahead. Time passes in `field_model`.
 
-use crate::compare::{Oracle, compare, replay};
+use crate::grammars::compare::{Oracle, compare, replay};
 use crate::support::{Server, show};
 use engine::digest::Digest;
 

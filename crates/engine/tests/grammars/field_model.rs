@@ -1,6 +1,6 @@
 //! Hash fields under a moving clock, beside a model: on a primary, on a replica whose clock is ahead, and in snapshots.
 
-use crate::compare::{ask, take_effects};
+use crate::grammars::compare::{ask, take_effects};
 use crate::support::{START_MS, Server, show};
 use engine::client::ClientFlags;
 use engine::digest::Digest;

@@ -1,6 +1,6 @@
 //! Geospatial commands, to the last digit and in the same order.
 
-use crate::compare::{Oracle, compare};
+use crate::grammars::compare::{Oracle, compare};
 use crate::support::Server;
 
 /// Results go to `d`, which is not searched: distances as scores would put many members in one place, and the order of ties is open.

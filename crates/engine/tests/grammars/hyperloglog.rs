@@ -1,6 +1,6 @@
 //! HyperLogLog, down to the bytes of the string.
 
-use crate::compare::{Oracle, compare};
+use crate::grammars::compare::{Oracle, compare};
 use crate::support::Server;
 
 const COMMON: &str = r#"

@@ -1,6 +1,6 @@
 //! Every command that reads or writes a string, on strings that are stored in chunks, around the chunks' boundaries.
 
-use crate::compare::{Oracle, compare};
+use crate::grammars::compare::{Oracle, compare};
 use crate::support::{Server, values};
 use base::rng::Rng;
 

@@ -1,6 +1,6 @@
 //! What Valkey has added to the old types, and what else the newest peers have.
 
-use crate::compare::{Oracle, compare, replay};
+use crate::grammars::compare::{Oracle, compare, replay};
 use crate::support::{Server, values};
 use resp::Value;
 
@@ -58,6 +58,6 @@ fn commands_are_refused_without_memory_where_both_newest_peers_refuse_them() {
     for spec in engine::spec::SPECS.iter().filter(|spec| spec.flags.has(engine::spec::Flags::WRITE)) {
         let request = ["COMMAND", "INFO", spec.name].map(Vec::from);
         let theirs = [denies(redis.run(&request)), denies(valkey.run(&request))];
-        assert!(theirs.contains(&denies(crate::compare::ask(&mut ours, &request))), "{}", spec.name);
+        assert!(theirs.contains(&denies(crate::grammars::compare::ask(&mut ours, &request))), "{}", spec.name);
     }
 }

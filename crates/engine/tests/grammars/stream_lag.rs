@@ -1,6 +1,6 @@
 //! `entries-read` and `lag` of consumer groups after deletions and trimming, which Redis 7.0 gets wrong.
 
-use crate::compare::{Oracle, compare, replay};
+use crate::grammars::compare::{Oracle, compare, replay};
 
 const RULES: &str = r#"
     $key = s

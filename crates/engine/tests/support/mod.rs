@@ -12,8 +12,6 @@
 //! ```
 //!
 //! [`Server::raw`] gives the bytes themselves, for the difference between a null string and a null array.
-#![allow(dead_code, reason = "each test program uses its part of it")]
-
 pub mod peer;
 
 use engine::client::ClientKey;

@@ -6,9 +6,9 @@
 //!
 //! Where Redis 7.0 differs from 7.2, which we follow, the code says so.
 
-use crate::every_type::{assert_same_digest, rewritten};
 use crate::support::peer::Peer;
 use crate::support::{Server, show, values, words};
+use crate::types::every_type::{assert_same_digest, rewritten};
 use base::rng::Rng;
 use resp::Value;
 

@@ -5,9 +5,6 @@
 //! `REQUIRE_PEERS=1`. Each test has a network of its own, so that all may run at once.
 
 mod net;
-#[allow(dead_code)] // The black-box tests use the rest.
-#[path = "../it/support/mod.rs"]
-mod support;
 mod tests;
 mod world;
 mod writer;

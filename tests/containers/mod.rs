@@ -11,7 +11,4 @@ mod engine;
 mod failover;
 mod figures;
 mod session;
-#[allow(dead_code)] // The black-box tests use the rest.
-#[path = "../it/support/mod.rs"]
-mod support;
 mod walkthroughs;

@@ -4,14 +4,10 @@
 //! Node and Python are installed from their registries, once for each list of versions; where a registry cannot be reached, the tests say so and are
 //! skipped. Those of Ruby and PHP are Debian's `ruby-sidekiq` and `php-redis`.
 
-#[allow(dead_code, unused_imports)]
-#[path = "../it/support/mod.rs"]
-mod support;
-
+use crate::support::{Product, Server, have, missing};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
-use support::{Product, Server, have, missing};
 
 const JOBS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/ecosystem");
 /// How long a job may take, seconds.

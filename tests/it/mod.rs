@@ -51,7 +51,6 @@ mod settings;
 mod signals;
 mod stopping;
 mod streams;
-mod support;
 mod sync_options;
 mod threads;
 mod told_alike;

@@ -2,9 +2,6 @@
 //!
 //! `GRAMMAR_STEPS` sets the number of requests for each grammar and protocol, `GRAMMAR_SEED` the seed.
 
-#[path = "../support/mod.rs"]
-mod support;
-
 mod bitmaps;
 mod compare;
 mod field_expiry;

@@ -3,5 +3,3 @@
 mod every_type;
 mod streams;
 mod streams_differential;
-#[path = "../support/mod.rs"]
-mod support;

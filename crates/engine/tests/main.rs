@@ -1,0 +1,23 @@
+//! Commands on an engine without a server, compared with real peers where those are installed.
+
+mod differential;
+mod differential_acl;
+mod differential_keys;
+mod differential_scripts;
+mod grammars;
+mod harness;
+mod hashes_and_sets;
+mod key_states;
+mod keys;
+mod lists;
+mod models;
+mod random_programs;
+mod replicated_programs;
+mod restored_bytes;
+mod script_limits;
+mod slow_scripts;
+mod sorted_sets;
+mod support;
+mod tracking;
+mod types;
+mod users;

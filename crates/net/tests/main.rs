@@ -1,0 +1,5 @@
+//! Both backends on real sockets, with and without TLS.
+
+mod net;
+mod secure;
+mod support;

@@ -1,0 +1,7 @@
+//! Sentinels, replication and durability in simulated worlds.
+
+mod checkers;
+mod durability;
+mod replication;
+mod scenarios;
+mod simulation;

@@ -1,0 +1,10 @@
+//! All tests of the program, in one binary: it is linked once, and tests that wait do so side by side.
+
+mod compat;
+mod containers;
+mod ecosystem;
+mod faults;
+mod it;
+mod support;
+mod tidy;
+mod tools;
