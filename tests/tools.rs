@@ -17,7 +17,7 @@ struct Server {
 
 impl Server {
     fn start(program: &str, first: &[&str]) -> Server {
-        let port = TcpListener::bind(("127.0.0.1", 0)).unwrap().local_addr().unwrap().port();
+        let port = crate::support::free_port();
         let dir = std::env::temp_dir().join(format!("rekindle-tools-{}-{port}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
         let mut command = Command::new(program);
@@ -40,7 +40,7 @@ impl Server {
         let deadline = Instant::now() + Duration::from_secs(20);
         while !server.answers() {
             assert!(Instant::now() < deadline, "the server did not start");
-            std::thread::yield_now();
+            std::thread::sleep(Duration::from_millis(5));
         }
         server
     }

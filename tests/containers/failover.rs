@@ -49,6 +49,7 @@ fn write(sentinels: &mut Sentinel, key: &str) -> RedisResult<usize> {
 
 // D2, D3, A18, B7
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_client_on_another_machine_follows_a_fail_over_through_mapped_ports() {
     let Some(mut engine) = Engine::start() else { return };
     let _machine = move_outside(&engine);
@@ -73,6 +74,7 @@ fn a_client_on_another_machine_follows_a_fail_over_through_mapped_ports() {
 
 // D2, B4, B11, B14
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_paused_or_disconnected_primary_is_replaced_and_roles_outlive_the_containers() {
     let Some(mut engine) = Engine::start() else { return };
     engine.enter("compose/sentinel");

@@ -24,6 +24,7 @@ fn time_start(engine: &Engine, name: &str, options: &str, is_ready: fn(&mut Clie
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_server_and_a_fresh_replica_are_up_at_once() {
     let Some(engine) = Engine::start() else { return };
     engine.run("docker network create net");

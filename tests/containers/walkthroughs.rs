@@ -21,29 +21,34 @@ fn replicas_follow_with_options_in_the_command() {
 
 // D1
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn replicas_follow_with_passwords_in_mounted_files() {
     follow_readme("compose/files");
 }
 
 // D2
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn sentinels_fail_over_by_host_names() {
     follow_readme("compose/sentinel");
 }
 
 // D3
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn announced_ports_lead_to_fixed_addresses() {
     follow_readme("compose/addresses");
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn replicas_and_clients_speak_tls() {
     follow_readme("compose/tls");
 }
 
 // D4
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn prometheus_scrapes_a_group_and_alerts_on_its_failover() {
     let Some(mut engine) = crate::support::have("prometheus").then(Engine::start).flatten() else { return };
     // Nothing can be pulled, so this machine's Prometheus stands in for the official image.
@@ -57,42 +62,50 @@ fn prometheus_scrapes_a_group_and_alerts_on_its_failover() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_examples_of_the_document_work() {
     replay("docs/containers.md");
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_entrypoint_keeps_the_rules_of_the_official_images() {
     replay("tests/containers/sessions/entrypoint.md");
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_server_does_the_duties_of_a_first_process() {
     replay("tests/containers/sessions/first-process.md");
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_health_check_finds_the_server_and_notices_its_silence() {
     replay("tests/containers/sessions/health.md");
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_confined_container_works_or_says_what_it_lacks() {
     replay("tests/containers/sessions/confined.md");
 }
 
 // D1, D3, A2, A6 to A9, A11, B13
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn lines_written_for_redis_need_only_another_image() {
     replay("tests/containers/sessions/unchanged.md");
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_shell_lines_of_bitnami_s_chart_work() {
     replay("tests/containers/sessions/bitnami.md");
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_shell_lines_of_valkey_helm_and_the_operators_work() {
     replay("tests/containers/sessions/operators.md");
 }

@@ -73,7 +73,7 @@ impl Language {
             }
             let output = install.output().unwrap();
             if !output.status.success() {
-                println!("skipped: packages not found: {}", String::from_utf8_lossy(&output.stderr));
+                missing(&format!("packages ({})", String::from_utf8_lossy(&output.stderr)));
                 return None;
             }
             std::fs::write(done, wanted).unwrap();

@@ -1,10 +1,11 @@
 //! Encrypted connections: clients, replicas and sentinels, ours and Redis's at either end.
 
 use crate::it::unsupported::refused;
-use crate::it::up::{free_range, up};
+use crate::it::up::up;
 use crate::support::certificates::Certificates;
 use crate::support::client::{bulk, text};
 use crate::support::data::{assert_same, fill};
+use crate::support::free_range;
 use crate::support::sentinel::{NAME, Sentinel};
 use crate::support::{
     Client, Folder, PATIENCE, Product, Server, have, holds_within, ours, products, program, wait_until,

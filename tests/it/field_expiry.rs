@@ -1,16 +1,13 @@
 //! Hash fields with an expiry between processes: full syncs, the stream, files and payloads, in both RDB dialects.
 
 use crate::support::client::texts;
-use crate::support::{PATIENCE, Product, Server, newest_peers, ours, redis, wait_until};
+use crate::support::{PATIENCE, Product, Server, newest, ours, redis, wait_until};
 
 /// The products that have field expiry, each with an `rdb-dialect` that it reads.
 fn products() -> Vec<(Product, &'static str)> {
     let mut found = vec![(Product::Ours, "redis"), (Product::Ours, "valkey")];
     for (name, dialect) in [("redis-server", "redis"), ("valkey-server", "valkey")] {
-        match newest_peers().join(name).exists() {
-            true => found.push((Product::Newest(name), dialect)),
-            false => println!("skipped: newest {name} not found"),
-        }
+        found.extend(newest(name).map(|product| (product, dialect)));
     }
     found
 }

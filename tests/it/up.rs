@@ -1,23 +1,12 @@
 //! `rekindle up`: a primary, its replicas and sentinels with one command (scenario D5).
 
 use crate::support::client::{bulk, text};
-use crate::support::{Client, Folder, PATIENCE, free_port, have, holds_within, program, wait_until};
+use crate::support::{Client, Folder, PATIENCE, free_range, have, holds_within, program, wait_until};
 use resp::Value;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
-
-/// A port from which on `count` ports are free.
-pub fn free_range(count: u16) -> u16 {
-    loop {
-        // No other test of this process is given the same ones.
-        let ports: Vec<u16> = (0..count).map(|_| free_port()).collect();
-        if ports.windows(2).all(|pair| pair[1] == pair[0] + 1) {
-            return ports[0];
-        }
-    }
-}
 
 /// Starts `rekindle up` with its six processes on the ports from `first` on.
 pub fn up(first: u16, options: &[&str]) -> Command {

@@ -6,12 +6,13 @@ pub mod client;
 pub mod cutter;
 pub mod data;
 pub mod impostor;
+mod ports;
 pub mod sentinel;
 
 pub use client::Client;
+pub use ports::{free_port, free_range};
 use resp::Value;
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -38,19 +39,6 @@ pub fn holds_within(limit: Duration, mut condition: impl FnMut() -> bool) -> boo
 #[track_caller]
 pub fn wait_until(limit: Duration, condition: impl FnMut() -> bool) {
     assert!(holds_within(limit, condition), "this did not come about within {limit:?}");
-}
-
-/// A port of this machine that nobody listens on. They lie below those that the system gives to
-/// outgoing connections, so that a server finds its port free again after a restart.
-pub fn free_port() -> u16 {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    loop {
-        let n = NEXT.fetch_add(1, Ordering::Relaxed);
-        let port = 10_000 + ((std::process::id().wrapping_mul(211)).wrapping_add(n) % 20_000) as u16;
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() && TcpListener::bind(("0.0.0.0", port)).is_ok() {
-            return port;
-        }
-    }
 }
 
 /// A folder that is removed at the end.
@@ -112,7 +100,7 @@ pub fn peers(tool: &str) -> Vec<PathBuf> {
     for maker in ["redis", "valkey"] {
         match Some(newest_peers().join(format!("{maker}-{tool}"))).filter(|path| path.is_file()) {
             Some(path) => found.push(path),
-            None => println!("skipped: no further {maker}-{tool} (NEWEST_PEERS names the folder)"),
+            None => missing(&format!("newest {maker}-{tool}")),
         }
     }
     found
@@ -168,12 +156,18 @@ pub fn products() -> Vec<Product> {
     if have("redis-server") { vec![Product::Ours, Product::Redis] } else { vec![Product::Ours] }
 }
 
-/// The newest peers that are installed.
+/// The newest peers that are installed; `.ci/peers` installs them.
 pub fn newest_products() -> Vec<Product> {
-    let (found, missing): (Vec<_>, _) =
-        ["redis-server", "valkey-server"].into_iter().partition(|name| newest_peers().join(name).exists());
-    missing.iter().for_each(|name| println!("skipped: newest {name} not found"));
-    found.into_iter().map(Product::Newest).collect()
+    ["redis-server", "valkey-server"].into_iter().filter_map(newest).collect()
+}
+
+/// The newest peer with this program name, where it is installed.
+pub fn newest(name: &'static str) -> Option<Product> {
+    if !newest_peers().join(name).exists() {
+        missing(&format!("newest {name}"));
+        return None;
+    }
+    Some(Product::Newest(name))
 }
 
 /// All peers that are installed.

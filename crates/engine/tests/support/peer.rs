@@ -6,6 +6,7 @@ use std::ops::{Deref, DerefMut};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 /// How long the server may take until it listens.
@@ -41,19 +42,21 @@ impl Peer {
         Self::start_program(Path::new("redis-server"), name)
     }
 
-    /// Starts `redis-server` 8 or `valkey-server` 9 from the folder that `NEWEST_PEERS` names. These are never required.
+    /// Starts `redis-server` 8 or `valkey-server` 9 from the folder that `NEWEST_PEERS` names; `.ci/peers` installs them.
     pub fn start_newest(program: &str, name: &str) -> Option<Self> {
         let default = || std::env::var_os("HOME").map(|home| Path::new(&home).join(".cache/newest-peers/bin"));
         let folder = std::env::var_os("NEWEST_PEERS").map(PathBuf::from).or_else(default);
         let Some(path) = folder.map(|folder| folder.join(program)).filter(|path| path.exists()) else {
-            eprintln!("skipped: newest {program} not found");
+            missing(&format!("newest {program}"));
             return None;
         };
         Self::start_program(&path, name)
     }
 
     fn start_program(program: &Path, name: &str) -> Option<Self> {
-        let folder = std::env::temp_dir().join(format!("rekindle-peer-{}-{name}", std::process::id()));
+        static NEXT: AtomicU32 = AtomicU32::new(0);
+        let number = NEXT.fetch_add(1, Ordering::Relaxed);
+        let folder = std::env::temp_dir().join(format!("rekindle-peer-{}-{number}-{name}", std::process::id()));
         std::fs::create_dir_all(&folder).expect("the temporary folder can be written");
         let socket = folder.join("socket");
         let process = Command::new(program)
@@ -64,8 +67,7 @@ impl Peer {
             .stdout(Stdio::null())
             .spawn();
         let Ok(process) = process else {
-            assert_ne!(std::env::var("REQUIRE_PEERS").as_deref(), Ok("1"), "redis-server not found");
-            eprintln!("skipped: redis-server not found");
+            missing("redis-server");
             std::fs::remove_dir_all(&folder).expect("the folder was just made");
             return None;
         };
@@ -110,6 +112,12 @@ impl Connection {
             }
         }
     }
+}
+
+/// Says that a test is skipped for want of `what`; panics where peers are required.
+fn missing(what: &str) {
+    assert_ne!(std::env::var("REQUIRE_PEERS").as_deref(), Ok("1"), "{what} not found, and REQUIRE_PEERS is 1");
+    eprintln!("skipped: {what} not found");
 }
 
 /// Connects as soon as the server listens.

@@ -1,0 +1,61 @@
+//! Ports that belong to one test alone, also while other test processes run on the machine.
+//!
+//! A process locks a block of ports with a file and hands each port out once. The ports lie below those that the system gives to
+//! outgoing connections, so a server finds its port free again after a restart.
+
+use rustix::fs::{FlockOperation, flock};
+use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with, sockopt};
+use std::fs::File;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::ops::Range;
+use std::sync::Mutex;
+
+const PORTS: Range<u16> = 10_000..32_000;
+const BLOCK: u16 = 100;
+
+struct Reserved {
+    unused: Range<u16>,
+    /// The kernel releases these locks when the process ends.
+    locks: Vec<File>,
+}
+
+static RESERVED: Mutex<Reserved> = Mutex::new(Reserved { unused: PORTS.start..PORTS.start, locks: Vec::new() });
+
+/// A port that no other test uses.
+pub fn free_port() -> u16 {
+    free_range(1)
+}
+
+/// The first of `count` consecutive ports that no other test uses.
+pub fn free_range(count: u16) -> u16 {
+    assert!(count <= BLOCK);
+    let mut reserved = RESERVED.lock().unwrap();
+    loop {
+        let first = reserved.unused.start;
+        if first + count > reserved.unused.end {
+            let mut blocks = (reserved.unused.end..PORTS.end).step_by(BLOCK.into());
+            let (first, lock) = blocks.find_map(|first| Some((first, lock(first)?))).expect("all test ports are taken");
+            reserved.locks.push(lock);
+            reserved.unused = first..first + BLOCK;
+            continue;
+        }
+        reserved.unused.start += count;
+        if (first..first + count).all(has_no_listener) {
+            return first;
+        }
+    }
+}
+
+fn lock(first: u16) -> Option<File> {
+    let path = std::env::temp_dir().join(format!("rekindle-ports-{first}.lock"));
+    // Another user may own the file; reading is enough to lock it.
+    let file = File::open(&path).or_else(|_| File::create(&path)).ok()?;
+    flock(&file, FlockOperation::NonBlockingLockExclusive).ok().map(|()| file)
+}
+
+/// The probe never listens: a process that another thread is spawning holds a copy of it for a moment, which would keep the server out.
+fn has_no_listener(port: u16) -> bool {
+    let probe = socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None).unwrap();
+    sockopt::set_socket_reuseaddr(&probe, true).unwrap();
+    bind(&probe, &SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, port)).is_ok()
+}
