@@ -26,7 +26,7 @@ mod links;
 mod manuals;
 mod maxmemory;
 mod migrate;
-mod monitoring;
+pub mod monitoring;
 mod mounted;
 mod other_options;
 mod positions;

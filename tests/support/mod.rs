@@ -70,9 +70,10 @@ impl Drop for Folder {
     }
 }
 
-/// Our program.
+/// Our program, or the other build of it that `REKINDLE_PROGRAM` names.
 pub fn program() -> &'static str {
-    env!("CARGO_BIN_EXE_rekindle")
+    static OTHER: OnceLock<Option<String>> = OnceLock::new();
+    OTHER.get_or_init(|| std::env::var("REKINDLE_PROGRAM").ok()).as_deref().unwrap_or(env!("CARGO_BIN_EXE_rekindle"))
 }
 
 /// Whether `name` can be started; where it is missing but required, the test fails.

@@ -27,12 +27,12 @@ fn get_with(port: u16, path: &str, headers: &str) -> (u16, String) {
     response.split_once("\r\n\r\n").map(|(head, body)| (head[9..12].parse().unwrap(), body.into())).unwrap_or_default()
 }
 
-fn get(port: u16, path: &str) -> (u16, String) {
+pub fn get(port: u16, path: &str) -> (u16, String) {
     get_with(port, path, "")
 }
 
 /// A server and its admin port.
-fn monitored(options: &[&str]) -> (Server, u16) {
+pub fn monitored(options: &[&str]) -> (Server, u16) {
     let port = free_port();
     (ours(&[&["--admin-port", &port.to_string()], options].concat()), port)
 }
@@ -73,7 +73,7 @@ impl Page {
 }
 
 /// A primary that has done a bit of everything, two replicas and a sentinel, and their admin ports in this order.
-fn busy_group() -> (Group, Sentinel, Vec<u16>) {
+pub fn busy_group() -> (Group, Sentinel, Vec<u16>) {
     let options = "--appendonly yes --maxmemory 1gb --enable-debug-command yes --latency-monitor-threshold 15";
     let (servers, mut ports): (Vec<_>, Vec<_>) =
         (0..3).map(|_| monitored(&options.split(' ').collect::<Vec<_>>())).unzip();

@@ -1,0 +1,184 @@
+//! The two promises: files of released builds open, whole, and the names that programs use stay.
+//! See `tests/fixtures/released/README.md`.
+
+mod names;
+mod record;
+
+use crate::support::client::texts;
+use crate::support::data::assert_same;
+use crate::support::sentinel::{Group, NAME, Sentinel};
+use crate::support::{Client, PATIENCE, Product, Server, free_port, holds_within, newest, ours, wait_until};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/released");
+
+/// Settings that are made by `CONFIG SET`, as `CONFIG GET` shows them.
+const SETTINGS: [(&str, &str); 6] = [
+    ("maxmemory", "104857600"),
+    ("maxmemory-policy", "allkeys-lfu"),
+    ("save", "900 1 60 5000"),
+    ("masterauth", "a \"secret\" # with\ttabs"),
+    ("repl-backpressure", "20"),
+    ("notify-keyspace-events", "gxE"),
+];
+
+/// The file or folder of this name in each release that has one.
+fn fixtures(name: &str) -> Vec<PathBuf> {
+    let releases = fs::read_dir(FIXTURES).unwrap().map(|entry| entry.unwrap().path());
+    let found: Vec<_> = releases.map(|release| release.join(name)).filter(|path| path.exists()).collect();
+    assert!(!found.is_empty(), "no release has {name}");
+    found
+}
+
+fn copy_folder(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+        fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
+    }
+}
+
+/// Runs the commands of a text file.
+fn run_file(server: &Server, path: &Path) {
+    let mut client = server.client();
+    for line in fs::read_to_string(path).unwrap().lines() {
+        client.raw(format!("{line}\r\n").as_bytes()).unwrap();
+        assert!(!matches!(client.reply(), resp::Value::Error(_)), "{line}");
+    }
+}
+
+/// Compares a server with a real Redis that ran the commands beside the fixture.
+fn assert_holds(server: &Server, fixture: &Path, scripts: &[&str]) {
+    wait_until(PATIENCE, || server.info("loading") == "0");
+    let oracle = Server::start(newest("redis-server").unwrap_or(Product::Ours), &[]);
+    scripts.iter().for_each(|name| run_file(&oracle, &fixture.with_file_name(name)));
+    assert_same(&oracle, server);
+    for line in ["HPEXPIRETIME expiring FIELDS 2 a b", "XPENDING stream readers", "FCALL answer 0"] {
+        let words: Vec<_> = line.split(' ').collect();
+        assert_eq!(server.call(&words), oracle.call(&words), "{line}");
+    }
+}
+
+/// Copies a text file into a server's folder, with that folder and these ports in place of the recorded ones.
+fn install(fixture: &Path, server: &Server, ports: &[(&str, u16)]) -> String {
+    let mut text = fs::read_to_string(fixture).unwrap().replace("@DIR@", server.folder.path().to_str().unwrap());
+    for (name, port) in ports {
+        text = text.replace(&format!("@PORT-{name}@"), &port.to_string());
+    }
+    let path = server.folder.file(fixture.file_name().unwrap().to_str().unwrap());
+    fs::write(&path, text).unwrap();
+    path
+}
+
+#[test]
+fn rdb_files_open_whole() {
+    let (plain, all): (&[_], &[_]) = (&["plain.txt"], &["plain.txt", "fields.txt"]);
+    for (name, header, scripts) in
+        [("rdb-10.rdb", b"REDIS0010", plain), ("rdb-12.rdb", b"REDIS0012", all), ("rdb-80.rdb", b"VALKEY080", all)]
+    {
+        for fixture in fixtures(name) {
+            assert!(fs::read(&fixture).unwrap().starts_with(header));
+            let mut server = Server::prepare(Product::Ours, &[]);
+            fs::copy(&fixture, server.folder.file("dump.rdb")).unwrap();
+            server.restart();
+            assert_holds(&server, &fixture, scripts);
+        }
+    }
+}
+
+fn start_on_aof(fixture: &Path) -> Server {
+    let mut server = Server::prepare(Product::Ours, &["--appendonly", "yes"]);
+    copy_folder(fixture, &server.folder.path().join("appendonlydir"));
+    server.restart();
+    wait_until(PATIENCE, || server.info("loading") == "0");
+    server
+}
+
+#[test]
+fn append_only_files_open_whole_and_at_their_position() {
+    for fixture in fixtures("aof") {
+        let server = start_on_aof(&fixture);
+        assert_holds(&server, &fixture, &["plain.txt", "fields.txt"]);
+        let position = format!("{} {}\n", server.info("master_replid2"), server.number("second_repl_offset") - 1);
+        assert_eq!(position, fs::read_to_string(fixture.join("position")).unwrap());
+    }
+}
+
+#[test]
+fn append_only_files_with_a_skipped_write_open_with_a_warning() {
+    for fixture in fixtures("aof-skipped") {
+        let mut server = start_on_aof(&fixture);
+        assert!(server.log().contains("WRONGTYPE"), "{}", server.log());
+        // Appending to the file must not make it one that no longer opens.
+        server.ok(&["SET", "later", "3"]);
+        server.kill();
+        server.restart();
+        wait_until(PATIENCE, || server.info("loading") == "0");
+        assert_eq!(texts(&server.call(&["MGET", "before", "after", "later"])), ["1", "2", "3"]);
+    }
+}
+
+#[test]
+fn rewritten_settings_and_users_are_read_back() {
+    for fixture in fixtures("redis.conf") {
+        let mut server = Server::prepare(Product::Ours, &[]);
+        install(&fixture.with_file_name("users.acl"), &server, &[]);
+        let file = install(&fixture, &server, &[("own", server.port)]);
+        server.restart_with(&[&file]);
+        for (name, value) in SETTINGS {
+            assert_eq!(texts(&server.call(&["CONFIG", "GET", name])), [name, value]);
+        }
+        let mut client = Client::tcp(server.port).unwrap();
+        client.ok(&["AUTH", "app", "password"]);
+        client.ok(&["SET", "app:1", "v"]);
+        assert_eq!(client.call(&["GET", "shared:1"]), resp::Value::Null);
+        assert_eq!(client.call(&["PUBLISH", "news", "x"]), resp::Value::Int(0));
+        for refused in [&["SET", "shared:1", "v"][..], &["FLUSHALL"], &["PUBLISH", "other", "x"]] {
+            assert!(client.text(refused).starts_with("NOPERM"), "{refused:?}");
+        }
+    }
+}
+
+#[test]
+fn a_rewritten_sentinel_file_is_read_back() {
+    for fixture in fixtures("sentinel.conf") {
+        let mut sentinel = Sentinel::prepare(Product::Ours, "");
+        let (primary, replica, other) = (free_port(), free_port(), free_port());
+        let ports = [("sentinel", sentinel.port), ("primary", primary), ("replica", replica), ("other", other)];
+        let text = fs::read_to_string(install(&fixture, &sentinel, &ports)).unwrap();
+        sentinel.restart();
+        assert!(text.contains(&format!("sentinel myid {}\n", sentinel.text(&["SENTINEL", "MYID"]))));
+        assert_eq!((sentinel.primary_port(), sentinel.primary("quorum")), (primary, "2".into()));
+        assert_eq!(sentinel.primary("down-after-milliseconds"), "4000");
+        assert_eq!(sentinel.list("REPLICAS")[0]["port"], replica.to_string());
+        assert_eq!(sentinel.list("SENTINELS")[0]["port"], other.to_string());
+    }
+}
+
+#[test]
+fn remembered_sentinels_are_asked() {
+    for fixture in fixtures("dump.rdb.sentinels") {
+        let successor = Group(vec![ours(&[])]);
+        let [first, second] = [(); 2].map(|()| Sentinel::start(Product::Ours, &successor.watched(2, 4000, "")));
+        let mut server = Server::prepare(Product::Ours, &["--replica-announce-ip", "127.0.0.1"]);
+        let replica = successor.0[0].port;
+        let ports = [("primary", server.port), ("replica", replica), ("sentinel", first.port), ("other", second.port)];
+        install(&fixture, &server, &ports);
+        server.restart();
+        server.wait_for_link();
+        assert!(server.log().contains(&format!("the primary of '{NAME}' is 127.0.0.1:{replica} now")));
+    }
+}
+
+#[test]
+fn every_released_name_is_still_there() {
+    let texts: Vec<_> = fixtures("names.txt").iter().map(|path| fs::read_to_string(path).unwrap()).collect();
+    let (offered, mut lost) = (names::Offered::start(), Vec::new());
+    // Some fields appear only with a replica's first acknowledgement.
+    holds_within(PATIENCE, || {
+        let names = offered.names();
+        lost = texts.iter().flat_map(|text| text.lines()).filter(|name| !names.contains(*name)).collect();
+        lost.is_empty()
+    });
+    assert!(lost.is_empty() && texts.iter().all(|text| text.lines().count() > 1000), "{lost:#?}");
+}
