@@ -45,7 +45,7 @@ impl Engine {
             return self.break_stream(what);
         }
         let must_end = match self.config.propagation_error_behavior {
-            PropagationError::Ignore => false,
+            PropagationError::Resync | PropagationError::Ignore => false,
             PropagationError::Panic | PropagationError::PanicOnReplicas => self.config.replica_read_only,
         };
         assert!(

@@ -450,6 +450,15 @@ mod tests {
     }
 
     #[test]
+    fn an_explicit_ignore_of_propagation_errors_survives_a_rewrite() {
+        let config = load("propagation-error-behavior ignore\n").unwrap();
+        for old in ["", "propagation-error-behavior ignore\n"] {
+            let again = load(&rewritten(old, &config, &config.users().unwrap())).unwrap();
+            assert_eq!(again.propagation_error_behavior, crate::config::values::PropagationError::Ignore);
+        }
+    }
+
+    #[test]
     fn comments_may_be_in_any_encoding() {
         let config = load("port 7000\n").unwrap();
         let old = b"# Gr\xf6\xdfe\nport 7000\n";

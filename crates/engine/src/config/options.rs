@@ -87,6 +87,7 @@ options! {
     cluster_require_full_coverage: bool = true, "cluster-require-full-coverage", Live;
     rdb_save_incremental_fsync: bool = true, "rdb-save-incremental-fsync", Live;
     aof_load_truncated: bool = true, "aof-load-truncated", Live;
+    aof_require_lock: bool = true, "aof-require-lock", Fixed;
     aof_use_rdb_preamble: bool = true, "aof-use-rdb-preamble", Live;
     aof_timestamp_enabled: bool = false, "aof-timestamp-enabled", Live;
     cluster_replica_no_failover: bool = false, "cluster-replica-no-failover" | "cluster-slave-no-failover", Live;
@@ -123,6 +124,8 @@ options! {
     lua_enable_deprecated_api: bool = false, "lua-enable-deprecated-api", FixedHidden;
     lua_enable_insecure_api: bool = false, "lua-enable-insecure-api", Hidden;
     repl_rdb_channel: bool = false, "repl-rdb-channel", Hidden;
+    key_memory_histograms: bool = false, "key-memory-histograms", Live;
+    vset_force_single_threaded_execution: bool = false, "vset-force-single-threaded-execution", Live;
     aclfile: Text = "".into(), "aclfile", Fixed;
     unixsocket: Text = "".into(), "unixsocket", Fixed;
     unixsocketgroup: Text = "".into(), "unixsocketgroup", Fixed;
@@ -164,7 +167,7 @@ options! {
     acl_pubsub_default: AclPubsubDefault = AclPubsubDefault::ResetChannels, "acl-pubsub-default", Live;
     sanitize_dump_payload: Sanitize = Sanitize::No, "sanitize-dump-payload", Live;
     cluster_preferred_endpoint_type: EndpointType = EndpointType::Ip, "cluster-preferred-endpoint-type", Live;
-    propagation_error_behavior: PropagationError = PropagationError::Ignore, "propagation-error-behavior", Live;
+    propagation_error_behavior: PropagationError = PropagationError::Resync, "propagation-error-behavior", Live;
     enable_protected_configs: Protected = Protected::No, "enable-protected-configs", Fixed;
     enable_debug_command: Protected = Protected::No, "enable-debug-command", Fixed;
     enable_module_command: Protected = Protected::No, "enable-module-command", Fixed;
@@ -215,6 +218,8 @@ options! {
     cluster_databases: Int<1, { i32::MAX as i64 }> = Int(1), "cluster-databases", Fixed;
     cluster_manual_failover_timeout: Int<1, { i32::MAX as i64 }> = Int(5000), "cluster-manual-failover-timeout", Live;
     cluster_slot_migration_log_max_len: Count = Int(1000), "cluster-slot-migration-log-max-len", Live;
+    cluster_slot_migration_handoff_max_lag_bytes: Size = Bytes(MB), "cluster-slot-migration-handoff-max-lag-bytes", Live;
+    cluster_slot_migration_write_pause_timeout: Count = Int(10000), "cluster-slot-migration-write-pause-timeout", Live;
     cluster_compatibility_sample_ratio: Int<0, 100> = Int(0), "cluster-compatibility-sample-ratio", Live;
     rdma_port: Port = Int(0), "rdma-port", Live, lacks Rdma;
     rdma_rx_size: Bytes<{ 64 << 10 }, { 16 * MB }> = Bytes(MB), "rdma-rx-size", Fixed;
@@ -222,6 +227,7 @@ options! {
     max_new_connections_per_cycle: Int<1, 1000> = Int(10), "max-new-connections-per-cycle", Live;
     max_new_tls_connections_per_cycle: Int<1, 1000> = Int(1), "max-new-tls-connections-per-cycle", Live;
     prefetch_batch_max_size: Int<0, 128> = Int(16), "prefetch-batch-max-size", Live;
+    lookahead: Int<1, { i32::MAX as i64 }> = Int(16), "lookahead", Live;
     min_io_threads_avoid_copy_reply: Count = Int(7), "min-io-threads-avoid-copy-reply", Hidden;
     min_string_size_avoid_copy_reply: Count = Int(16384), "min-string-size-avoid-copy-reply", Hidden;
     min_string_size_avoid_copy_reply_threaded: Count = Int(65536), "min-string-size-avoid-copy-reply-threaded", Hidden;
@@ -246,6 +252,8 @@ options! {
     cluster_ping_interval: Count = Int(1000), "cluster-ping-interval", Hidden;
     slowlog_log_slower_than: Int<-1, { i64::MAX }> = Int(10000), "slowlog-log-slower-than" | "commandlog-execution-slower-than", Live;
     slowlog_max_len: Count = Int(128), "slowlog-max-len" | "commandlog-slow-execution-max-len", Live;
+    slowlog_entry_max_argc: Int<2, { i32::MAX as i64 }> = Int(32), "slowlog-entry-max-argc", Live;
+    slowlog_entry_max_string_len: Int<1, { i64::MAX }> = Int(128), "slowlog-entry-max-string-len", Live;
     commandlog_request_larger_than: Int<-1, { i64::MAX }> = Int(MB), "commandlog-request-larger-than", Live;
     commandlog_reply_larger_than: Int<-1, { i64::MAX }> = Int(MB), "commandlog-reply-larger-than", Live;
     commandlog_large_request_max_len: Count = Int(128), "commandlog-large-request-max-len", Live;
@@ -270,8 +278,14 @@ options! {
     tracking_table_max_keys: Count = Int(1_000_000), "tracking-table-max-keys", Live;
     repl_backlog_ttl: Count = Int(3600), "repl-backlog-ttl", Live;
     auto_aof_rewrite_min_size: Size = Bytes(64 * MB), "auto-aof-rewrite-min-size", Live;
+    aof_load_corrupt_tail_max_size: Count = Int(0), "aof-load-corrupt-tail-max-size", Live;
     loading_process_events_interval_bytes: Bytes<1024, { i32::MAX as i64 }> = Bytes(2 * MB), "loading-process-events-interval-bytes", Hidden;
     stream_node_max_entries: Count = Int(100), "stream-node-max-entries", Live;
+    stream_idmp_duration: Int<1, 86400> = Int(100), "stream-idmp-duration", Live;
+    stream_idmp_maxsize: Int<1, 10000> = Int(100), "stream-idmp-maxsize", Live;
+    array_slice_size: Int<256, 65536> = Int(4096), "array-slice-size", Live;
+    array_sparse_kmax: Int<0, 256> = Int(10), "array-sparse-kmax", Live;
+    array_sparse_kmin: Int<0, 256> = Int(5), "array-sparse-kmin", Live;
     active_defrag_max_scan_fields: Int<1, { i64::MAX }> = Int(1000), "active-defrag-max-scan-fields", Live;
     proto_max_bulk_len: Bytes<MB, { i64::MAX }> = Bytes(512 * MB), "proto-max-bulk-len", Live;
     repl_backlog_disk_size: Bytes<1, { i64::MAX }> = Bytes(1024 * MB), "repl-backlog-disk-size", Live;
@@ -314,5 +328,7 @@ options! {
     admin_token: Text = "".into(), "admin-token", HiddenSecret;
     replicaof: ReplicaOf = ReplicaOf(None), "replicaof" | "slaveof", Fixed;
     sentinel_hint: SentinelHint = SentinelHint::default(), "sentinel-hint", Live;
+    sentinel_hint_user: Text = "".into(), "sentinel-hint-user", Secret;
+    sentinel_hint_pass: Text = "".into(), "sentinel-hint-pass", Secret;
     latency_tracking_info_percentiles: Percentiles = Percentiles(vec![50.0, 99.0, 99.9]), "latency-tracking-info-percentiles", Live;
 }

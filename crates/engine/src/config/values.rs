@@ -668,7 +668,7 @@ choices! {
     /// How cluster clients are redirected.
     EndpointType { Ip = "ip", Hostname = "hostname", Unknown = "unknown-endpoint" }
     /// What happens when a replica cannot apply what its primary sends.
-    PropagationError { Ignore = "ignore", Panic = "panic", PanicOnReplicas = "panic-on-replicas" }
+    PropagationError { Resync = "resync", Ignore = "ignore", Panic = "panic", PanicOnReplicas = "panic-on-replicas" }
     /// What becomes of a start that asks for what is not there.
     Unsupported { Refuse = "refuse", Warn = "warn" }
     /// Whose RDB format is written for hash fields with an expiry.
