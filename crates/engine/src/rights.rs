@@ -16,6 +16,7 @@ use crate::request::Request;
 use crate::stats::shortened;
 use crate::table::Command;
 use resp::{Args, Span};
+use std::collections::BTreeSet;
 
 /// Users, and what was refused to them.
 #[derive(Debug)]
@@ -213,7 +214,7 @@ impl Engine {
 
     /// Users have changed: what their clients may do has, too. Where no password is needed, all are let in, for as long as that lasts.
     fn rights_changed(&mut self) {
-        for key in self.clients.keys() {
+        for key in self.clients_of(|_| true) {
             self.update_rights(key);
         }
     }
@@ -234,28 +235,36 @@ impl Engine {
         let old = self.acl.users.find(name).map(|id| self.acl.users.get(id).clone());
         let user = old.clone().unwrap_or_else(|| User::new(terms)).with(rules, terms)?;
         let id = self.acl.users.set(name, user);
+        // A new user has no clients yet.
         if let Some(old) = old {
-            self.cut_subscribers(id, &old);
+            if !self.acl.users.get(id).keeps_channels_of(&old) {
+                self.cut_subscribers(&BTreeSet::from([id]));
+            }
+            // Whether the default user needs a password concerns all clients.
+            for key in self.clients_of(|user| user == id || id == UserId::DEFAULT) {
+                self.update_rights(key);
+            }
         }
-        self.rights_changed();
         Ok(())
     }
 
-    /// Cuts off clients of a user that listen to what it may not any more.
-    fn cut_subscribers(&mut self, id: UserId, old: &User) {
-        let user = self.acl.users.get(id);
-        if user.keeps_channels_of(old) {
-            return;
-        }
+    /// Cuts off the clients of these users that listen to what their user may not any more.
+    fn cut_subscribers(&mut self, users: &BTreeSet<UserId>) {
         let loses = |client: &crate::client::Client| {
-            let s = &client.subscriptions;
+            let (user, s) = (self.acl.users.get(client.user), &client.subscriptions);
             s.channels.iter().chain(&s.shard).any(|name| !user.may_subscribe(name, false))
                 || s.patterns.iter().any(|pattern| !user.may_subscribe(pattern, true))
         };
-        let theirs = self.clients.iter().filter(|(_, c)| c.user == id && c.class() == Class::PubSub);
-        for key in theirs.filter(|(_, c)| loses(c)).map(|(key, _)| key).collect::<Vec<_>>() {
-            self.cut_off(key);
-        }
+        let mut theirs = self.clients_of(|user| users.contains(&user));
+        theirs.retain(|key| self.clients[*key].class() == Class::PubSub && loses(&self.clients[*key]));
+        theirs.into_iter().for_each(|key| self.cut_off(key));
+    }
+
+    /// The clients of some users. It looks at every client, so a command calls it once and not for each user.
+    fn clients_of(&self, is_wanted: impl Fn(UserId) -> bool) -> Vec<ClientKey> {
+        #[cfg(test)]
+        tests::CLIENT_SCANS.set(tests::CLIENT_SCANS.get() + 1);
+        self.clients.iter().filter(|(_, client)| is_wanted(client.user)).map(|(key, _)| key).collect()
     }
 
     /// Closes a client; the running one still gets its reply.
@@ -263,16 +272,14 @@ impl Engine {
         if key == self.current { self.close_after_reply(key) } else { self.close(key) }
     }
 
-    /// Deletes a user and cuts off its clients; false where there is none.
-    pub fn delete_user(&mut self, name: &[u8]) -> bool {
-        let Some(id) = self.acl.users.remove(name) else { return false };
-        for key in self.clients.keys() {
-            if self.clients[key].user == id {
-                self.become_user(key, UserId::DEFAULT, false);
-                self.cut_off(key);
-            }
-        }
-        true
+    /// Deletes users and cuts off their clients. Returns how many of them existed.
+    pub fn delete_users<'a>(&mut self, names: impl Iterator<Item = &'a [u8]>) -> usize {
+        let deleted: BTreeSet<UserId> = names.filter_map(|name| self.acl.users.remove(name)).collect();
+        let theirs = self.clients_of(|user| deleted.contains(&user));
+        // No client may keep the number of a deleted user while another one is closed.
+        theirs.iter().for_each(|key| self.become_user(*key, UserId::DEFAULT, false));
+        theirs.into_iter().for_each(|key| self.cut_off(key));
+        deleted.len()
     }
 
     /// Puts other users in the place of all. Clients whose user is gone, or may not listen any more to what they listen to, are cut off.
@@ -286,10 +293,10 @@ impl Engine {
                 self.cut_off(key);
             }
         }
-        let kept: Vec<_> = old.iter().filter_map(|(name, user)| Some((self.acl.users.find(name)?, user))).collect();
-        for (id, user) in kept {
-            self.cut_subscribers(id, user);
-        }
+        let users = &self.acl.users;
+        let narrowed =
+            old.iter().filter_map(|(name, old)| users.find(name).filter(|id| !users.get(*id).keeps_channels_of(old)));
+        self.cut_subscribers(&narrowed.collect());
         self.rights_changed();
     }
 }
@@ -298,6 +305,32 @@ impl Engine {
 mod tests {
     use super::*;
     use crate::client::Kept;
+    use std::cell::Cell;
+
+    thread_local! {
+        pub static CLIENT_SCANS: Cell<usize> = const { Cell::new(0) };
+    }
+
+    #[test]
+    fn changing_many_users_does_not_scan_the_clients_for_each() {
+        let mut e = Engine::new(Config::default(), 1, || 0);
+        let names: Vec<Vec<u8>> = (0..10_000).map(|i| format!("u{i}").into_bytes()).collect();
+        let scans = CLIENT_SCANS.get();
+        names.iter().for_each(|name| e.set_user(name, &[b"on", b"nopass", b"&news"]).unwrap());
+        let clients = [&names[7], &names[9999]].map(|name| {
+            let client = e.clients.add("a:1".into(), "b:1".into(), -1, 0);
+            assert!(e.become_named_user(client, name));
+            client
+        });
+        let mut narrowed = e.acl.users.clone();
+        for name in &names {
+            narrowed.set(name, User::new(Terms::default()));
+        }
+        e.replace_users(narrowed);
+        assert_eq!(e.delete_users(names[..9999].iter().chain(&names[..5]).map(Vec::as_slice)), 9999);
+        assert_eq!(CLIENT_SCANS.get() - scans, 3);
+        assert_eq!(clients.map(|client| e.clients[client].flags.any(ClientFlags::CLOSING)), [true, false]);
+    }
 
     #[test]
     fn scripts_have_the_rights_of_who_runs_them() {

@@ -4,12 +4,14 @@
 //! rule that a later one makes pointless is dropped, as Redis 7.2 does it: `+get -get` is `-get`, and `+config` takes the place of
 //! `+config|get`.
 
+use super::foreign::is_foreign;
 use super::rules::{RuleError, Terms, has_spaces};
 use crate::error::up_to_zero;
 use crate::spec::{Categories, SPECS, Spec};
 use resp::Args;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::LazyLock;
 
 /// Words of 64 bits that have one for each command.
 const WORDS: usize = SPECS.len().div_ceil(64);
@@ -17,7 +19,7 @@ const WORDS: usize = SPECS.len().div_ceil(64);
 /// Which commands are allowed.
 #[derive(Clone, Debug, Default)]
 pub struct CommandSet {
-    bits: [u64; WORDS],
+    bits: Mask,
     /// The rules follow `+@all`, and not `-@all`.
     from_all: bool,
     /// What was added and taken away since, each with its place in that order.
@@ -34,13 +36,50 @@ enum Sign {
     Minus,
 }
 
-/// The command or subcommand with this name (`config|get`) that a server, or a sentinel, knows.
-fn find(name: &str, terms: Terms) -> Option<&'static Spec> {
-    SPECS.iter().find(|spec| spec.name.eq_ignore_ascii_case(name)).filter(|spec| spec.belongs(terms.sentinel))
+/// A bit for each command.
+type Mask = [u64; WORDS];
+
+/// What rules look up in [`SPECS`]. A file may have tens of thousands of rules, so none of them walks the table.
+struct Index {
+    by_name: BTreeMap<String, &'static Spec>,
+    /// For each command: itself and its subcommands.
+    families: Vec<Mask>,
+    /// For each of [`Categories::NAMES`]: its commands on a server, and on a sentinel.
+    categories: Vec<[Mask; 2]>,
 }
 
-fn subcommands(container: u16) -> impl Iterator<Item = &'static Spec> {
-    SPECS.iter().filter(move |spec| spec.container == Some(container))
+static INDEX: LazyLock<Index> = LazyLock::new(|| {
+    let mut families = vec![[0; WORDS]; SPECS.len()];
+    for spec in SPECS {
+        for family in std::iter::once(spec.index).chain(spec.container) {
+            families[usize::from(family)][usize::from(spec.index / 64)] |= 1 << (spec.index % 64);
+        }
+    }
+    let members = |category: Categories, sentinel: bool| {
+        let specs = SPECS.iter().filter(|spec| spec.belongs(sentinel) && spec.acl_categories().has(category));
+        specs.fold([0; WORDS], |all: Mask, spec| std::array::from_fn(|i| all[i] | families[usize::from(spec.index)][i]))
+    };
+    let categories =
+        Categories::NAMES.iter().map(|(category, _)| [false, true].map(|s| members(*category, s))).collect();
+    let by_name = SPECS.iter().map(|spec| (spec.name.to_ascii_lowercase(), spec)).collect();
+    Index { by_name, families, categories }
+});
+
+fn has_bit(mask: &Mask, index: u16) -> bool {
+    mask[usize::from(index / 64)] >> (index % 64) & 1 == 1
+}
+
+/// The command or subcommand with this name (`config|get`) that a server, or a sentinel, knows.
+fn find(name: &str, terms: Terms) -> Option<&'static Spec> {
+    INDEX.by_name.get(&name.to_ascii_lowercase()).copied().filter(|spec| spec.belongs(terms.sentinel))
+}
+
+fn family(spec: &Spec) -> &'static Mask {
+    &INDEX.families[usize::from(spec.index)]
+}
+
+fn has_subcommands(spec: &Spec) -> bool {
+    family(spec).iter().map(|word| word.count_ones()).sum::<u32>() > 1
 }
 
 impl PartialEq for CommandSet {
@@ -63,25 +102,15 @@ impl CommandSet {
         self.bits == [u64::MAX; WORDS]
     }
 
-    fn has(&self, index: u16) -> bool {
-        self.bits[usize::from(index / 64)] >> (index % 64) & 1 == 1
-    }
-
-    fn set_bit(&mut self, index: u16, sign: Sign) {
-        let (word, bit) = (&mut self.bits[usize::from(index / 64)], 1 << (index % 64));
-        match sign {
-            Sign::Plus => *word |= bit,
-            Sign::Minus => *word &= !bit,
+    /// Adds or takes away these commands.
+    fn set(&mut self, commands: &Mask, sign: Sign) {
+        for (word, bits) in self.bits.iter_mut().zip(commands) {
+            match sign {
+                Sign::Plus => *word |= bits,
+                Sign::Minus => *word &= !bits,
+            }
         }
-    }
-
-    /// Adds or takes away a command with its subcommands.
-    fn set(&mut self, spec: &Spec, sign: Sign) {
-        self.set_bit(spec.index, sign);
-        self.first_args.remove(&spec.index);
-        for sub in subcommands(spec.index) {
-            self.set_bit(sub.index, sign);
-        }
+        self.first_args.retain(|index, _| !has_bit(commands, *index));
     }
 
     /// Remembers a rule, without those that it makes pointless.
@@ -103,11 +132,14 @@ impl CommandSet {
             Some(("-", name)) => (Sign::Minus, name),
             Some(_) | None => return Err(RuleError::Syntax),
         };
-        if let Some(category) = name.strip_prefix('@') {
-            let wanted = category_named(category).ok_or(RuleError::Unknown)?;
+        if sign == Sign::Minus && find(name, terms).is_none() && is_foreign(name) {
             self.note(sign, name);
-            let belonging = SPECS.iter().filter(|spec| spec.belongs(terms.sentinel));
-            belonging.filter(|spec| spec.acl_categories().has(wanted)).for_each(|spec| self.set(spec, sign));
+            return Ok(());
+        }
+        if let Some(category) = name.strip_prefix('@') {
+            let known = Categories::NAMES.iter().position(|(_, known)| known.eq_ignore_ascii_case(category));
+            self.set(&INDEX.categories[known.ok_or(RuleError::Unknown)?][usize::from(terms.sentinel)], sign);
+            self.note(sign, name);
             return Ok(());
         }
         if let (Sign::Plus, Some((command, argument))) = (sign, name.rsplit_once('|')) {
@@ -118,21 +150,21 @@ impl CommandSet {
             if argument.is_empty() || has_spaces(argument.as_bytes()) {
                 return Err(RuleError::Syntax);
             }
-            if subcommands(command.index).next().is_none() {
+            if !has_subcommands(command) {
                 self.first_args.entry(command.index).or_default().insert(argument.to_ascii_lowercase().into());
                 self.note(sign, name);
                 return Ok(());
             }
         }
         let spec = find(name, terms).ok_or(RuleError::Unknown)?;
-        self.set(spec, sign);
+        self.set(family(spec), sign);
         self.note(sign, spec.name);
         Ok(())
     }
 
     /// Whether a request for this command is allowed, whatever its keys.
     pub fn allow(&self, spec: &Spec, args: &Args) -> bool {
-        if self.has(spec.index) {
+        if has_bit(&self.bits, spec.index) {
             return true;
         }
         let first = args.get(1 + usize::from(spec.container.is_some())).map(up_to_zero);
@@ -158,9 +190,4 @@ impl CommandSet {
             text.extend_from_slice(rule.as_bytes());
         }
     }
-}
-
-/// The category with this name, in any case.
-pub fn category_named(name: &str) -> Option<Categories> {
-    Categories::NAMES.iter().find(|(_, known)| known.eq_ignore_ascii_case(name)).map(|(category, _)| *category)
 }

@@ -16,6 +16,7 @@
 mod channels;
 mod commands;
 pub mod file;
+mod foreign;
 mod keys;
 pub mod log;
 mod passwords;

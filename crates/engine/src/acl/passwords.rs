@@ -76,6 +76,8 @@ impl Passwords {
 
     /// Their hashes in hexadecimal digits.
     pub fn hashes(&self) -> impl ExactSizeIterator<Item = String> {
-        self.0.iter().map(|hash| hash.iter().map(|byte| format!("{byte:02x}")).collect())
+        let digits =
+            |byte: &u8| [byte >> 4, byte & 15].map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)]));
+        self.0.iter().map(move |hash| hash.iter().flat_map(digits).collect())
     }
 }

@@ -54,6 +54,8 @@ impl Selector {
             b"resetkeys" => self.keys = Keys::none(),
             b"allchannels" | b"&*" => self.channels = Channels::All,
             b"resetchannels" => self.channels = Channels::by_default(false),
+            // Valkey 9.1 writes it for each user. Users are never limited to some databases here.
+            b"alldbs" => {}
             b"allcommands" | b"+@all" => self.commands.set_all(true),
             b"nocommands" | b"-@all" => self.commands.set_all(false),
             _ => match word.first() {

@@ -5,7 +5,7 @@ use slab::Slab;
 use std::collections::BTreeMap;
 
 /// A user of [`Users`]. After a user is deleted, another one may get its number: no client may keep it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct UserId(u32);
 
 impl UserId {

@@ -62,7 +62,7 @@ fn deluser(e: &mut Engine, a: &Args) -> Result {
     if a.iter_from(2).any(|name| name == crate::acl::DEFAULT_NAME) {
         return Err(Error::fixed("ERR The 'default' user cannot be removed"));
     }
-    let deleted = a.iter_from(2).filter(|name| e.delete_user(name)).count();
+    let deleted = e.delete_users(a.iter_from(2));
     e.out.int(deleted as i64);
     Ok(())
 }

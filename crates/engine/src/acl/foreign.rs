@@ -1,0 +1,32 @@
+//! Commands and categories that Redis 8 or Valkey 9 have and Rekindle lacks.
+//!
+//! A rule that denies one of them is kept without effect, so that ACL files move here unchanged. Any other unknown name stays an
+//! error: `-flushal` must not pass for protection.
+
+const CATEGORIES: &str = "array bloom cms cuckoo json search tdigest timeseries topk";
+
+const COMMANDS: &str = "\
+    arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring arscan arseek \
+    arset vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim \
+    hotkeys hotkeys|get hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop \
+    commandlog commandlog|get commandlog|help commandlog|len commandlog|reset client|import-source \
+    clusterscan trimslots cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations cluster|migrateslots \
+    cluster|migration cluster|syncslots \
+    delex digest increx xackdel xcfgset xdelex xidmprecord xnack";
+
+/// What stands before the dot in the commands of the modules that Redis ships: `json.set`.
+const MODULES: &str = "_ft bf cf cms ft json search tdigest timeseries topk ts";
+
+/// Whether `name`, a command or `@` and a category, is one of them.
+pub fn is_foreign(name: &str) -> bool {
+    let is_in = |list: &str, name: &str| list.split(' ').any(|known| known.eq_ignore_ascii_case(name));
+    match (name.strip_prefix('@'), name.split_once('.')) {
+        (Some(category), _) => is_in(CATEGORIES, category),
+        (None, Some((module, command))) => {
+            let is_word =
+                !command.is_empty() && command.bytes().all(|b| b.is_ascii_alphanumeric() || b"_|".contains(&b));
+            is_word && is_in(MODULES, module)
+        }
+        (None, None) => is_in(COMMANDS, name),
+    }
+}
