@@ -41,6 +41,12 @@ classes! {
     STREAM = b't';
     /// Events of modules.
     MODULE = b'd';
+    /// Commands on arrays. This class and the other ones of Redis 8 below are accepted, and have no events here.
+    ARRAY = b'a';
+    /// Keys that were overwritten (Redis 8).
+    OVERWRITTEN = b'o';
+    /// Keys whose type changed (Redis 8).
+    TYPE_CHANGED = b'c';
     /// Publish by key.
     KEYSPACE = b'K';
     /// Publish by event.
@@ -49,6 +55,14 @@ classes! {
     KEY_MISS = b'm';
     /// Keys that are new.
     NEW = b'n';
+    /// Publish changed fields by key (Redis 8).
+    SUBKEYSPACE = b'S';
+    /// Publish changed fields by event (Redis 8).
+    SUBKEYEVENT = b'T';
+    /// Publish by key and field (Redis 8).
+    SUBKEYSPACE_ITEM = b'I';
+    /// Publish changed fields by event and key (Redis 8).
+    SUBKEYSPACE_EVENT = b'V';
 }
 
 impl Classes {

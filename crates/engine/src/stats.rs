@@ -157,10 +157,8 @@ pub const LAG_EVENT: &str = "replication-lag";
 
 /// Latency samples kept of each event.
 const LATENCY_SAMPLES_MAX: usize = 160;
-/// Arguments kept of a slow command.
-const SLOW_ARGS_MAX: usize = 32;
-/// Bytes kept of a slow command's argument.
-const SLOW_ARG_BYTES_MAX: usize = 128;
+/// Bytes of a word that the ACL log keeps.
+const LOGGED_WORD_BYTES_MAX: usize = 128;
 /// Kinds of error that are counted apart, against an attack by endless codes.
 const ERROR_CODES_MAX: usize = 128;
 /// The codes that get a counter of their own beyond that limit.
@@ -416,7 +414,7 @@ impl Engine {
             id: self.stats.slow_next_id,
             at_s,
             took_us: took_ns / 1000,
-            args: cut_args(command, args),
+            args: cut_args(command, args, &self.config),
             addr: client.map_or("?:0".into(), |c| c.addr.clone()),
             name: client.map_or(Box::default(), |c| c.name.clone()),
         };
@@ -468,19 +466,25 @@ pub(crate) fn without_secrets<'a>(command: &Command, args: &Args<'a>) -> Vec<&'a
 
 /// Words of clients as logs in memory keep them: the first 128 bytes, and how many follow.
 pub fn shortened(word: &[u8]) -> Box<[u8]> {
-    if word.len() <= SLOW_ARG_BYTES_MAX {
+    shortened_to(word, LOGGED_WORD_BYTES_MAX)
+}
+
+fn shortened_to(word: &[u8], bytes_max: usize) -> Box<[u8]> {
+    if word.len() <= bytes_max {
         return word.into();
     }
-    let mut kept = word[..SLOW_ARG_BYTES_MAX].to_vec();
-    kept.extend_from_slice(format!("... ({} more bytes)", word.len() - SLOW_ARG_BYTES_MAX).as_bytes());
+    let mut kept = word[..bytes_max].to_vec();
+    kept.extend_from_slice(format!("... ({} more bytes)", word.len() - bytes_max).as_bytes());
     kept.into()
 }
 
-fn cut_args(command: &Command, args: &Args) -> Vec<Box<[u8]>> {
-    let shown = if args.len() > SLOW_ARGS_MAX { SLOW_ARGS_MAX - 1 } else { args.len() };
+fn cut_args(command: &Command, args: &Args, config: &Config) -> Vec<Box<[u8]>> {
+    let args_max = config.slowlog_entry_max_argc.get() as usize;
+    let bytes_max = config.slowlog_entry_max_string_len.get() as usize;
+    let shown = if args.len() > args_max { args_max - 1 } else { args.len() };
     // By reference: collected from the vector itself, the few that are kept would go on living in the room for all.
     let mut kept: Vec<Box<[u8]>> =
-        without_secrets(command, args).iter().take(shown).map(|arg| shortened(arg)).collect();
+        without_secrets(command, args).iter().take(shown).map(|arg| shortened_to(arg, bytes_max)).collect();
     if shown < args.len() {
         kept.push(format!("... ({} more arguments)", args.len() - shown).into_bytes().into());
     }
@@ -500,9 +504,9 @@ mod tests {
         let limits = resp::Limits { bulk_bytes_max: 1 << 20, authenticated: true };
         resp::RequestParser::default().parse(&bytes, limits, &mut spans).unwrap();
         let get = crate::table::CommandTable::get().find(b"mget").expect("there is MGET");
-        let kept = cut_args(get, &Args::new(&bytes, &spans));
-        assert_eq!(kept.len(), SLOW_ARGS_MAX);
-        assert_eq!(*kept[SLOW_ARGS_MAX - 1], *b"... (9969 more arguments)");
+        let kept = cut_args(get, &Args::new(&bytes, &spans), &Config::default());
+        assert_eq!(kept.len(), 32);
+        assert_eq!(*kept[31], *b"... (9969 more arguments)");
         assert!(kept.capacity() < 100, "{}", kept.capacity());
     }
 
