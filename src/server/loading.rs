@@ -9,7 +9,7 @@
 use super::appending::{self, SharedDirectory};
 use super::log::log;
 use super::notes::Note;
-use super::saving::data_path;
+use super::saving::{data_path, is_nameless};
 use super::worker::{self, Teller};
 use super::{EventLoop, files};
 use crate::disk::RealDisk;
@@ -112,7 +112,7 @@ pub fn load_file(path: &Path, options: &LoadOptions, progress: &Progress) -> Res
 
 /// An unreadable file is not a missing one: starting empty would lose it at the next save.
 fn is_missing(path: &Path) -> bool {
-    matches!(found(RealDisk.stat(path)), Ok(None))
+    is_nameless(path) || matches!(found(RealDisk.stat(path)), Ok(None))
 }
 
 fn load_rdb(path: &Path, options: &LoadOptions, progress: &Progress) -> Result<Loaded, LoadError> {

@@ -44,7 +44,7 @@ pub fn settings(config: &Config) -> Settings {
             DisklessLoad::Disabled => DataPolicy::Disabled,
             DisklessLoad::OnEmptyDb => DataPolicy::OnEmptyDb,
             DisklessLoad::SwapDb => DataPolicy::SwapDb,
-            DisklessLoad::FlushBeforeLoad => DataPolicy::FlushBeforeLoad,
+            DisklessLoad::FlushBeforeLoad | DisklessLoad::FlushDb => DataPolicy::FlushBeforeLoad,
         },
     }
 }

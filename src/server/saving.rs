@@ -88,6 +88,11 @@ pub fn data_path(engine: &Engine) -> PathBuf {
     Path::new(engine.config.dir.get()).join(&engine.config.dbfilename.0)
 }
 
+/// Whether this is the [`data_path`] of `dbfilename ""`, which stands for no data file.
+pub fn is_nameless(data_path: &Path) -> bool {
+    data_path.as_os_str().as_encoded_bytes().ends_with(b"/")
+}
+
 /// Writes a snapshot to a new file that only we may read.
 pub fn write_file(snapshot: Snapshot, options: &SaveOptions, path: &Path) -> Result<(), String> {
     let file = RealDisk.open(path, Mode::CreatePrivate).map_err(|e| format!("{}: {e}", path.display()))?;
@@ -98,11 +103,15 @@ pub fn write_file(snapshot: Snapshot, options: &SaveOptions, path: &Path) -> Res
 /// or of the one on the event loop's thread.
 pub fn temporary_path(path: &Path, number: Option<u64>) -> PathBuf {
     let number = number.map_or(String::new(), |n| format!(".{n}"));
-    path.with_file_name(format!("temp-{}{number}.rdb", std::process::id()))
+    let name = format!("temp-{}{number}.rdb", std::process::id());
+    if is_nameless(path) { path.join(name) } else { path.with_file_name(name) }
 }
 
 /// Saves a snapshot under `path`, whole or not at all.
 fn save_snapshot(snapshot: Snapshot, options: &SaveOptions, path: &Path, temporary: &Path) -> Result<(), String> {
+    if is_nameless(path) {
+        return Err("dbfilename is empty, so there is no file to save to".into());
+    }
     let replacement =
         files::Replacement::begin(path, temporary.to_owned()).map_err(|e| format!("{}: {e}", temporary.display()))?;
     write_snapshot(

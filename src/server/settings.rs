@@ -6,7 +6,7 @@
 use super::files;
 use super::log::log;
 use crate::disk::RealDisk;
-use engine::config::{Config, Source};
+use engine::config::{Config, RelativeDir, Source};
 use persist::Disk;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -25,8 +25,10 @@ pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
         args = &args[1..];
         read_file(path, &mut config)?;
     }
-    let (options, reads_input) = option_lines(args);
-    if reads_input {
+    // A `-` stands first or last.
+    let starts_with_dash = config.file.is_none() && args.first().is_some_and(|first| first == "-");
+    let (options, ends_with_dash) = option_lines(&args[usize::from(starts_with_dash)..]);
+    if starts_with_dash || ends_with_dash {
         let mut input = Vec::new();
         io::stdin()
             .read_to_end(&mut input)
@@ -41,9 +43,38 @@ pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
     {
         return Err("replicaof needs a host and a port, such as: replicaof 192.0.2.1 6379".into());
     }
+    settle_dir(&mut config)?;
     config.reject_unsupported().map_err(|refusal| refusal.to_string())?;
     config.users().map_err(|e| e.to_string())?;
     Ok(config)
+}
+
+/// A relative `dir` after another one starts from that one, as in Redis. Earlier versions started from the working directory, and
+/// may have left the data there.
+fn settle_dir(config: &mut Config) -> Result<(), String> {
+    let Some(RelativeDir { before, last }) = config.relative_dir.clone() else { return Ok(()) };
+    let Ok(old) = crate::disk::canonicalize(&last) else { return Ok(()) };
+    let new = match crate::disk::canonicalize(config.dir.get()) {
+        Ok(new) => new,
+        // Redis would not start. This is `--dir data` after CONFIG REWRITE has written that folder into the file.
+        Err(error) if error.kind() == io::ErrorKind::NotFound && Path::new(&before).is_dir() => {
+            config.dir.0 = last;
+            return Ok(());
+        }
+        Err(_) => config.dir.get().into(),
+    };
+    let snapshot = Some(old.join(&config.dbfilename.0)).filter(|file| has_bytes(file));
+    match snapshot.or_else(|| append_only_data(&old, config)).filter(|_| new != old && !config.sentinel) {
+        None => Ok(()),
+        Some(data) => Err(format!(
+            "{place}\nThis `dir` follows `dir {before}`, so the data folder is {new}. Earlier versions of Rekindle used {old}, and there \
+             is data: {data}. Move the data files to {new}, or name the folder that you want with an absolute `dir`.",
+            place = config.given.get("dir").cloned().unwrap_or_default(),
+            new = new.display(),
+            old = old.display(),
+            data = data.display(),
+        )),
+    }
 }
 
 fn read_defaults(config: &mut Config) -> Result<(), String> {
@@ -61,16 +92,6 @@ fn read_defaults(config: &mut Config) -> Result<(), String> {
 fn read_file(path: &str, config: &mut Config) -> Result<(), String> {
     let text =
         RealDisk.read(path.as_ref()).map_err(|e| format!("Fatal error, can't open config file '{path}': {e}"))?;
-    let is_sentinel = config.sentinel;
-    let mut include = |name: &str| {
-        let text = include(name)?;
-        if is_sentinel && text.split(|b| *b == b'\n').any(|l| l.trim_ascii().starts_with(b"sentinel ")) {
-            return Err(format!(
-                "{name}: sentinel lines must stand in the main file, which is rewritten with what changes"
-            ));
-        }
-        Ok(text)
-    };
     let absolute = crate::disk::canonicalize(path).map_or_else(|_| path.to_owned(), |p| p.display().to_string());
     config.source = Source::File(absolute.clone());
     config.load(&text, &mut include).map_err(|e| format!("{e}{}", files::hint_at_copy(Path::new(&absolute))))?;
@@ -114,18 +135,17 @@ fn option_lines(args: &[String]) -> (String, bool) {
 }
 
 /// Reads included files; a name may hold wildcards, which need not fit anything.
-fn include(pattern: &str) -> Result<Vec<u8>, String> {
-    if !pattern.contains(WILDCARDS) {
-        return RealDisk
-            .read(pattern.as_ref())
-            .map_err(|e| format!("Fatal error, can't open config file '{pattern}': {e}"));
-    }
-    let mut text = Vec::new();
-    for file in matching(Path::new(pattern)).iter().filter(|path| !path.is_dir()) {
-        text.extend(RealDisk.read(file).map_err(|e| format!("{}: {e}", file.display()))?);
-        text.push(b'\n');
-    }
-    Ok(text)
+fn include(pattern: &str) -> Result<Vec<(String, Vec<u8>)>, String> {
+    let files = match pattern.contains(WILDCARDS) {
+        true => matching(Path::new(pattern)).into_iter().filter(|path| !path.is_dir()).collect(),
+        false => vec![PathBuf::from(pattern)],
+    };
+    let read = |file: PathBuf| {
+        let name = file.display().to_string();
+        let text = RealDisk.read(&file).map_err(|e| format!("Fatal error, can't open config file '{name}': {e}"))?;
+        Ok((name, text))
+    };
+    files.into_iter().map(read).collect()
 }
 
 const WILDCARDS: [char; 3] = ['*', '?', '['];
@@ -155,10 +175,12 @@ fn matching(pattern: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Where an append-only file with something in it lies, if one does: a folder of Redis 7, or a file of older versions.
-fn append_only_data(config: &Config) -> Option<PathBuf> {
-    let dir = Path::new(config.dir.get());
-    let has_bytes = |path: &Path| RealDisk.stat(path).is_ok_and(|stat| stat.is_file && stat.len > 0);
+fn has_bytes(path: &Path) -> bool {
+    RealDisk.stat(path).is_ok_and(|stat| stat.is_file && stat.len > 0)
+}
+
+/// Where in `dir` an append-only file with something in it lies, if one does: a folder of Redis 7, or a file of older versions.
+fn append_only_data(dir: &Path, config: &Config) -> Option<PathBuf> {
     let folder = dir.join(&config.appenddirname.0);
     if RealDisk.list(&folder).is_ok_and(|names| names.iter().any(|name| has_bytes(&folder.join(name)))) {
         return Some(folder);
@@ -179,9 +201,15 @@ pub fn warn(config: &Config) {
     {
         log!(Warning, "WARNING: No data can be saved in {}: {error}.{}", dir.display(), files::cure(dir, &error));
     }
+    if !config.sentinel && config.dbfilename.0.is_empty() && !config.save.0.is_empty() {
+        log!(
+            Warning,
+            "WARNING: dbfilename is empty, so every save will fail. Name a file, or turn saving off with `save \"\"`."
+        );
+    }
     if !config.sentinel
         && !config.appendonly
-        && let Some(path) = append_only_data(config)
+        && let Some(path) = append_only_data(dir, config)
     {
         log!(
             Warning,

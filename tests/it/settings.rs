@@ -263,7 +263,8 @@ const APART: &[(&str, &[&str], &str)] = &[
     ("maxmemory-samples", &["65536"], "Redis 7.2 takes 64 at most"),
     ("maxmemory", &["", "9223372036854775808"], "an empty word or too large a number is no amount of memory"),
     ("cluster-link-sendbuf-limit", &["9223372036854775808"], "too large a number is no amount of memory"),
-    ("save", &["", "01 1"], "an empty word is another case; zeros before a number of seconds are a slip"),
+    ("save", &[""], "an empty word is another case"),
+    ("notify-keyspace-events", &["no"], "`o` is a class of Redis 8"),
     ("client-output-buffer-limit", &[""], "an empty word changes nothing in Redis and is a slip"),
 ];
 

@@ -73,7 +73,8 @@ impl Directory {
         if self.manifest().is_empty() {
             return self.refuse_unlisted().map(|()| false);
         }
-        let is_saved_later = self.disk().stat(rdb).is_ok_and(|saved| Some(saved.modified) >= self.last_write());
+        let is_saved_later =
+            self.disk().stat(rdb).is_ok_and(|saved| saved.is_file && Some(saved.modified) >= self.last_write());
         Ok(!(self.manifest().is_outdated && is_saved_later))
     }
 

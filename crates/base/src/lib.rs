@@ -4,6 +4,7 @@
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 extern crate alloc;
 
+pub mod config_file;
 pub mod elem;
 pub mod fields;
 pub mod fuzz;

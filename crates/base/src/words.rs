@@ -19,14 +19,14 @@ pub fn split_args(line: &[u8]) -> Result<Vec<Vec<u8>>, UnbalancedQuotes> {
         if rest.is_empty() || rest[0] == 0 {
             return Ok(args);
         }
-        let (arg, after) = one(rest)?;
+        let (arg, after) = next_arg(rest)?;
         args.push(arg);
         rest = after;
     }
 }
 
 /// One argument from the start of `input`, and what follows it.
-fn one(input: &[u8]) -> Result<(Vec<u8>, &[u8]), UnbalancedQuotes> {
+pub(crate) fn next_arg(input: &[u8]) -> Result<(Vec<u8>, &[u8]), UnbalancedQuotes> {
     let (mut arg, mut i) = (Vec::new(), 0);
     while let Some(&byte) = input.get(i) {
         match byte {

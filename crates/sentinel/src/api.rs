@@ -191,8 +191,8 @@ pub enum Action {
     Save {
         /// To be named in the report.
         save: SaveId,
-        /// The whole file.
-        text: String,
+        /// The whole file. Its comments may be in any encoding.
+        text: Vec<u8>,
     },
     /// Answer a client's command.
     Answer {
@@ -254,7 +254,7 @@ pub enum Action {
 #[derive(Clone, Debug)]
 pub struct Setup {
     /// The configuration file as it is now: all of it, not only the sentinel lines. It may be empty.
-    pub config_text: String,
+    pub config_text: Vec<u8>,
     /// The port that the others shall reach us on, unless `announce-port` says otherwise.
     pub port: u16,
     /// `requirepass` of this sentinel; also the password for other sentinels if there is no `sentinel-pass`.

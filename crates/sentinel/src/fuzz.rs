@@ -2,18 +2,22 @@
 //! must make sense.
 
 use crate::api::{Action, ClientId, Event, LogLevel, Millis, Reply, Setup};
-use crate::{Hello, InfoReport, Sentinel, limits};
-use alloc::string::{String, ToString};
+use crate::{Hello, IncludedLine, InfoReport, Sentinel, limits};
+use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr};
 
 const BASE: &str =
     "sentinel myid 0123456789abcdef0123456789abcdef01234567\nsentinel monitor mymaster 10.0.0.1 6379 2\n";
 
-fn sentinel(text: &str) -> Result<Sentinel, crate::ConfigError> {
+fn sentinel(text: impl AsRef<[u8]>) -> Result<Sentinel, crate::ConfigError> {
+    with_included(text.as_ref(), &[])
+}
+
+fn with_included(text: &[u8], included: &[IncludedLine]) -> Result<Sentinel, crate::ConfigError> {
     let setup =
         Setup { config_text: text.into(), port: 26379, requirepass: None, log_level: LogLevel::Notice, seed: 1 };
-    Sentinel::new(setup, Millis { monotonic: 1, wall: 1 })
+    Sentinel::with_included(setup, included, Millis { monotonic: 1, wall: 1 })
 }
 
 fn drain(sentinel: &mut Sentinel) -> Vec<Action> {
@@ -144,6 +148,9 @@ const WORDS: &[&str] = &[
     "dir",
     "user",
     "#",
+    "# it's a comment",
+    "\r",
+    "\u{feff}",
     "m",
     "n",
     "10.0.0.2",
@@ -177,8 +184,8 @@ const WORDS: &[&str] = &[
 /// again, with the same meaning. It can still be read after all its names have resolved to one address.
 pub fn fuzz_config(data: &[u8]) {
     let data = base::fuzz::spelled(data, WORDS);
-    let Ok(text) = core::str::from_utf8(&data) else { return };
-    let Ok(mut first) = sentinel(text) else { return };
+    fuzz_as_included(&data);
+    let Ok(mut first) = sentinel(&data) else { return };
     let written = saved(&mut first);
     let mut second = sentinel(&written).expect("what we write we can read");
     assert_eq!(first.views(), second.views());
@@ -189,12 +196,31 @@ pub fn fuzz_config(data: &[u8]) {
             let address = Some(Ipv4Addr::new(10, 0, 0, 2).into());
             first.handle(Millis { monotonic: 2, wall: 2 }, Event::Resolved { name, address });
         }
-        sentinel(&saved(&mut first)).expect("a sentinel starts again whatever its names resolve to");
+        sentinel(saved(&mut first)).expect("a sentinel starts again whatever its names resolve to");
     }
 }
 
+/// Every other line stands in an included file.
+fn fuzz_as_included(data: &[u8]) {
+    let text = base::config_file::Text::new(data);
+    let main = text.with_lines(text.lines().step_by(2).map(|line| line.bytes));
+    let included = text.lines().skip(1).step_by(2);
+    let included: Vec<IncludedLine> = included
+        .map(|line| IncludedLine {
+            file: "i".into(),
+            line: line.number,
+            bytes: line.bytes.to_vec(),
+            included_at: Some(0),
+        })
+        .collect();
+    let Ok(mut first) = with_included(&main, &included) else { return };
+    let second =
+        with_included(&saved(&mut first), &included).expect("what we write we can read beside the included file");
+    assert_eq!(first.views(), second.views());
+}
+
 /// The file as a sentinel writes it.
-fn saved(sentinel: &mut Sentinel) -> String {
+fn saved(sentinel: &mut Sentinel) -> Vec<u8> {
     let args = [b"SENTINEL".to_vec(), b"FLUSHCONFIG".to_vec()].to_vec();
     sentinel.handle(Millis { monotonic: 2, wall: 2 }, Event::Command { client: ClientId(1), args });
     let mut text = None;
@@ -217,6 +243,7 @@ fn saved(sentinel: &mut Sentinel) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use alloc::string::String;
     use proptest::prelude::*;
     use std::{fs, path::PathBuf, vec};
 

@@ -11,7 +11,7 @@ use crate::addr::{Addr, Names};
 use crate::api::{Action, Event, LinkId, LogLevel, Millis, Setup};
 use crate::comeback::Comeback;
 use crate::commands::Pending;
-use crate::config::{self, ConfigError, File};
+use crate::config::{self, ConfigError, File, IncludedLine};
 use crate::failover::FailoverStep;
 use crate::info::Role;
 use crate::instance::{Instance, InstanceId, Kind, Peer, Primary, Reconf, Replica, Reports, Vote};
@@ -160,7 +160,12 @@ pub struct Sentinel {
 impl Sentinel {
     /// A sentinel with this configuration. It may have actions at once.
     pub fn new(setup: Setup, now: Millis) -> Result<Self, ConfigError> {
-        let (file, statements) = config::parse(&setup.config_text)?;
+        Self::with_included(setup, &[], now)
+    }
+
+    /// The same with the sentinel lines of the files that the configuration includes, in their order.
+    pub fn with_included(setup: Setup, included: &[IncludedLine], now: Millis) -> Result<Self, ConfigError> {
+        let (file, statements) = config::parse(&setup.config_text, included)?;
         let mut sentinel = Self {
             now: now.monotonic,
             wall: now.wall,

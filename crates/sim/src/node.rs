@@ -63,7 +63,7 @@ impl Node {
     /// Starts the process with what is on the disk.
     pub fn start(&mut self, now: Time, seed: u64) {
         let setup = Setup {
-            config_text: self.durable.clone(),
+            config_text: self.durable.clone().into(),
             port: 26379,
             requirepass: None,
             log_level: LogLevel::Notice,

@@ -552,7 +552,7 @@ impl World {
                     self.send(conn, false, Payload::Command(args));
                 }
             }
-            Action::Save { save, text } => self.save(node, save, text),
+            Action::Save { save, text } => self.save(node, save, String::from_utf8(text).expect("its file is ASCII")),
             Action::Answer { client, reply } => self.answer_client(node, client.0, reply),
             Action::Emit { level: _, name, text } => self.emitted(node, name, text),
             Action::Log { text, .. } => self.observe_log(node, &text),

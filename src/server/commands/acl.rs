@@ -85,7 +85,9 @@ pub fn load(e: &mut Engine) -> Result {
 pub fn save(e: &mut Engine) -> Result {
     check_file(e)?;
     let name = e.config.aclfile.get();
-    if let Err(error) = crate::server::files::replace(Path::new(name), &file::text(&e.acl.users)) {
+    // The old file only contributes its comments, so the users are saved even if it cannot be read.
+    let old = RealDisk.read(name.as_ref()).unwrap_or_default();
+    if let Err(error) = crate::server::files::replace(Path::new(name), &file::rewrite(&old, &e.acl.users)) {
         log!(Warning, "Writing the ACL file {name}: {error}");
         return Err(Error::fixed(
             "ERR There was an error trying to save the ACLs. Please check the server logs for more information",

@@ -51,8 +51,8 @@ pub struct Driver {
 }
 
 /// Writes the configuration file, and tells how that went.
-fn saved(save: SaveId, file: &Path, dir: &Path, text: &str) -> Event {
-    let error = super::files::replace_or_overwrite(file, text.as_bytes(), dir).err();
+fn saved(save: SaveId, file: &Path, dir: &Path, text: &[u8]) -> Event {
+    let error = super::files::replace_or_overwrite(file, text, dir).err();
     Event::Saved { save, error: error.map(|e| format!("{}: {e}", file.display())) }
 }
 

@@ -3,8 +3,9 @@
 use super::{Driver, now};
 use crate::disk::RealDisk;
 use crate::server::{files, fill_random};
-use ::sentinel::{LogLevel, Sentinel, Setup};
-use engine::config::{Config, values};
+use ::sentinel::{IncludedLine, LogLevel, Sentinel, Setup};
+use base::config_file::{Comment, Line, Text};
+use engine::config::{Config, SentinelLine, Source, values};
 use persist::Disk;
 use std::path::Path;
 
@@ -19,46 +20,70 @@ pub fn read(config: &Config) -> Result<Box<Driver>, String> {
             .into());
     };
     let shown = file.display();
-    let text = crate::disk::read_text(file).map_err(|e| format!("Can't read the config file {shown}: {e}"))?;
+    let text = RealDisk.read(file).map_err(|e| format!("Can't read the config file {shown}: {e}"))?;
     RealDisk.open(file, persist::disk::Mode::Write).map_err(|e| {
         let cure = files::cure(file, &e);
         format!("Sentinel config file {shown} is not writable: {e}. Sentinel keeps its state there.{cure}")
     })?;
     // Without it there are no votes, so whether it can be saved is tried, and not concluded from permissions.
     let dir = std::path::Path::new(config.dir.get());
-    files::replace_or_overwrite(file, text.as_bytes(), dir).map_err(|e| {
+    files::replace_or_overwrite(file, &text, dir).map_err(|e| {
         let cure = files::cure(dir, &e);
         format!("Sentinel config file {shown} cannot be replaced: {e}. Sentinel keeps its state there, and writes a new file first, beside it or in `dir`.{cure}")
     })?;
     let mut seed = [0; 8];
     fill_random(&mut seed);
     let password = config.requirepass.get();
+    let given = config.sentinel_lines.iter().filter(|line| line.included_by.is_none());
+    let included: Vec<IncludedLine> = config.sentinel_lines.iter().filter_map(included_line).collect();
     let setup = Setup {
-        config_text: with_lines(text, &config.sentinel_lines),
+        config_text: with_lines(&text, given.map(|line| &line.bytes[..])),
         port: config.servers_port(),
         requirepass: Some(password.to_owned()).filter(|p| !p.is_empty()),
         log_level: level(config.loglevel),
         seed: u64::from_le_bytes(seed),
     };
-    let machine = Sentinel::new(setup, now()).map_err(|e| {
+    let machine = Sentinel::with_included(setup, &included, now()).map_err(|e| {
+        let shown = e.file.unwrap_or_else(|| shown.to_string());
         format!("In {shown}:\nReading the configuration file, at line {}\n>>> '{}'\n{}", e.line, e.text, e.reason)
     })?;
     Ok(Box::new(Driver::new(machine, file, dir)))
 }
 
-/// The text of the file with the lines of the command line. A primary that it names may have been saved to the file at an earlier start.
-fn with_lines(mut text: String, lines: &[String]) -> String {
-    let monitored = |line: &str| {
-        let mut words = line.split_whitespace().skip_while(|word| word.eq_ignore_ascii_case("sentinel"));
-        words.next().filter(|word| word.eq_ignore_ascii_case("monitor")).and_then(|_| words.next().map(str::to_owned))
+fn included_line(SentinelLine { place, bytes, included_by }: &SentinelLine) -> Option<IncludedLine> {
+    let (Source::File(file), Some(include)) = (&place.source, included_by) else { return None };
+    let included_at = match include.source {
+        Source::Environment(_) => Some(0),
+        Source::File(_) | Source::Unnamed => Some(include.line),
+        Source::StandardInput | Source::CommandLine => None,
     };
-    for line in lines {
-        let name = monitored(line);
-        if name.is_none() || !text.lines().any(|known| monitored(known) == name) {
-            text = text.trim_end().to_owned() + "\n" + line + "\n";
+    Some(IncludedLine { file: file.clone(), line: place.line, bytes: bytes.clone(), included_at })
+}
+
+/// The file with the lines of the command line and the standard input. An earlier start may have saved them to the file, so a
+/// line is left out if the file names its primary, replica, sentinel or renamed command, which must not be named twice.
+fn with_lines<'a>(file: &[u8], given: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
+    let subject = |bytes: &[u8]| {
+        let line = Line::new(bytes);
+        let (option, words) = match line.keyword(1).as_slice() {
+            b"monitor" => ("monitor", 1),
+            b"rename-command" => ("rename-command", 2),
+            b"known-replica" | b"known-slave" => ("known-replica", 3),
+            b"known-sentinel" => ("known-sentinel", 3),
+            _ => return None,
+        };
+        let all = line.words(Comment::After(2 + words)).ok().filter(|_| line.keyword(0) == b"sentinel")?.words;
+        Some((option, all[2..].iter().take(words).cloned().collect::<Vec<_>>()))
+    };
+    let text = Text::new(file);
+    let mut lines: Vec<&[u8]> = text.lines().map(|line| line.bytes).collect();
+    for line in given {
+        let named = subject(line);
+        if named.is_none() || !lines.iter().any(|known| subject(known) == named) {
+            lines.push(line);
         }
     }
-    text
+    text.with_lines(lines)
 }
 
 impl Driver {
@@ -98,11 +123,13 @@ mod tests {
     #[test]
     fn lines_of_the_command_line_follow_those_of_the_file() {
         let lines = ["sentinel monitor m h 1 1", "sentinel monitor n h 2 1", "sentinel down-after-milliseconds n 777"];
-        let lines = lines.map(str::to_owned);
+        let with_lines = |file: &str| {
+            String::from_utf8(with_lines(file.as_bytes(), lines.iter().map(|line| line.as_bytes()))).unwrap()
+        };
         let file = "port 5\nsentinel monitor m h 1 2";
-        let first = with_lines(file.into(), &lines);
+        let first = with_lines(file);
         assert_eq!(first, format!("{file}\n{}\n{}\n", lines[1], lines[2]));
         // As it is after the file has been saved.
-        assert_eq!(with_lines(first.clone(), &lines), format!("{first}{}\n", lines[2]));
+        assert_eq!(with_lines(&first), format!("{first}{}\n", lines[2]));
     }
 }

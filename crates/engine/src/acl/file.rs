@@ -1,11 +1,11 @@
-//! The ACL file (`aclfile`): a line `user NAME RULE…` for each user, and nothing else.
+//! The ACL file (`aclfile`): a line `user NAME RULE…` for each user, and comments.
 //!
-//! Words are separated by single spaces and stand for themselves: there are no quotes and no comments. A file is taken whole or
-//! not at all.
+//! Words stand for themselves: there are no quotes. A file is taken whole or not at all.
 
 use super::rules::{RulesError, Terms, is_user_name};
 use super::user::User;
 use super::users::Users;
+use base::config_file::{Text, Words, with_comment};
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -16,6 +16,8 @@ pub struct LineError {
     pub line: usize,
     /// What is wrong with it.
     pub problem: Problem,
+    /// A likely cause that is hard to see.
+    pub hint: Option<&'static str>,
 }
 
 /// What can be wrong with a line.
@@ -44,7 +46,7 @@ pub struct FileErrors {
 impl fmt::Display for FileErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = &self.name;
-        for LineError { line, problem } in &self.lines {
+        for LineError { line, problem, hint } in &self.lines {
             match problem {
                 Problem::NoUser => {
                     write!(f, "{name}:{line} should start with user keyword followed by the username. ")?;
@@ -54,6 +56,9 @@ impl fmt::Display for FileErrors {
                 }
                 Problem::Duplicate(user) => write!(f, "WARNING: Duplicate user '{user}' found on line {line}. ")?,
                 Problem::Rule(error) => write!(f, "{name}:{line}: {}", error.in_file())?,
+            }
+            if let Some(hint) = hint {
+                write!(f, "{hint}. ")?;
             }
         }
         f.write_str("WARNING: ACL errors detected, no change to the previously active ACL rules was performed")
@@ -70,33 +75,36 @@ pub fn parse(name: &str, text: &[u8], default: User, terms: Terms) -> Result<Use
     let mut users = Users::new(default);
     let mut seen = BTreeSet::new();
     let mut errors = Vec::new();
-    for (i, line) in text.split(|b| *b == b'\n').enumerate() {
-        let line = line.trim_ascii();
-        if line.is_empty() {
+    for line in Text::new(text).lines() {
+        let Words { words, comment } = line.unquoted_words();
+        if words.is_empty() {
             continue;
         }
-        match parse_line(line, &mut seen, terms) {
-            Ok((user_name, user)) => {
-                users.set(user_name, user);
-            }
-            Err(problem) => errors.push(LineError { line: i + 1, problem }),
+        match parse_line(&words, &mut seen, terms) {
+            Ok(user) => _ = users.set(&words[1], user),
+            Err(problem) => errors.push(LineError { line: line.number, problem, hint: line.hint(comment) }),
         }
     }
     if errors.is_empty() { Ok(users) } else { Err(FileErrors { name: name.into(), lines: errors }) }
 }
 
-fn parse_line<'a>(line: &'a [u8], seen: &mut BTreeSet<&'a [u8]>, terms: Terms) -> Result<(&'a [u8], User), Problem> {
-    let words: Vec<&[u8]> = line.split(|b| *b == b' ').map(<[u8]>::trim_ascii).collect();
-    let [b"user", name, rules @ ..] = &words[..] else { return Err(Problem::NoUser) };
+/// The name and the rules in a line's words.
+fn user_words(words: &[Vec<u8>]) -> Option<(&[u8], &[Vec<u8>])> {
+    let [keyword, name, rules @ ..] = words else { return None };
+    keyword.eq_ignore_ascii_case(b"user").then_some((name, rules))
+}
+
+fn parse_line(words: &[Vec<u8>], seen: &mut BTreeSet<Vec<u8>>, terms: Terms) -> Result<User, Problem> {
+    let (name, rules) = user_words(words).ok_or(Problem::NoUser)?;
     let shown = || String::from_utf8_lossy(name).into_owned();
     if !is_user_name(name) {
         return Err(Problem::BadName(shown()));
     }
-    if !seen.insert(name) {
+    if !seen.insert(name.to_vec()) {
         return Err(Problem::Duplicate(shown()));
     }
-    let user = User::new(terms).with(rules, terms).map_err(Problem::Rule)?;
-    Ok((name, user))
+    let rules: Vec<&[u8]> = rules.iter().map(Vec::as_slice).collect();
+    User::new(terms).with(&rules, terms).map_err(Problem::Rule)
 }
 
 /// A user as a line of the file, without its end.
@@ -104,14 +112,28 @@ pub fn line(name: &[u8], user: &User) -> Vec<u8> {
     [b"user ", name, b" ", &user.describe()].concat()
 }
 
-/// The file that holds these users.
+/// The file that holds these users, in the order of their names.
 pub fn text(users: &Users) -> Vec<u8> {
-    let mut text = Vec::new();
-    for (name, user) in users.iter() {
-        text.extend_from_slice(&line(name, user));
-        text.push(b'\n');
+    rewrite(b"", users)
+}
+
+/// What `ACL SAVE` puts in the place of `old`. In a file with comments, the comments and the users stay where they are.
+pub fn rewrite(old: &[u8], users: &Users) -> Vec<u8> {
+    let old = Text::new(old);
+    let has_comments = old.lines().any(|old| !old.unquoted_words().comment.is_empty());
+    let (mut lines, mut written) = (Vec::new(), BTreeSet::new());
+    for old in old.lines().filter(|_| has_comments) {
+        let Words { words, comment } = old.unquoted_words();
+        if words.is_empty() {
+            lines.push(old.bytes.to_vec());
+        } else if let Some(id) = user_words(&words).and_then(|(name, _)| users.find(name))
+            && written.insert(users.name(id))
+        {
+            lines.push(with_comment(line(users.name(id), users.get(id)), comment));
+        }
     }
-    text
+    lines.extend(users.iter().filter(|(name, _)| !written.contains(name)).map(|(name, user)| line(name, user)));
+    old.with_lines(lines)
 }
 
 #[cfg(test)]
@@ -140,7 +162,7 @@ mod tests {
         let no_change =
             "WARNING: ACL errors detected, no change to the previously active ACL rules was performed".to_owned();
         for (file, errors) in [
-            ("# x", "users.acl:1 should start with user keyword followed by the username. "),
+            ("port 1", "users.acl:1 should start with user keyword followed by the username. "),
             (
                 "\nuser a\nuser a on\nuser b +nosuch",
                 "WARNING: Duplicate user 'a' found on line 3. users.acl:4: Error in applying operation '+nosuch': Unknown command or category name in ACL. ",

@@ -7,8 +7,10 @@ use super::Config;
 use super::file::{FileError, Place, Source};
 use crate::acl::rules::{RulesError, is_user_name};
 use crate::acl::{DEFAULT_NAME, User, Users};
+use base::config_file::{Line, Words, with_comment};
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::Arc;
 
 /// Why a line about a user cannot be taken.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,13 +69,13 @@ impl Config {
         if !is_user_name(name) {
             return Err(UserLineError::Name);
         }
-        if self.user_lines.iter().any(|line| line.name == name) {
+        if self.user_lines.contains_key(name) {
             return Err(UserLineError::Duplicate(shown.into_owned()));
         }
         let place = Place { text: format!("user {shown} …"), ..place.clone() };
         let line = UserLine { place, name: name.to_vec(), rules: rules.iter().map(|rule| rule.to_vec()).collect() };
         line.user(self).map_err(UserLineError::Rule)?;
-        self.user_lines.push(line);
+        Arc::make_mut(&mut self.user_lines).insert(name.to_vec(), line);
         Ok(())
     }
 
@@ -90,7 +92,7 @@ impl Config {
     /// The line that cannot be taken after all: what it says depends on `acl-pubsub-default`, and there may be an ACL file as well.
     pub fn users(&self) -> Result<Users, FileError> {
         let mut users = Users::new(self.plain_default_user());
-        for line in &self.user_lines {
+        for line in self.user_lines.values() {
             let fail = |error: UserLineError| FileError { place: line.place.clone(), reason: error.to_string() };
             if !self.aclfile.get().is_empty() {
                 return Err(fail(UserLineError::BesideFile));
@@ -106,13 +108,14 @@ impl Config {
         let is_same = |line: &UserLine| {
             users.find(&line.name).is_some_and(|id| line.user(self).is_ok_and(|user| user == *users.get(id)))
         };
-        let mut changed = self.user_lines.iter().filter(|line| !is_same(line));
-        changed.find_map(|line| Some((String::from_utf8_lossy(&line.name).into_owned(), self.other_source(line)?)))
+        let mut elsewhere = self.user_lines.values().filter_map(|line| Some((line, self.other_source(line)?)));
+        let (line, source) = elsewhere.find(|(line, _)| !is_same(line))?;
+        Some((String::from_utf8_lossy(&line.name).into_owned(), source))
     }
 
     /// Where a line stands, if that is not the file that is rewritten.
-    fn other_source(&self, line: &UserLine) -> Option<&str> {
-        match &self.user_lines.iter().find(|l| l.name == line.name)?.place.source {
+    fn other_source<'a>(&self, line: &'a UserLine) -> Option<&'a str> {
+        match &line.place.source {
             Source::File(name) if Some(name) != self.file.as_ref() => Some(name),
             Source::File(_) | Source::Unnamed => None,
             Source::StandardInput => Some("the standard input"),
@@ -135,17 +138,16 @@ impl<'a> Rewriting<'a> {
     }
 
     /// What takes the place of a line; nothing where it is about no user.
-    pub fn line(&mut self, line: &str) -> Option<Option<String>> {
-        let words = resp::split_args(line.trim().as_bytes()).ok()?;
-        let [word, name, rules @ ..] = &words[..] else { return None };
+    pub fn line(&mut self, line: Line, split: &Words) -> Option<Option<Vec<u8>>> {
+        let [word, name, rules @ ..] = &split.words[..] else { return None };
         if !word.eq_ignore_ascii_case(b"user") {
             return None;
         }
         let user = self.users.find(name).map(|id| self.users.get(id));
         let user = user.filter(|_| self.config.aclfile.get().is_empty() && self.done.insert(name.clone()));
         Some(user.and_then(|user| match read(rules, self.config) {
-            Ok(said) if said == *user => Some(line.to_owned()),
-            Ok(_) | Err(_) => self.needed(name, user),
+            Ok(said) if said == *user => Some(line.bytes.to_vec()),
+            Ok(_) | Err(_) => self.needed(name, user).map(|new| with_comment(new, split.comment)),
         }))
     }
 
@@ -154,10 +156,8 @@ impl<'a> Rewriting<'a> {
         if !self.config.aclfile.get().is_empty() {
             return Vec::new();
         }
-        let elsewhere = |name: &[u8]| {
-            let mut lines = self.config.user_lines.iter();
-            lines.any(|line| line.name == name && self.config.other_source(line).is_some())
-        };
+        let elsewhere =
+            |name: &[u8]| self.config.user_lines.get(name).is_some_and(|line| self.config.other_source(line).is_some());
         let missing = self.users.iter().filter(|(name, _)| !self.done.contains(*name) && !elsewhere(name));
         missing.filter_map(|(name, user)| self.needed(name, user)).collect()
     }
@@ -296,7 +296,7 @@ mod tests {
         let mut config = Config { file: Some("main".into()), ..Config::default() };
         config.source = Source::File("main".into());
         let included = b"user a on\n".to_vec();
-        config.load(b"include other\nuser b on\n", &mut |_| Ok(included.clone())).unwrap();
+        config.load(b"include other\nuser b on\n", &mut |name| Ok(vec![(name.into(), included.clone())])).unwrap();
         let mut users = config.users().unwrap();
         assert_eq!(config.user_overruled(&users), None);
         assert_eq!(rewritten("include other\n", &config, &users).lines().filter(|l| l.contains("user a")).count(), 0);

@@ -24,6 +24,8 @@ pub enum Missing {
     SocketMarks,
     /// A mode in which keys of an import do not expire.
     ImportMode,
+    /// The Gopher protocol of Redis 6.
+    Gopher,
 }
 
 impl Missing {
@@ -34,6 +36,7 @@ impl Missing {
                 "there is no cluster mode yet: this server would hold all slots alone and know no other node"
             }
             Self::Modules => "modules are not supported",
+            Self::Gopher => "the Gopher protocol is not supported",
             Self::Rdma => "RDMA is not supported: nothing would listen there",
             Self::SocketMarks => {
                 "sockets are not marked yet: a firewall or a route that goes by the mark would not see them"
@@ -46,7 +49,7 @@ impl Missing {
     fn is_about_data(self) -> bool {
         match self {
             Self::Cluster => true,
-            Self::Modules | Self::Rdma | Self::SocketMarks | Self::ImportMode => false,
+            Self::Modules | Self::Rdma | Self::SocketMarks | Self::ImportMode | Self::Gopher => false,
         }
     }
 
@@ -54,7 +57,7 @@ impl Missing {
     pub fn advice(self) -> &'static str {
         match self {
             Self::Cluster => "Take the line out, and use replicas with Sentinel",
-            Self::Modules | Self::Rdma | Self::SocketMarks | Self::ImportMode => "Take the line out",
+            Self::Modules | Self::Rdma | Self::SocketMarks | Self::ImportMode | Self::Gopher => "Take the line out",
         }
     }
 }

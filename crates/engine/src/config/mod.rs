@@ -7,16 +7,19 @@
 mod access;
 mod addresses;
 mod file;
+mod flags;
 pub mod missing;
 mod options;
 mod renames;
 pub mod values;
 
-pub use file::{FileError, Place, Source, rewrite, rewrite_users};
+pub use file::{FileError, Include, Place, RelativeDir, SentinelLine, Source, rewrite, rewrite_users};
 pub use options::{OPTIONS, Options};
 pub use renames::Renames;
 
+use indexmap::IndexMap;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// When an option may be changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,16 +124,20 @@ pub struct Config {
     pub renamed: Vec<(String, String)>,
     /// This process is a sentinel: the `sentinel` lines of files are its own to read, and it serves no data.
     pub sentinel: bool,
-    /// `sentinel` lines of the command line, which are read like those of the file.
-    pub sentinel_lines: Vec<String>,
+    /// The `sentinel` lines of included files, the command line and the standard input, in their order.
+    pub sentinel_lines: Vec<SentinelLine>,
+    /// The last `dir`, if it is relative and follows another one. The option holds the folder that both lead to.
+    pub relative_dir: Option<RelativeDir>,
+    /// Options that included files set, with the value that they gave.
+    included: BTreeMap<&'static str, String>,
     /// The file the settings came from, as an absolute path.
     pub file: Option<String>,
     /// Options that a file or the command line has set, by name, with the last line that did.
     pub given: BTreeMap<&'static str, Place>,
     /// Where the lines come from that are loaded next.
     pub source: Source,
-    /// Lines `user NAME RULE…`.
-    user_lines: Vec<access::UserLine>,
+    /// Lines `user NAME RULE…` by name. They are shared, because `CONFIG SET` copies the settings.
+    user_lines: Arc<IndexMap<Vec<u8>, access::UserLine>>,
     /// What was asked for in vain, and is started without.
     pub ignored: Vec<missing::Ask>,
     /// Lines, other than options, that ask for what is not there.
@@ -226,6 +233,12 @@ const FUZZ_VALUES: &[&str] = &[
     "resetkeys",
     "sentinel",
     "no one",
+    "# it's a comment",
+    "#x",
+    "\r",
+    "\u{feff}",
+    "'\"\"'",
+    "-@array",
     "\n",
 ];
 
@@ -247,6 +260,13 @@ pub fn fuzz_config(data: &[u8]) {
         }
         let again = again.users().expect("what was written must be readable");
         assert!(again.iter().eq(users.iter()), "{again:?}\n{written}");
+        let in_place = rewrite(&data, &config, &users, false);
+        let (mut again, shown) = (Config::default(), in_place.escape_ascii());
+        again.load(&in_place, &mut |_| Err("no files here".into())).unwrap_or_else(|error| panic!("{error}\n{shown}"));
+        for option in OPTIONS {
+            assert_eq!(option.show(&again), option.show(&config), "{}\n{shown}", option.name);
+        }
+        assert!(again.users().is_ok_and(|again| again.iter().eq(users.iter())), "{shown}");
     }
 }
 

@@ -119,13 +119,14 @@ options! {
     import_mode: bool = false, "import-mode", Live, lacks ImportMode;
     mptcp: bool = false, "mptcp", Fixed;
     repl_mptcp: bool = false, "repl-mptcp", Fixed;
-    cluster_slot_stats_enabled: bool = false, "cluster-slot-stats-enabled", Live;
+    cluster_slot_stats_enabled: SlotStats = SlotStats::default(), "cluster-slot-stats-enabled", Live;
     io_threads_always_active: bool = false, "io-threads-always-active", Hidden;
     lua_enable_deprecated_api: bool = false, "lua-enable-deprecated-api", FixedHidden;
     lua_enable_insecure_api: bool = false, "lua-enable-insecure-api", Hidden;
     repl_rdb_channel: bool = false, "repl-rdb-channel", Hidden;
     key_memory_histograms: bool = false, "key-memory-histograms", Live;
     vset_force_single_threaded_execution: bool = false, "vset-force-single-threaded-execution", Live;
+    gopher_enabled: bool = false, "gopher-enabled", Hidden, lacks Gopher;
     aclfile: Text = "".into(), "aclfile", Fixed;
     unixsocket: Text = "".into(), "unixsocket", Fixed;
     unixsocketgroup: Text = "".into(), "unixsocketgroup", Fixed;
@@ -144,7 +145,7 @@ options! {
     rdma_bind: Words = Words(Vec::new()), "rdma-bind", Fixed, lacks Rdma;
     cluster_config_file: Text = "nodes.conf".into(), "cluster-config-file", Fixed;
     syslog_ident: Text = "redis".into(), "syslog-ident", Fixed;
-    dbfilename: FileName = FileName("dump.rdb".into()), "dbfilename", Live;
+    dbfilename: FileName<true> = FileName("dump.rdb".into()), "dbfilename", Live;
     appendfilename: FileName = FileName("appendonly.aof".into()), "appendfilename", Fixed;
     appenddirname: FileName = FileName("appendonlydir".into()), "appenddirname", Fixed;
     server_cpulist: Text = "".into(), "server-cpulist" | "server_cpulist", Fixed;
@@ -237,7 +238,7 @@ options! {
     rdb_key_save_delay: Any = Int(0), "rdb-key-save-delay", Hidden;
     key_load_delay: Any = Int(0), "key-load-delay", Hidden;
     active_expire_effort: Int<1, 10> = Int(1), "active-expire-effort", Live;
-    hz: Int<0, { i32::MAX as i64 }> = Int(10), "hz", Live;
+    hz: Hertz = Hertz(10), "hz", Live;
     min_replicas_to_write: Seconds = Int(0), "min-replicas-to-write" | "min-slaves-to-write", Live;
     min_replicas_max_lag: Seconds = Int(10), "min-replicas-max-lag" | "min-slaves-max-lag", Live;
     watchdog_period: Seconds = Int(0), "watchdog-period", Hidden;

@@ -1,5 +1,7 @@
 //! The kinds of value that options take: how each is read from words and shown again.
 
+pub use super::flags::{SHUTDOWN_WORDS, ShutdownMode, SlotStats};
+
 /// A value of an option.
 pub trait OptionValue: Clone {
     /// Takes over what the words say; the error is what the operator is told.
@@ -29,6 +31,15 @@ pub(super) fn file_word(word: &str) -> String {
     let plain = !word.is_empty()
         && !word.bytes().any(|b| b.is_ascii_whitespace() || b"\"'\\#".contains(&b) || !(32..127).contains(&b));
     if plain { word.to_owned() } else { base::text::quoted(word.as_bytes()) }
+}
+
+pub(super) fn begins_with_quote(word: &[u8]) -> bool {
+    matches!(word, [b'"' | b'\'', ..])
+}
+
+/// A number in a value of several words. Redis reads these with `strtoll`, which allows `+` and leading zeros.
+fn list_number(word: &[u8]) -> Option<i64> {
+    str::from_utf8(word).ok()?.parse().ok()
 }
 
 /// Text that comes from outside. Bytes that are no text would be kept as others, and a password or a path must stay what it is.
@@ -82,6 +93,30 @@ impl<const MIN: i64, const MAX: i64> OptionValue for Int<MIN, MAX> {
             return Err(format!("argument must be between {MIN} and {MAX} inclusive"));
         }
         self.0 = n;
+        Ok(())
+    }
+
+    fn show(&self) -> String {
+        self.0.to_string()
+    }
+}
+
+/// `hz`: as in Redis, a number outside 1 to 500 is accepted and becomes the nearest one inside.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Hertz(pub i64);
+
+impl Hertz {
+    /// The number.
+    pub const fn get(self) -> i64 {
+        self.0
+    }
+}
+
+impl OptionValue for Hertz {
+    fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
+        let mut number = Int::<0, { i32::MAX as i64 }>(0);
+        number.parse(words)?;
+        self.0 = number.get().clamp(1, 500);
         Ok(())
     }
 
@@ -226,17 +261,17 @@ impl OptionValue for Text {
     }
 }
 
-/// A file's name: no folder in it.
+/// A file's name: no folder in it. Where it may be empty, that stands for no file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FileName(pub String);
+pub struct FileName<const MAY_BE_EMPTY: bool = false>(pub String);
 
-impl OptionValue for FileName {
+impl<const MAY_BE_EMPTY: bool> OptionValue for FileName<MAY_BE_EMPTY> {
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let name = text(one(words)?)?;
-        if name.contains('/') || [".", ".."].contains(&name.as_str()) {
+        if name.contains(['/', '\0']) || [".", ".."].contains(&name.as_str()) {
             return Err("it can't be a path, just a filename".into());
         }
-        if name.is_empty() {
+        if name.is_empty() && !MAY_BE_EMPTY {
             return Err("it can't be empty".into());
         }
         self.0 = name;
@@ -307,7 +342,11 @@ impl OptionValue for Words {
             return vec![format!("{name} \"\"")];
         }
         let words: Vec<String> = self.0.iter().map(|word| file_word(word)).collect();
-        vec![format!("{name} {}", words.join(" "))]
+        match &self.0[..] {
+            // The reader removes two levels of quotes from a single value.
+            [word] if begins_with_quote(word.as_bytes()) => vec![format!("{name} {}", file_word(&words[0]))],
+            _ => vec![format!("{name} {}", words.join(" "))],
+        }
     }
 
     fn takes_many(&self) -> bool {
@@ -327,7 +366,7 @@ impl OptionValue for Scores {
         }
         let mut scores = [0; 3];
         for (slot, word) in scores.iter_mut().zip(all) {
-            *slot = match base::num::parse_i64(word) {
+            *slot = match list_number(word) {
                 Some(n @ -2000..=2000) => n,
                 _ => return Err("Invalid oom-score-adj-values, elements must be between -2000 and 2000.".into()),
             };
@@ -396,7 +435,7 @@ impl OptionValue for SavePoints {
         }
         let mut points = Vec::new();
         for pair in all.chunks_exact(2) {
-            match (base::num::parse_i64(pair[0]), base::num::parse_i64(pair[1])) {
+            match (list_number(pair[0]), list_number(pair[1])) {
                 (Some(seconds @ 1..), Some(changes @ 0..)) => points.push((seconds, changes as u64)),
                 _ => return Err("Invalid save parameters".into()),
             }
@@ -412,6 +451,10 @@ impl OptionValue for SavePoints {
     fn lines(&self, name: &str) -> Vec<String> {
         if self.0.is_empty() {
             return vec![format!("{name} \"\"")];
+        }
+        if self.0.iter().collect::<std::collections::BTreeSet<_>>().len() < self.0.len() {
+            // The reader skips a save point that an earlier line has.
+            return vec![format!("{name} {}", self.show())];
         }
         self.0.iter().map(|(s, c)| format!("{name} {s} {c}")).collect()
     }
@@ -456,7 +499,7 @@ impl OptionValue for OutputLimits {
                 _ => return Err("Invalid client class specified in buffer limit configuration.".into()),
             };
             let amount = |word| parse_bytes(word).filter(|n| *n >= 0);
-            let seconds = base::num::parse_i64(group[3]).filter(|n| *n >= 0);
+            let seconds = list_number(group[3]).filter(|n| *n >= 0);
             let (Some(hard_bytes), Some(soft_bytes), Some(soft_seconds)) =
                 (amount(group[1]), amount(group[2]), seconds)
             else {
@@ -492,12 +535,21 @@ impl OptionValue for OutputLimits {
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct ReplicaOf(pub Option<(String, u16)>);
 
+impl ReplicaOf {
+    /// Whether a file can name this host. The reader drops spaces around a host, and refuses an empty one.
+    pub fn can_hold(host: &str) -> bool {
+        !host.is_empty() && host.trim_matches(' ') == host
+    }
+}
+
 impl OptionValue for ReplicaOf {
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let all: Vec<&[u8]> = words.iter().flat_map(|w| w.split(|b| *b == b' ')).filter(|w| !w.is_empty()).collect();
-        match all.as_slice() {
+        // `REPLICAOF "a b" 1` is accepted, so its line must be, too.
+        let has_spaced_host = all.len() > 2 && words.len() == 2 && !words[1].contains(&b' ') && !words[1].is_empty();
+        match if has_spaced_host { words } else { &all[..] } {
             [no, one] if no.eq_ignore_ascii_case(b"no") && one.eq_ignore_ascii_case(b"one") => self.0 = None,
-            [host, port] => match base::num::parse_i64(port) {
+            [host, port] => match list_number(port) {
                 Some(port @ 0..=65535) => self.0 = Some((text(host)?, port as u16)),
                 _ => return Err("Invalid master port".into()),
             },
@@ -652,7 +704,7 @@ choices! {
     /// Who supervises the process.
     Supervised { Upstart = "upstart", Systemd = "systemd", Auto = "auto", No = "no" }
     /// How a replica loads what comes over the socket.
-    DisklessLoad { Disabled = "disabled", OnEmptyDb = "on-empty-db", SwapDb = "swapdb", FlushBeforeLoad = "flush-before-load" }
+    DisklessLoad { Disabled = "disabled", OnEmptyDb = "on-empty-db", SwapDb = "swapdb", FlushBeforeLoad = "flush-before-load", FlushDb = "flushdb" }
     /// Whether payloads from outside are checked in depth.
     Sanitize { No = "no", Yes = "yes", Clients = "clients" }
     /// Who may use a dangerous command.
@@ -687,72 +739,4 @@ choices! {
     TlsAuthClientsUser { Cn = "CN", Uri = "URI", Off = "off" }
     /// The I/O backend.
     IoBackend { Auto = "auto", IoUring = "io_uring", Epoll = "epoll" }
-}
-
-/// What is said of a word that is none of those.
-pub const SHUTDOWN_WORDS: &str =
-    "argument(s) must be one of the following: default, save, nosave, now, force, failover";
-
-/// What a signal to stop does: words that SHUTDOWN takes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct ShutdownMode {
-    /// Do not save.
-    pub nosave: bool,
-    /// Save even without save points.
-    pub save: bool,
-    /// Do not wait for replicas.
-    pub now: bool,
-    /// Stop even if saving fails.
-    pub force: bool,
-    /// Hand the role of primary to a replica first.
-    pub failover: bool,
-}
-
-impl OptionValue for ShutdownMode {
-    fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
-        let mut mode = Self::default();
-        let words: Vec<&[u8]> = words.iter().flat_map(|w| w.split(|b| *b == b' ')).filter(|w| !w.is_empty()).collect();
-        if words.is_empty() {
-            return Err(SHUTDOWN_WORDS.into());
-        }
-        for word in words {
-            match word.to_ascii_lowercase().as_slice() {
-                b"default" => {}
-                b"nosave" => mode.nosave = true,
-                b"save" => mode.save = true,
-                b"now" => mode.now = true,
-                b"force" => mode.force = true,
-                b"failover" => mode.failover = true,
-                _ => return Err(SHUTDOWN_WORDS.into()),
-            }
-        }
-        if mode.save && mode.nosave {
-            return Err("save and nosave cannot be combined".into());
-        }
-        if mode.now && mode.failover {
-            return Err("now and failover cannot be combined: handing over takes until a replica has everything".into());
-        }
-        *self = mode;
-        Ok(())
-    }
-
-    fn show(&self) -> String {
-        let words = [
-            (self.save, "save"),
-            (self.nosave, "nosave"),
-            (self.now, "now"),
-            (self.force, "force"),
-            (self.failover, "failover"),
-        ];
-        let words: Vec<&str> = words.iter().filter(|(on, _)| *on).map(|(_, w)| *w).collect();
-        if words.is_empty() { "default".into() } else { words.join(" ") }
-    }
-
-    fn lines(&self, name: &str) -> Vec<String> {
-        vec![format!("{name} {}", self.show())]
-    }
-
-    fn takes_many(&self) -> bool {
-        true
-    }
 }

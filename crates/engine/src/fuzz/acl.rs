@@ -1,4 +1,4 @@
-//! Any bytes as a user: its name, then rules, a line each. What is said of the user must make the same user again, wherever it is
+//! Any bytes as an ACL file, and as a user: its name, then rules, a line each. What is said of the user must make the same user again, wherever it is
 //! written, and rights must agree with each other.
 
 use crate::acl::rules::{Terms, is_user_name};
@@ -14,6 +14,11 @@ const REQUESTS: &[&str] =
 
 /// The entry of the fuzz target `acl`.
 pub fn fuzz_acl(data: &[u8]) {
+    if let Ok(users) = file::parse("users.acl", data, User::all_powerful(), Terms::default()) {
+        let saved = file::rewrite(data, &users);
+        let again = file::parse("users.acl", &saved, User::all_powerful(), Terms::default());
+        assert!(again.is_ok_and(|again| again.iter().eq(users.iter())), "{}", saved.escape_ascii());
+    }
     let mut lines = data.split(|b| *b == b'\n');
     let name = lines.next().filter(|name| is_user_name(name)).unwrap_or(b"u");
     let terms = Terms::default();
@@ -44,8 +49,8 @@ pub fn fuzz_acl(data: &[u8]) {
         Err(error) => panic!("{error}: {shown}"),
     }
     let mut config = Config::default();
-    let written = rewrite_users("", &config, &users);
-    config.load(written.as_bytes(), &mut |_| Err("no files here".into())).unwrap_or_else(|error| panic!("{error}"));
+    let written = rewrite_users(b"", &config, &users);
+    config.load(&written, &mut |_| Err("no files here".into())).unwrap_or_else(|error| panic!("{error}"));
     let again = config.users().unwrap_or_else(|error| panic!("{error}"));
-    assert!(again.iter().eq(users.iter()), "{written}");
+    assert!(again.iter().eq(users.iter()), "{}", written.escape_ascii());
 }

@@ -124,6 +124,12 @@ impl Sentinel {
     /// `REMOVE name`.
     pub(super) fn remove(&mut self, name: &[u8]) -> Result<Outcome, Reply> {
         let id = self.named_or_error(name)?;
+        if let Some(file) = self.file.including(&self.at(id).name) {
+            return Err(error(format!(
+                "The included file {} has lines about this master, which would count at the next start. Take them out and restart first",
+                shown(file.as_bytes())
+            )));
+        }
         self.emit_for(LogLevel::Warning, "-monitor", id, "");
         self.end_handover(id, Err("the primary was removed".into()));
         self.resume_old_primary(id);

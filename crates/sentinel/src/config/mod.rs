@@ -1,10 +1,12 @@
 //! The configuration file: what the sentinel lines in it mean, and the same file with our state in it.
 //!
 //! Options may stand before the `monitor` line of the primary that they belong to, so lines are applied in three rounds: options that
-//! hold for all, primaries, the rest. See `rewrite.rs` for the way back.
+//! hold for all, primaries, the rest. See `included.rs` for the lines of other files, and `rewrite.rs` for the way back.
 
+mod included;
 mod rewrite;
 
+pub use included::IncludedLine;
 pub(crate) use rewrite::{File, level_name};
 
 use crate::addr::{AddrError, is_host, parse_port};
@@ -15,12 +17,14 @@ use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use base::words::split_args;
+use base::config_file::{Comment, Line, Text, Words};
 use core::fmt;
 
 /// A line that cannot be understood.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigError {
+    /// The included file that it stands in; none for the main file.
+    pub file: Option<String>,
     /// Its number, from 1.
     pub line: usize,
     /// The line itself.
@@ -38,11 +42,83 @@ impl fmt::Display for ConfigError {
 impl core::error::Error for ConfigError {}
 
 /// A sentinel line, split into words, without the word `sentinel`.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Statement {
+    /// The included file that it stands in; none for the main file.
+    file: Option<String>,
     line: usize,
     text: String,
+    /// Never empty.
     words: Vec<String>,
+    comment: Vec<u8>,
+}
+
+impl Statement {
+    /// The statement in a line, if it is a sentinel line.
+    fn read(line: Line, file: Option<&str>) -> Result<Option<Self>, ConfigError> {
+        if line.keyword(0) != b"sentinel" {
+            return Ok(None);
+        }
+        let mut statement = Self {
+            file: file.map(str::to_owned),
+            line: line.number,
+            text: line.shown(),
+            words: Vec::new(),
+            comment: Vec::new(),
+        };
+        let values = match String::from_utf8_lossy(&line.keyword(1)).as_ref() {
+            "monitor" | "known-sentinel" => 4,
+            "known-replica" | "known-slave" | "rename-command" => 3,
+            option if FIRST.contains(&option) => 1,
+            _ => 2,
+        };
+        // A non-breaking space at the end is no part of the value.
+        let content = core::str::from_utf8(line.content()).map_or(line.content(), |text| text.trim_end().as_bytes());
+        let split = Line::new(content).words(Comment::After(2 + values));
+        let Words { words, comment } = split.map_err(|error| statement.error(&error.to_string()))?;
+        statement.comment = comment.to_vec();
+        let words: Result<Vec<String>, _> = words.into_iter().skip(1).map(String::from_utf8).collect();
+        statement.words = words.map_err(|_| statement.error("Not valid UTF-8."))?;
+        if statement.words.is_empty() {
+            return Err(statement.error("Unrecognized sentinel configuration statement."));
+        }
+        Ok(Some(statement))
+    }
+
+    fn error(&self, reason: &str) -> ConfigError {
+        let comment = String::from_utf8_lossy(&self.comment);
+        let reason = Line::new(self.text.as_bytes()).explain(reason, comment.as_bytes());
+        ConfigError { file: self.file.clone(), line: self.line, text: self.text.clone(), reason }
+    }
+
+    /// The option in lower case, by its present name.
+    fn option(&self) -> String {
+        match self.words[0].to_ascii_lowercase().as_str() {
+            "known-slave" => "known-replica".to_owned(),
+            "primary-reboot-down-after-period" => "master-reboot-down-after-period".to_owned(),
+            option => option.to_owned(),
+        }
+    }
+
+    /// The name of the primary that it is about.
+    fn primary(&self) -> Option<&str> {
+        self.words.get(1).map(String::as_str).filter(|_| !FIRST.contains(&self.option().as_str()))
+    }
+
+    /// What it is about. Only the lines of known replicas and known sentinels share a key and all count.
+    fn key(&self) -> String {
+        match (self.option(), self.primary(), self.words.get(2)) {
+            (option, Some(name), Some(command)) if option == "rename-command" => {
+                format!("{option} {name} {}", command.to_ascii_uppercase())
+            }
+            (option, Some(name), _) => format!("{option} {name}"),
+            (option, None, _) => option,
+        }
+    }
+
+    fn names_an_instance(&self) -> bool {
+        self.option().starts_with("known-")
+    }
 }
 
 /// Options that are needed before the first primary is known.
@@ -58,31 +134,13 @@ const FIRST: [&str; 9] = [
     "announce-hostnames",
 ];
 
-/// The words of a line if it is a sentinel line.
-fn sentinel_words(line: &str) -> Result<Option<Vec<String>>, &'static str> {
-    let line = line.trim();
-    let ours = line.get(..8).is_some_and(|start| start.eq_ignore_ascii_case("sentinel"));
-    if !ours || !line[8..].starts_with([' ', '\t']) && line.len() > 8 {
-        return Ok(None);
-    }
-    let words = split_args(line.as_bytes()).map_err(|_| "Unbalanced quotes in configuration line")?;
-    let words: Result<Vec<String>, _> = words.into_iter().skip(1).map(String::from_utf8).collect();
-    words.map(Some).map_err(|_| "Not valid UTF-8.")
-}
-
-/// Reads a file.
-pub(crate) fn parse(text: &str) -> Result<(File, Vec<Statement>), ConfigError> {
-    let mut statements = Vec::new();
-    for (i, line) in text.lines().enumerate() {
-        let fail = |reason: &str| ConfigError { line: i + 1, text: line.trim().to_owned(), reason: reason.to_owned() };
-        if let Some(words) = sentinel_words(line).map_err(fail)? {
-            if words.is_empty() {
-                return Err(fail("Unrecognized sentinel configuration statement."));
-            }
-            statements.push(Statement { line: i + 1, text: line.trim().to_owned(), words });
-        }
-    }
-    Ok((File::new(text), statements))
+/// Reads the main file, and merges the lines of included files into it.
+pub(crate) fn parse(bytes: &[u8], included: &[IncludedLine]) -> Result<(File, Vec<Statement>), ConfigError> {
+    let text = Text::new(bytes);
+    let statements: Result<Vec<_>, _> =
+        text.lines().filter_map(|line| Statement::read(line, None).transpose()).collect();
+    let (statements, includes) = included::merge(&text, statements?, included)?;
+    Ok((File::new(text.into_owned(), includes), statements))
 }
 
 pub(crate) fn yes_or_no(text: &str) -> Option<bool> {
@@ -116,21 +174,34 @@ pub(crate) fn is_name(name: &str) -> bool {
 impl Sentinel {
     /// Applies the sentinel lines of a file.
     pub(crate) fn apply_configuration(&mut self, statements: Vec<Statement>) -> Result<(), ConfigError> {
-        let round = |s: &Statement| match s.words[0].to_ascii_lowercase().as_str() {
+        let round = |s: &Statement| match s.option().as_str() {
             "monitor" => 1,
             option if FIRST.contains(&option) => 0,
+            _ if s.file.is_some() && s.names_an_instance() => 3,
             _ => 2,
         };
-        for number in 0..3 {
+        for number in 0..4 {
             for statement in statements.iter().filter(|s| round(s) == number) {
-                self.apply(statement).map_err(|reason| ConfigError {
-                    line: statement.line,
-                    text: statement.text.clone(),
-                    reason,
-                })?;
+                if number < 3 || !self.knows_instance(statement) {
+                    self.apply(statement).map_err(|reason| statement.error(&reason))?;
+                }
             }
         }
         Ok(())
+    }
+
+    /// Whether the replica or sentinel in a line is known already. The main file has all that were known at the last save, and a
+    /// replica that an included file names may be the primary by now.
+    fn knows_instance(&mut self, statement: &Statement) -> bool {
+        let [_, name, host, port, run_id @ ..] = &statement.words[..] else { return false };
+        let (Ok(owner), Some(port)) = (self.named(name), parse_port(port)) else { return false };
+        match run_id {
+            [] => self
+                .address(host, port)
+                .is_ok_and(|addr| self.at(owner).addr.same(&addr) || self.find_replica(owner, &addr).is_some()),
+            [run_id] => self.at(owner).primary().sentinels.contains_key(run_id),
+            _ => false,
+        }
     }
 
     /// The scripts that the configuration names, so that the driver can refuse to start if one cannot be executed: path and

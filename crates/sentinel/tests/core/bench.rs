@@ -181,7 +181,7 @@ impl Bench {
 
     pub fn saved(&self) -> String {
         let of = |a: &Action| match a {
-            Action::Save { text, .. } => Some(text.clone()),
+            Action::Save { text, .. } => Some(String::from_utf8_lossy(text).into_owned()),
             _ => None,
         };
         self.actions.iter().rev().find_map(of).expect("something was saved")

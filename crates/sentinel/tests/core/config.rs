@@ -34,17 +34,15 @@ fn the_users_lines_stay_where_they_are() {
 #[test]
 fn values_that_change_are_replaced_in_place_and_what_is_gone_goes() {
     let text = format!(
-        "sentinel monitor a 10.0.0.1 6379 2 # no comment\nsentinel monitor b 10.0.0.2 6379 2\n\
+        "sentinel monitor a 10.0.0.1 6379 2 # the first\nsentinel monitor b 10.0.0.2 6379 2\n\
          SENTINEL parallel-syncs  a   1\nsentinel known-slave a 10.0.0.7 6379\nsentinel known-sentinel a 10.0.1.1 26379 {OTHER}\n\
          sentinel auth-pass b \"with space\"\nbind *\n"
     );
-    assert!(refused(&text).contains("line 1"), "a comment cannot follow a line");
-    let text = text.replace(" # no comment", "");
     let mut bench = Bench::new(&text);
     bench.ask("SENTINEL SET a parallel-syncs 4 quorum 1");
     let lines = |b: &Bench| b.saved().lines().map(str::to_owned).collect::<Vec<_>>();
     let saved = lines(&bench);
-    assert_eq!(saved[0], "sentinel monitor a 10.0.0.1 6379 1");
+    assert_eq!(saved[0], "sentinel monitor a 10.0.0.1 6379 1 # the first");
     assert_eq!(saved[1], "sentinel monitor b 10.0.0.2 6379 2");
     assert_eq!(saved[2], "sentinel parallel-syncs a 4");
     assert_eq!(saved[3], "sentinel known-slave a 10.0.0.7 6379", "as the user wrote it");

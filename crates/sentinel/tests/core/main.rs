@@ -5,5 +5,6 @@
 mod bench;
 mod commands;
 mod config;
+mod included;
 mod monitoring;
 mod outside;
