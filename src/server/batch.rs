@@ -1,12 +1,16 @@
 //! The requests of all ready connections, parsed together: the keys of many are prefetched before the first one runs.
 
 use engine::table::Command;
+use engine::transit::allocated;
 use keyspace::End;
 use net::{ConnId, DataSlot};
 use resp::{Args, Span};
 
 /// Room for arguments that is kept from one batch to the next; one request may need much more.
 const SPANS_KEPT: usize = 1 << 18;
+
+/// So much of a batch's memory counts for `maxmemory`: all of it under light load.
+const COUNTED_BYTES: usize = 64 << 10;
 
 /// One request of a batch.
 #[derive(Clone, Copy, Debug)]
@@ -52,6 +56,8 @@ pub struct Batch {
     pub(super) hashes: Vec<u64>,
     /// Its replies have been checked for whether they must wait for the append-only file.
     pub(super) is_judged: bool,
+    /// What `maxmemory` leaves out of its vectors, as last measured.
+    exempt_bytes: usize,
 }
 
 impl Batch {
@@ -63,6 +69,22 @@ impl Batch {
         self.owned.clear();
         self.hashes.clear();
         self.is_judged = false;
+    }
+
+    /// Measures its memory, and returns by how many bytes [`Batch::exempt_bytes`] has grown.
+    pub(super) fn measure(&mut self) -> usize {
+        fn bytes<T>(vector: &Vec<T>) -> usize {
+            allocated(vector.capacity() * size_of::<T>())
+        }
+        let vectors = bytes(&self.requests) + bytes(&self.spans) + bytes(&self.parts) + bytes(&self.hashes);
+        let all = vectors + bytes(&self.owned) + self.owned.iter().map(bytes).sum::<usize>();
+        let before = std::mem::replace(&mut self.exempt_bytes, all.saturating_sub(COUNTED_BYTES));
+        self.exempt_bytes.saturating_sub(before)
+    }
+
+    /// The memory that `maxmemory` does not count.
+    pub(super) fn exempt_bytes(&self) -> usize {
+        self.exempt_bytes
     }
 
     /// The words of a request, given its connection's bytes.

@@ -195,8 +195,8 @@ impl EventLoop {
             let input_max = if waits && !is_served { INPUT_PAUSE_BYTES } else { INPUT_HELD_BYTES };
             if let Some(slot) = slot {
                 conn.input.extend_from_slice(self.net.data(slot));
-                self.note_input(id);
             }
+            self.note_input(id);
             let Some(conn) = self.conns.get_mut(id) else { return };
             if conn.input.len() <= input_max {
                 return;
@@ -267,7 +267,7 @@ impl EventLoop {
         }
         conn.in_batch = true;
         batch.parts.push(Part { conn: id, slot, consumed: at, cut: false, more, requests, error });
-        if slot.is_none() && self.engine.client_memory.is_limited() {
+        if slot.is_none() && self.engine.client_memory.is_watched() {
             self.note_input(id);
         }
     }
@@ -275,6 +275,9 @@ impl EventLoop {
     /// Runs the batch and keeps what is left of each connection's bytes.
     fn run_batch(&mut self) {
         let total = self.batch.requests.len();
+        if self.engine.client_memory.is_watched() {
+            self.engine.uncounted_bytes += self.batch.measure();
+        }
         let mut next = 0;
         let mut open = None;
         while next < total {
@@ -501,7 +504,7 @@ impl EventLoop {
         }
         self.evict_clients();
         self.trim_log();
-        self.engine.uncounted_bytes = self.services.uncounted_bytes(&self.engine);
+        self.engine.uncounted_bytes = self.services.uncounted_bytes(&self.engine) + self.batch.exempt_bytes();
         let keyspace = &mut self.engine.store.keyspace;
         if keyspace.has_trash() {
             let counts = self.engine.config.maxmemory.get() > 0 || keyspace.snapshots_alive() > 0;
@@ -628,7 +631,7 @@ impl EventLoop {
     /// Counts what a connection's client takes of the memory, where that is limited.
     #[inline]
     pub fn count_memory(&mut self, id: ConnId) {
-        if self.engine.client_memory.is_limited()
+        if self.engine.client_memory.is_watched()
             && let Some(key) = self.conns.get(id).and_then(|c| c.client)
         {
             self.engine.count_client_memory(key);

@@ -24,6 +24,9 @@ impl EventLoop {
         loop {
             let Some(conn) = self.conns.get_mut(id) else { return };
             if conn.sending {
+                if let Some(client) = conn.client.and_then(|key| self.engine.clients.get_mut(key)) {
+                    client.traffic.backed_up_bytes = client.out.buf.len();
+                }
                 self.net.hasten();
                 self.check_output_limit(id);
                 return;
@@ -54,7 +57,7 @@ impl EventLoop {
             client.traffic.sent_bytes += len as u64;
             client.traffic.sending_bytes = len;
             client.traffic.sending_capacity = buf.capacity();
-            client.traffic.spare_bytes = 0;
+            (client.traffic.spare_bytes, client.traffic.backed_up_bytes) = (0, 0);
             self.engine.stats.net_out += len as u64;
             self.engine.stats.writes += 1;
             conn.sending = true;

@@ -108,11 +108,10 @@ impl Services {
         }
         if !engine.stream.bytes.is_empty() {
             self.node.record(&engine.stream.bytes);
+            // The log is trimmed, and measured, at the end of the round.
+            engine.uncounted_bytes += engine.stream.bytes.len();
             debug_assert_eq!(self.node.offset(), engine.stream.end_offset);
-            engine.stream.bytes.clear();
-            if engine.stream.bytes.capacity() > 1 << 20 {
-                engine.stream.bytes = Vec::new();
-            }
+            engine.stream.clear_bytes();
         }
     }
 
@@ -141,6 +140,7 @@ impl Services {
         }
         let queueing = flags.any(ClientFlags::MULTI);
         self.node.receive(raw, queueing);
+        engine.uncounted_bytes += raw.len();
         if !queueing {
             engine.stream.end_offset = self.node.offset();
             engine.stream.followed_db = engine.store.db;

@@ -177,6 +177,8 @@ pub struct Traffic {
     pub sending_bytes: usize,
     /// The capacity of the buffer that holds these.
     pub sending_capacity: usize,
+    /// Bytes that waited behind an unfinished send at the end of the last round.
+    pub backed_up_bytes: usize,
     /// The capacity of the buffer kept for the next send.
     pub spare_bytes: usize,
     /// All bytes received.
@@ -255,6 +257,8 @@ pub struct Client {
     pub soft_limit_since_ms: Option<i64>,
     /// What it takes of the memory of clients, where that is limited.
     pub counted_bytes: usize,
+    /// What `maxmemory` leaves out of its buffers.
+    pub transit: crate::transit::Share,
     /// Whether the server has been told that `out` holds something.
     pub in_dirty_list: bool,
 }
@@ -321,6 +325,7 @@ impl Clients {
             traffic: Traffic::default(),
             soft_limit_since_ms: None,
             counted_bytes: 0,
+            transit: crate::transit::Share::default(),
             in_dirty_list: false,
         }));
         let key = ClientKey(u32::try_from(key).expect("maxclients keeps the table far below 2^32"));

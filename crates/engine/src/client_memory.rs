@@ -14,6 +14,7 @@
 
 use crate::client::{Class, Client, ClientFlags, ClientKey, Watched};
 use crate::engine::Engine;
+use crate::transit::{Share, Transit};
 use std::collections::BTreeSet;
 
 const BUCKET_MIN_LOG: u32 = 15;
@@ -29,12 +30,29 @@ const NAME_BYTES: usize = 64;
 pub struct ClientMemory {
     /// The limit in bytes, if there is one.
     pub limit: Option<usize>,
+    has_maxmemory: bool,
+    /// What `maxmemory` leaves out of the clients' buffers.
+    pub(crate) transit: Transit,
     total: usize,
     buckets: [BTreeSet<ClientKey>; BUCKETS],
 }
 
 impl ClientMemory {
-    /// Whether clients are counted.
+    /// Whether `maxmemory` or `maxmemory-clients` needs to hear of changes to the clients' buffers.
+    #[inline]
+    pub fn is_watched(&self) -> bool {
+        self.is_limited() || self.has_maxmemory
+    }
+
+    /// A client's buffers may have changed.
+    #[inline]
+    pub(crate) fn note_buffers(&mut self, key: ClientKey, client: &mut Client) {
+        if self.has_maxmemory {
+            self.transit.list(key, client);
+        }
+    }
+
+    /// Whether `maxmemory-clients` is set.
     #[inline]
     pub fn is_limited(&self) -> bool {
         self.limit.is_some()
@@ -90,18 +108,22 @@ impl Engine {
             percent => Some((maxmemory as f64 * -percent as f64 / 100.0) as usize),
         };
         let limit = limit.map(|bytes| bytes.max(LIMIT_MIN));
-        if limit == self.client_memory.limit {
+        let limits = (limit, maxmemory > 0);
+        if limits == (self.client_memory.limit, self.client_memory.has_maxmemory) {
             return;
         }
-        self.client_memory = ClientMemory { limit, ..ClientMemory::default() };
+        self.client_memory = ClientMemory { limit, has_maxmemory: maxmemory > 0, ..ClientMemory::default() };
         for key in self.clients.keys() {
-            self.clients[key].counted_bytes = 0;
+            (self.clients[key].counted_bytes, self.clients[key].transit) = (0, Share::default());
             self.count_client_memory(key);
         }
     }
 
     /// Counts a client anew, where there is a limit.
     pub fn count_client_memory(&mut self, key: ClientKey) {
+        if let Some(client) = self.clients.get_mut(key) {
+            self.client_memory.note_buffers(key, client);
+        }
         if !self.client_memory.is_limited() || self.clients.get(key).is_none() {
             return;
         }
@@ -121,7 +143,7 @@ impl Engine {
 
     /// Counts all clients anew, where there is a limit: their state changes also between their requests.
     pub fn count_all_client_memory(&mut self) {
-        if self.client_memory.is_limited() {
+        if self.client_memory.is_watched() {
             for key in self.clients.keys() {
                 self.count_client_memory(key);
             }
@@ -132,6 +154,7 @@ impl Engine {
         if let Some(client) = self.clients.get_mut(key) {
             let before = std::mem::take(&mut client.counted_bytes);
             self.client_memory.forget(key, before);
+            self.client_memory.transit.forget(client);
         }
     }
 

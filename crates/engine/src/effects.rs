@@ -15,7 +15,11 @@
 //! MULTI … EXEC                MULTI  effects of each command  EXEC
 //! ```
 
+use crate::transit::allocated;
 use std::ops::Range;
+
+/// A buffer larger than this is given back to the allocator after use.
+const KEPT_BYTES_MAX: usize = 1 << 20;
 
 /// The commands of one step, collected while it runs.
 #[derive(Debug, Default)]
@@ -116,9 +120,14 @@ impl Effects {
         self.verbatim = Verbatim::IfDirty;
         if !self.commands.is_empty() {
             self.commands.clear();
-            self.bytes.clear();
+            release(&mut self.bytes);
             self.before = 0;
         }
+    }
+
+    /// The memory of its buffer, bytes.
+    pub(crate) fn buffer_bytes(&self) -> usize {
+        allocated(self.bytes.capacity())
     }
 
     /// Whether nothing has been reported since [`Effects::clear`].
@@ -143,6 +152,15 @@ pub enum Route {
 const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
 const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
 
+/// Empties a buffer.
+#[inline]
+fn release(buffer: &mut Vec<u8>) {
+    buffer.clear();
+    if buffer.capacity() > KEPT_BYTES_MAX {
+        *buffer = Vec::new();
+    }
+}
+
 fn encode_select(db: usize) -> Vec<u8> {
     let mut select = Vec::with_capacity(32);
     resp::encode_command(&mut select, [b"SELECT", db.to_string().as_bytes()].into_iter());
@@ -162,6 +180,8 @@ pub struct Stream {
     pub keeps_local: bool,
     /// Effects that are not in the stream, each with the offset where it belongs: a replica's own writes, and [`Route::Local`].
     pub local: Vec<(u64, Vec<u8>)>,
+    /// The memory of the commands in `local`, unless the server has emptied it since.
+    local_bytes: usize,
     /// On a replica, the database that its primary's stream has selected. Local effects select it again when they end.
     pub followed_db: usize,
     /// Encoded commands.
@@ -228,6 +248,23 @@ impl Stream {
         self.transaction.as_ref().map_or(0, |transaction| transaction.bytes.len() + transaction.local_bytes)
     }
 
+    /// The server has taken `bytes` into the replication log.
+    pub fn clear_bytes(&mut self) {
+        release(&mut self.bytes);
+    }
+
+    /// The memory of the effects that the server has not taken yet, bytes.
+    pub(crate) fn buffer_bytes(&self) -> usize {
+        let local = if self.local.is_empty() { 0 } else { self.local_bytes };
+        allocated(self.bytes.capacity()) + local + allocated(self.local.capacity() * size_of::<(u64, Vec<u8>)>())
+    }
+
+    fn push_local(&mut self, offset: u64, bytes: Vec<u8>) {
+        let before = if self.local.is_empty() { 0 } else { self.local_bytes };
+        self.local_bytes = before + allocated(bytes.capacity());
+        self.local.push((offset, bytes));
+    }
+
     /// Whether a step is under way.
     pub fn is_in_transaction(&self) -> bool {
         self.transaction.is_some()
@@ -254,12 +291,12 @@ impl Stream {
             if is_wrapped {
                 stream.append(word);
             } else if is_wrapped_locally {
-                stream.local.push((stream.end_offset, word.into()));
+                stream.push_local(stream.end_offset, word.into());
             }
         };
         wrap(self, MULTI);
         for (place, bytes) in transaction.local {
-            self.local.push((self.end_offset + place, bytes));
+            self.push_local(self.end_offset + place, bytes);
         }
         self.append(&transaction.bytes);
         wrap(self, EXEC);
@@ -322,7 +359,7 @@ impl Stream {
         let back = stream_db.filter(|stream_db| *stream_db != db).map(encode_select).unwrap_or_default();
         let bytes = [&encode_select(db), command, &back].concat();
         match &mut self.transaction {
-            None => self.local.push((self.end_offset, bytes)),
+            None => self.push_local(self.end_offset, bytes),
             Some(transaction) => {
                 transaction.local_bytes += bytes.len();
                 transaction.local.push((transaction.bytes.len() as u64, bytes));

@@ -121,7 +121,7 @@ pub struct Engine {
     pub evict_pool: crate::eviction::Pool,
     /// The database that random eviction looks at next.
     pub evict_next_db: usize,
-    /// Memory in use that `maxmemory` does not count: what slow replicas have not read yet.
+    /// The server's own memory that `maxmemory` does not count: what slow replicas have not read yet, and the parsed batch.
     pub uncounted_bytes: usize,
     /// The append-only file holds all data, as of the end of the last round.
     pub aof_is_complete: bool,
@@ -254,6 +254,7 @@ impl Engine {
         if let Some(client) = self.clients.get_mut(self.current) {
             client.out = std::mem::take(&mut self.out);
             client.db = self.store.db;
+            self.client_memory.note_buffers(self.current, client);
         }
         self.current = ClientKey(u32::MAX);
         self.store.from_primary = false;
@@ -271,6 +272,7 @@ impl Engine {
             return &mut self.out;
         }
         let client = &mut self.clients[key];
+        self.client_memory.note_buffers(key, client);
         if !client.in_dirty_list {
             client.in_dirty_list = true;
             self.dirty_clients.push(key);

@@ -4,10 +4,15 @@
 //! looks at a few random keys and keeps the best candidates in a pool, so that good ones
 //! seen earlier are not forgotten. `volatile-ttl` needs no sample: the store finds the key
 //! that expires next.
+//!
+//! Keys are evicted for data, not for bytes that only pass through: effects on their way to the log, what slow replicas have still to
+//! read, the parsed batch, and the buffers of clients that keep up ([`crate::transit`]). Otherwise the `DEL` of each evicted key would
+//! evict the next one.
 
 use crate::config::values::MaxMemoryPolicy::{self, *};
 use crate::engine::Engine;
 use crate::notify::Classes;
+use crate::transit::Moment;
 use keyspace::Entry;
 
 /// Candidates remembered between rounds.
@@ -18,6 +23,8 @@ const SAMPLES_MAX: i64 = 64;
 const SAMPLED_FOR_EXPIRY: usize = 20;
 /// Bytes that a transaction may leave to be freed after it.
 const TRASH_MAX: usize = 32 << 20;
+/// So many bytes of the buffers count all the same: under light load `used_memory` then stays below `maxmemory`, as monitors expect.
+const BUFFERS_COUNTED: usize = 128 << 10;
 /// Keys evicted between two looks at the clock.
 const ROUNDS: usize = 16;
 
@@ -73,6 +80,9 @@ impl Engine {
     pub fn evict(&mut self) -> Room {
         let limit = self.config.maxmemory.get() as usize;
         let is_exempt = self.store.is_replica && self.config.replica_ignore_maxmemory;
+        if !self.client_memory.transit.is_settled() {
+            self.measure_buffers(false);
+        }
         let room = if limit == 0 || self.counted_memory() <= limit || is_exempt {
             Room::Enough
         } else {
@@ -84,6 +94,10 @@ impl Engine {
 
     fn evict_down_to(&mut self, limit: usize) -> Room {
         self.store.meter.refresh();
+        if let Some(client) = self.clients.get_mut(self.current) {
+            self.client_memory.note_buffers(self.current, client);
+            self.measure_buffers(false);
+        }
         let policy = self.config.maxmemory_policy;
         let started_ns = (self.monotonic_ns)();
         // Telling clients and replicas of evicted keys takes memory too; that must not make more keys go.
@@ -155,7 +169,19 @@ impl Engine {
             // It is in part an estimate. A snapshot keeps no more than the data that there was, however long it is read.
             kept => kept.min(used - used / (self.store.keyspace.snapshots_alive() + 1)),
         };
-        used.saturating_sub(self.uncounted_bytes + self.freeing_bytes + self.scripts.bytes + kept)
+        used.saturating_sub(self.exempt_bytes() + self.freeing_bytes + self.scripts.bytes + kept)
+    }
+
+    /// The memory of buffers that `maxmemory` does not count, bytes.
+    #[inline]
+    pub fn exempt_bytes(&self) -> usize {
+        let buffers = self.client_memory.transit.exempt() + self.stream.buffer_bytes() + self.store.fx.buffer_bytes();
+        self.uncounted_bytes + (buffers + self.deferred.buf.capacity()).saturating_sub(BUFFERS_COUNTED)
+    }
+
+    fn measure_buffers(&mut self, is_evicting: bool) {
+        let moment = Moment { steady_ms: self.steady_ms, running: (self.current, &self.out.buf), is_evicting };
+        self.client_memory.transit.settle(&mut self.clients, moment);
     }
 
     /// The same when all has been freed that commands of this round have given up.
@@ -176,9 +202,10 @@ impl Engine {
             self.store.notify(Classes::EVICTED, "evicted", &key);
             let word = self.store.evict_word;
             self.store.fx.rewrite(db, &[word, &key]);
-            let before = self.store.meter.used();
+            let before = self.counted_memory();
             self.propagate(db, b"");
-            told = self.store.meter.used().saturating_sub(before);
+            self.measure_buffers(true);
+            told = self.counted_memory().saturating_sub(before);
         }
         self.store.db = outer_db;
         Some(told)

@@ -84,6 +84,7 @@ impl Engine {
         let mut frame = self.lay_down();
         if let Some(client) = self.clients.get_mut(frame.client) {
             client.out = frame.take_out();
+            self.client_memory.note_buffers(frame.client, client);
         }
         frame
     }

@@ -45,6 +45,7 @@ pub mod store;
 pub mod table;
 pub mod tracking;
 pub mod transaction;
+pub mod transit;
 pub mod types;
 
 /// The version of Redis that we report and behave as.

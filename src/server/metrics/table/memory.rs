@@ -87,7 +87,7 @@ pub(super) fn memory(source: Source, out: &mut Snapshot) {
             Gauge "redis_mem_fragmentation_ratio": "Resident memory divided by memory in use.";
         "mem_fragmentation_bytes" => more(f.resident, f.used),
             Gauge "redis_mem_fragmentation_bytes": "Resident memory less memory in use.";
-        "mem_not_counted_for_evict" => e.uncounted_bytes,
+        "mem_not_counted_for_evict" => e.exempt_bytes(),
             Gauge "redis_mem_not_counted_for_eviction_bytes": "Memory in use that does not count against the limit.";
         "mem_replication_backlog" => f.backlog,
             Gauge "redis_mem_replication_backlog_bytes": "Memory of the backlog.";
