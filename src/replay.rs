@@ -51,6 +51,10 @@ pub struct Rebuild<'a> {
     pub last_s: Option<i64>,
     /// How to load the RDB base.
     pub options: LoadOptions,
+    /// A replication stream in the files may hold commands that their writer skipped: it was a writable replica, or no RDB base says
+    /// which release it was.
+    stream_may_fail: bool,
+    is_writable: bool,
     progress: &'a dyn Fn(u64),
 }
 
@@ -67,6 +71,8 @@ impl<'a> Rebuild<'a> {
             has_undated: false,
             last_s: None,
             options,
+            stream_may_fail: true,
+            is_writable: !config.replica_read_only,
             progress,
         }
     }
@@ -79,6 +85,10 @@ impl aof::Replay for Rebuild<'_> {
         let position =
             position.and_then(|at| Some(Position { id: ReplicationId::parse(at.id.as_bytes())?, offset: at.offset }));
         self.base_s = loaded.created_s();
+        self.stream_may_fail = self.is_writable;
+        if loaded.is_unchecked_base() {
+            self.replayer.skip_failures();
+        }
         self.replayer.start_from(loaded);
         Ok(Preamble { len, position })
     }
@@ -100,6 +110,12 @@ impl aof::Replay for Rebuild<'_> {
             (self.last_s, self.has_undated) = (Some(unix_s), false);
         }
         is_wanted
+    }
+
+    fn mark(&mut self) {
+        if self.stream_may_fail {
+            self.replayer.skip_failures();
+        }
     }
 
     fn progress(&mut self, bytes: u64) {

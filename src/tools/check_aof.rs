@@ -77,6 +77,7 @@ pub fn main(args: &[String]) -> ExitCode {
             }
         }
         bar.finish_and_clear();
+        rebuild.replayer.warnings.iter().for_each(|text| eprintln!("Warning: a command failed: {text}"));
         if rebuild.until_s.is_some() && rebuild.has_undated {
             return Err(ToolError::NoTimestamps);
         }

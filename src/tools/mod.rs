@@ -82,12 +82,18 @@ struct ServerOptions {
     /// The server's option `databases`.
     #[arg(long, default_value_t = 16, value_parser = 1..=65536)]
     databases: i64,
+    /// Skip commands that fail, as the server does with `propagation-error-behavior ignore`.
+    #[arg(long)]
+    skip_failures: bool,
 }
 
 impl ServerOptions {
     fn config(&self) -> Config {
         let mut config = Config::default();
         config.databases.0 = self.databases;
+        if self.skip_failures {
+            config.propagation_error_behavior = engine::config::values::PropagationError::Ignore;
+        }
         config
     }
 }

@@ -48,6 +48,8 @@ pub trait Replay {
     fn timestamp(&mut self, _unix_s: i64) -> bool {
         true
     }
+    /// A valid position mark was read: Rekindle copied the following commands from a replication stream.
+    fn mark(&mut self) {}
     /// The reader has passed this many more bytes of commands.
     fn progress(&mut self, _bytes: u64) {}
 }
@@ -282,6 +284,7 @@ impl Reader<'_> {
             return Ok(());
         };
         self.id = Some(id);
+        self.replay.mark();
         self.segment = Some((place.end, self.intact_before(place.end)));
         self.scan.trail = Trail::Known(Position { id, offset: mark.offset }, self.db);
         self.archive.add(self.path, start..place.end, mark.offset - mark.len..mark.offset);

@@ -1,13 +1,19 @@
 //! Errors on the link between a primary and its replica: signs that their data differs.
+//!
+//! A write that the primary ran and the replica cannot run must never be acknowledged, so it breaks the stream and a full sync follows.
+//! The replica skips a failed command only where that is expected or asked for; [`Outcome::of`] has the list.
 
 use crate::client::{Class, Client, ClientFlags};
+use crate::config::Config;
 use crate::config::values::PropagationError;
 use crate::engine::{Engine, Order};
 use crate::error::{self, Error};
+use crate::frame::Origin;
+use crate::table::Command;
 
-/// Errors of a primary's command after which the rest of its stream must not run. The primary has a database, a type, an option or a string
+/// Errors after which the rest of a stream must not run, whatever the settings are. The primary has a database, a type, an option or a string
 /// that we lack, and what follows relies on it; or its transactions do not pair up, and our append-only file could not be loaded with them.
-const BREAK_THE_STREAM: [Error; 7] = [
+const NEVER_SKIPPED: [Error; 7] = [
     error::DB_OUT_OF_RANGE,
     error::BAD_DATA,
     error::BAD_DUMP,
@@ -17,6 +23,41 @@ const BREAK_THE_STREAM: [Error; 7] = [
     error::EXEC_WITHOUT_MULTI,
 ];
 
+/// What a replica does when a command of its primary fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outcome {
+    /// It logs the error and continues.
+    Skip,
+    /// It drops the link and asks for a full sync.
+    BreakStream,
+    /// It ends the process.
+    Panic,
+}
+
+impl Outcome {
+    fn of(command: &str, error: &Error, origin: Origin, config: &Config) -> Self {
+        // Redis 6 and older replicate scripts as they came, with the errors that they had on the primary too.
+        if origin == Origin::Script {
+            return if *error == error::DB_OUT_OF_RANGE { Self::BreakStream } else { Self::Skip };
+        }
+        if NEVER_SKIPPED.contains(error) {
+            return Self::BreakStream;
+        }
+        // The clients of a writable replica change its data, so it differs anyhow.
+        if !config.replica_read_only {
+            return Self::Skip;
+        }
+        let is_verbatim_script = matches!(command, "eval" | "evalsha") && error.code() != b"NOSCRIPT";
+        let changes_no_data = matches!(command, "ping" | "replconf");
+        match config.propagation_error_behavior {
+            PropagationError::Resync if is_verbatim_script || changes_no_data => Self::Skip,
+            PropagationError::Resync => Self::BreakStream,
+            PropagationError::Ignore => Self::Skip,
+            PropagationError::Panic | PropagationError::PanicOnReplicas => Self::Panic,
+        }
+    }
+}
+
 impl Engine {
     /// Whether the running client is our primary, and nothing more of its stream may run.
     #[inline]
@@ -25,35 +66,36 @@ impl Engine {
         flags.any(ClientFlags::CLOSING) && flags.any(ClientFlags::PRIMARY)
     }
 
-    /// An error on the link between a primary and its replica reaches nobody, and may mean that their data is no longer
-    /// the same: the operator is to know.
+    /// The running client is our primary, and its stream cannot be applied: nothing more of it is run.
+    #[cold]
+    pub(crate) fn break_stream(&mut self, what: String) {
+        let key = self.current;
+        self.client().flags.set(ClientFlags::CLOSING, true);
+        self.orders.push_back(Order::StreamBroken(key, what));
+    }
+
+    /// An error on the link between a primary and its replica reaches nobody, and may mean that their data is no longer the same.
     ///
     /// # Panics
-    /// On a read-only replica of whose operator `propagation-error-behavior` says that it must rather not serve such data.
+    /// Where `propagation-error-behavior` asks for that.
     #[cold]
-    pub(crate) fn tell_of_divergence(&mut self, error: &Error, command: &str) {
-        let class = self.clients.get(self.current).map(Client::class);
-        let (us, them) = match class {
-            Some(Class::Primary) => ("replica", "master"),
-            Some(Class::Replica) => ("master", "replica"),
+    pub(crate) fn report_divergence(&mut self, error: &Error, command: Option<&Command>) {
+        let command = command.map_or("<unknown>", |command| command.spec.name);
+        let (us, them, outcome) = match self.clients.get(self.current).map(Client::class) {
+            Some(Class::Primary) => ("replica", "master", Outcome::of(command, error, self.origin, &self.config)),
+            Some(Class::Replica) => ("master", "replica", Outcome::Skip),
             Some(Class::Normal | Class::PubSub) | None => return,
         };
         self.stats.unexpected_errors += 1;
         let text = String::from_utf8_lossy(error.text());
-        if class == Some(Class::Primary) && BREAK_THE_STREAM.contains(error) {
-            let what = format!("the command '{command}', which this server cannot carry out: {text}");
-            return self.break_stream(what);
+        match outcome {
+            Outcome::Skip => self.orders.push_back(Order::Warn(format!(
+                "== CRITICAL == This {us} is sending an error to its {them}: '-{text}' after processing the command '{command}'"
+            ))),
+            Outcome::BreakStream => self.break_stream(format!("the command '{command}' fails on this server: {text}")),
+            Outcome::Panic => panic!(
+                "This {us} panicked sending an error to its {them}: '-{text}' after processing the command '{command}' (propagation-error-behavior)"
+            ),
         }
-        let must_end = match self.config.propagation_error_behavior {
-            PropagationError::Resync | PropagationError::Ignore => false,
-            PropagationError::Panic | PropagationError::PanicOnReplicas => self.config.replica_read_only,
-        };
-        assert!(
-            !(must_end && class == Some(Class::Primary)),
-            "This {us} panicked sending an error to its {them}: '-{text}' after processing the command '{command}' (propagation-error-behavior)"
-        );
-        self.orders.push_back(Order::Warn(format!(
-            "== CRITICAL == This {us} is sending an error to its {them}: '-{text}' after processing the command '{command}'"
-        )));
     }
 }

@@ -395,7 +395,7 @@ impl Engine {
         }
         self.end_reply_skip(reply_start);
         self.refused_tracked(command);
-        self.tell_of_divergence(&error, command.map_or("<unknown>", |c| c.spec.name));
+        self.report_divergence(&error, command);
         Flow::Done
     }
 
@@ -525,7 +525,7 @@ impl Engine {
         if let Err(error) = result {
             failed = true;
             self.fail(&error);
-            self.tell_of_divergence(&error, command.spec.name);
+            self.report_divergence(&error, Some(command));
         }
         let now_ns = (self.monotonic_ns)();
         let took_ns = now_ns.saturating_sub(began_ns);
@@ -706,14 +706,6 @@ impl Engine {
             1.. if !self.origin.is_nested() => (hard as usize).max(OUTPUT_LIMIT_BYTES_MIN),
             _ => usize::MAX,
         }
-    }
-
-    /// The running client is our primary, and its stream cannot be what a primary sends: nothing more of it is run.
-    #[cold]
-    pub(crate) fn break_stream(&mut self, what: String) {
-        let key = self.current;
-        self.client().flags.set(ClientFlags::CLOSING, true);
-        self.orders.push_back(Order::StreamBroken(key, what));
     }
 
     /// Asks the server to close a client; it runs no more commands.

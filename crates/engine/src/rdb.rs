@@ -30,6 +30,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
+/// The aux field of a base whose incremental files hold no command that failed on a read-only replica.
+const AUX_CHECKED: &str = "rekindle-checked";
 /// The aux field of a snapshot that the append-only file covered when it was taken. Redis and Valkey skip it.
 const AUX_APPENDED: &str = "aof-complete";
 
@@ -208,6 +210,9 @@ fn write_all(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> 
         writer.aux(b"repl-id", id.as_bytes())?;
         writer.aux(b"repl-offset", offset.to_string().as_bytes())?;
     }
+    if options.is_aof_base {
+        writer.aux(AUX_CHECKED.as_bytes(), b"1")?;
+    }
     writer.aux(b"aof-base", if options.is_aof_base { b"1" } else { b"0" })?;
     options.functions.iter().try_for_each(|source| writer.function(source))?;
     let mut entries = snapshot.into_entries();
@@ -374,6 +379,12 @@ impl Loaded {
     /// Whether the server's append-only file held the same data when the snapshot was taken.
     pub fn was_appended(&self) -> bool {
         self.aux.iter().any(|(name, _)| name == AUX_APPENDED)
+    }
+
+    /// Whether this is the base of an append-only file from a release that still appended the commands which it had skipped.
+    pub fn is_unchecked_base(&self) -> bool {
+        let has = |name: &str, value: &str| self.aux.iter().any(|field| field.0 == name && field.1 == value);
+        has("redis-ver", "7.4.0") && has("aof-base", "1") && !has(AUX_CHECKED, "1")
     }
 }
 

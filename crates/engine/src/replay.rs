@@ -1,6 +1,7 @@
 //! Runs the commands of an append-only file on a private engine, so that loading needs no part of the server's.
 //!
 //! The commands run as a primary's stream does on a replica: nothing expires, nothing is evicted, and no limit for clients applies.
+//! A command that fails ends the replay where it would break that stream.
 
 use crate::client::{ClientFlags, ClientKey};
 use crate::config::Config;
@@ -45,7 +46,7 @@ pub struct Replayer {
     /// `propagation-error-behavior panic`: any error ends the replay.
     is_strict: bool,
     hashes: Vec<u64>,
-    /// The first few errors of commands, which do not stop the replay, as in Redis.
+    /// The first few errors of commands that were skipped.
     pub warnings: Vec<String>,
 }
 
@@ -54,7 +55,10 @@ impl Replayer {
     pub fn new(config: &Config, now_ms: i64) -> Self {
         let mut config = config.clone();
         let is_strict = config.propagation_error_behavior == PropagationError::Panic;
-        config.propagation_error_behavior = PropagationError::Ignore;
+        if config.propagation_error_behavior != PropagationError::Ignore {
+            config.propagation_error_behavior = PropagationError::Resync;
+        }
+        config.replica_read_only = true;
         config.notify_keyspace_events = Config::default().notify_keyspace_events;
         // With a clock that stands still no script is put aside.
         let mut engine = Engine::new(config, now_ms as u64, || 0);
@@ -64,6 +68,11 @@ impl Replayer {
         engine.clients[client].flags.set(ClientFlags::PRIMARY, true);
         (engine.clients[client].logged_in, engine.clients[client].authenticated) = (true, true);
         Self { engine, client, is_strict, hashes: Vec::new(), warnings: Vec::new() }
+    }
+
+    /// From here on a command that fails is skipped with a warning: the server that wrote the file has skipped it too.
+    pub fn skip_failures(&mut self) {
+        self.engine.config.propagation_error_behavior = PropagationError::Ignore;
     }
 
     /// The engine that holds the data so far.
