@@ -302,8 +302,14 @@ impl Reader<'_> {
         self.archive.clear();
     }
 
-    /// A corrupt length can swallow the rest of the file and look like a torn write. A mark at the very end gives it away.
+    /// Only the start of a valid record or transaction is a torn end.
     fn check_torn(&self, rest: &[u8]) -> Result<(), AofError> {
+        let mut at = 0;
+        while let Ok(Some((_, len))) = record::parse(&rest[at..], &mut Vec::new()) {
+            at += len;
+        }
+        record::check_prefix(&rest[at..]).map_err(|damage| self.damaged(at, damage))?;
+        // A corrupt length can swallow the rest of the file and look like a torn write. A mark at the very end gives it away.
         let last_line = rest.split_inclusive(|byte| *byte == b'\n').next_back().unwrap_or_default();
         let ends_in_mark = matches!(record::parse(last_line, &mut Vec::new()), Ok(Some((Record::Mark(Some(_)), _))));
         if ends_in_mark && !self.transaction.contains(&self.scan.intact) {
@@ -361,6 +367,27 @@ mod tests {
             let intact = file(&lines[..count]).len();
             assert_eq!((scan.intact, commands.len(), offset(&scan)), (intact as u64, replayed, position), "{cut}");
             assert_eq!(scan.end == End::Whole, intact == cut + zeros);
+        }
+    }
+
+    #[test]
+    fn a_file_with_other_line_ends_is_damaged_and_not_torn() {
+        let long = format!("SET k {}", "v".repeat(100_000));
+        for lines in [&["SET a 1"][..], &["SELECT 0", "MULTI", "SET a 1", "EXEC"], &["@", "SET a 1", "@"], &[&long]] {
+            for line_end in ["\n", "\r", "\r\r\n"] {
+                let converted = String::from_utf8(file(lines)).unwrap().replace("\r\n", line_end);
+                for before in [Vec::new(), file(&["SET whole 1"]), file(&["MULTI", "SET whole 1"])] {
+                    let error = read_bytes(&[&before, converted.as_bytes()].concat()).map(|_| ()).unwrap_err();
+                    assert!(error.to_string().contains("changed the line ends"), "{line_end:?}: {error}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn an_end_that_no_command_starts_with_is_damaged_and_not_torn() {
+        for end in ["*x", "*-1", "*2 words", "*1\r\n+", "*1\r\n$x", "*1\r\n$-", "*2\r\n$1\r\nabc", "*1\r\n$1\r\nab"] {
+            assert!(read_bytes(&[file(&["SET a 1"]), end.into()].concat()).is_err(), "{end:?}");
         }
     }
 

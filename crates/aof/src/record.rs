@@ -21,6 +21,7 @@ use resp::{Args, Limits, RequestParser, Span, Status};
 const ANNOTATION_BYTES_MAX: usize = 1024;
 /// The bytes at the end of a mark that its checksum does not cover: the checksum and the line break.
 pub(crate) const MARK_END_BYTES: usize = 10;
+const LINE_END: &str = "CR LF (has an editor or a transfer changed the line ends?)";
 pub(crate) const NO_POSITION: &[u8] = b"#POS:none\r\n";
 
 /// A point in a replication history.
@@ -116,7 +117,8 @@ pub(crate) fn parse(bytes: &[u8], spans: &mut Vec<Span>) -> Result<Option<(Recor
         Some(b'*') => {
             let first = spans.len();
             let limits = Limits { bulk_bytes_max: i64::from(u32::MAX), authenticated: true };
-            match RequestParser::default().parse(bytes, limits, spans).map_err(Damage::Protocol)? {
+            let damage = |error| if has_bare_line_end(bytes) { unexpected(LINE_END, bytes) } else { Damage::Protocol(error) };
+            match RequestParser::default().parse(bytes, limits, spans).map_err(damage)? {
                 Status::Complete { len } => Ok(Some((classify(&Args::new(bytes, &spans[first..])), len))),
                 Status::Incomplete => Ok(None),
                 Status::Empty { .. } | Status::Inline { .. } => Err(unexpected("a command with a name", bytes)),
@@ -124,6 +126,44 @@ pub(crate) fn parse(bytes: &[u8], spans: &mut Vec<Span>) -> Result<Option<(Recor
         }
         Some(_) => Err(unexpected("'*' or '#'", bytes)),
     }
+}
+
+/// Checks that an incomplete record could be completed. The parser of requests looks only for what it needs next, so to it a whole file
+/// with other line ends is one unfinished line.
+pub(crate) fn check_prefix(bytes: &[u8]) -> Result<(), Damage> {
+    if bytes.starts_with(b"#") {
+        let is_line = !bytes[..bytes.len() - 1].contains(&b'\r');
+        return if is_line { Ok(()) } else { Err(unexpected(LINE_END, bytes)) };
+    }
+    let Some((count, mut rest)) = length_line(b'*', bytes)? else { return Ok(()) };
+    for _ in 0..count {
+        let Some((len, argument)) = length_line(b'$', rest)? else { break };
+        let Some(end) = usize::try_from(len).ok().and_then(|len| argument.get(len..)) else { break };
+        rest = line_end(end)?;
+    }
+    Ok(())
+}
+
+/// The number in a line like `$5`, and what follows the line; nothing if the bytes end before the number does.
+fn length_line(kind: u8, bytes: &[u8]) -> Result<Option<(u64, &[u8])>, Damage> {
+    let Some((first, rest)) = bytes.split_first() else { return Ok(None) };
+    let (digits, end) = rest.split_at(rest.iter().take_while(|byte| byte.is_ascii_digit()).count());
+    match number(digits) {
+        _ if *first == kind && rest.is_empty() => Ok(None),
+        Some(number) if *first == kind => Ok(Some((number, line_end(end)?))),
+        _ => Err(unexpected(if kind == b'*' { "'*' and a count" } else { "'$' and a length" }, bytes)),
+    }
+}
+
+/// What follows CR LF, of which the end of the bytes may have cut a part.
+fn line_end(bytes: &[u8]) -> Result<&[u8], Damage> {
+    let (end, rest) = bytes.split_at(bytes.len().min(2));
+    if b"\r\n".starts_with(end) { Ok(rest) } else { Err(unexpected(LINE_END, bytes)) }
+}
+
+/// Whether the first line ends in LF or CR alone.
+fn has_bare_line_end(bytes: &[u8]) -> bool {
+    bytes.iter().position(|byte| b"\r\n".contains(byte)).is_some_and(|at| line_end(&bytes[at..]).is_err())
 }
 
 fn classify(args: &Args) -> Record {
