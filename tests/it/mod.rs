@@ -18,6 +18,7 @@ mod dispatch;
 mod documented;
 mod durability;
 mod encrypted;
+mod eviction_pressure;
 mod failover;
 mod field_expiry;
 mod flow;

@@ -1,0 +1,112 @@
+//! Keys are evicted for data, and not for what only passes through the server's buffers.
+
+use crate::support::client::encoded;
+use crate::support::data::Random;
+use crate::support::{PATIENCE, Server, ours, wait_until};
+use resp::Value;
+use std::io::Write;
+
+const KEYS: i64 = 20_000;
+/// What may be evicted beyond the growth of the data: the counted part of the buffers, the backlog, the AOF's buffer, new clients.
+const SLACK_BYTES: i64 = 1 << 20;
+
+/// A cache that is exactly full, and the bytes of one of its keys.
+fn full_cache(options: &[&str], value_bytes: usize) -> (Server, i64) {
+    let always = ["--maxmemory-policy", "volatile-lru", "--repl-backlog-size", "64kb"];
+    let server = ours(&[&always[..], options].concat());
+    let (mut client, value) = (server.client(), "v".repeat(value_bytes));
+    for first in (0..KEYS).step_by(100) {
+        (first..first + 100).for_each(|i| client.send(&["SET", &format!("key:{i:06}"), &value, "EX", "9999"]));
+        (0..100).for_each(|_| drop(client.reply()));
+    }
+    let key_bytes = server.int(&["MEMORY", "USAGE", "key:000000"]);
+    (server, key_bytes)
+}
+
+fn limit_to_use(server: &Server) {
+    server.ok(&["CONFIG", "SET", "maxmemory", &server.info("used_memory")]);
+}
+
+/// Sends all requests at once, and reads the replies meanwhile.
+fn pipe(server: &Server, requests: &[Vec<u8>]) {
+    let mut client = server.client();
+    let mut writer = client.writer();
+    std::thread::scope(|scope| {
+        scope.spawn(move || writer.write_all(&requests.concat()).unwrap());
+        for _ in requests {
+            let reply = client.reply();
+            assert!(!matches!(reply, Value::Error(_)), "{}", crate::support::client::text(&reply));
+        }
+    });
+}
+
+#[test]
+fn the_deletions_of_evicted_keys_evict_no_further_keys() {
+    for appendonly in ["yes", "no"] {
+        let (server, key_bytes) = full_cache(&["--appendonly", appendonly], 64);
+        let replica = (appendonly == "no").then(|| ours(&[]));
+        replica.iter().for_each(|replica| replica.follow(&server));
+        limit_to_use(&server);
+        let mut requests = vec![encoded(&[b"GET", b"a"]); 401];
+        requests[0] = encoded(&[b"SET", b"big", &[b'x'; 200_000]]);
+        pipe(&server, &requests);
+        let evicted_bytes = server.number("evicted_keys") * key_bytes;
+        assert!((100_000..700_000).contains(&evicted_bytes), "appendonly {appendonly}: {evicted_bytes}");
+    }
+}
+
+/// One request that adds no data but the value of `big`.
+fn request(random: &mut Random, big: &[u8], kind: u64) -> Vec<u8> {
+    match if kind < 5 { kind } else { random.below(5) } {
+        0 => encoded(&[b"SET", b"big", big]),
+        1 => encoded(&[b"SET", b"big", big, b"GET"]),
+        2 => encoded(&[b"GET", b"big"]),
+        3 => encoded(&[b"PUBLISH", b"nobody", big]),
+        _ => b"GET missing\r\n".to_vec(),
+    }
+}
+
+#[test]
+fn evicted_bytes_stay_within_the_growth_of_the_data() {
+    for seed in 0..16 {
+        let mut random = Random::new(seed);
+        let (backend, has_aof, has_replica) = (["auto", "epoll"][seed as usize % 2], seed & 2 != 0, seed & 4 != 0);
+        let options = ["--io-backend", backend, "--appendonly", if has_aof { "yes" } else { "no" }];
+        let options = [&options[..], &["--auto-aof-rewrite-percentage", "0"]].concat();
+        let (server, key_bytes) = full_cache(&options, [100, 1000][random.below(2) as usize]);
+        let replica = has_replica.then(|| ours(&[]));
+        replica.iter().for_each(|replica| replica.follow(&server));
+        limit_to_use(&server);
+        let big = vec![b'x'; [40, 3_000, 100_000][random.below(3) as usize]];
+        let (clients, kind) = ([1, 4, 20][random.below(3) as usize], random.below(8));
+        let depth = (20_000_000 / big.len() / clients).min(3000);
+        let pipelines: Vec<Vec<_>> =
+            (0..clients).map(|_| (0..depth).map(|_| request(&mut random, &big, kind)).collect()).collect();
+        pipe(&server, &[request(&mut random, &big, 0)]);
+        std::thread::scope(|scope| pipelines.iter().for_each(|requests| drop(scope.spawn(|| pipe(&server, requests)))));
+        let evicted_bytes = server.number("evicted_keys") * key_bytes;
+        let case = format!("seed {seed}: {options:?}, {clients} clients of {depth} × kind {kind}, {} bytes", big.len());
+        assert!(evicted_bytes <= big.len() as i64 + SLACK_BYTES, "{case}: {evicted_bytes} bytes were evicted");
+    }
+}
+
+#[test]
+fn events_of_evicted_keys_evict_no_further_keys() {
+    let (server, key_bytes) = full_cache(&["--notify-keyspace-events", "KEe"], 64);
+    let mut listeners: Vec<_> = (0..8).map(|_| server.client()).collect();
+    listeners.iter_mut().for_each(|listener| drop(listener.call(&["PSUBSCRIBE", "*"])));
+    limit_to_use(&server);
+    let mut requests = vec![encoded(&[b"GET", b"a"]); 401];
+    requests[0] = encoded(&[b"SET", b"big", &[b'x'; 200_000]]);
+    pipe(&server, &requests);
+    assert!(server.number("evicted_keys") * key_bytes <= 200_000 + SLACK_BYTES);
+}
+
+#[test]
+fn what_a_stalled_client_holds_counts() {
+    let (server, key_bytes) = full_cache(&[], 1000);
+    limit_to_use(&server);
+    let mut client = server.client();
+    client.raw(&encoded(&[b"SET", b"k", &vec![b'x'; 9_000_000]])[..8_000_000]).unwrap();
+    wait_until(PATIENCE, || server.number("evicted_keys") * key_bytes > 7_000_000);
+}
