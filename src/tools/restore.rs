@@ -52,6 +52,16 @@ pub fn main(args: &[String]) -> ExitCode {
             path.display(),
             options.into.display()
         );
+        println!(
+            "
+To restore a group of a primary, replicas and sentinels, replacing the data of all its servers:
+  1. Stop every sentinel. One that runs promotes a replica, which undoes the restore.
+  2. Stop the primary with SHUTDOWN. Leave the replicas running.
+  3. In its dir, move dump.rdb and appendonlydir away, and copy {} there.
+  4. Start the primary, and wait until each replica reports master_link_status:up (up to 20 seconds).
+  5. Start the sentinels.",
+            path.display()
+        );
         Ok(true)
     })
 }
