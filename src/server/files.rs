@@ -79,6 +79,11 @@ impl Replacement {
     /// The file is as it was, unless it had to be written in place and that broke off: then the error names the copy.
     pub fn finish(mut self) -> io::Result<()> {
         self.file.sync()?;
+        // Servers in containers have the same process ID, and so the same temporary names in a folder that they share.
+        if RealDisk.stat(&self.temporary)?.identity != self.file.stat()?.identity {
+            self.done = true;
+            return Err(io::Error::other("another process has replaced it: give each server its own dir"));
+        }
         match put_in_place(&self.temporary, &self.path) {
             Ok(()) => {
                 self.done = true;

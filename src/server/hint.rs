@@ -12,7 +12,8 @@
 //! start is not over: the server answers as one that loads, which clients wait out. Where they do not decide, it serves as it was
 //! configured, since no sentinel may ever be needed to start a server. A server that was never watched asks nobody.
 //!
-//! Limits: it does not log in to sentinels with a password; such a one counts as silent, and writes wait for it (`watchers.rs`).
+//! Sentinels that refuse to answer, for want of `sentinel-hint-pass` or a certificate, are there and may have chosen another primary. Then,
+//! and whenever the question cannot be asked, writes are refused until the role is confirmed ([`Verdict::Unconfirmed`]).
 
 use super::EventLoop;
 use super::loading::StartData;
@@ -21,8 +22,8 @@ use super::notes::Note;
 use super::watchers::{self, Place, Watchers};
 use super::worker::{self, Teller};
 use resp::Value;
-use std::io::{Read, Write};
-use std::net::{IpAddr, TcpStream, ToSocketAddrs, UdpSocket};
+use std::io::{ErrorKind, Read, Write};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -33,6 +34,12 @@ const LIMIT: Duration = Duration::from_secs(3);
 const LIMIT_REMEMBERED: Duration = Duration::from_secs(1);
 /// How long one that could not be reached is left alone.
 const RETRY: Duration = Duration::from_millis(100);
+/// How long one attempt to connect may take.
+const CONNECT_MAX: Duration = Duration::from_millis(500);
+/// The first bytes of a TLS alert.
+const TLS_ALERT: &[u8] = b"\x15\x03";
+const NEEDS_TLS: &str =
+    "it closed the connection without a reply, as a TLS port does for plain text or a missing certificate";
 /// An answer longer than this is none.
 const ANSWER_BYTES_MAX: usize = 4096;
 
@@ -64,6 +71,8 @@ struct Question {
     limit: Duration,
     /// How connections to them are encrypted, if they are.
     connector: Option<tls::Connector>,
+    /// The arguments of `AUTH`; none without `sentinel-hint-pass`.
+    credentials: Vec<String>,
     /// Only one of these may be followed, and only if a majority of all names it.
     replicas: Option<Vec<Place>>,
 }
@@ -88,6 +97,31 @@ enum Answer {
     Other(String, u16),
     /// It names none, and why.
     Nobody(String),
+    /// It is running, and refuses the question for this reason.
+    Refused(String),
+}
+
+impl Answer {
+    fn names_primary(&self) -> bool {
+        match self {
+            Self::Ours | Self::Other(..) => true,
+            Self::Nobody(_) | Self::Refused(_) => false,
+        }
+    }
+}
+
+/// Why one attempt brought no answer.
+enum Failure {
+    /// The sentinel may be down or still starting.
+    Unreachable,
+    /// It accepted the connection, but not our TLS settings or their absence.
+    Handshake(String),
+}
+
+impl From<std::io::Error> for Failure {
+    fn from(_: std::io::Error) -> Self {
+        Self::Unreachable
+    }
 }
 
 /// What the answers come to.
@@ -97,6 +131,8 @@ pub enum Verdict {
     Primary,
     /// They have not said whom they take for it: this server goes on as one.
     Silent,
+    /// They could not be asked, although they may be running.
+    Unconfirmed,
     /// They name another one, which this server does not know.
     Stranger,
     /// Follow this one.
@@ -108,6 +144,8 @@ pub enum Verdict {
 struct Own {
     ports: Vec<u16>,
     announced: String,
+    /// The words of the option `bind`.
+    bound: Vec<String>,
 }
 
 impl Own {
@@ -116,72 +154,114 @@ impl Own {
         self.ports.contains(&port) && (same_name() || addresses(host).into_iter().any(|ip| self.has(ip)))
     }
 
-    /// Whether it is one of this machine's, or what the announced name stands for.
+    /// Whether this server listens on it, or the announced name stands for it.
     fn has(&self, ip: IpAddr) -> bool {
-        // The system binds a socket to its own addresses only.
-        UdpSocket::bind((ip, 0)).is_ok() || addresses(&self.announced).contains(&ip)
+        let covers = |word: &String| match word.trim_start_matches('-') {
+            "*" | "::*" => true,
+            host => addresses(host).iter().any(|bound| *bound == ip || bound.is_unspecified()),
+        };
+        is_local(ip) && self.bound.iter().any(covers) || addresses(&self.announced).contains(&ip)
     }
+}
+
+/// Whether an address belongs to this machine now. Binding to it proves nothing under `ip_nonlocal_bind`, and services may not list the
+/// interfaces, so this asks the routes. Connecting a UDP socket sends nothing.
+fn is_local(ip: IpAddr) -> bool {
+    // IPv4 has no route from a foreign source. IPv6 has, but chooses a destination as the source only if it is local.
+    let source = if ip.is_ipv4() { ip } else { Ipv6Addr::UNSPECIFIED.into() };
+    let routed =
+        UdpSocket::bind((source, 0)).and_then(|socket| socket.connect((ip, 9)).and_then(|()| socket.local_addr()));
+    routed.is_ok_and(|source| source.ip() == ip)
 }
 
 fn addresses(host: &str) -> Vec<IpAddr> {
     if host.is_empty() {
         return Vec::new();
     }
-    (host, 0).to_socket_addrs().map_or(Vec::new(), |all| all.map(|addr| addr.ip()).collect())
+    (host, 0).to_socket_addrs().map_or(Vec::new(), |all| all.map(|addr| addr.ip().to_canonical()).collect())
 }
 
 /// What more than half of `from` sentinels say alike, of those that name anybody.
 fn majority(answers: &[Answer], from: usize) -> Option<Answer> {
     let count = |wanted: &Answer| answers.iter().filter(|a| *a == wanted).count();
-    let named = |a: &&Answer| !matches!(a, Answer::Nobody(_));
-    answers.iter().filter(named).find(|a| count(a) > from / 2).cloned()
+    answers.iter().filter(|a| a.names_primary()).find(|a| count(a) > from / 2).cloned()
 }
 
 trait Stream: Read + Write {}
 
 impl<T: Read + Write> Stream for T {}
 
-/// Asks one sentinel, again and again until it answers or the time is up.
-fn ask(sentinel: &(String, u16), question: &Question, own: &Own, until: Instant) -> Option<Answer> {
+/// Asks one sentinel at each of its addresses, again and again until it answers or the time is up.
+fn ask((host, port): &Place, question: &Question, own: &Own, until: Instant) -> Option<Answer> {
+    let mut refusal = None;
     loop {
-        match ask_once(sentinel, question, own, until) {
-            Ok(answer) => return Some(answer),
-            Err(_) if Instant::now() + RETRY < until => thread::sleep(RETRY),
-            Err(_) => return None,
+        let all: Vec<_> = (host.as_str(), *port).to_socket_addrs().into_iter().flatten().collect();
+        // A lost packet, or an address that drops them, must leave time for the others.
+        let patience = (question.limit / (2 * all.len().max(1) as u32)).min(CONNECT_MAX);
+        for address in all {
+            match ask_once(host, address, patience, question, until) {
+                Ok(Ok(reply)) => return Some(read_answer(&reply, own)),
+                Ok(Err(answer)) => return Some(answer),
+                Err(Failure::Handshake(why)) => refusal = Some(Answer::Refused(why)),
+                Err(Failure::Unreachable) => {}
+            }
         }
+        if Instant::now() + 2 * RETRY >= until {
+            return refusal;
+        }
+        thread::sleep(RETRY);
     }
 }
 
-fn ask_once((host, port): &(String, u16), question: &Question, own: &Own, until: Instant) -> Result<Answer, String> {
-    let rest = || until.checked_duration_since(Instant::now()).filter(|d| !d.is_zero()).ok_or("the time is up");
-    let addr = (host.as_str(), *port).to_socket_addrs().map_err(|e| e.to_string())?.next().ok_or("no address")?;
-    // A packet that is lost is not waited for until the end.
-    let patience = rest()?.min(Duration::from_millis(500));
-    let timer = TcpStream::connect_timeout(&addr, patience).map_err(|e| e.to_string())?;
-    let plain = timer.try_clone().map_err(|e| e.to_string())?;
+/// The reply to the question, or what stands in its place.
+fn ask_once(
+    _host: &str,
+    address: SocketAddr,
+    patience: Duration,
+    question: &Question,
+    until: Instant,
+) -> Result<Result<Value, Answer>, Failure> {
+    let rest = || until.checked_duration_since(Instant::now()).filter(|d| !d.is_zero()).ok_or(Failure::Unreachable);
+    let timer = TcpStream::connect_timeout(&address, rest()?.min(patience))?;
+    timer.set_read_timeout(Some(rest()?))?;
     let mut socket: Box<dyn Stream> = match &question.connector {
-        Some(connector) => {
-            timer.set_read_timeout(Some(rest()?)).map_err(|e| e.to_string())?;
-            Box::new(connector.open(plain)?)
-        }
-        None => Box::new(plain),
+        Some(connector) => Box::new(connector.open(timer.try_clone()?).map_err(Failure::Handshake)?),
+        None => Box::new(timer.try_clone()?),
     };
     let mut request = Vec::new();
+    let mut logs_in = !question.credentials.is_empty();
+    if logs_in {
+        let words: Vec<_> = ["AUTH"].into_iter().chain(question.credentials.iter().map(String::as_str)).collect();
+        resp::encode_command(&mut request, words.into_iter().map(str::as_bytes));
+    }
     let words = [&b"SENTINEL"[..], b"get-master-addr-by-name", question.name.as_bytes()];
     resp::encode_command(&mut request, words.into_iter());
-    socket.write_all(&request).map_err(|e| e.to_string())?;
-    let (mut input, mut part) = (Vec::new(), [0; 512]);
+    socket.write_all(&request)?;
+    let (mut input, mut part, mut login_error) = (Vec::new(), [0; 512], None);
     loop {
         match resp::parse_value(&input) {
-            Ok(Some((value, _))) => return Ok(read_answer(&value, own)),
+            Ok(Some((value, len))) if std::mem::take(&mut logs_in) => {
+                // A sentinel without a password refuses `AUTH`, and answers the question all the same.
+                login_error = matches!(value, Value::Error(_)).then_some(value);
+                input.drain(..len);
+                continue;
+            }
+            Ok(Some((value @ Value::Error(_), _))) => return Ok(Ok(login_error.unwrap_or(value))),
+            Ok(Some((value, _))) => return Ok(Ok(value)),
             Ok(None) if input.len() <= ANSWER_BYTES_MAX => {}
-            Ok(None) => return Ok(Answer::Nobody("its answer does not end".into())),
-            Err(error) => return Ok(Answer::Nobody(error.to_string())),
+            Ok(None) => return Ok(Err(Answer::Nobody("its answer does not end".into()))),
+            Err(_) if input.starts_with(TLS_ALERT) => return Err(Failure::Handshake(NEEDS_TLS.into())),
+            Err(error) => return Ok(Err(Answer::Nobody(error.to_string()))),
         }
-        timer.set_read_timeout(Some(rest()?)).map_err(|e| e.to_string())?;
-        match socket.read(&mut part).map_err(|e| e.to_string())? {
-            0 => return Err("it closed the connection".into()),
-            n => input.extend_from_slice(&part[..n]),
+        timer.set_read_timeout(Some(rest()?))?;
+        match socket.read(&mut part) {
+            Ok(len @ 1..) => input.extend_from_slice(&part[..len]),
+            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
+                return Err(error.into());
+            }
+            Ok(_) | Err(_) => {
+                return login_error.map(Ok).ok_or_else(|| Failure::Handshake(NEEDS_TLS.into()));
+            }
         }
     }
 }
@@ -200,7 +280,7 @@ fn read_answer(value: &Value, own: &Own) -> Answer {
             }
         }
         Value::Null => Answer::Nobody("it watches no primary of this name".into()),
-        Value::Error(error) => Answer::Nobody(String::from_utf8_lossy(error).into_owned()),
+        Value::Error(error) => Answer::Refused(String::from_utf8_lossy(error).into_owned()),
         Value::Simple(_) | Value::Bulk(_) | Value::BigNumber(_) | Value::Verbatim(..) | Value::Int(_) => no_address(),
         Value::Double(_) | Value::Bool(_) | Value::Set(_) | Value::Map(_) | Value::Push(_) => no_address(),
     }
@@ -211,6 +291,7 @@ fn find_role(question: &Question, own: &Own) -> Verdict {
     let Question { source, name, sentinels, limit, replicas, .. } = question;
     let until = Instant::now() + *limit;
     let (sender, answers) = channel();
+    let mut is_unasked = false;
     for sentinel in sentinels {
         let (sentinel, question, own, sender) = (sentinel.clone(), question.clone(), own.clone(), sender.clone());
         let body = move || {
@@ -222,6 +303,7 @@ fn find_role(question: &Question, own: &Own) -> Verdict {
         // One that panics gives no answer.
         if let Err(error) = super::worker::run("rk-hint", body, || {}) {
             log!(Warning, "{source}: can't start a thread to ask a sentinel: {error}");
+            is_unasked = true;
         }
     }
     drop(sender);
@@ -230,8 +312,14 @@ fn find_role(question: &Question, own: &Own) -> Verdict {
         let rest = until.saturating_duration_since(Instant::now());
         match answers.recv_timeout(rest) {
             Ok(((host, port), answer)) => {
-                if let Answer::Nobody(why) = &answer {
-                    log!(Warning, "{source}: the sentinel {host}:{port} names no primary: {why}");
+                match &answer {
+                    Answer::Nobody(why) => {
+                        log!(Warning, "{source}: the sentinel {host}:{port} names no primary: {why}")
+                    }
+                    Answer::Refused(why) => {
+                        log!(Warning, "{source}: the sentinel {host}:{port} refuses to answer: {why}")
+                    }
+                    Answer::Ours | Answer::Other(..) => {}
                 }
                 heard.push(answer);
             }
@@ -242,7 +330,8 @@ fn find_role(question: &Question, own: &Own) -> Verdict {
             break decided;
         }
     };
-    let named = heard.iter().filter(|a| !matches!(a, Answer::Nobody(_))).count();
+    let named = heard.iter().filter(|a| a.names_primary()).count();
+    is_unasked |= heard.iter().any(|a| matches!(a, Answer::Refused(_)));
     let of = format!("{named} of {} sentinels have answered", sentinels.len());
     match decided.or_else(|| majority(&heard, named).filter(|_| replicas.is_none())) {
         Some(Answer::Other(host, port)) if !question.allows(&host, port) => {
@@ -259,6 +348,13 @@ fn find_role(question: &Question, own: &Own) -> Verdict {
         Some(_) => {
             log!(Notice, "{source}: this server is the primary of '{name}' ({of})");
             Verdict::Primary
+        }
+        None if is_unasked => {
+            log!(
+                Warning,
+                "{source}: the primary of '{name}' is unknown ({of}). Check sentinel-hint-user, sentinel-hint-pass and tls-replication"
+            );
+            Verdict::Unconfirmed
         }
         None if named > 0 => {
             log!(Warning, "{source}: the sentinels do not agree on the primary of '{name}' ({of}): serving as one");
@@ -282,7 +378,7 @@ impl EventLoop {
         let config = &self.engine.config;
         let ports = [config.port.get(), config.tls_port.get(), config.replica_announce_port.get()];
         let ports = ports.into_iter().filter(|port| *port > 0).map(|port| port as u16).collect();
-        let own = Own { ports, announced: config.replica_announce_ip.get().to_owned() };
+        let own = Own { ports, announced: config.replica_announce_ip.get().to_owned(), bound: config.bind.0.clone() };
         let (source, name) = (question.source, &question.name);
         log!(Notice, "{source}: asking {} sentinels for the primary of '{name}'", question.sentinels.len());
         let work = move |teller: &Teller| {
@@ -292,15 +388,21 @@ impl EventLoop {
         self.services.asking.get_or_insert_default().waiting = Some(Waiting::default());
         self.services.set_gates(&mut self.engine);
         worker::start("rk-hint", self.teller(), work, move |why| {
-            log!(Warning, "{source}: the sentinels are not asked, {why}: serving as a primary");
-            vec![Note::Role(Verdict::Silent)]
+            log!(Warning, "{source}: the sentinels are not asked, {why}");
+            vec![Note::Role(Verdict::Unconfirmed)]
         });
     }
 
     /// Whom a server that is configured as a primary asks for its role, if anybody.
     fn question(&mut self) -> Option<Question> {
         let connector = self.services.encryption.connector(&self.engine.config);
-        let memory = watchers::recall(&self.engine);
+        let (user, pass) = (self.engine.config.sentinel_hint_user.get(), self.engine.config.sentinel_hint_pass.get());
+        let credentials = [user, pass].into_iter().filter(|word| !word.is_empty() && !pass.is_empty());
+        let credentials = credentials.map(str::to_owned).collect();
+        let memory = watchers::recall(&self.engine).unwrap_or_else(|watchers::Unreadable| {
+            self.services.asking.get_or_insert_default().verdict = Some(Verdict::Unconfirmed);
+            None
+        });
         if let Some(memory) = &memory {
             self.services.asking.get_or_insert_default().watchers.memory = memory.clone();
         }
@@ -311,6 +413,7 @@ impl EventLoop {
                 sentinels,
                 limit: LIMIT,
                 connector,
+                credentials,
                 replicas: None,
             });
         }
@@ -319,7 +422,7 @@ impl EventLoop {
         let source = "remembered sentinels";
         let wanted = !sentinels.is_empty() && !replicas.is_empty();
         let limit = LIMIT_REMEMBERED;
-        wanted.then_some(Question { source, name, sentinels, limit, connector, replicas: Some(replicas) })
+        wanted.then_some(Question { source, name, sentinels, limit, connector, credentials, replicas: Some(replicas) })
     }
 
     /// The sentinels have said whom to follow, if anybody.
@@ -390,7 +493,15 @@ mod tests {
     fn only_a_former_replica_is_followed_unless_the_sentinels_were_named_by_hand() {
         let place = |host: &str, port| (host.to_owned(), port);
         let (name, sentinels, limit) = ("m".to_owned(), Vec::new(), LIMIT);
-        let by_hand = Question { source: "sentinel-hint", name, sentinels, limit, connector: None, replicas: None };
+        let by_hand = Question {
+            source: "sentinel-hint",
+            name,
+            sentinels,
+            limit,
+            connector: None,
+            credentials: Vec::new(),
+            replicas: None,
+        };
         let known = vec![place("127.0.0.1", 6380), place("replica.example", 6379)];
         let remembered = Question { replicas: Some(known), ..by_hand.clone() };
         for (host, port, expected) in [
@@ -407,7 +518,7 @@ mod tests {
 
     #[test]
     fn a_server_knows_its_own_addresses() {
-        let own = Own { ports: vec![6379, 7000], announced: "192.0.2.7".into() };
+        let own = Own { ports: vec![6379, 7000], announced: "192.0.2.7".into(), bound: vec!["*".into()] };
         for (host, port, expected) in [
             ("127.0.0.1", 6379, true),
             ("127.0.0.1", 6380, false),
@@ -420,16 +531,22 @@ mod tests {
     }
 
     #[test]
+    fn another_address_of_this_machine_belongs_to_another_server() {
+        let own = Own { ports: vec![6379], announced: String::new(), bound: vec!["127.0.0.2".into(), "-::1".into()] };
+        assert!(own.is_named_by("127.0.0.2", 6379) && !own.is_named_by("127.0.0.3", 6379));
+    }
+
+    #[test]
     fn whatever_a_sentinel_says_is_read() {
-        let own = Own { ports: vec![6379], announced: "192.0.2.7".into() };
+        let own = Own { ports: vec![6379], announced: "192.0.2.7".into(), bound: vec!["*".into()] };
         let bulk = |text: &str| Value::Bulk(text.into());
         let read = |value| read_answer(&value, &own);
         assert_eq!(read(Value::Array(vec![bulk("192.0.2.7"), bulk("6379")])), Answer::Ours);
         assert_eq!(read(Value::Array(vec![bulk("192.0.2.1"), bulk("1")])), other(1));
+        assert_eq!(read(Value::Error(b"NOAUTH".to_vec())), Answer::Refused("NOAUTH".into()));
         for value in [
             Value::Null,
             Value::Int(1),
-            Value::Error(b"NOAUTH".to_vec()),
             Value::Array(vec![]),
             Value::Array(vec![bulk("192.0.2.1")]),
             Value::Array(vec![bulk("192.0.2.1"), bulk("70000")]),

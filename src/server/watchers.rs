@@ -4,14 +4,15 @@
 //! must know them without an option that names them.
 //!
 //! ```text
-//!   a sentinel of ours ── REPLCONF sentinel-hello ──► Memory ── where it changed, at once ──► dump.rdb.sentinels
+//!   a sentinel of ours ── REPLCONF sentinel-hello ──► Memory ── where it changed, at once ──► dump.rdb.HOST-PORT.sentinels
 //! ```
 //!
 //! The hello is the message that sentinels publish, but anybody may publish. `REPLCONF sentinel-hello` is for users who may also run
 //! `REPLICAOF`: they gain nothing here. Sentinels of other makers do not send it, and are not remembered.
 //!
-//! The file lies beside the data. It is text, and safe to delete: then the next start asks nobody. It also says whether the server was stopped
-//! properly; where it was not, its replicas may have more data than its file ([`repl::Node::doubt_data`]).
+//! The file lies beside the data and is named for its server, because several may share a folder. It is text, and safe to delete: then the
+//! next start asks nobody. It also says at which offset the server was stopped properly. If the data file is not from there, the replicas
+//! may have more ([`repl::Node::doubt_data`]). Earlier releases wrote `dump.rdb.sentinels`, which is read while there is no newer file.
 
 use super::EventLoop;
 use super::hint::Verdict;
@@ -21,10 +22,11 @@ use super::worker;
 use crate::disk::RealDisk;
 use ::sentinel::Hello;
 use engine::engine::Engine;
-use persist::Disk;
+use persist::disk::{Disk, found};
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -39,6 +41,8 @@ const SENTINELS_MAX: usize = 64;
 const REPLICAS_MAX: usize = 256;
 /// A longer file is none of ours.
 const FILE_BYTES_MAX: u64 = 1 << 16;
+/// The longest part of a file's name that names the server.
+const TAG_BYTES_MAX: usize = 100;
 
 const FIRST_LINE: &str =
     "# The sentinels that watched this server, and its replicas. Rekindle asks them at its next start. Safe to delete.";
@@ -58,8 +62,8 @@ pub struct Memory {
     sentinels: BTreeMap<String, (Place, i64)>,
     /// When each was last there.
     replicas: BTreeMap<Place, i64>,
-    /// The server was stopped properly: its data file has everything.
-    is_whole: bool,
+    /// The server was stopped properly, and saved its data up to this offset. Earlier releases did not record it: 0.
+    stopped_at: Option<u64>,
 }
 
 impl Memory {
@@ -117,8 +121,8 @@ impl Memory {
         for (host, port) in self.replicas.keys() {
             let _ = writeln!(text, "replica {host} {port}");
         }
-        if self.is_whole {
-            let _ = writeln!(text, "{STOPPED}");
+        if let Some(offset) = self.stopped_at {
+            let _ = writeln!(text, "{STOPPED} {offset}");
         }
         text
     }
@@ -138,7 +142,8 @@ impl Memory {
                     memory.sentinels.insert((*run_id).to_owned(), (place(host, port)?, now_ms));
                 }
                 ["replica", host, port] => _ = memory.replicas.insert(place(host, port)?, now_ms),
-                [STOPPED] => memory.is_whole = true,
+                [STOPPED] => memory.stopped_at = Some(0),
+                [STOPPED, offset] => memory.stopped_at = Some(offset.parse().ok()?),
                 _ => return None,
             }
         }
@@ -162,22 +167,66 @@ fn identity(engine: &Engine) -> String {
     format!("{host}:{}", engine.config.any_port())
 }
 
-fn path(engine: &Engine) -> PathBuf {
-    let mut path = data_path(engine).into_os_string();
-    path.push(".sentinels");
-    path.into()
+/// The files of one server.
+struct Files {
+    identity: String,
+    own: PathBuf,
+    /// The name that earlier releases used for every server of a folder.
+    shared: PathBuf,
+}
+
+/// The server has a file that cannot be read, so it was watched, and does not know by whom.
+pub struct Unreadable;
+
+impl Files {
+    fn of(engine: &Engine) -> Self {
+        let identity = identity(engine);
+        // Servers of one machine may have the same port on different addresses.
+        let bound = engine.config.bind.0.first().map(|word| word.trim_start_matches('-'));
+        let bound = bound.filter(|word| !["*", "::*", "0.0.0.0", "::", "127.0.0.1", "::1"].contains(word));
+        let tag = format!("{identity}{}", bound.map_or(String::new(), |word| format!("-{word}")));
+        let tag = tag.replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-");
+        let tag = &tag[tag.len().saturating_sub(TAG_BYTES_MAX)..];
+        let named = |end: &str| {
+            let mut path = data_path(engine).into_os_string();
+            path.push(end);
+            PathBuf::from(path)
+        };
+        Self { own: named(&format!(".{tag}.sentinels")), shared: named(".sentinels"), identity }
+    }
+
+    fn read(&self, path: &Path, now_ms: i64) -> Result<Option<Memory>, Unreadable> {
+        let Some(stat) = found(RealDisk.stat(path)).map_err(|_| Unreadable)? else { return Ok(None) };
+        let text = (stat.len <= FILE_BYTES_MAX).then(|| crate::disk::read_text(path).ok()).flatten();
+        text.and_then(|text| Memory::read(&text, &self.identity, now_ms)).map(Some).ok_or(Unreadable)
+    }
+
+    /// Stores a memory, or removes the file if there is nothing to remember.
+    fn store(&self, memory: &Memory) -> io::Result<()> {
+        if memory.name.is_empty() {
+            found(RealDisk.remove(&self.own))?;
+        } else {
+            super::files::replace(&self.own, memory.write(&self.identity).as_bytes())?;
+        }
+        if matches!(self.read(&self.shared, 0), Ok(Some(_))) {
+            found(RealDisk.remove(&self.shared))?;
+        }
+        Ok(())
+    }
 }
 
 /// What the last run of this server has remembered, if it was watched.
-pub fn recall(engine: &Engine) -> Option<Memory> {
-    let path = path(engine);
-    let size = RealDisk.stat(&path).ok()?.len;
-    let text = if size <= FILE_BYTES_MAX { crate::disk::read_text(&path).ok() } else { None };
-    let memory = text.and_then(|text| Memory::read(&text, &identity(engine), engine.steady_ms));
-    if memory.is_none() {
-        log!(Notice, "{} is not of this server: its sentinels are not asked", path.display());
-    }
-    memory
+pub fn recall(engine: &Engine) -> Result<Option<Memory>, Unreadable> {
+    let files = Files::of(engine);
+    let own = files.read(&files.own, engine.steady_ms).inspect_err(|Unreadable| {
+        log!(Warning, "{} is unreadable or damaged: the sentinels of this server cannot be asked", files.own.display());
+    })?;
+    Ok(own.or_else(|| {
+        files.read(&files.shared, engine.steady_ms).unwrap_or_else(|Unreadable| {
+            log!(Notice, "{} is not of this server: its sentinels are not asked", files.shared.display());
+            None
+        })
+    }))
 }
 
 /// What is remembered, and what of it is on the disk.
@@ -200,8 +249,7 @@ impl Watchers {
         self.changed |= self.memory.add_replica(old_primary, engine.steady_ms);
         if self.changed && !self.memory.name.is_empty() && !self.writing.load(Ordering::Relaxed) {
             // After a failure the next tick tries again, and logs it.
-            self.changed =
-                super::files::replace(&path(engine), self.memory.write(&identity(engine)).as_bytes()).is_err();
+            self.changed = Files::of(engine).store(&self.memory).is_err();
         }
     }
 }
@@ -210,7 +258,7 @@ impl EventLoop {
     /// A replica begins to serve: its sentinels need a moment to come back, and its first question to the primary does not wait for them.
     pub fn expect_watchers(&mut self) {
         if self.services.node.is_replica()
-            && let Some(memory) = recall(&self.engine).filter(|memory| !memory.sentinels.is_empty())
+            && let Some(memory) = recall(&self.engine).ok().flatten().filter(|memory| !memory.sentinels.is_empty())
         {
             let watchers = &mut self.services.asking.get_or_insert_default().watchers;
             // It may be promoted before they have introduced themselves again.
@@ -224,13 +272,13 @@ impl EventLoop {
 
     /// The server stops, and its data file has everything.
     pub fn remember_proper_stop(&mut self) {
+        let offset = self.services.position(&self.engine).map_or(0, |position| position.offset);
         let Some(asking) = self.services.asking.as_mut().filter(|asking| !asking.watchers.memory.sentinels.is_empty())
         else {
             return;
         };
-        asking.watchers.memory.is_whole = true;
-        let text = asking.watchers.memory.write(&identity(&self.engine));
-        if let Err(error) = super::files::replace(&path(&self.engine), text.as_bytes()) {
+        asking.watchers.memory.stopped_at = Some(offset);
+        if let Err(error) = Files::of(&self.engine).store(&asking.watchers.memory) {
             log!(Warning, "The next start will not know that the data is whole: {error}");
         }
     }
@@ -241,9 +289,13 @@ impl EventLoop {
         let Some(asking) = &mut self.services.asking else { return };
         let (watchers, verdict) = (&mut asking.watchers, asking.verdict.take());
         let (sentinels, replicas) = watchers.memory.places();
-        let is_whole = std::mem::take(&mut watchers.memory.is_whole);
-        if !sentinels.is_empty() && !replicas.is_empty() && !self.services.node.is_replica() {
-            let now_ms = self.engine.steady_ms;
+        let stopped_at = watchers.memory.stopped_at.take();
+        // Another server of this folder, or an operator, may have replaced the data file since the stop.
+        let is_whole = stopped_at.is_some_and(|offset| self.services.node.offset() >= offset);
+        let (now_ms, is_primary) = (self.engine.steady_ms, !self.services.node.is_replica());
+        if is_primary && verdict == Some(Verdict::Unconfirmed) {
+            self.services.node.await_confirmation(now_ms, replicas.len().max(1));
+        } else if is_primary && !sentinels.is_empty() && !replicas.is_empty() {
             match verdict {
                 Some(Verdict::Stranger) => self.services.node.doubt_role(now_ms, replicas.len()),
                 Some(Verdict::Silent) if is_whole => {
@@ -253,17 +305,19 @@ impl EventLoop {
                     );
                     self.services.node.doubt_data(now_ms, replicas.len());
                 }
-                Some(Verdict::Primary | Verdict::Silent | Verdict::Follow(..)) | None if !is_whole => {
+                Some(Verdict::Primary | Verdict::Silent | Verdict::Unconfirmed | Verdict::Follow(..)) | None
+                    if !is_whole =>
+                {
                     log!(
                         Notice,
                         "The server was not stopped properly: writes wait for its replicas, for a second at most"
                     );
                     self.services.node.doubt_data(now_ms, replicas.len());
                 }
-                Some(Verdict::Primary | Verdict::Silent | Verdict::Follow(..)) | None => {}
+                Some(Verdict::Primary | Verdict::Silent | Verdict::Unconfirmed | Verdict::Follow(..)) | None => {}
             }
         }
-        if is_whole {
+        if stopped_at.is_some() {
             self.services.asking.get_or_insert_default().watchers.changed = true;
             self.remember_watchers();
         }
@@ -276,14 +330,11 @@ impl EventLoop {
             return;
         }
         watchers.changed = false;
-        let (path, text) = (path(&self.engine), watchers.memory.write(&identity(&self.engine)));
-        let is_forgotten = watchers.memory.name.is_empty();
+        let (files, memory) = (Files::of(&self.engine), watchers.memory.clone());
         let (writing, failed) = (watchers.writing.clone(), watchers.writing.clone());
         let work = move |_: &worker::Teller| {
-            if is_forgotten {
-                let _ = RealDisk.remove(&path);
-            } else if let Err(error) = super::files::replace(&path, text.as_bytes()) {
-                log!(Warning, "The sentinels are not remembered for the next start: {}: {error}", path.display());
+            if let Err(error) = files.store(&memory) {
+                log!(Warning, "The sentinels are not remembered for the next start: {}: {error}", files.own.display());
             }
             writing.store(false, Ordering::Relaxed);
         };
@@ -347,7 +398,7 @@ mod tests {
         for n in 1..4 {
             memory.hear(&hello(n, "my master"), vec![replica(n)], 7);
         }
-        memory.is_whole = true;
+        memory.stopped_at = Some(500);
         let text = memory.write("a:6379");
         assert_eq!(Memory::read(&text, "a:6379", 7), Some(memory));
         assert_eq!((Memory::read(&text, "a:6380", 7), Memory::read(&text, "b:6379", 7)), (None, None));

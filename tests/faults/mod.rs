@@ -4,6 +4,7 @@
 //! Needs root and `ip`; without them the tests print `skipped: …` and pass, or fail where the environment has
 //! `REQUIRE_PEERS=1`. Each test has a network of its own, so that all may run at once.
 
+mod addresses;
 mod net;
 mod tests;
 mod world;

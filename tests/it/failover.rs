@@ -297,7 +297,7 @@ fn a_replica_that_a_person_promotes_forgets_its_group() {
         let mut sentinel = replica.client();
         let hello = format!("127.0.0.1,26379,{},1,m,127.0.0.1,{},1", "a".repeat(40), primary.port);
         sentinel.ok(&["REPLCONF", "sentinel-hello", &hello]);
-        let file = replica.folder.file("dump.rdb.sentinels");
+        let file = replica.sentinels_file();
         let remembered = || std::fs::read_to_string(&file).unwrap_or_default();
         wait_until(PATIENCE, || remembered().contains("sentinel "));
         assert!(!remembered().contains("replica "), "{}", remembered());

@@ -137,7 +137,7 @@ fn restart_in_turn(products: [Product; 3]) {
 
 /// The lines of a kind in the file of those who watch a server.
 pub fn remembered(server: &Server, kind: &str) -> usize {
-    let text = std::fs::read_to_string(server.folder.file("dump.rdb.sentinels")).unwrap_or_default();
+    let text = std::fs::read_to_string(server.sentinels_file()).unwrap_or_default();
     text.lines().filter(|line| line.starts_with(kind)).count()
 }
 

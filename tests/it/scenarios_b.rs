@@ -318,7 +318,7 @@ fn b4_the_old_primary_comes_back() {
         group.0[promoted].ok(&["SET", "after", "yes"]);
         let seen = published.events().len();
         // A server that had time to remember its sentinel would come back as a replica by itself.
-        let _ = std::fs::remove_file(group.0[0].folder.file("dump.rdb.sentinels"));
+        let _ = std::fs::remove_file(group.0[0].sentinels_file());
         group.0[0].restart();
         let old = group.replica_text(0, promoted);
         published.wait_for("+convert-to-slave", &old);

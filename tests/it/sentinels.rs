@@ -254,7 +254,7 @@ fn the_majority_of_those_that_answer_decides() {
         (vec![other()], true),
         (vec![other(), other(), unknown()], true),
         (vec![other(), refusing(), garbage(), unknown()], true),
-        (vec![unknown(), refusing(), garbage()], false),
+        (vec![unknown(), garbage()], false),
         (vec![other(), here(b"*2\r\n$9\r\n127.0.0.1\r\n$1\r\n8\r\n")], false),
         (vec![endless()], false),
     ] {
@@ -267,6 +267,9 @@ fn the_majority_of_those_that_answer_decides() {
             server.ok(&["SET", "k", "1"]);
         }
     }
+    // The one that refuses may know of another primary.
+    let server = ours(&["--sentinel-hint", &hint(&[unknown(), refusing(), garbage()])]);
+    assert!(server.info("role") == "master" && server.text(&["SET", "k", "1"]).starts_with("NOREPLICAS"));
 }
 
 #[test]

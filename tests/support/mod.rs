@@ -376,6 +376,12 @@ impl Server {
         assert!(self.wait_for_end().success(), "{}", self.log());
     }
 
+    /// The file in which it remembers its sentinels, if it announces no address of its own.
+    pub fn sentinels_file(&self) -> String {
+        let host = rustix::system::uname().nodename().to_string_lossy().replace('_', "-");
+        self.folder.file(&format!("dump.rdb.{host}-{}.sentinels", self.port))
+    }
+
     /// What it has logged.
     pub fn log(&self) -> String {
         std::fs::read(self.folder.path().join("log"))

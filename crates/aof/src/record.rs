@@ -117,7 +117,8 @@ pub(crate) fn parse(bytes: &[u8], spans: &mut Vec<Span>) -> Result<Option<(Recor
         Some(b'*') => {
             let first = spans.len();
             let limits = Limits { bulk_bytes_max: i64::from(u32::MAX), authenticated: true };
-            let damage = |error| if has_bare_line_end(bytes) { unexpected(LINE_END, bytes) } else { Damage::Protocol(error) };
+            let damage =
+                |error| if has_bare_line_end(bytes) { unexpected(LINE_END, bytes) } else { Damage::Protocol(error) };
             match RequestParser::default().parse(bytes, limits, spans).map_err(damage)? {
                 Status::Complete { len } => Ok(Some((classify(&Args::new(bytes, &spans[first..])), len))),
                 Status::Incomplete => Ok(None),

@@ -98,7 +98,8 @@ fn measure(client: &Client, replies: &Vec<u8>, moment: Moment) -> Share {
     let from_eviction = (before.from_eviction + caused).min(output);
     let input = traffic.argument_bytes + traffic.query_bytes;
     let waits_since_ms = (input + output > 0).then(|| before.waits_since_ms.unwrap_or(moment.steady_ms));
-    let has_stalled = waits_since_ms.is_some_and(|since_ms| moment.steady_ms - since_ms.max(client.active_ms) >= STALL_MS);
+    let has_stalled =
+        waits_since_ms.is_some_and(|since_ms| moment.steady_ms - since_ms.max(client.active_ms) >= STALL_MS);
     let (held_input, held_output) = match client.class() {
         // The server leaves out the buffers of replicas together with the log that they read.
         Class::Replica => return Share::default(),

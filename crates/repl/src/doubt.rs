@@ -3,7 +3,7 @@
 //! What clients write to it would be lost as soon as a sentinel makes a primary of a replica that has more. So it takes no writes until
 //! the replicas of its last run have gone on from its data, or for [`DOUBT_MS`]; for [`PROVED_MS`] where one of them turns out to have more. By
 //! then the sentinels have decided, if they can. Where they name another primary that this server cannot follow, since it does not know it, they
-//! have [`CONTRADICTED_MS`] to come and say so.
+//! have [`CONTRADICTED_MS`] to come and say so; where they could not be asked, [`UNCONFIRMED_MS`].
 
 use crate::node::Node;
 
@@ -13,6 +13,8 @@ const DOUBT_MS: i64 = 1000;
 const PROVED_MS: i64 = 3000;
 /// The same where the sentinels name another primary.
 const CONTRADICTED_MS: i64 = 10_000;
+/// The same where they could not be asked. Redis's sentinels take 11 to 20 seconds to demote a former primary.
+const UNCONFIRMED_MS: i64 = 30_000;
 
 /// See the module's description.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +35,15 @@ impl Node {
     /// This server begins to serve as a primary that had so many replicas, and a majority of its sentinels names another one.
     pub fn doubt_role(&mut self, now_ms: i64, replicas: usize) {
         self.doubt = Some(Doubt { since_ms: now_ms, until_ms: now_ms + CONTRADICTED_MS, replicas });
+    }
+
+    /// This server begins to serve as a primary that had so many replicas, and could not ask its sentinels whether it still is one.
+    pub fn await_confirmation(&mut self, now_ms: i64, replicas: usize) {
+        self.doubt = Some(Doubt { since_ms: now_ms, until_ms: now_ms + UNCONFIRMED_MS, replicas });
+        self.warn(alloc::format!(
+            "Writes are refused until the replicas are back or a sentinel demotes this server, for {} s at most",
+            UNCONFIRMED_MS / 1000
+        ));
     }
 
     /// Whether writes are refused, since a replica may have more data than this server.
@@ -73,6 +84,23 @@ mod tests {
     const LATER: &[u8] = &[b'9'; 40];
     const A: ReplicaId = ReplicaId { number: 1, slot: 0 };
     const B: ReplicaId = ReplicaId { number: 2, slot: 1 };
+
+    #[test]
+    fn a_primary_that_could_not_ask_its_sentinels_waits_for_its_replicas() {
+        for has_replica in [true, false] {
+            let mut node = Node::new([7; 20], Settings::default());
+            node.restore(ReplicationId::parse(HISTORY).unwrap(), 500);
+            node.begin_to_serve(0, false);
+            node.await_confirmation(0, 1);
+            if has_replica {
+                node.psync(10, A, "10.0.0.1", HISTORY, 501).unwrap();
+            }
+            node.handle(29_999, Event::Tick);
+            assert_eq!(node.doubts_data(), !has_replica);
+            node.handle(30_000, Event::Tick);
+            assert!(!node.doubts_data());
+        }
+    }
 
     #[test]
     fn writes_wait_for_the_replicas_of_a_primary_that_was_not_stopped_properly() {
