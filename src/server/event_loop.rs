@@ -593,7 +593,7 @@ impl EventLoop {
                 self.services.ask_later = true;
                 self.ask_replicas_if_wanted();
             }
-            Order::WarnOfOldReplicas => self.services.node.warn_of_old_replicas(),
+            Order::WarnOfOldReplicas(feature) => self.services.node.warn_of_old_replicas(feature),
             Order::Save => self.begin_save(),
             Order::ReloadAof(key) => self.reload_aof(key),
             Order::Stop(mode) => self.begin_shutdown(mode),

@@ -79,6 +79,13 @@ pub enum LoadError {
     Thread(String),
 }
 
+impl LoadError {
+    /// Whether a file has a version or a type that cannot be read here, which is no damage.
+    fn is_unsupported(&self) -> bool {
+        matches!(self, Self::Rdb(error) | Self::Aof(AofError::Damaged { damage: Damage::Preamble(error), .. }) if error.is_unsupported())
+    }
+}
+
 impl fmt::Display for LoadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -247,6 +254,14 @@ impl EventLoop {
     pub fn start_loaded(&mut self, result: Result<Box<StartData>, LoadError>) {
         match result {
             Ok(data) => return self.start_data(Some(data)),
+            Err(error) if error.is_unsupported() => {
+                log!(Warning, "Fatal error loading the DB, check server logs. Exiting. {error}");
+                log!(
+                    Warning,
+                    "The data files in {} are unchanged and may well be intact. Open them with the server that wrote them",
+                    self.engine.config.dir.get()
+                );
+            }
             Err(LoadError::Aof(error)) => {
                 log!(Warning, "Fatal error loading the append only file. Exiting. {error}");
                 if matches!(error, AofError::Damaged { damage: Damage::Refused(_), .. }) {

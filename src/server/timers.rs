@@ -17,6 +17,8 @@ const EVICTION_TICK_MS: i64 = 1;
 const EXPIRE_NS: u64 = 1_000_000;
 /// Keys removed between two looks at the clock.
 const EXPIRE_PORTION: usize = 32;
+/// How many expired tokens of streams one tick forgets: a few milliseconds of work.
+const TOKENS_PER_TICK: usize = 20_000;
 
 impl EventLoop {
     /// Runs the timers that are due.
@@ -38,6 +40,8 @@ impl EventLoop {
         let began_ns = super::clock::monotonic_ns();
         if !self.engine.has_script_aside() {
             self.tend_data(now_ms);
+            self.engine.store.expire_tokens(TOKENS_PER_TICK);
+            self.engine.store.signal_due();
             // A stream that has expired or was evicted wakes its blocked consumers.
             if self.engine.store.has_ready() {
                 self.engine.serve_blocked(&mut self.services);

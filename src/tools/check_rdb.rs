@@ -81,6 +81,9 @@ fn check(options: Options) -> Result<bool, ToolError> {
         Err(error) => {
             println!("--- RDB ERROR DETECTED ---");
             println!("[offset {}] {}", error.offset, error.fault);
+            if error.is_unsupported() {
+                println!("[additional info] The file may well be intact: check it with the server that wrote it");
+            }
             if let Fault::Truncated { expected } = &error.fault {
                 println!("[additional info] While doing: {expected}");
             }

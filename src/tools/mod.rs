@@ -49,6 +49,7 @@ impl fmt::Display for ToolError {
             Self::File(path, error) => write!(f, "{}: {error}", path.display()),
             Self::Exists(path) => write!(f, "{} exists: move it away, or choose another destination", path.display()),
             Self::Aof(error) => error.fmt(f),
+            Self::Received(error) if error.is_unsupported() => write!(f, "the received data cannot be read {error}"),
             Self::Received(error) => write!(f, "the received data is damaged {error}"),
             Self::Server(text) => f.write_str(text),
             Self::Ambiguous(dir) => write!(f, "{} holds several manifests: name one of them", dir.display()),

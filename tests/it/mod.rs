@@ -11,6 +11,7 @@ mod clients;
 mod config_files;
 mod config_values;
 mod crashes;
+mod current_redis;
 mod cut_streams;
 mod debugger;
 mod defrag;

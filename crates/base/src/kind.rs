@@ -25,3 +25,17 @@ impl KeyKind {
         }
     }
 }
+
+/// Data that older servers can neither load nor follow in the replication stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Feature {
+    /// Hash fields with an expiry: Redis 7.4 or Valkey 9.
+    FieldExpiry,
+    /// Streams with idempotence state or with pending entries that have no owner: Redis 8.8.
+    NewerStreams,
+}
+
+impl Feature {
+    /// How many there are. Each has its number as an index below that.
+    pub const COUNT: usize = 2;
+}

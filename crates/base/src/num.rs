@@ -363,7 +363,7 @@ fn write_digits(digits: &[u8], exponent: i32, negative: bool, out: &mut Writer<'
 ///
 /// It has 64 bits of mantissa, so short decimal numbers that add up keep the digits that a person expects when they are
 /// printed with 17 decimals.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 pub struct LongDouble(X87DoubleExtended);
 
 impl LongDouble {
@@ -393,6 +393,21 @@ impl LongDouble {
     pub fn checked_add(self, other: LongDouble) -> Option<LongDouble> {
         let sum = (self.0 + other.0).value;
         sum.is_finite().then_some(LongDouble(sum))
+    }
+
+    /// The difference; `None` if it is not finite.
+    pub fn checked_sub(self, other: LongDouble) -> Option<LongDouble> {
+        self.checked_add(LongDouble(-other.0))
+    }
+
+    /// The least and the greatest finite value.
+    pub fn finite_bounds() -> (LongDouble, LongDouble) {
+        (LongDouble(-X87DoubleExtended::largest()), LongDouble(X87DoubleExtended::largest()))
+    }
+
+    /// Whether it is not an infinity.
+    pub fn is_finite(self) -> bool {
+        self.0.is_finite()
     }
 
     /// The value with 17 decimals, rounded half to even, without trailing zeros and never in exponent form.

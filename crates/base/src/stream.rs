@@ -123,11 +123,19 @@ impl Counters {
         progress.entries_read.filter(|_| progress.last_id >= self.first_id && !self.has_gap_from(progress.last_id))
     }
 
+    /// A group's progress, counted anew if it has read more entries than were ever added. That would make its lag negative.
+    pub fn corrected(&self, progress: Progress) -> Progress {
+        if progress.entries_read <= Some(self.entries_added) {
+            return progress;
+        }
+        Progress { entries_read: self.added_up_to(progress.last_id), ..progress }
+    }
+
     /// A group's progress after its next entry, `id`, has been delivered.
     #[inline]
     pub fn advance(&self, progress: Progress, id: StreamId) -> Progress {
         let counted = self.reliable_count(progress).map(|read| read.saturating_add(1));
-        Progress { last_id: id, entries_read: counted.or_else(|| self.added_up_to(id)) }
+        self.corrected(Progress { last_id: id, entries_read: counted.or_else(|| self.added_up_to(id)) })
     }
 
     /// How many entries a group has yet to read, as Redis 8 reports it; `None` where deletions make that unknown.
@@ -178,8 +186,66 @@ pub struct SavedGroup {
     pub name: Vec<u8>,
     /// How far it has read.
     pub progress: Progress,
-    /// Its pending entries in the order of their ids. Each belongs to exactly one consumer.
+    /// Its pending entries in the order of their ids. Each is in exactly one consumer's list, or in `released`.
     pub pending: Vec<Delivery>,
     /// Its consumers.
     pub consumers: Vec<SavedConsumer>,
+    /// The pending entries without an owner, in the order in which `XNACK` released them.
+    pub released: Vec<StreamId>,
+}
+
+/// How long a stream remembers the tokens of `XADD … IDMP`, and how many.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Window {
+    /// Seconds after the time in the entry's id.
+    pub duration_s: u32,
+    /// Tokens for each producer.
+    pub max_size: u32,
+}
+
+impl Window {
+    /// The defaults of `stream-idmp-duration` and `stream-idmp-maxsize`.
+    pub const DEFAULT: Window = Window { duration_s: 100, max_size: 100 };
+    /// The greatest values. The least are 1.
+    pub const MAX: Window = Window { duration_s: 86_400, max_size: 10_000 };
+}
+
+/// A producer of idempotent entries on its way to or from a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SavedProducer {
+    /// Its name, unique in the stream.
+    pub name: Vec<u8>,
+    /// Its distinct tokens with the ids of their entries, oldest first.
+    pub tokens: Vec<(Vec<u8>, StreamId)>,
+}
+
+/// A stream's idempotence state on its way to or from a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SavedIdempotence {
+    /// The stream's settings.
+    pub window: Window,
+    /// The producers that have tokens.
+    pub producers: Vec<SavedProducer>,
+    /// How many tokens were ever recorded; not negative.
+    pub added: i64,
+    /// How many duplicates were ever recognized; not negative.
+    pub duplicates: i64,
+}
+
+impl SavedIdempotence {
+    /// The state of a stream that has never had a token.
+    pub fn unused(window: Window) -> SavedIdempotence {
+        SavedIdempotence { window, producers: Vec::new(), added: 0, duplicates: 0 }
+    }
+}
+
+/// The newest feature that a stream uses, which decides its RDB type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum StreamFormat {
+    /// Redis 7.0 can hold it.
+    Plain,
+    /// It has idempotence state (Redis 8.6).
+    Idempotent,
+    /// It has pending entries without an owner (Redis 8.8).
+    Released,
 }

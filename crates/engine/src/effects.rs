@@ -16,6 +16,7 @@
 //! ```
 
 use crate::transit::allocated;
+use base::kind::Feature;
 use std::ops::Range;
 
 /// A buffer larger than this is given back to the allocator after use.
@@ -192,8 +193,8 @@ pub struct Stream {
     selected: Option<usize>,
     /// The commands of the transaction that is running: how many, and their bytes with the SELECTs between them.
     transaction: Option<Transaction>,
-    /// The stream has had a command that old replicas do not know.
-    has_newer_commands: bool,
+    /// For each [`Feature`]: the stream has had a command for it, which old replicas do not know.
+    has_newer_commands: [bool; Feature::COUNT],
 }
 
 /// A transaction's commands, kept until its end tells whether they are several.
@@ -223,7 +224,7 @@ impl Stream {
 
     /// A reader begins at the end: the next command selects its database first.
     pub fn forget_selected(&mut self) {
-        (self.selected, self.has_newer_commands) = (None, false);
+        (self.selected, self.has_newer_commands) = (None, [false; Feature::COUNT]);
     }
 
     /// Nobody reads the stream from here on. Says whether commands of a transaction that has not ended go with it, though the data has
@@ -239,8 +240,8 @@ impl Stream {
     /// The next effects include a command that old replicas do not know. They discard its whole transaction, so from now on a `SELECT`
     /// inside one is repeated after it, or they would apply later writes to the wrong database. Returns whether it is the first one
     /// since a reader began.
-    pub fn note_newer_command(&mut self) -> bool {
-        self.enabled && !std::mem::replace(&mut self.has_newer_commands, true)
+    pub fn note_newer_command(&mut self, feature: Feature) -> bool {
+        self.enabled && !std::mem::replace(&mut self.has_newer_commands[feature as usize], true)
     }
 
     /// The size of the effects that wait for the end of the running transaction, bytes.
@@ -300,7 +301,9 @@ impl Stream {
         }
         self.append(&transaction.bytes);
         wrap(self, EXEC);
-        if let Some(db) = self.selected.filter(|_| is_wrapped && transaction.has_select && self.has_newer_commands) {
+        if let Some(db) =
+            self.selected.filter(|_| is_wrapped && transaction.has_select && self.has_newer_commands.contains(&true))
+        {
             self.select(db);
         }
         transaction.commands > 0

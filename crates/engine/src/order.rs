@@ -35,7 +35,7 @@ pub enum Order {
     /// Ask the replicas how far they are; while writes wait, that waits too.
     AskReplicas,
     /// The stream now has commands that old replicas do not know.
-    WarnOfOldReplicas,
+    WarnOfOldReplicas(base::kind::Feature),
     /// Save in the background.
     Save,
     /// Load the append-only file again and answer this client (`DEBUG LOADAOF`).
@@ -63,7 +63,7 @@ impl Order {
             Self::Flushed | Self::ResumePostponed | Self::Warn(_) | Self::Log(..) | Self::Acknowledge => None,
             Self::Heartbeat(_)
             | Self::AskReplicas
-            | Self::WarnOfOldReplicas
+            | Self::WarnOfOldReplicas(_)
             | Self::Save
             | Self::Stop(_)
             | Self::SettingChanged(_)

@@ -15,7 +15,7 @@ use crate::types::{DataType, with_type};
 use base::intset::Intset;
 use base::kind::KeyKind;
 use base::listpack::Listpack;
-use base::stream::{Counters, Node, SavedGroup};
+use base::stream::{Counters, Node, SavedGroup, SavedIdempotence, StreamFormat, Window};
 use builders::{Builders, TOGETHER};
 use keyspace::list::ChunkRef;
 use keyspace::{
@@ -180,12 +180,17 @@ fn delay(setting: i64, keys: u64, is_cancelled: impl Fn() -> bool) {
     }
 }
 
-/// The oldest RDB version that can hold the data. Every Redis since 7.0 and every Valkey reads version 10.
-pub(crate) fn version_for(has_expiring_fields: bool, dialect: RdbDialect) -> u32 {
-    match (has_expiring_fields, dialect) {
-        (false, _) => 10,
-        (true, RdbDialect::Redis) => persist::writer::VERSION_FIELD_EXPIRY,
-        (true, RdbDialect::Valkey) => persist::format::VERSION_VALKEY,
+/// The RDB version that every Redis since 7.0 and every Valkey reads.
+pub(crate) const VERSION_PLAIN: u32 = 10;
+
+/// The oldest RDB version that can hold the data. Valkey has no format for newer streams, so they overrule the dialect.
+pub(crate) fn version_for(streams: StreamFormat, has_expiring_fields: bool, dialect: RdbDialect) -> u32 {
+    match (streams, has_expiring_fields, dialect) {
+        (StreamFormat::Released, ..) => persist::format::VERSION_RELEASED,
+        (StreamFormat::Idempotent, ..) => persist::format::VERSION_IDEMPOTENCE,
+        (StreamFormat::Plain, false, _) => VERSION_PLAIN,
+        (StreamFormat::Plain, true, RdbDialect::Redis) => persist::writer::VERSION_FIELD_EXPIRY,
+        (StreamFormat::Plain, true, RdbDialect::Valkey) => persist::format::VERSION_VALKEY,
     }
 }
 
@@ -195,7 +200,7 @@ pub fn write_snapshot(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOpt
 }
 
 fn write_all(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> Result<(), SinkError> {
-    let version = version_for(snapshot.has_expiring_fields(), options.dialect);
+    let version = version_for(snapshot.stream_format(), snapshot.has_expiring_fields(), options.dialect);
     let writer_options = WriterOptions { version, compress: options.compress, checksum: options.checksum };
     let mut writer = Writer::new(sink, writer_options)?;
     writer.aux(b"redis-ver", crate::REDIS_VERSION.as_bytes())?;
@@ -265,9 +270,10 @@ fn write_elements<K: Sink>(w: &mut Writer<K>, mut elements: ValueDrain) -> Resul
             Element::Field(field, value, at) => w.expiring_field(field, value.as_bytes(&mut digits), at)?,
             Element::Scored(member, score) => w.zset_member(member, score)?,
             Element::StreamNode(node) => w.stream_node(node)?,
-            Element::StreamEnd(counters, groups) => {
+            Element::StreamEnd(counters, groups, idempotence) => {
                 w.stream_counters(counters, groups.count() as u64)?;
                 groups.iter().try_for_each(|group| w.stream_group(&group.to_saved()))?;
+                w.stream_end(idempotence.map(|state| state.to_saved()).as_ref())?;
             }
         }
     }
@@ -717,9 +723,14 @@ impl Visitor for Loader {
         Ok(())
     }
 
-    fn stream_end(&mut self, counters: Counters, groups: Vec<SavedGroup>) -> Visit {
+    fn stream_end(&mut self, counters: Counters, groups: Vec<SavedGroup>, state: Option<SavedIdempotence>) -> Visit {
+        // Redis saves its options with every stream. They are no state of the stream's own while ours are the same, so such a stream
+        // stays readable for older servers. A stream with released entries and no state is saved with the defaults.
+        let window = self.options.limits.stream_window;
+        let is_implied = window == Window::DEFAULT || groups.iter().all(|group| group.released.is_empty());
+        let state = state.filter(|state| !is_implied || *state != SavedIdempotence::unused(window));
         if let Parts::Stream(stream) = self.parts()? {
-            stream.load_end(counters, groups);
+            stream.load_end(counters, groups, state.as_ref());
         }
         Ok(())
     }

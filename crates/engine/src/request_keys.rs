@@ -3,6 +3,7 @@
 //! The facts say it for nearly all commands. A few have keys that follow from a walk through their options, or do with a key what their
 //! options say: these are in [`PARTICULAR`].
 
+use crate::commands::string_conditions::Comparison;
 use crate::spec::{Begin, Spec};
 use resp::Args;
 
@@ -37,6 +38,7 @@ type Keys = fn(&Args) -> Vec<KeyUse>;
 /// The commands whose facts leave open what their keys are or what is done with them.
 const PARTICULAR: &[(&str, Keys)] = &[
     ("bitfield", bitfield),
+    ("delex", delex),
     ("georadius", |args| georadius(args, 6)),
     ("georadiusbymember", |args| georadius(args, 5)),
     ("migrate", migrate),
@@ -64,8 +66,13 @@ fn is(word: &[u8], name: &str) -> bool {
 
 /// SET sees the old value only if it returns or compares it.
 fn set(args: &Args) -> Vec<KeyUse> {
-    let gets = args.len() > 3 && args.iter_from(3).any(|word| is(word, "GET") || is(word, "IFEQ"));
+    let gets = args.len() > 3 && args.iter_from(3).any(|word| is(word, "GET") || Comparison::of_word(word).is_some());
     vec![KeyUse { at: 1, flags: if gets { READ_AND_WRITTEN } else { OVERWRITTEN } }]
+}
+
+/// DELEX sees the value only if it compares it.
+fn delex(args: &Args) -> Vec<KeyUse> {
+    vec![KeyUse { at: 1, flags: if args.len() > 2 { MOVED } else { &["RM", "DELETE"] } }]
 }
 
 /// BITFIELD writes unless it does nothing but GET.
@@ -177,6 +184,9 @@ mod tests {
         check("EXISTS a b", &[("a", ""), ("b", "")]);
         check("SET a 1 EX 5", &[("a", "w")]);
         check("SET a 1 get", &[("a", "rw")]);
+        check("SET a 1 IFDNE x", &[("a", "rw")]);
+        check("DELEX a", &[("a", "w")]);
+        check("DELEX a IFNE x", &[("a", "rw")]);
         check("COPY a b", &[("a", "r"), ("b", "w")]);
         check("SORT a BY STORE STORE b STORE c", &[("a", "r"), ("c", "w")]);
         check("SORT a LIMIT 1 STORE x", &[("a", "r")]);

@@ -18,7 +18,7 @@ use keyspace::memory::Meter;
 use keyspace::{Db, Entry, Expiry, Keyspace, Limits, List, Set, Stream, Value, ValueMut, ValueRef, ZSet};
 use polonius_the_crab::prelude::*;
 use resp::Args;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 mod hashes;
 mod observers;
@@ -105,6 +105,8 @@ pub struct Store {
     pub touched_watchers: Vec<ClientKey>,
     /// Keys that somebody waits for and that have come to be.
     ready: Vec<(usize, Box<[u8]>)>,
+    /// When keys are to be signalled without a change, Unix milliseconds, with their databases.
+    alarms: BTreeSet<(i64, usize, Box<[u8]>)>,
     /// When small encodings give way to large ones.
     pub limits: Limits,
     /// Counters.
@@ -148,6 +150,10 @@ pub fn limits(config: &Config) -> Limits {
         zset_max_listpack_value: config.zset_max_listpack_value.get() as usize,
         stream_node_max_bytes: config.stream_node_max_bytes.get() as usize,
         stream_node_max_entries: config.stream_node_max_entries.get() as usize,
+        stream_window: keyspace::stream::Window {
+            duration_s: config.stream_idmp_duration.get() as u32,
+            max_size: config.stream_idmp_maxsize.get() as u32,
+        },
     }
 }
 
@@ -176,6 +182,7 @@ impl Store {
             events: Vec::new(),
             touched_watchers: Vec::new(),
             ready: Vec::new(),
+            alarms: BTreeSet::new(),
             limits: Limits::default(),
             stats: StoreStats::default(),
             meter: Meter::new(),

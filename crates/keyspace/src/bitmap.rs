@@ -50,21 +50,51 @@ pub enum Operation {
     Xor,
     /// Set where the first source is not.
     Not,
+    /// Set where the first source is, and no other.
+    Diff,
+    /// Set where another source is, and not the first.
+    Diff1,
+    /// Set where the first source is, and any other.
+    AndOr,
+    /// Set where exactly one source is.
+    One,
 }
 
+/// A block of the result stays in the first-level cache while the sources pass over it.
+const BLOCK: usize = 8 << 10;
+
 impl Operation {
-    /// Computes the bytes of the result from `offset` on into `target`. There is at least one source.
+    /// Computes the bytes of the result from `offset` on into `target`. There is at least one source, and two for `Diff1` and `AndOr`.
     pub fn apply(self, sources: &[StrRef<'_>], offset: usize, target: &mut [u8]) {
-        /// A block of the result stays in the first-level cache while the sources pass over it.
-        const BLOCK: usize = 8 << 10;
         for (block, offset) in target.chunks_mut(BLOCK).zip((offset..).step_by(BLOCK)) {
-            sources[0].read(offset, block);
+            // These two combine the first source with the union of the others.
+            let first_comes_last = matches!(self, Operation::Diff1 | Operation::AndOr);
+            sources[usize::from(first_comes_last)].read(offset, block);
             match self {
                 Operation::And => fold(block, &sources[1..], offset, |a, b| a & b),
                 Operation::Or => fold(block, &sources[1..], offset, |a, b| a | b),
                 Operation::Xor => fold(block, &sources[1..], offset, |a, b| a ^ b),
                 Operation::Not => block.iter_mut().for_each(|byte| *byte = !*byte),
+                Operation::Diff => fold(block, &sources[1..], offset, |a, b| a & !b),
+                Operation::Diff1 | Operation::AndOr => {
+                    let flip = if self == Operation::Diff1 { 0xFF } else { 0 };
+                    fold(block, &sources[2..], offset, |a, b| a | b);
+                    fold(block, &sources[..1], offset, |others, first| others & (first ^ flip));
+                }
+                Operation::One => keep_unique(block, &sources[1..], offset),
             }
+        }
+    }
+}
+
+/// Leaves the bits that are set in exactly one of `block` and the sources.
+fn keep_unique(block: &mut [u8], sources: &[StrRef<'_>], offset: usize) {
+    let (mut seen, mut next) = (block.to_vec(), vec![0; block.len()]);
+    for source in sources {
+        source.read(offset, &mut next);
+        for ((once, seen), next) in block.iter_mut().zip(&mut seen).zip(&next) {
+            *once = (*once & !next) | (next & !*seen);
+            *seen |= next;
         }
     }
 }

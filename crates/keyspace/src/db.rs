@@ -16,8 +16,10 @@ use crate::value::{Value, parse_canonical_int};
 
 mod defrag;
 mod field_expiry;
+mod stream_index;
 
 use field_expiry::FieldIndex;
+pub(crate) use stream_index::StreamIndex;
 
 /// What becomes of a key's expiry when its value is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,8 +42,29 @@ const TTL_SAMPLES: usize = 16;
 pub struct Db {
     trie: Trie,
     expires: usize,
-    field_index: FieldIndex,
+    indexes: Indexes,
     trash: Trash,
+}
+
+/// The names of the keys that must be found without a scan.
+#[derive(Clone, Debug, Default)]
+struct Indexes {
+    fields: FieldIndex,
+    streams: StreamIndex,
+}
+
+impl Indexes {
+    #[inline]
+    fn add(&mut self, entry: &Entry) {
+        self.fields.add(entry);
+        self.streams.add(entry);
+    }
+
+    #[inline]
+    fn forget(&mut self, entry: &Entry) {
+        self.fields.forget(entry);
+        self.streams.forget(entry);
+    }
 }
 
 /// What has left a database and may take long to free: it is dropped on another thread.
@@ -246,7 +269,7 @@ impl Db {
                     let old = std::mem::replace(entry, fresh);
                     self.expires = self.expires + usize::from(at.is_some()) - usize::from(old_at.is_some());
                     if is_heavy {
-                        self.field_index.forget(&old);
+                        self.indexes.forget(&old);
                         self.trash.entries.push(old);
                     }
                     return (entry, old_at);
@@ -272,13 +295,13 @@ impl Db {
         self.expires += usize::from(expire.is_some());
         match self.trie.slot(hash(entry.key()), entry.key(), expire) {
             Slot::Vacant(vacant) => {
-                self.field_index.add(&entry);
+                self.indexes.add(&entry);
                 vacant.insert(entry)
             }
             Slot::Occupied(mut occupied) => {
                 let old = occupied.replace(entry);
-                self.field_index.forget(&old);
-                self.field_index.add(occupied.get());
+                self.indexes.forget(&old);
+                self.indexes.add(occupied.get());
                 self.expires -= usize::from(old.expire_at().is_some());
                 self.trash.add(old);
                 occupied.into_entry()
@@ -293,7 +316,7 @@ impl Db {
     pub fn insert_new(&mut self, hash: u64, entry: Entry) -> Result<(), Entry> {
         let expire = entry.expire_at();
         match self.trie.slot(hash, entry.key(), expire) {
-            Slot::Vacant(vacant) => self.field_index.add(vacant.insert(entry)),
+            Slot::Vacant(vacant) => self.indexes.add(vacant.insert(entry)),
             Slot::Occupied(_) => return Err(entry),
         }
         self.expires += usize::from(expire.is_some());
@@ -309,7 +332,7 @@ impl Db {
     /// As [`Db::remove`] for a key whose hash is known.
     pub fn remove_hashed(&mut self, hash: u64, key: &[u8]) -> Option<Entry> {
         let entry = self.trie.remove(hash, key)?;
-        self.field_index.forget(&entry);
+        self.indexes.forget(&entry);
         self.expires -= usize::from(entry.expire_at().is_some());
         Some(entry)
     }
@@ -402,7 +425,7 @@ impl Db {
     /// Fewer than `limit` means that none is left.
     pub fn expire_due(&mut self, now: i64, limit: usize, mut f: impl FnMut(Entry)) -> usize {
         let count = self.trie.expire_due(now, limit, |entry| {
-            self.field_index.forget(&entry);
+            self.indexes.forget(&entry);
             f(entry);
         });
         self.expires -= count;
@@ -428,18 +451,14 @@ impl Db {
 
     /// A database with the same entries: what one side changes from here on, the other does not see. O(1).
     pub fn copy(&self) -> Db {
-        Db {
-            trie: self.trie.clone(),
-            expires: self.expires,
-            field_index: self.field_index.clone(),
-            trash: Trash::default(),
-        }
+        Db { trie: self.trie.clone(), expires: self.expires, indexes: self.indexes.clone(), trash: Trash::default() }
     }
 
     /// Empties the database and returns what was in it, to be dropped wherever that may take its time.
     pub fn clear(&mut self) -> Trie {
         self.expires = 0;
-        self.trash.tries.extend(self.field_index.take());
+        self.trash.tries.extend(self.indexes.fields.take());
+        self.trash.tries.extend(self.indexes.streams.take());
         std::mem::take(&mut self.trie)
     }
 

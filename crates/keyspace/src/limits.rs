@@ -1,5 +1,7 @@
 //! The sizes up to which values stay packed: one place for the options that clients tune and `OBJECT ENCODING` shows.
 
+use base::stream::Window;
+
 /// When values leave their packed encodings. The defaults are those of Redis 7.2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
@@ -25,6 +27,8 @@ pub struct Limits {
     pub stream_node_max_bytes: usize,
     /// `stream-node-max-entries`; 0 for no limit.
     pub stream_node_max_entries: usize,
+    /// `stream-idmp-duration` and `stream-idmp-maxsize`.
+    pub stream_window: Window,
 }
 
 impl Default for Limits {
@@ -41,6 +45,7 @@ impl Default for Limits {
             zset_max_listpack_value: 64,
             stream_node_max_bytes: 4096,
             stream_node_max_entries: 100,
+            stream_window: Window::DEFAULT,
         }
     }
 }

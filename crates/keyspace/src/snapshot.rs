@@ -13,11 +13,13 @@
 //! ```
 //! Limits: any number of snapshots may be alive; each costs what has been written since, up to where its reader has come.
 
-use crate::db::{Db, Trash};
+use crate::db::{Db, StreamIndex, Trash};
 use crate::entry::Entry;
 use crate::memory;
+use crate::stream::StreamFormat;
 use crate::trie::{Drain, Trie};
 use crate::value_drain::ValueDrain;
+use base::kind::Feature;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -133,6 +135,15 @@ impl Keyspace {
         self.dbs.iter().any(|db| db.expiring_hashes() > 0)
     }
 
+    /// The feature in the data that needs the newest server, if there is any.
+    pub fn newest_feature(&self) -> Option<Feature> {
+        let mut formats = self.dbs.iter().flat_map(|db| db.stream_index().formats(db.trie()));
+        if formats.any(|format| format != StreamFormat::Plain) {
+            return Some(Feature::NewerStreams);
+        }
+        self.has_expiring_fields().then_some(Feature::FieldExpiry)
+    }
+
     /// All databases as they are now; one count for each database that is not empty.
     pub fn snapshot(&self) -> Snapshot {
         let dbs = self
@@ -140,7 +151,12 @@ impl Keyspace {
             .iter()
             .enumerate()
             .filter(|(_, db)| !db.is_empty())
-            .map(|(number, db)| DbSnapshot { number, expires: db.expires_len(), trie: db.snapshot() })
+            .map(|(number, db)| DbSnapshot {
+                number,
+                expires: db.expires_len(),
+                trie: db.snapshot(),
+                streams: db.stream_index().clone(),
+            })
             .collect();
         Snapshot { dbs, has_expiring_fields: self.has_expiring_fields(), alive: Alive::new(&self.snapshots) }
     }
@@ -237,6 +253,7 @@ pub struct DbSnapshot {
     pub expires: usize,
     /// Its entries.
     pub trie: Trie,
+    streams: StreamIndex,
 }
 
 /// All databases that held anything, as they were at one moment. It may be read on any thread.
@@ -256,6 +273,11 @@ impl Snapshot {
     /// Whether any hash has a field with an expiry.
     pub fn has_expiring_fields(&self) -> bool {
         self.has_expiring_fields
+    }
+
+    /// The oldest format that can hold all streams.
+    pub fn stream_format(&self) -> StreamFormat {
+        self.dbs.iter().flat_map(|db| db.streams.formats(&db.trie)).max().unwrap_or(StreamFormat::Plain)
     }
 
     /// The databases that are not empty, in the order of their numbers.

@@ -8,6 +8,7 @@
 //!             nodes  ─► tree by id   ─► node ─► packed entries
 //!             groups ─► tree by name ─► group ─► pending:   tree by id   ─► consumer's name, time, count
 //!                                                consumers: tree by name ─► tree of pending ids
+//!             idempotence state, once it is used
 //! ```
 //! Limits: trimming visits each node that it removes. Only the first node can be without live entries (`MINID` leaves one, as in Redis).
 
@@ -43,11 +44,15 @@ macro_rules! keyed {
 }
 
 mod group;
+mod idempotence;
 #[cfg(test)]
 mod tests;
 
-pub use base::stream::{Counters, Delivery, NewEntry, Progress, SavedGroup, StreamEntry, StreamId};
+pub use base::stream::{
+    Counters, Delivery, NewEntry, Progress, SavedGroup, SavedIdempotence, StreamEntry, StreamFormat, StreamId, Window,
+};
 pub use group::{Consumer, Group, Groups, Name, Pending};
+pub use idempotence::{Idempotence, token_expiry};
 
 /// A node whose bytes are shared with snapshots.
 pub type Node = base::stream::Node<Shared>;
@@ -173,6 +178,7 @@ impl Log {
 struct Parts {
     log: Log,
     groups: Groups,
+    idempotence: Option<Box<Idempotence>>,
 }
 
 /// A stream. Unlike other containers it may be empty.
@@ -200,6 +206,7 @@ impl Container for Stream {
         Usage::new(self.flat_bytes(), shared)
             + self.nodes().usage(elements, shared, &bytes)
             + self.groups().usage(elements, shared)
+            + self.idempotence().map_or_else(Usage::default, |state| state.usage(elements, shared))
     }
 
     fn flat_bytes(&self) -> usize {
@@ -246,10 +253,44 @@ impl Stream {
         &self.0.groups
     }
 
+    /// Its idempotence state, if it has ever had a token or settings of its own.
+    pub fn idempotence(&self) -> Option<&Idempotence> {
+        self.0.idempotence.as_deref()
+    }
+
+    /// Its idempotence state, to be changed; a new one has `window`. Call [`Db::note_stream`](crate::Db::note_stream) afterwards.
+    pub fn idempotence_or_new(&mut self, window: Window) -> &mut Idempotence {
+        self.0.idempotence.get_or_insert_with(|| Box::new(Idempotence::from_saved(&SavedIdempotence::unused(window))))
+    }
+
+    pub(crate) fn idempotence_mut(&mut self) -> Option<&mut Idempotence> {
+        self.0.idempotence.as_deref_mut()
+    }
+
+    /// The oldest format that can hold it.
+    pub fn format(&self) -> StreamFormat {
+        match self.idempotence() {
+            _ if self.groups().iter().any(|group| group.released_count() > 0) => StreamFormat::Released,
+            Some(_) => StreamFormat::Idempotent,
+            None => StreamFormat::Plain,
+        }
+    }
+
+    /// Acknowledges an entry in all groups, and calls `each` with the name of each group in which it was pending.
+    pub fn acknowledge_everywhere(&mut self, id: StreamId, mut each: impl FnMut(&[u8])) {
+        self.0.groups.change(
+            |group| group.pending_at(id).is_some(),
+            |group| {
+                group.acknowledge(id);
+                each(group.name());
+            },
+        );
+    }
+
     /// A group, to be changed, and the entries that it reads.
     #[inline]
     pub fn group_mut(&mut self, name: &[u8]) -> Option<(&mut Group, &Log)> {
-        let Parts { log, groups } = &mut *self.0;
+        let Parts { log, groups, .. } = &mut *self.0;
         Some((groups.0.lookup_mut(name)?, log))
     }
 
@@ -306,6 +347,16 @@ impl Stream {
 
     /// Deletes an entry; whether it was there.
     pub fn delete(&mut self, id: StreamId) -> bool {
+        let found = self.trim_one(id);
+        if found {
+            let counters = &mut self.0.log.counters;
+            counters.max_deleted_id = counters.max_deleted_id.max(id);
+        }
+        found
+    }
+
+    /// Removes an entry as a trim does, which leaves the greatest deleted id alone; whether it was there.
+    pub fn trim_one(&mut self, id: StreamId) -> bool {
         let log = &mut self.0.log;
         let position = log.node_position(id);
         let Some((true, left)) = log.nodes.update_at(position, |node| (node.delete(id), node.live())) else {
@@ -314,9 +365,38 @@ impl Stream {
         if left == 0 {
             log.nodes.remove_at(position);
         }
-        log.counters.max_deleted_id = log.counters.max_deleted_id.max(id);
         log.removed(1);
         true
+    }
+
+    /// The entries that a trim removes if it goes entry by entry, passes over those that are `kept`, and stops at `end`. It begins no
+    /// node whose entries could take it over `limit`.
+    pub fn trimmable(
+        &self,
+        threshold: Threshold,
+        limit: usize,
+        end: Option<StreamId>,
+        kept: impl Fn(StreamId) -> bool,
+    ) -> Vec<StreamId> {
+        let mut ids = Vec::new();
+        for node in self.nodes().iter() {
+            if ids.len() + node.live() > limit {
+                break;
+            }
+            for entry in node.entries() {
+                let is_reached = match threshold {
+                    Threshold::MaxLen(len) => self.len() - ids.len() <= len,
+                    Threshold::MinId(min) => entry.id >= min,
+                };
+                if is_reached || end.is_some_and(|end| entry.id >= end) {
+                    return ids;
+                }
+                if !kept(entry.id) {
+                    ids.push(entry.id);
+                }
+            }
+        }
+        ids
     }
 
     /// Removes the oldest entries.
@@ -396,7 +476,16 @@ impl Stream {
         counters.last_id = last_id;
         counters.entries_added = entries_added.unwrap_or(counters.entries_added);
         counters.max_deleted_id = max_deleted_id.unwrap_or(counters.max_deleted_id);
+        self.correct_groups();
         Ok(())
+    }
+
+    fn correct_groups(&mut self) {
+        let Parts { log: Log { counters, .. }, groups, .. } = &mut *self.0;
+        groups.change(
+            |group| counters.corrected(group.progress) != group.progress,
+            |group| group.progress = counters.corrected(group.progress),
+        );
     }
 
     /// While loading: adds the next node. The RDB reader has checked the order of nodes.
@@ -407,11 +496,13 @@ impl Stream {
     }
 
     /// While loading: takes what follows the nodes, which the RDB reader has checked against them.
-    pub fn load_end(&mut self, counters: Counters, groups: Vec<SavedGroup>) {
+    pub fn load_end(&mut self, counters: Counters, groups: Vec<SavedGroup>, idempotence: Option<&SavedIdempotence>) {
         self.0.log.counters = counters;
         for group in groups {
             self.0.groups.0.put(Group::from_saved(&group));
         }
+        self.0.idempotence = idempotence.map(|saved| Box::new(Idempotence::from_saved(saved)));
+        self.correct_groups();
     }
 }
 

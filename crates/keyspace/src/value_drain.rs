@@ -16,7 +16,7 @@ use crate::btree;
 use crate::list::{Chunk, ChunkRef, Chunks};
 use crate::packed::string_of;
 use crate::snapshot::Snapshots;
-use crate::stream::{self, Counters, Groups};
+use crate::stream::{self, Counters, Groups, Idempotence};
 use crate::trie::{self, prefetch};
 use crate::value::ValueRef;
 use crate::zset::Scored;
@@ -38,7 +38,7 @@ pub enum Element<'a> {
     /// Some entries of a stream, in order.
     StreamNode(&'a stream::Node),
     /// What follows the nodes of a stream.
-    StreamEnd(&'a Counters, &'a Groups),
+    StreamEnd(&'a Counters, &'a Groups, Option<&'a Idempotence>),
 }
 
 /// The chunks of a list: those that are at hand at its ends are not put into the tree, as that would copy a part of it.
@@ -72,13 +72,13 @@ impl ListDrain {
 /// The nodes of a stream, and then the rest of it.
 struct StreamDrain {
     nodes: btree::Drain<stream::Node>,
-    rest: Option<(Counters, Groups)>,
+    rest: Option<(Counters, Groups, Option<Idempotence>)>,
     has_ended: bool,
 }
 
 impl StreamDrain {
     fn new(stream: &stream::Stream) -> StreamDrain {
-        let rest = Some((*stream.counters(), stream.groups().clone()));
+        let rest = Some((*stream.counters(), stream.groups().clone(), stream.idempotence().cloned()));
         StreamDrain { nodes: stream.nodes().clone().into_drain(false), rest, has_ended: false }
     }
 
@@ -87,7 +87,9 @@ impl StreamDrain {
             return Some(Element::StreamNode(node));
         }
         self.has_ended = true;
-        self.rest.as_ref().map(|(counters, groups)| Element::StreamEnd(counters, groups))
+        self.rest
+            .as_ref()
+            .map(|(counters, groups, idempotence)| Element::StreamEnd(counters, groups, idempotence.as_ref()))
     }
 
     fn next_leaf(&mut self) {

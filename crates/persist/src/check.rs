@@ -9,7 +9,7 @@ use base::intset::Intset;
 use base::kind::KeyKind;
 use base::listpack::Listpack;
 use base::num::{I64_TEXT_MAX, parse_f64};
-use base::stream::{Counters, Node, SavedGroup};
+use base::stream::{Counters, Node, SavedGroup, SavedIdempotence};
 
 use crate::reader::{Options, RdbError, Reader, Source, Summary};
 use crate::visitor::{KeyMeta, Visit, VisitError, Visitor};
@@ -189,7 +189,7 @@ impl Visitor for Checker {
         Ok(())
     }
 
-    fn stream_end(&mut self, _counters: Counters, _groups: Vec<SavedGroup>) -> Visit {
+    fn stream_end(&mut self, _counters: Counters, _groups: Vec<SavedGroup>, _: Option<SavedIdempotence>) -> Visit {
         Ok(())
     }
 

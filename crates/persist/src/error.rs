@@ -6,6 +6,8 @@ use core::fmt;
 
 use base::text::quoted;
 
+use crate::format::{VERSION_MAX, VERSION_VALKEY};
+
 /// A source could not deliver, in words.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SourceError {
@@ -67,7 +69,7 @@ pub enum Fault {
     /// The type or opcode is known, and not supported.
     Unsupported {
         /// What it is called.
-        name: &'static str,
+        name: Cow<'static, str>,
         /// Its number.
         number: u8,
     },
@@ -101,7 +103,7 @@ impl fmt::Display for Fault {
             Fault::Source(error) => write!(f, "cannot read: {error}"),
             Fault::Truncated { expected } => write!(f, "the data ends where {expected} had to come"),
             Fault::Magic(bytes) => write!(f, "not an RDB file: it begins with {}", quoted(bytes)),
-            Fault::Version(version) => write!(f, "cannot read RDB version {version}"),
+            Fault::Version(version) => write_unknown_version(f, *version),
             Fault::Unsupported { name, number } => write!(f, "unsupported type {number} ({name})"),
             Fault::UnknownType(number) => write!(f, "{number} is neither a type nor an opcode"),
             Fault::Corrupt(text) => f.write_str(text),
@@ -112,6 +114,12 @@ impl fmt::Display for Fault {
             Fault::Refused(error) => write!(f, "{error}"),
         }
     }
+}
+
+/// Says that a version cannot be read, and which can.
+pub(crate) fn write_unknown_version(f: &mut fmt::Formatter<'_>, version: u32) -> fmt::Result {
+    let why = if version == 0 { "does not exist" } else { "is newer than this program knows" };
+    write!(f, "RDB version {version} {why}: it reads versions 1 to {VERSION_MAX}, and Valkey's {VERSION_VALKEY}")
 }
 
 /// Why reading stopped, and where.
@@ -126,6 +134,11 @@ pub struct RdbError {
 }
 
 impl RdbError {
+    /// Whether the data has a version or a type that cannot be read here. That is no sign of damage, and repairing it would lose data.
+    pub fn is_unsupported(&self) -> bool {
+        matches!(self.fault, Fault::Version(1..) | Fault::Unsupported { .. })
+    }
+
     /// Whether the data itself is at fault, so that reading it once more fails alike.
     pub fn is_lasting(&self) -> bool {
         match &self.fault {

@@ -3,7 +3,8 @@
 //! ```text
 //! "REDIS" 4 digits │ (opcode …)* │ 255 │ checksum, u64 (since version 5; 0 means "none was made")
 //!
-//! a key:  [252 expiry, i64 ms] [248 idle seconds, length] [249 frequency, u8]  type, u8 │ key, string │ value
+//! a key:  [252 expiry, i64 ms] [248 idle seconds, length] [249 frequency, u8] [243 metadata]  type, u8 │ key, string │ value
+//! metadata:  count │ (class u32, a module's annotated data) …       bit 0 of the class: readers without the module may skip it
 //! ```
 //!
 //! A *length* is 6 bits (`00llllll`), 14 bits (`01llllll` + 1 byte), 32 bits (`0x80` + 4 bytes) or 64 bits (`0x81` + 8 bytes),
@@ -15,6 +16,8 @@
 pub mod opcode {
     /// A slot that a cluster node is importing (Valkey 9).
     pub const SLOT_IMPORT: u8 = 243;
+    /// What modules have attached to the next key (versions 13 and 14). Valkey uses the number for [`SLOT_IMPORT`].
+    pub const KEY_METADATA: u8 = 243;
     /// Sizes of a cluster slot's tables; a hint.
     pub const SLOT_INFO: u8 = 244;
     /// The source of a function library.
@@ -93,14 +96,29 @@ pub mod kind {
     pub const HASH_METADATA: u8 = 24;
     /// A hash with expiries in a listpack (version 12).
     pub const HASH_LISTPACK_EX: u8 = 25;
+    /// A stream with idempotence state (version 13).
+    pub const STREAM_LISTPACKS_4: u8 = 26;
+    /// A stream that may also have pending entries without an owner (version 14).
+    pub const STREAM_LISTPACKS_5: u8 = 27;
+    /// An array (version 14).
+    pub const ARRAY: u8 = 28;
 }
 
 /// The newest version of the numbering shared with Redis that can be read.
-pub const VERSION_MAX: u32 = 12;
+pub const VERSION_MAX: u32 = 14;
+/// The first version with idempotence state in streams, and with metadata of keys (Redis 8.6).
+pub const VERSION_IDEMPOTENCE: u32 = 13;
+/// The first version with pending entries that have no owner (Redis 8.8).
+pub const VERSION_RELEASED: u32 = 14;
 /// The version that Valkey 9 writes, with a numbering of its own.
 pub const VERSION_VALKEY: u32 = 80;
 /// The oldest version that has a checksum at its end.
 pub const VERSION_WITH_CHECKSUM: u32 = 5;
+
+/// Whether 243 is [`opcode::KEY_METADATA`] in this version.
+pub(crate) fn has_key_metadata(version: u32) -> bool {
+    matches!(version, VERSION_IDEMPOTENCE..=VERSION_MAX)
+}
 
 /// What a value type is called in reports.
 pub fn kind_name(kind: u8) -> &'static str {
@@ -130,6 +148,9 @@ pub fn kind_name(kind: u8) -> &'static str {
         kind::HASH_LISTPACK_EX_PRE_GA => "hash-listpack-with-expiries-pre-release",
         kind::HASH_METADATA => "hash-with-expiries-v2",
         kind::HASH_LISTPACK_EX => "hash-listpack-with-expiries",
+        kind::STREAM_LISTPACKS_4 => "stream-v4",
+        kind::STREAM_LISTPACKS_5 => "stream-v5",
+        kind::ARRAY => "array",
         _ => "unknown",
     }
 }

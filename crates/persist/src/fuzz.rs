@@ -11,7 +11,7 @@ use base::intset::Intset;
 use base::kind::KeyKind;
 use base::listpack::{Elem, Listpack};
 use base::num::{I64_TEXT_MAX, format_i64, parse_f64};
-use base::stream::{Counters, Node, SavedGroup};
+use base::stream::{Counters, Node, SavedGroup, SavedIdempotence, StreamFormat};
 
 use crate::reader::{Options, Reader};
 use crate::visitor::{KeyMeta, Visit, VisitError, Visitor};
@@ -33,7 +33,7 @@ pub fn fuzz_rdb(data: &[u8]) {
         let (left, read_ahead) = reader.into_parts();
         assert_eq!(data.len() - consumed, left.len() + read_ahead.len(), "what follows the data is given back");
         for compress in [false, true] {
-            let options = WriterOptions { version: 12, compress, checksum: true };
+            let options = WriterOptions { version: crate::format::VERSION_MAX, compress, checksum: true };
             let bytes = contents.write(options).expect("a vector takes everything");
             let mut again = Contents::default();
             let result = Reader::new(&bytes[..], Options::default()).read(&mut again);
@@ -54,7 +54,7 @@ pub(crate) enum Value {
     Set(Vec<Vec<u8>>),
     Hash(Vec<(Vec<u8>, Vec<u8>, Option<i64>)>),
     Zset(Vec<(Vec<u8>, u64)>),
-    Stream(Vec<Node>, Counters, Vec<SavedGroup>),
+    Stream(Vec<Node>, Counters, Vec<SavedGroup>, Option<SavedIdempotence>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -154,11 +154,17 @@ impl Entry {
                 writer.expiring_hash_begin(&meta, fields.len() as u64, least)?;
                 fields.iter().try_for_each(|(field, value, expire_ms)| writer.expiring_field(field, value, *expire_ms))
             }
-            Value::Stream(nodes, counters, groups) => {
-                writer.stream_begin(&meta, nodes.len() as u64)?;
+            Value::Stream(nodes, counters, groups, idempotence) => {
+                let format = match idempotence {
+                    None => StreamFormat::Plain,
+                    Some(_) if groups.iter().all(|group| group.released.is_empty()) => StreamFormat::Idempotent,
+                    Some(_) => StreamFormat::Released,
+                };
+                writer.stream_begin(&meta, nodes.len() as u64, format)?;
                 nodes.iter().try_for_each(|node| writer.stream_node(node))?;
                 writer.stream_counters(counters, groups.len() as u64)?;
-                groups.iter().try_for_each(|group| writer.stream_group(group))
+                groups.iter().try_for_each(|group| writer.stream_group(group))?;
+                writer.stream_end(idempotence.as_ref())
             }
             Value::Zset(members) => {
                 writer.zset_begin(&meta, members.len() as u64)?;
@@ -241,7 +247,7 @@ impl Visitor for Contents {
         assert!(self.current.is_none(), "the value before has ended");
         let value = match kind {
             KeyKind::String => panic!("a string has no parts"),
-            KeyKind::Stream => Value::Stream(Vec::new(), Counters::default(), Vec::new()),
+            KeyKind::Stream => Value::Stream(Vec::new(), Counters::default(), Vec::new(), None),
             KeyKind::List => Value::List(Vec::new()),
             KeyKind::Set => Value::Set(Vec::new()),
             KeyKind::Hash => Value::Hash(Vec::new()),
@@ -295,10 +301,15 @@ impl Visitor for Contents {
         Ok(())
     }
 
-    fn stream_end(&mut self, counters: Counters, groups: Vec<SavedGroup>) -> Visit {
+    fn stream_end(
+        &mut self,
+        counters: Counters,
+        groups: Vec<SavedGroup>,
+        idempotence: Option<SavedIdempotence>,
+    ) -> Visit {
         let current = self.current();
         let Value::Stream(nodes, ..) = current else { panic!("the end of a stream in {current:?}") };
-        *current = Value::Stream(mem::take(nodes), counters, groups);
+        *current = Value::Stream(mem::take(nodes), counters, groups, idempotence);
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! One value as `DUMP` gives it and `RESTORE` takes it.
 //!
 //! ```text
-//! type u8 │ value, as in a file │ version u16 │ checksum of all before, u64       little-endian
+//! [key metadata] │ type u8 │ value, as in a file │ version u16 │ checksum of all before, u64       little-endian
 //! ```
 
 use alloc::boxed::Box;
@@ -10,8 +10,8 @@ use core::fmt;
 
 use crc_fast::{CrcAlgorithm, checksum};
 
-use crate::error::{Fault, RdbError};
-use crate::format::opcode;
+use crate::error::{Fault, RdbError, write_unknown_version};
+use crate::format::{has_key_metadata, opcode};
 use crate::reader::{Options, version_is_known};
 use crate::value::Decoder;
 use crate::visitor::{KeyMeta, Visitor};
@@ -34,7 +34,7 @@ impl fmt::Display for PayloadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             PayloadError::Short => f.write_str("payload is too short"),
-            PayloadError::Version(version) => write!(f, "cannot read payload of RDB version {version}"),
+            PayloadError::Version(version) => write_unknown_version(f, u32::from(*version)),
             PayloadError::Checksum => f.write_str("payload has a wrong checksum"),
         }
     }
@@ -79,11 +79,13 @@ pub fn dump_payload(mut value: Vec<u8>, version: u32) -> Vec<u8> {
 /// The bytes are no payload, or not one that can be read. The value itself is not looked at.
 pub fn check_payload(bytes: &[u8]) -> Result<Payload<'_>, PayloadError> {
     let payload = split_payload(bytes)?;
-    let (summed, stated) = bytes.split_at(bytes.len() - 8);
-    if checksum(CrcAlgorithm::Crc64Redis, summed).to_le_bytes() != stated {
-        return Err(PayloadError::Checksum);
-    }
-    Ok(payload)
+    if has_right_checksum(bytes) { Ok(payload) } else { Err(PayloadError::Checksum) }
+}
+
+/// Whether a payload of any version ends with its checksum.
+pub fn has_right_checksum(bytes: &[u8]) -> bool {
+    let parts = bytes.split_last_chunk::<8>();
+    parts.is_some_and(|(summed, stated)| checksum(CrcAlgorithm::Crc64Redis, summed).to_le_bytes() == *stated)
 }
 
 /// Checks the version of a payload and leaves its checksum unseen.
@@ -142,7 +144,13 @@ pub fn decode_value(
     visitor: &mut impl Visitor,
 ) -> Result<(), Box<RdbError>> {
     let mut decoder = Decoder::new(payload.body, Options { checksum: false, ..options });
-    let kind = decoder.byte("a type")?;
+    let mut kind = decoder.byte("a type")?;
+    if kind == opcode::KEY_METADATA && has_key_metadata(payload.version) {
+        if let Some(fault) = decoder.key_metadata()? {
+            return Err(Box::new(RdbError { offset: 0, key: None, fault }));
+        }
+        kind = decoder.byte("a type")?;
+    }
     decoder.visited(visitor.key_type(meta, kind))?;
     decoder.value(0, kind, payload.version, meta, visitor)?;
     let end = decoder.input.offset();

@@ -1,4 +1,4 @@
-//! Reads RDB: versions 1 to 12 of the numbering shared with Redis, and Valkey's 80.
+//! Reads RDB: versions 1 to 14 of the numbering shared with Redis, and Valkey's 80.
 //!
 //! The reader pulls bytes from a [`Source`] and calls a [`Visitor`] for each thing it has understood; the layout is in
 //! [`crate::format`]. It stops at the end mark and the checksum, not at the end of the source, which may be a replication socket: what
@@ -7,14 +7,14 @@
 //! Nothing in the data is trusted. Lengths decide no allocation ahead of the bytes that they announce, packed values are checked entry
 //! by entry whatever wrote them, and nothing nests.
 //!
-//! Limits: values of modules are not supported and stop the reader with [`Fault::Unsupported`].
+//! Limits: arrays and values of modules are not supported and stop the reader with [`Fault::Unsupported`].
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::mem;
 
 pub use crate::error::{Fault, RdbError};
-use crate::format::{VERSION_MAX, VERSION_VALKEY, VERSION_WITH_CHECKSUM, opcode};
+use crate::format::{VERSION_MAX, VERSION_VALKEY, VERSION_WITH_CHECKSUM, has_key_metadata, opcode};
 pub use crate::source::{BUFFER_LEN, Source};
 use crate::value::Decoder;
 use crate::visitor::{KeyMeta, Visitor};
@@ -77,6 +77,8 @@ impl<S: Source> Reader<S> {
         let refused = |decoder: &Decoder<S>, answer| decoder.visited(answer);
         refused(&self.decoder, visitor.version(version))?;
         let mut meta = KeyMeta::default();
+        // It is reported once the name of its key has been read.
+        let mut metadata_fault = None;
         loop {
             let at = self.offset();
             let number = self.decoder.byte("a type or an opcode")?;
@@ -123,8 +125,15 @@ impl<S: Source> Reader<S> {
                 opcode::FUNCTION_PRE_GA => {
                     return Err(unsupported(at, "function library of a release candidate of 7.0", number));
                 }
+                opcode::KEY_METADATA if has_key_metadata(version) => {
+                    metadata_fault = metadata_fault.or(self.decoder.key_metadata()?);
+                }
                 opcode::SLOT_IMPORT => return Err(unsupported(at, "slot import of a cluster", number)),
                 kind => {
+                    if let Some(fault) = metadata_fault {
+                        let key = Some(self.decoder.string("a key")?.into_owned());
+                        return Err(Box::new(RdbError { offset: at, key, fault }));
+                    }
                     self.key(at, kind, version, meta, visitor)?;
                     meta = KeyMeta::default();
                 }
@@ -208,5 +217,5 @@ pub fn version_is_known(version: u32) -> bool {
 }
 
 fn unsupported(offset: u64, name: &'static str, number: u8) -> Box<RdbError> {
-    Box::new(RdbError { offset, key: None, fault: Fault::Unsupported { name, number } })
+    Box::new(RdbError { offset, key: None, fault: Fault::Unsupported { name: name.into(), number } })
 }

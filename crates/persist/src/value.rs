@@ -17,6 +17,7 @@
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::mem;
 
@@ -26,7 +27,7 @@ use base::listpack::{LISTPACK_MAX_BYTES, Listpack};
 use base::num::{I64_TEXT_MAX, format_i64, parse_f64};
 
 use crate::error::{Fault, RdbError};
-use crate::format::{VERSION_VALKEY, kind, kind_name};
+use crate::format::{VERSION_VALKEY, kind, kind_name, opcode};
 use crate::legacy::{ziplist_to_listpack, zipmap_to_listpack};
 use crate::lzf;
 use crate::reader::{BUFFER_LEN, Options, Source};
@@ -204,6 +205,29 @@ impl<S: Source> Decoder<S> {
 
     pub(crate) fn skip_module_aux(&mut self) -> Result<()> {
         self.len("a module's id")?;
+        self.skip_module_data()
+    }
+
+    /// Skips the metadata of a key. Returns the fault to report if a module has marked some of it as indispensable.
+    pub(crate) fn key_metadata(&mut self) -> Result<Option<Fault>> {
+        let mut is_needed = false;
+        for _ in 0..self.len("the number of metadata classes")? {
+            is_needed |= u32::from_le_bytes(self.input.array("a metadata class")?) & 1 == 0;
+            self.skip_module_data()?;
+        }
+        let fault = Fault::Unsupported { name: "key metadata of a module".into(), number: opcode::KEY_METADATA };
+        Ok(is_needed.then_some(fault))
+    }
+
+    /// What a module's value is called. Its id holds the type's name, in nine digits of base 64, and then ten bits of version.
+    fn module_type(&mut self, number: u8) -> Cow<'static, str> {
+        const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+        let Ok(id) = self.len("a module's id") else { return kind_name(number).into() };
+        let name: String = (0..9).map(|i| char::from(DIGITS[(id >> (58 - 6 * i)) as usize & 63])).collect();
+        format!("{} {name}", kind_name(number)).into()
+    }
+
+    fn skip_module_data(&mut self) -> Result<()> {
         loop {
             let at = self.input.offset();
             match self.len("an annotation of module data")? {
@@ -319,9 +343,11 @@ impl<S: Source> Decoder<S> {
             kind::HASH | kind::HASH_2 | kind::HASH_METADATA => self.hash(number, version, meta, visitor),
             kind::HASH_LISTPACK_EX | kind::HASH_LISTPACK_EX_PRE_GA => self.hash_triples(number, meta, visitor),
             kind::LIST_QUICKLIST | kind::LIST_QUICKLIST_2 => self.quicklist(number, meta, visitor),
-            kind::STREAM_LISTPACKS | kind::STREAM_LISTPACKS_2 | kind::STREAM_LISTPACKS_3 => {
-                self.stream(number, meta, visitor)
-            }
+            kind::STREAM_LISTPACKS
+            | kind::STREAM_LISTPACKS_2
+            | kind::STREAM_LISTPACKS_3
+            | kind::STREAM_LISTPACKS_4
+            | kind::STREAM_LISTPACKS_5 => self.stream(number, meta, visitor),
             kind::LIST_ZIPLIST => {
                 let items = self.ziplist()?;
                 if items.is_empty() {
@@ -345,7 +371,9 @@ impl<S: Source> Decoder<S> {
                 self.pairs(number, meta, visitor)
             }
             _ => {
-                let fault = Fault::Unsupported { name: kind_name(number), number };
+                let is_module = matches!(number, kind::MODULE_PRE_GA | kind::MODULE_2);
+                let name = if is_module { self.module_type(number) } else { kind_name(number).into() };
+                let fault = Fault::Unsupported { name, number };
                 Err(Box::new(RdbError { offset: at, key: None, fault }))
             }
         }

@@ -19,7 +19,7 @@ use base::intset::Intset;
 use base::kind::KeyKind;
 use base::listpack::Listpack;
 use base::num::{I64_TEXT_MAX, format_i64};
-use base::stream::{Counters, Node, SavedGroup};
+use base::stream::{Counters, Node, SavedGroup, SavedIdempotence};
 
 pub use crate::error::VisitError;
 
@@ -111,8 +111,13 @@ pub trait Visitor {
     /// The stream's next node, whose base is above all ids before it.
     fn stream_node(&mut self, node: Node) -> Visit;
 
-    /// What follows the nodes of the stream, checked against them and in itself.
-    fn stream_end(&mut self, counters: Counters, groups: Vec<SavedGroup>) -> Visit;
+    /// What follows the nodes of the stream, checked against them and in itself. Only the types of version 13 and later have idempotence state.
+    fn stream_end(
+        &mut self,
+        counters: Counters,
+        groups: Vec<SavedGroup>,
+        idempotence: Option<SavedIdempotence>,
+    ) -> Visit;
 
     /// The value that [`Visitor::begin`] began is complete.
     fn end(&mut self) -> Visit;

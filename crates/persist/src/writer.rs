@@ -15,6 +15,7 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use base::num::{I64_TEXT_MAX, format_i64, parse_i64};
+use base::stream::StreamFormat;
 use crc_fast::{CrcAlgorithm, Digest};
 
 pub use crate::error::SinkError;
@@ -74,7 +75,7 @@ impl<K: Sink + ?Sized> Sink for &mut K {
 /// How to write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WriterOptions {
-    /// The version in the header, from 10 to 12, or 80 for Valkey 9.
+    /// The version in the header, from 10 to 14, or 80 for Valkey 9.
     pub version: u32,
     /// Whether strings of more than 20 bytes are compressed where that makes them shorter.
     pub compress: bool,
@@ -115,6 +116,8 @@ pub struct Writer<K> {
     parts: u64,
     /// The base of the expiries of the current hash, if it has any.
     least_expire_ms: Option<i64>,
+    /// The format of the current stream.
+    stream_format: StreamFormat,
     /// Whether names, expiries, header and end are left out, as for a `DUMP` payload.
     bare: bool,
 }
@@ -136,7 +139,7 @@ impl<K: Sink> Writer<K> {
     pub(crate) fn bare(sink: K, options: WriterOptions) -> Writer<K> {
         assert!(
             matches!(options.version, 10..=VERSION_MAX | VERSION_VALKEY),
-            "only versions 10 to 12 and 80 can be written"
+            "only versions 10 to 14 and 80 can be written"
         );
         Writer {
             sink,
@@ -149,6 +152,7 @@ impl<K: Sink> Writer<K> {
             skips: 0,
             parts: 0,
             least_expire_ms: None,
+            stream_format: StreamFormat::Plain,
             bare: true,
         }
     }

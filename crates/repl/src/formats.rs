@@ -1,9 +1,12 @@
-//! Which replicas can load data that has hash fields with an expiry.
+//! Which replicas can load data that has hash fields with an expiry, or streams with the state of Redis 8.6 and 8.8.
 //!
-//! Such data needs RDB 12 (Redis 7.4) or RDB 80 (Valkey 9). A replica that reads neither would fail to load it and ask again at
+//! Such fields need RDB 12 (Redis 7.4) or RDB 80 (Valkey 9). A replica that reads neither would fail to load it and ask again at
 //! once, forever. Valkey and Rekindle announce their version, so old ones are refused. Redis announces none: it gets RDB 12, and
 //! after three full syncs without an acknowledgement it has to wait a minute for the next, then twice as long, up to an hour.
 //! It is never refused for good, because the syncs may have failed for another reason, or it may be upgraded.
+//!
+//! Such streams need RDB 13 or 14. Rekindle reads those and Valkey 9 does not, and both announce version 9, so both are treated as
+//! Redis is.
 
 use crate::api::ReplicaId;
 use crate::history::Decision;
@@ -12,6 +15,7 @@ use crate::primary::PsyncError;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
+use base::kind::Feature;
 
 const FREE_ATTEMPTS: u32 = 3;
 const WAIT_MIN_MS: i64 = 60_000;
@@ -59,7 +63,7 @@ enum Verdict {
     Refuse { warn: bool },
 }
 
-/// Replicas, by address, that have asked for data with expiring fields and acknowledged nothing since.
+/// Replicas, by address, that have asked for data in a newer format and acknowledged nothing since.
 #[derive(Debug, Default)]
 pub(crate) struct Unconfirmed(BTreeMap<String, Record>);
 
@@ -90,14 +94,15 @@ impl Unconfirmed {
 }
 
 impl Node {
-    /// Call before [`Node::psync`] while the data has hash fields with an expiry.
+    /// Call before [`Node::psync`] while the data has a feature that old servers lack.
     ///
     /// # Errors
     /// The client needs a full sync, and cannot load it or has failed to repeatedly.
-    pub fn check_field_format(
+    pub fn check_format(
         &mut self,
         now_ms: i64,
         client: ReplicaId,
+        feature: Feature,
         id: &[u8],
         offset: i64,
     ) -> Result<(), PsyncError> {
@@ -108,7 +113,11 @@ impl Node {
         // A request that `psync` may defer is not an attempt.
         let deferred =
             self.can_serve_replicas().is_err() || self.doubts_data() || (offset > 0 && self.has_started_empty(now_ms));
-        let (format, name) = (contact.field_format, self.replicas.name(client));
+        let format = match (feature, contact.field_format) {
+            (Feature::NewerStreams, FieldFormat::Valkey) => FieldFormat::Unknown,
+            (Feature::NewerStreams | Feature::FieldExpiry, format) => format,
+        };
+        let name = self.replicas.name(client);
         if matches!(self.decide(id, offset), Decision::Continue { .. }) || (deferred && format == FieldFormat::Unknown)
         {
             return Ok(());
@@ -121,25 +130,36 @@ impl Node {
                     "has not loaded its last full syncs, so the next is delayed"
                 }
             };
-            self.warn(format!(
-                "Replica {name} {what}: the data has hash fields with an expiry, which need Redis 7.4 or Valkey 9. Upgrade the replica or HPERSIST the fields"
-            ));
+            let cause = match feature {
+                Feature::FieldExpiry => {
+                    "hash fields with an expiry, which need Redis 7.4 or Valkey 9. Upgrade the replica or HPERSIST the fields"
+                }
+                Feature::NewerStreams => {
+                    "streams that have seen XADD IDMP, XCFGSET or XNACK, which need Redis 8.8 or Rekindle. Upgrade the replica"
+                }
+            };
+            self.warn(format!("Replica {name} {what}: the data has {cause}"));
         }
-        Err(PsyncError::UnreadableFormat)
+        Err(PsyncError::UnreadableFormat(feature))
     }
 
-    /// Call when the first hash field gets an expiry: warns once of each of the replicas that may not know the commands in the stream.
-    pub fn warn_of_old_replicas(&mut self) {
+    /// Call when the stream first has a command for `feature`: warns once of each of the replicas that may not know it.
+    pub fn warn_of_old_replicas(&mut self, feature: Feature) {
         let mut ids: alloc::vec::Vec<_> = self.replicas.iter().map(|(id, _)| id).collect();
         ids.retain(|id| {
             self.replicas.contacts.get_mut(id).is_some_and(|contact| {
-                contact.field_format != FieldFormat::Valkey && !core::mem::replace(&mut contact.is_warned_of, true)
+                let knows_it = feature == Feature::FieldExpiry && contact.field_format == FieldFormat::Valkey;
+                !knows_it && !core::mem::replace(&mut contact.is_warned_of[feature as usize], true)
             })
         });
+        let (what, too_old) = match feature {
+            Feature::FieldExpiry => ("Hash fields now have expiries", "older than Redis 7.4 or Valkey 9"),
+            Feature::NewerStreams => ("Streams now use XADD IDMP, XCFGSET or XNACK", "Valkey, or older than Redis 8.8"),
+        };
         for id in ids {
             let name = self.replicas.name(id);
             self.warn(format!(
-                "Hash fields now have expiries. If replica {name} is older than Redis 7.4 or Valkey 9, it drops these writes and the transactions around them: upgrade it and let it resync"
+                "{what}. If replica {name} is {too_old}, it drops these writes and the transactions around them: upgrade it and let it resync"
             ));
         }
     }

@@ -12,6 +12,7 @@ use crate::settings::LagLimit;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use base::kind::Feature;
 
 /// The backlog keeps at least so much, whatever `repl-backlog-size` says, as in Redis.
 const BACKLOG_BYTES_MIN: u64 = 16 << 10;
@@ -49,7 +50,7 @@ pub enum PsyncError {
     /// We have started a moment ago with less data than it has.
     StartedWithLess,
     /// It needs a full sync in a format that it does not read.
-    UnreadableFormat,
+    UnreadableFormat(Feature),
     /// It asks us to take its role, and we are a primary already.
     FailoverToPrimary,
     /// It asks us to take its role, and our data is not of its history.
@@ -65,7 +66,10 @@ impl core::fmt::Display for PsyncError {
             Self::StartedWithLess => {
                 "NOMASTERLINK This server has just started with less data than you have: ask again"
             }
-            Self::UnreadableFormat => {
+            Self::UnreadableFormat(Feature::NewerStreams) => {
+                "NOMASTERLINK The data has streams with idempotence state or released entries, which need Redis 8.8"
+            }
+            Self::UnreadableFormat(Feature::FieldExpiry) => {
                 "NOMASTERLINK The data has hash fields with an expiry, which need Redis 7.4 or Valkey 9"
             }
             Self::FailoverToPrimary => "ERR PSYNC FAILOVER can't be sent to a master.",

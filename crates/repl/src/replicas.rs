@@ -35,8 +35,8 @@ pub struct Contact {
     pub capabilities: Capabilities,
     /// How it reads the expiries of hash fields.
     pub field_format: FieldFormat,
-    /// The log has said that it may not know the commands for those.
-    pub is_warned_of: bool,
+    /// For each feature: the log has said that it may not know its commands.
+    pub is_warned_of: [bool; base::kind::Feature::COUNT],
     /// It wants the data and no stream (`redis-cli --rdb`).
     pub data_only: bool,
     /// What of the data it wants (`redis-cli --functions-rdb`).

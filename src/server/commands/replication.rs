@@ -141,8 +141,8 @@ pub fn psync(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         log!(Warning, "Replica {} asks for synchronization but with a wrong offset", seen_ip(e, e.current));
         return Err(error::NOT_INTEGER);
     };
-    if e.store.keyspace.has_expiring_fields() {
-        services.node.check_field_format(now_ms, client, &a[1], offset).map_err(refused)?;
+    if let Some(feature) = e.store.keyspace.newest_feature() {
+        services.node.check_format(now_ms, client, feature, &a[1], offset).map_err(refused)?;
     }
     match services.node.psync(now_ms, client, seen_ip(e, e.current), &a[1], offset).map_err(refused)? {
         PsyncAnswer::Continue(line) => {

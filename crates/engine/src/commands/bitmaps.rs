@@ -117,8 +117,18 @@ fn bitop(e: &mut Engine, a: &Args) -> Result {
         word if is(word, "OR") => Operation::Or,
         word if is(word, "XOR") => Operation::Xor,
         word if is(word, "NOT") => Operation::Not,
+        word if is(word, "DIFF") => Operation::Diff,
+        word if is(word, "DIFF1") => Operation::Diff1,
+        word if is(word, "ANDOR") => Operation::AndOr,
+        word if is(word, "ONE") => Operation::One,
         _ => return Err(error::SYNTAX),
     };
+    let needs_two = matches!(operation, Operation::Diff | Operation::Diff1 | Operation::AndOr);
+    if needs_two && a.len() == 4 {
+        let name = String::from_utf8_lossy(&a[1]).to_uppercase();
+        return Err(Error::new(format!("ERR BITOP {name} must be called with at least two source keys.")));
+    }
+    let is_newer = needs_two || operation == Operation::One;
     if operation == Operation::Not && a.len() != 4 {
         return Err(Error::fixed("ERR BITOP NOT must be called with a single source key."));
     }
@@ -142,6 +152,9 @@ fn bitop(e: &mut Engine, a: &Args) -> Result {
         e.store.changed(Classes::STRING, "set", destination, 1);
     } else if e.store.delete_unread(destination) {
         e.store.changed(Classes::GENERIC, "del", destination, 1);
+    }
+    if is_newer {
+        super::dump::propagate_stored(e, destination);
     }
     e.out.int(len as i64);
     Ok(())

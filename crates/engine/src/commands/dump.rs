@@ -1,16 +1,21 @@
 //! DUMP and RESTORE: one value as bytes, in the format of RDB files with a version and a checksum.
 
 use super::options::{int, is};
+use crate::config::Config;
 use crate::engine::{Engine, Order};
 use crate::error::{self, Error, Result};
 use crate::notify::Classes;
-use crate::rdb::{LoadOptions, Loader, version_for, write_value};
+use crate::rdb::{LoadOptions, Loader, VERSION_PLAIN, version_for, write_value};
 use crate::store::Store;
 use crate::table::Run;
 use crate::types::{Commands, DataType, Written, with_type};
+use base::text::quoted;
+use keyspace::stream::StreamFormat;
 use keyspace::{Entry, Keyspace, ValueRef};
 use persist::error::Fault;
-use persist::payload::{check_payload, decode_value, dump_payload, encode_value, split_payload};
+use persist::payload::{
+    Payload, PayloadError, check_payload, decode_value, dump_payload, encode_value, has_right_checksum, split_payload,
+};
 use persist::reader::Options;
 use persist::visitor::KeyMeta;
 use persist::writer::WriterOptions;
@@ -22,6 +27,29 @@ pub const COMMANDS: super::Family =
 
 fn has_expiring_fields(entry: &Entry) -> bool {
     matches!(entry.value(), ValueRef::Hash(hash) if hash.expiry_bound().is_some())
+}
+
+fn stream_format(entry: &Entry) -> StreamFormat {
+    if let ValueRef::Stream(stream) = entry.value() { stream.format() } else { StreamFormat::Plain }
+}
+
+/// An entry's value as a payload, in the oldest version that can hold it.
+fn payload_of(entry: &Entry, config: &Config) -> Result<Vec<u8>> {
+    let version = version_for(stream_format(entry), has_expiring_fields(entry), config.rdb_dialect);
+    let options = WriterOptions { version, compress: config.rdbcompression, checksum: false };
+    let value = encode_value(options, |writer| write_value(writer, &KeyMeta::default(), entry));
+    Ok(dump_payload(value.map_err(|error| Error::new(format!("ERR {error}")))?, version))
+}
+
+/// Checks the footer of a payload. Clients get Redis's error for any fault, so the log says when the version is the cause.
+pub(super) fn open_payload<'a>(e: &mut Engine, bytes: &'a [u8], skip_checksum: bool) -> Result<Payload<'a>> {
+    let payload = if skip_checksum { split_payload(bytes) } else { check_payload(bytes) };
+    if let Err(error @ PayloadError::Version(_)) = payload
+        && has_right_checksum(bytes)
+    {
+        e.orders.push_back(Order::Warn(format!("A payload was refused: {error}")));
+    }
+    payload.map_err(|_| error::BAD_DUMP)
 }
 
 fn dump(e: &mut Engine, a: &Args) -> Result {
@@ -38,12 +66,7 @@ fn dump(e: &mut Engine, a: &Args) -> Result {
 /// The value has no place in an RDB file.
 pub fn dumped(e: &mut Engine, key: &[u8]) -> Result<Option<(Vec<u8>, Option<i64>)>> {
     let Some(entry) = e.store.get(key) else { return Ok(None) };
-    let version = version_for(has_expiring_fields(entry), e.config.rdb_dialect);
-    let options = WriterOptions { version, compress: e.config.rdbcompression, checksum: false };
-    let expires_at = entry.expire_at();
-    let value = encode_value(options, |writer| write_value(writer, &KeyMeta::default(), entry));
-    let value = value.map_err(|error| Error::new(format!("ERR {error}")))?;
-    Ok(Some((dump_payload(value, version), expires_at)))
+    Ok(Some((payload_of(entry, &e.config)?, entry.expire_at())))
 }
 
 /// What RESTORE is told about the key besides its value.
@@ -94,7 +117,7 @@ fn form(body: &[u8]) -> &'static str {
         Some(12) => "Zset ziplist",
         Some(13) => "Hash ziplist",
         Some(14 | 18) => "Quicklist",
-        Some(15 | 19 | 21) => "Stream listpack",
+        Some(15 | 19 | 21 | 26 | 27) => "Stream listpack",
         Some(16) => "Hash listpack",
         Some(17) => "Zset listpack",
         Some(20) => "Set listpack",
@@ -103,9 +126,7 @@ fn form(body: &[u8]) -> &'static str {
 }
 
 /// Reads the value of a payload into an entry without expiry.
-fn decode(e: &mut Engine, key: &[u8], payload: &[u8]) -> Result<Entry> {
-    let payload = if e.store.skip_checksums { split_payload(payload) } else { check_payload(payload) };
-    let payload = payload.map_err(|_| error::BAD_DUMP)?;
+fn decode(e: &mut Engine, key: &[u8], payload: Payload<'_>) -> Result<Entry> {
     let bad = error::BAD_DATA;
     let options = LoadOptions::from_config(&e.config, e.store.now_ms);
     let mut loader = Loader::new(Keyspace::new(1), options);
@@ -113,12 +134,13 @@ fn decode(e: &mut Engine, key: &[u8], payload: &[u8]) -> Result<Entry> {
     if let Err(error) = decode_value(payload, &meta, Options::default(), &mut loader) {
         // The client may have put it together itself, or it was damaged on its way: the operator is to know.
         let what = form(payload.body);
-        let warning = if matches!(error.fault, Fault::Unsupported { .. }) {
-            format!("RESTORE refused a payload: {error}")
-        } else {
-            format!("RESTORE refused a payload. {what} integrity check failed: {error}")
-        };
-        e.orders.push_back(Order::Warn(warning));
+        if let Fault::Unsupported { name, .. } = &error.fault {
+            let cause = format!("key {}: {}", quoted(key), error.fault);
+            e.orders.push_back(Order::Warn(format!("RESTORE refused a payload for {cause}")));
+            // A number that no server uses is damage, for which Redis's error is the right one.
+            return Err(if name == "unknown" { bad } else { Error::new(format!("ERR Bad data format for {cause}")) });
+        }
+        e.orders.push_back(Order::Warn(format!("RESTORE refused a payload. {what} integrity check failed: {error}")));
         return Err(bad);
     }
     let entry = loader.into_entry();
@@ -153,6 +175,17 @@ fn propagate_as_commands(e: &mut Engine, entry: &Entry, expire_at: Option<i64>) 
     }
 }
 
+/// For a request that Redis 7.0 does not know: propagates what it has stored under `key`, or that it has deleted the key.
+pub(super) fn propagate_stored(e: &mut Engine, key: &[u8]) {
+    if e.store.fx.dirty == 0 || !e.stream.is_read() {
+        return;
+    }
+    match e.store.kept(key).cloned() {
+        Some(entry) => propagate_as_commands(e, &entry, None),
+        None => e.store.fx.rewrite(e.store.db, &[e.store.remove_word, key]),
+    }
+}
+
 fn restore(e: &mut Engine, a: &Args) -> Result {
     let o = restore_options(a)?;
     let key = &a[1];
@@ -166,7 +199,8 @@ fn restore(e: &mut Engine, a: &Args) -> Result {
     if ttl < 0 {
         return Err(Error::fixed("ERR Invalid TTL value, must be >= 0"));
     }
-    let entry = decode(e, key, &a[3])?;
+    let payload = open_payload(e, &a[3], e.store.skip_checksums)?;
+    let entry = decode(e, key, payload)?;
     let db = e.store.db;
     let at = (ttl > 0).then(|| if o.absolute { ttl } else { ttl.saturating_add(e.store.now_ms) });
     let decides = !e.store.is_replica && !e.store.from_primary;
@@ -185,6 +219,12 @@ fn restore(e: &mut Engine, a: &Args) -> Result {
     if as_commands {
         propagate_as_commands(e, &entry, at);
     }
+    // Newer servers label every payload with their own version, which an older replica refuses.
+    let is_relabelled = !as_commands && payload.version > VERSION_PLAIN && e.stream.is_read();
+    let older = is_relabelled.then(|| payload_of(&entry, &e.config)).transpose()?;
+    if stream_format(&entry) != StreamFormat::Plain {
+        super::streams::warn_of_old_replicas(e);
+    }
     e.store.insert_entry(entry);
     if at.is_some() {
         e.store.set_expire(key, at);
@@ -202,12 +242,15 @@ fn restore(e: &mut Engine, a: &Args) -> Result {
         entry.set_access(access);
     }
     e.store.changed(Classes::GENERIC, "restore", key, 1);
-    if let Some(at) = at.filter(|_| !o.absolute && !as_commands) {
-        // The time that is left means another moment wherever it is replayed later.
-        let at = at.to_string();
+    // The time that is left means another moment wherever it is replayed later.
+    let moment = at.filter(|_| !o.absolute && !as_commands).map(|at| at.to_string());
+    if moment.is_some() || older.is_some() {
         let mut words: Vec<&[u8]> = a.iter().collect();
-        words[2] = at.as_bytes();
-        words.push(b"ABSTTL");
+        words[3] = older.as_deref().unwrap_or(&a[3]);
+        if let Some(moment) = &moment {
+            words[2] = moment.as_bytes();
+            words.push(b"ABSTTL");
+        }
         e.store.fx.rewrite(db, &words);
     }
     e.out.ok();

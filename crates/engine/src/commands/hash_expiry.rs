@@ -1,6 +1,6 @@
 //! Hash fields that expire: HEXPIRE and its relatives, HGETEX, HSETEX and HGETDEL.
 //!
-//! Errors and events are those of Redis 8 where Valkey 9 differs. Replicas get only `HSET`, `HDEL`, `HPERSIST` and `HPEXPIREAT` of
+//! Errors and events are those of Redis 8.8 where Valkey 9 differs. Replicas get only `HSET`, `HDEL`, `HPERSIST` and `HPEXPIREAT` of
 //! the fields that changed: all servers with field expiry know these, and none of them depends on the time.
 
 use super::hashes::reply_value;
@@ -10,10 +10,12 @@ use crate::error::{self, Error, Result};
 use crate::notify::Classes;
 use crate::store::KeyKind;
 use crate::table::Run;
+use base::kind::Feature;
 use base::num::format_i64;
 use keyspace::hash::FIELD_EXPIRY_MAX;
 use keyspace::{Expiry, HashMut};
 use resp::Args;
+use std::ops::Range;
 
 /// The handlers of this family.
 pub const COMMANDS: super::Family = &[
@@ -42,7 +44,7 @@ const NOT_MET: i64 = 0;
 const CHANGED: i64 = 1;
 const DELETED: i64 = 2;
 
-const BAD_COUNT: &str = "ERR Number of fields must be a positive integer";
+const NO_FIELDS_WORD: Error = Error::fixed("ERR missing FIELDS argument");
 
 /// What a command does to a field.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -56,7 +58,7 @@ pub(super) enum Change {
 impl Change {
     /// Parses the time at `at`. One that has passed deletes the field.
     fn parse(e: &Engine, a: &Args, at: usize, unit: Unit) -> Result<Self> {
-        let n = int(&a[at])?;
+        let n = int(a.get(at).ok_or(Error::fixed("ERR missing expire time"))?)?;
         if n < 0 {
             return Err(Error::fixed("ERR invalid expire time, must be >= 0"));
         }
@@ -91,8 +93,8 @@ pub(super) fn propagate(e: &mut Engine, key: &[u8], change: Change, fields: &[&[
         Change::Persist => &[b"HPERSIST", key, b"FIELDS", count],
         Change::Delete => &[b"HDEL", key],
     };
-    if change != Change::Delete && e.stream.note_newer_command() {
-        e.orders.push_back(crate::order::Order::WarnOfOldReplicas);
+    if change != Change::Delete && e.stream.note_newer_command(Feature::FieldExpiry) {
+        e.orders.push_back(crate::order::Order::WarnOfOldReplicas(Feature::FieldExpiry));
     }
     e.store.fx.rewrite(e.store.db, &[head, fields].concat());
 }
@@ -114,21 +116,73 @@ fn finish(e: &mut Engine, key: &[u8], change: Change, fields: &[&[u8]]) {
     }
 }
 
-/// Checks `FIELDS count field …` at `at`, and returns the position of the first field.
-fn first_field(a: &Args, at: usize, bad_count: &'static str) -> Result<usize> {
-    if at + 1 >= a.len() || !is(&a[at], "FIELDS") {
+/// The arguments at these positions.
+fn words<'a>(a: &Args<'a>, at: &Range<usize>) -> impl ExactSizeIterator<Item = &'a [u8]> + use<'a> {
+    a.iter_from(at.start).take(at.len())
+}
+
+/// Checks the `FIELDS count field …` of a command without options, and returns the positions of the fields.
+fn only_fields(a: &Args) -> Result<Range<usize>> {
+    if !is(&a[2], "FIELDS") {
         return Err(Error::fixed("ERR Mandatory argument FIELDS is missing or not at the right position"));
     }
-    if within(&a[at + 1], 1..=i64::MAX, bad_count)? as usize != a.len() - at - 2 {
+    if within(&a[3], 1..=i64::MAX, "ERR Number of fields must be a positive integer")? as usize != a.len() - 4 {
         return Err(Error::fixed("ERR The `numfields` parameter must match the number of arguments"));
     }
-    Ok(at + 2)
+    Ok(4..a.len())
+}
+
+/// The commands whose options may stand before and after the fields. They word their errors differently.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Syntax {
+    Expire,
+    Get,
+    Set,
+}
+
+impl Syntax {
+    /// Reads the arguments from `at` on, and returns the positions of the fields, with their values if they have any. `option` gets
+    /// each other position, and returns how many words it has taken: 0 for a word that it does not know.
+    fn parse(self, a: &Args, mut at: usize, mut option: impl FnMut(usize) -> Result<usize>) -> Result<Range<usize>> {
+        let mut fields = None;
+        while let Some(word) = a.get(at) {
+            if !is(word, "FIELDS") {
+                match option(at)? {
+                    0 => return Err(Error::quoting("ERR unknown argument: ", word, "")),
+                    taken => at += taken,
+                }
+            } else if fields.is_some() {
+                return Err(Error::fixed("ERR FIELDS keyword specified multiple times"));
+            } else {
+                at = fields.insert(self.fields(a, at)?).end;
+            }
+        }
+        fields.ok_or(NO_FIELDS_WORD)
+    }
+
+    fn fields(self, a: &Args, at: usize) -> Result<Range<usize>> {
+        let count = match self {
+            Syntax::Expire if at + 2 >= a.len() => {
+                return Err(Error::fixed("ERR FIELDS requires at least numfields and one field argument"));
+            }
+            Syntax::Expire => {
+                within(&a[at + 1], 1..=i32::MAX.into(), "ERR Parameter `numFields` should be greater than 0")?
+            }
+            Syntax::Get | Syntax::Set => {
+                let count =
+                    a.get(at + 1).ok_or_else(|| Error::arity(if self == Syntax::Get { "hgetex" } else { "hsetex" }))?;
+                within(count, 1..=i32::MAX.into(), "ERR invalid number of fields")?
+            }
+        };
+        let end = at + 2 + count as usize * if self == Syntax::Set { 2 } else { 1 };
+        if end > a.len() { Err(Error::fixed("ERR wrong number of arguments")) } else { Ok(at + 2..end) }
+    }
 }
 
 fn httl(e: &mut Engine, a: &Args, unit: Unit) -> Result {
     let since = if unit.absolute { 0 } else { e.store.now_ms };
     let hash = e.store.hash_value(&a[1])?;
-    let fields = a.iter_from(first_field(a, 2, BAD_COUNT)?);
+    let fields = words(a, &only_fields(a)?);
     e.out.array(fields.len());
     for field in fields {
         e.out.int(match hash.and_then(|hash| hash.expiry(field)) {
@@ -140,18 +194,18 @@ fn httl(e: &mut Engine, a: &Args, unit: Unit) -> Result {
     Ok(())
 }
 
-/// Changes each field from `first` on whose present expiry is `allowed`, and replies with a code for each.
+/// Changes each field at `fields` whose present expiry is `allowed`, and replies with a code for each.
 fn change_each(
     e: &mut Engine,
     a: &Args,
-    first: usize,
+    fields: &Range<usize>,
     change: Change,
     allowed: impl Fn(Option<i64>) -> bool,
 ) -> Result {
     let (out, mut changed) = (&mut e.out, Vec::new());
-    out.array(a.len() - first);
-    let found = e.store.change_hash(&a[1], a.iter_from(first), |hash| {
-        for field in a.iter_from(first) {
+    out.array(fields.len());
+    let found = e.store.change_hash(&a[1], words(a, fields), |hash| {
+        for field in words(a, fields) {
             out.int(if !hash.as_ref().contains(field) {
                 NO_FIELD
             } else if !allowed(hash.as_ref().expire_at(field)) {
@@ -165,7 +219,7 @@ fn change_each(
         }
     })?;
     if found.is_none() {
-        a.iter_from(first).for_each(|_| out.int(NO_FIELD));
+        words(a, fields).for_each(|_| out.int(NO_FIELD));
     }
     finish(e, &a[1], change, &changed);
     Ok(())
@@ -173,36 +227,36 @@ fn change_each(
 
 fn hpersist(e: &mut Engine, a: &Args) -> Result {
     e.store.holds(&a[1], KeyKind::Hash)?;
-    change_each(e, a, first_field(a, 2, BAD_COUNT)?, Change::Persist, |_| true)
+    change_each(e, a, &only_fields(a)?, Change::Persist, |_| true)
 }
 
 /// `HEXPIRE key time [NX | XX | GT | LT] FIELDS count field …`
 fn hexpire(e: &mut Engine, a: &Args, unit: Unit) -> Result {
     e.store.holds(&a[1], KeyKind::Hash)?;
     let change = Change::parse(e, a, 2, unit)?;
-    // Valkey also takes XX together with GT or LT, and repetitions, and passes them on to its replicas.
-    let (mut given, mut at) = ([false; 4], 3);
-    while let Some(i) = a.get(at).and_then(|word| ["NX", "XX", "GT", "LT"].iter().position(|name| is(word, name))) {
+    let mut given = [false; 4];
+    let fields = Syntax::Expire.parse(a, 3, |at| {
+        let Some(i) = ["NX", "XX", "GT", "LT"].iter().position(|name| is(&a[at], name)) else { return Ok(0) };
         given[i] = true;
-        at += 1;
-    }
+        // Valkey also takes XX together with GT or LT, and passes that on to its replicas.
+        let [nx, xx, gt, lt] = given;
+        let contradicts = (nx && (xx || gt || lt)) || (gt && lt);
+        if contradicts { Err(Error::fixed("ERR Multiple condition flags specified")) } else { Ok(1) }
+    })?;
     let [nx, xx, gt, lt] = given;
-    // Redis looks for FIELDS after the first condition, so that is the error for a contradiction.
-    let contradicts = (nx && (xx || gt || lt)) || (gt && lt);
-    let first = first_field(a, if contradicts { 4 } else { at }, "ERR Parameter `numFields` should be greater than 0")?;
     let new = if let Change::ExpireAt(at) = change { at } else { i64::MIN };
-    change_each(e, a, first, change, |old| match old {
+    change_each(e, a, &fields, change, |old| match old {
         Some(old) => !nx && (!gt || new > old) && (!lt || new < old),
         None => !xx && !gt,
     })
 }
 
-/// Replies with the value of each field from `first` on, and then changes it.
-fn get_each(e: &mut Engine, a: &Args, first: usize, change: Option<Change>) -> Result {
+/// Replies with the value of each field at `fields`, and then changes it.
+fn get_each(e: &mut Engine, a: &Args, fields: &Range<usize>, change: Option<Change>) -> Result {
     let (out, mut changed) = (&mut e.out, Vec::new());
-    out.array(a.len() - first);
-    let found = e.store.change_hash(&a[1], a.iter_from(first), |hash| {
-        for field in a.iter_from(first) {
+    out.array(fields.len());
+    let found = e.store.change_hash(&a[1], words(a, fields), |hash| {
+        for field in words(a, fields) {
             let value = hash.as_ref().get(field);
             reply_value(out, value);
             if value.is_some() && change.is_some_and(|change| change.apply(hash, field)) {
@@ -211,7 +265,7 @@ fn get_each(e: &mut Engine, a: &Args, first: usize, change: Option<Change>) -> R
         }
     })?;
     if found.is_none() {
-        a.iter_from(first).for_each(|_| out.null());
+        words(a, fields).for_each(|_| out.null());
     }
     if let Some(change) = change {
         finish(e, &a[1], change, &changed);
@@ -221,19 +275,25 @@ fn get_each(e: &mut Engine, a: &Args, first: usize, change: Option<Change>) -> R
 
 fn hgetdel(e: &mut Engine, a: &Args) -> Result {
     e.store.holds(&a[1], KeyKind::Hash)?;
-    get_each(e, a, first_field(a, 2, BAD_COUNT)?, Some(Change::Delete))
+    get_each(e, a, &only_fields(a)?, Some(Change::Delete))
 }
 
 /// `HGETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST] FIELDS count field …`
 fn hgetex(e: &mut Engine, a: &Args) -> Result {
     e.store.holds(&a[1], KeyKind::Hash)?;
-    let (change, at) = match Unit::of_word(&a[2]) {
-        Some(_) if a.len() < 6 => return Err(Error::arity("hgetex")),
-        Some(unit) => (Some(Change::parse(e, a, 3, unit)?), 4),
-        None if is(&a[2], "PERSIST") => (Some(Change::Persist), 3),
-        None => (None, 2),
-    };
-    get_each(e, a, first_field(a, at, BAD_COUNT)?, change)
+    let mut change = None;
+    let fields = Syntax::Get.parse(a, 2, |at| {
+        let unit = Unit::of_word(&a[at]);
+        if unit.is_none() && !is(&a[at], "PERSIST") {
+            return Ok(0);
+        }
+        if change.is_some() {
+            return Err(Error::fixed("ERR Only one of EX, PX, EXAT, PXAT or PERSIST arguments can be specified"));
+        }
+        change = Some(unit.map_or(Ok(Change::Persist), |unit| Change::parse(e, a, at + 1, unit))?);
+        Ok(1 + usize::from(unit.is_some()))
+    })?;
+    get_each(e, a, &fields, change)
 }
 
 /// The options of HSETEX.
@@ -245,16 +305,17 @@ struct SetOptions {
     fields_exist: Option<bool>,
     keep_ttl: bool,
     change: Option<Change>,
-    /// The position of the first field.
-    first: usize,
+    /// The positions of the fields and values.
+    pairs: Range<usize>,
 }
 
 impl SetOptions {
     fn parse(e: &Engine, a: &Args) -> Result<Self> {
         // Valkey takes an option twice, and passes that on.
         let strict = !e.store.from_primary;
-        let (mut o, mut i) = (Self::default(), 2);
-        while let Some(word) = a.get(i).filter(|word| !is(word, "FIELDS")) {
+        let mut o = Self::default();
+        let pairs = Syntax::Set.parse(a, 2, |at| {
+            let word = &a[at];
             let unit = Unit::of_word(word);
             if unit.is_some() || is(word, "KEEPTTL") {
                 if strict && (o.keep_ttl || o.change.is_some()) {
@@ -264,9 +325,8 @@ impl SetOptions {
                 }
                 o.keep_ttl = unit.is_none();
                 if let Some(unit) = unit {
-                    i += 1;
-                    a.get(i).ok_or(error::SYNTAX)?;
-                    o.change = Some(Change::parse(e, a, i, unit)?);
+                    o.change = Some(Change::parse(e, a, at + 1, unit)?);
+                    return Ok(2);
                 }
             } else if is(word, "FXX") || is(word, "FNX") {
                 if o.fields_exist.replace(is(word, "FXX")).is_some() && strict {
@@ -277,23 +337,18 @@ impl SetOptions {
                     return Err(error::SYNTAX);
                 }
             } else {
-                return Err(Error::quoting("ERR unknown argument: ", word, ""));
+                return Ok(0);
             }
-            i += 1;
-        }
-        o.first = i + 2;
-        let count = || within(&a[i + 1], 1..=i32::MAX.into(), "ERR invalid number of fields");
-        if o.first + 2 > a.len() || count()? as usize * 2 != a.len() - o.first {
-            return Err(Error::arity("hsetex"));
-        }
-        Ok(o)
+            Ok(1)
+        })?;
+        Ok(Self { pairs, ..o })
     }
 }
 
 /// `HSETEX key [NX | XX] [FNX | FXX] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL] FIELDS count field value …`
 fn hsetex(e: &mut Engine, a: &Args) -> Result {
     let (key, o) = (&a[1], SetOptions::parse(e, a)?);
-    let fields = || a.iter_from(o.first).step_by(2);
+    let fields = || words(a, &o.pairs).step_by(2);
     if o.key_exists.is_some() || o.fields_exist.is_some() {
         let present =
             e.store.change_hash(key, fields(), |hash| fields().filter(|f| hash.as_ref().contains(f)).count())?;
@@ -310,7 +365,7 @@ fn hsetex(e: &mut Engine, a: &Args) -> Result {
     };
     let (limits, deletes, mut kept) = (e.store.limits, o.change == Some(Change::Delete), Vec::new());
     e.store.change_or_create_hash(key, fields(), |hash| {
-        for (field, value) in fields().zip(a.iter_from(o.first + 1).step_by(2)) {
+        for (field, value) in fields().zip(a.iter_from(o.pairs.start + 1).step_by(2)) {
             if deletes {
                 hash.remove(field);
             } else if !hash.insert_until(field, value, expiry, &limits) && o.keep_ttl {
@@ -329,7 +384,7 @@ fn hsetex(e: &mut Engine, a: &Args) -> Result {
         e.store.notify(Classes::HASH, "hexpire", key);
     }
     if e.stream.is_read() {
-        e.store.fx.rewrite(e.store.db, &[b"HSET", key].into_iter().chain(a.iter_from(o.first)).collect::<Vec<_>>());
+        e.store.fx.rewrite(e.store.db, &[b"HSET", key].into_iter().chain(words(a, &o.pairs)).collect::<Vec<_>>());
         if let Some(change) = o.change {
             propagate(e, key, change, &fields().collect::<Vec<_>>());
         }

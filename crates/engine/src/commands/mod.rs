@@ -23,6 +23,7 @@ mod geo;
 mod hash_expiry;
 mod hashes;
 mod hyperloglog;
+mod increx;
 mod keys;
 mod lists;
 mod lists_blocking;
@@ -38,6 +39,7 @@ mod sets;
 mod sort;
 mod sorted_sets;
 mod streams;
+pub(crate) mod string_conditions;
 pub mod strings;
 mod transactions;
 
@@ -60,6 +62,7 @@ pub static FAMILIES: &[Family] = &[
     hash_expiry::COMMANDS,
     hashes::COMMANDS,
     hyperloglog::COMMANDS,
+    increx::COMMANDS,
     keys::COMMANDS,
     lists::COMMANDS,
     lists_blocking::COMMANDS,
@@ -73,6 +76,7 @@ pub static FAMILIES: &[Family] = &[
     sort::COMMANDS,
     sorted_sets::COMMANDS,
     streams::COMMANDS,
+    string_conditions::COMMANDS,
     strings::COMMANDS,
     transactions::COMMANDS,
 ];

@@ -6,6 +6,7 @@ use crate::client::ClientFlags;
 use crate::engine::Engine;
 use crate::error::{self, Error, Result, up_to_zero};
 use crate::host::Host;
+use crate::rdb::VERSION_PLAIN;
 use crate::scripts::{Program, RestorePolicy, Sha, parse_sha, sha_text};
 use crate::table::Run;
 use base::glob::glob_matches;
@@ -230,11 +231,16 @@ fn function_restore(e: &mut Engine, a: &Args) -> Result {
             ));
         }
     };
-    let payload = persist::payload::check_payload(&a[2]).map_err(|_| error::BAD_DUMP)?;
+    let payload = super::dump::open_payload(e, &a[2], false)?;
     let texts = persist::payload::decode_functions(payload)
         .map_err(|_| Error::fixed("ERR failed loading the given functions payload"))?;
     e.restore_libraries(&texts, policy)?;
     e.store.fx.changed(1);
+    if payload.version > VERSION_PLAIN {
+        // Libraries are encoded alike in all versions, and an older replica refuses a newer label.
+        let older = persist::payload::dump_payload(payload.body.to_vec(), VERSION_PLAIN);
+        e.store.fx.rewrite_words(e.store.db, (0..a.len()).map(|i| if i == 2 { &older } else { &a[i] }));
+    }
     e.out.ok();
     Ok(())
 }

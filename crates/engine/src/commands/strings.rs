@@ -1,6 +1,7 @@
 //! Strings: bytes and the numbers written in them.
 
 use super::options::{Unit, expiry, index_range, int, is, within};
+use super::string_conditions::Comparison;
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
 use crate::notify::Classes;
@@ -15,7 +16,6 @@ pub const COMMANDS: super::Family = &[
     ("append", Run::Plain(append)),
     ("decr", Run::Plain(decr)),
     ("decrby", Run::Plain(decrby)),
-    ("delifeq", Run::Plain(delifeq)),
     ("get", Run::Plain(get)),
     ("getdel", Run::Plain(getdel)),
     ("getex", Run::Plain(getex)),
@@ -65,8 +65,8 @@ fn get(e: &mut Engine, a: &Args) -> Result {
 struct SetOptions {
     only_new: bool,
     only_old: bool,
-    /// Where the argument of IFEQ stands in the request.
-    if_equal: Option<usize>,
+    /// IFEQ or one of its relatives, and where its operand stands in the request.
+    comparison: Option<(Comparison, usize)>,
     get: bool,
     keep_ttl: bool,
     /// What the expiry counts, and where it stands in the request.
@@ -86,17 +86,15 @@ impl SetOptions {
 
 /// Reads the words alone: the expiry's number is looked at when they are known to be right.
 #[inline(always)]
-fn set_options(a: &Args, mut i: usize) -> Result<SetOptions> {
+fn set_options(a: &Args, mut i: usize, from_primary: bool) -> Result<SetOptions> {
     let mut o = SetOptions::default();
+    // Redis takes NX or XX after a comparison, and the same comparison again, and passes that on. Valkey refuses both for IFEQ.
+    let is_closed = |o: &SetOptions| matches!(o.comparison, Some((Comparison::Equal, _))) && !from_primary;
     while i < a.len() {
         let word = &a[i];
         match () {
-            () if is(word, "NX") && !o.only_old && o.if_equal.is_none() => o.only_new = true,
-            () if is(word, "XX") && !o.only_new && o.if_equal.is_none() => o.only_old = true,
-            () if is(word, "IFEQ") && !o.only_new && !o.only_old && o.if_equal.is_none() && i + 1 < a.len() => {
-                i += 1;
-                o.if_equal = Some(i);
-            }
+            () if is(word, "NX") && !o.only_old && !is_closed(&o) => o.only_new = true,
+            () if is(word, "XX") && !o.only_new && !is_closed(&o) => o.only_old = true,
             () if is(word, "GET") => o.get = true,
             () if is(word, "KEEPTTL") && o.time.is_none() => o.keep_ttl = true,
             () => match Unit::of_word(word) {
@@ -105,7 +103,15 @@ fn set_options(a: &Args, mut i: usize) -> Result<SetOptions> {
                     o.time = Some((unit, i + 1));
                     i += 1;
                 }
-                _ => return Err(error::SYNTAX),
+                _ => {
+                    let comparison = Comparison::of_word(word).ok_or(error::SYNTAX)?;
+                    let conflicts = o.only_new || o.only_old || o.comparison.is_some_and(|(old, _)| old != comparison);
+                    i += 1;
+                    if conflicts || is_closed(&o) || i == a.len() {
+                        return Err(error::SYNTAX);
+                    }
+                    o.comparison = Some((comparison, i));
+                }
             },
         }
         i += 1;
@@ -125,19 +131,18 @@ fn set(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn set_with_options(e: &mut Engine, a: &Args) -> Result {
-    let o = set_options(a, 3)?;
+    let o = set_options(a, 3, e.store.from_primary)?;
     let wanted = o.expiry(e, a, "set")?;
     // A time in milliseconds means the same later, so the request can be replayed as it is.
-    let verbatim = o.if_equal.is_none() && o.time.is_some_and(|(unit, _)| unit == Unit { ms: 1, absolute: true });
+    let verbatim = o.comparison.is_none() && o.time.is_some_and(|(unit, _)| unit == Unit { ms: 1, absolute: true });
+    // It may fail, so it comes before the reply of GET.
+    let compares = o.comparison.map_or(Ok(true), |(comparison, at)| comparison.holds(e, &a[1], &a[at]))?;
     if o.get {
         reply_string(e, &a[1])?;
     }
-    let allowed = match o.if_equal {
-        Some(at) => holds_value(e, &a[1], &a[at])?,
-        None if o.only_new => !e.store.exists_to_change(&a[1]),
-        // One that is replaced is accessed by that.
-        None => !o.only_old || e.store.exists(&a[1]),
-    };
+    // With XX, a key that is replaced is accessed by that.
+    let allowed =
+        compares && if o.only_new { !e.store.exists_to_change(&a[1]) } else { !o.only_old || e.store.exists(&a[1]) };
     if !allowed {
         if !o.get {
             e.out.null();
@@ -145,8 +150,8 @@ fn set_with_options(e: &mut Engine, a: &Args) -> Result {
         return Ok(());
     }
     store_expiring(e, &a[1], &a[2], wanted, o.keep_ttl, verbatim);
-    if o.if_equal.is_some() && wanted == Expiry::Clear {
-        // A Redis replica does not know IFEQ.
+    if o.comparison.is_some() && wanted == Expiry::Clear {
+        // Older replicas know no comparisons.
         e.store.fx.rewrite(e.store.db, &[b"SET", &a[1], &a[2]]);
     }
     if !o.get {
@@ -219,22 +224,6 @@ fn getdel(e: &mut Engine, a: &Args) -> Result {
         let db = e.store.db;
         e.store.fx.rewrite(db, &[b"DEL", &a[1]]);
     }
-    Ok(())
-}
-
-/// Whether a key holds exactly this string; an error if it holds another type.
-fn holds_value(e: &mut Engine, key: &[u8], value: &[u8]) -> Result<bool> {
-    Ok(e.store.string_to_change(key, &mut [0; 20])?.is_some_and(|string| string == value))
-}
-
-fn delifeq(e: &mut Engine, a: &Args) -> Result {
-    let equal = holds_value(e, &a[1], &a[2])?;
-    if equal {
-        e.store.delete(&a[1]);
-        e.store.changed(Classes::GENERIC, "del", &a[1], 1);
-        e.store.fx.rewrite(e.store.db, &[b"DEL", &a[1]]);
-    }
-    e.out.int(i64::from(equal));
     Ok(())
 }
 
@@ -407,8 +396,8 @@ fn mset(e: &mut Engine, a: &Args) -> Result {
 /// `MSETEX count key value … [NX | XX] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`
 fn msetex(e: &mut Engine, a: &Args) -> Result {
     let end = 2 + 2 * within(&a[1], 1..=i32::MAX.into(), "ERR invalid numkeys value or out of range")? as usize;
-    let o = set_options(a, end)?;
-    if end > a.len() || o.get || o.if_equal.is_some() {
+    let o = set_options(a, end, false)?;
+    if end > a.len() || o.get || o.comparison.is_some() {
         return Err(error::SYNTAX);
     }
     let expiry = o.expiry(e, a, "msetex")?;

@@ -175,7 +175,7 @@ impl Side {
                 }
                 Order::Resume(_) | Order::Flushed | Order::ResumePostponed | Order::Warn(_) | Order::Log(..) => {}
                 Order::FeedReplica(_) | Order::Acknowledge | Order::Heartbeat(_) => {}
-                Order::ReloadAof(_) | Order::AskReplicas | Order::WarnOfOldReplicas | Order::Save => {}
+                Order::ReloadAof(_) | Order::AskReplicas | Order::WarnOfOldReplicas(_) | Order::Save => {}
                 Order::Stop(_) | Order::SettingChanged(_) | Order::Sleep(_) => {}
             }
         }

@@ -98,6 +98,12 @@ pub(super) const SAMPLES: &[(&str, &str, &str)] = &[
     ),
     (
         "stream",
+        "stream:tokens",
+        "XADD stream:tokens 1-1 m0 1\nXADD stream:tokens 2-0 m0 a\nXADD stream:tokens IDMP m0 m1 * m1 1\n\
+         XGROUP CREATE stream:tokens g 0\nXREADGROUP GROUP g c STREAMS stream:tokens >\nXNACK stream:tokens g FAIL IDS 2 2-0 1-1",
+    ),
+    (
+        "stream",
         "stream:mixed",
         ":set stream-node-max-entries 2\nXADD stream:mixed 1-1 1 300 5000 -70000 x^130 x^64\n\
          XADD stream:mixed 2-0 10000000 5000000000\nXADD stream:mixed 3-0 m0 x^4100\nXADD stream:mixed 5000000000-70000 m0 1\n\

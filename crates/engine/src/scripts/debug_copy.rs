@@ -151,7 +151,7 @@ impl Engine {
                 | Order::Acknowledge
                 | Order::Heartbeat(_)
                 | Order::AskReplicas
-                | Order::WarnOfOldReplicas
+                | Order::WarnOfOldReplicas(_)
                 | Order::ReloadAof(_)
                 | Order::Save
                 | Order::Stop(_)

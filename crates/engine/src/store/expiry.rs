@@ -79,6 +79,15 @@ impl Store {
         n + self.expire_some_fields(db, budget - n)
     }
 
+    /// Forgets about `budget` expired tokens of streams. Each server does that by itself, so nothing is propagated.
+    pub fn expire_tokens(&mut self, mut budget: usize) {
+        for db in 0..self.keyspace.databases() {
+            if budget > 0 && self.keyspace.db(db).may_have_due_tokens(self.now_ms) {
+                budget = budget.saturating_sub(self.keyspace.db_mut(db).expire_due_tokens(self.now_ms, budget));
+            }
+        }
+    }
+
     /// A client has changed something on a replica that takes writes: keys of its request that now have a time are
     /// remembered, since no primary will ever say that they are gone.
     #[cold]

@@ -198,6 +198,24 @@ impl Store {
         }
     }
 
+    /// Signals a key of the current database at `at_ms` (Unix milliseconds), or earlier.
+    pub fn signal_at(&mut self, key: &[u8], at_ms: i64) {
+        // An alarm outlives the client that set it. Rounding and a horizon bound how many one key can have.
+        const STEP_MS: i64 = 50;
+        const HORIZON_MS: i64 = 10_000;
+        let at_ms = (at_ms.min(self.now_ms + HORIZON_MS) / STEP_MS + 1) * STEP_MS;
+        self.alarms.insert((at_ms, self.db, key.into()));
+    }
+
+    /// Signals the keys whose alarms are due.
+    pub fn signal_due(&mut self) {
+        while self.alarms.first().is_some_and(|(at_ms, ..)| *at_ms <= self.now_ms)
+            && let Some((_, db, key)) = self.alarms.pop_first()
+        {
+            self.signal(db, &key);
+        }
+    }
+
     /// Whether there are keys that may serve somebody.
     #[inline]
     pub fn has_ready(&self) -> bool {

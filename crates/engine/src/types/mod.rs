@@ -6,7 +6,7 @@
 mod hash;
 mod list;
 mod set;
-mod stream;
+pub(crate) mod stream;
 pub(crate) mod string;
 mod zset;
 

@@ -3,9 +3,11 @@
 //! - Replies, byte for byte, and keyspace events.
 //! - The data, through the grammar's `$probe`s for each `$key`.
 //! - Our effects, replayed on another engine and another real server, give the same data.
+//! - What Redis 8 propagates runs on another engine, and gives the same data.
 //! - A snapshot, which is held during every other round, does not change.
 
 use crate::grammars::grammar::{Grammar, Words};
+use crate::grammars::{stream_replies, upstream};
 use crate::support::peer::{Connection, Peer};
 use crate::support::{Server, show, values, words};
 use base::rng::Rng;
@@ -45,7 +47,14 @@ fn excerpt(bytes: &[u8]) -> String {
     bytes[..bytes.len().min(300)].escape_ascii().to_string()
 }
 
-/// Whether two replies are the same, apart from what COMPAT.md leaves open: the spelling of scores and the order of fields.
+/// The part of a long reply where it begins to differ from another.
+fn from_difference(reply: &[u8], other: &[u8]) -> String {
+    let shared = reply.iter().zip(other).take_while(|(a, b)| a == b).count();
+    reply[shared.saturating_sub(60)..].iter().take(1500).flat_map(|byte| byte.escape_ascii()).map(char::from).collect()
+}
+
+/// Whether two replies are the same, apart from what COMPAT.md leaves open: the spelling of scores, the order of fields, and what
+/// [`stream_replies`] leaves out.
 fn same(request: &Words, ours: &[u8], theirs: &[u8]) -> bool {
     fn leaves(value: &Value) -> Vec<String> {
         match value {
@@ -57,10 +66,11 @@ fn same(request: &Words, ours: &[u8], theirs: &[u8]) -> bool {
     let essence = |reply: &[u8]| {
         let mut parts = leaves(&values(reply)[0]);
         match &request[0][..] {
-            b"ZRANGE" => {
+            b"ZRANGE" | b"ZUNION" | b"ZINTER" => {
                 parts.iter_mut().for_each(|part| *part = part.parse().map_or(part.clone(), |n: f64| n.to_string()))
             }
             b"HGETALL" | b"HKEYS" | b"HVALS" | b"HSCAN" | b"HRANDFIELD" => parts.sort(),
+            b"XINFO" | b"XPENDING" | b"XREADGROUP" => parts = stream_replies::essence(request, &values(reply)[0]),
             _ => return None,
         }
         Some(parts)
@@ -105,6 +115,7 @@ pub fn compare(name: &str, rules: &[&'static str], oracle: Oracle, follower: Ora
         let Some(mut follower) = follower.start(&format!("{name}-follower")) else { return };
         let [mut ours, mut replica, mut frozen] = [(); 3].map(|()| Server::new());
         [&mut ours, &mut replica, &mut frozen].into_iter().for_each(|server| drop(ask(server, &hello)));
+        let mut downstream = matches!(oracle, Oracle::Redis8).then(|| upstream::Follower::of(&mut peer));
         peer.run(&hello);
         follower.run(&hello);
         peer.run(&words("CONFIG SET notify-keyspace-events AEn"));
@@ -133,6 +144,9 @@ pub fn compare(name: &str, rules: &[&'static str], oracle: Oracle, follower: Ora
                 history += &format!("\n{line}");
             }
             replica.engine.stream.bytes.clear();
+            if let Some(downstream) = &mut downstream {
+                downstream.catch_up(&mut peer);
+            }
             let data: Vec<_> = probes.iter().map(|probe| ask(&mut ours, probe)).collect();
             for (probe, got) in probes.iter().zip(&data) {
                 let others = [
@@ -145,8 +159,8 @@ pub fn compare(name: &str, rules: &[&'static str], oracle: Oracle, follower: Ora
                     assert!(
                         same(probe, got, &other),
                         "{line}\n ours {}\n {who} {}{history}",
-                        excerpt(got),
-                        excerpt(&other)
+                        from_difference(got, &other),
+                        from_difference(&other, got)
                     );
                 }
             }

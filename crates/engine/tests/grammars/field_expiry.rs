@@ -4,7 +4,7 @@ use crate::grammars::compare::{Oracle, compare, replay};
 use crate::support::{Server, show};
 use engine::digest::Digest;
 
-const COMMON: &str = "
+pub const COMMON: &str = "
     $key = a | b
     $probe = HGETALL @ | HPEXPIRETIME @ FIELDS 4 f g h 7 | PEXPIRETIME @
     $request = HEXPIREAT $key $s $if $fields | HPEXPIREAT $key $ms $if $fields | HPERSIST $key $fields | $old | $old
@@ -24,10 +24,13 @@ const COMMON: &str = "
     $set = | KEEPTTL | EXAT $s | pxat $ms
 ";
 
-const REDIS: &str = "
+pub const REDIS: &str = "
     $s = 0..1
     $ms = 0..1 | 9000000001001
-    $request = $wrong | $wrong
+    $request = $wrong | $wrong | $after
+    $after = HEXPIREAT $key $s $fields $if | HGETEX $key $fields $get | HSETEX $key $only $pairs $set | HSETEX $key $pairs $set $only
+    $wrong = HGETEX $key $get $fields $get | HSETEX $key $pairs $unit | HSETEX $key $pairs $pairs | HEXPIRE $key 0 NX $fields GT
+    $wrong = HEXPIRE $key 0 NX NX NX | HGETEX $key PERSIST $unit 1 | HGETEX $key EXAT $s FIELDS | HSETEX $key FXX EXAT $s FIELDS
     $wrong = $expire $key $bad $if $fields | $expire $key 0 $if $list | $plain $key $list | HGETEX $key $get $list
     $wrong = HGETEX $key $unit $bad $fields | HSETEX $key $unit $bad $pairs | HSETEX $key 2*$only 2*$set $pairs | HSETEX $key $set $list
     $wrong = HEXPIRE $key 0 NX GT $fields | HGETEX $key 2*$get $fields | HSETEX $key FNX 2*$set $unit
@@ -55,7 +58,7 @@ fn field_expiry_matches_valkey_and_redis_can_follow() {
 
 #[test]
 fn field_expiry_matches_recorded_replies() {
-    replay("fields-redis-8.0", &[COMMON, REDIS], Oracle::Redis8);
+    replay("fields-redis-8.8", &[COMMON, REDIS], Oracle::Redis8);
     replay("fields-valkey-9.1", &[COMMON, VALKEY], Oracle::Valkey9);
 }
 

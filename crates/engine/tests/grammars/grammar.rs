@@ -42,7 +42,7 @@ impl Grammar {
         } else if let Some((low, high)) = token.split_once("..") {
             let (low, high): (i64, i64) = (low.parse().unwrap(), high.parse().unwrap());
             low.wrapping_add_unsigned(rng.below(high.abs_diff(low) + 1)).to_string().into_bytes()
-        } else if let Some((low, high)) = token.split_once('~') {
+        } else if let Some((low, high)) = token.split_once('~').filter(|_| token != "~") {
             let (low, high): (f64, f64) = (low.parse().unwrap(), high.parse().unwrap());
             (low + rng.unit() * (high - low)).to_string().into_bytes()
         } else if let Some(hex) = token.strip_prefix('%') {

@@ -11,4 +11,7 @@ mod grammar;
 mod hyperloglog;
 mod long_strings;
 mod newer;
+mod redis8;
 mod stream_lag;
+mod stream_replies;
+mod upstream;

@@ -1,5 +1,6 @@
 //! What every type must do (see `docs/adding-a-type.md`), checked against a real Redis.
 
-mod every_type;
+pub mod every_type;
+mod newer_streams;
 mod streams;
 mod streams_differential;

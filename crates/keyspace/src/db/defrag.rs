@@ -20,7 +20,7 @@ impl Db {
             } else {
                 mover.moves.skipped_keys += 1;
             }
-            self.field_index.relocate(entry, mover);
+            self.indexes.fields.relocate(entry, mover);
         })
     }
 

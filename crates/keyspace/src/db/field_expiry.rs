@@ -60,19 +60,19 @@ impl Db {
     /// How many hashes have fields with an expiry.
     #[inline]
     pub fn expiring_hashes(&self) -> usize {
-        self.field_index.0.len()
+        self.indexes.fields.0.len()
     }
 
     /// False if no field of any hash has expired by `now` (Unix milliseconds).
     #[inline]
     pub fn may_have_due_fields(&self, now: i64) -> bool {
-        self.field_index.0.expiry_bound() <= now
+        self.indexes.fields.0.expiry_bound() <= now
     }
 
     /// Reports the [`HashRef::expiry_bound`](crate::HashRef::expiry_bound) of a hash before and after a change in place.
     pub fn field_expiry_moved(&mut self, key: &[u8], before: Option<i64>, after: Option<i64>) {
         if before.is_none() || after < before {
-            self.field_index.set(key, after);
+            self.indexes.fields.set(key, after);
         }
     }
 
@@ -80,16 +80,16 @@ impl Db {
     /// empty are left to the caller. Returns the work done, in fields and fruitless visits; less than `limit` means that none is due.
     pub fn expire_due_fields(&mut self, now: i64, limit: usize, mut removed: impl FnMut(&[u8], Vec<Entry>)) -> usize {
         let (mut names, mut work) = (Vec::new(), 0);
-        self.field_index.0.expire_due(now, limit, |name| names.push(name));
+        self.indexes.fields.0.expire_due(now, limit, |name| names.push(name));
         for name in names {
             let key = name.key();
             if work == limit {
-                self.field_index.0.insert(hash(key), name);
+                self.indexes.fields.0.insert(hash(key), name);
                 continue;
             }
             let entry = self.trie.find_mut(hash(key), key).expect("an indexed key exists");
             let fields = crate::HashMut::new(entry).expire_due(now, limit - work);
-            self.field_index.add(entry);
+            self.indexes.fields.add(entry);
             work += fields.len().max(1);
             if !fields.is_empty() {
                 removed(key, fields);

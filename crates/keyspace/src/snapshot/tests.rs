@@ -157,7 +157,7 @@ fn the_elements_of_big_values_show_their_moment_while_they_are_given_back() {
                 Element::StreamNode(node) => {
                     seen.extend(node.entries().flat_map(|entry| entry.fields()).map(|(name, _)| name.to_vec()))
                 }
-                Element::StreamEnd(counters, _) => assert_eq!(counters.len, seen.len()),
+                Element::StreamEnd(counters, ..) => assert_eq!(counters.len, seen.len()),
                 Element::Scored(member, score) => {
                     scores.push(score);
                     seen.push(member.to_vec());

@@ -1,7 +1,8 @@
 //! Consumer groups: who has been given which entry and has not acknowledged it.
 //!
-//! A pending entry is in two trees: the group's, with its details, and its consumer's, as an id. Only the methods of [`Group`] change
-//! them, and always both.
+//! A pending entry is in the group's tree, with its details, and in its consumer's, as an id, unless `XNACK` has released it. A group
+//! that has seen `XNACK` or `XREADGROUP … CLAIM` also has a queue: released entries first, then the others by the time of their
+//! delivery. Only the methods of [`Group`] change these trees, and always all of them.
 
 use crate::btree::{BTree, Item};
 use crate::memory::{Usage, note_kept};
@@ -17,8 +18,28 @@ pub type Name = triomphe::Arc<[u8]>;
 pub struct Pending {
     /// Which entry was delivered, when and how often.
     pub delivery: Delivery,
-    /// Who has it.
-    pub consumer: Name,
+    /// Who has it; nobody, once it has been released.
+    pub consumer: Option<Name>,
+    /// Orders entries that have the same time in the queue.
+    turn: u64,
+}
+
+/// A pending entry in the queue.
+#[derive(Clone)]
+struct Queued {
+    place: (Option<i64>, u64),
+    id: StreamId,
+}
+
+impl Pending {
+    /// When its owner got it, Unix milliseconds; `None` if it has no owner.
+    pub fn owned_since_ms(&self) -> Option<i64> {
+        self.consumer.as_ref().map(|_| self.delivery.time_ms)
+    }
+
+    fn queued(&self) -> Queued {
+        Queued { place: (self.owned_since_ms(), self.turn), id: self.delivery.id }
+    }
 }
 
 /// A member of a group.
@@ -37,6 +58,10 @@ pub struct Group {
     pub progress: Progress,
     pending: BTree<Pending>,
     consumers: BTree<Consumer>,
+    /// Built on first use, so that other groups do not pay for it.
+    queue: Option<BTree<Queued>>,
+    /// The turn of the entry that was last delivered or released.
+    turn: u64,
 }
 
 /// The groups of a stream.
@@ -45,10 +70,11 @@ pub struct Groups(pub(super) BTree<Group>);
 
 keyed!(StreamId, StreamId, |id| id);
 keyed!(Pending, StreamId, |pending| &pending.delivery.id);
+keyed!(Queued, (Option<i64>, u64), |queued| &queued.place);
 keyed!(Consumer, Name, |consumer| &consumer.name);
 keyed!(Group, Name, |group| &group.name);
 
-fn name_usage(name: &Name, shared: bool) -> Usage {
+pub(super) fn name_usage(name: &Name, shared: bool) -> Usage {
     Usage::new(size_class(size_of::<usize>() + name.len()), shared)
 }
 
@@ -69,12 +95,27 @@ impl Groups {
         self.0.iter()
     }
 
+    /// Whether any group has yet to read or to acknowledge the entry with this id.
+    pub fn need(&self, id: StreamId) -> bool {
+        self.iter().any(|group| id > group.progress.last_id || group.pending_at(id).is_some())
+    }
+
+    /// Changes each group that is `wanted`. The others stay shared with snapshots.
+    pub(super) fn change(&mut self, wanted: impl Fn(&Group) -> bool, mut change: impl FnMut(&mut Group)) {
+        let names: Vec<Name> = self.iter().filter(|group| wanted(group)).map(|group| group.name.clone()).collect();
+        names.iter().for_each(|name| change(self.0.lookup_mut(&**name).expect("the name was just read")));
+    }
+
     pub(super) fn usage(&self, samples: usize, shared: bool) -> Usage {
         let per_group = samples / self.count().max(1);
         self.0.usage(samples, shared, &|group, shared| {
             let per_consumer = per_group / group.consumers.len().max(1);
             name_usage(&group.name, shared)
                 + group.pending.usage(per_group, shared, &|_, _| Usage::default())
+                + group
+                    .queue
+                    .as_ref()
+                    .map_or_else(Usage::default, |queue| queue.usage(per_group, shared, &|_, _| Usage::default()))
                 + group.consumers.usage(per_group, shared, &|consumer, shared| consumer.usage(per_consumer, shared))
         })
     }
@@ -103,23 +144,33 @@ impl Consumer {
 
 impl Group {
     pub(super) fn new(name: &[u8], progress: Progress) -> Group {
-        Group { name: name.into(), progress, pending: BTree::new(), consumers: BTree::new() }
+        Group { name: name.into(), progress, pending: BTree::new(), consumers: BTree::new(), queue: None, turn: 0 }
     }
 
     pub(super) fn from_saved(saved: &SavedGroup) -> Group {
         let mut group = Group::new(&saved.name, saved.progress);
         let mut owners = Vec::with_capacity(saved.pending.len());
+        owners.extend(saved.released.iter().zip(1..).map(|(id, turn)| (*id, None, Some(turn))));
+        group.turn = saved.released.len() as u64;
         for SavedConsumer { name, activity, pending } in &saved.consumers {
             let mut consumer = Consumer { name: name[..].into(), activity: *activity, pending: BTree::new() };
             for id in pending {
                 consumer.pending.put(*id);
-                owners.push((*id, consumer.name.clone()));
+                owners.push((*id, Some(consumer.name.clone()), None));
             }
             group.consumers.put(consumer);
         }
-        owners.sort_by_key(|(id, _)| *id);
+        owners.sort_by_key(|(id, ..)| *id);
         let pending = saved.pending.iter().zip(owners);
-        group.pending = BTree::from_sorted(pending.map(|(&delivery, (_, consumer))| Pending { delivery, consumer }));
+        let pending = BTree::from_sorted(pending.map(|(&delivery, (_, consumer, turn))| Pending {
+            delivery,
+            consumer,
+            turn: turn.unwrap_or_else(|| group.next_turn()),
+        }));
+        group.pending = pending;
+        if !saved.released.is_empty() {
+            group.build_queue();
+        }
         group
     }
 
@@ -135,6 +186,7 @@ impl Group {
             progress: self.progress,
             pending: self.pending.iter().map(|pending| pending.delivery).collect(),
             consumers: self.consumers.iter().map(consumer).collect(),
+            released: self.released().map(|pending| pending.delivery.id).collect(),
         }
     }
 
@@ -174,6 +226,31 @@ impl Group {
         ids.map(|id| self.pending_at(*id).expect("a consumer's pending entries are its group's"))
     }
 
+    /// Builds the queue, if the group has none yet.
+    pub fn build_queue(&mut self) {
+        if self.queue.is_none() {
+            let mut all: Vec<Queued> = self.pending.iter().map(Pending::queued).collect();
+            all.sort_unstable_by_key(|queued| queued.place);
+            self.queue = Some(BTree::from_sorted(all));
+        }
+    }
+
+    /// The pending entries in the order in which they can be claimed. Call [`Group::build_queue`] first.
+    pub fn queue(&self) -> impl Iterator<Item = &Pending> {
+        let queued = self.queue.iter().flat_map(BTree::iter);
+        queued.map(|queued| self.pending_at(queued.id).expect("a queued entry is pending"))
+    }
+
+    /// The pending entries without an owner, in the order of their release.
+    pub fn released(&self) -> impl Iterator<Item = &Pending> {
+        self.queue().take_while(|pending| pending.consumer.is_none())
+    }
+
+    /// How many pending entries have no owner.
+    pub fn released_count(&self) -> usize {
+        self.queue.as_ref().map_or(0, |queue| queue.position_by(|(since, _)| since.is_none()) as usize)
+    }
+
     /// Notes that a consumer was seen now, and creates it if needed; whether it is new.
     #[inline]
     pub fn see(&mut self, name: &[u8], now_ms: i64) -> bool {
@@ -189,7 +266,10 @@ impl Group {
     /// Removes a consumer and its pending entries; how many those were.
     pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
         let consumer = self.consumers.take(name)?;
-        consumer.pending.iter().for_each(|id| drop(self.pending.take(id)));
+        for id in consumer.pending.iter() {
+            let pending = self.pending.take(id).expect("a consumer's pending entries are its group's");
+            self.dequeue(&pending);
+        }
         note_kept(consumer.usage(usize::MAX, false).shared);
         Some(consumer.pending.len())
     }
@@ -202,25 +282,59 @@ impl Group {
         let consumer = self.consumers.lookup_mut(name).expect("the consumer has been seen");
         consumer.activity.active_ms = Some(now_ms);
         let had_it = consumer.pending.put(delivery.id).is_some();
-        if let Some(old) = self.pending.put(Pending { delivery, consumer: consumer.name.clone() }).filter(|_| !had_it) {
-            self.release(&old);
+        let owner = consumer.name.clone();
+        if let Some(old) = self.put(delivery, Some(owner)).filter(|_| !had_it) {
+            self.disown(&old);
         }
     }
 
     /// Notes that a pending entry was delivered to its consumer once more.
     pub fn redeliver(&mut self, id: StreamId, now_ms: i64) {
-        if let Some(Pending { delivery, .. }) = self.pending.lookup_mut(&id) {
-            *delivery = Delivery { id, time_ms: now_ms, count: delivery.count.saturating_add(1) };
+        if let Some(Pending { delivery, consumer, .. }) = self.pending_at(id).cloned() {
+            self.put(Delivery { id, time_ms: now_ms, count: delivery.count.saturating_add(1) }, consumer);
+        }
+    }
+
+    /// Makes an entry pending without an owner, behind those that were released before.
+    pub fn release(&mut self, id: StreamId, count: i64) {
+        self.build_queue();
+        if let Some(old) = self.put(Delivery { id, time_ms: 0, count }, None) {
+            self.disown(&old);
         }
     }
 
     /// Removes a pending entry.
     pub fn acknowledge(&mut self, id: StreamId) -> Option<Pending> {
-        self.pending.take(&id).inspect(|pending| self.release(pending))
+        let pending = self.pending.take(&id)?;
+        self.dequeue(&pending);
+        self.disown(&pending);
+        Some(pending)
     }
 
-    fn release(&mut self, pending: &Pending) {
-        let consumer = self.consumers.lookup_mut(&*pending.consumer);
+    fn next_turn(&mut self) -> u64 {
+        self.turn += 1;
+        self.turn
+    }
+
+    /// Puts an entry into the group's tree and its queue, and returns the one that it replaces.
+    #[inline]
+    fn put(&mut self, delivery: Delivery, consumer: Option<Name>) -> Option<Pending> {
+        let pending = Pending { delivery, consumer, turn: self.next_turn() };
+        if let Some(queue) = &mut self.queue {
+            queue.put(pending.queued());
+        }
+        self.pending.put(pending).inspect(|old| self.dequeue(old))
+    }
+
+    fn dequeue(&mut self, pending: &Pending) {
+        if let Some(queue) = &mut self.queue {
+            queue.take(&pending.queued().place);
+        }
+    }
+
+    fn disown(&mut self, pending: &Pending) {
+        let Some(name) = &pending.consumer else { return };
+        let consumer = self.consumers.lookup_mut(&**name);
         consumer
             .and_then(|consumer| consumer.pending.take(&pending.delivery.id))
             .expect("a pending entry is its consumer's");

@@ -63,8 +63,8 @@ fn reloaded(stream: &Stream) -> Stream {
                 let listpack = Listpack::validate(node.to_listpack()).unwrap();
                 loaded.load_node(&base::stream::Node::from_listpack(*node.base(), &listpack).unwrap());
             }
-            Element::StreamEnd(counters, groups) => {
-                loaded.load_end(*counters, groups.iter().map(Group::to_saved).collect())
+            Element::StreamEnd(counters, groups, _) => {
+                loaded.load_end(*counters, groups.iter().map(Group::to_saved).collect(), None)
             }
             other => panic!("{other:?} in a stream"),
         }
@@ -117,7 +117,10 @@ fn apply(op: Op, stream: &mut Stream, model: &mut Model, limits: &Limits) {
         }
         Op::Acknowledge(n) => {
             let id = near(model, n);
-            assert_eq!(group.acknowledge(id).map(|pending| pending.consumer[0]), model.pending.remove(&id));
+            assert_eq!(
+                group.acknowledge(id).map(|pending| pending.consumer.as_ref().unwrap()[0]),
+                model.pending.remove(&id)
+            );
         }
         Op::RemoveConsumer(consumer) => {
             let before = model.pending.len();
@@ -152,7 +155,7 @@ fn check(stream: &Stream, model: &Model) {
         );
     }
     let group = stream.groups().get(b"g").unwrap();
-    let pair = |pending: &Pending| (pending.delivery.id, pending.consumer[0]);
+    let pair = |pending: &Pending| (pending.delivery.id, pending.consumer.as_ref().unwrap()[0]);
     assert!(group.pending().iter().map(pair).eq(model.pending.clone()));
     for consumer in 0..3 {
         let expected = model.pending.clone().into_iter().filter(|(_, owner)| *owner == consumer);

@@ -7,7 +7,9 @@ use super::{check_same, expected_lines, fixture, lines, read, repository};
 use crate::check::check_rdb;
 use crate::format::kind;
 use crate::fuzz::fuzz_rdb;
+use crate::payload::{Payload, decode_value};
 use crate::reader::Options;
+use crate::visitor::KeyMeta;
 
 fn check(name: &str, expected: &str, version: u32) -> crate::fuzz::Contents {
     let bytes = fixture(name);
@@ -55,6 +57,29 @@ fn redis_7_0_with_use_counters_and_without_checksum() {
 fn redis_8_0_with_expiries_of_fields() {
     let contents = check("redis-8.0-fields.rdb", "redis-8.0-fields.expected", 12);
     assert_eq!(aux(&contents, "redis-ver"), "8.0.6");
+}
+
+#[test]
+fn redis_8_6_and_8_8_with_all_types() {
+    for (name, version) in [("redis-8.6-all.rdb", 13), ("redis-8.8-all.rdb", 14)] {
+        assert_eq!(check(name, "redis-8-all.expected", version).functions.len(), 1);
+    }
+}
+
+/// Redis 8.8 restores the first two payloads without a module, and refuses the third.
+#[test]
+fn key_metadata_is_skipped_only_where_its_module_allows_that() {
+    for (metadata, loads) in
+        [(&b"\x00"[..], true), (b"\x01\x01\0\0\0\x02\x05\0", true), (b"\x01\xfe\0\0\0\x02\x05\0", false)]
+    {
+        let body = [b"\xf3", metadata, b"\0\x01v"].concat();
+        let (payload, mut contents) = (Payload { body: &body, version: 14 }, crate::fuzz::Contents::default());
+        assert_eq!(decode_value(payload, &KeyMeta::default(), Options::default(), &mut contents).is_ok(), loads);
+        match read(&[b"REDIS0013\xf3", metadata, b"\0\x01k\x01v\xff\0\0\0\0\0\0\0\0"].concat()) {
+            Ok((_, contents)) => assert!(loads && contents.entries.len() == 1),
+            Err(error) => assert!(!loads && error.is_unsupported() && error.key.as_deref() == Some(b"k")),
+        }
+    }
 }
 
 #[test]

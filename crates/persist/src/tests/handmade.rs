@@ -253,7 +253,7 @@ fn opcodes_before_keys() {
 
 #[test]
 fn what_is_not_supported_says_so() {
-    for number in [kind::MODULE_PRE_GA, kind::MODULE_2] {
+    for number in [kind::MODULE_PRE_GA, kind::MODULE_2, kind::ARRAY] {
         let error = read(&file("REDIS0011", number, b"\x00")).unwrap_err();
         assert!(matches!(error.fault, Fault::Unsupported { number: found, .. } if found == number));
         assert_eq!((error.offset, error.key.as_deref()), (11, Some(&b"k"[..])));
@@ -262,13 +262,13 @@ fn what_is_not_supported_says_so() {
         let error = read(&[b"REDIS0011", &[number][..]].concat()).unwrap_err();
         assert!(matches!(error.fault, Fault::Unsupported { .. }) && error.offset == 9);
     }
-    for number in [8, 26, 100, 242] {
+    for number in [8, 29, 100, 242] {
         let error = read(&[b"REDIS0011", &[number][..]].concat()).unwrap_err();
         assert_eq!((error.fault, error.offset), (Fault::UnknownType(number), 9));
     }
     for (magic, expected) in [
         ("REDIS0000", Fault::Version(0)),
-        ("REDIS0013", Fault::Version(13)),
+        ("REDIS0015", Fault::Version(15)),
         ("VALKEY081", Fault::Version(81)),
         ("REDIS001x", Fault::Magic(*b"REDIS001x")),
         ("*1\r\n$4\r\nPI", Fault::Magic(*b"*1\r\n$4\r\nP")),

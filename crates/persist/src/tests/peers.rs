@@ -1,4 +1,4 @@
-//! Files written here, loaded by the `redis-server` that is on the path. It shows its contents through `contents.lua`.
+//! Files written here, loaded by the `redis-server` that is on the path, or by the newest one. It shows its contents through `contents.lua`.
 //!
 //! Without such a server these tests print a line and pass; with `REQUIRE_PEERS=1` in the environment they fail.
 
@@ -8,9 +8,10 @@ use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
-use std::path::PathBuf;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 use std::{env, fs, println, thread};
 
@@ -26,23 +27,34 @@ use crate::writer::{Writer, WriterOptions};
 /// A server that has loaded a file. It is stopped, and its directory removed, when this is dropped.
 struct Peer {
     child: Child,
-    port: String,
     directory: PathBuf,
 }
 
 impl Peer {
     fn cli(&self, arguments: &[&str]) -> Option<String> {
-        let output = Command::new("redis-cli").args(["-p", &self.port, "--raw"]).args(arguments).output().unwrap();
+        let output =
+            Command::new("redis-cli").arg("-s").arg(self.socket()).arg("--raw").args(arguments).output().unwrap();
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim_end().to_owned())
     }
 
+    fn socket(&self) -> PathBuf {
+        self.directory.join("socket")
+    }
+
     fn start(bytes: &[u8]) -> Peer {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
-        let directory = env::temp_dir().join(format!("persist-peer-{}-{port}", std::process::id()));
+        Peer::start_program(Path::new("redis-server"), bytes)
+    }
+
+    fn start_program(program: &Path, bytes: &[u8]) -> Peer {
+        static NEXT: AtomicU32 = AtomicU32::new(0);
+        let number = NEXT.fetch_add(1, Ordering::Relaxed);
+        let directory = env::temp_dir().join(format!("persist-peer-{}-{number}", std::process::id()));
         fs::create_dir_all(&directory).unwrap();
         fs::write(directory.join("dump.rdb"), bytes).unwrap();
-        let child = Command::new("redis-server")
-            .args(["--port", &port, "--bind", "127.0.0.1", "--save", "", "--dir"])
+        let child = Command::new(program)
+            .args(["--port", "0", "--save", "", "--unixsocket"])
+            .arg(directory.join("socket"))
+            .arg("--dir")
             .arg(&directory)
             // The server looks into every packed value, as this crate's reader does.
             .args(["--sanitize-dump-payload", "yes", "--maxmemory-policy", "allkeys-lru", "--logfile", "log"])
@@ -50,7 +62,7 @@ impl Peer {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        let mut peer = Peer { child, port, directory };
+        let mut peer = Peer { child, directory };
         let limit = Instant::now() + Duration::from_secs(20);
         while peer.cli(&["PING"]).as_deref() != Some("PONG") {
             let stopped = peer.child.try_wait().unwrap().is_some();
@@ -82,11 +94,26 @@ impl Drop for Peer {
     }
 }
 
+fn missing(what: &str) {
+    assert!(env::var_os("REQUIRE_PEERS").is_none_or(|value| value != "1"), "{what} not found");
+    println!("skipped: {what} not found");
+}
+
+/// The Redis that `.ci/peers` installs in the folder that `NEWEST_PEERS` names.
+fn newest_redis() -> Option<PathBuf> {
+    let default = || env::var_os("HOME").map(|home| Path::new(&home).join(".cache/newest-peers/bin"));
+    let folder = env::var_os("NEWEST_PEERS").map(PathBuf::from).or_else(default);
+    let found = folder.map(|folder| folder.join("redis-server")).filter(|path| path.exists());
+    if found.is_none() {
+        missing("the newest redis-server");
+    }
+    found
+}
+
 /// The major version and the minor version of the server on the path.
 fn peer_version() -> Option<(u32, u32)> {
     let Ok(output) = Command::new("redis-server").arg("--version").output() else {
-        assert!(env::var_os("REQUIRE_PEERS").is_none_or(|value| value != "1"), "redis-server not found");
-        println!("skipped: redis-server not found");
+        missing("redis-server");
         return None;
     };
     let text = String::from_utf8(output.stdout).unwrap();
@@ -186,7 +213,7 @@ fn payloads_are_restored() {
             commands.extend_from_slice(b"\r\n");
         }
     }
-    let mut connection = TcpStream::connect(format!("127.0.0.1:{}", peer.port)).unwrap();
+    let mut connection = UnixStream::connect(peer.socket()).unwrap();
     connection.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
     connection.write_all(&commands).unwrap();
     let mut replies = vec![0; contents.entries.len() * b"+OK\r\n".len()];
@@ -198,13 +225,13 @@ fn payloads_are_restored() {
 
 #[test]
 fn expiries_of_fields_load() {
-    let Some(version) = peer_version() else { return };
-    if version < (7, 4) {
-        println!("skipped: the redis-server on the path has no expiries of fields");
-        return;
-    }
+    // The client is the one on the path.
+    let Some(program) = peer_version().and_then(|_| newest_redis()) else { return };
     let (_, contents) = read(&fixture("redis-8.0-fields.rdb")).unwrap();
-    let peer = Peer::start(&contents.write(WriterOptions { version: 12, ..WriterOptions::default() }).unwrap());
+    let peer = Peer::start_program(
+        &program,
+        &contents.write(WriterOptions { version: 12, ..WriterOptions::default() }).unwrap(),
+    );
     check_same(&peer.contents("fields"), &lines(&contents));
 }
 

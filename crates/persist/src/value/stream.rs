@@ -5,7 +5,9 @@
 //! length │ last id │ [19+: first id │ greatest deleted id │ entries added]
 //! count │ group:  name │ last id │ [19+: entries read, or 2^64 − 1]
 //!                 count │ (raw id, delivery time i64 ms, deliveries) …
-//!                 count │ (name, seen i64 ms, [21: active i64 ms or −1], count │ raw id …) …
+//!                 count │ (name, seen i64 ms, [21+: active i64 ms or −1], count │ raw id …) …
+//!                 [27: count │ raw id of a pending entry without an owner …]
+//! [26+: duration in seconds │ maximum size │ count │ (producer, count │ (token, id) …) … │ tokens added │ duplicates]
 //! ```
 //!
 //! An id is two lengths; a raw id is 16 bytes, most significant first.
@@ -15,7 +17,10 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use base::kind::KeyKind;
-use base::stream::{Activity, Counters, Delivery, Node, Progress, SavedConsumer, SavedGroup, StreamId};
+use base::stream::{
+    Activity, Counters, Delivery, Node, Progress, SavedConsumer, SavedGroup, SavedIdempotence, SavedProducer, StreamId,
+    Window,
+};
 
 use super::{Decoder, Result};
 use crate::format::kind;
@@ -58,8 +63,36 @@ impl<S: Source> Decoder<S> {
         }
         let groups = self.repeated("the number of groups", |this| this.group(number, &counters))?;
         self.ensure(are_distinct(groups.iter().map(|group| &group.name)), "Duplicated consumer group name")?;
-        self.visited(visitor.stream_end(counters, groups))?;
+        let idempotence = (number >= kind::STREAM_LISTPACKS_4).then(|| self.idempotence()).transpose()?;
+        self.visited(visitor.stream_end(counters, groups, idempotence))?;
         self.visited(visitor.end())
+    }
+
+    fn idempotence(&mut self) -> Result<SavedIdempotence> {
+        let window = Window {
+            duration_s: self.setting(Window::MAX.duration_s, "a stream's idempotence duration")?,
+            max_size: self.setting(Window::MAX.max_size, "a stream's idempotence size")?,
+        };
+        let mut producers = self.repeated("the number of producers", |this| {
+            let name = this.string("a producer's name")?.into_owned();
+            let tokens =
+                this.repeated("the number of tokens", |this| Ok((this.string("a token")?.into_owned(), this.id()?)))?;
+            this.ensure(are_distinct(tokens.iter().map(|(token, _)| token)), "a producer has a token twice")?;
+            Ok(SavedProducer { name, tokens })
+        })?;
+        self.ensure(are_distinct(producers.iter().map(|producer| &producer.name)), "a producer is there twice")?;
+        producers.retain(|producer| !producer.tokens.is_empty());
+        let added = self.counter("the number of tokens added")?;
+        Ok(SavedIdempotence { window, producers, added, duplicates: self.counter("the number of duplicates")? })
+    }
+
+    /// A number from 1 to `max`.
+    fn setting(&mut self, max: u32, what: &'static str) -> Result<u32> {
+        let (at, value) = (self.input.offset(), self.len(what)?);
+        match u32::try_from(value) {
+            Ok(value) if (1..=max).contains(&value) => Ok(value),
+            _ => self.corrupt(at, format!("{what} is {value}, and not between 1 and {max}")),
+        }
     }
 
     fn stream_node(&mut self) -> Result<Node> {
@@ -87,7 +120,7 @@ impl<S: Source> Decoder<S> {
         let consumers = self.repeated("the number of consumers", |this| {
             let name = this.string("a consumer's name")?.into_owned();
             let seen_ms = this.time()?;
-            let active_ms = if number == kind::STREAM_LISTPACKS_3 { this.time()? } else { seen_ms };
+            let active_ms = if number >= kind::STREAM_LISTPACKS_3 { this.time()? } else { seen_ms };
             let activity = Activity { seen_ms, active_ms: (active_ms != -1).then_some(active_ms) };
             Ok(SavedConsumer { name, activity, pending: this.repeated("the number of pending entries", Self::raw_id)? })
         })?;
@@ -95,11 +128,16 @@ impl<S: Source> Decoder<S> {
             are_distinct(consumers.iter().map(|consumer| &consumer.name)),
             "Duplicate stream consumer detected",
         )?;
-        let mut owned: Vec<StreamId> = consumers.iter().flat_map(|consumer| &consumer.pending).copied().collect();
+        let released = match number {
+            kind::STREAM_LISTPACKS_5 => self.repeated("the number of released entries", Self::raw_id)?,
+            _ => vec![],
+        };
+        let mut owned: Vec<StreamId> =
+            consumers.iter().flat_map(|consumer| &consumer.pending).chain(&released).copied().collect();
         owned.sort();
         let is_partition = owned.into_iter().eq(pending.iter().map(|delivery| delivery.id));
         self.ensure(is_partition, "the pending entries of a group are not those of its consumers")?;
-        Ok(SavedGroup { name, progress: Progress { last_id, entries_read }, pending, consumers })
+        Ok(SavedGroup { name, progress: Progress { last_id, entries_read }, pending, consumers, released })
     }
 
     /// A count and so many items. The vector grows with what has arrived, whatever the count says.

@@ -1,12 +1,13 @@
 //! Writes a stream; the layout is in `value/stream.rs`.
 //!
 //! Version 10 gets type 19, which Redis 7.0 reads. Later versions get type 21, which also has the time when each consumer was last active.
+//! Only a stream that needs type 26 or 27 gets it.
 
 use base::listpack::Buffer;
-use base::stream::{Counters, Node, SavedGroup, StreamId};
+use base::stream::{Counters, Node, SavedGroup, SavedIdempotence, StreamFormat, StreamId, Window};
 
-use super::{Result, Sink, Writer};
-use crate::format::kind;
+use super::{Result, Sink, SinkError, Writer};
+use crate::format::{VERSION_IDEMPOTENCE, VERSION_MAX, VERSION_RELEASED, kind};
 use crate::visitor::KeyMeta;
 
 /// The first version with type 21.
@@ -14,9 +15,18 @@ const VERSION_ACTIVE_TIME: u32 = 11;
 
 impl<K: Sink> Writer<K> {
     /// A stream of so many nodes, which [`Writer::stream_node`] writes. [`Writer::stream_counters`] follows them.
-    pub fn stream_begin(&mut self, meta: &KeyMeta<'_>, nodes: u64) -> Result {
-        let has_active_time = self.version() >= VERSION_ACTIVE_TIME;
-        self.begin(meta, if has_active_time { kind::STREAM_LISTPACKS_3 } else { kind::STREAM_LISTPACKS_2 }, nodes)?;
+    pub fn stream_begin(&mut self, meta: &KeyMeta<'_>, nodes: u64, format: StreamFormat) -> Result {
+        let number = match (format, self.version()) {
+            (StreamFormat::Plain, ..VERSION_ACTIVE_TIME) => kind::STREAM_LISTPACKS_2,
+            (StreamFormat::Plain, _) => kind::STREAM_LISTPACKS_3,
+            (StreamFormat::Idempotent, VERSION_IDEMPOTENCE..=VERSION_MAX) => kind::STREAM_LISTPACKS_4,
+            (StreamFormat::Released, VERSION_RELEASED) => kind::STREAM_LISTPACKS_5,
+            (StreamFormat::Idempotent | StreamFormat::Released, version) => {
+                return Err(SinkError::new(alloc::format!("RDB version {version} cannot hold this stream")));
+            }
+        };
+        self.stream_format = format;
+        self.begin(meta, number, nodes)?;
         self.parts += 1;
         Ok(())
     }
@@ -28,7 +38,7 @@ impl<K: Sink> Writer<K> {
         self.bytes_text(&node.to_listpack())
     }
 
-    /// The counters of the stream and the number of its groups, which [`Writer::stream_group`] writes.
+    /// The counters of the stream and the number of its groups, which [`Writer::stream_group`] writes. [`Writer::stream_end`] follows them.
     pub fn stream_counters(&mut self, counters: &Counters, groups: u64) -> Result {
         assert_eq!(self.parts, 1, "all nodes have been written");
         self.parts = groups;
@@ -60,7 +70,35 @@ impl<K: Sink> Writer<K> {
             self.len(consumer.pending.len() as u64)?;
             consumer.pending.iter().try_for_each(|id| self.put(&id.to_bits().to_be_bytes()))?;
         }
-        Ok(())
+        if self.stream_format != StreamFormat::Released {
+            assert!(group.released.is_empty(), "the stream was begun in the format that it needs");
+            return Ok(());
+        }
+        self.len(group.released.len() as u64)?;
+        group.released.iter().try_for_each(|id| self.put(&id.to_bits().to_be_bytes()))
+    }
+
+    /// The idempotence state of the stream, if it has any.
+    pub fn stream_end(&mut self, idempotence: Option<&SavedIdempotence>) -> Result {
+        if self.stream_format == StreamFormat::Plain {
+            assert!(idempotence.is_none(), "the stream was begun in the format that it needs");
+            return Ok(());
+        }
+        let unused = SavedIdempotence::unused(Window::DEFAULT);
+        let SavedIdempotence { window, producers, added, duplicates } = idempotence.unwrap_or(&unused);
+        self.len(window.duration_s.into())?;
+        self.len(window.max_size.into())?;
+        self.len(producers.len() as u64)?;
+        for producer in producers {
+            self.text(&producer.name)?;
+            self.len(producer.tokens.len() as u64)?;
+            for (token, id) in &producer.tokens {
+                self.text(token)?;
+                self.id(*id)?;
+            }
+        }
+        self.len(added.cast_unsigned())?;
+        self.len(duplicates.cast_unsigned())
     }
 
     fn id(&mut self, id: StreamId) -> Result {

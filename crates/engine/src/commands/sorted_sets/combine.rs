@@ -33,12 +33,18 @@ enum Aggregate {
     Sum,
     Min,
     Max,
+    /// The sum, with every score taken as 1.
+    Count,
 }
 
 impl Aggregate {
+    fn weighted(self, score: f64, weight: f64) -> f64 {
+        if self == Self::Count { weight } else { score * weight }
+    }
+
     fn of(self, so_far: f64, next: f64) -> f64 {
         match self {
-            Self::Sum => number_or_zero(so_far + next),
+            Self::Sum | Self::Count => number_or_zero(so_far + next),
             Self::Min if next < so_far => next,
             Self::Max if next > so_far => next,
             Self::Min | Self::Max => so_far,
@@ -140,6 +146,7 @@ fn read(e: &mut Engine, a: &Args, numkeys_at: usize, operation: Operation, purpo
                     () if is(&a[i], "SUM") => Aggregate::Sum,
                     () if is(&a[i], "MIN") => Aggregate::Min,
                     () if is(&a[i], "MAX") => Aggregate::Max,
+                    () if is(&a[i], "COUNT") => Aggregate::Count,
                     () => return Err(error::SYNTAX),
                 };
             }
@@ -162,10 +169,10 @@ fn intersect(request: &mut Request, mut give: impl FnMut(&[u8], f64) -> bool) {
     request.inputs.sort_by_key(Input::len);
     let (first, others) = request.inputs.split_first().expect("there is at least one input");
     first.each(|member, score| {
-        let mut sum = number_or_zero(score * first.weight);
+        let mut sum = number_or_zero(request.aggregate.weighted(score, first.weight));
         for other in others {
             match other.score(member) {
-                Some(score) => sum = request.aggregate.of(sum, score * other.weight),
+                Some(score) => sum = request.aggregate.of(sum, request.aggregate.weighted(score, other.weight)),
                 None => return true,
             }
         }
@@ -186,7 +193,7 @@ fn evaluate(request: &mut Request, operation: Operation) -> Vec<(Vec<u8>, f64)> 
             let mut scores: HashMap<Vec<u8>, f64> = HashMap::new();
             for input in &request.inputs {
                 input.each(|member, score| {
-                    let score = number_or_zero(score * input.weight);
+                    let score = number_or_zero(request.aggregate.weighted(score, input.weight));
                     match scores.get_mut(member) {
                         Some(sum) => *sum = request.aggregate.of(*sum, score),
                         None => {
@@ -238,19 +245,22 @@ fn store(e: &mut Engine, a: &Args, operation: Operation, event: &'static str) ->
         zset.insert(member, *score, &limits);
     }
     let changed = store_result(e, &a[1], zset, event);
-    // Of the options only weights are numbers.
-    if changed && a.iter_from(options_at).any(is_hexadecimal) {
+    // A later AGGREGATE may overrule COUNT, which an older replica would refuse all the same.
+    if a.iter_from(options_at).any(|word| is(word, "COUNT")) {
+        crate::commands::dump::propagate_stored(e, &a[1]);
+    } else if changed && a.iter_from(options_at).any(is_hexadecimal) {
+        // Of the options only weights are numbers.
         pass_on_in_digits(e, a, |i| i >= options_at);
     }
     Ok(())
 }
 
-/// `ZUNION numkeys key [key …] [WEIGHTS weight …] [AGGREGATE SUM | MIN | MAX] [WITHSCORES]`
+/// `ZUNION numkeys key [key …] [WEIGHTS weight …] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES]`
 pub fn zunion(e: &mut Engine, a: &Args) -> Result {
     reply(e, a, Operation::Union)
 }
 
-/// `ZINTER numkeys key [key …] [WEIGHTS weight …] [AGGREGATE SUM | MIN | MAX] [WITHSCORES]`
+/// `ZINTER numkeys key [key …] [WEIGHTS weight …] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES]`
 pub fn zinter(e: &mut Engine, a: &Args) -> Result {
     reply(e, a, Operation::Intersection)
 }
@@ -260,12 +270,12 @@ pub fn zdiff(e: &mut Engine, a: &Args) -> Result {
     reply(e, a, Operation::Difference)
 }
 
-/// `ZUNIONSTORE destination numkeys key [key …] [WEIGHTS weight …] [AGGREGATE SUM | MIN | MAX]`
+/// `ZUNIONSTORE destination numkeys key [key …] [WEIGHTS weight …] [AGGREGATE SUM | MIN | MAX | COUNT]`
 pub fn zunionstore(e: &mut Engine, a: &Args) -> Result {
     store(e, a, Operation::Union, "zunionstore")
 }
 
-/// `ZINTERSTORE destination numkeys key [key …] [WEIGHTS weight …] [AGGREGATE SUM | MIN | MAX]`
+/// `ZINTERSTORE destination numkeys key [key …] [WEIGHTS weight …] [AGGREGATE SUM | MIN | MAX | COUNT]`
 pub fn zinterstore(e: &mut Engine, a: &Args) -> Result {
     store(e, a, Operation::Intersection, "zinterstore")
 }

@@ -1,12 +1,12 @@
-//! Commands that change pending entries: `XACK`, `XCLAIM`, `XAUTOCLAIM`.
+//! Commands that change pending entries: `XACK`, `XNACK`, `XCLAIM`, `XAUTOCLAIM`.
 
 use super::effects::GroupEffects;
-use super::{find_group, group_mut, ids, no_key_or_group, reply_each, reply_entry};
-use crate::commands::options::{is, within};
+use super::{find_group, group_mut, ids, no_key_or_group, reply_each, reply_entry, warn_of_old_replicas};
+use crate::commands::options::{int_in, is, within};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
 use base::num::parse_i64;
-use keyspace::stream::{Delivery, Group, Log, StreamEntry, StreamId};
+use keyspace::stream::{Delivery, Group, Log, Pending, StreamEntry, StreamId, Window};
 use resp::{Args, Out};
 
 /// `XAUTOCLAIM` looks at up to so many pending entries for each one that it is to claim.
@@ -24,6 +24,62 @@ pub(super) fn xack(e: &mut Engine, a: &Args) -> Result {
     e.store.fx.changed(acknowledged);
     e.out.int(acknowledged as i64);
     Ok(())
+}
+
+/// `XNACK key group SILENT | FAIL | FATAL IDS count id … [RETRYCOUNT count] [FORCE]`
+pub(super) fn xnack(e: &mut Engine, a: &Args) -> Result {
+    let (key, name, window) = (&a[1], &a[2], e.store.limits.stream_window);
+    let (group, log) = group_mut(&mut e.store, key, name)?;
+    let next_count: fn(i64) -> i64 = match &a[3] {
+        mode if is(mode, "SILENT") => |count| (count - 1).max(0),
+        mode if is(mode, "FAIL") => |count| count,
+        mode if is(mode, "FATAL") => |_| i64::MAX,
+        _ => return Err(Error::fixed("ERR mode must be SILENT, FAIL, or FATAL")),
+    };
+    let (mut ids, mut retry_count, mut force, mut words) = (None, None, false, a.iter_from(4));
+    while let Some(word) = words.next() {
+        let unknown = || Error::quoting("ERR Unrecognized XNACK option '", word, "'");
+        if is(word, "FORCE") {
+            force = true;
+        } else if is(word, "RETRYCOUNT") {
+            let negative = Error::fixed("ERR Invalid RETRYCOUNT value, must be >= 0");
+            retry_count = Some(int_in(words.next().ok_or_else(unknown)?, 0..=i64::MAX, negative)?);
+        } else {
+            let count = words.next().filter(|_| is(word, "IDS")).ok_or_else(unknown)?;
+            let count = within(count, 1..=i32::MAX.into(), "ERR numids must be a positive integer")? as usize;
+            if count > words.len() {
+                return Err(Error::fixed("ERR number of IDs doesn't match numids"));
+            }
+            ids = Some(words.by_ref().take(count).collect::<Vec<_>>());
+        }
+    }
+    let mut released = 0;
+    for id in ids::all_exact(&ids.ok_or(Error::fixed("ERR syntax error, expected IDS keyword"))?)? {
+        let count = match group.pending_at(id) {
+            Some(pending) => pending.delivery.count,
+            None if force && log.get(id).is_some() => 0,
+            None => continue,
+        };
+        group.release(id, retry_count.unwrap_or(next_count(count)));
+        released += 1;
+    }
+    if released > 0 {
+        // The RDB type for released entries holds the idempotence settings, and the writer knows only their defaults.
+        if let Some(stream) = e.store.stream_mut(key)?.filter(|_| window != Window::DEFAULT) {
+            stream.idempotence_or_new(window);
+        }
+        e.store.current_mut().note_stream(key, None);
+        e.store.fx.changed(released);
+        e.store.signal(e.store.db, key);
+        warn_of_old_replicas(e);
+    }
+    e.out.int(released as i64);
+    Ok(())
+}
+
+/// Whether a pending entry has been released, or has been idle for long enough.
+pub(super) fn is_claimable(pending: &Pending, min_idle_ms: i64, now_ms: i64) -> bool {
+    pending.owned_since_ms().is_none_or(|since| now_ms.saturating_sub(since).max(0) >= min_idle_ms)
 }
 
 /// Who claims, and on which terms.
@@ -53,8 +109,8 @@ impl Claim<'_> {
             effects.claimed(pending.delivery, group.progress.last_id);
             return Outcome::Dropped;
         };
-        let count = match group.pending_at(id).map(|pending| pending.delivery) {
-            Some(old) if self.now_ms.saturating_sub(old.time_ms).max(0) >= self.min_idle_ms => old.count,
+        let count = match group.pending_at(id) {
+            Some(old) if is_claimable(old, self.min_idle_ms, self.now_ms) => old.delivery.count,
             None if self.force => 1,
             Some(_) | None => return Outcome::Skipped,
         };
@@ -118,6 +174,10 @@ pub(super) fn xclaim(e: &mut Engine, a: &Args) -> Result {
     reply_each(&mut e.out, claimed, |out, entry| claim.reply(out, entry));
     if must_tell_progress {
         effects.moved(group.progress);
+    }
+    if claim.time_ms.is_some() {
+        // An earlier time may make an entry claimable for a blocked XREADGROUP.
+        e.store.signal(e.store.db, key);
     }
     effects.finish(e, key, name, consumer);
     Ok(())

@@ -7,7 +7,7 @@ use crate::error::{Error, Result};
 use crate::notify::Classes;
 use crate::store::Store;
 use keyspace::Value;
-use keyspace::stream::{Group, Log, Progress};
+use keyspace::stream::{Group, Log, Progress, StreamId};
 use resp::Args;
 
 const NO_KEY: Error = Error::fixed(
@@ -26,6 +26,11 @@ fn entries_read(a: &Args, mut flag: impl FnMut(&[u8]) -> bool) -> Result<Option<
         read = int_in(value, -1..=i64::MAX, Error::fixed("ERR value for ENTRIESREAD must be positive or -1"))?;
     }
     Ok((read >= 0).then_some(read))
+}
+
+/// As in Redis 8.8, a group cannot have read more entries than were added: its lag would be negative.
+fn progress(last_id: StreamId, entries_read: Option<i64>, log: &Log) -> Progress {
+    Progress { last_id, entries_read: entries_read.map(|read| read.min(log.counters().entries_added)) }
 }
 
 fn named_group<'a>(store: &'a mut Store, a: &Args) -> Result<(&'a mut Group, &'a Log)> {
@@ -51,7 +56,8 @@ pub(super) fn create(e: &mut Engine, a: &Args) -> Result {
         return Err(misuse(a));
     }
     let last_id = if &a[4] == b"$" { newest.unwrap_or_default() } else { ids::exact(&a[4])? };
-    if !e.store.stream_or_new(key)?.add_group(&a[3], Progress { last_id, entries_read }) {
+    let stream = e.store.stream_or_new(key)?;
+    if !stream.add_group(&a[3], progress(last_id, entries_read, stream.log())) {
         return Err(Error::fixed("BUSYGROUP Consumer Group name already exists"));
     }
     if newest.is_none() {
@@ -69,7 +75,7 @@ pub(super) fn set_id(e: &mut Engine, a: &Args) -> Result {
         return Err(misuse(a));
     }
     let last_id = if &a[4] == b"$" { log.counters().last_id } else { ids::bound(&a[4], 0)? };
-    group.progress = Progress { last_id, entries_read };
+    group.progress = progress(last_id, entries_read, log);
     changed(&mut e.store, "xgroup-setid", &a[2]);
     e.out.ok();
     Ok(())

@@ -37,6 +37,11 @@ pub(super) fn exact(arg: &[u8]) -> Result<StreamId> {
     numeric(arg, 0)
 }
 
+/// [`exact`] for each word.
+pub(super) fn all_exact(words: &[&[u8]]) -> Result<Vec<StreamId>> {
+    words.iter().map(|word| exact(word)).collect()
+}
+
 /// An id in numbers, or `-` or `+`.
 pub(super) fn bound(arg: &[u8], default_seq: u64) -> Result<StreamId> {
     match arg {

@@ -1,5 +1,6 @@
 //! Commands that describe a stream and its groups: `XINFO`, `XPENDING`.
 
+use super::claim::is_claimable;
 use super::{find_group, ids, limit, no_group, no_key_or_group, reply_each, reply_entry};
 use crate::commands::options::{int, is};
 use crate::engine::Engine;
@@ -31,7 +32,8 @@ pub(super) fn stream(e: &mut Engine, a: &Args) -> Result {
         _ => return Err(Error::subcommand_use("XINFO", &a[1])),
     };
     let (out, log, counters) = (&mut e.out, stream.log(), stream.counters());
-    out.map(if full.is_some() { 9 } else { 10 });
+    // Clients that were written for Redis 7 refuse fields that they do not know, so newer ones appear only where they say something.
+    out.map(if full.is_some() { 9 } else { 10 } + if stream.idempotence().is_some() { 6 } else { 0 });
     field(out, "length").int(counters.len as i64);
     field(out, "radix-tree-keys").int(stream.nodes().len() as i64);
     // There is no radix tree: this is the least that one with these keys would have.
@@ -40,6 +42,15 @@ pub(super) fn stream(e: &mut Engine, a: &Args) -> Result {
     field(out, "max-deleted-entry-id").bulk(&counters.max_deleted_id.text());
     field(out, "entries-added").int(counters.entries_added);
     field(out, "recorded-first-entry-id").bulk(&counters.first_id.text());
+    if let Some(state) = stream.idempotence() {
+        let (added, duplicates) = state.totals();
+        field(out, "idmp-duration").int(state.window().duration_s.into());
+        field(out, "idmp-maxsize").int(state.window().max_size.into());
+        field(out, "pids-tracked").int(state.producer_count() as i64);
+        field(out, "iids-tracked").int(state.token_count() as i64);
+        field(out, "iids-added").int(added);
+        field(out, "iids-duplicates").int(duplicates);
+    }
     if let Some(count) = full {
         reply_each(field(out, "entries"), log.iter().take(count), reply_entry);
         reply_each(field(out, "groups"), stream.groups().iter(), |out, group| full_group(out, group, counters, count));
@@ -69,16 +80,20 @@ fn progress(out: &mut Out, group: &Group, counters: &Counters) {
 fn reply_pending(out: &mut Out, pending: &Pending, time_ms: i64) {
     out.array(4);
     out.bulk(&pending.delivery.id.text());
-    out.bulk(&pending.consumer);
+    out.bulk(pending.consumer.as_deref().unwrap_or_default());
     out.int(time_ms);
     out.int(pending.delivery.count);
 }
 
 fn full_group(out: &mut Out, group: &Group, counters: &Counters, count: usize) {
-    out.map(7);
+    let released = group.released_count();
+    out.map(7 + usize::from(released > 0));
     field(out, "name").bulk(group.name());
     progress(out, group, counters);
     field(out, "pel-count").int(group.pending().len() as i64);
+    if released > 0 {
+        field(out, "nacked-count").int(released as i64);
+    }
     reply_each(field(out, "pending"), group.pending().iter().take(count), |out, pending| {
         reply_pending(out, pending, pending.delivery.time_ms)
     });
@@ -154,8 +169,10 @@ pub(super) fn xpending(e: &mut Engine, a: &Args) -> Result {
         Some(consumer) => &mut group.pending_of(consumer, start),
         None => &mut group.pending_from(start),
     };
-    let idle_ms = |pending: &Pending| since(pending.delivery.time_ms, now_ms);
-    let wanted = all.take_while(|pending| pending.delivery.id <= end).filter(|pending| idle_ms(pending) >= min_idle_ms);
+    let idle_ms = |pending: &Pending| pending.owned_since_ms().map_or(-1, |then| since(then, now_ms));
+    let wanted = all
+        .take_while(|pending| pending.delivery.id <= end)
+        .filter(|pending| is_claimable(pending, min_idle_ms, now_ms));
     reply_each(&mut e.out, wanted.take(count), |out, pending| reply_pending(out, pending, idle_ms(pending)));
     Ok(())
 }

@@ -6,43 +6,54 @@
 //! XADD k * …                        XADD k 1700000000000-0 …
 //! XADD, XTRIM with ~                the same with = and the threshold that was reached
 //! XREADGROUP, XCLAIM, XAUTOCLAIM    XCLAIM for each pending entry, XGROUP SETID, XGROUP CREATECONSUMER (see `effects.rs`)
+//! XDELEX, XACKDEL, DELREF, ACKED    XACK, XDEL, XTRIM (see `delete.rs`)
+//! XADD … IDMP                       XADD and XIDMPRECORD
 //! ```
 //!
 //! As in Redis, a change to a group is not a change to the key for `WATCH` and for client-side caching.
 
 mod claim;
+mod delete;
 mod effects;
 mod groups;
+mod idempotence;
 mod ids;
 mod info;
 mod read;
 mod write;
 
 use super::bulk_elem;
+use crate::engine::{Engine, Order};
 use crate::error::{Error, Result, up_to_zero};
 use crate::store::Store;
 use crate::table::Run;
+use base::kind::Feature;
 use keyspace::stream::{Group, Log, StreamEntry};
 use resp::Out;
 
 /// The handlers of this family.
 pub const COMMANDS: super::Family = &[
     ("xack", Run::Plain(claim::xack)),
+    ("xackdel", Run::Plain(delete::xackdel)),
     ("xadd", Run::Plain(write::xadd)),
     ("xautoclaim", Run::Plain(claim::xautoclaim)),
+    ("xcfgset", Run::Plain(idempotence::xcfgset)),
     ("xclaim", Run::Plain(claim::xclaim)),
     ("xdel", Run::Plain(write::xdel)),
+    ("xdelex", Run::Plain(delete::xdelex)),
     ("xgroup|create", Run::Plain(groups::create)),
     ("xgroup|createconsumer", Run::Plain(groups::create_consumer)),
     ("xgroup|delconsumer", Run::Plain(groups::delete_consumer)),
     ("xgroup|destroy", Run::Plain(groups::destroy)),
     ("xgroup|help", Run::Plain(groups::help)),
     ("xgroup|setid", Run::Plain(groups::set_id)),
+    ("xidmprecord", Run::Plain(idempotence::xidmprecord)),
     ("xinfo|consumers", Run::Plain(info::consumers)),
     ("xinfo|groups", Run::Plain(info::groups)),
     ("xinfo|help", Run::Plain(info::help)),
     ("xinfo|stream", Run::Plain(info::stream)),
     ("xlen", Run::Plain(read::xlen)),
+    ("xnack", Run::Plain(claim::xnack)),
     ("xpending", Run::Plain(info::xpending)),
     ("xrange", Run::Plain(read::xrange)),
     ("xread", Run::Plain(read::xread)),
@@ -52,9 +63,21 @@ pub const COMMANDS: super::Family = &[
     ("xtrim", Run::Plain(write::xtrim)),
 ];
 
+/// Call before propagating what no form of Redis 7.0 can express.
+pub(super) fn warn_of_old_replicas(e: &mut Engine) {
+    if e.stream.note_newer_command(Feature::NewerStreams) {
+        e.orders.push_back(Order::WarnOfOldReplicas(Feature::NewerStreams));
+    }
+}
+
 #[inline]
 fn reply_entry(out: &mut Out, entry: StreamEntry<'_>) {
     out.array(2);
+    reply_id_and_fields(out, entry);
+}
+
+#[inline]
+fn reply_id_and_fields(out: &mut Out, entry: StreamEntry<'_>) {
     out.bulk(&entry.id.text());
     out.array(2 * entry.fields().len());
     for (name, value) in entry.fields() {

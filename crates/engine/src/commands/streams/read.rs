@@ -3,8 +3,9 @@
 //! The last two go over their streams twice: first to find errors, then to reply. A blocked one is run again when a stream changes, so
 //! `$` is replaced by its id before it blocks.
 
+use super::claim::is_claimable;
 use super::effects::GroupEffects;
-use super::{find_group, group_mut, ids, limit, no_key_or_group, reply_each, reply_entry};
+use super::{find_group, group_mut, ids, limit, no_key_or_group, reply_each, reply_entry, reply_id_and_fields};
 use crate::blocking::InVain;
 use crate::client::Kept;
 use crate::commands::options::{int, is};
@@ -13,7 +14,7 @@ use crate::error::{self, Error, Result};
 use crate::store::{KeyKind, Wake};
 use base::num::parse_i64;
 use keyspace::Stream;
-use keyspace::stream::{Delivery, Group, Log, StreamId};
+use keyspace::stream::{Delivery, Group, Log, Pending, StreamEntry, StreamId};
 use resp::{Args, Out, Protocol};
 
 pub(super) fn xlen(e: &mut Engine, a: &Args) -> Result {
@@ -64,11 +65,21 @@ struct Read<'a> {
     /// The group and the consumer.
     names: Option<(&'a [u8], &'a [u8])>,
     no_ack: bool,
+    /// `CLAIM`: pending entries that have been idle for so many milliseconds come before new ones.
+    min_idle_ms: Option<i64>,
 }
 
 impl<'a> Read<'a> {
     fn parse(args: &'a Args<'a>, reader: Reader, now_ms: i64) -> Result<Self> {
-        let mut read = Read { args, keys_at: 0, count: usize::MAX, timeout_ms: None, names: None, no_ack: false };
+        let mut read = Read {
+            args,
+            keys_at: 0,
+            count: usize::MAX,
+            timeout_ms: None,
+            names: None,
+            no_ack: false,
+            min_idle_ms: None,
+        };
         let needs_group = |option: &str| match reader {
             Reader::InGroup => Ok(()),
             Reader::Alone => Err(Error::new(format!(
@@ -89,6 +100,16 @@ impl<'a> Read<'a> {
                 word if is(word, "NOACK") => {
                     read.no_ack = true;
                     needs_group("NOACK")?;
+                }
+                word if is(word, "CLAIM") => {
+                    let value = next()?;
+                    needs_group("CLAIM")?;
+                    let ms =
+                        parse_i64(value).ok_or(Error::fixed("ERR min-idle-time is not an integer or out of range"))?;
+                    if ms < 0 {
+                        return Err(Error::fixed("ERR min-idle-time must be a positive integer"));
+                    }
+                    read.min_idle_ms = Some(ms);
                 }
                 _ => return Err(error::SYNTAX),
             }
@@ -125,6 +146,64 @@ impl<'a> Read<'a> {
                 .insert_at(start, |out| if out.protocol == Protocol::V3 { out.map(served) } else { out.array(served) });
         }
         Ok(served > 0)
+    }
+
+    /// Delivers the entries of one stream that can be claimed, and then new ones; whether there were any.
+    fn deliver(
+        &self,
+        out: &mut Out,
+        key: &[u8],
+        (group, log): (&mut Group, &Log),
+        effects: &mut GroupEffects,
+        now_ms: i64,
+    ) -> bool {
+        let (_, consumer) = self.names.expect("only XREADGROUP delivers");
+        let mut claimed = Vec::new();
+        if let Some(min_idle_ms) = self.min_idle_ms {
+            group.build_queue();
+            let due = claim_queue(group, log).take_while(|(pending, _)| is_claimable(pending, min_idle_ms, now_ms));
+            claimed.extend(due.take(self.count).map(|(pending, entry)| (pending.delivery, entry)));
+        }
+        let room = self.count - claimed.len();
+        let start = start_after(log, group.progress.last_id).filter(|_| room > 0);
+        if claimed.is_empty() && start.is_none() {
+            return false;
+        }
+        // With CLAIM each entry also has its idle time and the number of its earlier deliveries.
+        let reply = |out: &mut Out, entry, idle_ms: i64, count| {
+            if self.min_idle_ms.is_none() {
+                return reply_entry(out, entry);
+            }
+            out.array(4);
+            reply_id_and_fields(out, entry);
+            out.int(idle_ms.max(0));
+            out.int(count);
+        };
+        reply_key(out, key);
+        out.counted(Out::array, |out| {
+            let mut delivered = claimed.len();
+            for (old, entry) in claimed {
+                reply(out, entry, now_ms.saturating_sub(old.time_ms), old.count);
+                let delivery = Delivery { id: old.id, time_ms: now_ms, count: old.count.saturating_add(1) };
+                group.assign(consumer, delivery, now_ms);
+                effects.claimed(delivery, group.progress.last_id);
+            }
+            let Some(start) = start else { return delivered };
+            for entry in log.starting_at(start).take(room) {
+                let id = entry.id;
+                reply(out, entry, 0, 0);
+                group.progress = log.counters().advance(group.progress, id);
+                if !self.no_ack {
+                    let delivery = Delivery { id, time_ms: now_ms, count: 1 };
+                    group.assign(consumer, delivery, now_ms);
+                    effects.delivered(delivery);
+                }
+                delivered += 1;
+            }
+            effects.moved(group.progress);
+            delivered
+        });
+        true
     }
 
     /// There is nothing to read: says so, or blocks until `request` is worth running again.
@@ -233,29 +312,30 @@ pub(super) fn xreadgroup(e: &mut Engine, a: &Args) -> Result {
                 effects.reread();
             }
             true
-        } else if let Some(start) = start_after(log, group.progress.last_id) {
-            reply_key(&mut e.out, key);
-            reply_each(&mut e.out, log.starting_at(start).take(read.count), |out, entry| {
-                reply_entry(out, entry);
-                group.progress = log.counters().advance(group.progress, entry.id);
-                if !read.no_ack {
-                    let delivery = Delivery { id: entry.id, time_ms: now_ms, count: 1 };
-                    group.assign(consumer, delivery, now_ms);
-                    effects.delivered(delivery);
-                }
-            });
-            effects.moved(group.progress);
-            true
         } else {
-            false
+            read.deliver(&mut e.out, key, (group, log), &mut effects, now_ms)
         };
         effects.finish(e, key, name, consumer);
         Ok(served)
     })?;
-    if !served {
-        read.wait(e, a, Wake::Changes);
+    if served {
+        return Ok(());
     }
+    if let Some(min_idle_ms) = read.min_idle_ms.filter(|_| read.timeout_ms.is_some()) {
+        for (key, _) in read.streams() {
+            let (group, log) = group_mut(&mut e.store, key, name)?;
+            // An entry that is delivered from now on cannot be claimed before the oldest one, or than one delivered now.
+            let oldest_ms = claim_queue(group, log).next().map_or(now_ms, |(pending, _)| pending.delivery.time_ms);
+            e.store.signal_at(key, oldest_ms.min(now_ms).saturating_add(min_idle_ms));
+        }
+    }
+    read.wait(e, a, Wake::Changes);
     Ok(())
+}
+
+/// The pending entries that still exist, in the order in which `CLAIM` takes them.
+fn claim_queue<'g, 'l>(group: &'g Group, log: &'l Log) -> impl Iterator<Item = (&'g Pending, StreamEntry<'l>)> {
+    group.queue().filter_map(|pending| Some((pending, log.get(pending.delivery.id)?)))
 }
 
 /// Delivers pending entries again. One that was deleted has no fields.

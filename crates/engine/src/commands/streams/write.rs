@@ -1,12 +1,15 @@
 //! Commands that change the entries of a stream: `XADD`, `XTRIM`, `XDEL`, `XSETID`.
 
+use super::delete::{References, Removed};
+use super::idempotence::{self, Producer};
 use super::ids::{self, NewId};
 use crate::commands::options::{int_in, is};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
 use crate::notify::Classes;
 use crate::store::Store;
-use keyspace::stream::{NewEntry, Precision, SetIdError, StreamId, Threshold, Trimmed};
+use crate::types::stream::RESET_MAX_DELETED;
+use keyspace::stream::{Counters, NewEntry, Precision, SetIdError, StreamId, Threshold, Trimmed};
 use keyspace::{Stream, Value};
 use resp::Args;
 
@@ -16,11 +19,50 @@ struct TrimOptions {
     threshold: Option<Threshold>,
     approximate: bool,
     limit: Option<i64>,
+    references: Option<References>,
+}
+
+/// What a trim has done.
+enum Trim {
+    /// It has removed the oldest entries. If it was approximate: the threshold with which an exact one has the same result.
+    Oldest(Trimmed, Option<Threshold>),
+    /// It has considered the groups, and left these counters.
+    Selected(Removed, Counters),
+}
+
+impl Trim {
+    fn entries(&self) -> usize {
+        match self {
+            Trim::Oldest(trimmed, _) => trimmed.entries,
+            Trim::Selected(removed, _) => removed.entries.len(),
+        }
+    }
+
+    /// Propagates it as exact commands. `xtrim` is that command's name, as the client spelled it.
+    fn propagate(&self, store: &mut Store, xtrim: &[u8], key: &[u8], threshold: Threshold) {
+        match self {
+            Trim::Oldest(_, reached) => {
+                replicate_exact(store, xtrim, key, reached.unwrap_or(threshold), std::iter::empty())
+            }
+            Trim::Selected(removed, counters) => removed.propagate_trim(store, key, counters),
+        }
+    }
+
+    /// Frees what it has removed.
+    fn dispose(self, store: &mut Store) {
+        if let Trim::Oldest(Trimmed { garbage: Some(garbage), .. }, _) = self {
+            store.discard_value(Value::Stream(garbage));
+        }
+    }
 }
 
 impl TrimOptions {
     /// Reads the option at `at`, if it is one of these, and returns where the next one is.
     fn read(&mut self, a: &Args, at: usize) -> Result<Option<usize>> {
+        if self.references.is_none() && References::of_word(&a[at]).is_some() {
+            self.references = References::of_word(&a[at]);
+            return Ok(Some(at + 1));
+        }
         let (word, Some(next)) = (&a[at], a.get(at + 1)) else { return Ok(None) };
         if is(word, "LIMIT") {
             self.limit = Some(int_in(next, 0..=i64::MAX, Error::fixed("ERR The LIMIT argument must be >= 0."))?);
@@ -65,6 +107,16 @@ impl TrimOptions {
         Ok(if self.approximate { Precision::Nodes { limit } } else { Precision::Exact })
     }
 
+    #[inline]
+    fn apply(&self, stream: &mut Stream, threshold: Threshold, precision: Precision) -> Trim {
+        match self.references {
+            None | Some(References::Keep) => Trim::Oldest(stream.trim(threshold, precision), self.reached(stream)),
+            Some(references @ (References::Delete | References::Acknowledged)) => {
+                Trim::Selected(Removed::trim(stream, threshold, precision, references), *stream.counters())
+            }
+        }
+    }
+
     /// After the trim: the threshold with which an exact one has the same result.
     fn reached(&self, stream: &Stream) -> Option<Threshold> {
         Some(match self.threshold.filter(|_| self.approximate)? {
@@ -74,37 +126,41 @@ impl TrimOptions {
     }
 }
 
-/// Replicates the request with an exact threshold in the place of its options, followed by `rest`.
-fn replicate_exact<'a>(store: &mut Store, a: &Args, threshold: Threshold, rest: impl Iterator<Item = &'a [u8]>) {
+/// Replicates `command` with an exact threshold as its only option, followed by `rest`.
+fn replicate_exact<'a>(
+    store: &mut Store,
+    command: &[u8],
+    key: &[u8],
+    threshold: Threshold,
+    rest: impl Iterator<Item = &'a [u8]>,
+) {
     let mut digits = itoa::Buffer::new();
     let (name, value): (&[u8], &[u8]) = match threshold {
         Threshold::MaxLen(len) => (b"MAXLEN", digits.format(len).as_bytes()),
         Threshold::MinId(id) => (b"MINID", &id.text()),
     };
-    let mut words = Vec::with_capacity(a.len());
-    words.extend([&a[0], &a[1], name, b"=", value]);
+    let mut words = Vec::with_capacity(5 + rest.size_hint().0);
+    words.extend([command, key, name, b"=", value]);
     rest.for_each(|word| words.push(word));
     store.fx.rewrite(store.db, &words);
 }
 
-/// Frees what a trim has removed, and returns how many entries that was.
-fn dispose(store: &mut Store, trimmed: Trimmed) -> usize {
-    if let Some(garbage) = trimmed.garbage {
-        store.discard_value(Value::Stream(garbage));
-    }
-    trimmed.entries
-}
-
 pub(super) fn xadd(e: &mut Engine, a: &Args) -> Result {
-    let (key, mut options, mut may_create, mut at) = (&a[1], TrimOptions::default(), true, 2);
-    while at < a.len() {
+    let (key, mut options, mut producer, mut may_create, mut at) = (&a[1], TrimOptions::default(), None, true, 2);
+    while at < a.len() && &a[at] != b"*" {
         match options.read(a, at)? {
             Some(next) => at = next,
             None if is(&a[at], "NOMKSTREAM") => (may_create, at) = (false, at + 1),
-            None => break,
+            None => match Producer::read(&mut producer, a, at)? {
+                Some(next) => at = next,
+                None => break,
+            },
         }
     }
     let wanted = a.get(at).map(NewId::parse).transpose()?;
+    if producer.is_some() && wanted.is_some_and(|id| id != NewId::Auto) && !e.store.from_primary {
+        return Err(Error::fixed("ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs"));
+    }
     let precision = options.precision(&e.store)?;
     let words = a.len().saturating_sub(at + 1);
     let wanted = wanted.filter(|_| words > 0 && words.is_multiple_of(2)).ok_or_else(|| Error::arity("xadd"))?;
@@ -112,10 +168,25 @@ pub(super) fn xadd(e: &mut Engine, a: &Args) -> Result {
         return Err(Error::fixed("ERR The ID specified in XADD must be greater than 0-0"));
     }
     let pairs = (0..words / 2).map(|i| (&a[at + 1 + 2 * i], &a[at + 2 + 2 * i]));
+    let token = producer.map(|producer| (producer.name, producer.token(pairs.clone())));
     let entry = NewEntry::new(pairs).ok_or(Error::fixed("ERR Elements are too large to be stored"))?;
 
     let store = &mut e.store;
     let (limits, now_ms) = (store.limits, store.now_ms);
+    if let Some((producer, token)) = token.as_ref().filter(|_| wanted == NewId::Auto) {
+        // Redis propagates a duplicate with its `*`, and a new entry with its id.
+        let is_known_duplicate = store.from_primary;
+        let stream = store.stream_mut(key)?;
+        let first = stream.as_ref().and_then(|stream| idempotence::remembered(stream, producer, token, now_ms));
+        if let Some((stream, first)) = stream.zip(first) {
+            stream.idempotence_or_new(limits.stream_window).count_duplicate();
+            e.out.bulk(&first.text());
+            return Ok(());
+        } else if is_known_duplicate {
+            e.out.null();
+            return Ok(());
+        }
+    }
     let stream = if may_create { Some(store.stream_or_new(key)?) } else { store.stream_mut(key)? };
     let Some(stream) = stream else {
         e.out.null();
@@ -124,23 +195,36 @@ pub(super) fn xadd(e: &mut Engine, a: &Args) -> Result {
     // A new stream takes any id but 0-0, so an error here leaves no empty one behind.
     let id = wanted.resolve(stream.counters().last_id, now_ms)?;
     stream.push(id, &entry, &limits);
-    let trimmed = options.threshold.map(|threshold| stream.trim(threshold, precision));
-    let reached = options.reached(stream);
+    let trim = options.threshold.map(|threshold| options.apply(stream, threshold, precision));
 
     let text = id.text();
     e.out.bulk(&text);
     store.changed(Classes::STREAM, "xadd", key, 1);
-    if trimmed.is_some_and(|trimmed| dispose(store, trimmed) > 0) {
+    if trim.as_ref().is_some_and(|trim| trim.entries() > 0) {
         store.notify(Classes::STREAM, "xtrim", key);
     }
     store.signal(store.db, key);
+    // With the options of Redis 8, the trim becomes a command of its own. It comes last, because XIDMPRECORD needs the entry.
+    let is_split = options.references.is_some() || token.is_some();
     if e.stream.is_read() {
         let words = (0..a.len()).map(|i| if i == at { &*text } else { &a[i] });
-        match reached {
-            Some(threshold) => replicate_exact(store, a, threshold, words.skip(at)),
-            None if wanted != NewId::Given(id) => store.fx.rewrite_words(store.db, words),
-            None => {}
+        match &trim {
+            _ if is_split => {
+                store.fx.rewrite(store.db, &[&a[0], key].into_iter().chain(words.skip(at)).collect::<Vec<_>>());
+            }
+            Some(Trim::Oldest(_, Some(reached))) => replicate_exact(store, &a[0], key, *reached, words.skip(at)),
+            _ if wanted != NewId::Given(id) => store.fx.rewrite_words(store.db, words),
+            _ => {}
         }
+    }
+    if let Some((producer, token)) = token {
+        idempotence::record(e, key, producer, &token, id)?;
+    }
+    if let Some((trim, threshold)) = trim.zip(options.threshold) {
+        if is_split && trim.entries() > 0 {
+            trim.propagate(&mut e.store, b"XTRIM", key, threshold);
+        }
+        trim.dispose(&mut e.store);
     }
     Ok(())
 }
@@ -159,15 +243,15 @@ pub(super) fn xtrim(e: &mut Engine, a: &Args) -> Result {
         e.out.int(0);
         return Ok(());
     };
-    let trimmed = stream.trim(threshold, precision);
-    let reached = options.reached(stream);
-    let removed = dispose(&mut e.store, trimmed);
+    let trim = options.apply(stream, threshold, precision);
+    let removed = trim.entries();
     if removed > 0 {
         e.store.changed(Classes::STREAM, "xtrim", key, removed as u64);
-        if let Some(threshold) = reached {
-            replicate_exact(&mut e.store, a, threshold, std::iter::empty());
+        if options.approximate || options.references.is_some() {
+            trim.propagate(&mut e.store, &a[0], key, threshold);
         }
     }
+    trim.dispose(&mut e.store);
     e.out.int(removed as i64);
     Ok(())
 }
@@ -205,6 +289,9 @@ pub(super) fn xsetid(e: &mut Engine, a: &Args) -> Result {
         } else {
             return Err(error::SYNTAX);
         }
+    }
+    if a.len() == 9 && a.iter_from(5).eq(RESET_MAX_DELETED) {
+        max_deleted = Some(StreamId::MIN);
     }
     let stream = e.store.stream_mut(&a[1])?.ok_or(error::NO_SUCH_KEY)?;
     stream.set_id(last_id, added, max_deleted).map_err(|error| {
