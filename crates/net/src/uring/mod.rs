@@ -15,11 +15,13 @@
 //!
 //! Limits: `Limits::slots` completions with data per poll, beyond that receives end with `ENOBUFS` and are armed again at the next poll.
 //! A connection gets one slot per poll, or with a multishot receive up to 32 (a bound of the kernel's).
-//! Needs Linux 5.19; multishot receives need 6.1 here.
+//! Needs Linux 5.19; multishot receives and silent sends need 6.1 here.
 
 mod ring_buffers;
 mod setup;
 mod state;
+#[cfg(test)]
+mod tests;
 
 use std::collections::VecDeque;
 use std::io;
@@ -32,6 +34,7 @@ use io_uring::{IoUring, cqueue, opcode, squeue};
 use rustix::event::PollFlags;
 use rustix::io::Errno;
 use rustix::net::{SendFlags, SocketFlags};
+use rustix::param::page_size;
 
 use crate::alarm::Alarm;
 use crate::slab::{Slab, TAG_SHIFT};
@@ -66,6 +69,8 @@ pub(crate) struct Uring {
     listeners: Slab<Listener>,
     waker: Waker,
     multishot: bool,
+    /// Before Linux 6.1 a partial `WAITALL|DONTWAIT` send may end with `EAGAIN` and no count, and we would repeat its bytes.
+    allows_silent: bool,
     /// Operations for which the submission queue had no room.
     waiting: VecDeque<squeue::Entry>,
     /// Completions that were fetched outside of `poll`.
@@ -90,7 +95,12 @@ pub(crate) struct Uring {
 impl Uring {
     pub(crate) fn new(limits: Limits) -> Result<Uring, Error> {
         let (ring, deferred) = setup::ring(limits)?;
-        let buffers = RingBuffers::new(limits.slots, limits.slots_at_first, limits.slot_bytes);
+        Self::with_ring(ring, deferred, limits)
+    }
+
+    /// `deferred`: the kernel accepted deferred task work, so it is Linux 6.1 or newer.
+    fn with_ring(ring: IoUring, deferred: bool, limits: Limits) -> Result<Uring, Error> {
+        let buffers = RingBuffers::new(limits.slots, limits.slots_at_first, limits.slot_bytes, page_size());
         setup::register(&ring, &buffers, limits)?;
         let waker = Waker::new().map_err(setup::failed("eventfd"))?;
         let mut uring = Uring {
@@ -102,6 +112,7 @@ impl Uring {
             waker,
             // The kernels that know deferred task work know multishot receives.
             multishot: limits.multishot && deferred,
+            allows_silent: deferred,
             waiting: VecDeque::new(),
             fetched: VecDeque::new(),
             noted: Vec::new(),
@@ -290,6 +301,7 @@ impl Uring {
     }
 
     pub(crate) fn send(&mut self, key: u64, mut buf: Vec<u8>, how: How) -> Option<Vec<u8>> {
+        let allows_silent = self.allows_silent;
         let conn = self.open(key).expect("looked up before");
         if conn.broken {
             buf.clear();
@@ -298,7 +310,7 @@ impl Uring {
         assert!(conn.sending.is_none(), "one buffer is sent at a time");
         assert!(!conn.connecting, "a connection sends after it is connected");
         // What takes several operations must see the first one end.
-        let silent = how.quiet && buf.len() <= SEND_BYTES_MAX;
+        let silent = how.quiet && allows_silent && buf.len() <= SEND_BYTES_MAX;
         conn.sending = Some(Sending { buf, done: 0, how, silent });
         self.outstanding += 1;
         if silent {
@@ -763,7 +775,7 @@ impl Drop for Uring {
         }
         if self.outstanding > 0 {
             mem::forget(mem::replace(&mut self.conns, Slab::new()));
-            mem::forget(mem::replace(&mut self.buffers, RingBuffers::new(1, 0, 1)));
+            mem::forget(mem::replace(&mut self.buffers, RingBuffers::new(1, 0, 1, page_size())));
         }
     }
 }

@@ -21,9 +21,6 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 use io_uring::types::BufRingEntry;
 
-/// Alignment of what is shared with the kernel.
-const PAGE: usize = 4096;
-
 /// Bytes between two slots: nine cache lines, an odd number, so that beginnings spread over all sets of a cache.
 const GAP: usize = 576;
 
@@ -34,8 +31,8 @@ struct Pages {
 }
 
 impl Pages {
-    fn new(bytes: usize) -> Pages {
-        let layout = Layout::from_size_align(bytes, PAGE).expect("a few GiB at most");
+    fn new(bytes: usize, page_bytes: usize) -> Pages {
+        let layout = Layout::from_size_align(bytes, page_bytes).expect("a few GiB at most");
         assert!(bytes > 0, "a ring has entries and a slot has bytes");
         // SAFETY: the layout's size is not zero.
         let start = unsafe { alloc_zeroed(layout) };
@@ -64,12 +61,13 @@ pub(super) struct RingBuffers {
 
 impl RingBuffers {
     /// Makes the memory; the kernel does not know of it yet. `at_first` slots are put in circulation.
-    pub(super) fn new(entries: u16, at_first: u16, slot_bytes: u32) -> RingBuffers {
+    /// The kernel refuses a ring that does not start at one of its pages, which have `page_bytes`.
+    pub(super) fn new(entries: u16, at_first: u16, slot_bytes: u32, page_bytes: usize) -> RingBuffers {
         assert_eq!(size_of::<BufRingEntry>(), 16, "the kernel's layout");
         assert!(entries.is_power_of_two() && at_first <= entries, "checked with the limits");
         let mut buffers = RingBuffers {
-            ring: Pages::new(usize::from(entries) * size_of::<BufRingEntry>()),
-            slots: Pages::new(usize::from(entries) * (slot_bytes as usize + GAP)),
+            ring: Pages::new(usize::from(entries) * size_of::<BufRingEntry>(), page_bytes),
+            slots: Pages::new(usize::from(entries) * (slot_bytes as usize + GAP), page_bytes),
             entries,
             slot_bytes,
             tail: 0,

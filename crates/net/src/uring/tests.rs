@@ -1,0 +1,42 @@
+//! What the backend does on kernels other than the one that runs the tests.
+
+use super::*;
+use std::io::Read;
+use std::os::unix::net::UnixStream;
+
+#[test]
+fn a_quiet_send_waits_for_its_count_before_linux_6_1() {
+    let limits = Limits::default();
+    let Ok((ring, _)) = setup::ring(limits) else {
+        assert!(std::env::var("REQUIRE_PEERS").as_deref() != Ok("1"), "io_uring is not available");
+        return println!("skipped: io_uring is not available");
+    };
+    let mut uring = Uring::with_ring(ring, false, limits).unwrap();
+    let (ours, mut theirs) = UnixStream::pair().unwrap();
+    ours.set_nonblocking(true).unwrap();
+    // The socket takes only a part of the buffer at once.
+    rustix::net::sockopt::set_socket_send_buffer_size(&ours, 4096).unwrap();
+    let bytes: Vec<u8> = (0..SEND_BYTES_MAX).map(|at| (at % 251) as u8).collect();
+    let key = uring.adopt(ours.into());
+    assert!(uring.send(key, bytes.clone(), How { quiet: true, more: false }).is_none());
+    assert!(uring.silent.is_empty() && !uring.conns.get(key).unwrap().sending.as_ref().unwrap().silent);
+    let reader = std::thread::spawn(move || {
+        let mut received = Vec::new();
+        theirs.read_to_end(&mut received).map(|_| received)
+    });
+    let mut events = Vec::new();
+    while events.is_empty() {
+        uring.poll(None, &mut events).unwrap();
+    }
+    assert!(matches!(events[..], [Event::Sent { .. }]), "{events:?}");
+    drop(uring);
+    assert!(reader.join().unwrap().unwrap() == bytes);
+}
+
+#[test]
+fn the_buffer_ring_starts_at_a_page_of_any_size() {
+    for page_bytes in [4 << 10, 16 << 10, 64 << 10] {
+        let rings: Vec<_> = (0..8).map(|_| RingBuffers::new(4, 4, 16, page_bytes)).collect();
+        assert!(rings.iter().all(|ring| ring.ring_addr() % page_bytes as u64 == 0), "{page_bytes}");
+    }
+}
