@@ -74,7 +74,6 @@ struct Wait {
     keys: Vec<Box<[u8]>>,
     /// Its place in the queues of these keys.
     ticket: Ticket,
-    acknowledgements: Option<Acknowledgements>,
     deadline_ms: Option<i64>,
     /// What nothing else can end.
     ended_only_by: Option<End>,
@@ -99,6 +98,8 @@ enum End {
 #[derive(Debug, Default)]
 pub struct Blocking {
     waits: BTreeMap<ClientKey, Wait>,
+    /// The clients in WAIT and WAITAOF. Each acknowledgement looks at these, and not at all who wait.
+    acknowledgements: BTreeMap<ClientKey, Acknowledgements>,
     deadlines: BTreeSet<(i64, ClientKey)>,
     /// The place of the next client that waits for keys.
     next_ticket: Ticket,
@@ -117,6 +118,11 @@ impl Blocking {
     /// Whether nobody waits.
     pub fn is_empty(&self) -> bool {
         self.waits.is_empty()
+    }
+
+    /// How many clients an acknowledgement has to look at: those in WAIT and WAITAOF.
+    pub fn awaiting_acknowledgements(&self) -> usize {
+        self.acknowledgements.len()
     }
 
     /// The nearest deadline, milliseconds on the steady clock.
@@ -182,7 +188,6 @@ impl Engine {
             db: self.store.db,
             keys: distinct,
             ticket,
-            acknowledgements: None,
             deadline_ms,
             ended_only_by: None,
             error: None,
@@ -212,6 +217,7 @@ impl Engine {
     /// `timeout_ms` 0 waits forever.
     pub fn block_for_replicas(&mut self, args: &Args, wanted: Acknowledgements, timeout_ms: i64) {
         let key = self.current;
+        self.blocking.acknowledgements.insert(key, wanted);
         let deadline_ms = (timeout_ms > 0).then(|| self.steady_ms.saturating_add(timeout_ms));
         if let Some(at) = deadline_ms {
             self.blocking.deadlines.insert((at, key));
@@ -221,7 +227,6 @@ impl Engine {
             db: self.store.db,
             keys: Vec::new(),
             ticket: 0,
-            acknowledgements: Some(wanted),
             deadline_ms,
             ended_only_by: None,
             error: None,
@@ -262,7 +267,6 @@ impl Engine {
             db: self.store.db,
             keys: Vec::new(),
             ticket: 0,
-            acknowledgements: None,
             deadline_ms: None,
             ended_only_by: Some(end),
             error: None,
@@ -316,8 +320,7 @@ impl Engine {
     /// Replicas have acknowledged these offsets: answers the clients that waited for them.
     pub fn replicas_acknowledged(&mut self, offsets: &[u64]) {
         let mut served = Vec::new();
-        for (key, wait) in &mut self.blocking.waits {
-            let Some(wanted) = &mut wait.acknowledgements else { continue };
+        for (key, wanted) in &mut self.blocking.acknowledgements {
             if wanted.local.is_none() && wanted.count(None, offsets) {
                 served.push(*key);
             }
@@ -330,8 +333,7 @@ impl Engine {
     /// This server and its replicas have synced these offsets: answers clients in WAITAOF. Returns whether any still wait.
     pub fn fsyncs_acknowledged(&mut self, synced: Option<u64>, replicas: &[u64]) -> bool {
         let (mut served, mut any_waits) = (Vec::new(), false);
-        for (key, wait) in &mut self.blocking.waits {
-            let Some(wanted) = wait.acknowledgements.as_mut().filter(|wanted| wanted.local.is_some()) else { continue };
+        for (key, wanted) in self.blocking.acknowledgements.iter_mut().filter(|(_, wanted)| wanted.local.is_some()) {
             if !self.config.appendonly && wanted.local.is_some_and(|local| local.is_wanted) {
                 served.push((*key, Some(crate::error::AOF_DISABLED)));
             } else if wanted.count(synced, replicas) {
@@ -349,6 +351,7 @@ impl Engine {
     /// Takes a client out of every queue; false where it did not wait.
     pub fn forget_blocked(&mut self, key: ClientKey) -> bool {
         let Some(wait) = self.blocking.waits.remove(&key) else { return false };
+        self.blocking.acknowledgements.remove(&key);
         if let Some(at) = wait.deadline_ms {
             self.blocking.deadlines.remove(&(at, key));
         }
@@ -372,7 +375,7 @@ impl Engine {
     /// False where it does not wait.
     pub fn unblock_with(&mut self, key: ClientKey, error: Option<&Error>) -> bool {
         let Some(wait) = self.blocking.waits.get(&key) else { return false };
-        let replicas = wait.acknowledgements;
+        let replicas = self.blocking.acknowledgements.get(&key).copied();
         if let Ok(command) = self.resolve(&wait.request.args()) {
             // It was not counted when it began to wait.
             self.stats.command_ran(command.index, 0, error.is_some());

@@ -1,5 +1,6 @@
 //! Commands on an engine without a server, compared with real peers where those are installed.
 
+mod acknowledgements;
 mod differential;
 mod differential_acl;
 mod differential_keys;
