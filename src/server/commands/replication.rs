@@ -210,6 +210,12 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                         value.len()
                     )));
                 }
+                // Sentinels read it from INFO, and it goes into their files and ours.
+                if !value.iter().all(|byte| byte.is_ascii_graphic() && !b",=\"'".contains(byte)) {
+                    return Err(Error::fixed(
+                        "ERR REPLCONF ip-address provided by replica instance is neither an address nor a host name",
+                    ));
+                }
                 contact(services, e).announced_ip = String::from_utf8_lossy(value).into_owned();
             }
             () if is(option, "capa") => {
@@ -298,7 +304,7 @@ fn acknowledged(services: &mut Services, e: &mut Engine, offset: i64) {
     if let Some(replica) = services.node.replicas().get(id).filter(|replica| replica.is_online()) {
         e.stats.data_was_late(e.store.now_ms / 1000, replica.lag_ms(e.steady_ms) as u64);
     }
-    if !e.blocking.is_empty() {
+    if e.blocking.awaiting_acknowledgements() > 0 {
         let offsets: Vec<u64> = services.node.replicas().acknowledged().collect();
         e.replicas_acknowledged(&offsets);
     }

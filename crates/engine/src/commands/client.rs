@@ -86,7 +86,7 @@ impl Engine {
         // The running client's output and database are with the engine until its requests are done.
         let running = key == self.current;
         let (out, db) = if running { (&self.out, self.store.db) } else { (&client.out, client.db) };
-        let name = |bytes: &[u8]| String::from_utf8_lossy(&shown(bytes)).into_owned();
+        let name = |bytes: &[u8]| base::text::as_word(&String::from_utf8_lossy(&shown(bytes))).into_owned();
         let command = client.last_command.and_then(|i| self.table.iter_all().find(|c| c.index == i));
         let multi_bytes = client.queued.memory_bytes();
         let waiting_bytes = self.blocking.request_of(key).map_or(0, |request| request.args().raw().len());

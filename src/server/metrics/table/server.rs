@@ -58,17 +58,22 @@ pub(super) fn server(Source { services, e, process, .. }: Source, out: &mut Snap
     if let Some(pending) = &services.shutdown {
         rows!(out, "shutdown_in_milliseconds" => (pending.deadline_ms - e.steady_ms).max(0););
     }
-    let binds: String = e.config.bind.0.iter().map(|bind| format!(",bind={bind}")).collect();
-    let of_port = |name: &str, port: i64| (port > 0).then(|| format!("name={name}{binds},port={port}"));
-    let socket = e.config.unixsocket.get();
+    let of_port = |name, port: i64| (port > 0).then_some((name, &e.config.bind.0[..], Some(port)));
+    let socket = [e.config.unixsocket.get().to_owned()];
     let listeners = [
         of_port("tcp", e.config.port.get()),
-        (!socket.is_empty()).then(|| format!("name=unix,bind={socket}")),
+        (!socket[0].is_empty()).then_some(("unix", &socket[..], None)),
         of_port("tls", e.config.tls_port.get()),
     ];
-    for (i, listener) in listeners.into_iter().flatten().enumerate() {
+    for (i, (name, binds, port)) in listeners.into_iter().flatten().enumerate() {
         out.record("listener", i, |out| {
-            rows!(out, "" => listener;);
+            rows!(out, "name" => name;);
+            for bind in binds {
+                rows!(out, "bind" => bind.clone(););
+            }
+            if let Some(port) = port {
+                rows!(out, "port" => port;);
+            }
         });
     }
     rows!(out,
