@@ -11,6 +11,9 @@ use std::time::{Duration, Instant};
 /// After so many bytes [`Connection::write_while_it_moves`] begins to count the time anew.
 const WATCHED_BYTES: usize = 64 << 10;
 
+/// The first bytes of a TLS alert.
+const TLS_ALERT: &[u8] = b"\x15\x03";
+
 /// The socket: TCP, with or without encryption, or Unix.
 #[derive(Debug)]
 enum Socket {
@@ -69,6 +72,8 @@ pub struct Connection {
     socket: Socket,
     input: Vec<u8>,
     at: usize,
+    /// A tool has connected over TCP without TLS and has received nothing yet.
+    may_need_tls: bool,
 }
 
 impl Connection {
@@ -90,7 +95,7 @@ impl Connection {
             match connected {
                 Ok(stream) => {
                     stream.set_nodelay(true)?;
-                    return Ok(Self { socket: Socket::Tcp(stream), input: Vec::new(), at: 0 });
+                    return Ok(Self { socket: Socket::Tcp(stream), input: Vec::new(), at: 0, may_need_tls: false });
                 }
                 Err(error) => last = error,
             }
@@ -100,7 +105,7 @@ impl Connection {
 
     /// Connects over a Unix socket.
     pub fn unix(path: &str) -> io::Result<Self> {
-        Ok(Self { socket: Socket::Unix(UnixStream::connect(path)?), input: Vec::new(), at: 0 })
+        Ok(Self { socket: Socket::Unix(UnixStream::connect(path)?), input: Vec::new(), at: 0, may_need_tls: false })
     }
 
     /// Connects to a target, with the error as `redis-cli` words it.
@@ -119,10 +124,15 @@ impl Connection {
         if let (true, Socket::Tcp(stream)) = (target.is_secure, &connection.socket) {
             let stream = stream.try_clone().map_err(|e| failed(reason(&e)))?;
             stream.set_read_timeout(timeout).map_err(|e| failed(reason(&e)))?;
-            let stream = target.tls.connect(stream).map_err(failed)?;
+            let mut settings = target.tls.clone();
+            if settings.server_name.is_empty() {
+                settings.server_name = tls::server_name(&target.host).unwrap_or_default().to_owned();
+            }
+            let stream = settings.connect(stream).map_err(failed)?;
             stream.socket().set_read_timeout(None).map_err(|e| failed(reason(&e)))?;
             connection.socket = Socket::Tls(Box::new(stream));
         }
+        connection.may_need_tls = matches!(connection.socket, Socket::Tcp(_));
         Ok(connection)
     }
 
@@ -209,7 +219,26 @@ impl Connection {
             self.at += n;
             return Ok(n);
         }
-        self.socket.read(buf)
+        self.receive(buf)
+    }
+
+    /// Reads from the socket. A TLS port answers plain text with an alert or by closing, and the error then says so.
+    fn receive(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        let result = self.socket.read(buf);
+        if !self.may_need_tls || buf.is_empty() {
+            return result;
+        }
+        let error = match result {
+            Ok(0) => closed(),
+            Ok(len) if buf[..len].starts_with(TLS_ALERT) => closed(),
+            Ok(len) => {
+                self.may_need_tls = false;
+                return Ok(len);
+            }
+            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => error,
+            Err(error) => return Err(error),
+        };
+        Err(io::Error::new(error.kind(), format!("{} (if this port speaks TLS, add --tls)", reason(&error))))
     }
 
     /// Gives back bytes that were read too far; they are the next to be read.
@@ -225,9 +254,9 @@ impl Connection {
             self.at = 0;
         }
         let mut more = [0; 16 << 10];
-        let n = self.socket.read(&mut more)?;
+        let n = self.receive(&mut more)?;
         if n == 0 {
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "Server closed the connection"));
+            return Err(closed());
         }
         self.input.extend_from_slice(&more[..n]);
         Ok(())
@@ -271,6 +300,10 @@ impl Connection {
         self.write_all(&out)?;
         self.reply()
     }
+}
+
+fn closed() -> io::Error {
+    io::Error::new(io::ErrorKind::UnexpectedEof, "Server closed the connection")
 }
 
 /// An I/O error in the system's words, without the error number.

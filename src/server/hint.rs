@@ -215,7 +215,7 @@ fn ask((host, port): &Place, question: &Question, own: &Own, until: Instant) -> 
 
 /// The reply to the question, or what stands in its place.
 fn ask_once(
-    _host: &str,
+    host: &str,
     address: SocketAddr,
     patience: Duration,
     question: &Question,
@@ -225,7 +225,9 @@ fn ask_once(
     let timer = TcpStream::connect_timeout(&address, rest()?.min(patience))?;
     timer.set_read_timeout(Some(rest()?))?;
     let mut socket: Box<dyn Stream> = match &question.connector {
-        Some(connector) => Box::new(connector.open(timer.try_clone()?).map_err(Failure::Handshake)?),
+        Some(connector) => {
+            Box::new(connector.clone().for_host(host).open(timer.try_clone()?).map_err(Failure::Handshake)?)
+        }
         None => Box::new(timer.try_clone()?),
     };
     let mut request = Vec::new();

@@ -73,6 +73,8 @@ struct Line {
     phase: Phase,
     /// We have connected, and the caller waits for [`Event::Connected`].
     is_connecting: bool,
+    /// The handshake has begun, so TCP has connected.
+    has_begun: bool,
     /// The caller wants data.
     receiving: bool,
     /// There may be bytes in the session that no event of the socket will tell of.
@@ -142,6 +144,7 @@ impl Layer {
             session,
             phase,
             is_connecting: false,
+            has_begun: false,
             receiving: false,
             unread: false,
             is_last: false,
@@ -302,6 +305,11 @@ impl Net {
         let session = Shared::new(Session::connect(connector));
         self.secure.add(conn, session, Phase::Waiting).is_connecting = true;
         Ok(conn)
+    }
+
+    /// Whether a connection of [`Net::connect_secure`] has reached its peer and still waits for the end of the TLS handshake.
+    pub fn awaits_handshake(&mut self, conn: ConnId) -> bool {
+        self.secure.get(conn).is_some_and(|line| line.is_connecting && line.has_begun)
     }
 
     /// A step of a handshake has been run.
@@ -572,7 +580,7 @@ impl Net {
     /// The next step of a handshake goes to the caller.
     fn give_handshake(&mut self, conn: ConnId, events: &mut Vec<Event>) {
         let Some(line) = self.secure.get(conn) else { return };
-        line.phase = Phase::Away(Vec::new());
+        (line.phase, line.has_begun) = (Phase::Away(Vec::new()), true);
         let session = line.session.clone();
         self.backend_recv(conn, false);
         events.push(Event::Handshake(Handshake { conn, session, result: Ok(false) }));

@@ -72,7 +72,7 @@ impl Connector {
     /// # Errors
     /// The other side does not agree; in words.
     pub fn open<S: Read + Write>(&self, socket: S) -> Result<Stream<S>, String> {
-        shake(Ssl::new(&self.0).map_err(|error| reason(&error))?, socket)
+        shake(self.session().map_err(|error| reason(&error))?, socket)
     }
 }
 
@@ -81,7 +81,10 @@ fn shake<S: Read + Write>(ssl: Ssl, socket: S) -> Result<Stream<S>, String> {
     match stream.connect() {
         Ok(()) => Ok(Stream(stream)),
         Err(error) => Err(match error.io_error() {
-            Some(error) => error.to_string(),
+            Some(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                "the TLS handshake timed out (does this port speak TLS?)".to_owned()
+            }
+            Some(error) => format!("{error} during the TLS handshake"),
             None => failure(stream.ssl(), &error).to_string(),
         }),
     }

@@ -125,7 +125,7 @@ impl Session {
 
     /// The side of who connects.
     pub fn connect(connector: &Connector) -> Self {
-        let mut ssl = Ssl::new(&connector.0).expect("only memory is needed");
+        let mut ssl = connector.session().expect("only memory is needed");
         ssl.set_connect_state();
         Self::new(ssl)
     }
@@ -263,6 +263,10 @@ pub(crate) fn failure(ssl: &SslRef, error: &openssl::ssl::Error) -> Error {
     let why = error.ssl_error().map_or_else(|| error.to_string(), reason);
     if verified != X509VerifyResult::OK && why.contains("certificate verify failed") {
         Error::Certificate(verified.error_string().to_owned())
+    } else if !ssl.is_init_finished()
+        && ["wrong version number", "packet length too long"].iter().any(|r| why.contains(r))
+    {
+        Error::Protocol(format!("{why} (the other side does not speak TLS on this connection)"))
     } else {
         Error::Protocol(why)
     }

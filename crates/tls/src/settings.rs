@@ -219,7 +219,35 @@ impl Acceptor {
 
 /// Makes connections. Cheap to clone.
 #[derive(Clone)]
-pub struct Connector(pub(crate) SslContext);
+pub struct Connector {
+    pub(crate) context: SslContext,
+    /// The name that the server is asked for (SNI).
+    pub(crate) server_name: Option<String>,
+}
+
+impl Connector {
+    /// The same for connections to `host`. A proxy or a server with several certificates chooses by this name.
+    #[must_use]
+    pub fn for_host(self, host: &str) -> Self {
+        Self { server_name: server_name(host).map(str::to_owned), ..self }
+    }
+
+    pub(crate) fn session(&self) -> Result<Ssl, openssl::error::ErrorStack> {
+        let mut ssl = Ssl::new(&self.context)?;
+        if let Some(name) = &self.server_name {
+            ssl.set_hostname(name)?;
+        }
+        Ok(ssl)
+    }
+}
+
+/// `host` as SNI carries it: without a final dot, and never an IP address (RFC 6066, section 3).
+pub fn server_name(host: &str) -> Option<&str> {
+    let name = host.strip_suffix('.').unwrap_or(host);
+    let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
+    let is_address = name.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+    (is_name && !is_address && name.len() <= 255).then_some(name)
+}
 
 impl Settings {
     /// Reads all files and makes what takes connections in.
@@ -238,7 +266,9 @@ impl Settings {
         if self.prefer_own_ciphers {
             context.set_options(SslOptions::CIPHER_SERVER_PREFERENCE);
         }
-        if !self.dh_params.is_empty() {
+        if self.dh_params.is_empty() {
+            use_builtin_dh_params(&mut context);
+        } else {
             let option = "tls-dh-params-file";
             let pem = read(option, &self.dh_params)?;
             let dh = Dh::params_from_pem(&pem).and_then(|dh| context.set_tmp_dh(&dh));
@@ -272,7 +302,7 @@ impl Settings {
             load_identity(&mut context, &self.client_identity, ["tls-client-cert-file", "tls-client-key-file"])?;
         }
         context.set_verify(SslVerifyMode::PEER);
-        Ok(Connector(context.build()))
+        Ok(Connector { context: context.build(), server_name: None })
     }
 
     /// All files that they name.
@@ -292,7 +322,7 @@ impl Settings {
             ("ca", &self.authority.file),
         ];
         let first_to_expire = |path: &String| {
-            let all = X509::stack_from_pem(&std::fs::read(path).ok()?).ok()?;
+            let all = parse_certificates(&std::fs::read(path).ok()?).ok()?;
             all.iter().filter_map(Certificate::read).min_by_key(|certificate| certificate.expires_s)
         };
         files.into_iter().filter_map(|(what, path)| Some((what, first_to_expire(path)?))).collect()
@@ -345,14 +375,17 @@ pub(crate) fn load_authority(
     let Authority { file, folder } = authority;
     if !file.is_empty() {
         let pem = read(file_option, file)?;
-        let certificates = X509::stack_from_pem(&pem).map_err(|error| rejected(file_option, file, &error))?;
+        let certificates = parse_certificates(&pem).map_err(|error| rejected(file_option, file, &error))?;
         if certificates.is_empty() {
             return Err(no_certificate(file_option, file));
         }
-        for certificate in certificates {
-            let added = context.cert_store_mut().add_cert(certificate);
-            added.map_err(|error| rejected(file_option, file, &error))?;
-        }
+        let added = if String::from_utf8_lossy(&pem).contains(TRUSTED_LABEL) {
+            // Only OpenSSL's own loader keeps what such a certificate is trusted and rejected for.
+            context.load_verify_locations(Some(Path::new(file)), None)
+        } else {
+            certificates.into_iter().try_for_each(|certificate| context.cert_store_mut().add_cert(certificate))
+        };
+        added.map_err(|error| rejected(file_option, file, &error))?;
     }
     if !folder.is_empty() {
         if let Err(error) = std::fs::read_dir(folder) {
@@ -400,7 +433,7 @@ pub(crate) fn load_identity(
         return Err(SettingsError::Missing(key_option));
     }
     let pem = read(certificate_option, path)?;
-    let mut chain = X509::stack_from_pem(&pem).map_err(|error| rejected(certificate_option, path, &error))?.into_iter();
+    let mut chain = parse_certificates(&pem).map_err(|error| rejected(certificate_option, path, &error))?.into_iter();
     let Some(own) = chain.next() else { return Err(no_certificate(certificate_option, path)) };
     context.set_certificate(&own).map_err(|error| rejected(certificate_option, path, &error))?;
     for certificate in chain {
@@ -410,6 +443,14 @@ pub(crate) fn load_identity(
     let private = PKey::private_key_from_pem_passphrase(&read(key_option, key)?, password.as_bytes());
     let used = private.and_then(|private| context.set_private_key(&private)).and_then(|()| context.check_private_key());
     used.map_err(|error| rejected(key_option, key, &error))
+}
+
+/// The label that `openssl x509 -trustout` writes: a certificate followed by its trust settings.
+const TRUSTED_LABEL: &str = " TRUSTED CERTIFICATE-----";
+
+/// All certificates of a file in PEM, without their trust settings.
+fn parse_certificates(pem: &[u8]) -> Result<Vec<X509>, openssl::error::ErrorStack> {
+    X509::stack_from_pem(String::from_utf8_lossy(pem).replace(TRUSTED_LABEL, " CERTIFICATE-----").as_bytes())
 }
 
 fn read(option: &'static str, path: &str) -> Result<Vec<u8>, SettingsError> {
@@ -422,6 +463,12 @@ fn no_certificate(option: &'static str, path: &str) -> SettingsError {
 
 fn rejected(option: &'static str, value: &str, error: &openssl::error::ErrorStack) -> SettingsError {
     SettingsError::Rejected { option, value: value.into(), reason: reason(error) }
+}
+
+/// Lets OpenSSL choose DH parameters as strong as the key. Without any, a client that offers only DHE ciphers is refused.
+fn use_builtin_dh_params(context: &mut SslContextBuilder) {
+    // SAFETY: the pointer is the builder's own and lives as long as it; the function sets a flag in it.
+    unsafe { openssl_sys::SSL_CTX_set_dh_auto(context.as_ptr(), 1) };
 }
 
 /// Bounds how long the keys of a connection may be used again.

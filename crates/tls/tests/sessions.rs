@@ -281,3 +281,53 @@ fn a_peer_that_only_asks_for_new_keys_is_left() {
     assert_eq!(refusal, Err(Error::Protocol("the peer asks for new keys again and again".into())));
     assert!(asked > 1000, "it has left after {asked} requests");
 }
+
+/// A certificate as `openssl x509 -trustout` writes it, with one purpose that it is trusted or rejected for.
+fn with_trust(pem: &[u8], is_trusted: bool) -> Vec<u8> {
+    // A sequence with a list of trusted purposes, or with tag 0 of rejected ones: anyExtendedKeyUsage, 2.5.29.37.0.
+    let settings = [0x30, 8, if is_trusted { 0x30 } else { 0xa0 }, 6, 0x06, 4, 0x55, 0x1d, 0x25, 0];
+    let der = [&openssl::x509::X509::from_pem(pem).unwrap().to_der().unwrap()[..], &settings].concat();
+    let text = openssl::base64::encode_block(&der);
+    let lines = text.as_bytes().chunks(64).collect::<Vec<_>>().join(&b'\n');
+    [&b"-----BEGIN TRUSTED CERTIFICATE-----\n"[..], &lines, b"\n-----END TRUSTED CERTIFICATE-----\n"].concat()
+}
+
+#[test]
+fn trusted_certificate_files_are_read_and_their_trust_settings_obeyed() {
+    let (folder, mut trial) = (Folder::new("trusted"), Trial::new().unwrap());
+    let settings = folder.settings(&mut trial);
+    let plain = settings.certificates();
+    folder.put("server.crt", &with_trust(&fs::read(&settings.identity.certificate).unwrap(), true));
+    for is_trusted in [true, false] {
+        folder.put("ca.crt", &with_trust(&trial.authority().unwrap(), is_trusted));
+        let mut client = Session::connect(&settings.connector().unwrap());
+        let result = shake(&mut client, &mut Session::accept(&settings.acceptor().unwrap()), usize::MAX);
+        assert_eq!(result.is_ok(), is_trusted, "{result:?}");
+        assert_eq!(settings.certificates(), plain);
+    }
+}
+
+#[test]
+fn a_client_that_offers_only_dhe_needs_no_parameter_file() {
+    let folder = Folder::new("dhe");
+    let settings = folder.settings(&mut Trial::new().unwrap());
+    let protocols = Protocols::parse("TLSv1.2").unwrap();
+    let client = Settings { ciphers: "DHE-RSA-AES256-GCM-SHA384".into(), protocols, ..settings.clone() };
+    let connector = match client.connector() {
+        Err(SettingsError::Rejected { option: "tls-ciphers", .. }) => {
+            return println!("skipped: the system's OpenSSL offers no DHE cipher");
+        }
+        connector => connector.unwrap(),
+    };
+    shake(&mut Session::connect(&connector), &mut Session::accept(&settings.acceptor().unwrap()), usize::MAX).unwrap();
+}
+
+#[test]
+fn only_a_host_name_is_sent_as_the_server_name() {
+    for (host, expected) in [("a.b-c", Some("a.b-c")), ("a.b.", Some("a.b")), ("1a", Some("1a"))] {
+        assert_eq!(tls::server_name(host), expected);
+    }
+    for host in ["", "127.0.0.1", "::1", "fe80::1%lo", "a\0b", &"a".repeat(256)] {
+        assert_eq!(tls::server_name(host), None, "{host}");
+    }
+}
