@@ -26,6 +26,9 @@ const WARN_BEFORE_S: i64 = 14 * 86_400;
 /// How often that is looked at, seconds.
 const WARN_EVERY_S: u64 = 86_400;
 
+/// The advice for a link in plain text that its peer closes without a reply, as a TLS port does.
+pub const FORGOTTEN: &str = "If that port speaks TLS, set `tls-replication yes`";
+
 /// What encrypted connections need.
 #[derive(Default)]
 pub struct Encryption {

@@ -7,6 +7,7 @@ use alloc::borrow::ToOwned;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 use core::net::IpAddr;
 
 /// Where an instance is.
@@ -14,7 +15,7 @@ use core::net::IpAddr;
 pub(crate) struct Addr {
     /// The name or address as it was given.
     pub host: String,
-    /// The address; unknown for a name that has not been resolved.
+    /// The address; unknown for a name that has not been resolved. Of a name's addresses it is the one that answered last.
     pub ip: Option<IpAddr>,
     /// 0 means that there is nothing to connect to.
     pub port: u16,
@@ -39,11 +40,23 @@ pub(crate) enum AddrError {
 #[derive(Debug, Default)]
 pub(crate) struct Names {
     /// The last answer for each.
-    known: BTreeMap<String, Option<IpAddr>>,
+    known: BTreeMap<String, Vec<IpAddr>>,
     /// Asked for and not answered yet.
     pub(crate) asked: BTreeSet<String>,
     /// Instances whose `INFO` named an unknown host; they are asked again once it is known.
     pub waiting: BTreeSet<InstanceId>,
+}
+
+impl Names {
+    fn addresses(&self, host: &str) -> &[IpAddr] {
+        self.known.get(host).map_or(&[], Vec::as_slice)
+    }
+
+    /// The address of `host` to try after so many `failures` in a row: `first`, then the others in turn.
+    pub(crate) fn candidate(&self, host: &str, first: IpAddr, failures: usize) -> IpAddr {
+        let all = self.addresses(host);
+        all.iter().position(|ip| *ip == first).map_or(first, |at| all[(at + failures) % all.len()])
+    }
 }
 
 /// A host, looked up.
@@ -79,8 +92,7 @@ impl Sentinel {
             return Lookup::Nothing;
         }
         match self.names.known.get(host) {
-            Some(Some(ip)) => Lookup::Address(*ip),
-            Some(None) => Lookup::Nothing,
+            Some(all) => all.first().map_or(Lookup::Nothing, |ip| Lookup::Address(*ip)),
             None => {
                 self.ask_name(host);
                 Lookup::Asked
@@ -129,27 +141,34 @@ impl Sentinel {
 
     /// Whether `host`, as a server reported it, is the host of `addr`.
     pub(crate) fn is_host_of(&self, addr: &Addr, host: &str) -> bool {
-        let ip = host.parse().ok().or_else(|| self.names.known.get(host).copied().flatten());
-        match (ip, addr.ip) {
-            (Some(a), Some(b)) if a == b => true,
-            _ => addr.host.eq_ignore_ascii_case(host),
+        // Another sentinel may reach the same host by another of its addresses.
+        let is_its = |ip: &IpAddr| addr.ip == Some(*ip) || self.names.addresses(&addr.host).contains(ip);
+        addr.host.eq_ignore_ascii_case(host)
+            || host.parse().is_ok_and(|ip| is_its(&ip))
+            || addr.ip.is_some_and(|ip| self.names.addresses(host).contains(&ip))
+    }
+
+    /// An instance has answered on this address of its name. Only that changes what clients and other sentinels are told: the
+    /// addresses that are tried in vain during an outage would keep the sentinels from agreeing on who is down.
+    pub(crate) fn settle_on(&mut self, id: InstanceId, address: IpAddr) {
+        if self.names.addresses(&self.at(id).addr.host).contains(&address) {
+            self.at_mut(id).addr.ip = Some(address);
         }
     }
 
     /// A name was looked up.
-    pub(crate) fn handle_resolved(&mut self, name: &str, address: Option<IpAddr>) {
+    pub(crate) fn handle_resolved(&mut self, name: &str, addresses: Vec<IpAddr>) {
         if !self.names.asked.remove(name) {
             return;
         }
         if self.names.known.len() >= crate::limits::NAMES_MAX {
             self.names.known.clear();
         }
-        self.names.known.insert(name.to_owned(), address);
-        let named: alloc::vec::Vec<InstanceId> =
-            self.instances.values().filter(|i| i.addr.host == name).map(|i| i.id).collect();
+        self.names.known.insert(name.to_owned(), addresses.clone());
+        let named: Vec<InstanceId> = self.instances.values().filter(|i| i.addr.host == name).map(|i| i.id).collect();
         for id in named {
-            if let (Some(instance), Some(_)) = (self.instances.get_mut(&id), address) {
-                instance.addr.ip = address;
+            if let (Some(instance), Some(first)) = (self.instances.get_mut(&id), addresses.first()) {
+                instance.addr.ip = instance.addr.ip.filter(|ip| addresses.contains(ip)).or(Some(*first));
             }
             self.connect_resolved(id);
             self.touch(id);

@@ -150,8 +150,8 @@ pub enum Event {
     Resolved {
         /// The name as it was asked for.
         name: String,
-        /// Its address, if it has one.
-        address: Option<IpAddr>,
+        /// Its addresses, in the order in which to try them.
+        addresses: Vec<IpAddr>,
     },
     /// The answer to [`Action::CheckExecutable`].
     Executable {
@@ -169,6 +169,8 @@ pub enum Action {
     Connect {
         /// The name of the connection from now on.
         link: LinkId,
+        /// The host as it was named, for TLS.
+        host: String,
         /// Where to.
         address: IpAddr,
         /// The port there.

@@ -46,7 +46,7 @@ impl Sentinel {
         }
     }
 
-    fn describe(&self, id: InstanceId) -> String {
+    pub(crate) fn describe(&self, id: InstanceId) -> String {
         let instance = self.at(id);
         let one = |i: &crate::instance::Instance| format!("{} {} {}", i.name, self.announced(&i.addr), i.addr.port);
         let own = format!("{} {}", instance.type_name(), one(instance));

@@ -193,8 +193,8 @@ pub fn fuzz_config(data: &[u8]) {
     let names = first.names.asked.clone();
     if !names.is_empty() {
         for name in names {
-            let address = Some(Ipv4Addr::new(10, 0, 0, 2).into());
-            first.handle(Millis { monotonic: 2, wall: 2 }, Event::Resolved { name, address });
+            let addresses = alloc::vec![Ipv4Addr::new(10, 0, 0, 2).into()];
+            first.handle(Millis { monotonic: 2, wall: 2 }, Event::Resolved { name, addresses });
         }
         sentinel(saved(&mut first)).expect("a sentinel starts again whatever its names resolve to");
     }

@@ -192,6 +192,27 @@ pub(crate) struct Deposed {
     pub replid: Option<String>,
     /// The one that this goes on from: all that its data file names, where it has not been saved since its promotion.
     pub second_replid: Option<String>,
+    /// Its run id then.
+    pub run_id: Option<String>,
+    /// It lost its role by failing, and not by handing over.
+    pub has_failed: bool,
+    /// `+convert-to-slave` has been emitted for it.
+    pub is_converted: bool,
+}
+
+impl Deposed {
+    /// What a primary is now.
+    pub fn of(primary: &Instance) -> Self {
+        let reports = &primary.primary().reports;
+        let restarted_as_replica = reports.role == Role::Replica && reports.restarted_at == Some(reports.role_since);
+        Self {
+            replid: reports.replid.clone(),
+            second_replid: reports.second_replid.clone(),
+            run_id: primary.run_id.clone(),
+            has_failed: (primary.s_down && reports.role != Role::Replica) || restarted_as_replica,
+            is_converted: false,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -214,6 +235,8 @@ pub(crate) struct Replica {
     pub reconf: Reconf,
     /// It was the primary until a fail-over, and has not been seen as a replica since.
     pub deposed: Option<Deposed>,
+    /// It is a former primary that came back as a replica by itself, and that has not been announced yet.
+    pub has_returned: bool,
     /// It said that it is a primary both before and after a restart. If it becomes ours, its data is judged then.
     pub comeback: Comeback,
     /// It was unreachable during a fail-over, and has not been seen following the new primary.

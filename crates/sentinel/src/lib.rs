@@ -45,6 +45,7 @@ mod addr;
 mod api;
 mod comeback;
 mod commands;
+mod complaints;
 mod config;
 mod elect;
 mod events;

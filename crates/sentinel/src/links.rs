@@ -9,6 +9,7 @@
 
 use crate::addr::Lookup;
 use crate::api::{Action, LinkId, LogLevel, Reply};
+use crate::complaints::{CONNECTING, Complaints};
 use crate::instance::{InstanceId, Kind};
 use crate::limits::PENDING_MAX;
 use crate::monitor::PING_MS_MIN;
@@ -37,6 +38,9 @@ pub(crate) struct LinkKey(pub u32);
 pub(crate) enum Asked {
     /// Nobody looks at it: its effects are seen otherwise.
     Nothing,
+    Auth,
+    /// A command of the transaction that changes a server's role.
+    RoleChange(&'static str),
     Ping,
     Subscribe,
     Info(InstanceId),
@@ -56,7 +60,7 @@ impl Asked {
     /// has one shape.
     fn accepts(self, reply: &Reply) -> bool {
         let shape = match self {
-            Asked::Nothing | Asked::Subscribe => true,
+            Asked::Nothing | Asked::Auth | Asked::RoleChange(_) | Asked::Subscribe => true,
             Asked::Ping | Asked::Pause(_) | Asked::HandOver(_) => matches!(reply, Reply::Status(_)),
             Asked::Info(_) | Asked::Identity => matches!(reply, Reply::Bulk(_)),
             Asked::Publish(_) => matches!(reply, Reply::Int(_)),
@@ -68,6 +72,8 @@ impl Asked {
     fn command(self) -> &'static str {
         match self {
             Asked::Nothing => "a command",
+            Asked::Auth => "AUTH",
+            Asked::RoleChange(command) => command,
             Asked::Ping => "PING",
             Asked::Subscribe => "SUBSCRIBE",
             Asked::Info(_) => "INFO",
@@ -100,6 +106,10 @@ pub(crate) struct Channel {
     /// Commands sent and not answered, oldest first.
     pub asked: VecDeque<Asked>,
     limit_ms: u64,
+    /// The address that it leads to.
+    address: Option<IpAddr>,
+    /// Something has come over the present connection.
+    has_reply: bool,
 }
 
 impl Channel {
@@ -110,6 +120,8 @@ impl Channel {
             since: 0,
             asked: VecDeque::new(),
             limit_ms: CONNECT_LIMIT_MS,
+            address: None,
+            has_reply: false,
         }
     }
 
@@ -117,6 +129,7 @@ impl Channel {
         (self.state, self.since) = (state, now);
         if state == ChannelState::Closed {
             self.asked.clear();
+            self.has_reply = false;
         }
     }
 }
@@ -136,6 +149,9 @@ pub(crate) struct Link {
     pub reconnect_at: Option<u64>,
     /// A name is being looked up in order to connect.
     awaits_name: bool,
+    /// Attempts in a row in which the command connection did not open. Each moves on to the next address of the host.
+    failures: usize,
+    pub complaints: Complaints,
     /// When the oldest PING without a good reply was sent.
     pub ping_pending_since: Option<u64>,
     pub last_ping: Option<u64>,
@@ -173,6 +189,8 @@ impl Sentinel {
             local: None,
             reconnect_at: None,
             awaits_name: false,
+            failures: 0,
+            complaints: Complaints::default(),
             ping_pending_since: None,
             last_ping: None,
             last_available: self.now,
@@ -226,6 +244,7 @@ impl Sentinel {
         let now = self.now;
         let link = self.link_mut(id);
         (link.ping_pending_since, link.last_ping, link.reconnect_at) = (None, None, None);
+        (link.failures, link.complaints) = (0, Complaints::default());
         (link.last_available, link.alive_at, link.last_pong, link.pubsub_activity) = (now, now, now, now);
     }
 
@@ -280,7 +299,11 @@ impl Sentinel {
             let waiting = matches!(channel.state, ChannelState::Opening | ChannelState::Subscribing);
             if waiting && now >= channel.since + channel.limit_ms {
                 channel.limit_ms = (channel.limit_ms * 2).min(CONNECT_LIMIT_MAX_MS);
+                link.failures += usize::from(!pubsub);
                 self.close_channel(key, pubsub);
+                if !pubsub {
+                    self.complain_of_connection(id, "timed out (with `tls-replication yes`, the port must speak TLS)");
+                }
             }
         }
         let period = self.connect_period(id);
@@ -331,7 +354,8 @@ impl Sentinel {
             Lookup::Address(ip) => Some(ip),
             Lookup::Nothing | Lookup::Asked => None,
         });
-        let Some(address) = address else { return };
+        let Some(first) = address else { return self.complain_of_connection(id, "its name has no address") };
+        let address = self.names.candidate(&addr.host, first, self.link(id).failures);
         for pubsub in [false, true] {
             let (now, connection) = (self.now, LinkId(self.next_connection));
             let link = self.link_mut(id);
@@ -340,11 +364,11 @@ impl Sentinel {
             }
             let channel = if pubsub { &mut link.pubsub } else { &mut link.command };
             if channel.state == ChannelState::Closed {
-                channel.id = connection;
+                (channel.id, channel.address) = (connection, Some(address));
                 channel.enter(ChannelState::Opening, now);
                 self.next_connection += 1;
                 self.connections.insert(connection, key);
-                self.push(Action::Connect { link: connection, address, port: addr.port });
+                self.push(Action::Connect { link: connection, host: addr.host.clone(), address, port: addr.port });
             }
         }
     }
@@ -364,6 +388,11 @@ impl Sentinel {
             link.local = Some(local);
             // That a connection was accepted is no answer: it has been silent since it last answered.
             link.ping_pending_since.get_or_insert(link.last_available);
+            if core::mem::take(&mut link.failures) > 0
+                && let Some(address) = link.command.address
+            {
+                users.iter().for_each(|user| self.settle_on(*user, address));
+            }
         }
         let Some(&user) = users.first() else { return };
         self.send_auth(user, pubsub);
@@ -403,8 +432,8 @@ impl Sentinel {
             Kind::Sentinel(_) => (None, self.options.requirepass.clone()),
         };
         match (user, password) {
-            (Some(user), Some(password)) => self.send(id, pubsub, Asked::Nothing, &["AUTH", &user, &password]),
-            (None, Some(password)) => self.send(id, pubsub, Asked::Nothing, &["AUTH", &password]),
+            (Some(user), Some(password)) => self.send(id, pubsub, Asked::Auth, &["AUTH", &user, &password]),
+            (None, Some(password)) => self.send(id, pubsub, Asked::Auth, &["AUTH", &password]),
             (_, None) => {}
         }
     }
@@ -445,15 +474,15 @@ impl Sentinel {
         }
         let (host, port) = to.map_or(("NO".into(), "ONE".into()), |(host, port)| (host, port.to_string()));
         // All of it or nothing: the new role, the same in its file, and clients that have to ask again who is the primary.
-        self.send(id, false, Asked::Nothing, &["MULTI"]);
-        self.send(id, false, Asked::Nothing, &["SLAVEOF", &host, &port]);
-        self.send(id, false, Asked::Nothing, &["CONFIG", "REWRITE"]);
-        self.send(id, false, Asked::Nothing, &["CLIENT", "KILL", "TYPE", "normal"]);
+        self.send(id, false, Asked::RoleChange("MULTI"), &["MULTI"]);
+        self.send(id, false, Asked::RoleChange("SLAVEOF"), &["SLAVEOF", &host, &port]);
+        self.send(id, false, Asked::RoleChange("CONFIG REWRITE"), &["CONFIG", "REWRITE"]);
+        self.send(id, false, Asked::RoleChange("CLIENT KILL"), &["CLIENT", "KILL", "TYPE", "normal"]);
         self.send(id, false, Asked::Nothing, &["CLIENT", "KILL", "TYPE", "pubsub"]);
         if resume {
-            self.send(id, false, Asked::Nothing, &["CLIENT", "UNPAUSE"]);
+            self.send(id, false, Asked::RoleChange("CLIENT UNPAUSE"), &["CLIENT", "UNPAUSE"]);
         }
-        self.send(id, false, Asked::Nothing, &["EXEC"]);
+        self.send(id, false, Asked::RoleChange("EXEC"), &["EXEC"]);
         true
     }
 
@@ -464,9 +493,13 @@ impl Sentinel {
         let link = self.links.get_mut(&key).expect("connections belong to links");
         let pubsub = link.pubsub.id == connection;
         let channel = if pubsub { &mut link.pubsub } else { &mut link.command };
-        let failed = channel.state == ChannelState::Opening;
+        let (failed, has_reply) = (channel.state == ChannelState::Opening, channel.has_reply);
         channel.enter(ChannelState::Closed, now);
+        link.failures += usize::from(failed && !pubsub);
         let users = link.users.clone();
+        if let Some(user) = users.first().filter(|_| !pubsub && !has_reply) {
+            self.complain_of_connection(*user, reason);
+        }
         self.lost_channel(key, pubsub);
         if let (true, Some(user)) = (failed, users.first()) {
             let name = if pubsub { "-pubsub-link-reconnection" } else { "-cmd-link-reconnection" };
@@ -486,6 +519,9 @@ impl Sentinel {
         }
         let Some(asked) = link.command.asked.pop_front() else { return };
         let Some(&user) = link.users.first() else { return };
+        if !core::mem::replace(&mut link.command.has_reply, true) {
+            link.complaints.forget(CONNECTING);
+        }
         if !asked.accepts(&reply) {
             let name = &self.at(user).name;
             self.log_refusal(format!("a reply of {name} that cannot answer {}: connecting anew", asked.command()));
@@ -493,7 +529,20 @@ impl Sentinel {
             return self.touch(user);
         }
         match asked {
-            Asked::Nothing | Asked::Subscribe => {}
+            // Older sentinels do not know MYID, and the handlers of a hand-over log for themselves.
+            Asked::Nothing | Asked::Identity | Asked::Pause(_) | Asked::HandOver(_) => {}
+            Asked::RoleChange(command) => self.log_errors(user, command, &reply),
+            Asked::Auth
+            | Asked::Ping
+            | Asked::Subscribe
+            | Asked::Info(_)
+            | Asked::Publish(_)
+            | Asked::PrimaryDown(..) => {
+                self.check_reply(user, asked.command(), &reply);
+            }
+        }
+        match asked {
+            Asked::Nothing | Asked::Auth | Asked::RoleChange(_) | Asked::Subscribe => {}
             Asked::Ping => self.handle_pong(key, &reply),
             Asked::Info(id) => self.handle_info(id, reply),
             Asked::Publish(id) => self.handle_published(id, &reply),
@@ -514,6 +563,7 @@ impl Sentinel {
             // An answer to AUTH or CLIENT SETNAME, or a refusal to let us subscribe.
             let asked = link.pubsub.asked.pop_front();
             if asked == Some(Asked::Subscribe) {
+                users.iter().take(1).for_each(|user| self.check_reply(*user, "SUBSCRIBE", &reply));
                 self.close_channel(key, true);
             }
             return;
@@ -521,6 +571,7 @@ impl Sentinel {
         match items.as_slice() {
             [Reply::Bulk(kind), _, _] if kind == b"subscribe" => {
                 link.pubsub.asked.clear();
+                link.complaints.forget("SUBSCRIBE");
                 link.pubsub.enter(ChannelState::Open, now);
                 link.pubsub.limit_ms = CONNECT_LIMIT_MS;
                 for user in users {

@@ -261,6 +261,7 @@ impl Sentinel {
                 instance.script_kill_sent = false;
             }
             self.emit_for(LogLevel::Warning, if down { "+sdown" } else { "-sdown" }, id, "");
+            self.announce_return(id);
             let owner = self.at(id).owner;
             self.touch(owner);
             if !down && matches!(&self.at(id).kind, Kind::Replica(r) if r.reports.role != Role::Replica) {

@@ -151,8 +151,12 @@ impl Sentinel {
         replica.announced = report.announced.unwrap_or(replica.announced);
         replica.has_keys = report.has_keys;
         // Whatever it was before, now it follows somebody.
-        replica.deposed = None;
+        if let Some(deposed) = replica.deposed.take() {
+            let was_away = deposed.has_failed || deposed.run_id.is_some_and(|run_id| report.run_id != Some(run_id));
+            replica.has_returned = was_away && !deposed.is_converted;
+        }
         replica.comeback = Comeback::default();
+        self.announce_return(id);
     }
 
     fn note_role(&mut self, id: InstanceId, role: Role) {

@@ -24,7 +24,7 @@
 
 use crate::api::LogLevel;
 use crate::info::Role;
-use crate::instance::InstanceId;
+use crate::instance::{InstanceId, Kind};
 use crate::state::Sentinel;
 use alloc::string::String;
 
@@ -40,8 +40,24 @@ impl Sentinel {
         let role_since = self.at(id).reports().expect("a replica reports").role_since;
         let slow = self.not_down_for(id, wait) && self.now > role_since + wait;
         let soon = !self.at(id).s_down && self.claim_is_old(id);
-        if self.may_repair(id) && (slow || soon) {
-            self.repair(id, "+convert-to-slave");
+        if self.may_repair(id)
+            && (slow || soon)
+            && self.repair(id, "+convert-to-slave")
+            && let Some(deposed) = &mut self.at_mut(id).replica_mut().deposed
+        {
+            deposed.is_converted = true;
+        }
+    }
+
+    /// A former primary that asked its sentinels comes back as a replica and needs no repair. People alert on the event all the same,
+    /// and expect it after `-sdown`.
+    pub(crate) fn announce_return(&mut self, id: InstanceId) {
+        let instance = self.at_mut(id);
+        if let Kind::Replica(replica) = &mut instance.kind
+            && !instance.s_down
+            && core::mem::take(&mut replica.has_returned)
+        {
+            self.emit_for(LogLevel::Notice, "+convert-to-slave", id, "");
         }
     }
 
@@ -104,12 +120,15 @@ impl Sentinel {
         !instance.s_down && instance.s_down_since.is_none_or(|at| self.now > at + ms)
     }
 
-    fn repair(&mut self, id: InstanceId, event: &'static str) {
+    /// Returns whether the commands were sent.
+    fn repair(&mut self, id: InstanceId, event: &'static str) -> bool {
         let addr = self.at(self.at(id).owner).addr.clone();
-        if self.send_slaveof(id, Some((self.announced(&addr), addr.port)), false) {
+        let is_sent = self.send_slaveof(id, Some((self.announced(&addr), addr.port)), false);
+        if is_sent {
             self.at_mut(id).replica_mut().repaired_at = Some(self.now);
             self.emit_for(LogLevel::Notice, event, id, "");
             self.want_info(id);
         }
+        is_sent
     }
 }

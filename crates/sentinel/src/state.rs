@@ -238,7 +238,7 @@ impl Sentinel {
             Event::Saved { save, error } => self.handle_saved(save, error),
             Event::ScriptStarted { script, pid } => self.handle_script_started(script, pid),
             Event::ScriptEnded { script, end } => self.handle_script_ended(script, end),
-            Event::Resolved { name, address } => self.handle_resolved(&name, address),
+            Event::Resolved { name, addresses } => self.handle_resolved(&name, addresses),
             Event::Executable { path, executable } => self.handle_executable(&path, executable),
         }
         self.run_due();
@@ -485,6 +485,7 @@ impl Sentinel {
             conf_changed_at: self.now,
             reconf: Reconf::None,
             deposed: None,
+            has_returned: false,
             comeback: Comeback::default(),
             missed_failover: false,
             repaired_at: None,
@@ -592,9 +593,7 @@ impl Sentinel {
     /// The primary is now at `to`. Its replicas are those that we knew, without that one, and the old primary.
     pub(crate) fn switch_primary(&mut self, id: InstanceId, to: Addr) {
         let old = self.at(id).addr.clone();
-        let reports = &self.at(id).primary().reports;
-        let deposed =
-            crate::instance::Deposed { replid: reports.replid.clone(), second_replid: reports.second_replid.clone() };
+        let deposed = crate::instance::Deposed::of(self.at(id));
         let mut replicas: Vec<(Addr, Option<crate::instance::Deposed>, bool)> = Vec::new();
         for replica in &self.at(id).primary().replicas {
             let replica = self.at(*replica);

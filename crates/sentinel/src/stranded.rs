@@ -52,8 +52,7 @@ impl Sentinel {
             return false;
         }
         let successor = self.followed_replica(id).expect("it is stranded");
-        let deposed =
-            Deposed { replid: primary.reports.replid.clone(), second_replid: primary.reports.second_replid.clone() };
+        let deposed = Deposed::of(self.at(id));
         let again = self.now + primary.down_after_ms;
         let text =
             format!("The successor of the primary '{}' has failed: the primary gets its role back", self.at(id).name);

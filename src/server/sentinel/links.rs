@@ -24,10 +24,10 @@ pub struct Link {
 
 impl EventLoop {
     /// Begins to connect.
-    pub(super) fn open_link(&mut self, link: LinkId, address: IpAddr, port: u16) {
+    pub(super) fn open_link(&mut self, link: LinkId, host: &str, address: IpAddr, port: u16) {
         let address = SocketAddr::new(address, port);
         let connected = match self.services.encryption.connector(&self.engine.config) {
-            Some(connector) => self.net.connect_secure(address, None, &connector),
+            Some(connector) => self.net.connect_secure(address, None, &connector.for_host(host)),
             None => self.net.connect(address, None),
         };
         match connected {
@@ -95,7 +95,12 @@ impl EventLoop {
     /// The other side has closed a connection, or it broke.
     pub fn watched_lost(&mut self, id: ConnId, error: Option<std::io::Error>) {
         let Some(link) = self.link_of(id) else { return };
-        self.lose_link(link, error.map_or_else(|| "Connection closed".into(), |e| e.to_string()));
+        let mut reason = error.map_or_else(|| "Connection closed".into(), |e| e.to_string());
+        // The machine logs the reason only if no reply has come.
+        if !self.engine.config.tls_replication {
+            reason = format!("{reason}. {}", crate::server::encryption::FORGOTTEN);
+        }
+        self.lose_link(link, reason);
     }
 
     /// The kernel has taken what was sent.

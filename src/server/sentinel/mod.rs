@@ -186,7 +186,7 @@ impl EventLoop {
     fn act(&mut self, action: Action) {
         let Some(driver) = &mut self.services.sentinel else { return };
         match action {
-            Action::Connect { link, address, port } => self.open_link(link, address, port),
+            Action::Connect { link, host, address, port } => self.open_link(link, &host, address, port),
             Action::Close { link } => self.close_link(link),
             Action::Send { link, args } => self.send_on_link(link, &args),
             Action::Save { save, text } => {
@@ -219,8 +219,9 @@ impl EventLoop {
                 }
             }
             Action::Resolve { name } => self.in_background(move || {
-                let address = (name.as_str(), 0).to_socket_addrs().ok().and_then(|mut all| all.next());
-                Event::Resolved { address: address.map(|a| a.ip()), name }
+                let found = (name.as_str(), 0).to_socket_addrs();
+                let found = found.inspect_err(|error| log!(Verbose, "Failed to resolve hostname '{name}': {error}"));
+                Event::Resolved { addresses: found.into_iter().flatten().map(|addr| addr.ip()).collect(), name }
             }),
             Action::CheckExecutable { path } => self.in_background(move || {
                 let executable = setup::is_executable(&path);

@@ -4,6 +4,7 @@
 //! waits without asking, and asks under the same lock that a kill takes.
 
 use crate::server::EventLoop;
+use crate::server::log::log;
 use crate::server::notes::Note;
 use ::sentinel::{Event, ScriptEnd, ScriptId};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
@@ -84,10 +85,11 @@ impl EventLoop {
                     script.wait(child)
                 }
                 Ok(None) => ScriptEnd::Signalled(Signal::KILL.as_raw()),
-                Err(error) if matches!(error.kind(), io::ErrorKind::OutOfMemory | io::ErrorKind::WouldBlock) => {
-                    ScriptEnd::NotStarted
+                Err(error) => {
+                    log!(Warning, "Can't start the script {}: {error}", argv[0]);
+                    let may_pass = matches!(error.kind(), io::ErrorKind::OutOfMemory | io::ErrorKind::WouldBlock);
+                    if may_pass { ScriptEnd::NotStarted } else { ScriptEnd::Exited(NOT_EXECUTABLE) }
                 }
-                Err(_) => ScriptEnd::Exited(NOT_EXECUTABLE),
             };
             Event::ScriptEnded { script: id, end }
         });

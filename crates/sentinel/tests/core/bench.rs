@@ -189,7 +189,7 @@ impl Bench {
 
     pub fn connects(&self) -> Vec<(LinkId, String)> {
         let of = |a: &Action| match a {
-            Action::Connect { link, address, port } => Some((*link, format!("{address}:{port}"))),
+            Action::Connect { link, address, port, .. } => Some((*link, format!("{address}:{port}"))),
             _ => None,
         };
         self.actions.iter().filter_map(of).collect()

@@ -6,5 +6,6 @@ mod bench;
 mod commands;
 mod config;
 mod included;
+mod links;
 mod monitoring;
 mod outside;

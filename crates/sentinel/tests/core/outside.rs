@@ -17,16 +17,16 @@ fn a_command_waits_for_a_name() {
     let client = bench.send("SENTINEL MONITOR m redis.local 6379 1");
     assert_eq!(bench.answers(client), []);
     assert!(bench.actions.contains(&Action::Resolve { name: "redis.local".into() }));
-    bench.give(Event::Resolved { name: "redis.local".into(), address: Some("10.0.0.5".parse().unwrap()) });
+    bench.give(Event::Resolved { name: "redis.local".into(), addresses: vec!["10.0.0.5".parse().unwrap()] });
     assert_eq!(bench.answers(client), [Reply::Status(b"OK".to_vec())]);
     assert_eq!(Bench::words(&bench.ask("SENTINEL GET-MASTER-ADDR-BY-NAME m")), ["redis.local", "6379"]);
     // Connecting looks the name up once more, since hosts move.
-    bench.give(Event::Resolved { name: "redis.local".into(), address: Some("10.0.0.6".parse().unwrap()) });
+    bench.give(Event::Resolved { name: "redis.local".into(), addresses: vec!["10.0.0.6".parse().unwrap()] });
     assert_eq!(bench.connects()[0].1, "10.0.0.6:6379");
     assert_eq!(Bench::word(&bench.ask("SENTINEL CONFIG SET announce-hostnames no")), "OK");
     assert_eq!(Bench::words(&bench.ask("SENTINEL GET-MASTER-ADDR-BY-NAME m")), ["10.0.0.6", "6379"]);
     let client = bench.send("SENTINEL MONITOR n nowhere.local 6379 1");
-    bench.give(Event::Resolved { name: "nowhere.local".into(), address: None });
+    bench.give(Event::Resolved { name: "nowhere.local".into(), addresses: vec![] });
     assert_eq!(bench.answers(client), [Reply::Error(b"ERR Invalid IP address or hostname specified".to_vec())]);
 }
 
@@ -37,9 +37,9 @@ fn the_file_stays_readable_when_resolving_is_turned_off() {
          sentinel known-replica m b.local 6379\n",
     );
     let turn_off = "SENTINEL CONFIG SET resolve-hostnames no";
-    bench.give(Event::Resolved { name: "a.local".into(), address: Some("10.0.0.5".parse().unwrap()) });
+    bench.give(Event::Resolved { name: "a.local".into(), addresses: vec!["10.0.0.5".parse().unwrap()] });
     assert!(Bench::word(&bench.ask(turn_off)).contains("while 'b.local' has no address"));
-    bench.give(Event::Resolved { name: "b.local".into(), address: Some("10.0.0.6".parse().unwrap()) });
+    bench.give(Event::Resolved { name: "b.local".into(), addresses: vec!["10.0.0.6".parse().unwrap()] });
     assert_eq!(Bench::word(&bench.ask(turn_off)), "OK");
     let mut again = Bench::new(&bench.saved());
     assert_eq!(Bench::words(&again.ask("SENTINEL GET-MASTER-ADDR-BY-NAME m")), ["10.0.0.5", "6379"]);
@@ -59,7 +59,7 @@ fn a_replica_known_by_name_and_by_address_is_one() {
     bench.run_for(11_000);
     assert!(bench.actions.contains(&Action::Resolve { name: "replica.local".into() }));
     assert_eq!(bench.sentinel.views()[0].replicas.len(), 1, "not before its address is known");
-    bench.give(Event::Resolved { name: "replica.local".into(), address: Some("10.0.0.2".parse().unwrap()) });
+    bench.give(Event::Resolved { name: "replica.local".into(), addresses: vec!["10.0.0.2".parse().unwrap()] });
     bench.run_for(2000);
     assert_eq!(bench.sentinel.views()[0].replicas.len(), 1);
 }
