@@ -13,8 +13,13 @@ impl EventLoop {
         self.engine.spread_news();
     }
 
-    /// Puts a loaded data set in the place of the present one.
+    /// Puts a data set that was loaded from our own files in the place of the present one.
     pub fn take_over(&mut self, loaded: engine::rdb::Loaded) {
+        self.take_over_from(loaded, "disk");
+    }
+
+    /// Puts a loaded data set in the place of the present one. `source` is where it came from, for the log.
+    pub fn take_over_from(&mut self, loaded: engine::rdb::Loaded, source: &str) {
         let took_ms = loaded.took_ms.max(1);
         for name in &loaded.empty_names {
             log!(Notice, "skipping empty key: {}", String::from_utf8_lossy(name));
@@ -28,7 +33,7 @@ impl EventLoop {
         );
         log!(
             Notice,
-            "DB loaded from disk: {}.{:03} seconds, {} keys/s",
+            "DB loaded from {source}: {}.{:03} seconds, {} keys/s",
             took_ms / 1000,
             took_ms % 1000,
             loaded.keys * 1000 / took_ms

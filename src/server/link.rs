@@ -6,6 +6,7 @@
 //! ```
 
 use super::EventLoop;
+use super::candidates::Candidates;
 use super::conns::Peer;
 use super::freer::Size;
 use super::log::log;
@@ -17,7 +18,7 @@ use engine::client::{ClientFlags, ClientKey};
 use engine::engine::Engine;
 use net::{ConnId, DataSlot};
 use persist::disk::{Disk, Mode};
-use repl::{Event, Identity, Node, OldData};
+use repl::{Event, Identity, LinkState, Node, OldData};
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::path::Path;
@@ -31,6 +32,8 @@ pub struct Wire {
     /// The attempt's number.
     attempt: u64,
     conn: Option<ConnId>,
+    /// The primary's addresses, while the attempt is connecting.
+    candidates: Candidates,
     /// Whether the attempt's connection is encrypted.
     is_encrypted: bool,
     /// The client as which the stream's commands are run.
@@ -155,13 +158,10 @@ impl EventLoop {
         let Some((host, port)) = self.services.node.primary().cloned() else { return };
         self.services.wire.attempt = attempt;
         if let Ok(ip) = host.parse::<IpAddr>() {
-            return self.connect_primary(Ok((ip, port).into()));
+            return self.resolved(attempt, Ok(vec![(ip, port).into()]));
         }
         let work = move |teller: &Teller| {
-            let result = match (host.as_str(), port).to_socket_addrs() {
-                Ok(mut all) => all.next().ok_or_else(|| io::Error::other("the name has no address")),
-                Err(error) => Err(error),
-            };
+            let result = (host.as_str(), port).to_socket_addrs().map(Iterator::collect);
             teller.tell(Note::Resolved { attempt, result });
         };
         worker::start("rk-resolve", self.teller(), work, move |why| {
@@ -170,30 +170,57 @@ impl EventLoop {
     }
 
     /// The primary's name has been looked up.
-    pub fn resolved(&mut self, attempt: u64, result: io::Result<SocketAddr>) {
-        if attempt == self.services.node.attempt() {
-            self.connect_primary(result);
+    pub fn resolved(&mut self, attempt: u64, result: io::Result<Vec<SocketAddr>>) {
+        if attempt != self.services.node.attempt() {
+            return;
+        }
+        match result {
+            Ok(addresses) => {
+                self.services.wire.candidates = Candidates::new(addresses);
+                self.connect_primary();
+            }
+            Err(error) => self.primary_unreachable(&error),
         }
     }
 
-    fn connect_primary(&mut self, addr: io::Result<SocketAddr>) {
+    /// Connects to the next address of the primary, in place of the one that was being tried.
+    fn connect_primary(&mut self) {
+        if let Some(id) = self.services.wire.conn.take() {
+            self.close(id);
+        }
         let source = self.engine.config.bind_source_addr.0;
-        let connector = self.services.encryption.connector(&self.engine.config);
-        let connected = addr.and_then(|addr| match &connector {
-            Some(connector) => self.net.connect_secure(addr, source, connector),
-            None => self.net.connect(addr, source),
-        });
-        match connected {
-            Ok(id) => {
-                self.conns.add(id, None, Peer::Primary);
-                (self.services.wire.conn, self.services.wire.is_encrypted) = (Some(id), connector.is_some());
-                log!(Notice, "MASTER <-> REPLICA sync started");
+        let host = self.services.node.primary().map_or("", |(host, _)| host);
+        let connector = self.services.encryption.connector(&self.engine.config).map(|all| all.for_host(host));
+        let mut failure = io::Error::other("the name has no address");
+        while let Some(addr) = self.services.wire.candidates.advance(self.engine.steady_ms) {
+            let connected = match &connector {
+                Some(connector) => self.net.connect_secure(addr, source, connector),
+                None => self.net.connect(addr, source),
+            };
+            match connected {
+                Ok(id) => {
+                    self.conns.add(id, None, Peer::Primary);
+                    (self.services.wire.conn, self.services.wire.is_encrypted) = (Some(id), connector.is_some());
+                    log!(Notice, "MASTER <-> REPLICA sync started");
+                    return;
+                }
+                Err(error) => failure = error,
             }
-            Err(error) => {
-                let name = self.services.node.primary().map_or(String::new(), |(host, port)| format!("{host}:{port}"));
-                log!(Warning, "Unable to connect to MASTER {name}: {error}");
-                self.tell_node(Event::LinkFailed { attempt: self.services.wire.attempt });
-            }
+        }
+        self.primary_unreachable(&failure);
+    }
+
+    fn primary_unreachable(&mut self, error: &io::Error) {
+        let name = self.services.node.primary().map_or(String::new(), |(host, port)| format!("{host}:{port}"));
+        log!(Warning, "Unable to connect to MASTER {name}: {error}");
+        self.tell_node(Event::LinkFailed { attempt: self.services.wire.attempt });
+    }
+
+    /// Each tick: moves on to the primary's next address if the current one stays silent.
+    pub fn skip_silent_address(&mut self) {
+        if let Some(addr) = self.services.wire.candidates.take_overdue(self.engine.steady_ms) {
+            log!(Notice, "The address {addr} of the MASTER does not answer, trying the next");
+            self.connect_primary();
         }
     }
 
@@ -204,9 +231,14 @@ impl EventLoop {
         }
         let attempt = self.services.wire.attempt;
         if let Err(error) = result {
+            if self.services.wire.candidates.has_more() {
+                log!(Notice, "One address of the MASTER failed, trying the next: {error}");
+                return self.connect_primary();
+            }
             log!(Warning, "Error condition on socket for SYNC: {error}");
             return self.tell_node(Event::LinkFailed { attempt });
         }
+        self.services.wire.candidates = Candidates::default();
         log!(Notice, "Non blocking connect for SYNC fired the event.");
         let config = &self.engine.config;
         let announced = config.replica_announce_port.get();
@@ -304,6 +336,12 @@ impl EventLoop {
             return self.close(id);
         }
         let (attempt, error) = (self.services.wire.attempt, error.map(|error| error.to_string()));
+        let is_unanswered = self.services.node.link().is_some_and(
+            |link| matches!(link.state(), LinkState::Handshake { exchange, .. } if exchange.awaits_first_reply()),
+        );
+        if is_unanswered && !self.services.wire.is_encrypted {
+            log!(Warning, "The MASTER closed the connection without a reply. {}", super::encryption::FORGOTTEN);
+        }
         self.tell_node(Event::LinkClosed { attempt, error });
         if self.services.wire.has_conn(id) {
             self.release_wire();
@@ -327,7 +365,11 @@ impl EventLoop {
         if let Some(incoming) = wire.reception.take() {
             incoming.cancel.store(true, Ordering::Relaxed);
         }
+        wire.candidates = Candidates::default();
         if let Some(id) = wire.conn.take() {
+            if self.net.awaits_handshake(id) {
+                log!(Warning, "The MASTER did not finish the TLS handshake: `tls-replication yes` needs its tls-port");
+            }
             self.close(id);
         }
     }
@@ -380,7 +422,9 @@ impl EventLoop {
         if reception.old_data == OldData::Dropped {
             self.drop_data();
         }
-        log!(Notice, "MASTER <-> REPLICA sync: Loading DB in memory");
+        if folder.is_none() {
+            log!(Notice, "MASTER <-> REPLICA sync: Loading DB in memory");
+        }
         let mut options = engine::rdb::LoadOptions::from_config(&self.engine.config, self.engine.store.now_ms);
         // The primary decides what has expired.
         options.keep_expired = true;
@@ -451,7 +495,7 @@ impl EventLoop {
             return;
         }
         let (db, keys) = (loaded.stream_db, loaded.keys);
-        self.take_over(loaded);
+        self.take_over_from(loaded, "the primary");
         self.services.reflect(&mut self.engine);
         let id = self.net.adopt(connection);
         self.conns.add(id, None, Peer::Primary);

@@ -9,6 +9,7 @@ mod admin;
 mod ahead;
 mod appending;
 mod batch;
+mod candidates;
 mod clock;
 mod commands;
 mod conns;

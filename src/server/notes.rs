@@ -70,8 +70,8 @@ pub enum Note {
     Resolved {
         /// Which attempt it was.
         attempt: u64,
-        /// Its address, or what went wrong.
-        result: std::io::Result<std::net::SocketAddr>,
+        /// Its addresses, or what went wrong.
+        result: std::io::Result<Vec<std::net::SocketAddr>>,
     },
 }
 

@@ -193,6 +193,7 @@ impl EventLoop {
         let is_watched = self.engine.pubsub.channels.contains_key(HELLO_CHANNEL);
         self.services.node.watch(is_watched || self.services.asking.as_ref().is_some_and(is_expected));
         self.tell_node(Event::Tick);
+        self.skip_silent_address();
         self.services.spill.close_unused(self.services.node.log());
     }
 

@@ -9,6 +9,8 @@
 //!                          ───►  +OK each                 an old primary's error is no obstacle
 //!   PSYNC id offset | ? -1 ───►
 //!                          ◄───  +FULLRESYNC id offset | +CONTINUE [id] | -NOMASTERLINK … | -ERR
+//!   SYNC                   ───►                           only if PSYNC is unknown or forbidden
+//!                          ◄───  $length | $EOF:mark | -ERR
 //! ```
 //!
 //! It owns no socket: lines come in, bytes to be sent and the outcome go out.
@@ -17,6 +19,9 @@ use crate::history::{OFFSET_MAX, ReplicationId};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
+
+/// The first bytes of the record with which a TLS port may refuse plain text.
+const TLS_ALERT: &str = "\x15\x03";
 
 /// Who the replica is, as it tells its primary.
 #[derive(Clone, Debug, Default)]
@@ -56,6 +61,8 @@ pub enum Step {
         /// The offset at which the stream goes on after the data.
         offset: u64,
     },
+    /// The primary answers `SYNC`: this line is the header of its data, which has no replication ID and no offset.
+    Sync,
     /// The stream goes on where we left it, maybe under a new id.
     Continue {
         /// The id under which it goes on, where the primary names one.
@@ -78,15 +85,18 @@ pub enum HandshakeError {
     Psync(String),
     /// It names an offset that no stream reaches.
     Offset(String),
-    /// It has no command `PSYNC`: it serves no data, as a sentinel.
+    /// It has no command `PSYNC` or `SYNC`: it serves no data, as a sentinel.
     NoData(String),
+    /// It refused `PSYNC`, and then answered `SYNC` with this.
+    Sync(String),
 }
 
 impl HandshakeError {
     /// Whether the next attempt will most likely fail alike, until somebody changes something: then it has time.
     pub fn is_lasting(&self) -> bool {
         match self {
-            Self::Auth(_) | Self::IsPrimary(_) | Self::Psync(_) | Self::Offset(_) | Self::NoData(_) => true,
+            Self::Auth(_) | Self::IsPrimary(_) | Self::Psync(_) | Self::Offset(_) => true,
+            Self::NoData(_) | Self::Sync(_) => true,
             Self::Ping(_) | Self::NotYet(_) => false,
         }
     }
@@ -95,9 +105,16 @@ impl HandshakeError {
 impl fmt::Display for HandshakeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Ping(line) if line.starts_with(TLS_ALERT) => {
+                f.write_str("The master answers PING with a TLS alert: set `tls-replication yes`")
+            }
             Self::Ping(line) => write!(f, "Error reply to PING from master: '{line}'"),
             Self::Auth(line) => write!(f, "Unable to AUTH to MASTER: {line} (check masterauth and masteruser)"),
             Self::NotYet(line) => write!(f, "Master is currently unable to PSYNC but should be in the future: {line}"),
+            Self::Psync(line) if line.starts_with("-NOAUTH") => {
+                write!(f, "Unexpected reply to PSYNC from master: {line} (set masterauth)")
+            }
+            Self::Sync(line) => write!(f, "The master refuses PSYNC, and its reply to SYNC is: {line}"),
             Self::IsPrimary(line) | Self::Psync(line) => write!(f, "Unexpected reply to PSYNC from master: {line}"),
             Self::Offset(line) => {
                 write!(
@@ -121,6 +138,7 @@ enum Await {
     Auth,
     ReplConf { left: u8 },
     Psync,
+    Sync,
 }
 
 /// A handshake under way.
@@ -152,6 +170,11 @@ impl Handshake {
         self.failover && self.awaiting == Await::Psync
     }
 
+    /// Whether the primary has not answered anything yet.
+    pub fn awaits_first_reply(&self) -> bool {
+        self.awaiting == Await::Pong
+    }
+
     /// What the log calls the state.
     pub fn state(&self) -> &'static str {
         match self.awaiting {
@@ -159,6 +182,7 @@ impl Handshake {
             Await::Auth => "receive_auth_reply",
             Await::ReplConf { .. } => "receive_replconf_reply",
             Await::Psync => "receive_psync_reply",
+            Await::Sync => "receive_sync_reply",
         }
     }
 
@@ -209,20 +233,28 @@ impl Handshake {
                 }
                 Ok(Step::Send(out))
             }
+            // SYNC cannot ask for a role, so a failover has no fallback.
+            Await::Psync if !self.failover && (is_unknown(line) || line.starts_with(b"-NOPERM")) => {
+                self.awaiting = Await::Sync;
+                let mut out = Vec::new();
+                command(&mut out, &[b"SYNC"]);
+                Ok(Step::Send(out))
+            }
+            Await::Sync if line.starts_with(b"$") => Ok(Step::Sync),
+            Await::Sync if is_temporary(line) => Err(HandshakeError::NotYet(text())),
+            Await::Sync if is_unknown(line) => Err(HandshakeError::NoData(text())),
+            Await::Sync => Err(HandshakeError::Sync(text())),
             // Who has asked for everything cannot go on with what it has not.
-            Await::Psync => psync_answer(line).filter(|step| self.may_follow(step)).ok_or_else(|| {
-                let later = [&b"-NOMASTERLINK"[..], b"-LOADING"].iter().any(|p| line.starts_with(p));
-                match line {
-                    _ if later => HandshakeError::NotYet(text()),
-                    _ if line.starts_with(b"-ERR PSYNC FAILOVER can't be sent to a master") => {
-                        HandshakeError::IsPrimary(text())
-                    }
-                    _ if line.starts_with(b"-ERR unknown command") => HandshakeError::NoData(text()),
-                    _ if line.starts_with(b"+FULLRESYNC ") && named_offset(line).is_some() => {
-                        HandshakeError::Offset(text())
-                    }
-                    _ => HandshakeError::Psync(text()),
+            Await::Psync => psync_answer(line).filter(|step| self.may_follow(step)).ok_or_else(|| match line {
+                _ if is_temporary(line) => HandshakeError::NotYet(text()),
+                _ if line.starts_with(b"-ERR PSYNC FAILOVER can't be sent to a master") => {
+                    HandshakeError::IsPrimary(text())
                 }
+                _ if is_unknown(line) => HandshakeError::NoData(text()),
+                _ if line.starts_with(b"+FULLRESYNC ") && named_offset(line).is_some() => {
+                    HandshakeError::Offset(text())
+                }
+                _ => HandshakeError::Psync(text()),
             }),
         }
     }
@@ -231,7 +263,7 @@ impl Handshake {
     fn may_follow(&self, step: &Step) -> bool {
         match step {
             Step::Continue { .. } => self.have.is_some(),
-            Step::FullResync { .. } | Step::Send(_) | Step::Wait => true,
+            Step::FullResync { .. } | Step::Sync | Step::Send(_) | Step::Wait => true,
         }
     }
 
@@ -248,6 +280,14 @@ impl Handshake {
         self.awaiting = Await::ReplConf { left };
         out
     }
+}
+
+fn is_temporary(error: &[u8]) -> bool {
+    error.starts_with(b"-NOMASTERLINK") || error.starts_with(b"-LOADING")
+}
+
+fn is_unknown(error: &[u8]) -> bool {
+    error.starts_with(b"-ERR unknown command")
 }
 
 /// The number after the id in the announcement of a full sync.
@@ -363,10 +403,38 @@ mod tests {
             b"+OK",
             b"+OK",
             b"-ERR unknown command 'PSYNC', with args beginning with: '?' '-1' ",
+            b"-ERR unknown command 'SYNC', with args beginning with: ",
         ];
         let error = answers.iter().find_map(|line| h.handle_line(line).err()).unwrap();
         assert!(matches!(error, HandshakeError::NoData(_)) && error.is_lasting(), "{error}");
         assert!(alloc::format!("{error}").ends_with("is it a sentinel?)"), "{error}");
+    }
+
+    #[test]
+    fn a_primary_without_psync_is_asked_for_sync_except_in_a_failover() {
+        let id = ReplicationId::from_random([9; 20]);
+        let refused = |failover, refusal: &str| {
+            let (mut h, _) = Handshake::begin(identity(""), Some((id, 51)), failover);
+            (0..4).for_each(|_| drop(h.handle_line(b"+OK")));
+            let step = h.handle_line(refusal.as_bytes());
+            (h, step)
+        };
+        for refusal in ["-ERR unknown command 'PSYNC'", "-NOPERM this user has no permissions to run 'psync'"] {
+            let (mut h, step) = refused(false, refusal);
+            assert_eq!(sent(step), ["SYNC"]);
+            assert_eq!(h.handle_line(b""), Ok(Step::Wait));
+            assert!(matches!(h.clone().handle_line(b"-LOADING x"), Err(HandshakeError::NotYet(_))));
+            assert_eq!(h.clone().handle_line(b"-NOPERM sync"), Err(HandshakeError::Sync("-NOPERM sync".into())));
+            assert_eq!(h.handle_line(b"$175"), Ok(Step::Sync));
+            assert!(refused(true, refusal).1.is_err());
+        }
+    }
+
+    #[test]
+    fn a_tls_alert_in_place_of_pong_names_the_option() {
+        let (mut h, _) = Handshake::begin(identity(""), None, false);
+        let error = h.handle_line(b"\x15\x03\x03\x00\x02\x02").unwrap_err();
+        assert!(error.to_string().contains("tls-replication yes"), "{error}");
     }
 
     #[test]

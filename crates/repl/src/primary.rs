@@ -474,6 +474,12 @@ impl Node {
         Some(window)
     }
 
+    /// Bytes of the stream that are kept for replicas on the disk only: spilled from the log, or still to be read from the append-only file.
+    pub fn stored_bytes(&self) -> u64 {
+        let readers = self.replicas.table.values().filter(|replica| !replica.is_waiting());
+        self.log().held() - readers.map(Progress::cursor).fold(self.log().first(), u64::min)
+    }
+
     /// What lies before `position` of the log is on the disk and leaves the memory.
     pub fn stored(&mut self, position: u64) {
         self.lineage.stored(self.aof_reader().unwritten.map_or(position, |unwritten| unwritten.min(position)));

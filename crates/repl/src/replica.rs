@@ -270,6 +270,14 @@ impl Node {
                         None => self.announced(id, offset, input),
                     }
                 }
+                Ok(Step::Sync) => {
+                    let input = [line, core::mem::take(input)].concat();
+                    self.warn_of_primary("The master refuses PSYNC: using SYNC, so every lost link costs a full sync");
+                    // No other server has this ID. Offsets that count from 0 are never above the primary's own, so an
+                    // acknowledgement never claims too much.
+                    let id = self.ids.fresh();
+                    self.announced(id, 0, input);
+                }
                 Ok(Step::Continue { id }) => {
                     let rest = core::mem::take(input);
                     self.continue_stream(now_ms, id, rest);
@@ -294,6 +302,7 @@ impl Node {
             | HandshakeError::Psync(_)
             | HandshakeError::Offset(_)
             | HandshakeError::NoData(_)
+            | HandshakeError::Sync(_)
             | HandshakeError::NotYet(_) => true,
             HandshakeError::Ping(_) | HandshakeError::Auth(_) => false,
         };

@@ -91,8 +91,8 @@ pub(super) fn memory(source: Source, out: &mut Snapshot) {
             Gauge "redis_mem_not_counted_for_eviction_bytes": "Memory in use that does not count against the limit.";
         "mem_replication_backlog" => f.backlog,
             Gauge "redis_mem_replication_backlog_bytes": "Memory of the backlog.";
-        "mem_total_replication_buffers" => services.node.log().memory_bytes(),
-            Gauge "redis_mem_total_replication_buffers_bytes": "Memory of the whole replication log.";
+        "mem_total_replication_buffers" => services.node.log().memory_bytes() as u64 + services.node.stored_bytes(),
+            Gauge "redis_mem_total_replication_buffers_bytes": "The backlog and what slow replicas hold back, in memory or on disk.";
         "mem_clients_slaves" => f.replicas,
             Gauge "redis_mem_clients_slaves": "Memory for replicas, in bytes.";
         "mem_clients_normal" => f.clients,
