@@ -107,7 +107,7 @@ impl Services {
         self.wire.leave_old_stream(&mut self.node, engine);
         let holders = [
             (Holder::Failover, self.node.failover_holds_writes()),
-            (Holder::Shutdown, self.node.stop_holds_writes()),
+            (Holder::Shutdown, self.node.stop_holds_writes() || self.shutdown.is_some_and(|stop| stop.holds_writes())),
             (Holder::SlowReplica, self.braked),
         ];
         for ((holder, holds), held) in holders.into_iter().zip(&mut self.writes_held) {

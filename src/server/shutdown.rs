@@ -7,6 +7,9 @@
 //!
 //! While a stop hands over or waits, writes wait with it; they are never acknowledged and then lost. What it waits for is decided by
 //! [`repl::Node`].
+//!
+//! The server cannot stop while the append-only file lacks its base. `SHUTDOWN` then fails, and its client can try again. Nobody sends a
+//! signal twice, so a signal waits for the base.
 
 use super::EventLoop;
 use super::log::log;
@@ -46,10 +49,29 @@ pub struct Pending {
     pub mode: ShutdownMode,
     /// When it goes on without the replicas, milliseconds on the steady clock.
     pub deadline_ms: i64,
-    /// It was asked for by a signal while timers stood still: they begin it.
-    is_due: bool,
+    phase: Phase,
     /// A signal has asked for it, too.
     signalled: bool,
+}
+
+/// How far a stop is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// A signal came while the timers were paused: they begin the stop.
+    Due,
+    /// It hands over, or waits for replicas, a script or a save.
+    Begun,
+    /// Only the base of the append-only file is missing. Writes wait, so the replicas stay in sync.
+    AwaitsBase,
+    /// The base took longer than `shutdown-timeout`. The server serves, and begins the stop again when the base is complete.
+    Deferred,
+}
+
+impl Pending {
+    /// Whether writes wait for the base of the append-only file.
+    pub fn holds_writes(&self) -> bool {
+        self.phase == Phase::AwaitsBase
+    }
 }
 
 impl Services {
@@ -81,21 +103,27 @@ impl EventLoop {
         log!(Warning, "Received {name} scheduling shutdown...");
         if self.services.cron_paused {
             // What a signal asks for is done by the timers.
-            self.services.shutdown = Some(Pending { mode, deadline_ms: i64::MAX, is_due: true, signalled: true });
+            self.services.shutdown = Some(Pending { mode, deadline_ms: i64::MAX, phase: Phase::Due, signalled: true });
             return;
         }
-        self.begin_shutdown(mode);
-        if let Some(pending) = &mut self.services.shutdown {
-            pending.signalled = true;
-        }
+        self.request_shutdown(mode, true);
     }
 
     /// Begins to stop: replicas get time to catch up first. A stop that is under way goes on as it has begun; but where it waits for a script,
     /// which may have no end, it can be told not to save.
-    pub fn begin_shutdown(&mut self, mut mode: ShutdownMode) {
+    pub fn begin_shutdown(&mut self, mode: ShutdownMode) {
+        self.request_shutdown(mode, false);
+    }
+
+    fn request_shutdown(&mut self, mut mode: ShutdownMode, mut signalled: bool) {
+        if let Some(pending) = &mut self.services.shutdown {
+            pending.signalled |= signalled;
+            signalled = pending.signalled;
+            pending.mode.force |= mode.force && pending.phase == Phase::AwaitsBase;
+        }
         let now_ms = self.engine.steady_ms;
         let mut deadline_ms = now_ms + self.engine.config.shutdown_timeout.get() * 1000;
-        if let Some(pending) = self.services.shutdown.filter(|pending| !pending.is_due) {
+        if let Some(pending) = self.services.shutdown.filter(|p| matches!(p.phase, Phase::Begun | Phase::AwaitsBase)) {
             let is_freed = mode.nosave && !pending.mode.nosave && self.engine.has_script_aside();
             if !is_freed || self.services.node.failover_stage() != Stage::None {
                 return;
@@ -106,8 +134,7 @@ impl EventLoop {
         }
         log!(Notice, "User requested shutdown...");
         self.services.take_effects(&mut self.engine);
-        let signalled = self.services.shutdown.is_some_and(|pending| pending.signalled);
-        self.services.shutdown = Some(Pending { mode, deadline_ms, is_due: false, signalled });
+        self.services.shutdown = Some(Pending { mode, deadline_ms, phase: Phase::Begun, signalled });
         // Nobody would come to tell a script that stands still in the debugger to go on.
         self.engine.hasten_debugged_script();
         let is_replaced = self.engine.pause.is_held_by(Holder::Sentinel, now_ms);
@@ -119,10 +146,12 @@ impl EventLoop {
 
     /// Each tick: whether the stop can go on, or the time is up.
     pub fn shutdown_cron(&mut self) {
-        match self.services.shutdown {
-            None => {}
-            Some(pending) if pending.is_due => self.begin_shutdown(pending.mode),
-            Some(_) => {
+        let Some(Pending { mode, phase, .. }) = self.services.shutdown else { return };
+        match phase {
+            Phase::Deferred if self.is_writing_base() => {}
+            Phase::Due | Phase::Deferred => self.begin_shutdown(mode),
+            Phase::AwaitsBase => self.finish_shutdown(),
+            Phase::Begun => {
                 let advice = self.services.node.advance_stop(self.engine.steady_ms);
                 self.go_on_stopping(advice);
             }
@@ -139,10 +168,13 @@ impl EventLoop {
     }
 
     fn finish_shutdown(&mut self) {
-        let Some(Pending { mode, .. }) = self.services.shutdown else { return };
+        let Some(pending @ Pending { mode, .. }) = self.services.shutdown else { return };
         if self.engine.has_script_aside() && !mode.nosave {
             // What a script is in the middle of must not be saved; the next tick asks again.
             return;
+        }
+        if pending.signalled && !mode.force && self.is_writing_base() {
+            return self.wait_for_base(pending);
         }
         if !self.cancel_save() {
             // Its file is taking the old one's place and must not do so after ours; the next tick asks again.
@@ -170,6 +202,27 @@ impl EventLoop {
             self.remember_proper_stop();
         }
         self.leave(ExitCode::SUCCESS);
+    }
+
+    /// Whether the append-only file needs a base, and is going to get one.
+    fn is_writing_base(&self) -> bool {
+        let aof = &self.services.appending.aof;
+        aof.lacks_base() && aof.failure().is_none() && !self.services.awaits_data() && !self.engine.has_script_aside()
+    }
+
+    fn wait_for_base(&mut self, pending: Pending) {
+        if self.engine.steady_ms >= pending.deadline_ms {
+            log!(
+                Warning,
+                "Writing initial AOF, can't exit within shutdown-timeout: serving until it is complete, then shutting down. SHUTDOWN FORCE exits without it."
+            );
+            self.services.cancel_shutdown(&mut self.engine);
+            self.services.shutdown = Some(Pending { phase: Phase::Deferred, ..pending });
+        } else if pending.phase != Phase::AwaitsBase {
+            log!(Notice, "Writing initial AOF, can't exit yet: waiting for it.");
+            self.services.shutdown = Some(Pending { phase: Phase::AwaitsBase, ..pending });
+            self.services.reflect(&mut self.engine);
+        }
     }
 
     /// Syncs the append-only file. Returns false if the next start would load less data than there is, unless `mode` accepts that.
