@@ -4,7 +4,7 @@
 //! permissions, the log file, the pid file and the kernel's files under `/proc`.
 
 use persist::disk::{Disk, File, Handle, Mode, Stat, found};
-use rustix::fs::{Access, FallocateFlags, FlockOperation, StatVfsMountFlags};
+use rustix::fs::{Access, FallocateFlags, StatVfsMountFlags};
 use std::ffi::OsString;
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, Read, Write};
@@ -60,6 +60,10 @@ impl File for RealFile {
 
     fn space(&self) -> io::Result<u64> {
         let disk = rustix::fs::fstatvfs(&self.0)?;
+        // ramfs and many FUSE file systems report no size. There only a failed write shows that the disk is full.
+        if disk.f_blocks == 0 {
+            return Ok(u64::MAX);
+        }
         Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
     }
 }
@@ -82,7 +86,7 @@ impl Disk for RealDisk {
 
     fn lock(&self, path: &Path) -> io::Result<Handle> {
         let file = OpenOptions::new().append(true).create(true).mode(0o644).open(path)?;
-        rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive)?;
+        sys::lock::try_lock(&file)?;
         Ok(Arc::new(RealFile(file)))
     }
 

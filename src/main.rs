@@ -17,7 +17,8 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 #[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+static ALLOCATOR: sys::allocator::Reporting<tikv_jemallocator::Jemalloc> =
+    sys::allocator::Reporting(tikv_jemallocator::Jemalloc);
 
 const USAGE: &str = "Usage: rekindle COMMAND [options]
 

@@ -100,7 +100,8 @@ pub fn settings(config: &Config) -> Settings {
 impl Appending {
     /// Off, until the data is loaded.
     pub fn new(config: &Config) -> Self {
-        let directory = SharedDirectory(Arc::new(Mutex::new(Directory::new(Arc::new(RealDisk), location(config)))));
+        let directory = Directory::new(Arc::new(RealDisk), location(config)).requiring_lock(config.aof_require_lock);
+        let directory = SharedDirectory(Arc::new(Mutex::new(directory)));
         Self {
             aof: Aof::default(),
             directory,

@@ -17,13 +17,18 @@ pub fn prepare(enabled: bool) {
         log!(Warning, "Crashes cannot be reported: {error}");
     }
     stacks::enable(enabled);
+    sys::allocator::on_failure(|bytes| {
+        log::warn_without_memory(format_args!(
+            "Out Of Memory allocating {bytes} bytes! The system refuses more: set maxmemory below its limit, or raise that"
+        ));
+    });
     let usual = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         usual(panic);
         if stacks::is_enabled() {
             log::raw(START);
             log!(Warning, "=== ASSERTION FAILED ===");
-            log!(Warning, "==> {panic}");
+            panic.to_string().lines().for_each(|line| log!(Warning, "==> {line}"));
             write_stacks(&format!("\nCurrent thread:\n{}", std::backtrace::Backtrace::force_capture()));
             log::raw(END);
         }

@@ -280,7 +280,25 @@ impl EventLoop {
                     );
                 }
             }
-            Err(error @ (LoadError::Unreadable(..) | LoadError::Rdb(_) | LoadError::Thread(_))) => {
+            Err(LoadError::Thread(why)) => {
+                log!(Warning, "The data was not loaded, and its files are unchanged. Exiting: {why}");
+            }
+            Err(LoadError::Unreadable(path, error)) => {
+                log!(Warning, "Terminating server after rdb file reading failure.");
+                log!(Warning, "Fatal error loading the DB, check server logs. Exiting. {}: {error}", path.display());
+                log!(
+                    Warning,
+                    "The file can't be opened. It may be intact, and was left as it is.{}",
+                    files::cure(&path, &error)
+                );
+            }
+            Err(LoadError::Rdb(error)) if matches!(error.fault, persist::error::Fault::Source(_)) => {
+                log!(Warning, "Terminating server after rdb file reading failure.");
+                log!(Warning, "Fatal error loading the DB, check server logs. Exiting. {error}");
+                let path = data_path(&self.engine);
+                log!(Warning, "The system can't read {}. It may be intact, and was left as it is.", path.display());
+            }
+            Err(error @ LoadError::Rdb(_)) => {
                 let path = data_path(&self.engine);
                 log!(Warning, "Terminating server after rdb file reading failure.");
                 log!(Warning, "Fatal error loading the DB, check server logs. Exiting. {error}");

@@ -2,16 +2,18 @@
 //! `PID:ROLE DD Mon YYYY HH:MM:SS.mmm LEVEL text`.
 //!
 //! Lines go to standard output or to a file that is opened anew for each line, so that it can
-//! be moved away while the server runs.
+//! be moved away while the server runs. Line breaks and other control characters in a text are escaped, so no client can forge a line.
 
 use engine::config::values::LogLevel;
 use std::io::Write;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, Ordering};
 use std::sync::{Mutex, OnceLock};
 
 static MINIMUM: AtomicU8 = AtomicU8::new(2);
 static ROLE: AtomicU8 = AtomicU8::new(b'M');
 static IS_VALKEY: AtomicBool = AtomicBool::new(false);
+/// The time zone's offset at the last line, seconds. Looking it up may allocate.
+static OFFSET_S: AtomicI32 = AtomicI32::new(0);
 static FILE: Mutex<Option<String>> = Mutex::new(None);
 static SYSLOG: OnceLock<super::process::Syslog> = OnceLock::new();
 
@@ -106,22 +108,53 @@ pub fn write(level: Level, text: &str) {
     let reworded = IS_VALKEY
         .load(Ordering::Relaxed)
         .then(|| VALKEY_WORDS.iter().fold(text.to_owned(), |text, (old, new)| text.replace(old, new)));
-    let text = reworded.as_deref().unwrap_or(text);
+    let text = &*base::text::as_line(reworded.as_deref().unwrap_or(text));
     let mark = [".", "-", "*", "#"][level as usize];
     let now = jiff::Zoned::now();
-    let role = ROLE.load(Ordering::Relaxed) as char;
-    let line = format!("{}:{role} {} {mark} {text}\n", std::process::id(), now.strftime("%d %b %Y %H:%M:%S%.3f"));
-    raw(&line);
+    OFFSET_S.store(now.offset().seconds(), Ordering::Relaxed);
+    raw(&format!("{} {mark} {text}\n", Prefix(now.datetime())));
     if let Some(syslog) = SYSLOG.get() {
         syslog.send([7, 6, 5, 4][level as usize], text);
     }
 }
 
+/// The process, its role and the time, with which each line begins.
+struct Prefix(jiff::civil::DateTime);
+
+impl std::fmt::Display for Prefix {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let role = ROLE.load(Ordering::Relaxed) as char;
+        write!(f, "{}:{role} {}", std::process::id(), self.0.strftime("%d %b %Y %H:%M:%S%.3f"))
+    }
+}
+
+/// Writes a short warning when the system has no memory left. Only syslog, which comes last, needs some.
+pub fn warn_without_memory(text: std::fmt::Arguments) {
+    let offset = jiff::tz::Offset::from_seconds(OFFSET_S.load(Ordering::Relaxed)).unwrap_or(jiff::tz::Offset::UTC);
+    let mut line = std::io::Cursor::new([0; 512]);
+    let _ = writeln!(line, "{} # {text}", Prefix(offset.to_datetime(jiff::Timestamp::now())));
+    let line = str::from_utf8(&line.get_ref()[..line.position() as usize]).unwrap_or_default();
+    // This thread may hold the lock itself, so it waits for a moment only.
+    for _ in 0..100 {
+        if let Ok(file) = FILE.try_lock() {
+            append(file.as_deref(), line);
+            break;
+        }
+        std::thread::sleep(std::time::Duration::from_millis(1));
+    }
+    if let (Some(syslog), Some((_, text))) = (SYSLOG.get(), line.trim_end().split_once("# ")) {
+        syslog.send(4, text);
+    }
+}
+
 /// Writes text as it is (the banner at the start).
 pub fn raw(text: &str) {
-    let file = FILE.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+    append(FILE.lock().unwrap_or_else(std::sync::PoisonError::into_inner).as_deref(), text);
+}
+
+fn append(file: Option<&str>, text: &str) {
     // A log that cannot be written must not stop the server.
-    let _ = match &*file {
+    let _ = match file {
         None => std::io::stdout().write_all(text.as_bytes()),
         Some(path) => crate::disk::append_unsynced(path, text),
     };

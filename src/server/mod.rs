@@ -15,6 +15,7 @@ mod commands;
 mod conns;
 mod crash;
 mod dataset;
+mod descriptors;
 mod encryption;
 mod event_loop;
 mod feeding;

@@ -13,14 +13,15 @@ use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The way to syslog.
+/// The way to syslog. Each line is sent to the path, because a daemon that restarts makes a new socket there.
 #[derive(Debug)]
 pub struct Syslog {
     socket: UnixDatagram,
+    path: PathBuf,
     ident: String,
     facility: u8,
 }
@@ -30,7 +31,10 @@ impl Syslog {
     pub fn open(config: &Config) -> Option<io::Result<Self>> {
         config.syslog_enabled.then(|| {
             let socket = UnixDatagram::unbound()?;
-            socket.connect("/dev/log")?;
+            let path = PathBuf::from("/dev/log");
+            if let Err(error) = UnixDatagram::unbound()?.connect(&path) {
+                log!(Warning, "Can't reach syslog at /dev/log: {error}. Lines go there as soon as it listens");
+            }
             // A log that nobody reads must not hold the server up.
             socket.set_nonblocking(true)?;
             let facility = match config.syslog_facility {
@@ -44,13 +48,13 @@ impl Syslog {
                 SyslogFacility::Local6 => 22,
                 SyslogFacility::Local7 => 23,
             };
-            Ok(Self { socket, ident: config.syslog_ident.get().to_owned(), facility })
+            Ok(Self { socket, path, ident: config.syslog_ident.get().to_owned(), facility })
         })
     }
 
     /// Sends a line of this severity, 0 to 7.
     pub fn send(&self, severity: u8, text: &str) {
-        let _ = self.socket.send(self.line(severity, text).as_bytes());
+        let _ = self.socket.send_to(self.line(severity, text).as_bytes(), &self.path);
     }
 
     fn line(&self, severity: u8, text: &str) -> String {
@@ -60,14 +64,25 @@ impl Syslog {
     }
 }
 
-/// The supervisor that the settings and the environment name.
+/// The supervisor that runs this process. One that the settings name counts only if it has set its environment variable.
 pub fn supervisor(config: &Config) -> Supervised {
     let has = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     match config.supervised {
-        Supervised::Auto if has("UPSTART_JOB") => Supervised::Upstart,
-        Supervised::Auto if has("NOTIFY_SOCKET") => Supervised::Systemd,
-        Supervised::Auto => Supervised::No,
-        named @ (Supervised::Upstart | Supervised::Systemd | Supervised::No) => named,
+        Supervised::Auto | Supervised::Upstart if has("UPSTART_JOB") => Supervised::Upstart,
+        Supervised::Auto | Supervised::Systemd if has("NOTIFY_SOCKET") => Supervised::Systemd,
+        Supervised::Auto | Supervised::Upstart | Supervised::Systemd | Supervised::No => Supervised::No,
+    }
+}
+
+/// Warns if the settings name a supervisor that has not started this process.
+pub fn warn_of_missing_supervisor(config: &Config) {
+    let (name, variable) = match config.supervised {
+        Supervised::Upstart => ("upstart", "UPSTART_JOB"),
+        Supervised::Systemd => ("systemd", "NOTIFY_SOCKET"),
+        Supervised::Auto | Supervised::No => return,
+    };
+    if supervisor(config) == Supervised::No {
+        log!(Warning, "{name} supervision requested but {variable} not found: running unsupervised");
     }
 }
 
@@ -83,14 +98,10 @@ pub fn stop_for_upstart(config: &Config) {
 
 /// Tells systemd a state such as `READY=1`, where it wants to know.
 pub fn tell_systemd(config: &Config, state: &str) {
-    if supervisor(config) != Supervised::Systemd {
-        return;
-    }
-    let Some(path) = std::env::var_os("NOTIFY_SOCKET") else {
-        log!(Warning, "systemd supervision requested but NOTIFY_SOCKET not found");
-        return;
-    };
-    if let Err(error) = notify(&path, state) {
+    if supervisor(config) == Supervised::Systemd
+        && let Some(path) = std::env::var_os("NOTIFY_SOCKET")
+        && let Err(error) = notify(&path, state)
+    {
         log!(Warning, "Can't send notification to systemd: {error}");
     }
 }
@@ -231,25 +242,6 @@ pub fn group_id(name: &str) -> Option<u32> {
     })
 }
 
-/// Descriptors that the server needs beside those of its clients: files, listening sockets, links to other servers.
-const OWN_FILES: i64 = 64;
-
-/// Descriptors that are not for clients.
-pub fn reserved_files(config: &Config) -> i64 {
-    OWN_FILES + if config.admin_port.get() > 0 { super::admin::CONNECTIONS_MAX as i64 } else { 0 }
-}
-
-/// Sees to it that so many clients can be served.
-///
-/// # Errors
-/// How many can be, for want of descriptors; at least one.
-pub fn make_room_for_clients(config: &Config) -> Result<(), i64> {
-    let (clients, reserved) = (config.maxclients.get(), reserved_files(config));
-    let wanted = u64::try_from(clients.saturating_add(reserved)).unwrap_or(0);
-    let granted = net::raise_nofile(wanted);
-    if granted >= wanted { Ok(()) } else { Err((i64::try_from(granted).unwrap_or(i64::MAX) - reserved).max(1)) }
-}
-
 /// How often the event loop has come round, and how long it may take for one round, milliseconds; 0 for ever.
 static ROUNDS: AtomicU64 = AtomicU64::new(0);
 static PERIOD_MS: AtomicU64 = AtomicU64::new(0);
@@ -320,9 +312,26 @@ mod tests {
     #[test]
     fn lines_for_syslog() {
         let socket = UnixDatagram::unbound().unwrap();
-        let line = Syslog { socket, ident: "redis".into(), facility: 16 }.line(4, "hello");
+        let line = Syslog { socket, path: PathBuf::new(), ident: "redis".into(), facility: 16 }.line(4, "hello");
         let end = format!(" redis[{}]: hello", std::process::id());
         assert!(line.starts_with("<132>") && line.ends_with(&end), "{line}");
+    }
+
+    #[test]
+    fn syslog_gets_lines_again_after_its_daemon_restarts() {
+        let path = std::env::temp_dir().join(format!("rekindle-syslog-{}", std::process::id()));
+        let socket = UnixDatagram::unbound().unwrap();
+        let syslog = Syslog { socket, path: path.clone(), ident: "redis".into(), facility: 16 };
+        for text in ["first", "second"] {
+            syslog.send(4, "nobody listens");
+            let daemon = UnixDatagram::bind(&path).unwrap();
+            daemon.set_nonblocking(true).unwrap();
+            syslog.send(4, text);
+            std::fs::remove_file(&path).unwrap();
+            let mut line = [0; 200];
+            let len = daemon.recv(&mut line).unwrap();
+            assert!(line[..len].ends_with(text.as_bytes()));
+        }
     }
 
     #[test]

@@ -6,8 +6,9 @@ use super::log::{self, log};
 use super::process::{self, Syslog};
 use super::services::{Facts, Services};
 use super::settings;
-use super::{EventLoop, Listening, REDIS_VERSION, clock, files, fill_random};
+use super::{EventLoop, Listening, REDIS_VERSION, clock, descriptors, files, fill_random};
 use crate::disk;
+use base::text::as_word;
 use engine::config::Config;
 use engine::config::values::{IoBackend, Supervised};
 use engine::engine::Engine;
@@ -119,7 +120,7 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
     log::set_level(config.loglevel);
     match Syslog::open(&config) {
         Some(Ok(syslog)) => log::set_syslog(syslog),
-        Some(Err(error)) => log!(Warning, "Can't reach syslog at /dev/log: {error}"),
+        Some(Err(error)) => log!(Warning, "Can't make a socket for syslog: {error}"),
         None => {}
     }
     std::env::set_current_dir(config.dir.get()).map_err(|e| {
@@ -146,6 +147,7 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
     if let Some(driver) = &sentinel {
         driver.check_scripts()?;
     }
+    process::warn_of_missing_supervisor(&config);
     process::stop_for_upstart(&config);
     // A supervisor watches the process that it has started.
     let supervised = process::supervisor(&config) != Supervised::No;
@@ -185,12 +187,12 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
         ),
     }
     settings::warn(&config);
-    let wanted = config.maxclients.get() + process::reserved_files(&config);
-    if let Err(clients) = process::make_room_for_clients(&config) {
+    let wanted = config.maxclients.get() + descriptors::reserved_files(&config);
+    if let Err(clients) = descriptors::make_room_for_clients(&config) {
         log!(
             Warning,
             "Only {} files may be open: maxclients is lowered to {clients}. Raise the limit (ulimit -n {wanted}) to serve more.",
-            clients + process::reserved_files(&config)
+            clients + descriptors::reserved_files(&config)
         );
         config.maxclients.0 = clients;
     }
@@ -358,7 +360,9 @@ impl EventLoop {
     /// Both ends of a connection, as clients see them.
     pub fn addresses(&self, id: ConnId) -> (String, String) {
         match self.net.fd(id) {
-            Some(fd) => (net::peer_addr(fd).unwrap_or_default(), net::local_addr(fd).unwrap_or_default()),
+            Some(fd) => [net::peer_addr(fd), net::local_addr(fd)]
+                .map(|addr| as_word(&addr.unwrap_or_default()).into_owned())
+                .into(),
             None => Default::default(),
         }
     }
@@ -369,7 +373,7 @@ impl EventLoop {
         self.engine.stats.connections += 1;
         let (mut addr, laddr) = self.addresses(id);
         if unix {
-            addr = format!("{}:0", self.engine.config.unixsocket.get());
+            addr = format!("{}:0", as_word(self.engine.config.unixsocket.get()));
         }
         if self.conns.len() as i64 >= self.engine.config.maxclients.get() {
             self.engine.stats.refused_connections += 1;

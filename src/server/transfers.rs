@@ -4,11 +4,13 @@
 //!   snapshot ─► thread ─► thread ─┬─► socket of A      by mark: as it is read; the first thread may be far ahead (`ahead.rs`)
 //!                                 └─► socket of B      by length: into a file first, which is then sent, by one thread
 //! ```
-//! Who is sent everything, and when, is decided by [`repl::Node`].
+//! Who is sent everything, and when, is decided by [`repl::Node`]. Each socket and each file takes a descriptor; a replica for which
+//! there is none waits until another transfer ends.
 
 use super::EventLoop;
 use super::ahead;
 use super::conns::Peer;
+use super::descriptors::Lease;
 use super::log::log;
 use super::notes::Note;
 use super::replication::client_of;
@@ -16,7 +18,7 @@ use crate::disk::RealDisk;
 use engine::client::ClientKey;
 use engine::config::values::RdbDialect;
 use engine::rdb::{SaveOptions, Ticket, write_snapshot};
-use net::{BlockingWriter, Lent, Stall};
+use net::{BlockingWriter, Stall};
 use persist::disk::{Cursor, Disk, Mode};
 use repl::{FieldFormat, Parts, ReplicaId, TransferError};
 use std::collections::BTreeMap;
@@ -31,6 +33,25 @@ pub struct Transfers {
     running: BTreeMap<ReplicaId, Running>,
     /// How long a replica may take nothing of its transfer: `repl-timeout`.
     stall: Stall,
+    /// Replicas wait for descriptors, and the log has said so.
+    is_short: bool,
+}
+
+/// A transfer that is about to begin.
+struct Planned {
+    group: Arc<Group>,
+    targets: Vec<Target>,
+    /// For its temporary file.
+    lease: Lease,
+}
+
+/// Why a replica's full sync does not begin now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Delay {
+    /// The replica is gone, or replies to it are still on their way.
+    NotReady,
+    /// The limit of open files has no room for it.
+    NoDescriptor,
 }
 
 /// The thread's work for one replica.
@@ -101,25 +122,32 @@ impl EventLoop {
         let replicas = self.services.node.replicas();
         let waiting: Vec<ReplicaId> = replicas.iter().filter(|(_, r)| r.is_waiting()).map(|(id, _)| id).collect();
         // Those who want the same in the same way share a transfer.
-        let mut groups: BTreeMap<Kind, (Arc<Group>, Vec<Target>)> = BTreeMap::new();
-        for id in waiting {
-            self.begin_transfer(id, &mut groups);
+        let mut planned = BTreeMap::new();
+        let is_short = waiting.into_iter().any(|id| self.plan_transfer(id, &mut planned) == Err(Delay::NoDescriptor));
+        if !std::mem::replace(&mut self.services.transfers.is_short, is_short) && is_short {
+            log!(
+                Warning,
+                "Replicas wait for their full sync until others end: the limit of open files has no room for more. Raise it (ulimit -n) or lower maxclients"
+            );
         }
-        for (kind, (group, targets)) in groups {
-            self.spawn_transfer(kind, targets, group.ticket.clone());
+        for (kind, transfer) in planned {
+            self.spawn_transfer(kind, transfer);
         }
     }
 
-    /// Nothing where its answers to REPLCONF are still on their way: the next tick takes it along.
-    fn begin_transfer(&mut self, id: ReplicaId, groups: &mut BTreeMap<Kind, (Arc<Group>, Vec<Target>)>) -> Option<()> {
-        let key = client_of(&self.engine, id)?;
-        let conn_id = self.conns.of_client(key)?;
-        if self.conns.get(conn_id)?.sending || !self.engine.clients.get(key)?.out.buf.is_empty() {
+    /// Adds a replica to the transfer of its kind. After a delay the next tick tries again.
+    fn plan_transfer(&mut self, id: ReplicaId, planned: &mut BTreeMap<Kind, Planned>) -> Result<(), Delay> {
+        let key = client_of(&self.engine, id).ok_or(Delay::NotReady)?;
+        let conn_id = self.conns.of_client(key).ok_or(Delay::NotReady)?;
+        if self.conns.get(conn_id).is_none_or(|conn| conn.sending) || !self.engine.clients[key].out.buf.is_empty() {
             self.touch(conn_id);
-            return None;
+            return Err(Delay::NotReady);
         }
-        let connection = self.net.lend(conn_id)?;
-        let repl::Transfer { line, by_mark } = self.services.node.begin_transfer(self.engine.steady_ms, id)?;
+        let lease = || Lease::take(&self.engine.config).ok_or(Delay::NoDescriptor);
+        let (for_socket, for_file) = (lease()?, lease()?);
+        let connection = self.net.lend(conn_id).ok_or(Delay::NotReady)?;
+        let repl::Transfer { line, by_mark } =
+            self.services.node.begin_transfer(self.engine.steady_ms, id).ok_or(Delay::NotReady)?;
         let cancel = Arc::new(AtomicBool::new(false));
         let parts = self.services.node.replicas().contact(id).map_or(Parts::All, |contact| contact.parts);
         // A backup becomes a file, so the option for files decides.
@@ -128,16 +156,18 @@ impl EventLoop {
         let for_valkey = contact.is_some_and(|contact| {
             if contact.data_only { files_are_valkey } else { contact.field_format == FieldFormat::Valkey }
         }) && self.engine.store.keyspace.has_expiring_fields();
-        let (group, targets) = groups.entry(Kind { by_mark, parts, for_valkey }).or_default();
+        let first = Planned { group: Arc::default(), targets: Vec::new(), lease: for_file };
+        let Planned { group, targets, .. } = planned.entry(Kind { by_mark, parts, for_valkey }).or_insert(first);
         group.left.fetch_add(1, Ordering::Relaxed);
         let has_begun = Arc::new(Mutex::new(by_mark));
         let running = Running { has_begun: has_begun.clone(), cancel: cancel.clone(), group: group.clone() };
         self.services.transfers.running.insert(id, running);
-        targets.push(Target { id, connection, cancel, has_begun, line, error: None });
-        Some(())
+        let writer = BlockingWriter::new(connection, self.services.transfers.stall.clone(), cancel);
+        targets.push(Target { id, has_begun, line, socket: Ok((writer, for_socket)) });
+        Ok(())
     }
 
-    fn spawn_transfer(&mut self, kind: Kind, mut targets: Vec<Target>, ticket: Arc<Ticket>) {
+    fn spawn_transfer(&mut self, kind: Kind, Planned { group, targets, lease }: Planned) {
         let Kind { by_mark, parts, for_valkey } = kind;
         let replicas = self.services.node.replicas();
         let names: Vec<String> =
@@ -150,7 +180,7 @@ impl EventLoop {
         );
         let begun_ns = super::clock::monotonic_ns();
         let mut options = super::saving::options(&self.services, &self.engine);
-        options.ticket = Some(ticket);
+        options.ticket = Some(group.ticket.clone());
         options.dialect = if for_valkey { RdbDialect::Valkey } else { RdbDialect::Redis };
         if parts == Parts::Nothing {
             options.leave_functions_out();
@@ -161,7 +191,6 @@ impl EventLoop {
             Parts::Functions | Parts::Nothing => keyspace::Keyspace::new(keyspace.databases()).snapshot(),
         };
         self.set_transfer_timeout();
-        let stall = self.services.transfers.stall.clone();
         let waiting: Vec<ReplicaId> = targets.iter().map(|target| target.id).collect();
         let dir = self.engine.config.dir.get().to_owned();
         // A data file is smaller than the data in memory.
@@ -169,11 +198,10 @@ impl EventLoop {
         let nice = self.engine.config.background_nice.get();
         log!(Notice, "Background RDB transfer started by thread rk-sync");
         let work = move |teller: &super::worker::Teller| {
-            let _registered = keyspace::memory::register_thread();
+            let (_registered, _lease) = (keyspace::memory::register_thread(), lease);
             super::process::give_way(nice);
             let ids: Vec<_> = targets.iter().map(|target| (target.id, target.has_begun.clone())).collect();
-            let mut outputs =
-                Outputs { targets: targets.iter_mut().map(|t| Output::new(t, stall.clone())).collect(), bytes: 0 };
+            let mut outputs = Outputs { targets, bytes: 0 };
             let result = if by_mark {
                 read_ahead(snapshot, options, &dir, reserve, nice).and_then(|data| transfer_by_mark(&mut outputs, data))
             } else {
@@ -185,16 +213,15 @@ impl EventLoop {
                 };
                 transfer_by_length(&mut outputs, snapshot, &options, &dir, &sending)
             };
-            let bytes = outputs.bytes;
-            let left = outputs.targets.iter().filter(|t| t.error.is_none()).count();
+            let Outputs { targets, bytes } = outputs;
+            let left = targets.iter().filter(|target| target.socket.is_ok()).count();
             match if result.is_ok() { left } else { 0 } {
                 _ if !by_mark => {}
-                0 => log!(Notice, "Diskless rdb transfer, last replica dropped, killing fork child"),
-                _ => log!(Notice, "Diskless rdb transfer, done reading from pipe, {left} replicas still up"),
+                0 => log!(Notice, "Diskless rdb transfer ended early, no replica received all data"),
+                _ => log!(Notice, "Diskless rdb transfer, all data sent, {left} replicas still up"),
             }
-            drop(outputs);
             for target in targets {
-                let error = target.error.or_else(|| result.as_ref().err().cloned());
+                let error = target.socket.err().or_else(|| result.as_ref().err().cloned());
                 teller.tell(Note::Transferred { replica: target.id, result: error.map_or(Ok(bytes), Err) });
             }
         };
@@ -240,63 +267,46 @@ fn failure(error: &std::io::Error) -> TransferError {
 }
 
 /// One replica of a transfer.
-#[derive(Debug)]
 struct Target {
     id: ReplicaId,
-    connection: Lent,
-    cancel: Arc<AtomicBool>,
     has_begun: Arc<Mutex<bool>>,
     line: String,
-    error: Option<TransferError>,
+    /// Its socket, or why it was left out: then its descriptor is free at once, however long the others take.
+    socket: Result<(BlockingWriter, Lease), TransferError>,
 }
 
-/// The thread's end of a target.
-struct Output<'a> {
-    writer: BlockingWriter,
-    line: String,
-    error: &'a mut Option<TransferError>,
-}
-
-impl<'a> Output<'a> {
-    fn new(target: &'a mut Target, stall: Stall) -> Self {
-        let connection =
-            target.connection.try_clone().expect("duplicating a descriptor fails only at the process's limit");
-        Self {
-            writer: BlockingWriter::new(connection, stall, target.cancel.clone()),
-            line: std::mem::take(&mut target.line),
-            error: &mut target.error,
+impl Target {
+    fn write_all(&mut self, bytes: &[u8]) {
+        if let Ok((writer, _)) = &mut self.socket
+            && let Err(error) = writer.write_all(bytes)
+        {
+            self.socket = Err(failure(&error));
         }
     }
 }
 
 /// All replicas of a transfer, written to alike. One that fails is left out; when all have, the transfer ends.
-struct Outputs<'a> {
-    targets: Vec<Output<'a>>,
+struct Outputs {
+    targets: Vec<Target>,
     bytes: u64,
 }
 
-impl Outputs<'_> {
+impl Outputs {
     fn write_all(&mut self, bytes: &[u8]) -> Result<(), TransferError> {
-        let mut any = false;
-        for target in self.targets.iter_mut().filter(|t| t.error.is_none()) {
+        for target in &mut self.targets {
             sys::scheduling::preemption_point();
-            match target.writer.write_all(bytes) {
-                Ok(()) => any = true,
-                Err(error) => *target.error = Some(failure(&error)),
-            }
+            target.write_all(bytes);
         }
         self.bytes += bytes.len() as u64;
+        let any = self.targets.iter().any(|target| target.socket.is_ok());
         if any { Ok(()) } else { Err(TransferError::Failed("no replica is left to send to".into())) }
     }
 
-    fn write_lines(&mut self, after: &str) -> Result<(), TransferError> {
-        for target in self.targets.iter_mut() {
+    fn write_lines(&mut self, after: &str) {
+        for target in &mut self.targets {
             let text = format!("{}{after}", target.line);
-            if let Err(error) = target.writer.write_all(text.as_bytes()) {
-                *target.error = Some(failure(&error));
-            }
+            target.write_all(text.as_bytes());
         }
-        Ok(())
     }
 }
 
@@ -325,7 +335,7 @@ fn transfer_by_mark(outputs: &mut Outputs, mut data: ahead::Reader) -> Result<()
     let mut mark = [0; 20];
     super::fill_random(&mut mark);
     let mark = repl::ReplicationId::from_random(mark);
-    outputs.write_lines(&format!("$EOF:{mark}\r\n"))?;
+    outputs.write_lines(&format!("$EOF:{mark}\r\n"));
     let mut buf = Vec::new();
     while data.next(&mut buf)? {
         outputs.write_all(&buf)?;
@@ -363,7 +373,7 @@ fn send_file(
     let len = file.stat().map_err(text)?.len;
     let mut file = Cursor::new(file);
     sending();
-    outputs.write_lines(&format!("${len}\r\n"))?;
+    outputs.write_lines(&format!("${len}\r\n"));
     let mut buf = vec![0; 64 << 10];
     loop {
         let n = file.read(&mut buf).map_err(text)?;

@@ -44,13 +44,17 @@ impl<F: FnOnce(&str) -> Vec<Note>> Report<F> {
     fn work_is_done(mut self) {
         self.failed = None;
     }
+
+    fn fail(&mut self, why: &str) {
+        if let Some(failed) = self.failed.take() {
+            failed(why).into_iter().for_each(|note| self.teller.tell(note));
+        }
+    }
 }
 
 impl<F: FnOnce(&str) -> Vec<Note>> Drop for Report<F> {
     fn drop(&mut self) {
-        let Some(failed) = self.failed.take() else { return };
-        let why = if thread::panicking() { "its thread has panicked" } else { "its thread could not be started" };
-        failed(why).into_iter().for_each(|note| self.teller.tell(note));
+        self.fail(if thread::panicking() { "its thread has panicked" } else { "its thread has ended" });
     }
 }
 
@@ -85,7 +89,10 @@ where
         work();
         watch.0 = None;
     });
-    thread.map(|_| ())
+    thread.map(drop).map_err(|error| {
+        let text = format!("the system refuses the thread {name}: {error}; see the limits of threads and memory (ulimit -u and -v, pids.max)");
+        io::Error::new(error.kind(), text)
+    })
 }
 
 /// Starts a thread that does `work`, which tells of its own end. Where it is not started, or panics, `failed` makes the notes of the end
@@ -95,8 +102,22 @@ where
     W: FnOnce(&Teller) + Send + 'static,
     F: FnOnce(&str) -> Vec<Note> + Send + 'static,
 {
-    if let Err(error) = run(name, reported(teller, work, failed), || {}) {
-        log!(Warning, "Can't start the thread {name}: {error}");
+    // The report stays here until the thread exists, so that it can name the system's error.
+    let (sender, receiver) = channel::<Report<F>>();
+    let mut report = Report { teller, failed: Some(failed) };
+    let body = move || {
+        if let Ok(report) = receiver.recv() {
+            work(&report.teller);
+            report.work_is_done();
+        }
+    };
+    match run(name, body, || {}) {
+        // A thread that has panicked already drops the report, which then tells of it.
+        Ok(()) => drop(sender.send(report)),
+        Err(error) => {
+            log!(Warning, "Can't start a thread: {error}");
+            report.fail(&error.to_string());
+        }
     }
 }
 

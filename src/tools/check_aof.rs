@@ -24,6 +24,9 @@ pub struct Options {
     /// Truncate the last file after this Unix second. `rekindle restore --to` leaves the files unchanged.
     #[arg(long, value_name = "SECONDS", conflicts_with = "fix")]
     truncate_to_timestamp: Option<i64>,
+    /// Change the files even if their file system has no locks. Stop the server first.
+    #[arg(long)]
+    no_lock: bool,
     /// Print the keys and memory of each type, and the biggest keys.
     #[arg(long)]
     stats: bool,
@@ -55,7 +58,8 @@ pub fn main(args: &[String]) -> ExitCode {
             None => (vec![(path.clone(), open(&path)?)], None),
         };
         let changes = options.fix || options.truncate_to_timestamp.is_some();
-        let _lock = location.filter(|_| changes).map(|location| location.lock(&RealDisk)).transpose()?;
+        let _lock =
+            location.filter(|_| changes).map(|location| location.lock(&RealDisk, !options.no_lock)).transpose()?;
         let bar = progress_of(files.iter().map(|(_, file)| file));
         let progress = |bytes| bar.inc(bytes);
         let mut rebuild = Rebuild::new(&options.server.config(), super::now_ms(), &progress);

@@ -46,19 +46,23 @@ impl Location {
         self.dir.join(format!("{}.lock", self.stem))
     }
 
-    /// Keeps other servers and tools from changing the files until the handle is dropped.
+    /// Keeps other servers and tools from changing the files until the handle is dropped. Unless the lock `is_required`, a file system
+    /// without locks is used unprotected.
     ///
     /// # Errors
     /// If another process holds the lock, or the directory is not writable.
-    pub fn lock(&self, disk: &dyn Disk) -> Result<Handle, AofError> {
+    pub fn lock(&self, disk: &dyn Disk, is_required: bool) -> Result<Handle, AofError> {
         let path = self.lock_file();
-        disk.lock(&path).map_err(|error| {
-            if error.kind() == io::ErrorKind::WouldBlock {
-                AofError::Locked(path.clone())
-            } else {
-                Operation::Open.on(&path)(error)
+        match disk.lock(&path) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(AofError::Locked(path)),
+            Err(error) if error.kind() == io::ErrorKind::Unsupported && is_required => {
+                Err(AofError::NoLocks(path, error))
             }
-        })
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+                disk.open(&path, Mode::Write).map_err(Operation::Open.on(&path))
+            }
+            result => result.map_err(Operation::Open.on(&path)),
+        }
     }
 
     /// Whether a server with this `appendfilename` could have created a base or incremental file with this name.
@@ -83,6 +87,7 @@ pub struct Directory {
     disk: Arc<dyn Disk>,
     location: Location,
     lock: Option<Handle>,
+    requires_lock: bool,
     manifest: Manifest,
     /// The base of the rewrite that is under way.
     base: Option<OpenFile>,
@@ -98,11 +103,18 @@ impl Directory {
             disk,
             location,
             lock: None,
+            requires_lock: true,
             manifest: Manifest::default(),
             base: None,
             increment: None,
             removed: Vec::new(),
         }
+    }
+
+    /// The same, as `aof-require-lock` says; see [`Location::lock`].
+    #[must_use]
+    pub fn requiring_lock(self, requires_lock: bool) -> Self {
+        Self { requires_lock, ..self }
     }
 
     pub(crate) fn disk(&self) -> &dyn Disk {
@@ -137,7 +149,7 @@ impl Directory {
         let (dir, path) = (&self.location.dir, self.location.manifest());
         self.disk.create_dir(dir).map_err(Operation::Open.on(dir))?;
         self.sync_dir(parent(dir))?;
-        let lock = self.location.lock(self.disk())?;
+        let lock = self.location.lock(self.disk(), self.requires_lock)?;
         self.manifest = if self.exists(&path)? { Manifest::read(self.disk(), &path)? } else { Manifest::default() };
         if !self.manifest.is_empty() {
             self.check_replaceable()?;

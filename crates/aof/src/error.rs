@@ -72,6 +72,8 @@ pub enum AofError {
     },
     /// Another process holds this lock file.
     Locked(PathBuf),
+    /// The file system of this lock file has no locks.
+    NoLocks(PathBuf, io::Error),
     /// Somebody removed or replaced this file while the server was using it.
     Gone(PathBuf),
     /// This file holds data, but there is no manifest.
@@ -131,6 +133,11 @@ impl fmt::Display for AofError {
                 };
                 write!(f, "{} can't be {verb}: {error}", path.display())
             }
+            Self::NoLocks(path, error) => write!(
+                f,
+                "the file system can't lock {}: {error}. If no other process uses this append only file, allow that with `aof-require-lock no` (check-aof: --no-lock)",
+                path.display()
+            ),
             Self::Locked(path) => write!(
                 f,
                 "another process uses this append only file ({} is locked): stop it, or give each server its own dir, appenddirname or appendfilename",

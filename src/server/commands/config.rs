@@ -163,7 +163,7 @@ fn apply_outside(services: &mut Services, name: &str, next: &mut config::Config)
             services.encryption.change(next).map_err(|e| format!("Unable to update TLS configuration: {e}"))?;
         }
         "bind" => services.sockets.change(next).map_err(|e| format!("Failed to bind to specified addresses: {e}"))?,
-        "maxclients" => crate::server::process::make_room_for_clients(next).map_err(|clients| {
+        "maxclients" => crate::server::descriptors::make_room_for_clients(next).map_err(|clients| {
             format!(
                 "The operating system is not able to handle the specified number of clients, try with {clients}. Raise the limit of open files (ulimit -n) to serve more."
             )

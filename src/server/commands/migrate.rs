@@ -4,6 +4,8 @@
 //! is always at one of the two places, or with COPY at both.
 //! Values and expiry travel as arguments of `RESTORE`, all keys in one pipeline.
 
+use crate::server::descriptors::Lease;
+use crate::server::log::log;
 use crate::server::services::Services;
 use crate::wire::Connection;
 use engine::commands::dump::dumped;
@@ -33,6 +35,7 @@ struct Target {
     place: Place,
     connection: Connection,
     used_ms: i64,
+    _lease: Lease,
 }
 
 /// Where a connection leads, and as whom. Nobody takes over what another one has logged in to.
@@ -50,13 +53,13 @@ impl Targets {
         Some(self.0.swap_remove(at).connection)
     }
 
-    fn keep(&mut self, place: Place, connection: Connection, now_ms: i64) {
+    fn keep(&mut self, place: Place, connection: Connection, lease: Lease, now_ms: i64) {
         if self.0.len() == TARGETS_MAX
             && let Some((oldest, _)) = self.0.iter().enumerate().min_by_key(|(_, target)| target.used_ms)
         {
             self.0.swap_remove(oldest);
         }
-        self.0.push(Target { place, connection, used_ms: now_ms });
+        self.0.push(Target { place, connection, used_ms: now_ms, _lease: lease });
     }
 
     /// How many there are.
@@ -137,8 +140,15 @@ pub fn migrate(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         e.out.simple("NOKEY");
         return Ok(());
     }
-    let failed = |what: &str| Error::new(format!("IOERR error or timeout {what}"));
+    // Clients match Redis's text, so the cause goes to the log.
+    let failed = |why: &io::Error, what: &str| {
+        let [host, port] = [&a[1], &a[2]].map(String::from_utf8_lossy);
+        let why = if is_timeout(why) { "timed out".to_owned() } else { why.to_string() };
+        log!(Warning, "MIGRATE to {host}:{port} failed: {why}");
+        Error::new(format!("IOERR error or timeout {what}"))
+    };
     let connector = services.encryption.migration_connector(&e.config);
+    let connector = connector.map(|connector| connector.for_host(&String::from_utf8_lossy(&a[1])));
     let place = Place {
         host: a[1].into(),
         port: a[2].into(),
@@ -153,18 +163,26 @@ pub fn migrate(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     };
     let (mut target, first) = match services.targets.take(&place).map(ask) {
         Some(Ok(answered)) => answered,
-        Some(Err((why, what))) if is_timeout(&why) => return Err(failed(what)),
+        Some(Err((why, what))) if is_timeout(&why) => return Err(failed(&why, what)),
         // One that was kept has been closed there meanwhile.
         Some(Err(_)) | None => {
             let fresh = connect(a, timeout, connector.as_ref()).map_err(|why| {
                 // Redis notices a refused connection only when it writes.
-                failed(if why.kind() == io::ErrorKind::ConnectionRefused {
-                    "writing to target instance"
-                } else {
-                    "connecting to the client"
-                })
+                failed(
+                    &why,
+                    if why.kind() == io::ErrorKind::ConnectionRefused {
+                        "writing to target instance"
+                    } else {
+                        "connecting to the client"
+                    },
+                )
             })?;
-            ask(fresh).map_err(|(_, what)| failed(what))?
+            ask(fresh).map_err(|(why, what)| {
+                if connector.is_none() && !is_timeout(&why) {
+                    log!(Warning, "The target of MIGRATE sent no reply. If its port speaks TLS, set `tls-cluster yes`");
+                }
+                failed(&why, what)
+            })?
         }
     };
     let mut first = Some(first);
@@ -176,39 +194,44 @@ pub fn migrate(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         false
     };
     let mut moved = Vec::new();
-    let mut broken = false;
+    let mut broken = None;
     // Where it is not let in, or the database is not there, the keys are refused or go elsewhere: they stay.
     let mut is_ready = true;
     for _ in 0..1 + usize::from(!login.is_empty()) {
         match answer() {
             Ok(reply) => is_ready &= note(&reply),
-            Err(_) => return Err(failed("reading to target instance")),
+            Err(why) => return Err(failed(&why, "reading to target instance")),
         }
     }
     for key in there {
         match answer() {
             Ok(reply) if note(&reply) && is_ready => moved.push(key),
             Ok(_) => {}
-            Err(_) => {
-                broken = true;
+            Err(why) => {
+                broken = Some(why);
                 break;
             }
         }
     }
-    if !broken && is_ready {
-        services.targets.keep(place, target, e.steady_ms);
+    if broken.is_none()
+        && is_ready
+        && let Some(lease) = Lease::take(&e.config)
+        // Idle connections must leave room for one full sync.
+        && let [Some(_), Some(_)] = [Lease::take(&e.config), Lease::take(&e.config)]
+    {
+        services.targets.keep(place, target, lease, e.steady_ms);
     }
     if !copy {
         remove(e, &moved);
     }
-    match refusal {
+    match (refusal, broken) {
         // What is not known to have arrived stays here, too.
-        None if broken => Err(failed("reading to target instance")),
-        None => {
+        (None, Some(why)) => Err(failed(&why, "reading to target instance")),
+        (None, None) => {
             e.out.ok();
             Ok(())
         }
-        Some(text) => Err(Error::new(text)),
+        (Some(text), _) => Err(Error::new(text)),
     }
 }
 
