@@ -5,6 +5,7 @@
 //! and pass, or fail where the environment has `REQUIRE_PEERS=1`.
 
 mod admin;
+mod causes;
 mod cli_terminal;
 mod client_memory;
 mod clients;
@@ -22,8 +23,11 @@ mod encrypted;
 mod eviction_pressure;
 mod failover;
 mod field_expiry;
+mod first_base;
 mod flow;
+mod foreign_text;
 mod hand_overs;
+mod host_names;
 mod hostile_primary;
 mod info;
 mod links;
@@ -56,10 +60,12 @@ mod settings;
 mod signals;
 mod stopping;
 mod streams;
+mod sync_fallback;
 mod sync_options;
 mod threads;
 mod told_alike;
 mod tools;
 mod unsupported;
+mod unusual_systems;
 mod up;
 mod users;

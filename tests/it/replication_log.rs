@@ -313,3 +313,17 @@ fn a_replica_that_is_slow_again_and_again_needs_no_full_resync() {
     assert_eq!(full, 1, "{}", primary.log());
     assert_same(&primary, &replica);
 }
+
+#[test]
+fn replication_buffers_count_what_a_slow_replica_holds_back_on_the_disk_and_memory_does_not() {
+    let (primary, replica) = (ours(&["--maxmemory", "16mb", "--maxmemory-policy", "allkeys-lru"]), ours(&[]));
+    replica.follow(&primary);
+    replica.signal("STOP");
+    write_much(&primary, 400);
+    wait_until(PATIENCE, || primary.number("repl_log_spilled_bytes") > 20_000_000);
+    assert!(primary.number("mem_total_replication_buffers") > 20_000_000);
+    for field in ["used_memory", "used_memory_overhead", "mem_clients_slaves", "mem_not_counted_for_evict"] {
+        wait_until(PATIENCE, || primary.number(field) < 16_000_000);
+    }
+    assert_eq!(primary.number("evicted_keys"), 0);
+}

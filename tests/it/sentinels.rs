@@ -1,7 +1,7 @@
 //! Sentinels over our servers: what they read and do there, fail-overs, and a restarted primary that asks them for its role.
 
 use crate::support::client::{bulk, text, texts};
-use crate::support::sentinel::{NAME, Sentinel};
+use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{Client, PATIENCE, Product, Server, free_port, have, holds_within, ours, wait_until};
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -306,4 +306,21 @@ fn a_hint_is_an_option_like_the_others() {
     assert_eq!(get(), "mymaster 10.0.0.1:26379 [::1]:26380");
     server.ok(&["CONFIG", "SET", "sentinel-hint", ""]);
     assert_eq!(get(), "");
+}
+
+#[test]
+fn a_former_primary_that_returns_as_a_replica_by_itself_is_announced_as_converted() {
+    let mut group = Group::start(Product::Ours, 1, &[]);
+    let sentinel = Sentinel::start(Product::Ours, &group.watched(1, 500, ""));
+    sentinel.wait_to_know(1, 0);
+    group.0[0].kill();
+    let old = group.replica_text(0, 1);
+    sentinel.wait_for_event("+sdown", &old);
+    let primary = group.0[1].port.to_string();
+    group.0[0].restart_with(&["--replicaof", "127.0.0.1", &primary]);
+    sentinel.wait_for_event("+convert-to-slave", &old);
+    sentinel.wait_to_know(1, 0);
+    let names = sentinel.logged_events().into_iter().filter(|(_, text)| *text == old).map(|(name, _)| name);
+    assert_eq!(names.collect::<Vec<_>>(), ["+slave", "+sdown", "-sdown", "+convert-to-slave"]);
+    assert_eq!(group.0[0].info("cmdstat_slaveof"), "", "nobody had to tell it");
 }

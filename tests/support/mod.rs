@@ -8,6 +8,7 @@ pub mod data;
 pub mod impostor;
 mod ports;
 pub mod sentinel;
+pub mod system;
 
 pub use client::Client;
 pub use ports::{free_port, free_range};
@@ -280,7 +281,7 @@ impl Server {
         // Either the sentinel's own name, or the server's with a word that says so.
         let by_option = self.options.iter().any(|o| o == "--sentinel");
         let mut command = if by_option { self.product.command() } else { self.product.sentinel_command() };
-        command.args(&self.options);
+        command.envs(self.env.clone()).args(&self.options);
         command
     }
 

@@ -1,0 +1,38 @@
+/* Preloaded into a process, this stands in for parts of the system that a test cannot set up. The environment switches them on:
+ *
+ *   NO_LOCKS      flock fails as on NFS without its lock daemon
+ *   THREADS_MAX   so many threads can be started
+ *   ADDRESSES     the IPv4 addresses of the name `many.test`, separated by spaces */
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <errno.h>
+#include <netdb.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+
+#define REAL(name) ((__typeof__(name) *)dlsym(RTLD_NEXT, #name))
+
+int flock(int fd, int operation) {
+    if (!getenv("NO_LOCKS")) return REAL(flock)(fd, operation);
+    errno = ENOLCK;
+    return -1;
+}
+
+int pthread_create(pthread_t *thread, const pthread_attr_t *attributes, void *(*run)(void *), void *argument) {
+    static _Atomic int started;
+    const char *max = getenv("THREADS_MAX");
+    if (max && started++ >= atoi(max)) return EAGAIN;
+    return REAL(pthread_create)(thread, attributes, run, argument);
+}
+
+int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **found) {
+    if (!name || strcmp(name, "many.test") != 0) return REAL(getaddrinfo)(name, service, hints, found);
+    char *all = strdupa(getenv("ADDRESSES"));
+    for (char *address; (address = strsep(&all, " "));) {
+        if (REAL(getaddrinfo)(address, service, hints, found) != 0) abort();
+        while (*found) found = &(*found)->ai_next;
+    }
+    return 0;
+}
