@@ -154,6 +154,18 @@ pub fn inherit_rights(new: &Path, replaced: &Path, default_mode: u32) -> io::Res
     file.set_permissions(old.permissions()).and(owned)
 }
 
+/// Makes `copy` a second name of a file, or a copy where it is mounted by itself or its file system has no links.
+///
+/// # Errors
+/// If neither works. An earlier `copy` is gone then.
+pub fn link_or_copy(path: &Path, copy: &Path) -> io::Result<()> {
+    found(fs::remove_file(copy))?;
+    fs::hard_link(fs::canonicalize(path)?, copy).or_else(|_| {
+        let copied = fs::copy(path, copy).and_then(|_| fs::File::open(copy)?.sync_all());
+        copied.inspect_err(|_| drop(fs::remove_file(copy)))
+    })
+}
+
 /// Removes a file that this process wrote. A device that was named in its place, such as `/dev/null`, stays.
 pub fn remove_written(path: &Path) {
     if fs::symlink_metadata(path).is_ok_and(|found| found.is_file() || found.is_symlink()) {

@@ -431,9 +431,16 @@ impl EventLoop {
         options.cancelled = cancelled;
         let nice = self.engine.config.background_nice.get();
         let stall = Duration::from_secs(self.engine.config.repl_timeout.get().max(1) as u64);
+        let start_file = self.services.start_file.clone().filter(|file| file.is_due(now_ms));
         let work = move |teller: &Teller| {
             let _registered = keyspace::memory::register_thread();
             super::process::give_way(nice);
+            if let Some(Err(error)) = start_file.map(|file| file.keep()) {
+                let why =
+                    format!("no copy can be kept of the data file, which may be a restored one: {error}. Move it away");
+                teller.tell(Note::SyncLoaded { attempt, result: Err(Failure::Lasting(why)) });
+                return;
+            }
             let reception =
                 Reception { connection: detached.connection, input, stall, arrival, options, folder, attempt };
             let result = reception.run(&|note| teller.tell(note)).map(Box::new);

@@ -9,6 +9,7 @@
 use super::appending::{self, SharedDirectory};
 use super::log::log;
 use super::notes::Note;
+use super::restored::StartFile;
 use super::saving::{data_path, is_nameless};
 use super::worker::{self, Teller};
 use super::{EventLoop, files};
@@ -267,7 +268,7 @@ impl EventLoop {
                 if matches!(error, AofError::Damaged { damage: Damage::Refused(_), .. }) {
                     log!(
                         Warning,
-                        "The file may be intact. To keep all data, use the options of the server that wrote it, or run BGREWRITEAOF on that server"
+                        "The file may be intact. To keep all data, use the options of the server that wrote it, or run BGREWRITEAOF on that server. To skip a command that fails for its data, start once with `propagation-error-behavior ignore` and run BGREWRITEAOF"
                     );
                 }
                 if matches!(error, AofError::Damaged { .. }) {
@@ -332,6 +333,13 @@ impl EventLoop {
             // followed us, can go on from there.
             self.services.node.restore_with_backlog(id, offset, opened.as_ref().map_or(&[], |opened| &opened.backlog));
             self.services.wire.db = db;
+        }
+        // Only a server that is configured as a primary asks its sentinels.
+        let was_primary = !self.services.node.is_replica()
+            || self.services.asking.as_ref().is_some_and(|asking| asking.verdict.is_some());
+        if was_primary && !is_replayed && loaded.keys > 0 {
+            let offset = loaded.replication.as_ref().map(|position| position.offset);
+            self.services.start_file = Some(StartFile::new(data_path(&self.engine), offset, self.engine.steady_ms));
         }
         self.services.facts.has_unplaced_start = is_replayed && loaded.replication.is_none();
         if let Some(opened) = opened {

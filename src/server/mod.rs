@@ -36,6 +36,7 @@ mod services;
 mod process;
 mod receive;
 mod replication;
+mod restored;
 mod saving;
 mod sentinel;
 mod settings;

@@ -41,6 +41,8 @@ pub struct Services {
     pub loading_since_ms: Option<i64>,
     /// The sentinels are asked for our role before the start is over.
     pub asking: Option<super::hint::Asking>,
+    /// The data file of the start, while it may be one that an operator has restored.
+    pub start_file: Option<super::restored::StartFile>,
     /// Where clients come in.
     pub sockets: super::listening::Sockets,
     /// What encrypted connections need.

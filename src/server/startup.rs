@@ -254,6 +254,7 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
         },
         loading_since_ms: None,
         asking: sentinel.is_none().then(super::hint::Asking::default),
+        start_file: None,
         shutdown: None,
         cron_paused: false,
         rewrite_all: false,
@@ -426,7 +427,9 @@ impl EventLoop {
             }
             "admin-token" => self.update_admin_access(),
             "proc-title-template" => process::set_title(&self.engine.config, &self.services.facts.program),
-            "masterauth" | "masteruser" => self.tell_node(repl::Event::LinkSettingsChanged),
+            "masterauth" | "masteruser" | "propagation-error-behavior" => {
+                self.tell_node(repl::Event::LinkSettingsChanged)
+            }
             "appendonly" if !self.engine.config.appendonly => {
                 self.flush_aof();
                 self.services.answer_fsync_waiters(&mut self.engine);

@@ -292,6 +292,7 @@ impl EventLoop {
         let stopped_at = watchers.memory.stopped_at.take();
         // Another server of this folder, or an operator, may have replaced the data file since the stop.
         let is_whole = stopped_at.is_some_and(|offset| self.services.node.offset() >= offset);
+        self.services.start_file.take_if(|file| stopped_at.is_some_and(|offset| file.is_from_stop_at(offset)));
         let (now_ms, is_primary) = (self.engine.steady_ms, !self.services.node.is_replica());
         if is_primary && verdict == Some(Verdict::Unconfirmed) {
             self.services.node.await_confirmation(now_ms, replicas.len().max(1));

@@ -29,7 +29,7 @@
 //!
 //! Limits: such a sentinel misses a loss if the data file is older than the last change of primary. A replica that has copied the primary before it
 //! is asked has nothing to be saved: servers have to wait a moment before they do so. Whoever restores an older file on purpose stops the
-//! replicas, or the sentinels, until the primary has been back for ten seconds.
+//! sentinels until the replicas have copied it.
 
 use crate::api::LogLevel;
 use crate::info::{InfoReport, NEVER_LINKED, Role};
