@@ -22,6 +22,7 @@ extern crate alloc;
 
 mod api;
 mod brake;
+mod breakage;
 mod doubt;
 mod durability;
 mod failover;
@@ -48,6 +49,7 @@ mod stall;
 mod timeline;
 
 pub use api::{Action, Event, Level, ReplicaId, Signal, TransferError};
+pub use breakage::Breakage;
 pub use durability::AofReader;
 pub use failover::{FailoverError, FailoverRequest, Stage, StopAdvice, StopPlan};
 pub use formats::FieldFormat;

@@ -10,6 +10,7 @@
 //!
 //! Limits: a line of the handshake has 4 KiB at most; a primary that does not read what it is asked may send 64 KiB meanwhile.
 
+use crate::breakage::Breakage;
 use crate::handshake::Handshake;
 use crate::heartbeat::Heartbeats;
 use crate::history::ReplicationId;
@@ -126,6 +127,8 @@ pub struct Link {
     shorter_since_ms: Option<i64>,
     /// Attempts in a row that failed for a reason that most likely stays; a link that was up for long ends the row.
     refusals: u32,
+    /// How often its stream broke, and why.
+    pub(crate) breakage: Breakage,
     /// Full syncs that have broken off since the link was up.
     broken_receptions: u8,
     /// A link that was lost has been tried again at once. The next time it waits, unless it was up for a while.
@@ -144,6 +147,7 @@ impl Link {
             heartbeats: Heartbeats::default(),
             shorter_since_ms: None,
             refusals: 0,
+            breakage: Breakage::default(),
             broken_receptions: 0,
             retried_at_once: false,
         }
@@ -157,6 +161,11 @@ impl Link {
     /// How far it is.
     pub fn state(&self) -> &LinkState {
         &self.state
+    }
+
+    /// How often its stream broke, and why it is broken now.
+    pub fn breakage(&self) -> &Breakage {
+        &self.breakage
     }
 
     /// When anything was last heard.
@@ -219,6 +228,7 @@ impl Link {
         (self.heard_ms, self.up_since_ms) = (now_ms, Some(now_ms));
         (self.shorter_since_ms, self.broken_receptions) = (None, 0);
         self.heartbeats = Heartbeats::default();
+        self.breakage.end();
     }
 
     /// The primary offers another history, which may end before our data. Returns since when it is known to lack some of that, which its

@@ -44,7 +44,7 @@ fn attach(node: &mut Node, id: ReplicaId, now_ms: i64) {
 }
 
 /// Brings the handshake of a replica to its end, with this answer to PSYNC.
-fn answer_psync(node: &mut Node, now_ms: i64, answer: &str) {
+pub(crate) fn answer_psync(node: &mut Node, now_ms: i64, answer: &str) {
     let attempt = node.attempt();
     assert!(actions(node).contains(&Action::Connect { attempt }));
     node.handle(now_ms, Event::LinkOpened { attempt, identity: Identity::default() });
@@ -55,7 +55,7 @@ fn answer_psync(node: &mut Node, now_ms: i64, answer: &str) {
 }
 
 /// A replica that has everything of the history `id`.
-fn synced(n: u8, settings: Settings, id: &str, offset: u64) -> Node {
+pub(crate) fn synced(n: u8, settings: Settings, id: &str, offset: u64) -> Node {
     let mut node = node(n, settings);
     node.follow(0, "10.0.0.9".into(), 6379);
     answer_psync(&mut node, 0, &format!("+FULLRESYNC {id} {offset}"));
@@ -67,7 +67,7 @@ fn synced(n: u8, settings: Settings, id: &str, offset: u64) -> Node {
     node
 }
 
-const HISTORY: &str = "0123456789abcdef0123456789abcdef01234567";
+pub(crate) const HISTORY: &str = "0123456789abcdef0123456789abcdef01234567";
 
 #[test]
 fn a_primary_serves_the_data_first_and_the_stream_after_it() {

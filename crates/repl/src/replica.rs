@@ -144,6 +144,10 @@ impl Node {
     /// The present attempt has failed for a reason that most likely stays.
     fn retry_link_later(&mut self, now_ms: i64, max_ms: i64) {
         let wait_ms = self.link.as_mut().map_or(RETRY_MS, |link| link.refused(max_ms));
+        self.announce_retry(now_ms, wait_ms);
+    }
+
+    fn announce_retry(&mut self, now_ms: i64, wait_ms: i64) {
         if wait_ms > RETRY_MS {
             self.notice(format!(
                 "The next attempt to follow the primary begins in {} s, unless a setting of the link changes",
@@ -454,13 +458,13 @@ impl Node {
     /// Where the stream went wrong cannot be known, so what we hold is not asked to be continued: the next link begins with a full sync.
     /// Nor is it given to others: who followed us, or waited for a full sync, begins anew.
     pub(crate) fn stream_broken(&mut self, now_ms: i64, what: &str) {
-        let Some(link) = self.link.as_ref().filter(|link| link.is_up()) else { return };
-        let (host, port) = link.primary.clone();
+        let Some(link) = self.link.as_mut().filter(|link| link.is_up()) else { return };
+        let ((host, port), wait_ms) = (link.primary.clone(), link.breakage.note(now_ms, what));
         self.warn(format!(
             "== CRITICAL == The stream of the primary {host}:{port} is broken at offset {}: {what}. The link is dropped, a full resync follows",
             self.offset() + 1
         ));
-        self.retry_link_later(now_ms, RETRY_MS_MAX);
+        self.announce_retry(now_ms, wait_ms);
         if !breaks(Mutant::BrokenStreamIsKnown) {
             self.give_up_data(false);
         }

@@ -76,6 +76,8 @@ pub enum NotReady {
     FullSync,
     /// It loads its files.
     Loading,
+    /// It is a replica that could not apply its primary's stream.
+    BrokenStream,
     /// It is a replica without a link to its primary.
     StaleLink,
     /// A script has run for longer than `busy-reply-threshold`.
@@ -90,6 +92,10 @@ impl NotReady {
             Self::FullSync => "not ready: receiving a full sync\n",
             Self::Loading => "not ready: loading data\n",
             Self::Busy => "not ready: a script keeps the server busy\n",
+            // The reason may quote keys, and this route needs no token.
+            Self::BrokenStream => {
+                "not ready: could not apply a command of the primary (master_stream_error in INFO); a full sync follows\n"
+            }
             Self::StaleLink => "not ready: the link to the primary is down\n",
         }
     }
@@ -102,6 +108,7 @@ impl Services {
         let reasons = [
             (self.shutdown.is_some(), NotReady::Stopping),
             (is_asking || !self.node.is_replica() && self.node.doubts_data(), NotReady::AskingSentinels),
+            (self.node.link().is_some_and(|link| link.breakage().reason().is_some()), NotReady::BrokenStream),
             (self.receiving().is_some(), NotReady::FullSync),
             (self.is_loading(), NotReady::Loading),
             (self.node.is_replica() && !self.node.is_linked(), NotReady::StaleLink),

@@ -125,6 +125,15 @@ pub(super) fn replication(Source { services, e, .. }: Source, out: &mut Snapshot
                 Gauge "rekindle_primary_lag_milliseconds" by PRIMARY: "Age of the primary's last heartbeat on arrival, or its age now if the next one is overdue.";
         );
     }
+    if let Some(breakage) = services.node.link().map(repl::Link::breakage) {
+        rows!(out,
+            "master_stream_errors" => breakage.count(),
+                Counter "rekindle_broken_streams_total": "Times that this replica could not apply its primary's stream.";
+        );
+        if let Some(reason) = breakage.reason() {
+            rows!(out, "master_stream_error" => reason.to_owned(););
+        }
+    }
     if let Some(sync) = services.wire.last_sync.as_ref().filter(|_| services.node.is_replica()) {
         rows!(out,
             "master_sync_last_reason" => sync.reason.name();

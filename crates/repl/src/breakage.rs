@@ -1,0 +1,81 @@
+//! Streams of a primary that broke, and the pause before the full sync that follows each.
+//!
+//! A full sync repairs the data but not the cause, so the next such write breaks the stream again, maybe minutes later. Each full sync
+//! makes a Redis primary fork. So the pause doubles with each break, and only a stream that stays whole for long resets it.
+
+use crate::link::RETRY_MS;
+use alloc::string::String;
+
+/// The longest pause, milliseconds.
+const PAUSE_MS_MAX: i64 = 10 * 60 * 1000;
+/// A break this long after the end of the last pause counts as the first one, milliseconds.
+const FORGOTTEN_MS: i64 = 60 * 60 * 1000;
+
+/// See the module's description.
+#[derive(Debug, Default)]
+pub struct Breakage {
+    /// Why the stream broke, until it flows again.
+    reason: Option<String>,
+    count: u64,
+    /// The last pause and its end, milliseconds.
+    pause: Option<(i64, i64)>,
+}
+
+impl Breakage {
+    /// Why the stream is broken, if it is.
+    pub fn reason(&self) -> Option<&str> {
+        self.reason.as_deref()
+    }
+
+    /// How often the stream of this primary has broken.
+    pub fn count(&self) -> u64 {
+        self.count
+    }
+
+    /// The stream has broken: returns the pause before the full sync, milliseconds.
+    pub(crate) fn note(&mut self, now_ms: i64, reason: &str) -> i64 {
+        let last = self.pause.filter(|(_, end_ms)| now_ms - end_ms < FORGOTTEN_MS);
+        let pause_ms = last.map_or(RETRY_MS, |(pause_ms, _)| (2 * pause_ms).min(PAUSE_MS_MAX));
+        *self = Self { reason: Some(reason.into()), count: self.count + 1, pause: Some((pause_ms, now_ms + pause_ms)) };
+        pause_ms
+    }
+
+    /// The stream flows again.
+    pub(crate) fn end(&mut self) {
+        self.reason = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::node::tests::{HISTORY, answer_psync, synced};
+    use crate::{Event, LinkState, Node, Settings};
+    use alloc::format;
+
+    /// Breaks the stream, completes the full sync that follows, and returns the pause in seconds.
+    fn break_and_resync(node: &mut Node, now_ms: &mut i64) -> i64 {
+        node.handle(*now_ms, Event::StreamBroken { what: "a write failed".into() });
+        let link = node.link().unwrap();
+        assert_eq!((link.breakage().reason(), node.lineage().position()), (Some("a write failed"), None));
+        let LinkState::Waiting { until_ms } = *link.state() else { panic!("{link:?}") };
+        let pause_ms = until_ms - core::mem::replace(now_ms, until_ms);
+        node.handle(until_ms, Event::Tick);
+        answer_psync(node, until_ms, &format!("+FULLRESYNC {HISTORY} 7"));
+        node.receive_data(until_ms, node.attempt(), true).unwrap();
+        assert!(node.data_is_built(until_ms, node.attempt()));
+        assert_eq!(node.link().unwrap().breakage().reason(), None);
+        pause_ms / 1000
+    }
+
+    #[test]
+    fn the_pause_grows_across_successful_syncs_until_the_stream_stays_whole_for_an_hour() {
+        let (mut node, mut now_ms) = (synced(3, Settings::default(), HISTORY, 0), 0);
+        for expected_s in [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 600, 600] {
+            now_ms += 59 * 60 * 1000;
+            assert_eq!(break_and_resync(&mut node, &mut now_ms), expected_s);
+        }
+        now_ms += 60 * 60 * 1000;
+        assert_eq!(break_and_resync(&mut node, &mut now_ms), 1);
+        assert_eq!(node.link().unwrap().breakage().count(), 13);
+    }
+}
