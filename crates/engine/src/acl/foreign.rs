@@ -11,8 +11,7 @@ const COMMANDS: &str = "\
     hotkeys hotkeys|get hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop \
     commandlog commandlog|get commandlog|help commandlog|len commandlog|reset client|import-source \
     clusterscan trimslots cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations cluster|migrateslots \
-    cluster|migration cluster|syncslots \
-    delex digest increx xackdel xcfgset xdelex xidmprecord xnack";
+    cluster|migration cluster|syncslots";
 
 /// What stands before the dot in the commands of the modules that Redis ships: `json.set`.
 const MODULES: &str = "_ft bf cf cms ft json search tdigest timeseries topk ts";
