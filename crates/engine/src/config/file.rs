@@ -275,9 +275,12 @@ impl Config {
 /// Each word of the command line comes in quotes, and a sentinel saves its lines to its file.
 fn without_needless_quotes(line: Line) -> Vec<u8> {
     match line.words(Comment::After(usize::MAX)) {
-        Ok(Words { words, .. }) if !line.content().contains(&b'#') => {
-            words.iter().map(|word| file_word(&String::from_utf8_lossy(word))).collect::<Vec<_>>().join(" ").into()
-        }
+        Ok(Words { words, .. }) if !line.content().contains(&b'#') => words
+            .iter()
+            .map(|word| str::from_utf8(word).map_or_else(|_| base::text::quoted(word), file_word))
+            .collect::<Vec<_>>()
+            .join(" ")
+            .into(),
         Ok(_) | Err(_) => line.content().to_vec(),
     }
 }
