@@ -194,6 +194,34 @@ fn generated_values_are_read_as_redis_reads_them() {
 }
 
 #[test]
+fn every_option_and_value_that_a_peer_shows_starts() {
+    for product in peer_products() {
+        let peer = Server::start(product, &["--bind", "127.0.0.1", "--enable-protected-configs", "yes"]);
+        let mut shown = all_options(&peer);
+        // The peers refuse their own way to show that there is no primary.
+        shown.retain(|name, _| !["replicaof", "slaveof"].contains(&name.as_str()));
+        let text: String = shown.iter().map(|(name, value)| format!("{name} {}\n", quoted(value.as_bytes()))).collect();
+        fs::write(peer.folder.file("all.conf"), text).unwrap();
+        let mine = ours(&[&peer.folder.file("all.conf")]);
+        for (name, value) in shown.iter().filter(|(name, _)| *name != "port") {
+            assert_eq!(value_of(&mine, name).as_ref(), Some(value), "{product:?} {name}");
+            // The error for a wrong word lists the right ones.
+            if find(name.as_bytes()).is_some_and(|option| !option.choices().is_empty())
+                || name.starts_with("shutdown-on")
+            {
+                let error = peer.text(&["CONFIG", "SET", name, "?"]);
+                for word in error.split_once("following: ").iter().flat_map(|(_, words)| words.split(", ")) {
+                    assert_eq!(load(&format!("{name} {word}")).err(), None, "{product:?}");
+                }
+            }
+        }
+        let error = peer.text(&["CONFIG", "SET", "notify-keyspace-events", "?"]);
+        let classes = error.rsplit('\'').nth(1).unwrap();
+        assert_eq!(load(&format!("notify-keyspace-events {classes}")).err(), None, "{product:?}");
+    }
+}
+
+#[test]
 fn the_stock_files_of_the_newest_redis_start() {
     if newest("redis-server").is_none() {
         return;

@@ -1,6 +1,6 @@
 //! Eviction: when memory is used up, keys give way by the policy of `maxmemory-policy`.
 //!
-//! As in Redis the least recently or least often used key is found by sampling: each round
+//! As in Redis the least recently used, least often used or least recently modified key is found by sampling: each round
 //! looks at a few random keys and keeps the best candidates in a pool, so that good ones
 //! seen earlier are not forgotten. `volatile-ttl` needs no sample: the store finds the key
 //! that expires next.
@@ -212,7 +212,7 @@ impl Engine {
     }
 
     fn pick_victim(&mut self, policy: MaxMemoryPolicy) -> Option<(usize, Box<[u8]>)> {
-        let volatile = matches!(policy, VolatileLru | VolatileLfu | VolatileRandom | VolatileTtl);
+        let volatile = matches!(policy, VolatileLru | VolatileLfu | VolatileLrm | VolatileRandom | VolatileTtl);
         let databases = self.store.keyspace.databases();
         match policy {
             VolatileTtl => {
@@ -241,7 +241,9 @@ impl Engine {
                 }
                 None
             }
-            AllKeysLru | VolatileLru | AllKeysLfu | VolatileLfu | NoEviction => self.pick_from_pool(policy, volatile),
+            AllKeysLru | VolatileLru | AllKeysLrm | VolatileLrm | AllKeysLfu | VolatileLfu | NoEviction => {
+                self.pick_from_pool(policy, volatile)
+            }
         }
     }
 
@@ -258,9 +260,8 @@ impl Engine {
                     |entry| {
                         let score = match policy {
                             AllKeysLfu | VolatileLfu => 255 - u64::from(store.frequency(entry.access())),
-                            AllKeysLru | VolatileLru | AllKeysRandom | VolatileRandom | VolatileTtl | NoEviction => {
-                                u64::from(store.idle_seconds(entry.access()))
-                            }
+                            AllKeysLru | VolatileLru | AllKeysLrm | VolatileLrm | AllKeysRandom | VolatileRandom
+                            | VolatileTtl | NoEviction => u64::from(store.idle_seconds(entry.access())),
                         };
                         pool.offer(score, db, entry);
                     },

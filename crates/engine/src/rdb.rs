@@ -119,7 +119,7 @@ enum AccessKind {
 fn access_kind(policy: MaxMemoryPolicy) -> AccessKind {
     use MaxMemoryPolicy::*;
     match policy {
-        AllKeysLru | VolatileLru => AccessKind::Clock,
+        AllKeysLru | VolatileLru | AllKeysLrm | VolatileLrm => AccessKind::Clock,
         AllKeysLfu | VolatileLfu => AccessKind::Frequency,
         NoEviction | AllKeysRandom | VolatileRandom | VolatileTtl => AccessKind::None,
     }

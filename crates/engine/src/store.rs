@@ -40,6 +40,19 @@ enum Access {
     Clock,
     /// As a counter that grows logarithmically and decays: minutes in the upper 16 bits, count in the lower 8.
     Frequency,
+    /// As [`Access::Clock`], but only a change of the key counts. It is noted where observers hear of the change.
+    Modification,
+}
+
+impl Access {
+    fn of(policy: MaxMemoryPolicy) -> Self {
+        use MaxMemoryPolicy::*;
+        match policy {
+            AllKeysLfu | VolatileLfu => Self::Frequency,
+            AllKeysLrm | VolatileLrm => Self::Modification,
+            AllKeysLru | VolatileLru | AllKeysRandom | VolatileRandom | VolatileTtl | NoEviction => Self::Clock,
+        }
+    }
 }
 
 /// Names by key, in one database.
@@ -214,8 +227,8 @@ impl Store {
         // DEBUG sets this one; it is no option.
         let list_plain_bytes = self.limits.list_plain_bytes;
         self.limits = Limits { list_plain_bytes, ..limits(config) };
-        let counts_uses = matches!(config.maxmemory_policy, MaxMemoryPolicy::AllKeysLfu | MaxMemoryPolicy::VolatileLfu);
-        self.access = if counts_uses { Access::Frequency } else { Access::Clock };
+        self.access = Access::of(config.maxmemory_policy);
+        self.update_observed();
         self.lfu_log_factor = config.lfu_log_factor.get();
         self.lfu_decay_minutes = config.lfu_decay_time.get();
         self.set_time(self.now_ms);
@@ -328,6 +341,7 @@ impl Store {
                 } else {
                     match this.access {
                         Access::Clock => this.clock,
+                        Access::Modification => entry.access(),
                         Access::Frequency => next_frequency(
                             entry.access(),
                             this.now_ms,
@@ -383,14 +397,20 @@ impl Store {
     #[inline]
     pub fn get_mut(&mut self, key: &[u8]) -> Option<&mut Entry> {
         self.expire_if_due(key);
-        let (hash, clock, counts) = (self.hash(key), self.clock, self.counts_frequency());
+        let hash = self.hash(key);
         let db = self.db;
         let entry = self.keyspace.db_mut(db).get_mut_hashed(hash, key)?;
         if !self.no_touch {
-            let next = if counts {
-                next_frequency(entry.access(), self.now_ms, self.lfu_log_factor, self.lfu_decay_minutes, &mut self.rng)
-            } else {
-                clock
+            let next = match self.access {
+                Access::Clock => self.clock,
+                Access::Modification => entry.access(),
+                Access::Frequency => next_frequency(
+                    entry.access(),
+                    self.now_ms,
+                    self.lfu_log_factor,
+                    self.lfu_decay_minutes,
+                    &mut self.rng,
+                ),
             };
             if entry.access() != next {
                 entry.set_access(next);
@@ -413,7 +433,6 @@ impl Store {
         if self.wait_count > 0 || self.event_classes.any(Classes::NEW) {
             self.announce_if_new(hash, key);
         }
-        let counts = self.counts_frequency();
         let mut is_new = false;
         let entry = self.keyspace.db_mut(self.db).get_or_insert_hashed(hash, key, || {
             is_new = true;
@@ -422,10 +441,16 @@ impl Store {
         if is_new {
             entry.set_access(fresh);
         } else if !self.no_touch {
-            let next = if counts {
-                next_frequency(entry.access(), self.now_ms, self.lfu_log_factor, self.lfu_decay_minutes, &mut self.rng)
-            } else {
-                self.clock
+            let next = match self.access {
+                Access::Clock => self.clock,
+                Access::Modification => entry.access(),
+                Access::Frequency => next_frequency(
+                    entry.access(),
+                    self.now_ms,
+                    self.lfu_log_factor,
+                    self.lfu_decay_minutes,
+                    &mut self.rng,
+                ),
             };
             if entry.access() != next {
                 entry.set_access(next);
@@ -517,7 +542,7 @@ impl Store {
     #[inline]
     fn access_of_successor(&mut self, hash: u64, key: &[u8]) -> u32 {
         match self.access {
-            Access::Clock => self.clock,
+            Access::Clock | Access::Modification => self.clock,
             Access::Frequency => self.frequency_of_successor(hash, key),
         }
     }
@@ -544,6 +569,7 @@ impl Store {
                     let (old, factor, decay) = (entry.access(), this.lfu_log_factor, this.lfu_decay_minutes);
                     entry.set_access(match this.access {
                         Access::Clock => this.clock,
+                        Access::Modification => old,
                         Access::Frequency => next_frequency(old, this.now_ms, factor, decay, &mut this.rng),
                     });
                 }
@@ -564,7 +590,7 @@ impl Store {
     #[inline]
     pub fn fresh_access(&self) -> u32 {
         match self.access {
-            Access::Clock => self.clock,
+            Access::Clock | Access::Modification => self.clock,
             Access::Frequency => minutes(self.now_ms) << 8 | LFU_INITIAL,
         }
     }

@@ -695,7 +695,9 @@ choices! {
     /// Which keys are evicted when memory is used up.
     MaxMemoryPolicy {
         VolatileLru = "volatile-lru", VolatileLfu = "volatile-lfu", VolatileRandom = "volatile-random", VolatileTtl = "volatile-ttl",
-        AllKeysLru = "allkeys-lru", AllKeysLfu = "allkeys-lfu", AllKeysRandom = "allkeys-random", NoEviction = "noeviction",
+        VolatileLrm = "volatile-lrm",
+        AllKeysLru = "allkeys-lru", AllKeysLfu = "allkeys-lfu", AllKeysRandom = "allkeys-random", AllKeysLrm = "allkeys-lrm",
+        NoEviction = "noeviction",
     }
     /// When the append-only file is forced to disk.
     AppendFsync { EverySec = "everysec", Always = "always", No = "no" }

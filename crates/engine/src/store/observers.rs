@@ -68,12 +68,19 @@ impl Store {
         self.update_observed();
     }
 
-    fn update_observed(&mut self) {
-        self.observed = self.tracked || self.watch_count > 0 || self.waits_for_changes > 0;
+    pub(super) fn update_observed(&mut self) {
+        // The policies by modification share this flag, so that they cost the other policies nothing.
+        let notes_changes = self.access == super::Access::Modification;
+        self.observed = self.tracked || self.watch_count > 0 || self.waits_for_changes > 0 || notes_changes;
     }
 
     #[cold]
     pub(super) fn tell_observers(&mut self, db: usize, key: &[u8], by_command: bool) {
+        if self.access == super::Access::Modification
+            && let Some(entry) = self.keyspace.db(db).get(key)
+        {
+            entry.set_access(self.clock);
+        }
         if let Some(watchers) = self.watched[db].get(key) {
             self.touched_watchers.extend(watchers.keys());
             self.news = true;
