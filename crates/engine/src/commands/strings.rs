@@ -135,14 +135,15 @@ fn set_with_options(e: &mut Engine, a: &Args) -> Result {
     let wanted = o.expiry(e, a, "set")?;
     // A time in milliseconds means the same later, so the request can be replayed as it is.
     let verbatim = o.comparison.is_none() && o.time.is_some_and(|(unit, _)| unit == Unit { ms: 1, absolute: true });
+    // With XX, a key that is replaced is accessed by that.
+    let mut allowed = if o.only_new { !e.store.exists_to_change(&a[1]) } else { !o.only_old || e.store.exists(&a[1]) };
     // It may fail, so it comes before the reply of GET.
-    let compares = o.comparison.map_or(Ok(true), |(comparison, at)| comparison.holds(e, &a[1], &a[at]))?;
+    if let Some((comparison, at)) = o.comparison.filter(|_| allowed) {
+        allowed = comparison.holds(e, &a[1], &a[at])?;
+    }
     if o.get {
         reply_string(e, &a[1])?;
     }
-    // With XX, a key that is replaced is accessed by that.
-    let allowed =
-        compares && if o.only_new { !e.store.exists_to_change(&a[1]) } else { !o.only_old || e.store.exists(&a[1]) };
     if !allowed {
         if !o.get {
             e.out.null();

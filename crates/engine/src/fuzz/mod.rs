@@ -192,6 +192,7 @@ impl Side {
         let now_ms = self.engine.store.now_ms + ms;
         self.engine.set_time(now_ms);
         self.engine.end_waits();
+        self.engine.store.expire_tokens(20);
         for db in 0..self.engine.store.keyspace.databases() {
             self.engine.store.db = db;
             self.engine.store.expire_some(db, 20);
