@@ -261,6 +261,8 @@ fn ask_once(
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 return Err(error.into());
             }
+            // It speaks our protocol, and went down in the middle of its reply.
+            Ok(_) | Err(_) if !input.is_empty() => return Err(Failure::Unreachable),
             Ok(_) | Err(_) => {
                 return login_error.map(Ok).ok_or_else(|| Failure::Handshake(NEEDS_TLS.into()));
             }
