@@ -27,7 +27,12 @@ fn send(server: &Server, commands: &[&str], forgery: &str) -> Client {
         let words: Vec<String> =
             command.split(' ').map(|word| word.replace('@', forgery).replace("%all", "@all")).collect();
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        client.call(&words);
+        if words[0] == "PSYNC" {
+            // The newlines that keep a waiting replica alive may come first. Either shows that the command has run.
+            let _ = client.try_call(&words);
+        } else {
+            client.call(&words);
+        }
     }
     client
 }
