@@ -3,7 +3,7 @@
 use engine::table::Command;
 use engine::transit::allocated;
 use keyspace::End;
-use net::{ConnId, DataSlot};
+use net::{ConnId, DataSlot, Net};
 use resp::{Args, Span};
 
 /// Room for arguments that is kept from one batch to the next; one request may need much more.
@@ -71,13 +71,13 @@ impl Batch {
         self.is_judged = false;
     }
 
-    /// Measures its memory, and returns by how many bytes [`Batch::exempt_bytes`] has grown.
-    pub(super) fn measure(&mut self) -> usize {
+    /// Measures its memory with that of the TLS buffers, and returns by how many bytes [`Batch::exempt_bytes`] has grown.
+    pub(super) fn measure(&mut self, net: &Net) -> usize {
         fn bytes<T>(vector: &Vec<T>) -> usize {
             allocated(vector.capacity() * size_of::<T>())
         }
         let vectors = bytes(&self.requests) + bytes(&self.spans) + bytes(&self.parts) + bytes(&self.hashes);
-        let all = vectors + bytes(&self.owned) + self.owned.iter().map(bytes).sum::<usize>();
+        let all = vectors + bytes(&self.owned) + self.owned.iter().map(bytes).sum::<usize>() + net.tls_buffer_bytes();
         let before = std::mem::replace(&mut self.exempt_bytes, all.saturating_sub(COUNTED_BYTES));
         self.exempt_bytes.saturating_sub(before)
     }

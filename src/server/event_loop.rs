@@ -276,7 +276,7 @@ impl EventLoop {
     fn run_batch(&mut self) {
         let total = self.batch.requests.len();
         if self.engine.client_memory.is_watched() {
-            self.engine.uncounted_bytes += self.batch.measure();
+            self.engine.uncounted_bytes += self.batch.measure(&self.net);
         }
         let mut next = 0;
         let mut open = None;
@@ -504,6 +504,9 @@ impl EventLoop {
         }
         self.evict_clients();
         self.trim_log();
+        if self.engine.client_memory.is_watched() {
+            self.batch.measure(&self.net);
+        }
         self.engine.uncounted_bytes = self.services.uncounted_bytes(&self.engine) + self.batch.exempt_bytes();
         let keyspace = &mut self.engine.store.keyspace;
         if keyspace.has_trash() {

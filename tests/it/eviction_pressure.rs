@@ -1,8 +1,9 @@
 //! Keys are evicted for data, and not for what only passes through the server's buffers.
 
+use crate::support::certificates::Certificates;
 use crate::support::client::encoded;
 use crate::support::data::Random;
-use crate::support::{PATIENCE, Server, ours, wait_until};
+use crate::support::{Client, PATIENCE, Server, ours, wait_until};
 use resp::Value;
 use std::io::Write;
 
@@ -88,6 +89,27 @@ fn evicted_bytes_stay_within_the_growth_of_the_data() {
         let case = format!("seed {seed}: {options:?}, {clients} clients of {depth} × kind {kind}, {} bytes", big.len());
         assert!(evicted_bytes <= big.len() as i64 + SLACK_BYTES, "{case}: {evicted_bytes} bytes were evicted");
     }
+}
+
+#[test]
+fn encrypted_pipelines_evict_no_keys() {
+    let certificates = Certificates::new();
+    let (options, port) = certificates.options();
+    let (server, key_bytes) = full_cache(&options.iter().map(String::as_str).collect::<Vec<_>>(), 1000);
+    let clients = [(); 20].map(|()| Client::secure(port, &certificates.client("all")).unwrap());
+    limit_to_use(&server);
+    let request = encoded(&[b"SET", b"big", &[b'x'; 100_000], b"GET"]).repeat(10);
+    std::thread::scope(|scope| {
+        for mut client in clients {
+            let request = &request;
+            scope.spawn(move || {
+                client.raw(request).unwrap();
+                (0..10).for_each(|_| assert!(!matches!(client.reply(), Value::Error(_))));
+            });
+        }
+    });
+    let evicted_bytes = server.number("evicted_keys") * key_bytes;
+    assert!(evicted_bytes <= 100_000 + 2 * SLACK_BYTES, "{evicted_bytes}");
 }
 
 #[test]

@@ -84,8 +84,8 @@ struct Line {
     /// The caller has been told that the peer sends nothing more.
     input_ended: bool,
     sending: Option<Sending>,
-    /// The backend has a buffer.
-    busy: bool,
+    /// The capacity of the buffer that the backend has; 0 if it has none.
+    busy_bytes: usize,
     /// Another thread writes.
     lent: bool,
 }
@@ -107,6 +107,8 @@ pub(crate) struct Layer {
     /// Decrypted bytes that the events of the last poll refer to.
     plain: Vec<Box<[u8]>>,
     used: usize,
+    /// The sum of [`Line::busy_bytes`].
+    busy_bytes: usize,
     polls: u32,
 }
 
@@ -150,7 +152,7 @@ impl Layer {
             is_last: false,
             input_ended: false,
             sending: None,
-            busy: false,
+            busy_bytes: 0,
             lent: false,
         };
         // A line whose connection the caller has not closed yet is never in the way: the index is free only afterwards.
@@ -159,7 +161,7 @@ impl Layer {
     }
 
     fn remove(&mut self, conn: ConnId) -> Option<Box<Line>> {
-        self.get(conn)?;
+        self.busy_bytes -= self.get(conn)?.busy_bytes;
         self.count -= 1;
         self.lines[conn.index()].take()
     }
@@ -312,6 +314,11 @@ impl Net {
         self.secure.get(conn).is_some_and(|line| line.is_connecting && line.has_begun)
     }
 
+    /// The memory of decrypted bytes that were received and of encrypted ones that are being sent.
+    pub fn tls_buffer_bytes(&self) -> usize {
+        self.secure.plain.len() * PLAIN_BYTES + self.secure.busy_bytes
+    }
+
     /// A step of a handshake has been run.
     pub fn handshaken(&mut self, handshake: Handshake) {
         let Handshake { conn, result, .. } = handshake;
@@ -380,7 +387,7 @@ impl Net {
         let fd = self.fd(conn)?.try_clone_to_owned().ok()?;
         let Some(line) = self.secure.get(conn) else { return Some(fd.into()) };
         assert!(line.sending.is_none(), "a connection is lent when nothing is being sent");
-        if line.busy {
+        if line.busy_bytes > 0 {
             return None;
         }
         line.lent = true;
@@ -431,7 +438,7 @@ impl Net {
     fn pump(&mut self, conn: ConnId) -> Option<Vec<u8>> {
         loop {
             let line = self.secure.get(conn)?;
-            if line.busy || line.lent || matches!(line.phase, Phase::Away(_)) {
+            if line.busy_bytes > 0 || line.lent || matches!(line.phase, Phase::Away(_)) {
                 return None;
             }
             let mut how = How::default();
@@ -464,12 +471,14 @@ impl Net {
             if output.is_empty() {
                 return None;
             }
+            let capacity = output.capacity();
             let sent = match &mut self.backend {
                 Backend::Uring(b) => b.send(conn.0, output, how),
                 Backend::Epoll(b) => b.send(conn.0, output, how),
             };
             if sent.is_none() {
-                self.secure.get(conn)?.busy = true;
+                self.secure.get(conn)?.busy_bytes = capacity;
+                self.secure.busy_bytes += capacity;
                 return None;
             }
         }
@@ -480,7 +489,7 @@ impl Net {
         let Some(line) = self.secure.remove(conn) else { return };
         self.secure.ready.retain(|event| event.conn() != Some(conn));
         if matches!(line.phase, Phase::Open)
-            && !line.busy
+            && line.busy_bytes == 0
             && !line.lent
             && let Some(fd) = self.fd(conn)
         {
@@ -559,7 +568,8 @@ impl Net {
             }
             Event::Error { conn, error } if self.secure.has(conn) => self.secure.end(conn, error, events),
             Event::Sent { conn, .. } if self.secure.has(conn) => {
-                self.secure.get(conn).expect("looked up before").busy = false;
+                let line = self.secure.get(conn).expect("looked up before");
+                self.secure.busy_bytes -= std::mem::take(&mut line.busy_bytes);
                 if let Some(buf) = self.pump(conn) {
                     events.push(Event::Sent { conn, buf });
                 }
