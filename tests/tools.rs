@@ -364,7 +364,7 @@ fn hints_come_from_a_file_of_examples() {
     let run = || server.run(PROGRAM, &["cli"], &["--test_hint_file", path.to_str().unwrap()], b"");
     std::fs::write(
         &path,
-        "# examples\n\"GET \" \"key\"\n\"SET k v EX \" \"seconds [NX|XX|IFEQ comparison-value] [GET]\"\n",
+        "# examples\n\"GET \" \"key\"\n\"SET k v EX \" \"seconds [NX|XX|IFEQ comparison-value|IFNE ifne-value|IFDEQ ifdeq-digest|IFDNE ifdne-digest] [GET]\"\n",
     )
     .unwrap();
     let output = run();

@@ -367,7 +367,10 @@ mod tests {
             ("MGET k ", "[key ...]"),
             ("config set a ", "value [parameter value ...]"),
             ("SCAN 2 COUNT ", "count [MATCH pattern] [TYPE type]"),
-            ("SET k v EX ", "seconds [NX|XX|IFEQ comparison-value] [GET]"),
+            (
+                "SET k v EX ",
+                "seconds [NX|XX|IFEQ comparison-value|IFNE ifne-value|IFDEQ ifdeq-digest|IFDNE ifdne-digest] [GET]",
+            ),
             ("SET k v EX x ", ""),
             ("SET k v FOO ", ""),
             ("ZADD k CH LT ", "[NX|XX] [INCR] score member [score member ...]"),

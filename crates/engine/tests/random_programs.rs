@@ -563,6 +563,11 @@ fn run(v3: bool, first_seed: u64, programs: u64) -> BTreeMap<String, String> {
             if words[0].starts_with(b"Z") && words.iter().any(|word| word == b"-0") {
                 continue;
             }
+            // On a busy machine such a key would expire between the two servers' turns. `Run::expire` lets keys expire in step.
+            if matches!(&words[..], [name, _, seconds, ..] if name == b"EXPIRE" && matches!(base::num::parse_i64(seconds), Some(1..1000)))
+            {
+                continue;
+            }
             // Popping a part of a set is random.
             if matches!(&words[..], [name, _, count] if name == b"SPOP" && matches!(base::num::parse_i64(count), Some(1..100)))
             {

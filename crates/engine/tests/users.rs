@@ -162,5 +162,6 @@ fn the_log_of_refusals_keeps_the_beginnings_of_long_words() {
     s.run(&format!("CLIENT SETNAME {long}"));
     s.run(&format!("AUTH {long} wrong"));
     let log = show(&s.run("ACL LOG"));
-    assert!(log.len() < 2000 && log.matches("... (99872 more bytes)").count() == 2, "{log}");
+    // The client's name is one field of a line, so it has no spaces.
+    assert!(log.len() < 2000 && log.replace('_', " ").matches("... (99872 more bytes)").count() == 2, "{log}");
 }
