@@ -149,6 +149,7 @@ fn load_aof(
     let (began, mut directory, add) = (Instant::now(), directory.lock(), |bytes| progress.add(bytes));
     let mut rebuild = Rebuild::new(config, options.now_ms, &add);
     rebuild.options.threads = options.threads;
+    let was_single_file = !is_missing(&directory.location().single_file());
     let is_current = directory.find(rdb).map_err(LoadError::Aof)?;
     let mut saved = (!is_current && !is_missing(rdb)).then(|| load_rdb(rdb, options, progress)).transpose()?;
     let is_replayed =
@@ -175,6 +176,12 @@ fn load_aof(
         aof::create(&mut directory, config.aof_use_rdb_preamble, |file| base.write(file))
     };
     rebuild.replayer.warnings.iter().for_each(|text| log!(Warning, "While loading the append only file: {text}"));
+    if opened.is_err()
+        && was_single_file
+        && let Err(error) = directory.undo_upgrade()
+    {
+        log!(Warning, "The append only file was moved into its directory, and moving it back failed: {error}");
+    }
     let opened = opened.map_err(LoadError::Aof)?;
     if let Some(Cut { path, len, bytes, copy }) = &opened.cut {
         log!(Warning, "!!! Warning: short read while loading the AOF file {}!!!", path.display());
@@ -272,12 +279,13 @@ impl EventLoop {
                     );
                 }
                 if matches!(error, AofError::Damaged { .. }) {
-                    let manifest = Path::new(self.engine.config.dir.get())
-                        .join(appending::location(&self.engine.config).manifest());
+                    let location = appending::location(&self.engine.config);
+                    let listed = Some(location.manifest()).filter(|path| !is_missing(path));
+                    let file = Path::new(self.engine.config.dir.get()).join(listed.unwrap_or(location.single_file()));
                     log!(
                         Warning,
                         "The files are unchanged. To drop everything from the damage on, keeping a copy: rekindle check-aof --fix {}",
-                        manifest.display()
+                        file.display()
                     );
                 }
             }

@@ -28,6 +28,11 @@ pub struct Location {
 }
 
 impl Location {
+    /// Where Redis 6 and older keep their only file.
+    pub fn single_file(&self) -> PathBuf {
+        parent(&self.dir).join(&self.stem)
+    }
+
     /// The path of the manifest.
     pub fn manifest(&self) -> PathBuf {
         self.dir.join(format!("{}.manifest", self.stem))

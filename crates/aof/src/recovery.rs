@@ -86,9 +86,7 @@ impl Directory {
     /// The manifest is written before the file moves, so the next start can finish an interrupted upgrade.
     fn upgrade(&mut self) -> Result<(), AofError> {
         let location = self.location().clone();
-        let (old, new) = (parent(&location.dir).join(&location.stem), location.dir.join(&location.stem));
-        let upgraded =
-            Manifest { base: Some(Entry { name: location.stem, seq: 1, position: None }), ..Manifest::default() };
+        let (old, new, upgraded) = (location.single_file(), location.dir.join(&location.stem), self.upgraded());
         let is_due = self.manifest().is_empty() || *self.manifest() == upgraded;
         let is_the_directory = old.file_name() == location.dir.file_name();
         if !is_due || is_the_directory || !self.exists(&old)? || self.exists(&new)? {
@@ -99,6 +97,27 @@ impl Directory {
         self.disk().rename(&old, &new).map_err(Operation::Rename.on(&old))?;
         self.sync_dir(&location.dir)?;
         self.sync_dir(parent(&location.dir))
+    }
+
+    fn upgraded(&self) -> Manifest {
+        let name = self.location().stem.clone();
+        Manifest { base: Some(Entry { name, seq: 1, position: None }), ..Manifest::default() }
+    }
+
+    /// Moves a single-file AOF back that [`Directory::find`] has just moved and that does not load: Redis 6 would start empty without it.
+    ///
+    /// # Errors
+    /// Those of the disk. The next start then finds the file in either place.
+    pub fn undo_upgrade(&self) -> Result<(), AofError> {
+        let location = self.location();
+        let (old, new, manifest) = (location.single_file(), location.dir.join(&location.stem), location.manifest());
+        if *self.manifest() != self.upgraded() || self.exists(&old)? {
+            return Ok(());
+        }
+        self.disk().rename(&new, &old).map_err(Operation::Rename.on(&new))?;
+        self.sync_dir(parent(&location.dir))?;
+        self.sync_dir(&location.dir)?;
+        self.disk().remove(&manifest).map_err(Operation::Remove.on(&manifest))
     }
 
     fn refuse_unlisted(&self) -> Result<(), AofError> {
