@@ -51,10 +51,9 @@ pub struct Rebuild<'a> {
     pub last_s: Option<i64>,
     /// How to load the RDB base.
     pub options: LoadOptions,
-    /// A replication stream in the files may hold commands that their writer skipped: it was a writable replica, or no RDB base says
+    /// A replication stream in the files may hold commands that their writer skipped without saying so: no RDB base tells
     /// which release it was.
     stream_may_fail: bool,
-    is_writable: bool,
     progress: &'a dyn Fn(u64),
 }
 
@@ -72,7 +71,6 @@ impl<'a> Rebuild<'a> {
             last_s: None,
             options,
             stream_may_fail: true,
-            is_writable: !config.replica_read_only,
             progress,
         }
     }
@@ -85,7 +83,7 @@ impl aof::Replay for Rebuild<'_> {
         let position =
             position.and_then(|at| Some(Position { id: ReplicationId::parse(at.id.as_bytes())?, offset: at.offset }));
         self.base_s = loaded.created_s();
-        self.stream_may_fail = self.is_writable;
+        self.stream_may_fail = false;
         if loaded.is_unchecked_base() {
             self.replayer.skip_failures();
         }
@@ -116,6 +114,10 @@ impl aof::Replay for Rebuild<'_> {
         if self.stream_may_fail {
             self.replayer.skip_failures();
         }
+    }
+
+    fn skips(&mut self) {
+        self.replayer.skip_failures();
     }
 
     fn progress(&mut self, bytes: u64) {

@@ -104,6 +104,9 @@ fn judge(part: &Part, scan: Result<aof::Scan, AofError>, options: &Options) -> R
         Err(error @ AofError::Damaged { damage: Damage::Preamble(_), .. }) => return Err(error.into()),
         Err(error @ AofError::Damaged { intact, .. }) => {
             println!("{error}");
+            if matches!(error, AofError::Damaged { damage: Damage::Refused(aof::Refusal::Failed(_)), .. }) {
+                println!("--fix drops every later write too. --skip-failures checks the file without this command.");
+            }
             (intact, End::Torn)
         }
         Err(error) => return Err(error.into()),

@@ -77,6 +77,8 @@ fn a_replica_that_may_skip_a_command_continues_and_starts_again() {
     for (options, lines) in [
         (&["--propagation-error-behavior", "ignore"][..], "INCR text"),
         (&["--replica-read-only", "no"], "INCR text"),
+        (&["--replica-read-only", "no"], "MULTI;SET other 1;INCR text;EXEC"),
+        (&["--replica-ignore-maxmemory", "no", "--maxmemory", "100mb"], "RENAME evicted other"),
         (&[], "EVAL return(redis.call('INCR','text')) 0"),
         (&[], "EVAL redis.pcall('SET','a','b','bogus') 0"),
         (&[], "REPLCONF unknown-option 1"),
@@ -84,14 +86,32 @@ fn a_replica_that_may_skip_a_command_continues_and_starts_again() {
         let mut replica = ours(&[&["--appendonly", "yes"], options].concat());
         let (_primary, mut stream) = link(&replica);
         // The script's own commas do not separate commands.
-        let failing = encoded(&lines.split(' ').map(str::as_bytes).collect::<Vec<_>>());
-        stream.write_all(&[commands("SET text v"), failing, commands("SET after 1")].concat()).unwrap();
+        let failing =
+            lines.split(';').flat_map(|line| encoded(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>()));
+        let bytes = [commands("SET text v"), failing.collect(), commands("SET after 1")].concat();
+        stream.write_all(&bytes).unwrap();
         wait_until(PATIENCE, || replica.int(&["EXISTS", "after"]) == 1);
         assert!(replica.log().contains("== CRITICAL =="), "{lines}");
+        let offset = replica.number("master_repl_offset");
         replica.kill();
-        replica.restart();
+        // The file says what was skipped, so the option is not needed to load it.
+        replica.restart_with(&["--appendonly", "yes"]);
         wait_until(PATIENCE, || replica.call(&["GET", "after"]) == bulk("1"));
+        assert_eq!(replica.number("second_repl_offset"), offset + 1, "{lines}");
     }
+}
+
+#[test]
+fn a_single_file_that_does_not_load_stays_where_redis_6_looks_for_it() {
+    let mut server = Server::prepare(Product::Ours, &["--appendonly", "yes"]);
+    let (path, bytes) = (server.folder.file("appendonly.aof"), commands("SET k v,SELECT 20,SET a 1"));
+    fs::write(&path, &bytes).unwrap();
+    server.spawn_with(&["--appendonly", "yes"]);
+    assert!(!server.wait_for_end().success());
+    assert_eq!(fs::read(&path).unwrap(), bytes);
+    assert!(server.log().contains(&format!("check-aof --fix {path}\n")), "{}", server.log());
+    server.restart_with(&["--appendonly", "yes", "--databases", "32"]);
+    wait_until(PATIENCE, || server.call(&["GET", "k"]) == bulk("v"));
 }
 
 /// A stopped server whose append-only file ends with these bytes; the file, and where they start in it.

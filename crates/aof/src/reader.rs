@@ -50,6 +50,8 @@ pub trait Replay {
     }
     /// A valid position mark was read: Rekindle copied the following commands from a replication stream.
     fn mark(&mut self) {}
+    /// The replica that wrote the file has skipped one of the following writes, because it failed.
+    fn skips(&mut self) {}
     /// The reader has passed this many more bytes of commands.
     fn progress(&mut self, _bytes: u64) {}
 }
@@ -214,7 +216,11 @@ impl Reader<'_> {
                     self.scan.end = End::Stopped;
                     break;
                 }
-                Record::Timestamp(_) | Record::Comment => {
+                Record::Timestamp(_) | Record::Skips | Record::Comment => {
+                    if record == Record::Skips {
+                        self.run_batch(bytes)?;
+                        self.replay.skips();
+                    }
                     if let Some((start, _)) = self.segment.as_mut().filter(|(start, _)| *start == place) {
                         *start += len as u64;
                     }

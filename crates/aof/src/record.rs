@@ -6,6 +6,7 @@
 //! *3 $3 SET $1 k $1 v
 //! #POS:9147 27 b81f22d0           the id appears only when it changes
 //! #POS:none                       the data no longer has a position
+//! #SKIPS                          a following write failed on the replica, which skipped it
 //! ```
 //! A *mark* (`#POS`) says that the data up to here is at `offset`, and that the `length` bytes before the mark are the stream up to that
 //! offset. Its checksum is the CRC-32C of the whole file before the checksum itself. Nobody derives an offset by counting: commands that
@@ -100,6 +101,7 @@ pub(crate) enum Record {
     Timestamp(i64),
     /// `None` for a mark that names no position or is malformed.
     Mark(Option<(Mark, Checksum)>),
+    Skips,
     Comment,
 }
 
@@ -188,6 +190,8 @@ fn parse_annotation(bytes: &[u8]) -> Result<Option<(Record, usize)>, Damage> {
     let line = &bytes[..=end];
     let record = if let Some(mark) = line.strip_prefix(b"#POS:") {
         Record::Mark(Mark::parse(mark))
+    } else if line == persist::AOF_SKIPS {
+        Record::Skips
     } else {
         line.strip_prefix(b"#TS:")
             .and_then(|time| parse_i64(time.trim_ascii()))

@@ -26,8 +26,10 @@ const NEVER_SKIPPED: [Error; 7] = [
 /// What a replica does when a command of its primary fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
-    /// It logs the error and continues.
+    /// It logs the error and continues: no write of the primary is lost.
     Skip,
+    /// The same for a write, so its data differs from now on. Its append-only file says so.
+    SkipWrite,
     /// It drops the link and asks for a full sync.
     BreakStream,
     /// It ends the process.
@@ -43,16 +45,16 @@ impl Outcome {
         if NEVER_SKIPPED.contains(error) {
             return Self::BreakStream;
         }
-        // The clients of a writable replica change its data, so it differs anyhow.
-        if !config.replica_read_only {
-            return Self::Skip;
+        // The data of a replica that takes writes or evicts by itself differs anyhow, and a full sync would not cure that.
+        if !config.replica_read_only || !config.replica_ignore_maxmemory && config.maxmemory.get() != 0 {
+            return Self::SkipWrite;
         }
         let is_verbatim_script = matches!(command, "eval" | "evalsha") && error.code() != b"NOSCRIPT";
         let changes_no_data = matches!(command, "ping" | "replconf");
         match config.propagation_error_behavior {
             PropagationError::Resync if is_verbatim_script || changes_no_data => Self::Skip,
             PropagationError::Resync => Self::BreakStream,
-            PropagationError::Ignore => Self::Skip,
+            PropagationError::Ignore => Self::SkipWrite,
             PropagationError::Panic | PropagationError::PanicOnReplicas => Self::Panic,
         }
     }
@@ -88,8 +90,11 @@ impl Engine {
         };
         self.stats.unexpected_errors += 1;
         let text = String::from_utf8_lossy(error.text());
+        if outcome == Outcome::SkipWrite {
+            self.stream.note_skipped_write();
+        }
         match outcome {
-            Outcome::Skip => self.orders.push_back(Order::Warn(format!(
+            Outcome::Skip | Outcome::SkipWrite => self.orders.push_back(Order::Warn(format!(
                 "== CRITICAL == This {us} is sending an error to its {them}: '-{text}' after processing the command '{command}'"
             ))),
             Outcome::BreakStream => self.break_stream(format!("the command '{command}' fails on this server: {text}")),

@@ -260,6 +260,13 @@ impl Stream {
         allocated(self.bytes.capacity()) + local + allocated(self.local.capacity() * size_of::<(u64, Vec<u8>)>())
     }
 
+    /// Tells the append-only file that the primary's running command is skipped, so that a start skips it too, whatever the settings are then.
+    pub(crate) fn note_skipped_write(&mut self) {
+        if self.keeps_local {
+            self.push_local(self.end_offset, persist::AOF_SKIPS.to_vec());
+        }
+    }
+
     fn push_local(&mut self, offset: u64, bytes: Vec<u8>) {
         let before = if self.local.is_empty() { 0 } else { self.local_bytes };
         self.local_bytes = before + allocated(bytes.capacity());

@@ -58,7 +58,7 @@ impl Replayer {
         if config.propagation_error_behavior != PropagationError::Ignore {
             config.propagation_error_behavior = PropagationError::Resync;
         }
-        config.replica_read_only = true;
+        (config.replica_read_only, config.replica_ignore_maxmemory) = (true, true);
         config.notify_keyspace_events = Config::default().notify_keyspace_events;
         // With a clock that stands still no script is put aside.
         let mut engine = Engine::new(config, now_ms as u64, || 0);

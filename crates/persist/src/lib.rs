@@ -33,3 +33,6 @@ pub use writer::Sink;
 
 #[cfg(test)]
 mod tests;
+
+/// The annotation that precedes a write in an append-only file which a replica has skipped.
+pub const AOF_SKIPS: &[u8] = b"#SKIPS\r\n";
