@@ -211,7 +211,7 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                     )));
                 }
                 // Sentinels read it from INFO, and it goes into their files and ours.
-                if !value.iter().all(|byte| byte.is_ascii_graphic() && !b",=\"'".contains(byte)) {
+                if !value.iter().all(|byte| byte.is_ascii_graphic() && !b",=".contains(byte)) {
                     return Err(Error::fixed(
                         "ERR REPLCONF ip-address provided by replica instance is neither an address nor a host name",
                     ));
