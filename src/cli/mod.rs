@@ -1,7 +1,7 @@
 //! `rekindle cli`: commands from a terminal or a script, with redis-cli's options and, byte for byte, its output.
 //!
 //! [`options`] are parsed by hand, since they end where the command begins; [`session`] keeps the connection;
-//! [`format`] prints; [`hints`] knows commands; [`repl`] is the interactive part, with [`history`], [`preferences`] and [`messages`];
+//! [`mod@format`] prints; [`hints`] knows commands; [`repl`] is the interactive part, with [`history`], [`preferences`] and [`messages`];
 //! [`debugger`] debugs scripts; [`scan`], [`lru`] and [`modes`] are the special modes.
 //! Limits: none of the `--cluster` commands.
 

@@ -1,4 +1,4 @@
-//! What clients may leave unread: `client-output-buffer-limit`. Replicas have a rule of their own, see [`super::replicas`].
+//! What clients may leave unread: `client-output-buffer-limit`. Replicas have a rule of their own, in the `repl` crate.
 
 use super::EventLoop;
 use super::log::log;

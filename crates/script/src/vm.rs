@@ -317,7 +317,7 @@ struct Hook {
     lines: bool,
 }
 
-/// What [`run`] gets through the interpreter.
+/// What `run` gets through the interpreter.
 struct Run {
     kind: Kind,
     hook: Hook,

@@ -116,7 +116,7 @@ impl<'a> Migration<'a> {
     }
 }
 
-/// MIGRATE host port key|"" db timeout [COPY] [REPLACE] [AUTH password | AUTH2 user password] [KEYS key …]
+/// `MIGRATE host port key|"" db timeout [COPY] [REPLACE] [AUTH password | AUTH2 user password] [KEYS key …]`
 pub fn migrate(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let Migration { copy, replace, login, keys } = Migration::parse(a)?;
     let (timeout, db) = (int(&a[5])?, int(&a[4])?);

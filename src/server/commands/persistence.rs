@@ -26,7 +26,7 @@ pub fn save(services: &mut Services, e: &mut Engine) -> Result {
     }
 }
 
-/// BGSAVE [SCHEDULE]. The snapshot is taken before the reply, so the next request of a pipeline cannot change what is saved.
+/// `BGSAVE [SCHEDULE]`. The snapshot is taken before the reply, so the next request of a pipeline cannot change what is saved.
 pub fn bgsave(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if a.len() == 2 && is(&a[1], "CANCEL") {
         return cancel_bgsave(services, e);
@@ -92,7 +92,7 @@ pub fn lastsave(services: &mut Services, e: &mut Engine) -> Result {
     Ok(())
 }
 
-/// SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE] [ABORT].
+/// `SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE] [ABORT]`.
 pub fn shutdown(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let (mut mode, mut abort) = (ShutdownMode::default(), false);
     for word in a.iter_from(1) {

@@ -65,7 +65,7 @@ pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-/// FAILOVER [TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds].
+/// `FAILOVER [TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]`.
 pub fn failover(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let refused = |error: FailoverError| Error::new(format!("ERR {error}"));
     if a.len() == 2 && is(&a[1], "abort") {
@@ -120,7 +120,7 @@ fn refuse_pending_output(e: &Engine) -> Result {
     is_free.then_some(()).ok_or(Error::fixed("ERR SYNC and PSYNC are invalid with pending output"))
 }
 
-/// PSYNC id offset [FAILOVER]. With the last word our primary asks us to take its role, and becomes our replica with this request.
+/// `PSYNC id offset [FAILOVER]`. With the last word our primary asks us to take its role, and becomes our replica with this request.
 pub fn psync(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if e.client().flags.any(ClientFlags::REPLICA) {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Mutates [programs](super::program) by lines and words, and writes requests from the argument trees in `commands.jsonl`.
+//! Mutates [programs](mod@super::program) by lines and words, and writes requests from the argument trees in `commands.jsonl`.
 //!
 //! Random bytes rarely get past a command's syntax. These requests mostly do, and name keys of the right type or keys that the program has
 //! used already. A new command is covered as soon as it has a handler. Malformed requests come from mutating well-formed ones.
