@@ -285,7 +285,7 @@ impl EventLoop {
                     log!(
                         Warning,
                         "The files are unchanged. To drop everything from the damage on, keeping a copy: rekindle check-aof --fix {}",
-                        file.display()
+                        file.components().collect::<PathBuf>().display()
                     );
                 }
             }
