@@ -13,6 +13,9 @@ use std::path::{Path, PathBuf};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/released");
 
+/// The commands that made the data, in their order. Older releases lack the last ones.
+const SCRIPTS: [&str; 4] = ["plain.txt", "fields.txt", "tokens.txt", "released.txt"];
+
 /// Settings that are made by `CONFIG SET`, as `CONFIG GET` shows them.
 const SETTINGS: [(&str, &str); 6] = [
     ("maxmemory", "104857600"),
@@ -51,9 +54,13 @@ fn run_file(server: &Server, path: &Path) {
 fn assert_holds(server: &Server, fixture: &Path, scripts: &[&str]) {
     wait_until(PATIENCE, || server.info("loading") == "0");
     let oracle = Server::start(newest("redis-server").unwrap_or(Product::Ours), &[]);
-    scripts.iter().for_each(|name| run_file(&oracle, &fixture.with_file_name(name)));
+    let scripts = scripts.iter().map(|name| fixture.with_file_name(name));
+    scripts.filter(|path| path.exists()).for_each(|path| run_file(&oracle, &path));
     assert_same(&oracle, server);
-    for line in ["HPEXPIRETIME expiring FIELDS 2 a b", "XPENDING stream readers", "FCALL answer 0"] {
+    // An entry with a known token is not added again.
+    let retry = ["XADD once NOMKSTREAM IDMP producer token * f again", "XLEN once", "XPENDING released readers"];
+    for line in ["HPEXPIRETIME expiring FIELDS 2 a b", "XPENDING stream readers", "FCALL answer 0"].iter().chain(&retry)
+    {
         let words: Vec<_> = line.split(' ').collect();
         assert_eq!(server.call(&words), oracle.call(&words), "{line}");
     }
@@ -62,26 +69,31 @@ fn assert_holds(server: &Server, fixture: &Path, scripts: &[&str]) {
 /// Copies a text file into a server's folder, with that folder and these ports in place of the recorded ones.
 fn install(fixture: &Path, server: &Server, ports: &[(&str, u16)]) -> String {
     let mut text = fs::read_to_string(fixture).unwrap().replace("@DIR@", server.folder.path().to_str().unwrap());
-    for (name, port) in ports {
-        text = text.replace(&format!("@PORT-{name}@"), &port.to_string());
+    let mut name = fixture.file_name().unwrap().to_str().unwrap().to_owned();
+    for (role, port) in ports {
+        let special = |text: &str| text.replace(&format!("@PORT-{role}@"), &port.to_string());
+        (text, name) = (special(&text), special(&name));
     }
-    let path = server.folder.file(fixture.file_name().unwrap().to_str().unwrap());
+    let path = server.folder.file(&name);
     fs::write(&path, text).unwrap();
     path
 }
 
 #[test]
 fn rdb_files_open_whole() {
-    let (plain, all): (&[_], &[_]) = (&["plain.txt"], &["plain.txt", "fields.txt"]);
-    for (name, header, scripts) in
-        [("rdb-10.rdb", b"REDIS0010", plain), ("rdb-12.rdb", b"REDIS0012", all), ("rdb-80.rdb", b"VALKEY080", all)]
-    {
+    for (name, header, scripts) in [
+        ("rdb-10.rdb", b"REDIS0010", 1),
+        ("rdb-12.rdb", b"REDIS0012", 2),
+        ("rdb-80.rdb", b"VALKEY080", 2),
+        ("rdb-13.rdb", b"REDIS0013", 3),
+        ("rdb-14.rdb", b"REDIS0014", 4),
+    ] {
         for fixture in fixtures(name) {
             assert!(fs::read(&fixture).unwrap().starts_with(header));
             let mut server = Server::prepare(Product::Ours, &[]);
             fs::copy(&fixture, server.folder.file("dump.rdb")).unwrap();
             server.restart();
-            assert_holds(&server, &fixture, scripts);
+            assert_holds(&server, &fixture, &SCRIPTS[..scripts]);
         }
     }
 }
@@ -98,7 +110,7 @@ fn start_on_aof(fixture: &Path) -> Server {
 fn append_only_files_open_whole_and_at_their_position() {
     for fixture in fixtures("aof") {
         let server = start_on_aof(&fixture);
-        assert_holds(&server, &fixture, &["plain.txt", "fields.txt"]);
+        assert_holds(&server, &fixture, &SCRIPTS);
         let position = format!("{} {}\n", server.info("master_replid2"), server.number("second_repl_offset") - 1);
         assert_eq!(position, fs::read_to_string(fixture.join("position")).unwrap());
     }
@@ -157,7 +169,8 @@ fn a_rewritten_sentinel_file_is_read_back() {
 
 #[test]
 fn remembered_sentinels_are_asked() {
-    for fixture in fixtures("dump.rdb.sentinels") {
+    for fixture in ["dump.rdb.sentinels", "dump.rdb.127.0.0.1-@PORT-primary@.sentinels"].into_iter().flat_map(fixtures)
+    {
         let successor = Group(vec![ours(&[])]);
         let [first, second] = [(); 2].map(|()| Sentinel::start(Product::Ours, &successor.watched(2, 4000, "")));
         let mut server = Server::prepare(Product::Ours, &["--replica-announce-ip", "127.0.0.1"]);

@@ -30,9 +30,10 @@ fn keep_aof(server: &mut Server, into: &Path) {
 /// Copies a text file without the recording machine's folder and ports.
 fn keep_text(server: &Server, name: &str, into: &Path, ports: &[(&str, u16)]) {
     let text = fs::read_to_string(server.folder.file(name)).unwrap();
-    let mut text = text.replace(server.folder.path().to_str().unwrap(), "@DIR@");
-    for (name, port) in ports {
-        text = text.replace(&port.to_string(), &format!("@PORT-{name}@"));
+    let (mut text, mut name) = (text.replace(server.folder.path().to_str().unwrap(), "@DIR@"), name.to_owned());
+    for (role, port) in ports {
+        let general = |text: &str| text.replace(&port.to_string(), &format!("@PORT-{role}@"));
+        (text, name) = (general(&text), general(&name));
     }
     fs::write(into.join(name), text).unwrap();
 }
@@ -52,6 +53,12 @@ fn data(into: &Path) {
     save(server, "rdb-12.rdb");
     server.ok(&["CONFIG", "SET", "rdb-dialect", "valkey"]);
     save(server, "rdb-80.rdb");
+    for (script, name) in [("tokens.txt", "rdb-13.rdb"), ("released.txt", "rdb-14.rdb")] {
+        if into.join(script).exists() {
+            run_file(server, &into.join(script));
+            save(server, name);
+        }
+    }
     let position = format!("{} {}\n", server.info("master_replid"), server.info("master_repl_offset"));
     keep_aof(server, &into.join("aof"));
     fs::write(into.join("aof/position"), position).unwrap();
@@ -90,14 +97,16 @@ fn settings(into: &Path) {
 }
 
 fn sentinels(into: &Path) {
-    let group = Group::start(Product::Ours, 1, &["--replica-announce-ip", "127.0.0.1"]);
+    let mut group = Group::start(Product::Ours, 1, &["--replica-announce-ip", "127.0.0.1"]);
+    let name = format!("dump.rdb.127.0.0.1-{}.sentinels", group.0[0].port);
     let [first, second] = [(); 2].map(|()| Sentinel::start(Product::Ours, &group.watched(2, 4000, "")));
     first.wait_to_know(1, 1);
-    let remembered = || fs::read_to_string(group.0[0].folder.file("dump.rdb.sentinels")).unwrap_or_default();
+    let remembered = || fs::read_to_string(group.0[0].folder.file(&name)).unwrap_or_default();
     wait_until(PATIENCE, || remembered().matches("\nsentinel ").count() == 2 && remembered().contains("\nreplica "));
     first.ok(&["SENTINEL", "FLUSHCONFIG"]);
     let (primary, replica) = (group.0[0].port, group.0[1].port);
     let ports = [("primary", primary), ("replica", replica), ("sentinel", first.port), ("other", second.port)];
     keep_text(&first, "sentinel.conf", into, &ports);
-    keep_text(&group.0[0], "dump.rdb.sentinels", into, &ports);
+    group.0[0].shutdown(&["SAVE"]);
+    keep_text(&group.0[0], &name, into, &ports);
 }
