@@ -326,6 +326,7 @@ impl<'a> HashMut<'a> {
     }
 
     /// Sets some fields, one after the other; how many are new.
+    #[inline]
     pub fn insert_all<'b>(
         &mut self,
         mut pairs: impl Iterator<Item = (&'b [u8], &'b [u8])> + Clone,

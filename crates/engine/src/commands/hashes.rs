@@ -54,7 +54,7 @@ fn set_fields(e: &mut Engine, a: &Args, command: &str) -> Result<i64> {
         if n == 1 {
             usize::from(hash.insert(&a[2], &a[3], &limits))
         } else {
-            hash.insert_all((2..a.len()).step_by(2).map(|i| (&a[i], &a[i + 1])), &limits)
+            hash.insert_all((1..n + 1).map(|i| (&a[2 * i], &a[2 * i + 1])), &limits)
         }
     })?;
     e.store.changed(Classes::HASH, "hset", &a[1], n as u64);

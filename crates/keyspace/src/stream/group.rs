@@ -18,7 +18,7 @@ pub type Name = triomphe::Arc<[u8]>;
 pub struct Pending {
     /// Which entry was delivered, when and how often.
     pub delivery: Delivery,
-    /// Who has it; nobody, once it has been released.
+    /// The consumer that has it; none once it has been released.
     pub consumer: Option<Name>,
     /// Orders entries that have the same time in the queue.
     turn: u64,
