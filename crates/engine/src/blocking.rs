@@ -159,6 +159,11 @@ impl Blocking {
 }
 
 impl Engine {
+    /// The clock is rounded down to milliseconds, so only one more ensures that the whole timeout has passed.
+    fn deadline_after(&self, timeout_ms: i64) -> Option<i64> {
+        (timeout_ms > 0).then(|| self.steady_ms.saturating_add(timeout_ms).saturating_add(1))
+    }
+
     /// The running command finds nothing and waits for one of `keys`; `timeout_ms` 0 waits forever.
     /// Inside a transaction nothing waits: it is answered at once.
     pub fn block(&mut self, args: &Args, keys: &[&[u8]], wake: Wake, timeout_ms: i64, in_vain: InVain) {
@@ -171,7 +176,7 @@ impl Engine {
             return;
         }
         let key = self.current;
-        let deadline_ms = (timeout_ms > 0).then(|| self.steady_ms.saturating_add(timeout_ms));
+        let deadline_ms = self.deadline_after(timeout_ms);
         if let Some(at) = deadline_ms {
             self.blocking.deadlines.insert((at, key));
         }
@@ -218,7 +223,7 @@ impl Engine {
     pub fn block_for_replicas(&mut self, args: &Args, wanted: Acknowledgements, timeout_ms: i64) {
         let key = self.current;
         self.blocking.acknowledgements.insert(key, wanted);
-        let deadline_ms = (timeout_ms > 0).then(|| self.steady_ms.saturating_add(timeout_ms));
+        let deadline_ms = self.deadline_after(timeout_ms);
         if let Some(at) = deadline_ms {
             self.blocking.deadlines.insert((at, key));
         }

@@ -164,7 +164,7 @@ fn a_request_counts_when_its_wait_is_over() {
     s.blocks(b, "BLPOP k 0.1");
     assert_eq!((count(&mut s, "a"), count(&mut s, "b")), ("1".into(), "1".into()));
     s.check(&[("RPUSH l x", "1")]);
-    s.pass(100);
+    s.pass(101);
     assert_eq!((count(&mut s, "a"), count(&mut s, "b")), ("2".into(), "2".into()));
 }
 
@@ -185,7 +185,7 @@ fn waits_end_in_vain() {
     let (a, b) = (s.client(), s.client());
     s.blocks(a, "BLPOP l 0.1");
     s.blocks(b, "BLMOVE l k LEFT LEFT 0.1");
-    s.pass(99);
+    s.pass(100);
     assert!(s.take_output(a).is_empty());
     s.pass(1);
     assert_eq!((s.take_output(a), s.take_output(b)), (b"*-1\r\n".to_vec(), b"*-1\r\n".to_vec()));

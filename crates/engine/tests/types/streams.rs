@@ -39,7 +39,7 @@ fn every_blocked_reader_gets_what_came_after_it_blocked() {
     assert_eq!(s.shown_replies(newest), read(&["2-0", "3-0"]));
     assert_eq!(s.shown_replies(given), read(&["2-0"]));
     assert!(s.shown_replies(later).is_empty());
-    s.pass(50);
+    s.pass(51);
     assert_eq!(s.take_output(later), b"*-1\r\n");
     s.check(&[("XDEL s 3", "1"), ("XREAD STREAMS s +", &read(&["2-0"])[0])]);
 }
