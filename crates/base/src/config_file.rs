@@ -39,6 +39,10 @@ impl<'a> Text<'a> {
             file.extend_from_slice(line.as_ref());
             file.push(b'\n');
         }
+        // These bytes were not read as UTF-16, so the next start must not read them so either.
+        if matches!(file[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
+            file.splice(..0, BOM.iter().copied());
+        }
         file
     }
 
@@ -352,6 +356,14 @@ mod tests {
         fn a_line_without_a_comment_has_the_words_of_an_inline_request(line in "[ab\"'\\\\ \t\r]{0,16}") {
             let words = Line::new(line.as_bytes()).words(Comment::After(2)).map(|split| split.words);
             prop_assert_eq!(words.ok(), crate::words::split_args(line.trim_ascii().as_bytes()).ok());
+        }
+    }
+
+    #[test]
+    fn rewritten_bytes_are_not_taken_for_utf_16() {
+        for line in [&b"\xff\xfea"[..], b"\xfe\xffa"] {
+            let written = Text::new(line).with_lines([line]);
+            assert_eq!(Text::new(&written).lines().map(|line| line.bytes).collect::<Vec<_>>(), [line]);
         }
     }
 }
