@@ -117,7 +117,7 @@ impl Statement {
     }
 
     fn names_an_instance(&self) -> bool {
-        self.option().starts_with("known-")
+        matches!(self.option().as_str(), "known-replica" | "known-sentinel")
     }
 }
 
