@@ -22,7 +22,7 @@ impl EventLoop {
     pub fn take_over_from(&mut self, loaded: engine::rdb::Loaded, source: &str) {
         let took_ms = loaded.took_ms.max(1);
         for name in &loaded.empty_names {
-            log!(Notice, "skipping empty key: {}", String::from_utf8_lossy(name));
+            log!(Notice, "skipping empty key: {}", base::private::Private(String::from_utf8_lossy(name)));
         }
         log!(
             Notice,

@@ -186,7 +186,7 @@ impl EventLoop {
             TlsAuthClientsUser::Uri => peer.uris,
         };
         match names.iter().find(|name| self.engine.become_named_user(key, name.as_bytes())) {
-            Some(name) => log!(Verbose, "TLS: {} is the user '{name}'", self.client_text(id)),
+            Some(name) => log!(Verbose, "TLS: {} is the user '{}'", self.client_text(id), base::private::Private(name)),
             None => log!(Verbose, "TLS: no enabled user has a name of the certificate of {}", self.client_text(id)),
         }
     }

@@ -644,7 +644,7 @@ impl EventLoop {
     /// Closes clients, large ones first, while all together take more memory than they may.
     fn evict_clients(&mut self) {
         while let Some(key) = self.engine.next_evicted_client() {
-            log!(Notice, "Evicting client: {}", self.engine.client_line(key, 0));
+            log!(Notice, "Evicting client: {}", self.engine.logged_client_line(key));
             self.engine.stats.evicted_clients += 1;
             match self.conns.of_client(key) {
                 Some(id) => self.close(id),
@@ -750,7 +750,11 @@ impl EventLoop {
         let client = self.conns.get(id).and_then(|c| c.client).and_then(|k| self.engine.clients.get(k));
         client.map_or_else(
             || "(unknown)".into(),
-            |c| format!("id={} addr={} laddr={} name={}", c.id, c.addr, c.laddr, String::from_utf8_lossy(&c.name)),
+            |c| {
+                let name = base::private::Private(String::from_utf8_lossy(&c.name));
+                let name = if c.name.is_empty() { String::new() } else { name.to_string() };
+                format!("id={} addr={} laddr={} name={name}", c.id, c.addr, c.laddr)
+            },
         )
     }
 }

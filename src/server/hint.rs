@@ -284,7 +284,7 @@ fn read_answer(value: &Value, own: &Own) -> Answer {
             }
         }
         Value::Null => Answer::Nobody("it watches no primary of this name".into()),
-        Value::Error(error) => Answer::Refused(String::from_utf8_lossy(error).into_owned()),
+        Value::Error(error) => Answer::Refused(base::private::reply_of_peer(error)),
         Value::Simple(_) | Value::Bulk(_) | Value::BigNumber(_) | Value::Verbatim(..) | Value::Int(_) => no_address(),
         Value::Double(_) | Value::Bool(_) | Value::Set(_) | Value::Map(_) | Value::Push(_) => no_address(),
     }

@@ -3,6 +3,7 @@
 //!
 //! Lines go to standard output or to a file that is opened anew for each line, so that it can
 //! be moved away while the server runs. Line breaks and other control characters in a text are escaped, so no client can forge a line.
+//! User data goes into a line only as [`base::private::Private`].
 
 use engine::config::values::LogLevel;
 use std::io::Write;
@@ -108,7 +109,11 @@ pub fn write(level: Level, text: &str) {
     let reworded = IS_VALKEY
         .load(Ordering::Relaxed)
         .then(|| VALKEY_WORDS.iter().fold(text.to_owned(), |text, (old, new)| text.replace(old, new)));
-    let text = &*base::text::as_line(reworded.as_deref().unwrap_or(text));
+    let mut text = base::text::as_line(reworded.as_deref().unwrap_or(text));
+    if base::private::is_hidden() && text.contains(base::private::REDACTED) {
+        text += " (redacted by hide-user-data-from-log)";
+    }
+    let text = &*text;
     let mark = [".", "-", "*", "#"][level as usize];
     let now = jiff::Zoned::now();
     OFFSET_S.store(now.offset().seconds(), Ordering::Relaxed);

@@ -321,7 +321,10 @@ fn a_blocked_reader_claims_an_entry_once_it_is_idle_and_tokens_expire_on_replica
 
 /// What a server logs that refuses to start on this file, and what `check-rdb` prints.
 fn refusals(file: &[u8], as_aof_base: bool) -> [String; 2] {
-    let mut server = Server::prepare(Product::Ours, &["--appendonly", if as_aof_base { "yes" } else { "no" }]);
+    let mut server = Server::prepare(
+        Product::Ours,
+        &["--appendonly", if as_aof_base { "yes" } else { "no" }, "--hide-user-data-from-log", "no"],
+    );
     let path = server.folder.file(if as_aof_base { "appendonlydir/base.rdb" } else { "dump.rdb" });
     if as_aof_base {
         std::fs::create_dir(server.folder.file("appendonlydir")).unwrap();
@@ -357,7 +360,7 @@ fn a_file_of_a_newer_version_is_called_that() {
 fn the_refusal_of_arrays_and_vector_sets_names_the_key_and_the_type() {
     let Some(redis) = newest("redis-server") else { return };
     for (line, kind) in [("ARSET odd-one 0 x", "array"), ("VADD odd-one VALUES 2 1 2 e", "vectorset")] {
-        let (source, target) = (Server::start(redis, OPTIONS), ours(&[]));
+        let (source, target) = (Server::start(redis, OPTIONS), ours(&["--hide-user-data-from-log", "no"]));
         run(&source, line);
         let file = saved(&source);
         for said in [false, true].into_iter().flat_map(|as_aof_base| refusals(&file, as_aof_base)) {

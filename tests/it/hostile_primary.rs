@@ -385,7 +385,7 @@ fn a_refusal_that_stays_is_named_and_attempts_slow_down() {
     // Data that this version cannot load: the key, or what it is, and the type.
     let data = b"REDIS0010\xfe\x00\x07\x08a-module\x00\x00\xff\0\0\0\0\0\0\0\0";
     for load in ["disabled", "swapdb"] {
-        let replica = ours(&["--save", "", "--repl-diskless-load", load]);
+        let replica = ours(&["--save", "", "--repl-diskless-load", load, "--hide-user-data-from-log", "no"]);
         replica.ok(&["SET", "old", "data"]);
         let impostor = Impostor::new();
         impostor.be_followed_by(&replica);

@@ -2,6 +2,7 @@
 
 use crate::manifest::ManifestFault;
 use crate::reader::Refusal;
+use base::private::Private;
 use base::text::quoted;
 use persist::RdbError;
 use std::path::{Path, PathBuf};
@@ -162,7 +163,7 @@ impl fmt::Display for AofError {
                         write!(f, "Unexpected end of file {place}: the last command or transaction is incomplete")
                     }
                     Damage::Unexpected { expected, got } => {
-                        write!(f, "Bad file format {place}: expected {expected}, got {}", quoted(got))
+                        write!(f, "Bad file format {place}: expected {expected}, got {}", Private(quoted(got)))
                     }
                     Damage::Protocol(error) => write!(f, "Bad file format {place}: {error}"),
                     Damage::Checksum { expected, got } => write!(

@@ -13,6 +13,7 @@ pub mod intset;
 pub mod kind;
 pub mod listpack;
 pub mod num;
+pub mod private;
 pub mod rng;
 pub mod stream;
 pub mod text;

@@ -89,7 +89,7 @@ impl Engine {
             Some(Class::Normal | Class::PubSub) | None => return,
         };
         self.stats.unexpected_errors += 1;
-        let text = String::from_utf8_lossy(error.text());
+        let text = error.logged();
         if outcome == Outcome::SkipWrite {
             self.stream.note_skipped_write();
         }

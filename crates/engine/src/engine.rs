@@ -378,7 +378,8 @@ impl Engine {
         if self.client().flags.any(ClientFlags::PRIMARY) {
             // Its data changes in a way that ours does not, and in our append-only file the request would stop the next start.
             self.stats.unexpected_errors += 1;
-            self.break_stream(format!("{}; this server cannot run it", String::from_utf8_lossy(error.reason())));
+            let text = error.logged();
+            self.break_stream(format!("{}; this server cannot run it", text.strip_prefix("ERR ").unwrap_or(&text)));
             return Flow::Dropped;
         }
         if let Some(command) = command {

@@ -1,14 +1,23 @@
 //! The errors that clients are told, worded as Redis words them: clients match on these texts.
 
+use base::private::{self, REDACTED};
 use std::borrow::Cow;
 use std::fmt;
 
 /// An error reply without its leading `-`: a code in capitals, a space, a text.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Eq)]
 pub struct Error {
     text: Cow<'static, [u8]>,
     /// It has been counted among the errors that were replied, by a command inside the one that fails with it.
     counted: bool,
+    /// How many bytes at the start of the text are known to hold no user data.
+    public_len: u16,
+}
+
+impl PartialEq for Error {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text && self.counted == other.counted
+    }
 }
 
 /// What a command handler gives back: its reply is written already, or it failed.
@@ -17,12 +26,29 @@ pub type Result<T = ()> = std::result::Result<T, Error>;
 impl Error {
     /// An error whose text never varies.
     pub const fn fixed(text: &'static str) -> Self {
-        Self { text: Cow::Borrowed(text.as_bytes()), counted: false }
+        Self { text: Cow::Borrowed(text.as_bytes()), counted: false, public_len: u16::MAX }
     }
 
     /// An error that names what was wrong.
     pub fn new(text: impl Into<Vec<u8>>) -> Self {
-        Self { text: Cow::Owned(text.into()), counted: false }
+        Self { text: Cow::Owned(text.into()), counted: false, public_len: 0 }
+    }
+
+    /// Says that the first `len` bytes of the text hold no user data, so that the log may show them.
+    pub(crate) fn public_up_to(self, len: usize) -> Self {
+        Self { public_len: len.try_into().unwrap_or(u16::MAX), ..self }
+    }
+
+    /// The text for the log. Where user data is hidden, it ends before the first part that may be some.
+    pub fn logged(&self) -> String {
+        // A script can make any word its error's code, so only known codes are kept.
+        let code = ["ERR ", "NOGROUP "].into_iter().find(|code| self.text.starts_with(code.as_bytes()));
+        let len = usize::from(self.public_len).max(code.map_or(0, str::len));
+        if !private::is_hidden() || len >= self.text.len() {
+            return self.to_string();
+        }
+        let public = String::from_utf8_lossy(&self.text[..len]);
+        format!("{}{REDACTED}", public.strip_suffix('\'').unwrap_or(&public))
     }
 
     /// The bytes after the `-`.
@@ -47,12 +73,12 @@ impl Error {
 
     /// `ERR wrong number of arguments…` for a command or subcommand.
     pub fn arity(name: &str) -> Self {
-        Self::new(format!("ERR wrong number of arguments for '{name}' command"))
+        Self::new(format!("ERR wrong number of arguments for '{name}' command")).public_up_to(usize::MAX)
     }
 
     /// An expiry that lies outside what can be kept.
     pub fn invalid_expire(command: &str) -> Self {
-        Self::new(format!("ERR invalid expire time in '{command}' command"))
+        Self::new(format!("ERR invalid expire time in '{command}' command")).public_up_to(usize::MAX)
     }
 
     /// A subcommand that its container does not have, or given with wrong arguments.
@@ -69,7 +95,7 @@ impl Error {
 
     /// An error that shows, between two texts, what was given: its bytes as they are, whatever their encoding.
     pub fn quoting(before: &str, given: &[u8], after: &str) -> Self {
-        Self::new([before.as_bytes(), up_to_zero(given), after.as_bytes()].concat())
+        Self::new([before.as_bytes(), up_to_zero(given), after.as_bytes()].concat()).public_up_to(before.len())
     }
 
     /// The text without the code `ERR`, as it stands in errors that have a code of their own; other codes stay.

@@ -117,7 +117,7 @@ impl Replayer {
         let command = engine.find_plain(args).map_or_else(|| engine.resolve(args), Ok).map_err(
             |(command, error)| match command {
                 None => ReplayError::UnknownCommand,
-                Some(_) => ReplayError::Failed(error.to_string()),
+                Some(_) => ReplayError::Failed(error.logged()),
             },
         )?;
         if let Some(key) = args.get(1) {

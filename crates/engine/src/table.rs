@@ -403,7 +403,7 @@ fn unknown(args: &Args) -> Error {
         let arg = up_to_zero(&arg[..arg.len().min(SHOWN_MAX - shown)]);
         text.extend_from_slice(&[b"'", arg, b"' "].concat());
     }
-    Error::new(text)
+    Error::new(text).public_up_to(arguments_at)
 }
 
 #[cfg(test)]

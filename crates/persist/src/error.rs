@@ -4,6 +4,7 @@ use alloc::borrow::Cow;
 use alloc::vec::Vec;
 use core::fmt;
 
+use base::private::Private;
 use base::text::quoted;
 
 use crate::format::{VERSION_MAX, VERSION_VALKEY};
@@ -102,7 +103,7 @@ impl fmt::Display for Fault {
         match self {
             Fault::Source(error) => write!(f, "cannot read: {error}"),
             Fault::Truncated { expected } => write!(f, "the data ends where {expected} had to come"),
-            Fault::Magic(bytes) => write!(f, "not an RDB file: it begins with {}", quoted(bytes)),
+            Fault::Magic(bytes) => write!(f, "not an RDB file: it begins with {}", Private(quoted(bytes))),
             Fault::Version(version) => write_unknown_version(f, *version),
             Fault::Unsupported { name, number } => write!(f, "unsupported type {number} ({name})"),
             Fault::UnknownType(number) => write!(f, "{number} is neither a type nor an opcode"),
@@ -159,7 +160,7 @@ impl fmt::Display for RdbError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "at byte {}", self.offset)?;
         if let Some(key) = &self.key {
-            write!(f, ", in the value of key {}", quoted(key))?;
+            write!(f, ", in the value of key {}", Private(quoted(key)))?;
         }
         write!(f, ": {}", self.fault)
     }

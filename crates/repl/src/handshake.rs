@@ -191,7 +191,7 @@ impl Handshake {
         if line.is_empty() {
             return Ok(Step::Wait);
         }
-        let text = || String::from_utf8_lossy(line).to_string();
+        let text = || base::private::reply_of_peer(line);
         match self.awaiting {
             Await::Pong => {
                 let speaks = line.starts_with(b"+")

@@ -38,8 +38,7 @@ impl Complaints {
 
 /// An error reply for the log, without the arguments that it repeats: those of AUTH are a password.
 fn cause(error: &[u8]) -> String {
-    let text = String::from_utf8_lossy(&error[..error.len().min(ERROR_BYTES_MAX)]);
-    text.split(", with args beginning with").next().unwrap_or_default().into()
+    base::private::reply_of_peer(&error[..error.len().min(ERROR_BYTES_MAX)])
 }
 
 fn advice(cause: &str) -> &'static str {

@@ -134,7 +134,7 @@ pub fn psync(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         if let (Some(asking), Some(old_primary)) = (&mut services.asking, old_primary) {
             asking.watchers.take_over_from(old_primary, e);
         }
-        log!(Notice, "MASTER MODE enabled (failover request from '{}')", e.client_line(e.current, 0));
+        log!(Notice, "MASTER MODE enabled (failover request from '{}')", e.logged_client_line(e.current));
         services.reflect(e);
     }
     let Some(offset) = base::num::parse_i64(&a[2]) else {

@@ -157,7 +157,7 @@ fn a_torn_end_is_cut_and_kept_and_other_damage_stops_the_start() {
         ("*2000000000\r\n$4000000000\r\nx", "Unexpected end of file"),
     ] {
         fs::write(&path, format!("{good}{rest}")).unwrap();
-        let log = refusal(&mut server, &["--aof-load-truncated", "no"]);
+        let log = refusal(&mut server, &["--aof-load-truncated", "no", "--hide-user-data-from-log", "no"]);
         assert!(log.contains(said) && log.contains("rekindle check-aof --fix"), "{log}");
         assert_eq!(fs::read_to_string(&path).unwrap(), format!("{good}{rest}"));
     }

@@ -80,6 +80,15 @@ impl Engine {
         self.client_line_with(key, argv_bytes, |name| name.into())
     }
 
+    /// The same line for the log, where names are user data.
+    pub fn logged_client_line(&self, key: ClientKey) -> String {
+        let shown = |name: &[u8]| match name {
+            [] => name.into(),
+            _ => base::private::Private(String::from_utf8_lossy(name)).to_string().into_bytes().into(),
+        };
+        self.client_line_with(key, 0, shown)
+    }
+
     /// The same line with all names as `shown` gives them.
     pub(crate) fn client_line_with(&self, key: ClientKey, argv_bytes: usize, shown: fn(&[u8]) -> Box<[u8]>) -> String {
         let client = &self.clients[key];

@@ -9,6 +9,7 @@ use crate::rdb::{LoadOptions, Loader, VERSION_PLAIN, version_for, write_value};
 use crate::store::Store;
 use crate::table::Run;
 use crate::types::{Commands, DataType, Written, with_type};
+use base::private::Private;
 use base::text::quoted;
 use keyspace::stream::StreamFormat;
 use keyspace::{Entry, Keyspace, ValueRef};
@@ -135,10 +136,14 @@ fn decode(e: &mut Engine, key: &[u8], payload: Payload<'_>) -> Result<Entry> {
         // The client may have put it together itself, or it was damaged on its way: the operator is to know.
         let what = form(payload.body);
         if let Fault::Unsupported { name, .. } = &error.fault {
-            let cause = format!("key {}: {}", quoted(key), error.fault);
-            e.orders.push_back(Order::Warn(format!("RESTORE refused a payload for {cause}")));
+            let (key, fault) = (quoted(key), &error.fault);
+            e.orders.push_back(Order::Warn(format!("RESTORE refused a payload for key {}: {fault}", Private(&key))));
             // A number that no server uses is damage, for which Redis's error is the right one.
-            return Err(if name == "unknown" { bad } else { Error::new(format!("ERR Bad data format for {cause}")) });
+            return Err(if name == "unknown" {
+                bad
+            } else {
+                Error::new(format!("ERR Bad data format for key {key}: {fault}"))
+            });
         }
         e.orders.push_back(Order::Warn(format!("RESTORE refused a payload. {what} integrity check failed: {error}")));
         return Err(bad);

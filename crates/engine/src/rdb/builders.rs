@@ -53,7 +53,8 @@ pub(super) fn insert(db: &mut Db, hashes: &[u64], entries: impl Iterator<Item = 
     db.prefetch(hashes, &());
     for (hash, entry) in hashes.iter().zip(entries) {
         if let Err(entry) = db.insert_new(*hash, entry) {
-            return Err(VisitError::new(format!("the key {} is there twice", base::text::quoted(entry.key()))));
+            let key = base::private::Private(base::text::quoted(entry.key()));
+            return Err(VisitError::new(format!("the key {key} is there twice")));
         }
     }
     Ok(())
