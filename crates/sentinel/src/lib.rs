@@ -69,7 +69,7 @@ mod status;
 mod stranded;
 
 pub use api::{Action, ClientId, Event, LinkId, LogLevel, Millis, Reply, SaveId, ScriptEnd, ScriptId, Setup};
-pub use config::{ConfigError, IncludedLine};
+pub use config::{Changed, ConfigError, DIRECTIVES, Directive, IncludedLine};
 pub use hello::{Hello, HelloError};
 pub use info::{InfoReport, Role};
 pub(crate) use instance::InstanceId;

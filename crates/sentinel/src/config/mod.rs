@@ -3,9 +3,11 @@
 //! Options may stand before the `monitor` line of the primary that they belong to, so lines are applied in three rounds: options that
 //! hold for all, primaries, the rest. See `included.rs` for the lines of other files, and `rewrite.rs` for the way back.
 
+mod directives;
 mod included;
 mod rewrite;
 
+pub use directives::{Changed, DIRECTIVES, Directive};
 pub use included::IncludedLine;
 pub(crate) use rewrite::{File, level_name};
 
@@ -227,6 +229,10 @@ impl Sentinel {
     fn apply(&mut self, statement: &Statement) -> Result<(), String> {
         let words: Vec<&str> = statement.words.iter().map(String::as_str).collect();
         let option = words[0].to_ascii_lowercase();
+        // Asking the table first keeps a directive from working without being in the manuals.
+        if !DIRECTIVES.iter().any(|directive| directive.names().any(|name| name == option)) {
+            return Err("Unrecognized sentinel configuration statement.".into());
+        }
         match (option.as_str(), &words[1..]) {
             ("monitor", [name, host, port, quorum]) => self.apply_monitor(name, host, port, quorum),
             ("current-epoch", [number]) => {

@@ -1,7 +1,7 @@
 //! The file: what is read, what is refused with which words, what stays as the user wrote it.
 
 use crate::bench::{Bench, OTHER};
-use sentinel::{LogLevel, Millis, Sentinel, Setup};
+use sentinel::{Changed, DIRECTIVES, Directive, LogLevel, Millis, Sentinel, Setup};
 
 fn refused(text: &str) -> String {
     let setup =
@@ -119,5 +119,69 @@ fn errors_name_the_line_and_the_reason() {
         ("port 26379\nsentinels 5\nbind *".into(), "fine"),
     ] {
         assert_eq!(refused(&text), expected);
+    }
+}
+
+const WATCHED: &str = "sentinel monitor m 10.0.0.1 6379 2\n";
+
+/// A value for each placeholder of a directive.
+fn example(directive: &Directive) -> String {
+    let value = |placeholder| match placeholder {
+        "NAME" if directive.name == "monitor" => "other",
+        "NAME" => "m",
+        "HOST" => "10.0.0.9",
+        "ID" => OTHER,
+        "ANSWER" => "yes",
+        "PORT" | "QUORUM" | "TIME" | "COUNT" | "EPOCH" => "7",
+        "PASSWORD" | "USER" | "PATH" | "COMMAND" => "word",
+        "NEW" => "renamed",
+        _ => panic!("no example of {placeholder}"),
+    };
+    directive.arguments.split(' ').map(value).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn the_parser_takes_each_directive_of_the_table_with_its_arguments() {
+    for directive in DIRECTIVES {
+        for name in directive.names() {
+            let line = format!("{WATCHED}sentinel {name} {}", example(directive));
+            assert_eq!(refused(&line), "fine", "{line}");
+            assert!(refused(&format!("{line} surplus")).contains("Unrecognized"), "{line}");
+        }
+    }
+    assert!(refused(&format!("{WATCHED}sentinel no-such-directive m 1")).contains("Unrecognized"));
+}
+
+#[test]
+fn the_table_says_which_command_changes_a_directive() {
+    for directive in DIRECTIVES {
+        let is_unknown = |command: String, error: &str| Bench::word(&Bench::new(WATCHED).ask(&command)).contains(error);
+        let (name, arguments) = (directive.name, example(directive));
+        let values = arguments.strip_prefix("m ").unwrap_or(&arguments);
+        let by_set = !is_unknown(format!("SENTINEL SET m {name} {values}"), "Unknown option");
+        let by_config = !is_unknown(format!("SENTINEL CONFIG SET {name} {values}"), "Invalid argument");
+        assert_eq!(by_set, matches!(directive.changed, Changed::Set | Changed::SetIfAllowed), "{name}");
+        assert_eq!(by_config, directive.changed == Changed::ConfigSet, "{name}");
+        let is_denied = is_unknown(format!("SENTINEL SET m {name} {values}"), "deny-scripts-reconfig configuration");
+        assert_eq!(is_denied, directive.changed == Changed::SetIfAllowed, "{name}");
+    }
+    for name in Bench::words(&Bench::new(WATCHED).ask("SENTINEL CONFIG GET *")).iter().step_by(2) {
+        assert!(name == "loglevel" || DIRECTIVES.iter().any(|directive| directive.name == name), "{name}");
+    }
+}
+
+#[test]
+fn a_line_with_the_default_of_the_table_changes_nothing() {
+    let shown = |text: &str| {
+        let mut bench = Bench::new(text);
+        let asked = ["SENTINEL MASTER m", "SENTINEL CONFIG GET *"].map(|command| Bench::words(&bench.ask(command)));
+        let script = bench.send("SENTINEL SET m notification-script word");
+        (asked, bench.answers(script))
+    };
+    for directive in DIRECTIVES {
+        let Some(default) = directive.default else { continue };
+        let primary = if directive.arguments.starts_with("NAME") { "m" } else { "" };
+        let line = format!("sentinel {} {primary} \"{default}\"\n", directive.name);
+        assert_eq!(shown(&format!("{WATCHED}{line}")), shown(WATCHED), "{line}");
     }
 }
