@@ -1,14 +1,21 @@
 //! `rekindle manuals`: man pages and shell completions, made from the option table and from what `--help` prints, so that they
-//! cannot fall behind.
+//! cannot fall behind. `reference.rs` and `help.rs` lay the same entries out for `docs/configuration.md` and `--help OPTION`.
 //!
 //! The server and the cli read Redis's command lines, which clap cannot parse. They are described to clap only for its generators.
+
+mod entry;
+mod help;
+mod reference;
+
+pub use entry::Role;
+pub use help::explain;
 
 use crate::{benchmark, cli, server, tools, up};
 use clap::{Arg, ArgAction, Command, CommandFactory, Parser, ValueHint};
 use clap_complete::Shell;
 use clap_mangen::Man;
-use clap_mangen::roff::{Roff, roman};
-use engine::config::{Config, OPTIONS};
+use clap_mangen::roff::{Roff, bold, roman};
+use entry::Entry;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -22,29 +29,36 @@ const LINKED: [&str; 6] = ["server", "sentinel", "cli", "benchmark", "check-rdb"
 #[command(name = "rekindle manuals")]
 struct Options {
     /// Where to put them, laid out like /usr/share.
-    folder: PathBuf,
+    #[arg(required_unless_present = "update_page")]
+    folder: Option<PathBuf>,
+    /// Regenerate the reference of options in this page, which is docs/configuration.md in the source tree.
+    #[arg(long, value_name = "FILE")]
+    update_page: Option<PathBuf>,
 }
 
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
-    let Options { folder } = Options::parse_from(["rekindle manuals".to_owned()].iter().chain(args));
-    match write_all(&folder) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("Can't write the manuals into {}: {error}", folder.display());
-            ExitCode::FAILURE
-        }
+    let Options { folder, update_page } = Options::parse_from(["rekindle manuals".to_owned()].iter().chain(args));
+    if let Some(page) = update_page
+        && let Err(error) = reference::update(&page)
+    {
+        eprintln!("Can't update the page {}: {error}", page.display());
+        return ExitCode::FAILURE;
     }
+    if let Some(folder) = folder
+        && let Err(error) = write_all(&folder)
+    {
+        eprintln!("Can't write the manuals into {}: {error}", folder.display());
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
 }
 
 fn write_all(folder: &Path) -> io::Result<()> {
     // Each with its help text, where that is written by hand.
     let commands = [
-        (with_settings("server", &Config::default()).about("Runs a server"), Some(server::USAGE)),
-        (
-            with_settings("sentinel", &Config::of_sentinel()).about("Watches servers and fails over"),
-            Some(server::SENTINEL_USAGE),
-        ),
+        (with_settings(Role::Server).about("Runs a server"), Some(server::USAGE)),
+        (with_settings(Role::Sentinel).about("Watches servers and fails over"), Some(server::SENTINEL_USAGE)),
         (with_flags_in("cli", cli::HELP).about("Sends commands to a server"), Some(cli::HELP)),
         (benchmark::Options::command().name("benchmark"), None),
         (tools::check_rdb::Options::command().name("check-rdb"), None),
@@ -56,46 +70,45 @@ fn write_all(folder: &Path) -> io::Result<()> {
     ];
     for (command, usage) in &commands {
         let name = command.get_name();
+        let role = [Role::Server, Role::Sentinel].into_iter().find(|role| role.command() == name);
+        let directives = role.map(Role::directives).unwrap_or_default();
         if LINKED.contains(&name) {
             for family in ["redis", "rekindle"] {
                 let linked = command.clone().name(format!("{family}-{name}"));
-                write_page(folder, &linked, *usage)?;
+                write_page(folder, &linked, *usage, &directives)?;
                 write_completions(folder, linked)?;
             }
         } else {
             let command = command.clone().name(format!("rekindle-{name}")).bin_name(format!("rekindle {name}"));
-            write_page(folder, &command, *usage)?;
+            write_page(folder, &command, *usage, &directives)?;
         }
     }
     let all = Command::new("rekindle").about(env!("CARGO_PKG_DESCRIPTION"));
-    write_page(folder, &all, Some(crate::USAGE))?;
+    write_page(folder, &all, Some(crate::USAGE), &[])?;
     write_completions(folder, all.subcommands(commands.map(|(command, _)| command)))
 }
 
-/// A command that takes a configuration file and every option of the table.
-fn with_settings(name: &'static str, defaults: &Config) -> Command {
-    let options =
-        OPTIONS.iter().filter(|option| !option.mutability.is_hidden() || option.mutability.is_secret()).map(|option| {
-            let mut help = format!("Default: \"{}\".", option.show(defaults));
-            if let Some(missing) = option.lacks {
-                help += &format!(" No other value is supported: {}", missing.reason());
-            } else if option.mutability.is_live() && !defaults.sentinel {
-                help += " CONFIG SET can change it.";
-            }
-            if !option.aliases.is_empty() {
-                help += &format!(" Also called {}.", option.aliases.join(", "));
-            }
-            let value = if option.takes_many() { "VALUES" } else { "VALUE" };
-            let arg =
-                Arg::new(option.name).long(option.name).visible_aliases(option.aliases).value_name(value).help(help);
-            let choices = option.choices();
-            if choices.is_empty() { arg } else { arg.value_parser(choices) }
-        });
-    let mut options: Vec<Arg> = options.collect();
-    options.sort_by(|a, b| a.get_id().cmp(b.get_id()));
+/// A command that takes a configuration file and the options of its role.
+fn with_settings(role: Role) -> Command {
+    let options = role.options().into_iter().map(|option| {
+        let entry = Entry::of_option(option, role);
+        // Shells show a single line beside a completion.
+        let summary = entry.description.split(". ").next().unwrap_or_default().replace('`', "");
+        let value = if option.takes_many() { "VALUES" } else { "VALUE" };
+        let arg = Arg::new(option.name).long(option.name).visible_aliases(option.aliases).value_name(value);
+        let arg = arg.help(summary).long_help(paragraph(&entry));
+        let choices = option.choices();
+        if choices.is_empty() { arg } else { arg.value_parser(choices).hide_possible_values(true) }
+    });
     let file =
         Arg::new("FILE").value_hint(ValueHint::FilePath).help("The same options, one on a line, without the dashes.");
-    Command::new(name).arg(file).args(options)
+    Command::new(role.command()).arg(file).args(options)
+}
+
+/// An entry as a man page has it: a line of facts, then the description.
+fn paragraph(entry: &Entry) -> String {
+    let facts = entry.facts().into_iter().map(|(label, fact)| format!("{label}: {}.", fact.replace('`', "")));
+    format!("{}\n\n{}", facts.collect::<Vec<_>>().join(" "), entry.text())
 }
 
 /// A command that takes the long options which a help text names.
@@ -106,7 +119,7 @@ fn with_flags_in(name: &'static str, help: &'static str) -> Command {
     Command::new(name).disable_help_flag(true).args(flags)
 }
 
-fn write_page(folder: &Path, command: &Command, usage: Option<&str>) -> io::Result<()> {
+fn write_page(folder: &Path, command: &Command, usage: Option<&str>, directives: &[Entry]) -> io::Result<()> {
     let man = Man::new(command.clone()).source(concat!("Rekindle ", env!("CARGO_PKG_VERSION")));
     let mut page = Vec::new();
     if let Some(usage) = usage {
@@ -119,6 +132,14 @@ fn write_page(folder: &Path, command: &Command, usage: Option<&str>) -> io::Resu
             .text([roman(usage)])
             .control("fi", [])
             .to_writer(&mut page)?;
+        if !directives.is_empty() {
+            let mut section = Roff::new();
+            section.control("SH", ["DIRECTIVES"]);
+            for entry in directives {
+                section.control("TP", []).text([bold(&entry.usage)]).text([roman(paragraph(entry))]);
+            }
+            section.to_writer(&mut page)?;
+        }
         if command.get_arguments().any(|arg| arg.get_help().is_some()) {
             man.render_options_section(&mut page)?;
         }

@@ -600,7 +600,7 @@ impl EventLoop {
             Order::Save => self.begin_save(),
             Order::ReloadAof(key) => self.reload_aof(key),
             Order::Stop(mode) => self.begin_shutdown(mode),
-            Order::SettingChanged(name) => self.setting_changed(name),
+            Order::SettingChanged(hook) => self.setting_changed(hook),
             Order::Sleep(time) => std::thread::sleep(time),
         }
     }

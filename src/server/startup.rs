@@ -8,9 +8,10 @@ use super::services::{Facts, Services};
 use super::settings;
 use super::{EventLoop, Listening, REDIS_VERSION, clock, descriptors, files, fill_random};
 use crate::disk;
+use crate::manuals::{self, Role};
 use base::text::as_word;
-use engine::config::Config;
 use engine::config::values::{IoBackend, Supervised};
+use engine::config::{Config, Hook};
 use engine::engine::Engine;
 use net::{Choice, ConnId, ListenerId, Net};
 use std::net::IpAddr;
@@ -22,6 +23,7 @@ pub const USAGE: &str = "Usage: rekindle server [/path/to/rekindle.conf] [option
        rekindle server - (read config from stdin)
        rekindle server -v or --version
        rekindle server -h or --help
+       rekindle server --help OPTION (what an option does, such as maxmemory)
 
 Examples:
        rekindle server (run the server with default conf)
@@ -35,6 +37,7 @@ Examples:
 pub const SENTINEL_USAGE: &str = "Usage: rekindle sentinel /path/to/sentinel.conf [options]
        rekindle sentinel -v or --version
        rekindle sentinel -h or --help
+       rekindle sentinel --help OPTION (what an option does, such as down-after-milliseconds)
 
 The file must be writable: the sentinel keeps in it what it learns. It needs at least a line such as
        sentinel monitor mymaster 192.0.2.1 6379 2
@@ -66,6 +69,12 @@ fn run(args: &[String], sentinel: bool) -> ExitCode {
                 return ExitCode::SUCCESS;
             }
             "-h" | "--help" => {
+                let role = if sentinel { Role::Sentinel } else { Role::Server };
+                let names: Vec<&str> =
+                    args[1..].iter().map(String::as_str).filter(|arg| *arg != "--sentinel").collect();
+                if !names.is_empty() {
+                    return manuals::explain(role, &names);
+                }
                 print!("{}", if sentinel { SENTINEL_USAGE } else { USAGE });
                 return ExitCode::SUCCESS;
             }
@@ -118,6 +127,7 @@ fn start(config: Config, sentinel: Option<Box<super::sentinel::Driver>>) -> Resu
         log::set_role(b'X');
     }
     log::set_level(config.loglevel);
+    base::private::hide(config.hide_user_data_from_log);
     match Syslog::open(&config) {
         Some(Ok(syslog)) => log::set_syslog(syslog),
         Some(Err(error)) => log!(Warning, "Can't make a socket for syslog: {error}"),
@@ -417,35 +427,39 @@ impl EventLoop {
     }
 
     /// A setting has changed while the server runs.
-    pub fn setting_changed(&mut self, name: &str) {
-        match name {
-            _ if name.starts_with("tls-") && name != "tls-port" => self.take_encryption(),
-            "port" | "tls-port" | "bind" => {
+    pub fn setting_changed(&mut self, hook: Hook) {
+        match hook {
+            Hook::Tls => self.take_encryption(),
+            Hook::Port | Hook::TlsPort | Hook::Bind => {
                 self.take_sockets();
                 self.update_admin_access();
                 process::set_title(&self.engine.config, &self.services.facts.program);
             }
-            "admin-token" => self.update_admin_access(),
-            "proc-title-template" => process::set_title(&self.engine.config, &self.services.facts.program),
-            "masterauth" | "masteruser" | "propagation-error-behavior" => {
-                self.tell_node(repl::Event::LinkSettingsChanged)
-            }
-            "appendonly" if !self.engine.config.appendonly => {
+            Hook::AdminToken => self.update_admin_access(),
+            Hook::Title => process::set_title(&self.engine.config, &self.services.facts.program),
+            Hook::PrimaryLink => self.tell_node(repl::Event::LinkSettingsChanged),
+            Hook::AppendOnly if !self.engine.config.appendonly => {
                 self.flush_aof();
                 self.services.answer_fsync_waiters(&mut self.engine);
             }
-            "aof-disable-auto-gc" => self.flush_aof(),
-            "repl-timeout" => self.set_transfer_timeout(),
-            "crash-log-enabled" => sys::stacks::enable(self.engine.config.crash_log_enabled),
-            "maxmemory" | "maxmemory-policy" => {
+            Hook::AofHistory => self.flush_aof(),
+            Hook::ReplTimeout => self.set_transfer_timeout(),
+            Hook::CrashLog => sys::stacks::enable(self.engine.config.crash_log_enabled),
+            Hook::MaxMemory => {
                 self.engine.make_room();
             }
-            "watchdog-period" => process::set_watchdog(self.engine.config.watchdog_period.get()),
-            "jemalloc-bg-thread" => keyspace::memory::free_in_background(self.engine.config.jemalloc_bg_thread),
-            "requirepass" => {
+            Hook::Watchdog => process::set_watchdog(self.engine.config.watchdog_period.get()),
+            Hook::Allocator => keyspace::memory::free_in_background(self.engine.config.jemalloc_bg_thread),
+            Hook::Password => {
                 log!(Notice, "The password of the default user has changed");
             }
-            _ => {}
+            Hook::Nothing
+            | Hook::AppendOnly
+            | Hook::Dir
+            | Hook::MaxClients
+            | Hook::OomScore
+            | Hook::LogLevel
+            | Hook::UserData => {}
         }
     }
 }

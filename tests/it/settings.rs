@@ -1,11 +1,13 @@
 //! Settings that change what clients meet: addresses, names of commands, the allocator.
 
 use crate::it::unsupported::refused;
-use crate::support::client::{Client, text, texts};
+use crate::support::client::{Client, encoded, text, texts};
+use crate::support::impostor::{ID, Impostor};
 use crate::support::{
     Folder, Killed, PATIENCE, Product, Server, free_port, holds_within, ours, program, redis, wait_until,
 };
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::net::TcpListener;
 
 #[test]
@@ -317,4 +319,121 @@ fn included_names_fit_as_in_a_shell() {
     std::fs::write(&main, lines).unwrap();
     let server = crate::support::ours(&[&main]);
     assert_eq!(crate::support::client::texts(&server.call(&["CONFIG", "GET", "maxmemory"]))[1], "7340032");
+}
+
+/// Stands for user data in the tests of the log.
+const SECRET: &str = "s3cr3t";
+
+/// Checks the line of the log that has `words`: it shows the secret only where nothing is hidden.
+#[track_caller]
+fn assert_logged(server: &Server, words: &str, hide: &str) {
+    wait_until(PATIENCE, || server.log().lines().any(|line| line.contains(words)));
+    let log = server.log();
+    let line = log.lines().rfind(|line| line.contains(words)).unwrap();
+    if hide == "yes" {
+        assert!(line.contains("*redacted*") && line.contains("hide-user-data-from-log"), "{line}");
+        assert!(!log.contains(SECRET), "{log}");
+    } else {
+        assert!(line.contains(SECRET) && !line.contains("redacted"), "{line}");
+    }
+}
+
+/// An RDB file of version 10 with these records in database 0, and no checksum.
+fn rdb(records: &[u8]) -> Vec<u8> {
+    [b"REDIS0010\xfe\x00", records, b"\xff\0\0\0\0\0\0\0\0"].concat()
+}
+
+#[test]
+fn the_log_hides_user_data_in_files_that_are_loaded() {
+    let commands = |words: &[&str]| encoded(&words.iter().map(|word| word.as_bytes()).collect::<Vec<_>>());
+    let files = [
+        ("dump.rdb", rdb(b"\x07\x06s3cr3t\x00\x00"), "in the value of key"),
+        ("dump.rdb", rdb(b"\x00\x06s3cr3t\x01v\x00\x06s3cr3t\x01v"), "is there twice"),
+        ("dump.rdb", rdb(b"\x02\x06s3cr3t\x00"), "skipping empty key"),
+        ("dump.rdb", b"s3cr3t and more".to_vec(), "not an RDB file"),
+        ("appendonly.aof", [commands(&["SET", "k", "v"]), b"s3cr3t\r\n".to_vec()].concat(), "Bad file format"),
+        ("appendonly.aof", commands(&["XCLAIM", SECRET, "group", "consumer", "0", "1-1"]), "NOGROUP"),
+        ("appendonly.aof", commands(&["XGROUP", SECRET]), "unknown subcommand"),
+    ];
+    for (name, bytes, words) in files {
+        for hide in ["yes", "no"] {
+            let mut server = Server::prepare(Product::Ours, &[]);
+            std::fs::write(server.folder.file(name), &bytes).unwrap();
+            let appends = if name == "dump.rdb" { "no" } else { "yes" };
+            server.spawn_with(&["--appendonly", appends, "--hide-user-data-from-log", hide]);
+            assert_logged(&server, words, hide);
+        }
+    }
+}
+
+#[test]
+fn the_log_hides_user_data_from_a_primary() {
+    let requests: [(&[&str], &str); 3] = [
+        (&["XYZZY", SECRET], "unknown command 'XYZZY'"),
+        (&["XCLAIM", SECRET, "group", "consumer", "0", "1-1"], "'xclaim' fails on this server: NOGROUP"),
+        (&["EVAL", "return redis.error_reply(ARGV[1])", "0", SECRET], "after processing the command 'eval'"),
+    ];
+    let sync = |hide: &str, records: &[u8]| {
+        let (replica, primary) = (ours(&["--hide-user-data-from-log", hide]), Impostor::new());
+        primary.be_followed_by(&replica);
+        let (mut stream, data) = (primary.grant(ID), rdb(records));
+        stream.write_all(&[format!("${}\r\n", data.len()).into_bytes(), data].concat()).unwrap();
+        (replica, stream)
+    };
+    for hide in ["yes", "no"] {
+        for (request, words) in requests {
+            let (replica, mut stream) = sync(hide, b"");
+            replica.wait_for_link();
+            stream.write_all(&encoded(&request.iter().map(|word| word.as_bytes()).collect::<Vec<_>>())).unwrap();
+            assert_logged(&replica, words, hide);
+        }
+        let (replica, _stream) = sync(hide, b"\x07\x06s3cr3t\x00\x00");
+        assert_logged(&replica, "in the value of key", hide);
+    }
+}
+
+#[test]
+fn the_log_hides_user_data_of_clients_until_config_set_says_otherwise() {
+    let server = ours(&["--loglevel", "verbose"]);
+    for (round, hide) in ["yes", "no"].into_iter().enumerate() {
+        if hide == "no" {
+            server.ok(&["CONFIG", "SET", "hide-user-data-from-log", "no"]);
+        }
+        // A module's value of RDB version 10, and a list that ends early.
+        for (value, words) in [(&b"\x07\x00\x00"[..], "refused a payload for"), (b"\x01\x05", "integrity check failed")]
+        {
+            let payload = persist::payload::dump_payload(value.to_vec(), 10);
+            let mut client = server.client();
+            client.raw(&encoded(&[b"RESTORE", SECRET.as_bytes(), b"0", &payload])).unwrap();
+            assert!(text(&client.reply()).contains("Bad data format"));
+            wait_until(PATIENCE, || server.log().matches(words).count() > round);
+            assert_logged(&server, words, hide);
+        }
+        let named = || {
+            let mut client = server.client();
+            client.ok(&["CLIENT", "SETNAME", SECRET]);
+            client.ok(&["CLIENT", "SETINFO", "lib-name", SECRET]);
+            client
+        };
+        let mut broken = named();
+        broken.raw(b"*x\r\n").unwrap();
+        wait_until(PATIENCE, || server.log().matches("Protocol error").count() > round);
+        assert_logged(&server, "Protocol error", hide);
+
+        server.ok(&["CONFIG", "SET", "maxmemory-clients", "1mb"]);
+        let mut large = named();
+        // The server may close the connection before all is written.
+        let _ = large.raw(&[&b"*1\r\n$9000000\r\n"[..], &vec![b'x'; 4_000_000]].concat());
+        wait_until(PATIENCE, || server.log().matches("Evicting client").count() > round);
+        assert_logged(&server, "Evicting client", hide);
+    }
+}
+
+#[test]
+fn a_primary_that_echoes_the_password_does_not_get_it_into_the_log() {
+    let primary = ours(&["--rename-command", "AUTH", ""]);
+    let replica = ours(&["--masterauth", SECRET, "--hide-user-data-from-log", "no"]);
+    replica.ok(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()]);
+    wait_until(PATIENCE, || replica.log().contains("unknown command 'AUTH'"));
+    assert!(!replica.log().contains(SECRET), "{}", replica.log());
 }

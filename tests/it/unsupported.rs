@@ -46,7 +46,7 @@ fn names_what_to_do(error: &str, line: &str) {
 fn what_is_not_there_ends_the_start() {
     let folder = Folder::new();
     let file = folder.file("a.conf");
-    let marked: Vec<&str> = OPTIONS.iter().filter(|o| o.lacks.is_some()).map(|o| o.name).collect();
+    let marked: Vec<&str> = OPTIONS.iter().filter(|o| o.lacks().is_some()).map(|o| o.name).collect();
     assert!(marked.iter().all(|name| ASKS.iter().any(|(n, ..)| n == name)), "say of each how it asks: {marked:?}");
     for (name, asks, _) in ASKS {
         std::fs::write(&file, format!("port 0\n\n{name} {asks}\n")).unwrap();
@@ -212,7 +212,7 @@ fn an_option_means_the_same_wherever_it_stands() {
     let file = folder.file("a.conf");
     let tried: Vec<(&OptionSpec, String)> = OPTIONS
         .iter()
-        .filter(|o| o.lacks.is_none() && !NOT_TRIED.contains(&o.name))
+        .filter(|o| o.lacks().is_none() && !NOT_TRIED.contains(&o.name))
         .map(|o| (o, another_value(o).unwrap_or_else(|| panic!("{} has no other value", o.name))))
         .collect();
     assert!(tried.len() > 180, "{}", tried.len());

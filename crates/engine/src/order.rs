@@ -1,6 +1,7 @@
 //! What commands leave for the server to do after the batch, since they themselves have no sockets, files or threads.
 
 use crate::client::ClientKey;
+use crate::config::Hook;
 use crate::config::values::ShutdownMode;
 
 /// Work that a command leaves for the server, which does it after the batch, in this order: the one queue for what has to wait.
@@ -42,8 +43,8 @@ pub enum Order {
     ReloadAof(ClientKey),
     /// Stop the server.
     Stop(ShutdownMode),
-    /// This setting has changed.
-    SettingChanged(&'static str),
+    /// A setting with this hook has changed.
+    SettingChanged(Hook),
     /// Sleep, when the connections that were to be closed are closed (`DEBUG SLEEP`).
     Sleep(std::time::Duration),
 }

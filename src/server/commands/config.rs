@@ -4,7 +4,7 @@ use crate::disk::RealDisk;
 use crate::server::log::{self, log};
 use crate::server::services::Services;
 use base::glob::glob_matches;
-use engine::config::{self, OPTIONS, OptionSpec};
+use engine::config::{self, Hook, Mark, OPTIONS, OptionSpec};
 use engine::engine::{Engine, Order};
 use engine::error::{self, Error, Result};
 use persist::Disk;
@@ -58,13 +58,13 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             return Err(refused(name, "can't set immutable config"));
         }
         let loading = services.loading_since_ms.is_some() || services.receiving().is_some();
-        if loading && matches!(option.name, "dir" | "dbfilename" | "appendonly") {
+        if loading && option.is(Mark::NotWhileLoading) {
             return Err(error::LOADING);
         }
-        if is_protected(option.name) && !protected_allowed(e) {
+        if option.is(Mark::Protected) && !protected_allowed(e) {
             return Err(refused(name, "can't set protected config"));
         }
-        if chosen.iter().any(|(services, _)| std::ptr::eq(*services, option)) {
+        if chosen.iter().any(|(other, _)| std::ptr::eq(*other, option)) {
             return Err(refused(name, "duplicate parameter"));
         }
         chosen.push((option, name));
@@ -86,29 +86,28 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         }
     }
     // Sockets come last: what else is refused then leaves them alone.
-    let (sockets, others): (Vec<_>, Vec<_>) =
-        chosen.iter().partition(|(services, _)| matches!(services.name, "port" | "tls-port" | "bind"));
-    let mut applied = Vec::new();
+    let (sockets, others): (Vec<_>, Vec<_>) = chosen.iter().partition(|(option, _)| option.hook.changes_sockets());
+    let mut applied: Vec<&OptionSpec> = Vec::new();
     for (option, name) in others.into_iter().chain(sockets) {
         // What already is as asked for needs nothing done.
-        if option.show(&next) == option.show(&e.config) && !names_a_file_to_read(option.name) {
+        if option.show(&next) == option.show(&e.config) && !option.is(Mark::NamesFile) {
             continue;
         }
-        if let Err(reason) = apply_outside(services, option.name, &mut next) {
+        if let Err(reason) = apply_outside(services, option.hook, &mut next) {
             // All of them or none: what has been applied is taken back.
             let mut old = e.config.clone();
-            for name in applied {
-                if let Err(error) = apply_outside(services, name, &mut old) {
-                    log!(Warning, "{name} could not be set back: {error}");
+            for option in applied {
+                if let Err(error) = apply_outside(services, option.hook, &mut old) {
+                    log!(Warning, "{} could not be set back: {error}", option.name);
                 }
             }
             return Err(refused(name, &reason));
         }
-        applied.push(option.name);
+        applied.push(option);
     }
     for (option, _) in &chosen {
         e.config.take(option, &next);
-        e.orders.push_back(Order::SettingChanged(option.name));
+        e.orders.push_back(Order::SettingChanged(option.hook));
     }
     e.apply_config();
     services.node.configure(crate::server::replication::settings(&e.config));
@@ -118,15 +117,6 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     services.set_gates(e);
     e.out.ok();
     Ok(())
-}
-
-/// Whether the value names a file whose content is what is set: that may have changed.
-fn names_a_file_to_read(name: &str) -> bool {
-    name.strip_prefix("tls-").is_some_and(|rest| rest.ends_with("-file") || rest.ends_with("-dir"))
-}
-
-fn is_protected(name: &str) -> bool {
-    matches!(name, "dir" | "dbfilename")
 }
 
 fn protected_allowed(e: &mut Engine) -> bool {
@@ -139,36 +129,48 @@ fn protected_allowed(e: &mut Engine) -> bool {
 }
 
 /// What a change does at once, and may fail at.
-fn apply_outside(services: &mut Services, name: &str, next: &mut config::Config) -> std::result::Result<(), String> {
-    match name {
-        "loglevel" => log::set_level(next.loglevel),
-        "appendonly" if next.appendonly => services.appending.directory.lock().attach().map_err(|error| format!("Unable to turn on AOF: {error}"))?,
-        "dir" if !services.appending.aof.is_idle() => return Err("the append only file would stay behind: turn appendonly off first".into()),
-        "dir" => {
+fn apply_outside(services: &mut Services, hook: Hook, next: &mut config::Config) -> std::result::Result<(), String> {
+    match hook {
+        Hook::LogLevel => log::set_level(next.loglevel),
+        Hook::UserData => base::private::hide(next.hide_user_data_from_log),
+        Hook::AppendOnly if next.appendonly => services.appending.directory.lock().attach().map_err(|error| format!("Unable to turn on AOF: {error}"))?,
+        Hook::Dir if !services.appending.aof.is_idle() => return Err("the append only file would stay behind: turn appendonly off first".into()),
+        Hook::Dir => {
             std::env::set_current_dir(next.dir.get()).map_err(|e| format!("Changing directory: {e}"))?;
             let absolute = std::env::current_dir().map_err(|e| format!("Changing directory: {e}"))?;
             next.dir.0 = absolute.display().to_string();
         }
         // Both in one command are one change: the second finds what it wants.
-        "oom-score-adj" | "oom-score-adj-values" => {
+        Hook::OomScore => {
             let is_replica = services.node.is_replica();
             services.oom_score.apply(next, is_replica).map_err(|e| format!("Failed to set oom_score_adj: {e}"))?;
         }
-        "port" => services.sockets.change(next).map_err(|e| format!("Unable to listen on this port: {e}"))?,
-        "tls-port" => {
+        Hook::Port => services.sockets.change(next).map_err(|e| format!("Unable to listen on this port: {e}"))?,
+        Hook::TlsPort => {
             services.encryption.change(next).map_err(|e| format!("Unable to update TLS configuration: {e}"))?;
             services.sockets.change(next).map_err(|e| format!("Unable to listen on this port: {e}"))?;
         }
-        _ if name.starts_with("tls-") => {
+        Hook::Tls => {
             services.encryption.change(next).map_err(|e| format!("Unable to update TLS configuration: {e}"))?;
         }
-        "bind" => services.sockets.change(next).map_err(|e| format!("Failed to bind to specified addresses: {e}"))?,
-        "maxclients" => crate::server::descriptors::make_room_for_clients(next).map_err(|clients| {
+        Hook::Bind => services.sockets.change(next).map_err(|e| format!("Failed to bind to specified addresses: {e}"))?,
+        Hook::MaxClients => crate::server::descriptors::make_room_for_clients(next).map_err(|clients| {
             format!(
                 "The operating system is not able to handle the specified number of clients, try with {clients}. Raise the limit of open files (ulimit -n) to serve more."
             )
         })?,
-        _ => {}
+        Hook::Nothing
+        | Hook::AppendOnly
+        | Hook::AdminToken
+        | Hook::Password
+        | Hook::AofHistory
+        | Hook::PrimaryLink
+        | Hook::ReplTimeout
+        | Hook::MaxMemory
+        | Hook::Allocator
+        | Hook::Title
+        | Hook::CrashLog
+        | Hook::Watchdog => {}
     }
     Ok(())
 }

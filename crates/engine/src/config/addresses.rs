@@ -1,5 +1,6 @@
 //! Options that name this machine to others.
 
+use super::Form;
 use super::values::{OptionValue, one, text};
 use std::net::IpAddr;
 
@@ -8,6 +9,8 @@ use std::net::IpAddr;
 pub struct SourceAddress(pub Option<IpAddr>);
 
 impl OptionValue for SourceAddress {
+    const FORM: Form = Form::Other("an IP address");
+
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let word = text(one(words)?)?;
         self.0 = match word.as_str() {
@@ -27,6 +30,8 @@ impl OptionValue for SourceAddress {
 pub struct AnnouncedHost(pub String);
 
 impl OptionValue for AnnouncedHost {
+    const FORM: Form = Form::Other("a host name");
+
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let name = text(one(words)?)?;
         if name.len() >= 256 {

@@ -1,5 +1,6 @@
 //! Options whose value is a set of words.
 
+use super::Form;
 use super::values::OptionValue;
 
 /// What is said of a word that is none of those.
@@ -24,6 +25,8 @@ pub struct ShutdownMode {
 }
 
 impl OptionValue for ShutdownMode {
+    const FORM: Form = Form::Other("`default`, or any of `save`, `nosave`, `now`, `force`, `failover`, `safe`");
+
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let mut mode = Self::default();
         let words: Vec<&[u8]> = words.iter().flat_map(|w| w.split(|b| *b == b' ')).filter(|w| !w.is_empty()).collect();
@@ -83,6 +86,8 @@ impl SlotStats {
 }
 
 impl OptionValue for SlotStats {
+    const FORM: Form = Form::Choice;
+
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let has = |name: &str| words.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
         let is_known = |word: &&[u8]| Self::choices().iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()));

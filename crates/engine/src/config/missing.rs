@@ -5,7 +5,7 @@
 //! and `CONFIG SET` refuses it. `unsupported-options warn` starts all the same: the settings are then as if nobody had asked, so that
 //! `CONFIG GET` tells the truth, and `CONFIG REWRITE` leaves the lines alone.
 //!
-//! The options carry a mark (`lacks` in [`super::options`]); a feature that arrives takes its marks and its variant here along.
+//! The options carry a mark (`Lacks` in [`super::options`]); a feature that arrives takes its marks and its variant here along.
 
 use super::values::Unsupported;
 use super::{Config, OPTIONS, Place};
@@ -99,7 +99,7 @@ impl Config {
     /// The feature that an option asks for with its present value, unless it is there.
     pub fn lacking(&self, option: &str) -> Option<Missing> {
         let option = OPTIONS.iter().find(|o| o.name == option)?;
-        option.lacks.filter(|_| option.show(self) != option.show(&Self::default()))
+        option.lacks().filter(|_| option.show(self) != option.show(&Self::default()))
     }
 
     /// To be called when all settings have been read. With `unsupported-options warn` the settings are afterwards as if nobody had

@@ -6,13 +6,16 @@
 
 mod access;
 mod addresses;
+mod facts;
 mod file;
 mod flags;
 pub mod missing;
 mod options;
 mod renames;
+mod row;
 pub mod values;
 
+pub use facts::{Form, Hook, Mark, NoEffect, Support, Topic};
 pub use file::{FileError, Include, Place, RelativeDir, SentinelLine, Source, rewrite, rewrite_users};
 pub use options::{OPTIONS, Options};
 pub use renames::Renames;
@@ -61,10 +64,21 @@ pub struct OptionSpec {
     pub name: &'static str,
     /// Older names that mean the same.
     pub aliases: &'static [&'static str],
+    /// Its field in [`Options`].
+    pub field: &'static str,
+    /// What it does, in one or two sentences. Names and values stand in backticks.
+    pub description: &'static str,
     /// When it may be changed.
     pub mutability: Mutability,
-    /// What it asks for with any value but its default, where that is not there.
-    pub lacks: Option<missing::Missing>,
+    /// Whether it works here.
+    pub support: Support,
+    /// Which values it takes.
+    pub form: Form,
+    /// What it counts, if it is a plain number.
+    pub unit: Option<&'static str>,
+    /// What applies a change at run time.
+    pub hook: Hook,
+    marks: &'static [Mark],
     show: fn(&Config) -> String,
     parse: fn(&mut Config, &[&[u8]]) -> Result<(), String>,
     lines: fn(&Config, &str) -> Vec<String>,
@@ -74,6 +88,19 @@ pub struct OptionSpec {
 }
 
 impl OptionSpec {
+    /// Whether its row has this mark.
+    pub fn is(&self, mark: Mark) -> bool {
+        self.marks.contains(&mark)
+    }
+
+    /// What it asks for with any value but its default, where that is not there.
+    pub fn lacks(&self) -> Option<missing::Missing> {
+        match self.support {
+            Support::Lacks(missing) => Some(missing),
+            Support::Works(_) | Support::NoEffect(_) => None,
+        }
+    }
+
     /// Its value as `CONFIG GET` shows it.
     pub fn show(&self, config: &Config) -> String {
         (self.show)(config)
@@ -144,6 +171,19 @@ pub struct Config {
     asks: Vec<missing::Ask>,
     /// A `save` line has taken the place of the defaults: those of the command line add to the file's.
     saves_given: bool,
+}
+
+impl std::ops::Deref for Config {
+    type Target = Options;
+    fn deref(&self) -> &Options {
+        &self.options
+    }
+}
+
+impl std::ops::DerefMut for Config {
+    fn deref_mut(&mut self) -> &mut Options {
+        &mut self.options
+    }
 }
 
 impl Config {

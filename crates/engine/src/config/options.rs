@@ -1,335 +1,594 @@
-//! The table of all options: name, old names, kind, default, whether it may change while
-//! the server runs. Options that Redis has and we need not are accepted and kept, so that
-//! files written for Redis start Rekindle unchanged. An option marked `lacks FEATURE` asks, with any value but its
-//! default, for something that operators rely on and that is not there: [`super::missing`] says what becomes of it.
+//! The table of all options. Options that Redis or Valkey have and we need not are accepted and kept, so that files written for them
+//! start Rekindle unchanged.
+//!
+//! A row is: the description for the manuals (one or two sentences), the field with its type and default, the names, when the option may
+//! change, and its [`Support`]. Then, where they apply: the `unit` of a plain number, the [`Hook`] that applies a change,
+//! and [`Mark`]s. The type gives the range.
+//!
+//! After a change, regenerate the reference: `cargo run -- manuals --update-page docs/configuration.md`.
 
 use super::addresses::{AnnouncedHost, SourceAddress};
+use super::facts::{Hook, Mark, NoEffect, Support, Topic};
 use super::missing::Missing;
+use super::row::options;
 use super::values::*;
-use super::{Config, Mutability::*, OptionSpec};
-
-macro_rules! options {
-    ($($(#[$doc:meta])* $field:ident: $type:ty = $default:expr, $name:literal $(| $alias:literal)*, $mutability:ident $(, lacks $lack:ident)?;)*) => {
-        /// All settings, one field an option; see the table in this module's source.
-        #[derive(Clone, Debug)]
-        #[allow(missing_docs)]
-        pub struct Options {
-            $($(#[$doc])* pub $field: $type,)*
-        }
-
-        impl Default for Options {
-            fn default() -> Self {
-                Self { $($field: $default,)* }
-            }
-        }
-
-        /// The table, in the order in which `CONFIG GET *` shows it.
-        pub static OPTIONS: &[OptionSpec] = &[$(OptionSpec {
-            name: $name,
-            aliases: &[$($alias),*],
-            mutability: $mutability,
-            lacks: [$(Missing::$lack,)?].first().copied(),
-            show: |c| OptionValue::show(&c.options.$field),
-            parse: |c, words| OptionValue::parse(&mut c.options.$field, words),
-            lines: |c, name| OptionValue::lines(&c.options.$field, name),
-            takes_many: || OptionValue::takes_many(&Options::default().$field),
-            choices: <$type as OptionValue>::choices,
-            copy: |from, to| to.options.$field.clone_from(&from.options.$field),
-        },)*];
-    };
-}
+use super::{Mutability, OptionSpec};
 
 type Count = Int<0, { i64::MAX }>;
-type Seconds = Int<0, { i32::MAX as i64 }>;
+type Natural = Int<0, { i32::MAX as i64 }>;
 type Size = Bytes<0, { i64::MAX }>;
 type Port = Int<0, 65535>;
-type Percent = Int<0, { i32::MAX as i64 }>;
 type Any = Int<{ i64::MIN }, { i64::MAX }>;
 
 const MB: i64 = 1 << 20;
 
-impl std::ops::Deref for Config {
-    type Target = Options;
-    fn deref(&self) -> &Options {
-        &self.options
-    }
-}
-
-impl std::ops::DerefMut for Config {
-    fn deref_mut(&mut self) -> &mut Options {
-        &mut self.options
-    }
-}
-
 options! {
-    rdbchecksum: bool = true, "rdbchecksum", Fixed;
-    daemonize: bool = false, "daemonize", Fixed;
-    io_threads_do_reads: bool = false, "io-threads-do-reads", Live;
-    always_show_logo: bool = false, "always-show-logo", Fixed;
-    protected_mode: bool = true, "protected-mode", Live;
-    rdbcompression: bool = true, "rdbcompression", Live;
-    rdb_del_sync_files: bool = false, "rdb-del-sync-files", Live;
-    activerehashing: bool = true, "activerehashing", Live;
-    stop_writes_on_bgsave_error: bool = true, "stop-writes-on-bgsave-error", Live;
-    set_proc_title: bool = true, "set-proc-title", Fixed;
-    dynamic_hz: bool = true, "dynamic-hz", Live;
-    // Big values are always freed on another thread, so "yes" is the truth; what "no" changes is
-    // only the word that replicas get, DEL in the place of UNLINK.
-    lazyfree_lazy_eviction: bool = true, "lazyfree-lazy-eviction", Live;
-    lazyfree_lazy_expire: bool = true, "lazyfree-lazy-expire", Live;
-    lazyfree_lazy_server_del: bool = true, "lazyfree-lazy-server-del", Live;
-    lazyfree_lazy_user_del: bool = true, "lazyfree-lazy-user-del", Live;
-    lazyfree_lazy_user_flush: bool = true, "lazyfree-lazy-user-flush", Live;
-    repl_disable_tcp_nodelay: bool = false, "repl-disable-tcp-nodelay", Live;
-    repl_diskless_sync: bool = true, "repl-diskless-sync", Live;
-    aof_rewrite_incremental_fsync: bool = true, "aof-rewrite-incremental-fsync", Live;
-    no_appendfsync_on_rewrite: bool = false, "no-appendfsync-on-rewrite", Live;
-    cluster_require_full_coverage: bool = true, "cluster-require-full-coverage", Live;
-    rdb_save_incremental_fsync: bool = true, "rdb-save-incremental-fsync", Live;
-    aof_load_truncated: bool = true, "aof-load-truncated", Live;
-    aof_require_lock: bool = true, "aof-require-lock", Fixed;
-    aof_use_rdb_preamble: bool = true, "aof-use-rdb-preamble", Live;
-    aof_timestamp_enabled: bool = false, "aof-timestamp-enabled", Live;
-    cluster_replica_no_failover: bool = false, "cluster-replica-no-failover" | "cluster-slave-no-failover", Live;
-    replica_lazy_flush: bool = false, "replica-lazy-flush" | "slave-lazy-flush", Live;
-    replica_serve_stale_data: bool = true, "replica-serve-stale-data" | "slave-serve-stale-data", Live;
-    replica_read_only: bool = true, "replica-read-only" | "slave-read-only", Live;
-    replica_ignore_maxmemory: bool = true, "replica-ignore-maxmemory" | "slave-ignore-maxmemory", Live;
-    jemalloc_bg_thread: bool = true, "jemalloc-bg-thread", Live;
-    activedefrag: bool = false, "activedefrag", Live;
-    syslog_enabled: bool = false, "syslog-enabled", Fixed;
-    cluster_enabled: bool = false, "cluster-enabled", Fixed, lacks Cluster;
-    appendonly: bool = false, "appendonly", Live;
-    repl_backlog_disk: bool = false, "repl-backlog-disk", Live;
-    cluster_allow_reads_when_down: bool = false, "cluster-allow-reads-when-down", Live;
-    cluster_allow_pubsubshard_when_down: bool = true, "cluster-allow-pubsubshard-when-down", Live;
-    crash_log_enabled: bool = true, "crash-log-enabled", Live;
-    crash_memcheck_enabled: bool = true, "crash-memcheck-enabled", Live;
-    use_exit_on_panic: bool = false, "use-exit-on-panic", Hidden;
-    disable_thp: bool = true, "disable-thp", Fixed;
-    cluster_allow_replica_migration: bool = true, "cluster-allow-replica-migration", Live;
-    replica_announced: bool = true, "replica-announced" | "slave-announced", Live;
-    latency_tracking: bool = true, "latency-tracking", Live;
-    aof_disable_auto_gc: bool = false, "aof-disable-auto-gc", Hidden;
-    replica_ignore_disk_write_errors: bool = false, "replica-ignore-disk-write-errors", Live;
-    enable_debug_assert: bool = false, "enable-debug-assert", Hidden;
-    hide_user_data_from_log: bool = true, "hide-user-data-from-log", Live;
-    dual_channel_replication_enabled: bool = false, "dual-channel-replication-enabled", Live;
-    extended_redis_compatibility: bool = false, "extended-redis-compatibility", Live;
-    import_mode: bool = false, "import-mode", Live, lacks ImportMode;
-    mptcp: bool = false, "mptcp", Fixed;
-    repl_mptcp: bool = false, "repl-mptcp", Fixed;
-    cluster_slot_stats_enabled: SlotStats = SlotStats::default(), "cluster-slot-stats-enabled", Live;
-    io_threads_always_active: bool = false, "io-threads-always-active", Hidden;
-    lua_enable_deprecated_api: bool = false, "lua-enable-deprecated-api", FixedHidden;
-    lua_enable_insecure_api: bool = false, "lua-enable-insecure-api", Hidden;
-    repl_rdb_channel: bool = false, "repl-rdb-channel", Hidden;
-    key_memory_histograms: bool = false, "key-memory-histograms", Live;
-    vset_force_single_threaded_execution: bool = false, "vset-force-single-threaded-execution", Live;
-    gopher_enabled: bool = false, "gopher-enabled", Hidden, lacks Gopher;
-    aclfile: Text = "".into(), "aclfile", Fixed;
-    unixsocket: Text = "".into(), "unixsocket", Fixed;
-    unixsocketgroup: Text = "".into(), "unixsocketgroup", Fixed;
-    pidfile: Text = "".into(), "pidfile", Fixed;
-    replica_announce_ip: Text = "".into(), "replica-announce-ip" | "slave-announce-ip", Live;
-    primaryuser: Text = "".into(), "masteruser" | "primaryuser", Secret;
-    primaryauth: Text = "".into(), "masterauth" | "primaryauth", Secret;
-    cluster_announce_ip: Text = "".into(), "cluster-announce-ip", Live;
-    cluster_announce_hostname: AnnouncedHost = AnnouncedHost::default(), "cluster-announce-hostname", Live;
-    cluster_announce_human_nodename: Text = "".into(), "cluster-announce-human-nodename", Live;
-    cluster_announce_client_ipv4: Text = "".into(), "cluster-announce-client-ipv4", Live;
-    cluster_announce_client_ipv6: Text = "".into(), "cluster-announce-client-ipv6", Live;
-    availability_zone: Text = "".into(), "availability-zone", Live;
-    debug_context: Text = "".into(), "debug-context", Hidden;
-    hash_seed: Text = "".into(), "hash-seed", Fixed;
-    rdma_bind: Words = Words(Vec::new()), "rdma-bind", Fixed, lacks Rdma;
-    cluster_config_file: Text = "nodes.conf".into(), "cluster-config-file", Fixed;
-    syslog_ident: Text = "redis".into(), "syslog-ident", Fixed;
-    dbfilename: FileName<true> = FileName("dump.rdb".into()), "dbfilename", Live;
-    appendfilename: FileName = FileName("appendonly.aof".into()), "appendfilename", Fixed;
-    appenddirname: FileName = FileName("appendonlydir".into()), "appenddirname", Fixed;
-    server_cpulist: Text = "".into(), "server-cpulist" | "server_cpulist", Fixed;
-    bio_cpulist: Text = "".into(), "bio-cpulist" | "bio_cpulist", Fixed;
-    aof_rewrite_cpulist: Text = "".into(), "aof-rewrite-cpulist" | "aof_rewrite_cpulist", Fixed;
-    bgsave_cpulist: Text = "".into(), "bgsave-cpulist" | "bgsave_cpulist", Fixed;
-    ignore_warnings: Text = "".into(), "ignore-warnings", Live;
-    proc_title_template: TitleTemplate = TitleTemplate("{title} {listen-addr} {server-mode}".into()), "proc-title-template", Live;
-    bind_source_addr: SourceAddress = SourceAddress(None), "bind-source-addr", Live;
-    logfile: Text = "".into(), "logfile", Fixed;
-    requirepass: Text = "".into(), "requirepass", Secret;
-    locale_collate: Text = "".into(), "locale-collate", Live;
-    supervised: Supervised = Supervised::No, "supervised", Fixed;
-    syslog_facility: SyslogFacility = SyslogFacility::Local0, "syslog-facility", Fixed;
-    repl_diskless_load: DisklessLoad = DisklessLoad::Disabled, "repl-diskless-load", Live;
-    loglevel: LogLevel = LogLevel::Notice, "loglevel", Live;
-    maxmemory_policy: MaxMemoryPolicy = MaxMemoryPolicy::NoEviction, "maxmemory-policy", Live;
-    appendfsync: AppendFsync = AppendFsync::EverySec, "appendfsync", Live;
-    oom_score_adj: OomScoreAdj = OomScoreAdj::No, "oom-score-adj", Live;
-    acl_pubsub_default: AclPubsubDefault = AclPubsubDefault::ResetChannels, "acl-pubsub-default", Live;
-    sanitize_dump_payload: Sanitize = Sanitize::No, "sanitize-dump-payload", Live;
-    cluster_preferred_endpoint_type: EndpointType = EndpointType::Ip, "cluster-preferred-endpoint-type", Live;
-    propagation_error_behavior: PropagationError = PropagationError::Resync, "propagation-error-behavior", Live;
-    enable_protected_configs: Protected = Protected::No, "enable-protected-configs", Fixed;
-    enable_debug_command: Protected = Protected::No, "enable-debug-command", Fixed;
-    enable_module_command: Protected = Protected::No, "enable-module-command", Fixed;
-    io_backend: IoBackend = IoBackend::Auto, "io-backend", FixedHidden;
-    rdb_dialect: RdbDialect = RdbDialect::Redis, "rdb-dialect", Live;
-    unsupported_options: Unsupported = Unsupported::Refuse, "unsupported-options", Fixed;
-    rdb_version_check: RdbVersionCheck = RdbVersionCheck::Strict, "rdb-version-check", Live;
-    log_format: LogFormat = LogFormat::Legacy, "log-format", Live;
-    log_timestamp_format: LogTimestampFormat = LogTimestampFormat::Legacy, "log-timestamp-format", Live;
-    cluster_config_save_behavior: ClusterConfigSave = ClusterConfigSave::Sync, "cluster-config-save-behavior", Live;
-    shutdown_on_sigint: ShutdownMode = ShutdownMode::default(), "shutdown-on-sigint", Live;
-    shutdown_on_sigterm: ShutdownMode = ShutdownMode::default(), "shutdown-on-sigterm", Live;
-    // Each takes memory at the start, so that a slip of the pen must not take all there is.
-    databases: Int<1, 65536> = Int(16), "databases", Fixed;
-    port: Port = Int(6379), "port", Live;
-    tls_port: Port = Int(0), "tls-port", Live;
-    io_threads: Int<1, 128> = Int(1), "io-threads", Fixed;
-    auto_aof_rewrite_percentage: Percent = Int(100), "auto-aof-rewrite-percentage", Live;
-    cluster_replica_validity_factor: Seconds = Int(10), "cluster-replica-validity-factor" | "cluster-slave-validity-factor", Live;
-    list_max_listpack_size: Int<{ i32::MIN as i64 }, { i32::MAX as i64 }> = Int(-2), "list-max-listpack-size" | "list-max-ziplist-size", Live;
-    tcp_keepalive: Seconds = Int(300), "tcp-keepalive", Live;
-    cluster_migration_barrier: Seconds = Int(1), "cluster-migration-barrier", Live;
-    active_defrag_cycle_min: Int<1, 99> = Int(1), "active-defrag-cycle-min", Live;
-    active_defrag_cycle_max: Int<1, 99> = Int(25), "active-defrag-cycle-max", Live;
-    active_defrag_cycle_us: Int<0, 100_000> = Int(500), "active-defrag-cycle-us", Live;
-    active_defrag_threshold_lower: Int<0, 1000> = Int(10), "active-defrag-threshold-lower", Live;
-    active_defrag_threshold_upper: Int<0, 1000> = Int(100), "active-defrag-threshold-upper", Live;
-    lfu_log_factor: Seconds = Int(10), "lfu-log-factor", Live;
-    lfu_decay_time: Seconds = Int(1), "lfu-decay-time", Live;
-    replica_priority: Seconds = Int(100), "replica-priority" | "slave-priority", Live;
-    repl_diskless_sync_delay: Seconds = Int(0), "repl-diskless-sync-delay", Live;
-    maxmemory_samples: Int<1, { i32::MAX as i64 }> = Int(5), "maxmemory-samples", Live;
-    background_nice: Int<0, 19> = Int(0), "background-nice", Live;
-    lua_memory_limit: Bytes<{ 4 * MB }, { 1 << 40 }> = Bytes(512 * MB), "lua-memory-limit", Live;
-    repl_backpressure: Int<0, 90> = Int(50), "repl-backpressure", Live;
-    maxmemory_eviction_tenacity: Int<0, 100> = Int(10), "maxmemory-eviction-tenacity", Live;
-    timeout: Seconds = Int(0), "timeout", Live;
-    replica_announce_port: Port = Int(0), "replica-announce-port" | "slave-announce-port", Live;
-    tcp_backlog: Seconds = Int(511), "tcp-backlog", Fixed;
-    cluster_port: Port = Int(0), "cluster-port", Fixed;
-    cluster_announce_bus_port: Port = Int(0), "cluster-announce-bus-port", Live;
-    cluster_announce_port: Port = Int(0), "cluster-announce-port", Live;
-    cluster_announce_tls_port: Port = Int(0), "cluster-announce-tls-port", Live;
-    cluster_announce_client_port: Port = Int(0), "cluster-announce-client-port", Live;
-    cluster_announce_client_tls_port: Port = Int(0), "cluster-announce-client-tls-port", Live;
-    cluster_blacklist_ttl: Int<0, { u32::MAX as i64 }> = Int(60), "cluster-blacklist-ttl", Live;
-    cluster_message_gossip_perc: Int<0, 100> = Int(10), "cluster-message-gossip-perc", Hidden;
-    cluster_databases: Int<1, { i32::MAX as i64 }> = Int(1), "cluster-databases", Fixed;
-    cluster_manual_failover_timeout: Int<1, { i32::MAX as i64 }> = Int(5000), "cluster-manual-failover-timeout", Live;
-    cluster_slot_migration_log_max_len: Count = Int(1000), "cluster-slot-migration-log-max-len", Live;
-    cluster_slot_migration_handoff_max_lag_bytes: Size = Bytes(MB), "cluster-slot-migration-handoff-max-lag-bytes", Live;
-    cluster_slot_migration_write_pause_timeout: Count = Int(10000), "cluster-slot-migration-write-pause-timeout", Live;
-    cluster_compatibility_sample_ratio: Int<0, 100> = Int(0), "cluster-compatibility-sample-ratio", Live;
-    rdma_port: Port = Int(0), "rdma-port", Live, lacks Rdma;
-    rdma_rx_size: Bytes<{ 64 << 10 }, { 16 * MB }> = Bytes(MB), "rdma-rx-size", Fixed;
-    rdma_completion_vector: Int<-1, 1024> = Int(-1), "rdma-completion-vector", Fixed;
-    max_new_connections_per_cycle: Int<1, 1000> = Int(10), "max-new-connections-per-cycle", Live;
-    max_new_tls_connections_per_cycle: Int<1, 1000> = Int(1), "max-new-tls-connections-per-cycle", Live;
-    prefetch_batch_max_size: Int<0, 128> = Int(16), "prefetch-batch-max-size", Live;
-    lookahead: Int<1, { i32::MAX as i64 }> = Int(16), "lookahead", Live;
-    min_io_threads_avoid_copy_reply: Count = Int(7), "min-io-threads-avoid-copy-reply", Hidden;
-    min_string_size_avoid_copy_reply: Count = Int(16384), "min-string-size-avoid-copy-reply", Hidden;
-    min_string_size_avoid_copy_reply_threaded: Count = Int(65536), "min-string-size-avoid-copy-reply-threaded", Hidden;
-    repl_timeout: Int<1, { i32::MAX as i64 }> = Int(60), "repl-timeout", Live;
-    repl_ping_replica_period: Int<1, { i32::MAX as i64 }> = Int(10), "repl-ping-replica-period" | "repl-ping-slave-period", Live;
-    list_compress_depth: Seconds = Int(0), "list-compress-depth", Live;
-    rdb_key_save_delay: Any = Int(0), "rdb-key-save-delay", Hidden;
-    key_load_delay: Any = Int(0), "key-load-delay", Hidden;
-    active_expire_effort: Int<1, 10> = Int(1), "active-expire-effort", Live;
-    hz: Hertz = Hertz(10), "hz", Live;
-    min_replicas_to_write: Seconds = Int(0), "min-replicas-to-write" | "min-slaves-to-write", Live;
-    min_replicas_max_lag: Seconds = Int(10), "min-replicas-max-lag" | "min-slaves-max-lag", Live;
-    watchdog_period: Seconds = Int(0), "watchdog-period", Hidden;
-    shutdown_timeout: Seconds = Int(10), "shutdown-timeout", Live;
-    repl_diskless_sync_max_replicas: Seconds = Int(0), "repl-diskless-sync-max-replicas", Live;
-    maxclients: Int<1, { u32::MAX as i64 }> = Int(10000), "maxclients", Live;
-    unixsocketperm: Octal = Octal(0), "unixsocketperm", Fixed;
-    socket_mark_id: Int<0, { u32::MAX as i64 }> = Int(0), "socket-mark-id", Fixed, lacks SocketMarks;
-    latency_monitor_threshold: Count = Int(0), "latency-monitor-threshold", Live;
-    lua_time_limit: Count = Int(5000), "busy-reply-threshold" | "lua-time-limit", Live;
-    cluster_node_timeout: Count = Int(15000), "cluster-node-timeout", Live;
-    cluster_ping_interval: Count = Int(1000), "cluster-ping-interval", Hidden;
-    slowlog_log_slower_than: Int<-1, { i64::MAX }> = Int(10000), "slowlog-log-slower-than" | "commandlog-execution-slower-than", Live;
-    slowlog_max_len: Count = Int(128), "slowlog-max-len" | "commandlog-slow-execution-max-len", Live;
-    slowlog_entry_max_argc: Int<2, { i32::MAX as i64 }> = Int(32), "slowlog-entry-max-argc", Live;
-    slowlog_entry_max_string_len: Int<1, { i64::MAX }> = Int(128), "slowlog-entry-max-string-len", Live;
-    commandlog_request_larger_than: Int<-1, { i64::MAX }> = Int(MB), "commandlog-request-larger-than", Live;
-    commandlog_reply_larger_than: Int<-1, { i64::MAX }> = Int(MB), "commandlog-reply-larger-than", Live;
-    commandlog_large_request_max_len: Count = Int(128), "commandlog-large-request-max-len", Live;
-    commandlog_large_reply_max_len: Count = Int(128), "commandlog-large-reply-max-len", Live;
-    acllog_max_len: Count = Int(128), "acllog-max-len", Live;
-    // Milliseconds. Off by default, as clients that have the wrong password by mistake would wait, too.
-    auth_failure_delay: Int<0, 60_000> = Int(0), "auth-failure-delay", Live;
-    maxmemory: Size = Bytes(0), "maxmemory", Live;
-    cluster_link_sendbuf_limit: Size = Bytes(0), "cluster-link-sendbuf-limit", Live;
-    maxmemory_clients: BytesOrPercent = BytesOrPercent(0), "maxmemory-clients", Live;
-    client_query_buffer_limit: Bytes<MB, { i64::MAX }> = Bytes(1024 * MB), "client-query-buffer-limit", Live;
-    hash_max_listpack_entries: Count = Int(512), "hash-max-listpack-entries" | "hash-max-ziplist-entries", Live;
-    set_max_intset_entries: Count = Int(512), "set-max-intset-entries", Live;
-    set_max_listpack_entries: Count = Int(128), "set-max-listpack-entries", Live;
-    set_max_listpack_value: Count = Int(64), "set-max-listpack-value", Live;
-    zset_max_listpack_entries: Count = Int(128), "zset-max-listpack-entries" | "zset-max-ziplist-entries", Live;
-    active_defrag_ignore_bytes: Bytes<1, { i64::MAX }> = Bytes(100 * MB), "active-defrag-ignore-bytes", Live;
-    hash_max_listpack_value: Size = Bytes(64), "hash-max-listpack-value" | "hash-max-ziplist-value", Live;
-    stream_node_max_bytes: Size = Bytes(4096), "stream-node-max-bytes", Live;
-    zset_max_listpack_value: Size = Bytes(64), "zset-max-listpack-value" | "zset-max-ziplist-value", Live;
-    hll_sparse_max_bytes: Size = Bytes(3000), "hll-sparse-max-bytes", Live;
-    tracking_table_max_keys: Count = Int(1_000_000), "tracking-table-max-keys", Live;
-    repl_backlog_ttl: Count = Int(3600), "repl-backlog-ttl", Live;
-    auto_aof_rewrite_min_size: Size = Bytes(64 * MB), "auto-aof-rewrite-min-size", Live;
-    aof_load_corrupt_tail_max_size: Count = Int(0), "aof-load-corrupt-tail-max-size", Live;
-    loading_process_events_interval_bytes: Bytes<1024, { i32::MAX as i64 }> = Bytes(2 * MB), "loading-process-events-interval-bytes", Hidden;
-    stream_node_max_entries: Count = Int(100), "stream-node-max-entries", Live;
-    stream_idmp_duration: Int<1, 86400> = Int(100), "stream-idmp-duration", Live;
-    stream_idmp_maxsize: Int<1, 10000> = Int(100), "stream-idmp-maxsize", Live;
-    array_slice_size: Int<256, 65536> = Int(4096), "array-slice-size", Live;
-    array_sparse_kmax: Int<0, 256> = Int(10), "array-sparse-kmax", Live;
-    array_sparse_kmin: Int<0, 256> = Int(5), "array-sparse-kmin", Live;
-    active_defrag_max_scan_fields: Int<1, { i64::MAX }> = Int(1000), "active-defrag-max-scan-fields", Live;
-    proto_max_bulk_len: Bytes<MB, { i64::MAX }> = Bytes(512 * MB), "proto-max-bulk-len", Live;
-    repl_backlog_disk_size: Bytes<1, { i64::MAX }> = Bytes(1024 * MB), "repl-backlog-disk-size", Live;
-    repl_backlog_size: Bytes<1, { i64::MAX }> = Bytes(MB), "repl-backlog-size", Live;
-    replica_full_sync_buffer_limit: Size = Bytes(0), "replica-full-sync-buffer-limit", Live;
-    slot_migration_max_failover_repl_bytes: Int<-1, { i64::MAX }> = Int(0), "slot-migration-max-failover-repl-bytes", Live;
-    tls_cluster: bool = false, "tls-cluster", Live;
-    tls_replication: bool = false, "tls-replication", Live;
-    tls_auth_clients: TlsAuthClients = TlsAuthClients::Yes, "tls-auth-clients", Live;
-    tls_auth_clients_user: TlsAuthClientsUser = TlsAuthClientsUser::Off, "tls-auth-clients-user", Live;
-    tls_auto_reload_interval: Seconds = Int(0), "tls-auto-reload-interval", Live;
-    tls_prefer_server_ciphers: bool = false, "tls-prefer-server-ciphers", Live;
-    tls_session_caching: bool = true, "tls-session-caching", Live;
-    tls_session_cache_size: Seconds = Int(20480), "tls-session-cache-size", Live;
-    tls_session_cache_timeout: Seconds = Int(300), "tls-session-cache-timeout", Live;
-    tls_cert_file: Text = "".into(), "tls-cert-file", Live;
-    tls_key_file: Text = "".into(), "tls-key-file", Live;
-    tls_key_file_pass: Text = "".into(), "tls-key-file-pass", Secret;
-    tls_client_cert_file: Text = "".into(), "tls-client-cert-file", Live;
-    tls_client_key_file: Text = "".into(), "tls-client-key-file", Live;
-    tls_client_key_file_pass: Text = "".into(), "tls-client-key-file-pass", Secret;
-    tls_dh_params_file: Text = "".into(), "tls-dh-params-file", Live;
-    tls_ca_cert_file: Text = "".into(), "tls-ca-cert-file", Live;
-    tls_ca_cert_dir: Text = "".into(), "tls-ca-cert-dir", Live;
-    tls_protocols: Text = "".into(), "tls-protocols", Live;
-    tls_ciphers: Text = "".into(), "tls-ciphers", Live;
-    tls_ciphersuites: Text = "".into(), "tls-ciphersuites", Live;
-    dir: Text = ".".into(), "dir", Live;
-    save: SavePoints = SavePoints(vec![(3600, 1), (300, 100), (60, 10000)]), "save", Live;
+    /// Whether RDB files end with a checksum, and whether it is verified when one is loaded.
+    rdbchecksum: bool = true, "rdbchecksum", Fixed, Works(Snapshots);
+    /// Whether the process detaches from the terminal and runs in the background. It is ignored under a supervisor (see `supervised`).
+    daemonize: bool = false, "daemonize", Fixed, Works(Process), marks [Sentinel];
+    /// Whether I/O threads also read requests.
+    io_threads_do_reads: bool = false, "io-threads-do-reads", Live, NoEffect(OneThread);
+    /// Whether the log starts with a banner of several lines that names the version, port and process id.
+    always_show_logo: bool = false, "always-show-logo", Fixed, Works(Logging);
+    /// While the default user needs no password, refuse all clients except those on the loopback interface or the Unix socket.
+    protected_mode: bool = true, "protected-mode", Live, Works(Access), marks [Sentinel];
+    /// Whether strings are compressed with LZF in RDB files and `DUMP` payloads. A diskless full sync compresses only while the link is the
+    /// bottleneck.
+    rdbcompression: bool = true, "rdbcompression", Live, Works(Snapshots);
+    /// Whether a replica deletes the file of a full sync instead of keeping it as its RDB file. It applies only with `save ""` and `appendonly no`.
+    rdb_del_sync_files: bool = false, "rdb-del-sync-files", Live, Works(Replication);
+    /// Whether idle time is spent on resizing hash tables.
+    activerehashing: bool = true, "activerehashing", Live, NoEffect(NoRehashing);
+    /// Whether writes get `MISCONF` from a failed background save until a save succeeds. It applies only while `save` has save points.
+    stop_writes_on_bgsave_error: bool = true, "stop-writes-on-bgsave-error", Live, Works(Snapshots);
+    /// Whether the process changes the title that `ps` shows to `proc-title-template`.
+    set_proc_title: bool = true, "set-proc-title", Fixed, Works(Process), marks [Sentinel];
+    /// Whether background work runs more often when there are many clients.
+    dynamic_hz: bool = true, "dynamic-hz", Live, NoEffect(NoTick);
+    /// Whether replicas and the append-only file get `UNLINK` (`yes`) or `DEL` for an evicted key. Big values are freed on another thread either
+    /// way.
+    lazyfree_lazy_eviction: bool = true, "lazyfree-lazy-eviction", Live, Works(Memory);
+    /// Whether replicas and the append-only file get `UNLINK` (`yes`) or `DEL` for an expired key. Big values are freed on another thread either
+    /// way.
+    lazyfree_lazy_expire: bool = true, "lazyfree-lazy-expire", Live, Works(Memory);
+    /// Whether replicas and the append-only file get `UNLINK` (`yes`) or `DEL` when a command such as `RESTORE` removes a key as a side effect. Big
+    /// values are freed on another thread either way.
+    lazyfree_lazy_server_del: bool = true, "lazyfree-lazy-server-del", Live, Works(Memory);
+    /// Whether `DEL` frees values in the background.
+    lazyfree_lazy_user_del: bool = true, "lazyfree-lazy-user-del", Live, NoEffect(AlwaysLazy);
+    /// Whether `FLUSHDB` and `FLUSHALL` free data in the background.
+    lazyfree_lazy_user_flush: bool = true, "lazyfree-lazy-user-flush", Live, NoEffect(AlwaysLazy);
+    /// Whether TCP may merge small packets to replicas that attach from now on. That saves bandwidth and adds lag.
+    repl_disable_tcp_nodelay: bool = false, "repl-disable-tcp-nodelay", Live, Works(Replication);
+    /// Whether a full sync streams the snapshot straight to the replica. With `no` it goes through a temporary file.
+    repl_diskless_sync: bool = true, "repl-diskless-sync", Live, Works(Replication);
+    /// Whether a rewrite syncs the new base file piece by piece, which avoids one long sync at the end.
+    aof_rewrite_incremental_fsync: bool = true, "aof-rewrite-incremental-fsync", Live, Works(AppendOnly);
+    /// Whether `appendfsync` counts as `no` during rewrites and background saves. A power loss can then take more writes.
+    no_appendfsync_on_rewrite: bool = false, "no-appendfsync-on-rewrite", Live, Works(AppendOnly);
+    /// Whether a cluster stops serving while a slot has no owner.
+    cluster_require_full_coverage: bool = true, "cluster-require-full-coverage", Live, NoEffect(NoCluster);
+    /// Whether a save syncs the RDB file piece by piece, which avoids one long sync at the end.
+    rdb_save_incremental_fsync: bool = true, "rdb-save-incremental-fsync", Live, Works(Snapshots);
+    /// Whether the server starts when the last command of the file is incomplete. The torn bytes are moved to a side file.
+    aof_load_truncated: bool = true, "aof-load-truncated", Live, Works(AppendOnly);
+    /// Whether the append-only file is refused on a file system without locks. With `no`, nothing keeps a second server from the same files there.
+    aof_require_lock: bool = true, "aof-require-lock", Fixed, Works(AppendOnly), marks [Own];
+    /// Whether a rewrite stores the base in the RDB format. With `no` it stores commands, which are slower to load.
+    aof_use_rdb_preamble: bool = true, "aof-use-rdb-preamble", Live, Works(AppendOnly);
+    /// Whether the file records when writes happened, to the second. `rekindle restore --to` needs that.
+    aof_timestamp_enabled: bool = false, "aof-timestamp-enabled", Live, Works(AppendOnly);
+    /// Whether a cluster replica abstains from automatic failover.
+    cluster_replica_no_failover: bool = false, "cluster-replica-no-failover" | "cluster-slave-no-failover", Live, NoEffect(NoCluster);
+    /// Whether a replica frees its old data in the background at a full sync.
+    replica_lazy_flush: bool = false, "replica-lazy-flush" | "slave-lazy-flush", Live, NoEffect(AlwaysLazy);
+    /// Whether a replica serves its data while the link to its primary is down. With `no`, data commands get `MASTERDOWN`.
+    replica_serve_stale_data: bool = true, "replica-serve-stale-data" | "slave-serve-stale-data", Live, Works(Replication);
+    /// Whether a replica refuses writes from its own clients. Such writes are not replicated, and a full sync discards them.
+    replica_read_only: bool = true, "replica-read-only" | "slave-read-only", Live, Works(Replication);
+    /// Whether a replica leaves eviction to its primary. With `no` it evicts by itself, and its data can differ.
+    replica_ignore_maxmemory: bool = true, "replica-ignore-maxmemory" | "slave-ignore-maxmemory", Live, Works(Memory);
+    /// Whether the allocator returns unused memory to the system from threads of its own.
+    jemalloc_bg_thread: bool = true, "jemalloc-bg-thread", Live, Works(Memory), hook Allocator;
+    /// Whether the server moves data in the background to reduce fragmentation, once both `active-defrag-ignore-bytes` and
+    /// `active-defrag-threshold-lower` are reached.
+    activedefrag: bool = false, "activedefrag", Live, Works(Defragmentation);
+    /// Whether log lines also go to syslog.
+    syslog_enabled: bool = false, "syslog-enabled", Fixed, Works(Logging), marks [Sentinel];
+    /// Whether the server is a node of a cluster.
+    cluster_enabled: bool = false, "cluster-enabled", Fixed, Lacks(Cluster);
+    /// Whether every write is appended to a file, from which the next start loads the data. Turning it on at run time writes the current data as
+    /// the base first.
+    appendonly: bool = false, "appendonly", Live, Works(AppendOnly), hook AppendOnly, marks [NotWhileLoading];
+    /// Whether replicas can also resume from the append-only file when the backlog in memory does not reach back far enough. It needs `appendonly
+    /// yes`.
+    repl_backlog_disk: bool = false, "repl-backlog-disk", Live, Works(Replication), marks [Own];
+    /// Whether a node serves reads while its cluster is down.
+    cluster_allow_reads_when_down: bool = false, "cluster-allow-reads-when-down", Live, NoEffect(NoCluster);
+    /// Whether a node serves sharded Pub/Sub while its cluster is down.
+    cluster_allow_pubsubshard_when_down: bool = true, "cluster-allow-pubsubshard-when-down", Live, NoEffect(NoCluster);
+    /// Whether a crash writes a report with the stacks of all threads to the log.
+    crash_log_enabled: bool = true, "crash-log-enabled", Live, Works(Logging), hook CrashLog, marks [Sentinel];
+    /// Whether a crash report includes a test of the memory.
+    crash_memcheck_enabled: bool = true, "crash-memcheck-enabled", Live, NoEffect(FixedCrashes);
+    /// Whether a panic exits instead of aborting.
+    use_exit_on_panic: bool = false, "use-exit-on-panic", Hidden, NoEffect(FixedCrashes);
+    /// Whether the process turns transparent huge pages off, to make forks cheaper.
+    disable_thp: bool = true, "disable-thp", Fixed, NoEffect(NoFork);
+    /// Whether cluster replicas move to primaries that have none.
+    cluster_allow_replica_migration: bool = true, "cluster-allow-replica-migration", Live, NoEffect(NoCluster);
+    /// Whether sentinels include this replica in the list that they give to clients. It can be promoted either way.
+    replica_announced: bool = true, "replica-announced" | "slave-announced", Live, Works(Failover);
+    /// Whether each command's latencies are kept in a histogram, for `LATENCY HISTOGRAM` and `INFO latencystats`.
+    latency_tracking: bool = true, "latency-tracking", Live, Works(Monitoring);
+    /// Whether files that a rewrite has replaced are kept, so that `rekindle restore --to` can reach further back.
+    aof_disable_auto_gc: bool = false, "aof-disable-auto-gc", Hidden, Works(AppendOnly), hook AofHistory;
+    /// Whether a replica keeps applying writes that it cannot store on disk.
+    replica_ignore_disk_write_errors: bool = false, "replica-ignore-disk-write-errors", Live, NoEffect(ReplicasContinue);
+    /// Whether extra assertions are checked.
+    enable_debug_assert: bool = false, "enable-debug-assert", Hidden, NoEffect(FixedCrashes);
+    /// Whether the log shows `*redacted*` in place of key names, values, arguments and the names of clients and their users. What `redis.log` and
+    /// `DEBUG LOG` are given is written unchanged.
+    hide_user_data_from_log: bool = true, "hide-user-data-from-log", Live, Works(Logging), hook UserData, marks [Sentinel];
+    /// Whether a full sync uses a second connection, in Valkey's way.
+    dual_channel_replication_enabled: bool = false, "dual-channel-replication-enabled", Live, NoEffect(OneChannel);
+    /// Whether Valkey calls itself Redis in replies.
+    extended_redis_compatibility: bool = false, "extended-redis-compatibility", Live, NoEffect(AlwaysRedis);
+    /// Whether expiry and eviction pause while a tool imports data.
+    import_mode: bool = false, "import-mode", Live, Lacks(ImportMode);
+    /// Whether clients may connect with Multipath TCP.
+    mptcp: bool = false, "mptcp", Fixed, NoEffect(NoMultipath);
+    /// Whether a replica connects with Multipath TCP.
+    repl_mptcp: bool = false, "repl-mptcp", Fixed, NoEffect(NoMultipath);
+    /// Which statistics a cluster keeps for each slot.
+    cluster_slot_stats_enabled: SlotStats = SlotStats::default(), "cluster-slot-stats-enabled", Live, NoEffect(NoCluster);
+    /// Whether I/O threads stay active without load.
+    io_threads_always_active: bool = false, "io-threads-always-active", Hidden, NoEffect(OneThread);
+    /// Whether scripts get Lua functions that Redis has withdrawn.
+    lua_enable_deprecated_api: bool = false, "lua-enable-deprecated-api", FixedHidden, NoEffect(FixedSandbox);
+    /// Whether scripts get Lua functions that Valkey has withdrawn.
+    lua_enable_insecure_api: bool = false, "lua-enable-insecure-api", Hidden, NoEffect(FixedSandbox);
+    /// Whether a full sync uses a second connection, in Redis's way.
+    repl_rdb_channel: bool = false, "repl-rdb-channel", Hidden, NoEffect(OneChannel);
+    /// Whether histograms of the memory of keys are kept.
+    key_memory_histograms: bool = false, "key-memory-histograms", Live, NoEffect(NoSuchStatistics);
+    /// Whether commands on vector sets stay on the main thread.
+    vset_force_single_threaded_execution: bool = false, "vset-force-single-threaded-execution", Live, NoEffect(NoSuchType);
+    /// Whether the server speaks the Gopher protocol.
+    gopher_enabled: bool = false, "gopher-enabled", Hidden, Lacks(Gopher);
+    /// A file of `user` lines, read at the start and by `ACL LOAD`, and written by `ACL SAVE`. It cannot be combined with `user` lines in the
+    /// configuration.
+    aclfile: Text = "".into(), "aclfile", Fixed, Works(Access), marks [Sentinel];
+    /// The path of a Unix socket to listen on; empty for none.
+    unixsocket: Text = "".into(), "unixsocket", Fixed, Works(Network), marks [Sentinel];
+    /// The group that owns the Unix socket; empty leaves it as it is created.
+    unixsocketgroup: Text = "".into(), "unixsocketgroup", Fixed, Works(Network), marks [Sentinel];
+    /// A file that holds the process id while the process runs. If it is empty, only a daemon writes one, in `/var/run`.
+    pidfile: Text = "".into(), "pidfile", Fixed, Works(Process), marks [Sentinel];
+    /// The address or host name that a replica reports to its primary, for use behind NAT. If it is empty, the primary uses the address of the
+    /// connection.
+    replica_announce_ip: Text = "".into(), "replica-announce-ip" | "slave-announce-ip", Live, Works(Replication);
+    /// The ACL user that a replica logs in as on its primary; empty for the default user.
+    primaryuser: Text = "".into(), "masteruser" | "primaryuser", Secret, Works(Replication), hook PrimaryLink;
+    /// The password that a replica gives to its primary. Set it on primaries too, since a failover turns them into replicas.
+    primaryauth: Text = "".into(), "masterauth" | "primaryauth", Secret, Works(Replication), hook PrimaryLink;
+    /// The address that a node announces to its cluster.
+    cluster_announce_ip: Text = "".into(), "cluster-announce-ip", Live, NoEffect(NoCluster);
+    /// The host name that a node announces to its cluster.
+    cluster_announce_hostname: AnnouncedHost = AnnouncedHost::default(), "cluster-announce-hostname", Live, NoEffect(NoCluster);
+    /// A readable name of a node, for logs.
+    cluster_announce_human_nodename: Text = "".into(), "cluster-announce-human-nodename", Live, NoEffect(NoCluster);
+    /// The IPv4 address that a node announces to clients.
+    cluster_announce_client_ipv4: Text = "".into(), "cluster-announce-client-ipv4", Live, NoEffect(NoCluster);
+    /// The IPv6 address that a node announces to clients.
+    cluster_announce_client_ipv6: Text = "".into(), "cluster-announce-client-ipv6", Live, NoEffect(NoCluster);
+    /// The zone that a server reports to clients.
+    availability_zone: Text = "".into(), "availability-zone", Live, NoEffect(NotReported);
+    /// A label that tests attach to a server.
+    debug_context: Text = "".into(), "debug-context", Hidden, NoEffect(NotReported);
+    /// The seed of the hash function for keys.
+    hash_seed: Text = "".into(), "hash-seed", Fixed, NoEffect(OwnHash);
+    /// The addresses to listen on for RDMA.
+    rdma_bind: Words = Words(Vec::new()), "rdma-bind", Fixed, Lacks(Rdma);
+    /// The file in which a node keeps the state of its cluster.
+    cluster_config_file: Text = "nodes.conf".into(), "cluster-config-file", Fixed, NoEffect(NoCluster);
+    /// The program name on lines that go to syslog.
+    syslog_ident: Text = "redis".into(), "syslog-ident", Fixed, Works(Logging), marks [Sentinel];
+    /// The name of the RDB file in `dir`. If it is empty, no file is loaded and saves fail.
+    dbfilename: FileName<true> = FileName("dump.rdb".into()), "dbfilename", Live, Works(Snapshots), marks [Protected, NotWhileLoading];
+    /// The stem of the names of the manifest, the base and the incremental files.
+    appendfilename: FileName = FileName("appendonly.aof".into()), "appendfilename", Fixed, Works(AppendOnly);
+    /// The directory in `dir` that holds the parts of the append-only file.
+    appenddirname: FileName = FileName("appendonlydir".into()), "appenddirname", Fixed, Works(AppendOnly);
+    /// The processors that the event loop runs on, such as `0-3,6` or `0-7:2`; empty for all. Threads without a list of their own inherit it.
+    server_cpulist: Text = "".into(), "server-cpulist" | "server_cpulist", Fixed, Works(Process);
+    /// The processors for the threads that free values and sync the append-only file, written as for `server-cpulist`.
+    bio_cpulist: Text = "".into(), "bio-cpulist" | "bio_cpulist", Fixed, Works(Process);
+    /// The processors for the thread that rewrites the append-only file, written as for `server-cpulist`.
+    aof_rewrite_cpulist: Text = "".into(), "aof-rewrite-cpulist" | "aof_rewrite_cpulist", Fixed, Works(Process);
+    /// The processors for the thread of a background save, written as for `server-cpulist`.
+    bgsave_cpulist: Text = "".into(), "bgsave-cpulist" | "bgsave_cpulist", Fixed, Works(Process);
+    /// Which warnings about kernel bugs in forks do not stop the start.
+    ignore_warnings: Text = "".into(), "ignore-warnings", Live, NoEffect(NoFork);
+    /// The title that `ps` shows. It can use `{title}`, `{listen-addr}`, `{server-mode}`, `{port}`, `{tls-port}`, `{unixsocket}` and
+    /// `{config-file}`.
+    proc_title_template: TitleTemplate = TitleTemplate("{title} {listen-addr} {server-mode}".into()), "proc-title-template", Live, Works(Process), hook Title, marks [Sentinel];
+    /// The local address from which a replica connects to its primary; empty lets the kernel choose.
+    bind_source_addr: SourceAddress = SourceAddress(None), "bind-source-addr", Live, Works(Replication);
+    /// The log file; empty for the standard output. It is opened for each line, so it can be rotated without a signal.
+    logfile: Text = "".into(), "logfile", Fixed, Works(Logging), marks [Sentinel];
+    /// The password of the default user; empty for none. A `user default` line overrides it.
+    requirepass: Text = "".into(), "requirepass", Secret, Works(Access), hook Password, marks [Sentinel];
+    /// The locale by which strings are sorted.
+    locale_collate: Text = "".into(), "locale-collate", Live, NoEffect(NoLocale);
+    /// Which supervisor is notified of the start, and with systemd of the stop. `auto` chooses by the variables `NOTIFY_SOCKET` and `UPSTART_JOB`.
+    supervised: Supervised = Supervised::No, "supervised", Fixed, Works(Process), marks [Sentinel];
+    /// The facility of lines that go to syslog.
+    syslog_facility: SyslogFacility = SyslogFacility::Local0, "syslog-facility", Fixed, Works(Logging), marks [Sentinel];
+    /// How a replica with data takes a full sync: `disabled` and `on-empty-db` go through a file, and `swapdb` holds both data sets in memory.
+    /// `flush-before-load` and `flushdb` drop the old data first.
+    repl_diskless_load: DisklessLoad = DisklessLoad::Disabled, "repl-diskless-load", Live, Works(Replication);
+    /// The lowest level that is logged. `verbose` adds connections and failed TLS handshakes.
+    loglevel: LogLevel = LogLevel::Notice, "loglevel", Live, Works(Logging), hook LogLevel, marks [Sentinel];
+    /// Which keys are evicted at `maxmemory`: among all or only those with an expiry (`volatile`), the least recently used (`lru`), least
+    /// frequently used (`lfu`), least recently modified (`lrm`), soonest to expire (`ttl`) or random ones. `noeviction` refuses writes that need
+    /// memory instead.
+    maxmemory_policy: MaxMemoryPolicy = MaxMemoryPolicy::NoEviction, "maxmemory-policy", Live, Works(Memory), hook MaxMemory;
+    /// When the file is synced: before each write is acknowledged (`always`), once a second, or when the kernel chooses (`no`). A power loss takes
+    /// at most two seconds of writes under `everysec`.
+    appendfsync: AppendFsync = AppendFsync::EverySec, "appendfsync", Live, Works(AppendOnly);
+    /// Whether the server sets its score for the kernel's out-of-memory killer from `oom-score-adj-values`. `yes` and `relative` add to the score
+    /// it started with, and `absolute` replaces it.
+    oom_score_adj: OomScoreAdj = OomScoreAdj::No, "oom-score-adj", Live, Works(Process), hook OomScore;
+    /// Whether a new user may use all Pub/Sub channels or none.
+    acl_pubsub_default: AclPubsubDefault = AclPubsubDefault::ResetChannels, "acl-pubsub-default", Live, Works(Access), marks [Sentinel];
+    /// Whether RDB files and `RESTORE` payloads are checked in depth.
+    sanitize_dump_payload: Sanitize = Sanitize::No, "sanitize-dump-payload", Live, NoEffect(AlwaysChecked);
+    /// Whether redirections name an address or a host.
+    cluster_preferred_endpoint_type: EndpointType = EndpointType::Ip, "cluster-preferred-endpoint-type", Live, NoEffect(NoCluster);
+    /// What a replica does when a write from its primary fails: take a full sync (`resync`, Rekindle's own value), skip the write (`ignore`) or
+    /// exit (both `panic` values). `ignore` also lets a start skip failing commands in the append-only file.
+    propagation_error_behavior: PropagationError = PropagationError::Resync, "propagation-error-behavior", Live, Works(Replication), hook PrimaryLink;
+    /// Who may change `dir` and `dbfilename` with `CONFIG SET`: nobody, everybody, or only `local` clients (loopback and Unix socket).
+    enable_protected_configs: Protected = Protected::No, "enable-protected-configs", Fixed, Works(Access);
+    /// Who may run `DEBUG`: nobody, everybody, or only `local` clients (loopback and Unix socket).
+    enable_debug_command: Protected = Protected::No, "enable-debug-command", Fixed, Works(Access);
+    /// Who may load modules.
+    enable_module_command: Protected = Protected::No, "enable-module-command", Fixed, NoEffect(NoModules);
+    /// How the process waits for its sockets. `auto` takes io_uring and falls back to epoll where that is forbidden, as in many containers;
+    /// `io_uring` refuses to start without it.
+    io_backend: IoBackend = IoBackend::Auto, "io-backend", FixedHidden, Works(Network), marks [Own, Sentinel];
+    /// Whose format RDB files, `DUMP` and `MIGRATE` use while a hash field has an expiry, since Redis and Valkey cannot read each other's. Both
+    /// formats are always read.
+    rdb_dialect: RdbDialect = RdbDialect::Redis, "rdb-dialect", Live, Works(Snapshots), marks [Own];
+    /// What a setting that asks for a missing feature, such as `cluster-enabled yes`, does to the start. `refuse` stops it, and `warn` logs a
+    /// warning and starts without the feature.
+    unsupported_options: Unsupported = Unsupported::Refuse, "unsupported-options", Fixed, Works(Process), marks [Own, Sentinel];
+    /// Whether files of an unknown RDB version are tried.
+    rdb_version_check: RdbVersionCheck = RdbVersionCheck::Strict, "rdb-version-check", Live, NoEffect(AlwaysChecked);
+    /// The layout of log lines.
+    log_format: LogFormat = LogFormat::Legacy, "log-format", Live, NoEffect(OneLogFormat);
+    /// The layout of the time in log lines.
+    log_timestamp_format: LogTimestampFormat = LogTimestampFormat::Legacy, "log-timestamp-format", Live, NoEffect(OneLogFormat);
+    /// What a node does when it cannot save the state of its cluster.
+    cluster_config_save_behavior: ClusterConfigSave = ClusterConfigSave::Sync, "cluster-config-save-behavior", Live, NoEffect(NoCluster);
+    /// How SIGINT stops the server, in the words of `shutdown-on-sigterm`.
+    shutdown_on_sigint: ShutdownMode = ShutdownMode::default(), "shutdown-on-sigint", Live, Works(Process);
+    /// How SIGTERM stops the server: `save` and `nosave` override the save points, `now` does not wait for replicas, and `force` ignores a failed
+    /// save. With `failover`, Rekindle's own word, a primary first hands its role to a replica; `safe` has no effect.
+    shutdown_on_sigterm: ShutdownMode = ShutdownMode::default(), "shutdown-on-sigterm", Live, Works(Process);
+    /// How many databases `SELECT` can choose from. Each takes a little memory from the start.
+    databases: Int<1, 65536> = Int(16), "databases", Fixed, Works(Data), unit "databases";
+    /// The TCP port for connections without TLS; 0 for none.
+    port: Port = Int(6379), "port", Live, Works(Network), hook Port, marks [Sentinel];
+    /// The TCP port for TLS connections; 0 for none. It needs `tls-cert-file` and `tls-key-file`.
+    tls_port: Port = Int(0), "tls-port", Live, Works(Tls), hook TlsPort, marks [Sentinel];
+    /// How many threads serve sockets. `INFO` and the metrics may repeat the value.
+    io_threads: Int<1, 128> = Int(1), "io-threads", Fixed, NoEffect(OneThread), unit "threads";
+    /// How much the file must grow, relative to its size after the last rewrite, to be rewritten automatically; 0 for never.
+    auto_aof_rewrite_percentage: Natural = Int(100), "auto-aof-rewrite-percentage", Live, Works(AppendOnly), unit "percent";
+    /// How stale a cluster replica may be and still take over.
+    cluster_replica_validity_factor: Natural = Int(10), "cluster-replica-validity-factor" | "cluster-slave-validity-factor", Live, NoEffect(NoCluster);
+    /// The size of a list's chunks: a positive number counts elements, and -1 to -5 mean 4, 8, 16, 32 and 64 KiB.
+    list_max_listpack_size: Int<{ i32::MIN as i64 }, { i32::MAX as i64 }> = Int(-2), "list-max-listpack-size" | "list-max-ziplist-size", Live, Works(Data);
+    /// How long a new client's connection may be silent before TCP probes the peer; 0 for never.
+    tcp_keepalive: Natural = Int(300), "tcp-keepalive", Live, Works(Network), unit "seconds", marks [Sentinel];
+    /// How many replicas a primary keeps before one moves to another.
+    cluster_migration_barrier: Natural = Int(1), "cluster-migration-barrier", Live, NoEffect(NoCluster), unit "replicas";
+    /// The share of the event loop's time that defragmentation takes at `active-defrag-threshold-lower`.
+    active_defrag_cycle_min: Int<1, 99> = Int(1), "active-defrag-cycle-min", Live, Works(Defragmentation), unit "percent";
+    /// The share of the event loop's time that defragmentation takes from `active-defrag-threshold-upper` on.
+    active_defrag_cycle_max: Int<1, 99> = Int(25), "active-defrag-cycle-max", Live, Works(Defragmentation), unit "percent";
+    /// How long one slice of defragmentation keeps clients waiting.
+    active_defrag_cycle_us: Int<0, 100_000> = Int(500), "active-defrag-cycle-us", Live, Works(Defragmentation), unit "microseconds";
+    /// The wasted memory, relative to the allocated memory, at which defragmentation starts.
+    active_defrag_threshold_lower: Int<0, 1000> = Int(10), "active-defrag-threshold-lower", Live, Works(Defragmentation), unit "percent";
+    /// The wasted memory, relative to the allocated memory, at which defragmentation works hardest.
+    active_defrag_threshold_upper: Int<0, 1000> = Int(100), "active-defrag-threshold-upper", Live, Works(Defragmentation), unit "percent";
+    /// How slowly a key's access counter grows under the `lfu` policies. A higher factor tells very hot keys apart better.
+    lfu_log_factor: Natural = Int(10), "lfu-log-factor", Live, Works(Memory);
+    /// The idle time that lowers a key's access counter by one under the `lfu` policies; 0 for never.
+    lfu_decay_time: Natural = Int(1), "lfu-decay-time", Live, Works(Memory), unit "minutes";
+    /// This replica's rank when sentinels or `FAILOVER` choose a new primary. Lower numbers come first, and 0 is never chosen.
+    replica_priority: Natural = Int(100), "replica-priority" | "slave-priority", Live, Works(Failover);
+    /// How long a diskless full sync waits for more replicas to share it. Syncs can run side by side, so no delay is needed.
+    repl_diskless_sync_delay: Natural = Int(0), "repl-diskless-sync-delay", Live, Works(Replication), unit "seconds";
+    /// How many keys are sampled to find one to evict. More is more exact and slower, and values above 64 count as 64.
+    maxmemory_samples: Int<1, { i32::MAX as i64 }> = Int(5), "maxmemory-samples", Live, Works(Memory), unit "keys";
+    /// The nice value of new threads that save, rewrite, or send or receive a full sync. A higher one favours clients on busy processors, and makes
+    /// that work take longer.
+    background_nice: Int<0, 19> = Int(0), "background-nice", Live, Works(Process), marks [Own];
+    /// The memory that the interpreter of scripts may use, and separately that of all function libraries together; `maxmemory` counts neither.
+    /// Beyond it a script fails with `not enough memory`.
+    lua_memory_limit: Bytes<{ 4 * MB }, { 1 << 40 }> = Bytes(512 * MB), "lua-memory-limit", Live, Works(Scripts), marks [Own];
+    /// The share of time that writes may wait for a replica which has used over half of its `client-output-buffer-limit`, so that it is not cut
+    /// off; 0 for none. A replica that has read nothing for a second is not waited for.
+    repl_backpressure: Int<0, 90> = Int(50), "repl-backpressure", Live, Works(Replication), unit "percent", marks [Own];
+    /// How long eviction may run before clients are served again: half a millisecond at 10, 15 % more for each step above, and without limit at
+    /// 100.
+    maxmemory_eviction_tenacity: Int<0, 100> = Int(10), "maxmemory-eviction-tenacity", Live, Works(Memory);
+    /// How long a client may be idle before it is closed; 0 for no limit. Replicas, monitors, subscribers and blocked clients are exempt.
+    timeout: Natural = Int(0), "timeout", Live, Works(Clients), unit "seconds", marks [Sentinel];
+    /// The port that a replica reports to its primary, for use behind NAT; 0 for the port it listens on.
+    replica_announce_port: Port = Int(0), "replica-announce-port" | "slave-announce-port", Live, Works(Replication);
+    /// How many connections may wait to be accepted. The kernel caps it at `net.core.somaxconn`.
+    tcp_backlog: Natural = Int(511), "tcp-backlog", Fixed, Works(Network), unit "connections", marks [Sentinel];
+    /// The port of the cluster bus.
+    cluster_port: Port = Int(0), "cluster-port", Fixed, NoEffect(NoCluster);
+    /// The bus port that a node announces to its cluster.
+    cluster_announce_bus_port: Port = Int(0), "cluster-announce-bus-port", Live, NoEffect(NoCluster);
+    /// The port that a node announces to its cluster.
+    cluster_announce_port: Port = Int(0), "cluster-announce-port", Live, NoEffect(NoCluster);
+    /// The TLS port that a node announces to its cluster.
+    cluster_announce_tls_port: Port = Int(0), "cluster-announce-tls-port", Live, NoEffect(NoCluster);
+    /// The port that a node announces to clients.
+    cluster_announce_client_port: Port = Int(0), "cluster-announce-client-port", Live, NoEffect(NoCluster);
+    /// The TLS port that a node announces to clients.
+    cluster_announce_client_tls_port: Port = Int(0), "cluster-announce-client-tls-port", Live, NoEffect(NoCluster);
+    /// How long a forgotten node cannot rejoin.
+    cluster_blacklist_ttl: Int<0, { u32::MAX as i64 }> = Int(60), "cluster-blacklist-ttl", Live, NoEffect(NoCluster), unit "seconds";
+    /// The share of nodes that a gossip message mentions.
+    cluster_message_gossip_perc: Int<0, 100> = Int(10), "cluster-message-gossip-perc", Hidden, NoEffect(NoCluster), unit "percent";
+    /// How many databases a cluster has.
+    cluster_databases: Int<1, { i32::MAX as i64 }> = Int(1), "cluster-databases", Fixed, NoEffect(NoCluster), unit "databases";
+    /// How long a manual failover in a cluster may take.
+    cluster_manual_failover_timeout: Int<1, { i32::MAX as i64 }> = Int(5000), "cluster-manual-failover-timeout", Live, NoEffect(NoCluster), unit "milliseconds";
+    /// How many finished slot migrations are remembered.
+    cluster_slot_migration_log_max_len: Count = Int(1000), "cluster-slot-migration-log-max-len", Live, NoEffect(NoCluster), unit "entries";
+    /// The lag below which a migrating slot changes its owner.
+    cluster_slot_migration_handoff_max_lag_bytes: Size = Bytes(MB), "cluster-slot-migration-handoff-max-lag-bytes", Live, NoEffect(NoCluster);
+    /// How long writes may pause while a slot changes its owner.
+    cluster_slot_migration_write_pause_timeout: Count = Int(10000), "cluster-slot-migration-write-pause-timeout", Live, NoEffect(NoCluster), unit "milliseconds";
+    /// The share of commands that are checked for use in a cluster.
+    cluster_compatibility_sample_ratio: Int<0, 100> = Int(0), "cluster-compatibility-sample-ratio", Live, NoEffect(NoCluster), unit "percent";
+    /// The port to listen on for RDMA.
+    rdma_port: Port = Int(0), "rdma-port", Live, Lacks(Rdma);
+    /// The receive buffer of an RDMA connection.
+    rdma_rx_size: Bytes<{ 64 << 10 }, { 16 * MB }> = Bytes(MB), "rdma-rx-size", Fixed, NoEffect(NoRdma);
+    /// The completion vector of RDMA connections.
+    rdma_completion_vector: Int<-1, 1024> = Int(-1), "rdma-completion-vector", Fixed, NoEffect(NoRdma);
+    /// How many connections one round of the event loop accepts.
+    max_new_connections_per_cycle: Int<1, 1000> = Int(10), "max-new-connections-per-cycle", Live, NoEffect(OwnBatches), unit "connections";
+    /// How many TLS connections one round of the event loop accepts.
+    max_new_tls_connections_per_cycle: Int<1, 1000> = Int(1), "max-new-tls-connections-per-cycle", Live, NoEffect(OwnBatches), unit "connections";
+    /// How many commands have their keys prefetched together.
+    prefetch_batch_max_size: Int<0, 128> = Int(16), "prefetch-batch-max-size", Live, NoEffect(OwnBatches), unit "commands";
+    /// How many pipelined commands are parsed ahead.
+    lookahead: Int<1, { i32::MAX as i64 }> = Int(16), "lookahead", Live, NoEffect(OwnBatches), unit "commands";
+    /// The number of I/O threads from which replies are not copied.
+    min_io_threads_avoid_copy_reply: Count = Int(7), "min-io-threads-avoid-copy-reply", Hidden, NoEffect(OneThread), unit "threads";
+    /// The length from which a string is not copied into a reply.
+    min_string_size_avoid_copy_reply: Count = Int(16384), "min-string-size-avoid-copy-reply", Hidden, NoEffect(OneThread), unit "bytes";
+    /// The length from which I/O threads do not copy a string into a reply.
+    min_string_size_avoid_copy_reply_threaded: Count = Int(65536), "min-string-size-avoid-copy-reply-threaded", Hidden, NoEffect(OneThread), unit "bytes";
+    /// How long a primary or a replica may be silent, also during a full sync, before the other drops the link. Keep it above
+    /// `repl-ping-replica-period`.
+    repl_timeout: Int<1, { i32::MAX as i64 }> = Int(60), "repl-timeout", Live, Works(Replication), unit "seconds", hook ReplTimeout;
+    /// The interval of the heartbeats that a primary sends to its replicas.
+    repl_ping_replica_period: Int<1, { i32::MAX as i64 }> = Int(10), "repl-ping-replica-period" | "repl-ping-slave-period", Live, Works(Replication), unit "seconds";
+    /// How many chunks at each end of a list stay uncompressed.
+    list_compress_depth: Natural = Int(0), "list-compress-depth", Live, NoEffect(PlainLists), unit "chunks";
+    /// For tests: a pause after each key that is saved. A negative value -N pauses one microsecond every N keys.
+    rdb_key_save_delay: Any = Int(0), "rdb-key-save-delay", Hidden, Works(Snapshots), unit "microseconds";
+    /// For tests: a pause after each key or command that is loaded. A negative value -N pauses one microsecond every N keys.
+    key_load_delay: Any = Int(0), "key-load-delay", Hidden, Works(Snapshots), unit "microseconds";
+    /// How long one round of removing expired keys may take. More frees their memory sooner and keeps clients waiting longer.
+    active_expire_effort: Int<1, 10> = Int(1), "active-expire-effort", Live, Works(Data), unit "milliseconds";
+    /// How often background work runs. `INFO` repeats the value.
+    hz: Hertz = Hertz(10), "hz", Live, NoEffect(NoTick), unit "times a second";
+    /// How many replicas must be within `min-replicas-max-lag` for a primary to take writes; otherwise they get `NOREPLICAS`. It bounds what a
+    /// cut-off primary can lose, and 0 turns it off.
+    min_replicas_to_write: Natural = Int(0), "min-replicas-to-write" | "min-slaves-to-write", Live, Works(Failover), unit "replicas";
+    /// How old a replica's last acknowledgement may be for it to count towards `min-replicas-to-write`.
+    min_replicas_max_lag: Natural = Int(10), "min-replicas-max-lag" | "min-slaves-max-lag", Live, Works(Failover), unit "seconds";
+    /// How long the event loop may stall before the stacks of all threads are logged, once for each stall; 0 for never.
+    watchdog_period: Natural = Int(0), "watchdog-period", Hidden, Works(Logging), unit "milliseconds", hook Watchdog;
+    /// How long a stopping primary pauses writes and waits for its replicas to catch up, or for one to take over.
+    shutdown_timeout: Natural = Int(10), "shutdown-timeout", Live, Works(Process), unit "seconds";
+    /// How many waiting replicas end `repl-diskless-sync-delay` early; 0 always waits it out.
+    repl_diskless_sync_max_replicas: Natural = Int(0), "repl-diskless-sync-max-replicas", Live, Works(Replication), unit "replicas";
+    /// How many connections may be open before new ones are refused. The start lowers it if the limit of open files cannot be raised to fit.
+    maxclients: Int<1, { u32::MAX as i64 }> = Int(10000), "maxclients", Live, Works(Clients), unit "connections", hook MaxClients, marks [Sentinel];
+    /// The permissions of the Unix socket, such as `770`; 0 leaves them to the umask.
+    unixsocketperm: Octal = Octal(0), "unixsocketperm", Fixed, Works(Network), marks [Sentinel];
+    /// The mark on sockets, for firewall and routing rules.
+    socket_mark_id: Int<0, { u32::MAX as i64 }> = Int(0), "socket-mark-id", Fixed, Lacks(SocketMarks);
+    /// The duration from which an event is recorded for `LATENCY LATEST` and `LATENCY HISTORY`; 0 records none.
+    latency_monitor_threshold: Count = Int(0), "latency-monitor-threshold", Live, Works(Monitoring), unit "milliseconds";
+    /// How long a script may run before other clients get `BUSY` instead of waiting; with 0 they always wait. The script itself runs on until it
+    /// ends or is killed.
+    lua_time_limit: Count = Int(5000), "busy-reply-threshold" | "lua-time-limit", Live, Works(Scripts), unit "milliseconds";
+    /// How long a node may be silent before it counts as failing.
+    cluster_node_timeout: Count = Int(15000), "cluster-node-timeout", Live, NoEffect(NoCluster), unit "milliseconds";
+    /// The interval of pings between nodes.
+    cluster_ping_interval: Count = Int(1000), "cluster-ping-interval", Hidden, NoEffect(NoCluster), unit "milliseconds";
+    /// The run time from which a command enters `SLOWLOG`. 0 records every command, and -1 none.
+    slowlog_log_slower_than: Int<-1, { i64::MAX }> = Int(10000), "slowlog-log-slower-than" | "commandlog-execution-slower-than", Live, Works(Monitoring), unit "microseconds";
+    /// How many commands `SLOWLOG` keeps.
+    slowlog_max_len: Count = Int(128), "slowlog-max-len" | "commandlog-slow-execution-max-len", Live, Works(Monitoring), unit "entries";
+    /// How many arguments of a command `SLOWLOG` keeps.
+    slowlog_entry_max_argc: Int<2, { i32::MAX as i64 }> = Int(32), "slowlog-entry-max-argc", Live, Works(Monitoring), unit "arguments";
+    /// How much of each argument `SLOWLOG` keeps.
+    slowlog_entry_max_string_len: Int<1, { i64::MAX }> = Int(128), "slowlog-entry-max-string-len", Live, Works(Monitoring), unit "bytes";
+    /// The size from which a request is recorded as large.
+    commandlog_request_larger_than: Int<-1, { i64::MAX }> = Int(MB), "commandlog-request-larger-than", Live, NoEffect(NoSuchStatistics), unit "bytes";
+    /// The size from which a reply is recorded as large.
+    commandlog_reply_larger_than: Int<-1, { i64::MAX }> = Int(MB), "commandlog-reply-larger-than", Live, NoEffect(NoSuchStatistics), unit "bytes";
+    /// How many large requests are remembered.
+    commandlog_large_request_max_len: Count = Int(128), "commandlog-large-request-max-len", Live, NoEffect(NoSuchStatistics), unit "entries";
+    /// How many large replies are remembered.
+    commandlog_large_reply_max_len: Count = Int(128), "commandlog-large-reply-max-len", Live, NoEffect(NoSuchStatistics), unit "entries";
+    /// How many refused commands and logins `ACL LOG` keeps.
+    acllog_max_len: Count = Int(128), "acllog-max-len", Live, Works(Access), unit "entries", marks [Sentinel];
+    // Off by default, as clients that have the wrong password by mistake would wait, too.
+    /// How long the reply to a wrong password, and that client's next requests, are delayed to slow down guessing. While it is above 0, `AUTH` is
+    /// refused inside a transaction.
+    auth_failure_delay: Int<0, 60_000> = Int(0), "auth-failure-delay", Live, Works(Access), unit "milliseconds", marks [Own, Sentinel];
+    /// The memory use at which `maxmemory-policy` applies; 0 for no limit. It leaves out Lua and most bytes in transit, so keep it below the
+    /// machine's limit.
+    maxmemory: Size = Bytes(0), "maxmemory", Live, Works(Memory), hook MaxMemory;
+    /// How much may wait to be sent to another node.
+    cluster_link_sendbuf_limit: Size = Bytes(0), "cluster-link-sendbuf-limit", Live, NoEffect(NoCluster);
+    /// The memory that the buffers of all clients may use together before the largest clients are closed; 0 for no limit. A percentage refers to
+    /// `maxmemory`.
+    maxmemory_clients: BytesOrPercent = BytesOrPercent(0), "maxmemory-clients", Live, Works(Clients);
+    /// How much input of one client may wait to run, a queued transaction included, before it is closed. It also bounds the writes of one script
+    /// that wait for replicas or the append-only file.
+    client_query_buffer_limit: Bytes<MB, { i64::MAX }> = Bytes(1024 * MB), "client-query-buffer-limit", Live, Works(Clients), marks [Sentinel];
+    /// The most fields in a packed hash, which saves memory and is searched linearly. A packed hash never exceeds 64 KiB.
+    hash_max_listpack_entries: Count = Int(512), "hash-max-listpack-entries" | "hash-max-ziplist-entries", Live, Works(Data), unit "fields";
+    /// The most members in a set of integers that is stored as a sorted array.
+    set_max_intset_entries: Count = Int(512), "set-max-intset-entries", Live, Works(Data), unit "members";
+    /// The most members in a packed set.
+    set_max_listpack_entries: Count = Int(128), "set-max-listpack-entries", Live, Works(Data), unit "members";
+    /// The longest member in a packed set.
+    set_max_listpack_value: Count = Int(64), "set-max-listpack-value", Live, Works(Data), unit "bytes";
+    /// The most members in a packed sorted set.
+    zset_max_listpack_entries: Count = Int(128), "zset-max-listpack-entries" | "zset-max-ziplist-entries", Live, Works(Data), unit "members";
+    /// The wasted memory below which defragmentation does not start.
+    active_defrag_ignore_bytes: Bytes<1, { i64::MAX }> = Bytes(100 * MB), "active-defrag-ignore-bytes", Live, Works(Defragmentation);
+    /// The longest field or value in a packed hash.
+    hash_max_listpack_value: Size = Bytes(64), "hash-max-listpack-value" | "hash-max-ziplist-value", Live, Works(Data);
+    /// The size at which a stream starts a new node; 0 for no limit. Trimming with `~` removes whole nodes.
+    stream_node_max_bytes: Size = Bytes(4096), "stream-node-max-bytes", Live, Works(Data);
+    /// The longest member in a packed sorted set.
+    zset_max_listpack_value: Size = Bytes(64), "zset-max-listpack-value" | "zset-max-ziplist-value", Live, Works(Data);
+    /// The size at which a HyperLogLog changes from the sparse form to the dense one of 12 KiB.
+    hll_sparse_max_bytes: Size = Bytes(3000), "hll-sparse-max-bytes", Live, Works(Data);
+    /// How many keys are tracked for client-side caching; 0 for no limit. Beyond it, keys are invalidated early.
+    tracking_table_max_keys: Count = Int(1_000_000), "tracking-table-max-keys", Live, Works(Clients), unit "keys";
+    /// How long a primary without replicas keeps its backlog; 0 for ever. With `appendonly yes` it is always kept.
+    repl_backlog_ttl: Count = Int(3600), "repl-backlog-ttl", Live, Works(Replication), unit "seconds";
+    /// The size below which the file is not rewritten automatically.
+    auto_aof_rewrite_min_size: Size = Bytes(64 * MB), "auto-aof-rewrite-min-size", Live, Works(AppendOnly);
+    /// How much damage at the end of the append-only file a start may cut off.
+    aof_load_corrupt_tail_max_size: Count = Int(0), "aof-load-corrupt-tail-max-size", Live, NoEffect(DamageStops), unit "bytes";
+    /// How much is loaded between two looks at the clients.
+    loading_process_events_interval_bytes: Bytes<1024, { i32::MAX as i64 }> = Bytes(2 * MB), "loading-process-events-interval-bytes", Hidden, NoEffect(LoadsOnThread);
+    /// The number of entries at which a stream starts a new node; 0 for no limit.
+    stream_node_max_entries: Count = Int(100), "stream-node-max-entries", Live, Works(Data), unit "entries";
+    /// How long a stream remembers a token of `XADD IDMP`. A stream takes the value with its first token, and `XCFGSET` overrides it.
+    stream_idmp_duration: Int<1, 86400> = Int(100), "stream-idmp-duration", Live, Works(Data), unit "seconds";
+    /// How many tokens of `XADD IDMP` a stream remembers for each producer. A stream takes the value with its first token, and `XCFGSET` overrides
+    /// it.
+    stream_idmp_maxsize: Int<1, 10000> = Int(100), "stream-idmp-maxsize", Live, Works(Data), unit "tokens";
+    /// The size of the slices of an array.
+    array_slice_size: Int<256, 65536> = Int(4096), "array-slice-size", Live, NoEffect(NoSuchType), unit "elements";
+    /// The size above which a slice of an array becomes dense.
+    array_sparse_kmax: Int<0, 256> = Int(10), "array-sparse-kmax", Live, NoEffect(NoSuchType), unit "elements";
+    /// The size below which a slice of an array becomes sparse.
+    array_sparse_kmin: Int<0, 256> = Int(5), "array-sparse-kmin", Live, NoEffect(NoSuchType), unit "elements";
+    /// The size from which a value is defragmented in steps.
+    active_defrag_max_scan_fields: Int<1, { i64::MAX }> = Int(1000), "active-defrag-max-scan-fields", Live, NoEffect(AlwaysInSteps), unit "elements";
+    /// The longest argument that a client may send, and the longest string that its commands may build. It does not apply to a primary's stream.
+    proto_max_bulk_len: Bytes<MB, { i64::MAX }> = Bytes(512 * MB), "proto-max-bulk-len", Live, Works(Clients);
+    /// How much of the replication stream rewrites keep on disk under `repl-backlog-disk yes`.
+    repl_backlog_disk_size: Bytes<1, { i64::MAX }> = Bytes(1024 * MB), "repl-backlog-disk-size", Live, Works(Replication), marks [Own];
+    /// How much of the replication stream is kept in memory, so that a replica can resume without a full sync. Values below 16kb count as 16kb.
+    repl_backlog_size: Bytes<1, { i64::MAX }> = Bytes(MB), "repl-backlog-size", Live, Works(Replication);
+    /// How much of the stream a replica buffers during a full sync on two connections.
+    replica_full_sync_buffer_limit: Size = Bytes(0), "replica-full-sync-buffer-limit", Live, NoEffect(OneChannel);
+    /// The lag below which a slot migration pauses writes.
+    slot_migration_max_failover_repl_bytes: Int<-1, { i64::MAX }> = Int(0), "slot-migration-max-failover-repl-bytes", Live, NoEffect(NoCluster), unit "bytes";
+    /// Whether `MIGRATE` connects with TLS. There is no cluster bus to encrypt.
+    tls_cluster: bool = false, "tls-cluster", Live, Works(Tls), hook Tls;
+    /// Whether a replica connects to its primary with TLS, and a sentinel to servers and other sentinels. Both then announce `tls-port` as their
+    /// own.
+    tls_replication: bool = false, "tls-replication", Live, Works(Tls), hook Tls, marks [Sentinel];
+    /// Whether TLS clients must present a certificate from a trusted authority. `optional` verifies one only if it is presented.
+    tls_auth_clients: TlsAuthClients = TlsAuthClients::Yes, "tls-auth-clients", Live, Works(Tls), hook Tls, marks [Sentinel];
+    /// Which field of a client's certificate names the ACL user that it is logged in as, without a password.
+    tls_auth_clients_user: TlsAuthClientsUser = TlsAuthClientsUser::Off, "tls-auth-clients-user", Live, Works(Tls), hook Tls, marks [Sentinel];
+    /// How often the certificate files are checked for changes and reloaded; 0 for never.
+    tls_auto_reload_interval: Natural = Int(0), "tls-auto-reload-interval", Live, Works(Tls), unit "seconds", hook Tls, marks [Sentinel];
+    /// Whether the server's order of ciphers decides instead of the client's.
+    tls_prefer_server_ciphers: bool = false, "tls-prefer-server-ciphers", Live, Works(Tls), hook Tls, marks [Sentinel];
+    /// Whether clients can resume a TLS session, which shortens the handshake.
+    tls_session_caching: bool = true, "tls-session-caching", Live, Works(Tls), hook Tls, marks [Sentinel];
+    /// How many TLS sessions are cached; 0 for no limit.
+    tls_session_cache_size: Natural = Int(20480), "tls-session-cache-size", Live, Works(Tls), unit "sessions", hook Tls, marks [Sentinel];
+    /// How long a TLS session can be resumed.
+    tls_session_cache_timeout: Natural = Int(300), "tls-session-cache-timeout", Live, Works(Tls), unit "seconds", hook Tls, marks [Sentinel];
+    /// The PEM file with this process's certificate and its chain.
+    tls_cert_file: Text = "".into(), "tls-cert-file", Live, Works(Tls), hook Tls, marks [NamesFile, Sentinel];
+    /// The PEM file with the private key of `tls-cert-file`.
+    tls_key_file: Text = "".into(), "tls-key-file", Live, Works(Tls), hook Tls, marks [NamesFile, Sentinel];
+    /// The passphrase of `tls-key-file`, if that is encrypted.
+    tls_key_file_pass: Text = "".into(), "tls-key-file-pass", Secret, Works(Tls), hook Tls, marks [Sentinel];
+    /// The certificate for outgoing connections; empty to use `tls-cert-file`.
+    tls_client_cert_file: Text = "".into(), "tls-client-cert-file", Live, Works(Tls), hook Tls, marks [NamesFile, Sentinel];
+    /// The PEM file with the private key of `tls-client-cert-file`.
+    tls_client_key_file: Text = "".into(), "tls-client-key-file", Live, Works(Tls), hook Tls, marks [NamesFile, Sentinel];
+    /// The passphrase of `tls-client-key-file`, if that is encrypted.
+    tls_client_key_file_pass: Text = "".into(), "tls-client-key-file-pass", Secret, Works(Tls), hook Tls, marks [Sentinel];
+    /// A PEM file with Diffie-Hellman parameters for DHE ciphers; empty lets OpenSSL choose them.
+    tls_dh_params_file: Text = "".into(), "tls-dh-params-file", Live, Works(Tls), hook Tls, marks [NamesFile, Sentinel];
+    /// The PEM file with the authorities whose certificates are trusted, for clients and for servers.
+    tls_ca_cert_file: Text = "".into(), "tls-ca-cert-file", Live, Works(Tls), hook Tls, marks [NamesFile, Sentinel];
+    /// A directory of trusted authorities, indexed by `openssl rehash`.
+    tls_ca_cert_dir: Text = "".into(), "tls-ca-cert-dir", Live, Works(Tls), hook Tls, marks [NamesFile, Sentinel];
+    /// The allowed versions in one quoted value, out of `TLSv1`, `TLSv1.1`, `TLSv1.2` and `TLSv1.3`; empty for the last two.
+    tls_protocols: Text = "".into(), "tls-protocols", Live, Works(Tls), hook Tls, marks [Sentinel];
+    /// The ciphers for TLS 1.2 and older, in OpenSSL's syntax; empty for its defaults.
+    tls_ciphers: Text = "".into(), "tls-ciphers", Live, Works(Tls), hook Tls, marks [Sentinel];
+    /// The cipher suites for TLS 1.3, separated by colons; empty for OpenSSL's defaults.
+    tls_ciphersuites: Text = "".into(), "tls-ciphersuites", Live, Works(Tls), hook Tls, marks [Sentinel];
+    /// The working directory, where data files lie and relative paths start. It cannot change while `appendonly` is on.
+    dir: Text = ".".into(), "dir", Live, Works(Process), hook Dir, marks [Protected, NotWhileLoading, Sentinel];
+    /// Save points: a background save starts when, for any pair, that many seconds have passed and that many changes were made since the last save.
+    /// `""` turns them off, and with them the save at shutdown.
+    save: SavePoints = SavePoints(vec![(3600, 1), (300, 100), (60, 10000)]), "save", Live, Works(Snapshots);
+    /// How much output a client of the class `normal`, `replica` or `pubsub` may leave unread: it is closed above HARD bytes, or after SECONDS
+    /// above SOFT bytes. 0 means no limit, and a replica's limits are at least `repl-backlog-size`.
     client_output_buffer_limit: OutputLimits = OutputLimits([
         OutputLimit { hard_bytes: 0, soft_bytes: 0, soft_seconds: 0 },
         OutputLimit { hard_bytes: 256 * MB, soft_bytes: 64 * MB, soft_seconds: 60 },
         OutputLimit { hard_bytes: 32 * MB, soft_bytes: 8 * MB, soft_seconds: 60 },
-    ]), "client-output-buffer-limit", Live;
-    oom_score_adj_values: Scores = Scores([0, 200, 800]), "oom-score-adj-values", Live;
-    notify_keyspace_events: Events = Events::default(), "notify-keyspace-events", Live;
-    bind: Words = Words(vec!["*".into(), "-::*".into()]), "bind", Live;
-    admin_port: Port = Int(0), "admin-port", Fixed;
-    admin_bind: Words = Words(vec!["127.0.0.1".into(), "-::1".into()]), "admin-bind", Fixed;
-    admin_token: Text = "".into(), "admin-token", HiddenSecret;
-    replicaof: ReplicaOf = ReplicaOf(None), "replicaof" | "slaveof", Fixed;
-    sentinel_hint: SentinelHint = SentinelHint::default(), "sentinel-hint", Live;
-    sentinel_hint_user: Text = "".into(), "sentinel-hint-user", Secret;
-    sentinel_hint_pass: Text = "".into(), "sentinel-hint-pass", Secret;
-    latency_tracking_info_percentiles: Percentiles = Percentiles(vec![50.0, 99.0, 99.9]), "latency-tracking-info-percentiles", Live;
+    ]), "client-output-buffer-limit", Live, Works(Clients), marks [Sentinel];
+    /// The scores for `oom-score-adj`, as a primary and as a replica. The third has no effect, since nothing is forked.
+    oom_score_adj_values: Scores = Scores([0, 200, 800]), "oom-score-adj-values", Live, Works(Process), hook OomScore;
+    /// Which events are published: `K` by key or `E` by event, for generic commands (`g`), strings (`$`), lists (`l`), sets (`s`), hashes (`h`),
+    /// sorted sets (`z`), streams (`t`), expiry (`x`), eviction (`e`), or all of these (`A`). `m` adds misses and `n` new keys; `d`, `a`, `o`, `c`,
+    /// `S`, `T`, `I` and `V` are accepted and publish nothing.
+    notify_keyspace_events: Events = Events::default(), "notify-keyspace-events", Live, Works(Clients);
+    /// The addresses to listen on: `*` is every IPv4 address and `::*` every IPv6 one. A leading `-` skips an address that this machine lacks.
+    bind: Words = Words(vec!["*".into(), "-::*".into()]), "bind", Live, Works(Network), hook Bind, marks [Sentinel];
+    /// The HTTP port for `/metrics`, `/healthz` and `/readyz`; 0 for none. With `tls-port` it speaks HTTPS.
+    admin_port: Port = Int(0), "admin-port", Fixed, Works(Monitoring), marks [Own, Sentinel];
+    /// The addresses of `admin-port`, written as for `bind`.
+    admin_bind: Words = Words(vec!["127.0.0.1".into(), "-::1".into()]), "admin-bind", Fixed, Works(Monitoring), marks [Own, Sentinel];
+    /// The bearer token that `/metrics` demands; empty for none. Passwords and ACL users do not apply to that port.
+    admin_token: Text = "".into(), "admin-token", HiddenSecret, Works(Monitoring), hook AdminToken, marks [Own, Sentinel];
+    /// The primary that this server follows from its start. At run time the command `REPLICAOF` changes it.
+    replicaof: ReplicaOf = ReplicaOf(None), "replicaof" | "slaveof", Fixed, Works(Replication);
+    /// Sentinels that a server configured as a primary asks at its start who the primary of NAME is, so that it takes no writes if it was replaced.
+    /// It answers `LOADING` meanwhile, for three seconds at most.
+    sentinel_hint: SentinelHint = SentinelHint::default(), "sentinel-hint", Live, Works(Failover), marks [Own];
+    /// The ACL user for the sentinels that a starting primary asks; empty for the default user.
+    sentinel_hint_user: Text = "".into(), "sentinel-hint-user", Secret, Works(Failover), marks [Own];
+    /// The password for the sentinels that a starting primary asks, those of `sentinel-hint` and those that it remembers.
+    sentinel_hint_pass: Text = "".into(), "sentinel-hint-pass", Secret, Works(Failover), marks [Own];
+    /// The percentiles that `INFO latencystats` shows for each command.
+    latency_tracking_info_percentiles: Percentiles = Percentiles(vec![50.0, 99.0, 99.9]), "latency-tracking-info-percentiles", Live, Works(Monitoring);
 }

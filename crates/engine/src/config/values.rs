@@ -1,9 +1,13 @@
 //! The kinds of value that options take: how each is read from words and shown again.
 
+use super::Form;
 pub use super::flags::{SHUTDOWN_WORDS, ShutdownMode, SlotStats};
 
 /// A value of an option.
 pub trait OptionValue: Clone {
+    /// Which values it takes, for the manuals.
+    const FORM: Form;
+
     /// Takes over what the words say; the error is what the operator is told.
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String>;
 
@@ -55,6 +59,8 @@ pub(super) fn one<'a>(words: &[&'a [u8]]) -> Result<&'a [u8], String> {
 }
 
 impl OptionValue for bool {
+    const FORM: Form = Form::Choice;
+
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let word = one(words)?;
         *self = match () {
@@ -87,6 +93,8 @@ impl<const MIN: i64, const MAX: i64> Int<MIN, MAX> {
 }
 
 impl<const MIN: i64, const MAX: i64> OptionValue for Int<MIN, MAX> {
+    const FORM: Form = Form::Number(MIN, MAX);
+
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let n = base::num::parse_i64(one(words)?).ok_or("argument couldn't be parsed into an integer")?;
         if !(MIN..=MAX).contains(&n) {
@@ -106,6 +114,9 @@ impl<const MIN: i64, const MAX: i64> OptionValue for Int<MIN, MAX> {
 pub struct Hertz(pub i64);
 
 impl Hertz {
+    const MIN: i64 = 1;
+    const MAX: i64 = 500;
+
     /// The number.
     pub const fn get(self) -> i64 {
         self.0
@@ -113,10 +124,12 @@ impl Hertz {
 }
 
 impl OptionValue for Hertz {
+    const FORM: Form = Form::Number(Self::MIN, Self::MAX);
+
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let mut number = Int::<0, { i32::MAX as i64 }>(0);
         number.parse(words)?;
-        self.0 = number.get().clamp(1, 500);
+        self.0 = number.get().clamp(Self::MIN, Self::MAX);
         Ok(())
     }
 
@@ -130,6 +143,8 @@ impl OptionValue for Hertz {
 pub struct Octal(pub u32);
 
 impl OptionValue for Octal {
+    const FORM: Form = Form::Other("0 to 777, octal");
+
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let n =
             u32::from_str_radix(&text(one(words)?)?, 8).map_err(|_| "argument couldn't be parsed into an integer")?;
@@ -165,7 +180,7 @@ pub fn parse_bytes(word: &[u8]) -> Option<i64> {
 }
 
 /// Bytes as a configuration file holds them: in the largest unit that divides them.
-fn unit_text(bytes: i64) -> String {
+pub fn unit_text(bytes: i64) -> String {
     match bytes {
         0 => "0".into(),
         n if n % (1 << 30) == 0 => format!("{}gb", n >> 30),
@@ -188,6 +203,8 @@ impl<const MIN: i64, const MAX: i64> Bytes<MIN, MAX> {
 }
 
 impl<const MIN: i64, const MAX: i64> OptionValue for Bytes<MIN, MAX> {
+    const FORM: Form = Form::Bytes(MIN, MAX);
+
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let n = parse_bytes(one(words)?).ok_or("argument must be a memory value")?;
         if !(MIN..=MAX).contains(&n) {
@@ -211,6 +228,8 @@ impl<const MIN: i64, const MAX: i64> OptionValue for Bytes<MIN, MAX> {
 pub struct BytesOrPercent(pub i64);
 
 impl OptionValue for BytesOrPercent {
+    const FORM: Form = Form::Other("bytes, or 0% to 100%");
+
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let word = one(words)?;
         self.0 = match word.strip_suffix(b"%") {
@@ -251,6 +270,8 @@ impl From<&str> for Text {
 }
 
 impl OptionValue for Text {
+    const FORM: Form = Form::Other("text");
+
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         self.0 = text(one(words)?)?;
         Ok(())
@@ -266,6 +287,8 @@ impl OptionValue for Text {
 pub struct FileName<const MAY_BE_EMPTY: bool = false>(pub String);
 
 impl<const MAY_BE_EMPTY: bool> OptionValue for FileName<MAY_BE_EMPTY> {
+    const FORM: Form = Form::Other("a name without `/`");
+
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let name = text(one(words)?)?;
         if name.contains(['/', '\0']) || [".", ".."].contains(&name.as_str()) {
@@ -308,6 +331,8 @@ impl TitleTemplate {
 }
 
 impl OptionValue for TitleTemplate {
+    const FORM: Form = Form::Other("text");
+
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let template = Self(text(one(words)?)?);
         if template.0.is_empty() || template.fill(|_| String::new()).is_none() {
@@ -327,6 +352,8 @@ impl OptionValue for TitleTemplate {
 pub struct Words(pub Vec<String>);
 
 impl OptionValue for Words {
+    const FORM: Form = Form::Other("`ADDRESS ...`");
+
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let all = words.iter().flat_map(|w| w.split(|b| b.is_ascii_whitespace())).filter(|w| !w.is_empty());
         self.0 = all.map(text).collect::<Result<_, _>>()?;
@@ -359,6 +386,8 @@ impl OptionValue for Words {
 pub struct Scores(pub [i64; 3]);
 
 impl OptionValue for Scores {
+    const FORM: Form = Form::Other("three numbers, -2000 to 2000");
+
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let all: Vec<&[u8]> = words.iter().flat_map(|w| w.split(|b| *b == b' ')).filter(|w| !w.is_empty()).collect();
         if all.len() != 3 {
@@ -393,6 +422,8 @@ impl OptionValue for Scores {
 pub struct Percentiles(pub Vec<f64>);
 
 impl OptionValue for Percentiles {
+    const FORM: Form = Form::Other("numbers, 0 to 100");
+
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let mut all = Vec::new();
         for word in words.iter().flat_map(|w| w.split(|b| *b == b' ')).filter(|w| !w.is_empty()) {
@@ -427,6 +458,8 @@ impl OptionValue for Percentiles {
 pub struct SavePoints(pub Vec<(i64, u64)>);
 
 impl OptionValue for SavePoints {
+    const FORM: Form = Form::Other("`SECONDS CHANGES ...`");
+
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let all: Vec<&[u8]> = words.iter().flat_map(|w| w.split(|b| *b == b' ')).filter(|w| !w.is_empty()).collect();
         let has_empty_word = words.len() > 1 && words.contains(&&b""[..]);
@@ -485,6 +518,8 @@ impl OutputLimits {
 }
 
 impl OptionValue for OutputLimits {
+    const FORM: Form = Form::Other("`CLASS HARD SOFT SECONDS ...`");
+
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let all: Vec<&[u8]> = words.iter().flat_map(|w| w.split(|b| *b == b' ')).filter(|w| !w.is_empty()).collect();
         if all.is_empty() || !all.len().is_multiple_of(4) {
@@ -543,6 +578,8 @@ impl ReplicaOf {
 }
 
 impl OptionValue for ReplicaOf {
+    const FORM: Form = Form::Other("`HOST PORT`, or `no one`");
+
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let all: Vec<&[u8]> = words.iter().flat_map(|w| w.split(|b| *b == b' ')).filter(|w| !w.is_empty()).collect();
         // `REPLICAOF "a b" 1` is accepted, so its line must be, too.
@@ -580,6 +617,8 @@ fn is_plain(word: &[u8], others: &[u8]) -> bool {
 pub struct SentinelHint(pub Option<(String, Vec<(String, u16)>)>);
 
 impl OptionValue for SentinelHint {
+    const FORM: Form = Form::Other("`NAME HOST:PORT ...`");
+
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let mut all = words.iter().flat_map(|w| w.split(|b| b.is_ascii_whitespace())).filter(|w| !w.is_empty());
         let Some(name) = all.next() else {
@@ -645,6 +684,8 @@ impl SentinelHint {
 pub struct Events(pub crate::notify::Classes);
 
 impl OptionValue for Events {
+    const FORM: Form = Form::Other("letters");
+
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
         self.0 = crate::notify::Classes::parse(one(words)?)
             .ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")?;
@@ -668,6 +709,8 @@ macro_rules! choices {
         }
 
         impl OptionValue for $type {
+            const FORM: Form = Form::Choice;
+
             fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
                 let word = one(words)?;
                 match Self::WORDS.iter().find(|(name, _)| name.as_bytes().eq_ignore_ascii_case(word)) {
