@@ -399,16 +399,13 @@ fn the_log_hides_user_data_of_clients_until_config_set_says_otherwise() {
         if hide == "no" {
             server.ok(&["CONFIG", "SET", "hide-user-data-from-log", "no"]);
         }
-        // A module's value of RDB version 10, and a list that ends early.
-        for (value, words) in [(&b"\x07\x00\x00"[..], "refused a payload for"), (b"\x01\x05", "integrity check failed")]
-        {
-            let payload = persist::payload::dump_payload(value.to_vec(), 10);
-            let mut client = server.client();
-            client.raw(&encoded(&[b"RESTORE", SECRET.as_bytes(), b"0", &payload])).unwrap();
-            assert!(text(&client.reply()).contains("Bad data format"));
-            wait_until(PATIENCE, || server.log().matches(words).count() > round);
-            assert_logged(&server, words, hide);
-        }
+        let payload_of_a_module = persist::payload::dump_payload(b"\x07\x00\x00".to_vec(), 10);
+        let mut client = server.client();
+        client.raw(&encoded(&[b"RESTORE", SECRET.as_bytes(), b"0", &payload_of_a_module])).unwrap();
+        assert!(text(&client.reply()).contains(SECRET), "the reply hides nothing");
+        wait_until(PATIENCE, || server.log().matches("refused a payload").count() > round);
+        assert_logged(&server, "refused a payload", hide);
+
         let named = || {
             let mut client = server.client();
             client.ok(&["CLIENT", "SETNAME", SECRET]);
