@@ -8,6 +8,7 @@ pub mod data;
 pub mod impostor;
 mod ports;
 pub mod sentinel;
+pub mod session;
 pub mod system;
 
 pub use client::Client;
