@@ -2,7 +2,8 @@
 
 use crate::support::certificates::Certificates;
 use crate::support::sentinel::Sentinel;
-use crate::support::{Product, free_port, ours};
+use crate::support::session::with_own_ports;
+use crate::support::{Product, ours};
 use std::path::Path;
 
 /// The blocks of a document that are marked as a configuration.
@@ -22,8 +23,8 @@ fn servers_and_sentinels_start_with_the_examples() {
     let mut seen = 0;
     for document in documents.chain([root.join("README.md"), root.join("COMPAT.md")]) {
         for example in examples(&std::fs::read_to_string(document).unwrap()) {
-            // The files and the port are those of another machine.
-            let example = example.replace("/etc/rekindle/", &folder).replace("6379", &free_port().to_string());
+            // The files and the ports are those of another machine.
+            let example = with_own_ports(example).replace("/etc/rekindle/", &folder);
             if example.starts_with("sentinel ") {
                 Sentinel::start(Product::Ours, &format!("sentinel monitor mymaster 127.0.0.1 1 1\n{example}"));
             } else {

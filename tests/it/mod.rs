@@ -39,6 +39,7 @@ mod migrate;
 pub mod monitoring;
 mod mounted;
 mod other_options;
+mod pages;
 mod positions;
 mod process;
 mod protocol;

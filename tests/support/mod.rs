@@ -9,6 +9,7 @@ pub mod impostor;
 mod ports;
 pub mod sentinel;
 pub mod session;
+pub mod shell;
 pub mod system;
 
 pub use client::Client;
