@@ -5,6 +5,7 @@ mod containers;
 mod ecosystem;
 mod faults;
 mod it;
+mod links;
 mod released;
 mod support;
 mod tidy;
