@@ -88,6 +88,13 @@ impl Group {
         Ok(())
     }
 
+    /// Whether the sentinels know these words after `SENTINEL FAILOVER NAME`.
+    pub fn accepts(&self, words: &str) -> Result<bool> {
+        // With an unknown name no failover starts, and the number of arguments is checked first.
+        let answer = self.sentinels[0].control()?.ask(format!("SENTINEL FAILOVER unknown {words}").trim_end());
+        Ok(!answer.unwrap_or_else(|error| format!("{error:#}")).contains("wrong number of arguments"))
+    }
+
     /// Full and partial resyncs that a server has served.
     pub fn resyncs(port: u16) -> Result<(u64, u64)> {
         let mut control = Control::connect(port)?;

@@ -1,9 +1,11 @@
 //! Measures Rekindle and its peers side by side: CPU time per request, latency, what replicas cost, memory, and what
-//! snapshots and full syncs do to clients. `README.md` says how to read it, `RESULTS.md` holds what was found.
+//! snapshots and full syncs do to clients. `README.md` says how to read it, `docs/performance.md` holds the results.
 
 mod cores;
+mod figure;
 mod group;
 mod load;
+mod report;
 mod resp;
 mod runs;
 mod server;
@@ -13,8 +15,10 @@ mod work;
 
 use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
+use figure::Figure;
 use runs::Plan;
 use server::Product;
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -35,6 +39,9 @@ enum Run {
         /// Only these commands, for example SET,GET
         #[arg(long, value_delimiter = ',')]
         only: Vec<String>,
+        /// Only these of the pipelines
+        #[arg(long, value_delimiter = ',', default_values_t = runs::throughput::PIPELINES)]
+        pipelines: Vec<usize>,
     },
     /// CPU per request for bitmaps, HyperLogLog, geo, expiring hash fields and long strings
     Families {
@@ -61,7 +68,13 @@ enum Run {
         only: Vec<String>,
     },
     /// What one and two replicas cost the primary per write
-    Replicas(Common),
+    Replicas {
+        #[command(flatten)]
+        common: Common,
+        /// Leave out the load at a fixed rate
+        #[arg(long)]
+        full_speed_only: bool,
+    },
     /// Resident memory per key or element, in twelve shapes
     Memory(Common),
     /// Pauses and memory during BGSAVE, a full sync and an AOF rewrite while all keys are overwritten at full speed
@@ -117,6 +130,8 @@ enum Run {
     },
     /// All of them but growth and instructions
     All(Common),
+    /// Measures a fixed selection and regenerates docs/performance.md with its charts
+    Report(report::Options),
 }
 
 /// Requests per second that every server can bear.
@@ -157,42 +172,53 @@ fn plan(common: Common) -> Result<Plan> {
     Ok(Plan { products, rounds: usize::from(common.rounds), quick: common.quick, csv: common.csv })
 }
 
-type Measurement = fn(&Plan) -> Result<()>;
+type Measurement = fn(&Plan) -> Result<Vec<Figure>>;
 
-fn measure(run: Run) -> Result<()> {
+/// The result of a measurement that only prints, because the report does not use it.
+fn no_figures((): ()) -> Vec<Figure> {
+    Vec::new()
+}
+
+/// Runs the measurement that these arguments name, so that the report runs exactly the commands that it shows.
+fn measure_by_arguments(arguments: Vec<OsString>) -> Result<Vec<Figure>> {
+    measure(Cli::try_parse_from(std::iter::once("bench".into()).chain(arguments))?.run)
+}
+
+fn measure(run: Run) -> Result<Vec<Figure>> {
     match run {
-        Run::Throughput { common, only } => runs::throughput::run(&plan(common)?, &only),
+        Run::Throughput { common, only, pipelines } => runs::throughput::run(&plan(common)?, &only, &pipelines),
         Run::Families { common, only } => runs::families::run(&plan(common)?, &only),
         Run::Latency { common, rate } => runs::latency::run(&plan(common)?, rate),
         Run::Messaging { common, only } => runs::messaging::run(&plan(common)?, &only),
-        Run::Replicas(common) => runs::replicas::run(&plan(common)?),
+        Run::Replicas { common, full_speed_only } => runs::replicas::run(&plan(common)?, full_speed_only),
         Run::Memory(common) => runs::memory::run(&plan(common)?),
         Run::Snapshot(common) => runs::sync::snapshot(&plan(common)?),
         Run::Fullsync { common, how } => runs::sync::full(&plan(common)?, how),
-        Run::Stalls(common) => runs::sync::stalls(&plan(common)?),
+        Run::Stalls(common) => runs::sync::stalls(&plan(common)?).map(no_figures),
         Run::Durability { common, only } => runs::durability::run(&plan(common)?, &only),
         Run::Scrapes(common) => runs::scrapes::run(&plan(common)?),
-        Run::Connections(common) => runs::connections::run(&plan(common)?),
+        Run::Connections(common) => runs::connections::run(&plan(common)?).map(no_figures),
         Run::Failover(common) => runs::failover::run(&plan(common)?),
-        Run::Growth { common, only } => runs::growth::run(&plan(common)?, &only),
-        Run::Instructions { common, only } => runs::instructions::run(&plan(common)?, &only),
+        Run::Growth { common, only } => runs::growth::run(&plan(common)?, &only).map(no_figures),
+        Run::Instructions { common, only } => runs::instructions::run(&plan(common)?, &only).map(no_figures),
         Run::Tls(common) => runs::tls::run(&plan(common)?),
         Run::Watching { common, down_after } => runs::failover::watching(&plan(common)?, down_after),
+        Run::Report(options) => report::run(&options, measure_by_arguments).map(no_figures),
         Run::All(common) => {
             let plan = plan(common)?;
             let all: [(&str, Measurement); 15] = [
-                ("throughput", |plan| runs::throughput::run(plan, &[])),
+                ("throughput", |plan| runs::throughput::run(plan, &[], &runs::throughput::PIPELINES)),
                 ("latency", |plan| runs::latency::run(plan, RATE)),
                 ("messaging", |plan| runs::messaging::run(plan, &[])),
-                ("replicas", runs::replicas::run),
+                ("replicas", |plan| runs::replicas::run(plan, false)),
                 ("memory", runs::memory::run),
                 ("families", |plan| runs::families::run(plan, &[])),
                 ("snapshot", runs::sync::snapshot),
                 ("fullsync", |plan| runs::sync::full(plan, runs::sync::Syncs::default())),
-                ("stalls", runs::sync::stalls),
+                ("stalls", |plan| runs::sync::stalls(plan).map(no_figures)),
                 ("durability", |plan| runs::durability::run(plan, &[])),
                 ("scrapes", runs::scrapes::run),
-                ("connections", runs::connections::run),
+                ("connections", |plan| runs::connections::run(plan).map(no_figures)),
                 ("failover", runs::failover::run),
                 ("watching", |plan| runs::failover::watching(plan, DOWN_AFTER_MS)),
                 ("tls", runs::tls::run),
@@ -206,7 +232,7 @@ fn measure(run: Run) -> Result<()> {
                 }
             }
             anyhow::ensure!(failed.is_empty(), "not measured: {}", failed.join(", "));
-            Ok(())
+            Ok(Vec::new())
         }
     }
 }
@@ -229,7 +255,7 @@ fn main() -> ExitCode {
         }
     }
     match measure(cli.run) {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(_) => ExitCode::SUCCESS,
         Err(e) => {
             eprintln!("bench: {e:#}");
             ExitCode::FAILURE

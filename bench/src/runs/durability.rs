@@ -2,6 +2,7 @@
 
 use super::sync::{under_load, until};
 use super::{Plan, fill_keys, note, overwrite};
+use crate::figure::Figure;
 use crate::load::Load;
 use crate::server::{Product, Server};
 use crate::table::Table;
@@ -25,7 +26,8 @@ const KEYS: u64 = 100_000;
 type Figures = Vec<(String, f64)>;
 
 /// Measures and prints the parts named in `only`, or all: `off`, `everysec`, `always`, `load`.
-pub fn run(plan: &Plan, only: &[String]) -> Result<()> {
+pub fn run(plan: &Plan, only: &[String]) -> Result<Vec<Figure>> {
+    let mut found = Vec::new();
     let mut ratios = plan.ratio_names();
     ratios.push("spread".to_owned());
     for part in ["off", "everysec", "always", "load"]
@@ -45,10 +47,16 @@ pub fn run(plan: &Plan, only: &[String]) -> Result<()> {
             let values: Vec<Vec<f64>> =
                 rounds.iter().map(|product| product.iter().map(|figures| figures[row].1).collect()).collect();
             table.row([vec![name.clone()], plan.cells(&values, 2)].concat());
+            let (case, unit) = name.split_once(": ").unwrap_or(("appended per SET", "bytes"));
+            found.push(if unit.ends_with("/s") {
+                Figure::rate(case, unit, values)
+            } else {
+                Figure::cost(case, unit, values)
+            });
         }
         table.print(plan.csv);
     }
-    Ok(())
+    Ok(found)
 }
 
 fn start(product: &Product, policy: &str) -> Result<Server> {
@@ -66,7 +74,10 @@ fn write(plan: &Plan, product: &Product, policy: &str) -> Result<Figures> {
         let before = server.cpu()?;
         let outcome =
             sets(clients, pipeline, plan.scaled(if policy == "always" { synced_ops } else { ops })).run(&never)?;
-        let (name, ops) = (format!("{clients} clients, pipeline {pipeline}"), outcome.ops as f64);
+        let (name, ops) = (
+            format!("{clients} client{}, pipeline {pipeline}", if clients == 1 { "" } else { "s" }),
+            outcome.ops as f64,
+        );
         figures.push((format!("{name}: CPU µs per SET"), (server.cpu()? - before) * 1e6 / ops));
         if policy == "always" {
             figures.push((format!("{name}: thousand SETs/s"), ops / outcome.took.as_secs_f64() / 1000.0));

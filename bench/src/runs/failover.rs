@@ -1,6 +1,7 @@
-//! Fail-overs: how long writes stop, how many acknowledged ones are lost, how the others come into sync again; and what watching costs.
+//! Failovers: how long writes stop, how many acknowledged ones are lost, how the others come into sync again; and what watching costs.
 
 use super::{Plan, note};
+use crate::figure::Figure;
 use crate::group::{Acknowledged, Group, Writer, longest_gap};
 use crate::server::Server;
 use crate::table::{Table, median};
@@ -13,9 +14,9 @@ const MANUAL_RATE: u64 = 5000;
 const DOWN_AFTER_MS: u64 = 1000;
 /// Primaries of one sentinel, and for how long it is watched.
 const PRIMARIES: usize = 100;
-const WATCH: Duration = Duration::from_secs(30);
+const WATCH_SECONDS: u64 = 30;
 
-/// The figures of one kind of fail-over and one product.
+/// The figures of one kind of failover and one product.
 #[derive(Debug, Default, Clone)]
 struct Figures {
     gap_ms: Vec<f64>,
@@ -28,20 +29,23 @@ struct Figures {
     old_partial: u64,
 }
 
-/// A kind of fail-over: its name, the words after SENTINEL FAILOVER (none where the primary is killed), whether peers have it.
-const KINDS: [(&str, Option<&str>, bool); 3] =
-    [("kill -9", None, true), ("by hand", Some(""), true), ("by hand, COORDINATED", Some("COORDINATED"), false)];
+/// A kind of failover: its name, and the words after SENTINEL FAILOVER (none where the primary is killed).
+const KINDS: [(&str, Option<&str>); 3] =
+    [("kill -9", None), ("by hand", Some("")), ("by hand, COORDINATED", Some("COORDINATED"))];
 
 /// Measures and prints.
-pub fn run(plan: &Plan) -> Result<()> {
+pub fn run(plan: &Plan) -> Result<Vec<Figure>> {
     let mut figures = vec![vec![Figures::default(); plan.products.len()]; KINDS.len()];
-    let mut groups = plan.products.iter().map(|p| Group::start(p, DOWN_AFTER_MS)).collect::<Result<Vec<_>>>()?;
+    // A group needs seconds to find all its members, so the groups start at the same time.
+    let mut groups = plan.in_parallel(|product| Group::start(product, DOWN_AFTER_MS))?;
     let mut first = vec![1; plan.products.len()];
     for round in 0..plan.rounds {
         note(&format!("failover, round {} of {}", round + 1, plan.rounds));
         for i in plan.order(round) {
-            for (kind, (_, words, for_peers)) in KINDS.iter().enumerate() {
-                if i > 0 && !for_peers {
+            for (kind, (_, words)) in KINDS.iter().enumerate() {
+                if let Some(words) = words
+                    && !groups[i].accepts(words)?
+                {
                     continue;
                 }
                 // The moment of a fault lies anywhere between two PINGs.
@@ -57,7 +61,7 @@ pub fn run(plan: &Plan) -> Result<()> {
         }
     }
     let columns = [
-        "fail-over",
+        "failover",
         "product",
         "writes stop, ms: median",
         "worst",
@@ -68,8 +72,8 @@ pub fn run(plan: &Plan) -> Result<()> {
         "old primary: full",
         "partial",
     ];
-    let mut table = Table::new("Fail-overs with three sentinels and two replicas", &columns);
-    for (kind, (name, _, _)) in KINDS.iter().enumerate() {
+    let mut table = Table::new("Failovers with three sentinels and two replicas", &columns);
+    for (kind, (name, _)) in KINDS.iter().enumerate() {
         for (i, product) in plan.products.iter().enumerate() {
             let f = &figures[kind][i];
             if f.gap_ms.is_empty() {
@@ -91,7 +95,14 @@ pub fn run(plan: &Plan) -> Result<()> {
         }
     }
     table.print(plan.csv);
-    Ok(())
+    let mut found = Vec::new();
+    for ((name, _), of) in KINDS.iter().zip(&figures) {
+        let full = |f: &Figures| if f.gap_ms.is_empty() { Vec::new() } else { vec![f.full as f64] };
+        found.push(Figure::cost(name, "writes stop, ms", of.iter().map(|f| f.gap_ms.clone())));
+        found.push(Figure::cost(name, "acknowledged writes lost", of.iter().map(|f| f.lost.clone())));
+        found.push(Figure::cost(name, "full syncs in all rounds", of.iter().map(full)));
+    }
+    Ok(found)
 }
 
 /// Kills the primary while somebody writes, and brings it back afterwards.
@@ -168,7 +179,7 @@ fn syncs_of(group: &Group) -> Result<Vec<(u16, u64, u64)>> {
 }
 
 /// What it costs a sentinel of each product to watch many primaries (all Rekindle's): CPU and commands.
-pub fn watching(plan: &Plan, down_after_ms: u32) -> Result<()> {
+pub fn watching(plan: &Plan, down_after_ms: u32) -> Result<Vec<Figure>> {
     note(&format!("watching: starting {PRIMARIES} primaries"));
     let primaries = (0..PRIMARIES).map(|_| plan.products[0].start(&[])).collect::<Result<Vec<Server>>>()?;
     let lines: String = primaries
@@ -189,12 +200,12 @@ pub fn watching(plan: &Plan, down_after_ms: u32) -> Result<()> {
         for i in plan.order(round) {
             let sentinel = plan.products[i].start_sentinel(&lines)?;
             // The first seconds are spent on getting to know them.
-            std::thread::sleep(Duration::from_secs(12));
+            std::thread::sleep(Duration::from_secs(plan.scaled(12)));
             let counted = |server: &Server| -> Result<f64> {
                 Ok(server.control()?.info("stats", "total_commands_processed")?.parse::<f64>()?)
             };
             let (began, used, sent) = (Instant::now(), sentinel.cpu()?, counted(&primaries[0])?);
-            std::thread::sleep(WATCH);
+            std::thread::sleep(Duration::from_secs(plan.scaled(WATCH_SECONDS)));
             let seconds = began.elapsed().as_secs_f64();
             cpu[i].push((sentinel.cpu()? - used) / seconds * 1000.0);
             // The two questions were ours.
@@ -214,5 +225,7 @@ pub fn watching(plan: &Plan, down_after_ms: u32) -> Result<()> {
         table.row(row);
     }
     table.print(plan.csv);
-    Ok(())
+    let case = format!("{PRIMARIES} primaries");
+    let units = [("CPU ms per second", cpu), ("commands per second to each", commands), ("resident MB", memory)];
+    Ok(units.map(|(unit, values)| Figure::cost(&case, unit, values)).into())
 }

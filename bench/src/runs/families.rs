@@ -4,6 +4,7 @@
 //! Each case gets fresh servers with its own data. A product that lacks a command gets a dash.
 
 use super::{Plan, measure, note};
+use crate::figure::Figure;
 use crate::load::fill;
 use crate::server::{Product, Server};
 use crate::table::{Table, median, ratio};
@@ -75,7 +76,8 @@ fn row(name: &str, values: &[Vec<f64>]) -> Vec<String> {
 }
 
 /// Measures and prints the cases whose names start with one of `only`, or all.
-pub fn run(plan: &Plan, only: &[String]) -> Result<()> {
+pub fn run(plan: &Plan, only: &[String]) -> Result<Vec<Figure>> {
+    let mut found = Vec::new();
     let wanted = |name: &str| only.is_empty() || only.iter().any(|start| name.starts_with(start));
     let ratios = plan.ratio_names();
     let mut table = Table::new("CPU of the server, µs per request (pipeline 16)", &plan.columns(&["command"], &ratios));
@@ -90,6 +92,7 @@ pub fn run(plan: &Plan, only: &[String]) -> Result<()> {
             cpu[i].push(measure(&server, PIPELINE, plan.scaled(requests.0), work(requests).seeded(2))?.1);
         }
         table.row(row(name, &cpu));
+        found.push(Figure::cost(name, "CPU µs", cpu));
     }
     table.print(plan.csv);
     let mut table = Table::new("Resident bytes per field with a TTL", &plan.columns(&["shape"], &ratios));
@@ -109,7 +112,8 @@ pub fn run(plan: &Plan, only: &[String]) -> Result<()> {
             bytes.push((server.rss_at_rest()? as f64 - before as f64) / FIELDS as f64);
         }
         table.row(row(name, &bytes));
+        found.push(Figure::cost(name, "bytes", bytes));
     }
     table.print(plan.csv);
-    Ok(())
+    Ok(found)
 }

@@ -4,6 +4,7 @@
 //! replica sees when it is there. So the lag here includes the way to the primary and from the replica.
 
 use super::{Plan, fill_keys, note, overwrite};
+use crate::figure::Figure;
 use crate::load::{Load, histogram};
 use crate::server::Server;
 use crate::table::{Table, median};
@@ -53,7 +54,7 @@ fn probe(primary: &Server, replica: &Server, time: Duration) -> Result<Histogram
 }
 
 /// Measures and prints.
-pub fn run(plan: &Plan, rate: u32) -> Result<()> {
+pub fn run(plan: &Plan, rate: u32) -> Result<Vec<Figure>> {
     let seconds = plan.scaled(6);
     let mut found = vec![vec![Vec::new(); KINDS.len()]; plan.products.len()];
     for round in 0..plan.rounds {
@@ -83,5 +84,12 @@ pub fn run(plan: &Plan, rate: u32) -> Result<()> {
         }
     }
     table.print(plan.csv);
-    Ok(())
+    let mut figures = Vec::new();
+    for (kind, name) in KINDS.iter().enumerate() {
+        for (unit, quantile) in [("p50 µs", 0.5), ("p99 µs", 0.99), ("p99.9 µs", 0.999)] {
+            let us = |histogram: &Histogram<u64>| histogram.value_at_quantile(quantile) as f64 / 1000.0;
+            figures.push(Figure::cost(name, unit, found.iter().map(|of| of[kind].iter().map(us).collect())));
+        }
+    }
+    Ok(figures)
 }

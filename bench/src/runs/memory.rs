@@ -4,6 +4,7 @@
 //! given back yet belong to the filling and not to the data.
 
 use super::{Plan, note};
+use crate::figure::Figure;
 use crate::load::fill;
 use crate::server::Product;
 use crate::table::{Table, ratio};
@@ -74,8 +75,9 @@ fn one(product: &Product, shape: &Shape) -> Result<f64> {
     Ok((after as f64 - before as f64) / shape.ops as f64)
 }
 
-/// Measures and prints. One round is enough: the figures repeat to a percent.
-pub fn run(plan: &Plan) -> Result<()> {
+/// Measures and prints. One round is enough: most figures repeat to a few percent.
+pub fn run(plan: &Plan) -> Result<Vec<Figure>> {
+    let mut figures = Vec::new();
     let n = plan.scaled(1_000_000);
     let ratios = plan.ratio_names();
     let mut columns = plan.columns(&["shape"], &ratios);
@@ -86,15 +88,14 @@ pub fn run(plan: &Plan) -> Result<()> {
     let mut table = Table::new(&format!("Resident bytes per key or element, {n} of them"), &columns);
     for shape in shapes(n) {
         note(&format!("memory, {}", shape.name));
-        let mut found = Vec::new();
-        for product in &plan.products {
-            found.push(one(product, &shape)?);
-        }
+        // Most of the time is spent waiting for memory to settle, so the products are filled at the same time.
+        let found = plan.in_parallel(|product| one(product, &shape))?;
+        figures.push(Figure::cost(shape.name, "bytes", found.iter().map(|&bytes| vec![bytes])));
         let mut row = vec![shape.name.to_owned()];
         row.extend(found.iter().map(|v| format!("{v:.1}")));
         row.extend(found[1..].iter().map(|v| format!("{:.2}", ratio(&[found[0]], &[*v]))));
         table.row(row);
     }
     table.print(plan.csv);
-    Ok(())
+    Ok(figures)
 }

@@ -3,6 +3,7 @@
 //! Each figure is taken on a fresh server, because these commands use up what they read.
 
 use super::{Plan, measure, note};
+use crate::figure::Figure;
 use crate::load::{Load, fill};
 use crate::server::Server;
 use crate::table::Table;
@@ -111,7 +112,8 @@ fn fan_out(server: &Server, ops: u64) -> Result<f64> {
 }
 
 /// Measures and prints the cases whose names contain one of `only`, or all.
-pub fn run(plan: &Plan, only: &[String]) -> Result<()> {
+pub fn run(plan: &Plan, only: &[String]) -> Result<Vec<Figure>> {
+    let mut found = Vec::new();
     let mut ratios = plan.ratio_names();
     ratios.push("spread".to_owned());
     let mut table = Table::new(
@@ -128,7 +130,9 @@ pub fn run(plan: &Plan, only: &[String]) -> Result<()> {
             figures[i].push(figure.with_context(|| format!("{name} on {}", product.name))?);
         }
         table.row([vec![(*name).to_owned()], plan.cells(&figures, 2)].concat());
+        let (case, unit) = name.rsplit_once(", ").context("the name of a case ends with its unit")?;
+        found.push(Figure::cost(case, &unit.replace("µs", "CPU µs"), figures));
     }
     table.print(plan.csv);
-    Ok(())
+    Ok(found)
 }

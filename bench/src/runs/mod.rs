@@ -19,7 +19,7 @@ use crate::load::{Load, Outcome};
 use crate::server::{Product, Server};
 use crate::table::{ratio, spread};
 use crate::work::{Number, Work};
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use std::sync::atomic::AtomicBool;
 
 /// What all measurements need to know.
@@ -45,6 +45,14 @@ impl Plan {
     pub fn order(&self, round: usize) -> Vec<usize> {
         let forth = 0..self.products.len();
         if round.is_multiple_of(2) { forth.collect() } else { forth.rev().collect() }
+    }
+
+    /// Does something for all products at once. Only for work whose time is not measured.
+    pub fn in_parallel<T: Send>(&self, work: impl Fn(&Product) -> Result<T> + Sync) -> Result<Vec<T>> {
+        std::thread::scope(|scope| {
+            let threads: Vec<_> = self.products.iter().map(|product| scope.spawn(|| work(product))).collect();
+            threads.into_iter().map(|thread| thread.join().map_err(|_| anyhow!("a thread panicked"))?).collect()
+        })
     }
 
     /// The columns of a table: some of its own, then a name for each product, then ratios to the first.

@@ -5,6 +5,7 @@
 
 use super::{Plan, fill_keys, note, overwrite};
 use crate::cores::Apart;
+use crate::figure::Figure;
 use crate::load::Load;
 use crate::server::{Product, Server};
 use crate::table::{Table, median, ratio};
@@ -58,17 +59,28 @@ fn one(product: &Product, count: usize, rate: Option<f64>, ops: u64) -> Result<f
 }
 
 /// Measures and prints.
-pub fn run(plan: &Plan) -> Result<()> {
+pub fn run(plan: &Plan, full_speed_only: bool) -> Result<Vec<Figure>> {
+    let mut figures = Vec::new();
     let columns = ["product", "load", "0 replicas", "1 replica", "2 replicas", "first costs", "second costs", "spread"];
     let mut table = Table::new("CPU of the primary, µs per SET, pipeline 16", &columns);
     let ops = plan.scaled(1_500_000);
     for (load, rate) in [("full speed", None), ("150 000/s, own core", Some(RATE))] {
+        if full_speed_only && rate.is_some() {
+            continue;
+        }
         let mut found = vec![vec![Vec::new(); 3]; plan.products.len()];
         for round in 0..plan.rounds {
             note(&format!("replicas, {load}, round {} of {}", round + 1, plan.rounds));
             for (count, i) in (0..3).flat_map(|count| plan.order(round).into_iter().map(move |i| (count, i))) {
                 found[i][count].push(one(&plan.products[i], count, rate, ops)?);
             }
+        }
+        for (count, replicas) in ["no replica", "1 replica", "2 replicas"].iter().enumerate() {
+            figures.push(Figure::cost(
+                &format!("SET with {replicas}, {load}"),
+                "CPU µs",
+                found.iter().map(|of| of[count].clone()),
+            ));
         }
         for (product, of) in plan.products.iter().zip(&found) {
             let mut row = vec![product.name.clone(), load.to_owned()];
@@ -81,5 +93,5 @@ pub fn run(plan: &Plan) -> Result<()> {
         }
     }
     table.print(plan.csv);
-    Ok(())
+    Ok(figures)
 }

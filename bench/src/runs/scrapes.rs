@@ -4,6 +4,7 @@
 //! server's own clock reports for its event loop.
 
 use super::{Plan, fill_keys};
+use crate::figure::Figure;
 use crate::load::Load;
 use crate::table::{Table, median};
 use crate::work::{Number, Work};
@@ -45,7 +46,7 @@ fn admin_thread_seconds(process: u32) -> Result<f64> {
 }
 
 /// Measures and prints.
-pub fn run(plan: &Plan) -> Result<()> {
+pub fn run(plan: &Plan) -> Result<Vec<Figure>> {
     let admin = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
     let server = plan.products[0].start(&["--admin-port", &admin.to_string(), "--repl-timeout", "3600"])?;
     fill_keys(&server, KEYS)?;
@@ -78,6 +79,7 @@ pub fn run(plan: &Plan) -> Result<()> {
     let cores = (server.cpu()? - cpu_before) / began.elapsed().as_secs_f64();
     let title = format!("{} scrapes with {CLIENTS} clients and {REPLICAS} replicas", pages.len());
     let mut table = Table::new(&title, &["figure", &plan.products[0].name]);
+    let mut found = Vec::new();
     for (figure, number, digits) in [
         ("requests/s", outcome.ops as f64 / outcome.took.as_secs_f64(), 0),
         ("series", last.lines().filter(|line| line.starts_with("re")).count() as f64, 0),
@@ -88,7 +90,8 @@ pub fn run(plan: &Plan) -> Result<()> {
         ("% of the server's CPU at a scrape every 5 s", 100.0 * (on_loop + on_thread) / INTERVAL_S / cores, 2),
     ] {
         table.row(vec![figure.to_owned(), format!("{number:.digits$}")]);
+        found.push(Figure::cost(figure, "", [vec![number]]));
     }
     table.print(plan.csv);
-    Ok(())
+    Ok(found)
 }

@@ -6,6 +6,7 @@
 
 use super::{Plan, fill_keys, note, overwrite};
 use crate::cores::Apart;
+use crate::figure::Figure;
 use crate::load::Load;
 use crate::server::{Product, Server};
 use crate::table::{Table, median};
@@ -94,6 +95,22 @@ impl Phase {
     }
 }
 
+/// The figures of each phase. The first phase is the load alone, whose length and memory say nothing.
+fn figures(names: &[&str], found: &[Vec<Phase>]) -> Vec<Figure> {
+    let mut figures = Vec::new();
+    for (phase, name) in names.iter().enumerate() {
+        let of = |pick: fn(&Phase) -> &Vec<f64>| found.iter().map(move |product| pick(&product[phase]).clone());
+        figures.push(Figure::cost(name, "longest PING, ms", of(|p| &p.max_ms)));
+        figures.push(Figure::cost(name, "p99 PING, ms", of(|p| &p.p99_ms)));
+        if phase > 0 {
+            figures.push(Figure::cost(name, "seconds", of(|p| &p.seconds)));
+            figures.push(Figure::cost(name, "extra memory, %", of(|p| &p.growth)));
+            figures.push(Figure::rate(name, "writes/s", of(|p| &p.rate)));
+        }
+    }
+    figures
+}
+
 const COLUMNS: [&str; 10] = [
     "phase",
     "product",
@@ -173,7 +190,7 @@ impl Default for Syncs {
 }
 
 /// Measures `BGSAVE` and a full sync under overwriting at full speed, and prints.
-pub fn snapshot(plan: &Plan) -> Result<()> {
+pub fn snapshot(plan: &Plan) -> Result<Vec<Figure>> {
     let keys = plan.scaled(2_000_000);
     let names = ["overwriting only", "BGSAVE", "full sync", "BGREWRITEAOF"];
     let mut found = vec![vec![Phase::default(); names.len()]; plan.products.len()];
@@ -248,11 +265,11 @@ pub fn snapshot(plan: &Plan) -> Result<()> {
         }
     }
     table.print(plan.csv);
-    Ok(())
+    Ok(figures(&names, &found))
 }
 
 /// Measures full syncs while clients write, and prints.
-pub fn full(plan: &Plan, how: Syncs) -> Result<()> {
+pub fn full(plan: &Plan, how: Syncs) -> Result<Vec<Figure>> {
     let (filling, count, work) = how.data.work(plan);
     let mut found = vec![vec![Phase::default(); 2]; plan.products.len()];
     let apart = how.apart.then(Apart::new).transpose()?;
@@ -291,13 +308,14 @@ pub fn full(plan: &Plan, how: Syncs) -> Result<()> {
     let Syncs { data, replicas, rate, .. } = how;
     let title = format!("Full sync of {} to {replicas} at once, under {rate} writes/s", data.name());
     let mut table = Table::new(&title, &COLUMNS);
-    for (phase, name) in ["writes only", "full sync"].iter().enumerate() {
+    let names = ["writes only", "full sync"];
+    for (phase, name) in names.iter().enumerate() {
         for (product, of) in plan.products.iter().zip(&found) {
             table.row(of[phase].row(name, product));
         }
     }
     table.print(plan.csv);
-    Ok(())
+    Ok(figures(&names, &found))
 }
 
 /// Measures how a replica that stood still for ten seconds catches up with writes at full speed, and prints.

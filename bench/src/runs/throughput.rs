@@ -4,6 +4,7 @@
 //! within seconds of each other; the ones that are not loaded sleep. Each round starts them anew.
 
 use super::{Plan, measure, note};
+use crate::figure::Figure;
 use crate::load::fill;
 use crate::server::Server;
 use crate::table::{Table, median};
@@ -12,7 +13,7 @@ use anyhow::{Context, Result, ensure};
 use std::collections::BTreeMap;
 
 /// Pipelines that are measured.
-const PIPELINES: [usize; 3] = [1, 16, 64];
+pub const PIPELINES: [usize; 3] = [1, 16, 64];
 /// Keys of the strings and counters.
 const KEYS: u64 = 1_000_000;
 
@@ -105,7 +106,8 @@ struct Figures {
 }
 
 /// Measures and prints.
-pub fn run(plan: &Plan, only: &[String]) -> Result<()> {
+pub fn run(plan: &Plan, only: &[String], pipelines: &[usize]) -> Result<Vec<Figure>> {
+    ensure!(pipelines.iter().all(|p| PIPELINES.contains(p)), "the pipelines are {PIPELINES:?}");
     let mut all: BTreeMap<(usize, usize), Vec<Figures>> = BTreeMap::new();
     let wanted = |name: &str| only.is_empty() || only.iter().any(|o| o.eq_ignore_ascii_case(name));
     // A build without scripts can be measured on the other commands.
@@ -115,7 +117,7 @@ pub fn run(plan: &Plan, only: &[String]) -> Result<()> {
         note(&format!("throughput, round {} of {}", round + 1, plan.rounds));
         let servers = start(plan, with_scripts)?;
         for (c, case) in cases().into_iter().enumerate().filter(|(_, case)| wanted(case.name)) {
-            for (p, &pipeline) in PIPELINES.iter().enumerate() {
+            for (p, &pipeline) in PIPELINES.iter().enumerate().filter(|(_, p)| pipelines.contains(p)) {
                 let figures = all.entry((c, p)).or_insert_with(|| vec![Figures::default(); plan.products.len()]);
                 for i in plan.order(round + c) {
                     let full = [160_000, 1_000_000, 1_200_000][p];
@@ -134,7 +136,13 @@ pub fn run(plan: &Plan, only: &[String]) -> Result<()> {
         }
     }
     print(plan, &all);
-    Ok(())
+    let (cases, mut found) = (cases(), Vec::new());
+    for (&(c, p), of) in &all {
+        let case = format!("{}, pipeline {}", cases[c].name, PIPELINES[p]);
+        found.push(Figure::cost(&case, "CPU µs", of.iter().map(|f| f.cpu.clone())));
+        found.push(Figure::rate(&case, "requests/s", of.iter().map(|f| f.rate.clone())));
+    }
+    Ok(found)
 }
 
 fn print(plan: &Plan, all: &BTreeMap<(usize, usize), Vec<Figures>>) {

@@ -3,6 +3,7 @@
 //! The load comes from `rekindle benchmark`, which speaks TLS; the products' own costs are read from `/proc` as everywhere.
 
 use super::{Plan, note};
+use crate::figure::Figure;
 use crate::server::Server;
 use crate::table::Table;
 use anyhow::{Context, Result, ensure};
@@ -15,7 +16,7 @@ const CASES: [(&str, usize, u64); 4] =
     [("set", 1, 160_000), ("get", 1, 160_000), ("set", 16, 1_000_000), ("get", 16, 1_000_000)];
 
 /// Measures and prints.
-pub fn run(plan: &Plan) -> Result<()> {
+pub fn run(plan: &Plan) -> Result<Vec<Figure>> {
     let folder = tempfile::Builder::new().prefix("rekindle-bench-").tempdir()?;
     let (certificate, key) = (folder.path().join("crt"), folder.path().join("key"));
     let mut openssl = Command::new("openssl");
@@ -58,7 +59,10 @@ pub fn run(plan: &Plan) -> Result<()> {
         table.row(row);
     }
     table.print(plan.csv);
-    Ok(())
+    let figures = CASES.iter().zip(all).map(|((command, pipeline, _), values)| {
+        Figure::cost(&format!("{}, pipeline {pipeline}", command.to_uppercase()), "CPU µs", values)
+    });
+    Ok(figures.collect())
 }
 
 /// CPU seconds of the server for one run.

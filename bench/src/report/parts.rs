@@ -1,0 +1,36 @@
+//! The measurements of the report: which they are, with which arguments and how many rounds.
+
+/// One measurement of the report.
+#[derive(Debug)]
+pub struct Part {
+    /// Its name for `--only`, and the name of its file of results.
+    pub name: &'static str,
+    /// Its subcommand and arguments, without products and rounds.
+    pub arguments: &'static [&'static str],
+    /// How often it is measured.
+    pub rounds: u16,
+}
+
+const fn part(name: &'static str, rounds: u16, arguments: &'static [&'static str]) -> Part {
+    Part { name, arguments, rounds }
+}
+
+const COMMANDS: &str = "SET,GET,LPUSH,HSET,ZADD,MSET (10 keys),EVALSHA of 1 call";
+const FAMILIES: &str = "BITCOUNT,PFADD dense,GEOSEARCH,HSETEX,SET of 300 kB,GET of 1 MB";
+
+/// In the order of measuring: those with a headline figure come first.
+pub const PARTS: &[Part] = &[
+    part("throughput", 3, &["throughput", "--quick", "--pipelines", "1,16", "--only", COMMANDS]),
+    part("memory", 1, &["memory", "--quick"]),
+    part("always", 3, &["durability", "--quick", "--only", "always"]),
+    part("fullsync", 3, &["fullsync", "--quick"]),
+    part("snapshot", 3, &["snapshot", "--quick"]),
+    part("failover", 3, &["failover"]),
+    part("families", 3, &["families", "--quick", "--only", FAMILIES]),
+    part("watching", 1, &["watching", "--quick", "--down-after", "1000"]),
+    part("messaging", 3, &["messaging", "--quick", "--only", "XADD,XREAD,PUBLISH"]),
+    part("replicas", 3, &["replicas", "--quick", "--full-speed-only"]),
+    part("scrapes", 1, &["scrapes"]),
+    part("latency", 2, &["latency", "--quick"]),
+    part("load", 1, &["durability", "--quick", "--only", "load"]),
+];

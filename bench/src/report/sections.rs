@@ -1,0 +1,148 @@
+//! The wording of the page: its headline rows, and the title, method and chart of each section.
+//!
+//! No result and no verdict is written here, because it would go stale; both come from the saved figures.
+
+/// A row of the first table: its label, and the part, case and unit of its figure.
+pub const HEADLINES: &[[&str; 4]] = &[
+    ["CPU per `SET` without pipelining, µs", "throughput", "SET, pipeline 1", "CPU µs"],
+    ["CPU per `SET` in pipelines of 16, µs", "throughput", "SET, pipeline 16", "CPU µs"],
+    ["Memory per key (16 B name, 64 B value), bytes", "memory", "strings, 16 B key, 64 B value", "bytes"],
+    ["Longest stall during `BGSAVE` under full write load, ms", "snapshot", "BGSAVE", "longest PING, ms"],
+    ["Extra memory during that `BGSAVE`, %", "snapshot", "BGSAVE", "extra memory, %"],
+    ["Full sync of 1 million keys under 20,000 writes/s, seconds", "fullsync", "full sync", "seconds"],
+    ["Failover after `kill -9`: time without writes, ms", "failover", "kill -9", "writes stop, ms"],
+    [
+        "Acknowledged writes lost in a plain `SENTINEL FAILOVER` at 5,000 writes/s",
+        "failover",
+        "by hand",
+        "acknowledged writes lost",
+    ],
+];
+
+/// A section, which shows all figures of one part.
+#[derive(Debug)]
+pub struct Section {
+    /// The name of the part.
+    pub part: &'static str,
+    /// Its heading.
+    pub title: &'static str,
+    /// The method and its limits.
+    pub text: &'static str,
+    /// The panels of its chart: a title, the unit of the figures, and how their cases end. Empty without a chart.
+    pub chart: &'static [[&'static str; 3]],
+    /// Whether each unit gets a table of its own.
+    pub by_unit: bool,
+}
+
+const fn section(part: &'static str, title: &'static str, text: &'static str) -> Section {
+    Section { part, title, text, chart: &[], by_unit: false }
+}
+
+/// In the order of the page.
+pub const SECTIONS: &[Section] = &[
+    Section {
+        chart: &[["CPU µs per request (less is better)", "CPU µs", "pipeline 16"]],
+        by_unit: true,
+        ..section(
+            "throughput",
+            "Common commands",
+            "50 connections send requests at full speed. Values have 64 bytes; string keys are chosen at random\n\
+             from 1 million keys. CPU is per request. The load generator has one thread, which can limit requests/s.",
+        )
+    },
+    section(
+        "families",
+        "Other types and large values",
+        "50 connections send pipelines of 16; CPU is per request. Rekindle copies a large value from the input to the\n\
+         store, and from the store to the output.",
+    ),
+    section(
+        "messaging",
+        "Streams and Pub/Sub",
+        "CPU is per request, in pipelines of 16. The last row is the cost of blocking one reader and waking it.",
+    ),
+    Section {
+        chart: &[["Resident bytes per key or element (less is better)", "bytes", ""]],
+        ..section(
+            "memory",
+            "Memory",
+            "The growth of a fresh server's resident memory, divided by the 500,000 keys or elements that it was given. This is a\n\
+             single round: most shapes repeat to a few percent, but small sets can differ by a tenth. List elements and hash\n\
+             values have 64 bytes, so only compression could make a long list much smaller.",
+        )
+    },
+    section(
+        "latency",
+        "Latency and replication lag",
+        "50 connections send 20,000 requests/s, and latency counts from when a request was due. The lag is the time from\n\
+         a `PUBLISH` on the primary to its delivery by the replica, under 20,000 writes/s.",
+    ),
+    section(
+        "replicas",
+        "The cost of replicas",
+        "The primary's CPU per write in pipelines of 16, until its replicas have everything. The replicas and the load\n\
+         share the machine with it.",
+    ),
+    Section {
+        chart: &[
+            ["Longest PING, ms (less is better)", "longest PING, ms", ""],
+            ["Extra memory, % (less is better)", "extra memory, %", ""],
+        ],
+        ..section(
+            "snapshot",
+            "Saves and syncs under full load",
+            "50 connections overwrite 1 million keys at full speed in pipelines of 16, while another one sends `PING` after\n\
+             `PING`. The pings compete with the load for the cores, so \"overwriting only\" shows the noise; a shorter phase\n\
+             catches less of it. During a rewrite, appends can also block in the file system.\n\n\
+             Extra memory is the peak, including what a forked child has to itself, over the peak of the seconds before. The\n\
+             phases run in this order on one server, so a later one can reuse memory that an earlier one freed. Writes/s\n\
+             is the average over the phase and the seconds before it.",
+        )
+    },
+    section(
+        "fullsync",
+        "Full sync",
+        "The time from `REPLICAOF` until a new replica has 1 million strings and has caught up, while clients write\n\
+         20,000 times a second. Values are 64 bytes, mostly random digits. The pings and the memory are the primary's.\n\
+         By default the peers try to compress each value, and Rekindle does so only for a slow replica.",
+    ),
+    Section {
+        chart: &[
+            ["Time without writes, ms (less is better)", "writes stop, ms", ""],
+            ["Acknowledged writes lost", "acknowledged writes lost", ""],
+        ],
+        ..section(
+            "failover",
+            "Failover",
+            "Each product runs its own three sentinels, a primary and two replicas, with `down-after-milliseconds 1000`. One\n\
+             client writes, and asks the sentinels for the primary when a write fails: 1,200 times a second around `kill -9`,\n\
+             and 5,000 times around `SENTINEL FAILOVER` (\"by hand\"). The full sync that the killed primary may need\n\
+             after its restart is not counted.\n\n\
+             The time after `kill -9` includes detecting the failure. Frozen primaries and partitions are not measured here;\n\
+             [Replication](replication.md#when-writes-can-be-lost) lists the cases that can lose writes.",
+        )
+    },
+    section(
+        "watching",
+        "The cost of a sentinel",
+        "One sentinel watches 100 primaries without replicas, with `down-after-milliseconds 1000`. Rekindle's sentinel\n\
+         pings ten times in that period, to find a frozen primary sooner; from 10 seconds up it pings once a second, as\n\
+         the peers do. It also asks a primary for `INFO` every second until that primary has a replica.",
+    ),
+    section(
+        "always",
+        "The append-only file with appendfsync always",
+        "Every write is synced before its reply, so the rates depend on the disk. With few clients and no pipelining, most\n\
+         of the CPU time is the kernel's.",
+    ),
+    section(
+        "load",
+        "Loading at the start",
+        "The time from starting the process until all keys are there, from a file in the page cache.",
+    ),
+    section(
+        "scrapes",
+        "Metrics scrapes",
+        "20 scrapes of `/metrics` with 1,000 clients and 100 replicas. The peers have no such endpoint.",
+    ),
+];

@@ -1,0 +1,83 @@
+//! What was measured, and on what: versions and hardware, read from the programs and the machine.
+
+use crate::server::Product;
+use anyhow::{Context, Result};
+use serde::{Deserialize, Serialize};
+use std::fs;
+use std::process::Command;
+
+/// The products and the machine. It holds no path and no host name, because it is published.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Setup {
+    /// The name and the version of each product, Rekindle first.
+    pub products: Vec<(String, String)>,
+    /// The processor's model.
+    pub processor: String,
+    /// The cores that the run could use.
+    pub cores: usize,
+    /// Whether the processor reports a hypervisor.
+    pub virtual_machine: bool,
+    /// Memory in GiB.
+    pub memory_gib: u64,
+    /// The kernel's major and minor version, and the architecture.
+    pub system: String,
+    /// The file system of the servers' folders.
+    pub file_system: String,
+}
+
+impl Setup {
+    /// Asks the programs and the machine.
+    pub fn read(products: &[Product]) -> Result<Setup> {
+        let (cpu, memory) = (fs::read_to_string("/proc/cpuinfo")?, fs::read_to_string("/proc/meminfo")?);
+        let kib: u64 = field(&memory, "MemTotal").context("MemTotal")?.trim_end_matches(" kB").parse()?;
+        let release = fs::read_to_string("/proc/sys/kernel/osrelease")?;
+        let kernel: Vec<&str> = release.trim().split(['.', '-']).take(2).collect();
+        let mounts = fs::read_to_string("/proc/self/mounts")?;
+        let folder = std::env::temp_dir().canonicalize()?;
+        let mounts = mounts.lines().filter_map(|line| {
+            let mut words = line.split(' ').skip(1);
+            Some((words.next()?, words.next()?))
+        });
+        let mount = mounts.filter(|(point, _)| folder.starts_with(point)).max_by_key(|(point, _)| point.len());
+        Ok(Setup {
+            products: products.iter().map(version).collect::<Result<_>>()?,
+            processor: field(&cpu, "model name").unwrap_or("unknown").to_owned(),
+            cores: std::thread::available_parallelism()?.get(),
+            virtual_machine: field(&cpu, "flags").is_some_and(|flags| flags.contains("hypervisor")),
+            memory_gib: (kib + (1 << 19)) >> 20,
+            system: format!("Linux {}, {}", kernel.join("."), std::env::consts::ARCH),
+            file_system: mount.map_or("unknown", |(_, kind)| kind).to_owned(),
+        })
+    }
+}
+
+fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    text.lines().filter_map(|line| line.split_once(':')).find(|(key, _)| key.trim() == name).map(|(_, v)| v.trim())
+}
+
+fn version(product: &Product) -> Result<(String, String)> {
+    let output = Command::new(&product.path).arg("--version").output();
+    let output = output.with_context(|| format!("starting {}", product.path.display()))?;
+    parse_version(&String::from_utf8_lossy(&output.stdout)).with_context(|| format!("no version of {}", product.name))
+}
+
+fn parse_version(line: &str) -> Option<(String, String)> {
+    let mut words = line.split_whitespace();
+    let mut name = words.next()?.to_owned();
+    name.get_mut(..1)?.make_ascii_uppercase();
+    let version = words.map(|w| w.trim_start_matches("v=")).find(|w| w.starts_with(|c: char| c.is_ascii_digit()))?;
+    Some((name, version.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_are_read_in_both_forms() {
+        let read = |line| parse_version(line).map(|(name, version)| format!("{name} {version}"));
+        assert_eq!(read("Valkey server v=9.1.0 sha=30d80890:0 bits=64").unwrap(), "Valkey 9.1.0");
+        assert_eq!(read("rekindle 0.1.0 (compatible with Redis 7.4.0)").unwrap(), "Rekindle 0.1.0");
+        assert_eq!(read(""), None);
+    }
+}
