@@ -120,10 +120,17 @@ impl Tracker {
         self.last.as_ref()
     }
 
+    /// Whether a handover was asked for and has not ended.
+    pub fn is_handing_over(&self) -> bool {
+        self.asked.is_some()
+    }
+
     /// Takes a step at a time since the start of the program; whether there is a new report, or one that has become fuller.
     pub fn apply(&mut self, now: Duration, step: Step<'_>) -> bool {
         match step {
             Step::Lost(port) => {
+                // A handover that timed out ends without an event, and must not be blamed for this failover.
+                self.asked = None;
                 self.losses.retain(|(lost, _)| *lost != port);
                 self.losses.push((port, now));
             }

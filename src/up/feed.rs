@@ -1,36 +1,57 @@
 //! What has happened, line by line, the latest last.
 //!
-//! Sentinels see the same things at nearly the same time: what several of them tell is one line that counts them.
+//! Sentinels see the same things at nearly the same time: what several of them report is one line that counts them. Details are kept,
+//! and shown on request.
 
-use super::words;
+use super::words::Importance;
+use std::time::Duration;
 
 /// Lines that are kept.
 const LINES: usize = 500;
-/// A sentence that another sentinel has told is looked for among this many of the last lines.
-const RECENT: usize = 12;
+/// The same sentence from another sentinel within this time is about the same event.
+const SAME_EVENT: Duration = Duration::from_secs(3);
+
+/// Where a line comes from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Source {
+    /// Something that was done or seen here.
+    Here,
+    /// How long a failover took.
+    Report,
+    /// The sentinels on these ports; the first of them published it at `at`.
+    Sentinels { ports: Vec<u16>, at: Duration, importance: Importance },
+}
 
 /// One line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
     /// Hours, minutes, seconds, milliseconds.
     clock: String,
-    /// The ports of the sentinels that tell it; none where it was done here.
-    by: Vec<u16>,
+    source: Source,
     text: String,
-    /// Whether it says how long a fail-over took.
-    pub is_report: bool,
 }
 
 impl Line {
     /// As it is shown, with its time to the millisecond or, where there is little room, to the second.
     pub fn shown(&self, with_milliseconds: bool) -> String {
-        let Self { clock, by, text, .. } = self;
+        let Self { clock, source, text } = self;
         let clock = if with_milliseconds { clock.as_str() } else { &clock[..8] };
-        match by[..] {
-            [] => format!("{clock} {text}"),
-            [one] => format!("{clock} 127.0.0.1:{one} {text}"),
-            [first, ..] => format!("{clock} 127.0.0.1:{first} and {} more: {text}", by.len() - 1),
+        match source {
+            Source::Here | Source::Report => format!("{clock} {text}"),
+            Source::Sentinels { ports, .. } if ports.len() == 1 => format!("{clock} 127.0.0.1:{} {text}", ports[0]),
+            Source::Sentinels { ports, .. } => {
+                format!("{clock} 127.0.0.1:{} and {} more: {text}", ports[0], ports.len() - 1)
+            }
         }
+    }
+
+    /// Whether it says how long a failover took.
+    pub fn is_report(&self) -> bool {
+        self.source == Source::Report
+    }
+
+    fn is_detail(&self) -> bool {
+        matches!(self.source, Source::Sentinels { importance: Importance::Detail, .. })
     }
 }
 
@@ -39,60 +60,68 @@ impl Line {
 pub struct Feed {
     lines: Vec<Line>,
     taken: usize,
+    /// Whether the steps between the milestones of a failover are shown.
+    pub shows_details: bool,
 }
 
 impl Feed {
-    fn push(&mut self, by: Vec<u16>, text: String, is_report: bool) {
+    fn push(&mut self, source: Source, text: String) {
         if self.lines.len() == LINES {
             self.lines.remove(0);
             self.taken = self.taken.saturating_sub(1);
         }
         let clock = jiff::Zoned::now().strftime("%H:%M:%S%.3f").to_string();
-        self.lines.push(Line { clock, by, text, is_report });
+        self.lines.push(Line { clock, source, text });
     }
 
     /// Something has happened here.
     pub fn add(&mut self, text: String) {
-        self.push(Vec::new(), text, false);
+        self.push(Source::Here, text);
     }
 
-    /// How long a fail-over took; a fuller report takes the place of the one before and is the latest line again.
+    /// How long a failover took; a fuller report takes the place of the one before and is the latest line again.
     pub fn report(&mut self, text: String) {
-        if let Some(last) = self.lines.iter().rposition(|line| line.is_report)
+        if let Some(last) = self.lines.iter().rposition(Line::is_report)
             && text.starts_with(&self.lines[last].text)
         {
             self.lines.remove(last);
             self.taken -= usize::from(last < self.taken);
         }
-        self.push(Vec::new(), text, true);
+        self.push(Source::Report, text);
     }
 
-    /// A sentinel tells something.
-    pub fn hear(&mut self, by: u16, name: &str, text: &str) {
-        let sentence = words::sentence(name, text);
-        let same = |line: &&mut Line| line.text == sentence && !line.by.is_empty() && !line.by.contains(&by);
-        if let Some(line) = self.lines.iter_mut().rev().take(RECENT).find(same) {
-            line.by.push(by);
-            return;
+    /// The sentinel on the port `by` has published an event.
+    pub fn hear(&mut self, now: Duration, by: u16, sentence: String, importance: Importance) {
+        for line in self.lines.iter_mut().rev().filter(|line| line.text == sentence) {
+            if let Source::Sentinels { ports, at, .. } = &mut line.source
+                && now < *at + SAME_EVENT
+                && !ports.contains(&by)
+            {
+                return ports.push(by);
+            }
         }
-        self.push(vec![by], sentence, false);
+        self.push(Source::Sentinels { ports: vec![by], at: now, importance }, sentence);
     }
 
-    /// How many lines there are.
+    /// How many lines are shown.
     pub fn len(&self) -> usize {
-        self.lines.len()
+        self.shown_from(0).count()
     }
 
-    /// All lines.
-    pub fn lines(&self) -> &[Line] {
-        &self.lines
+    /// The lines that are shown.
+    pub fn lines(&self) -> Vec<&Line> {
+        self.shown_from(0).collect()
     }
 
-    /// The lines that have come since the last call.
+    /// The lines to show that have come since the last call.
     pub fn take(&mut self) -> Vec<Line> {
-        let new = self.lines[self.taken..].to_vec();
+        let new = self.shown_from(self.taken).cloned().collect();
         self.taken = self.lines.len();
         new
+    }
+
+    fn shown_from(&self, first: usize) -> impl Iterator<Item = &Line> {
+        self.lines[first..].iter().filter(|line| self.shows_details || !line.is_detail())
     }
 }
 
@@ -101,17 +130,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_several_sentinels_tell_is_one_line() {
+    fn what_several_sentinels_report_is_one_line() {
         let mut feed = Feed::default();
-        let text = "mymaster 127.0.0.1 7001 127.0.0.1 7002";
-        feed.hear(1, "+switch-master", text);
-        feed.add("you kill 127.0.0.1:7001".into());
-        feed.hear(2, "+switch-master", text);
-        feed.hear(3, "+switch-master", text);
-        // The same sentinel sees it once more: that is another event.
-        feed.hear(3, "+switch-master", text);
-        let shown: Vec<String> = feed.lines().iter().map(|line| line.shown(true)[13..].to_owned()).collect();
         let words = "sees the primary move from 127.0.0.1:7001 to 127.0.0.1:7002";
+        let hear = |feed: &mut Feed, now, by| feed.hear(now, by, words.into(), Importance::Main);
+        hear(&mut feed, Duration::ZERO, 1);
+        feed.add("you kill 127.0.0.1:7001".into());
+        hear(&mut feed, Duration::ZERO, 2);
+        hear(&mut feed, Duration::ZERO, 3);
+        // The same sentinel sees it once more: that is another event.
+        hear(&mut feed, Duration::ZERO, 3);
+        let shown: Vec<String> = feed.lines().iter().map(|line| line.shown(true)[13..].to_owned()).collect();
         assert_eq!(
             shown,
             [
@@ -121,8 +150,8 @@ mod tests {
             ]
         );
         assert_eq!(feed.take().len(), 3);
-        feed.add("more".into());
-        assert_eq!(feed.take().len(), 1);
+        hear(&mut feed, SAME_EVENT, 1);
+        assert_eq!(feed.take().len(), 1, "much later, it is another failover");
     }
 
     #[test]
@@ -133,7 +162,7 @@ mod tests {
         feed.report("1 → 2 in 1.00 s; 0 acknowledged writes lost".into());
         feed.report("2 → 1 in 1.00 s".into());
         let reports: Vec<_> =
-            feed.lines().iter().filter(|line| line.is_report).map(|line| line.text.as_str()).collect();
+            feed.lines().into_iter().filter(|line| line.is_report()).map(|line| line.text.as_str()).collect();
         assert_eq!(reports, ["1 → 2 in 1.00 s; 0 acknowledged writes lost", "2 → 1 in 1.00 s"]);
     }
 

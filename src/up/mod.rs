@@ -86,6 +86,9 @@ pub struct Options {
     /// Print plain lines even on a terminal.
     #[arg(long)]
     plain: bool,
+    /// Show every event of the sentinels, not only the main ones; the key `v` switches this.
+    #[arg(long, short)]
+    verbose: bool,
     /// Stop by itself after this many seconds.
     #[arg(long, value_name = "SECONDS")]
     seconds: Option<u64>,
@@ -158,6 +161,7 @@ fn run(options: &Options) -> Result<(), Error> {
     }
     let mut nodes = Vec::new();
     let mut state = State::new(&planned, options.load.unwrap_or(LOAD_RATE), options.load.is_some());
+    state.feed.shows_details = options.verbose;
     let result = run_all(options, &planned, &base, &scratch, &mut nodes, &mut state, &stop);
     nodes::stop_all(&mut nodes, state.primary());
     let _ = fs::remove_dir_all(&scratch);
@@ -294,11 +298,12 @@ fn perform(action: Action, nodes: &mut [Node], state: &State, shared: &Shared) -
     }
 }
 
-/// Has the primary hand over to a replica: the sentinels choose it, and where there are none the primary hands over to `to`.
+/// Has the primary hand over to the replica `to`. `SENTINEL FAILOVER` can't name a replica, so the primary is asked and the sentinels
+/// follow. Without `to` the sentinels choose, if there are any.
 fn hand_over(to: Option<usize>, nodes: &[Node], state: &State) -> Result<(), Error> {
     let is_running = |node: &usize| state.nodes[*node].condition == Condition::Running;
     let of_service = |service: Service| (0..nodes.len()).filter(move |node| nodes[*node].service == service);
-    if of_service(Service::Sentinel).next().is_some() {
+    if to.is_none() && of_service(Service::Sentinel).next().is_some() {
         let sentinel = of_service(Service::Sentinel).find(is_running).ok_or(Error::NoSentinel)?;
         return nodes[sentinel].endpoint().call(&[b"SENTINEL", b"FAILOVER", NAME.as_bytes()]).map(drop);
     }

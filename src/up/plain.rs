@@ -17,7 +17,7 @@ pub fn print(line: &str) -> Result<(), Error> {
 /// Prints what has happened since the last call.
 pub fn print_events(state: &mut State) -> Result<(), Error> {
     for line in state.feed.take() {
-        let word = if line.is_report { "failover" } else { "event" };
+        let word = if line.is_report() { "failover" } else { "event" };
         print(&format!("{word} {}", line.shown(true)))?;
     }
     Ok(())

@@ -5,6 +5,7 @@ use super::failover::{Step, Tracker};
 use super::feed::Feed;
 use super::info::Info;
 use super::nodes::Service;
+use super::words::{self, Importance};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -52,7 +53,7 @@ pub enum Action {
     CutOff(usize),
     Reconnect(usize),
     Restart(usize),
-    /// The primary hands over to a replica; to this one, where no sentinels choose.
+    /// The primary hands over to this replica, or to any.
     HandOver(Option<usize>),
     /// The write load is switched on or off.
     Load(bool),
@@ -208,7 +209,10 @@ impl State {
                 if let Step::Switched(_, to) = step {
                     (self.primary, self.switched) = (Some(to), Some(now));
                 }
-                self.feed.hear(by, &name, &text);
+                // Sentinels follow a handover by treating the old primary as down, which would read like a failure.
+                let is_formality = step == Step::Odown && self.tracker.is_handing_over();
+                let importance = if is_formality { Importance::Detail } else { words::importance(&name) };
+                self.feed.hear(now, by, words::sentence(&name, &text), importance);
                 self.track(now, step);
             }
             Event::Published { sent } => self.published = sent,
@@ -292,7 +296,8 @@ impl State {
             Action::CutOff(node) => (format!("cut {} off", address(node)), Some((node, Condition::CutOff))),
             Action::Reconnect(node) => (format!("reconnect {}", address(node)), Some((node, Condition::Running))),
             Action::Restart(node) => (format!("restart {}", address(node)), Some((node, Condition::Running))),
-            Action::HandOver(_) => ("ask for a hand-over".to_owned(), None),
+            Action::HandOver(Some(node)) => (format!("hand over to {}", address(node)), None),
+            Action::HandOver(None) => ("ask for a handover".to_owned(), None),
             Action::Load(true) => (format!("switch a load of {} writes a second on", self.rate), None),
             Action::Load(false) => ("switch the load off".to_owned(), None),
             Action::Quit => return,
@@ -339,6 +344,7 @@ impl State {
             KeyCode::Esc if self.shows_help => self.shows_help = false,
             KeyCode::Char('q') | KeyCode::Esc => return Some(Action::Quit),
             KeyCode::Char('?') => self.shows_help = !self.shows_help,
+            KeyCode::Char('v') => (self.feed.shows_details, self.scrolled) = (!self.feed.shows_details, 0),
             KeyCode::Up | KeyCode::BackTab => self.chosen = Some((node + self.nodes.len() - 1) % self.nodes.len()),
             KeyCode::Down | KeyCode::Tab => self.chosen = Some((node + 1) % self.nodes.len()),
             KeyCode::PageUp => self.scrolled = (self.scrolled + 3).min(self.feed.len()),
@@ -365,9 +371,17 @@ impl State {
                 Condition::Ended => self.say(now, "it has ended; r restarts it".into()),
             },
             KeyCode::Char('h') => {
-                let is_replica =
-                    self.nodes[node].service == Service::Server && Some(self.nodes[node].port) != self.primary;
-                return Some(Action::HandOver(is_replica.then_some(node)));
+                // A frozen or cut off server is marked without having been chosen.
+                let is_replica = self.chosen.is_some()
+                    && self.nodes[node].service == Service::Server
+                    && Some(self.nodes[node].port) != self.primary;
+                match condition {
+                    _ if !is_replica => return Some(Action::HandOver(None)),
+                    Condition::Running => return Some(Action::HandOver(Some(node))),
+                    Condition::Frozen | Condition::CutOff | Condition::Ended => {
+                        self.say(now, "this replica can't be reached; choose another one".into());
+                    }
+                }
             }
             KeyCode::Char('r') => {
                 let ended = |node: &usize| self.nodes[*node].condition == Condition::Ended;
@@ -491,6 +505,8 @@ mod tests {
         assert_eq!(press(&mut state, 'h'), Some(Action::HandOver(None)));
         code(&mut state, KeyCode::Down);
         assert_eq!(press(&mut state, 'h'), Some(Action::HandOver(Some(1))));
+        act(&mut state, 0, Action::Freeze(1));
+        assert_eq!(press(&mut state, 'h'), None, "the primary would pause its writers in vain");
     }
 
     #[test]

@@ -9,7 +9,7 @@
 //!  3 sentinels see 127.0.0.1:6379 ok
 //!  6379 → 6380 in 1.13 s: found dead 1.00, elected 0.02, promoted 0.11; 0 acknowledged writes lost
 //!  12:00:01.234 127.0.0.1:26379 and 2 more: …              the latest events
-//!  ↑↓ choose k kill f freeze c cut off h hand over r restart w load ? help q quit
+//!  ↑↓ k kill f freeze c cut off h hand over r restart w load v events ? help q quit
 //! ```
 //! Where there is room sentinels have a line each, and servers more columns. Limits: with fewer than [`WIDTH_MIN`] columns or [`HEIGHT_MIN`]
 //! lines it says so instead.
@@ -36,11 +36,12 @@ const EVENTS_MIN: u16 = 6;
 const HELP: &[&str] = &[
     "↑ ↓ Tab     choose a node; until then it is a frozen or cut off one, else the primary",
     "k           kill it as a power cut would (SIGKILL)",
-    "f           freeze it (SIGSTOP), and let it go on",
+    "f           freeze it (SIGSTOP), and resume it",
     "c           cut a server off the network, and reconnect it",
-    "h           hand over: another server becomes the primary, and no write is lost",
+    "h           hand over to the chosen replica, else to any; no write is lost",
     "r           restart the chosen node, or else one that has ended",
     "w           switch a load of writes on or off",
+    "v           show every event of the sentinels, or only the main ones",
     "PgUp PgDn   scroll the events; Home and End: all the way",
     "q, Ctrl-C   stop all",
     "",
@@ -101,7 +102,7 @@ pub fn draw(frame: &mut Frame, state: &State, folder: &str, now: Duration) {
 
 /// The keys, for wide screens and for narrow ones.
 const KEYS: [&str; 2] = [
-    "↑↓ choose k kill f freeze c cut off h hand over r restart w load ? help q quit",
+    "↑↓ k kill f freeze c cut off h hand over r restart w load v events ? help q quit",
     "↑↓ k kill f freeze c cut off h hand over r restart w load ?",
 ];
 
@@ -254,10 +255,10 @@ fn draw_feed(frame: &mut Frame, state: &State, area: Rect) {
     let feed = state.feed.lines();
     let end = feed.len().saturating_sub(state.scrolled);
     // The last report has a line of its own above.
-    let last = feed.iter().rposition(|line| line.is_report);
+    let last = feed.iter().rposition(|line| line.is_report());
     let (mut lines, mut bottom) = (Vec::new(), 0);
     for (position, line) in feed.iter().enumerate().filter(|(position, _)| Some(*position) != last) {
-        let style = if line.is_report { Style::new().fg(Color::Green) } else { Style::new() };
+        let style = if line.is_report() { Style::new().fg(Color::Green) } else { Style::new() };
         lines.extend(wrapped(&line.shown(false), area.width).into_iter().map(|part| part.style(style)));
         if position < end {
             bottom = lines.len();

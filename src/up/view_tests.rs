@@ -129,7 +129,18 @@ fn events_can_be_scrolled_to_the_first_and_back() {
     state.apply(Duration::ZERO, key(KeyCode::End));
     assert!(has(&state, 39));
     state.apply(Duration::ZERO, key(KeyCode::Home));
-    assert!(screen(&state, 80, 24).contains("finds primary 127.0.0.1:6379 down"), "{}", screen(&state, 80, 24));
+    assert!(screen(&state, 80, 24).contains("you kill 127.0.0.1:6379"), "{}", screen(&state, 80, 24));
+}
+
+#[test]
+fn a_key_shows_and_hides_the_details_of_a_failover() {
+    let mut state = state(2);
+    for is_shown in [false, true, false] {
+        let screen = screen(&state, 120, 40);
+        assert_eq!(screen.contains("finds primary 127.0.0.1:6379 down (sdown)"), is_shown, "{screen}");
+        assert!(screen.contains("primary 127.0.0.1:6379 is down (odown)"), "{screen}");
+        state.apply(Duration::ZERO, Event::Key(KeyEvent::new(KeyCode::Char('v'), KeyModifiers::NONE)));
+    }
 }
 
 #[test]

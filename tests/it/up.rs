@@ -186,13 +186,21 @@ fn a_fail_over_tells_where_its_time_went_and_how_many_writes_it_lost() {
     // It does not answer, so that it has to be found dead.
     let pid = process_id(port);
     Command::new("kill").args(["-STOP", &pid]).status().unwrap();
-    let line = lines.by_ref().find(|line| line.contains("acknowledged write")).expect("the fail-over is reported");
+    let mut events = Vec::new();
+    let mut noted = lines.by_ref().inspect(|line| events.extend(line.strip_prefix("event ").map(str::to_owned)));
+    let line = noted.find(|line| line.contains("acknowledged write")).expect("the failover is reported");
     Command::new("kill").args(["-CONT", &pid]).status().unwrap();
     assert!(line.starts_with("failover ") && line.contains(&format!(" {port} → ")), "{line}");
     let parts = ["found dead ", "elected ", "promoted "].map(|word| seconds(&line, word));
     assert!((parts.iter().sum::<f64>() - seconds(&line, " in ")).abs() < 0.001, "{line}");
     assert!(parts[0] >= 0.2, "down-after-milliseconds is 300, and the last answer was at most a while before: {line}");
     assert!(seconds(&line, "; ") >= 0.0, "{line}");
+    for milestone in [" is down (odown)", " is elected to fail over "] {
+        assert!(events.iter().any(|event| event.contains(milestone)), "{milestone}: {events:#?}");
+    }
+    for detail in ["(sdown)", " epoch ", " chooses ", " finds replica "] {
+        assert!(!events.iter().any(|event| event.contains(detail)), "{detail}: {events:#?}");
+    }
 }
 
 #[test]
@@ -315,6 +323,33 @@ fn keys_freeze_cut_off_hand_over_kill_restart_and_load() {
     press("q");
     assert!(terminal.0.wait().unwrap().success());
     assert!((port..port + 6).all(|port| Client::tcp(port).is_err()), "all have been stopped");
+}
+
+#[test]
+fn a_handover_goes_to_the_chosen_replica_under_sentinels() {
+    if !have("script") {
+        return;
+    }
+    let (folder, port) = (Folder::new(), free_range(6));
+    let (dir, sentinels) = (folder.path().display(), port + 3);
+    let options = format!("--port {port} --sentinel-port {sentinels} --down-after 60000 --dir {dir}");
+    let mut terminal = in_terminal(&format!("stty rows 40 cols 120; exec {} up {options}", program()), &folder);
+    let mut keys = terminal.0.stdin.take().unwrap();
+    let info = |port: u16| Client::tcp(port).and_then(|mut c| c.try_call(&["INFO"])).map(|info| text(&info));
+    let has = |port: u16, needle: &str| info(port).is_ok_and(|info| info.contains(needle));
+    let leads = |primary: u16| {
+        let named = format!("status=ok,address=127.0.0.1:{primary},slaves=2,sentinels=3");
+        (sentinels..sentinels + 3).all(|port| has(port, &named))
+            && info(primary).is_ok_and(|info| info.matches("state=online").count() == 2)
+    };
+    let screen = || std::fs::read_to_string(folder.file("screen")).unwrap_or_default();
+    wait_until(PATIENCE, || leads(port) && screen().contains("primary"));
+    // The sentinels would choose the other replica. The mark moves down twice, then up twice.
+    for (target, unwanted, moves) in [(port + 2, port + 1, "\x1b[B\x1b[B"), (port, port + 1, "\x1b[A\x1b[A")] {
+        Client::tcp(unwanted).unwrap().ok(&["CONFIG", "SET", "replica-priority", "1"]);
+        keys.write_all(format!("{moves}h").as_bytes()).unwrap();
+        wait_until(PATIENCE, || leads(target));
+    }
 }
 
 #[test]
