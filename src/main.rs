@@ -32,6 +32,7 @@ Commands:
   backup        copy a running server's data into an RDB file
   restore       build a data directory from a backup, or from an append-only file up to a point in time
   up            start a primary, two replicas and three sentinels on this machine and show them live
+  links         create links named redis-server, redis-cli and so on in a folder
   manuals       write man pages and shell completions into a folder
 
 A link to this program named redis-server, valkey-server or rekindle-server acts as the command after the dash;
@@ -39,7 +40,7 @@ so do links for the other commands.
 Try: rekindle help COMMAND; rekindle --version
 ";
 
-const COMMANDS: [&str; 12] = [
+const COMMANDS: [&str; 13] = [
     "server",
     "sentinel",
     "cli",
@@ -49,6 +50,7 @@ const COMMANDS: [&str; 12] = [
     "backup",
     "restore",
     "up",
+    "links",
     "manuals",
     "help",
     "version",
@@ -104,6 +106,7 @@ fn run(command: &str, args: &[OsString]) -> ExitCode {
         "backup" => tools::backup::main(args),
         "restore" => tools::restore::main(args),
         "up" => up::main(args),
+        "links" => tools::links::main(args),
         "manuals" => manuals::main(args),
         "-h" | "--help" | "help" => {
             print!("{USAGE}");

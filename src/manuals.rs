@@ -21,9 +21,6 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{fs, io};
 
-/// The commands that are installed under names of their own, as in Redis.
-const LINKED: [&str; 6] = ["server", "sentinel", "cli", "benchmark", "check-rdb", "check-aof"];
-
 /// Writes man pages, and completions for bash, zsh and fish.
 #[derive(Parser, Debug)]
 #[command(name = "rekindle manuals")]
@@ -66,13 +63,14 @@ fn write_all(folder: &Path) -> io::Result<()> {
         (tools::backup::Options::command().name("backup"), None),
         (tools::restore::Options::command().name("restore"), None),
         (up::Options::command().name("up"), None),
+        (tools::links::Options::command().name("links"), None),
         (Options::command().name("manuals"), None),
     ];
     for (command, usage) in &commands {
         let name = command.get_name();
         let role = [Role::Server, Role::Sentinel].into_iter().find(|role| role.command() == name);
         let directives = role.map(Role::directives).unwrap_or_default();
-        if LINKED.contains(&name) {
+        if tools::links::LINKED.contains(&name) {
             for family in ["redis", "rekindle"] {
                 let linked = command.clone().name(format!("{family}-{name}"));
                 write_page(folder, &linked, *usage, &directives)?;

@@ -1,8 +1,9 @@
-//! The commands that work on data files: `check-rdb`, `check-aof`, `backup` and `restore`, and what they share.
+//! The commands that work on files: `check-rdb`, `check-aof`, `backup`, `restore` and `links`, and what they share.
 
 pub mod backup;
 pub mod check_aof;
 pub mod check_rdb;
+pub mod links;
 pub mod restore;
 mod stats;
 
@@ -23,6 +24,8 @@ pub enum ToolError {
     File(PathBuf, io::Error),
     /// The tool would overwrite this.
     Exists(PathBuf),
+    /// This link points to another program.
+    OtherLink(PathBuf),
     /// The append-only file is damaged or in use.
     Aof(AofError),
     /// The server sent damaged data.
@@ -48,6 +51,7 @@ impl fmt::Display for ToolError {
         match self {
             Self::File(path, error) => write!(f, "{}: {error}", path.display()),
             Self::Exists(path) => write!(f, "{} exists: move it away, or choose another destination", path.display()),
+            Self::OtherLink(path) => write!(f, "{} is a link to another program: --force replaces it", path.display()),
             Self::Aof(error) => error.fmt(f),
             Self::Received(error) if error.is_unsupported() => write!(f, "the received data cannot be read {error}"),
             Self::Received(error) => write!(f, "the received data is damaged {error}"),

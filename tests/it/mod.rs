@@ -31,6 +31,7 @@ mod hand_overs;
 mod host_names;
 mod hostile_primary;
 mod info;
+mod install;
 mod least_recently_modified;
 mod links;
 mod manuals;
