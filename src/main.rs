@@ -2,19 +2,11 @@
 
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
-mod benchmark;
-mod cli;
-mod disk;
 mod manuals;
-mod replay;
-mod server;
-mod tools;
-mod up;
-mod uri;
-mod wire;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
+use tools::{benchmark, cli, data, up};
 
 #[global_allocator]
 static ALLOCATOR: sys::allocator::Reporting<tikv_jemallocator::Jemalloc> =
@@ -97,23 +89,28 @@ fn run(command: &str, args: &[OsString]) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+    let is_sentinel = command == "sentinel" || args.iter().any(|arg| arg == "--sentinel");
+    let names: Vec<&str> = args.iter().skip(1).map(String::as_str).filter(|arg| *arg != "--sentinel").collect();
     match command {
+        "server" | "sentinel" if !names.is_empty() && matches!(args[0].as_str(), "-h" | "--help") => {
+            manuals::explain(if is_sentinel { manuals::Role::Sentinel } else { manuals::Role::Server }, &names)
+        }
         "server" => server::main(args),
         "sentinel" => server::sentinel_main(args),
         "benchmark" => benchmark::main(args),
-        "check-rdb" => tools::check_rdb::main(args),
-        "check-aof" => tools::check_aof::main(args),
-        "backup" => tools::backup::main(args),
-        "restore" => tools::restore::main(args),
+        "check-rdb" => data::check_rdb::main(args),
+        "check-aof" => data::check_aof::main(args),
+        "backup" => data::backup::main(args),
+        "restore" => data::restore::main(args),
         "up" => up::main(args),
-        "links" => tools::links::main(args),
+        "links" => data::links::main(args),
         "manuals" => manuals::main(args),
         "-h" | "--help" | "help" => {
             print!("{USAGE}");
             ExitCode::SUCCESS
         }
         "-v" | "-V" | "--version" | "version" => {
-            println!("rekindle {} (compatible with Redis {})", env!("CARGO_PKG_VERSION"), server::REDIS_VERSION);
+            println!("rekindle {} (compatible with Redis {})", env!("CARGO_PKG_VERSION"), engine::REDIS_VERSION);
             ExitCode::SUCCESS
         }
         other => {

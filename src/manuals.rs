@@ -10,7 +10,6 @@ mod reference;
 pub use entry::Role;
 pub use help::explain;
 
-use crate::{benchmark, cli, server, tools, up};
 use clap::{Arg, ArgAction, Command, CommandFactory, Parser, ValueHint};
 use clap_complete::Shell;
 use clap_mangen::Man;
@@ -20,6 +19,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{fs, io};
+use tools::{benchmark, cli, data, up};
 
 /// Writes man pages, and completions for bash, zsh and fish.
 #[derive(Parser, Debug)]
@@ -58,19 +58,19 @@ fn write_all(folder: &Path) -> io::Result<()> {
         (with_settings(Role::Sentinel).about("Watches servers and fails over"), Some(server::SENTINEL_USAGE)),
         (with_flags_in("cli", cli::HELP).about("Sends commands to a server"), Some(cli::HELP)),
         (benchmark::Options::command().name("benchmark"), None),
-        (tools::check_rdb::Options::command().name("check-rdb"), None),
-        (tools::check_aof::Options::command().name("check-aof"), None),
-        (tools::backup::Options::command().name("backup"), None),
-        (tools::restore::Options::command().name("restore"), None),
+        (data::check_rdb::Options::command().name("check-rdb"), None),
+        (data::check_aof::Options::command().name("check-aof"), None),
+        (data::backup::Options::command().name("backup"), None),
+        (data::restore::Options::command().name("restore"), None),
         (up::Options::command().name("up"), None),
-        (tools::links::Options::command().name("links"), None),
+        (data::links::Options::command().name("links"), None),
         (Options::command().name("manuals"), None),
     ];
     for (command, usage) in &commands {
         let name = command.get_name();
         let role = [Role::Server, Role::Sentinel].into_iter().find(|role| role.command() == name);
         let directives = role.map(Role::directives).unwrap_or_default();
-        if tools::links::LINKED.contains(&name) {
+        if data::links::LINKED.contains(&name) {
             for family in ["redis", "rekindle"] {
                 let linked = command.clone().name(format!("{family}-{name}"));
                 write_page(folder, &linked, *usage, &directives)?;

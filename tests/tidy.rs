@@ -10,8 +10,25 @@ const LINES_MAX: usize = 800;
 const UNSAFE_ALLOWED: &[&str] = &["crates/keyspace/", "crates/net/", "crates/script/", "crates/sys/", "crates/tls/"];
 
 /// The crates whose imports are checked.
-const CRATES: [&str; 13] =
-    ["aof", "base", "resp", "persist", "keyspace", "script", "engine", "repl", "sentinel", "sim", "net", "sys", "tls"];
+const CRATES: [&str; 17] = [
+    "aof",
+    "base",
+    "resp",
+    "persist",
+    "keyspace",
+    "script",
+    "engine",
+    "repl",
+    "sentinel",
+    "sim",
+    "net",
+    "sys",
+    "tls",
+    "client",
+    "datafiles",
+    "server",
+    "tools",
+];
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -110,13 +127,14 @@ fn unsafe_code_is_where_it_is_allowed() {
 
 #[test]
 fn the_server_reaches_files_only_through_the_disk() {
-    let is_server = |name: &str| ["src/server/", "crates/aof/src/"].iter().any(|prefix| name.starts_with(prefix));
+    let is_server =
+        |name: &str| ["crates/server/src/", "crates/aof/src/"].iter().any(|prefix| name.starts_with(prefix));
     let mut places = Vec::new();
     for (name, text) in sources().into_iter().filter(|(name, _)| is_server(name)) {
         let code = text.lines().take_while(|line| *line != "#[cfg(test)]").enumerate();
         places.extend(code.filter(|(_, line)| line.contains("std::fs")).map(|(i, _)| format!("{name}:{}", i + 1)));
     }
-    complain("use persist::Disk or src/disk.rs", places);
+    complain("use persist::Disk or crates/datafiles/src/disk.rs", places);
 }
 
 /// A new variant of an enum must not fall into an arm that was written for the others: clippy refuses `_` where each crate asks it to.

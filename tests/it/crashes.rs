@@ -19,7 +19,7 @@ fn a_signal_of_a_crash_is_reported_with_all_stacks() {
         assert_eq!(log.matches(DONE).count(), 1, "{log}");
         // The event loop was polling; another thread waited for signals.
         let (main, others) = log.split_once("rk-signals").expect("all threads are listed");
-        assert!(main.contains("src/server/event_loop.rs"), "{main}");
+        assert!(main.contains("crates/server/src/event_loop.rs"), "{main}");
         assert!(others.contains("=== REDIS BUG REPORT END"), "{others}");
     }
 }
@@ -32,7 +32,7 @@ fn a_crash_of_its_own_names_the_command_that_ran() {
     assert_eq!(server.wait_for_end().signal(), Some(11));
     let log = server.log();
     assert!(log.contains("crashed by signal: 11"), "{log}");
-    assert!(log.contains("src/server/commands/debug.rs"), "{log}");
+    assert!(log.contains("crates/server/src/commands/debug.rs"), "{log}");
 }
 
 #[test]
@@ -52,7 +52,7 @@ fn a_panic_is_reported() {
     assert_eq!(server.wait_for_end().code(), Some(101));
     let log = server.log();
     assert!(log.contains("=== ASSERTION FAILED ==="), "{log}");
-    assert!(log.contains("src/server/commands/debug.rs"), "{log}");
+    assert!(log.contains("crates/server/src/commands/debug.rs"), "{log}");
     assert!(log.contains("=== REDIS BUG REPORT END"), "{log}");
 }
 
@@ -69,7 +69,7 @@ fn stacks_on_demand_do_no_harm() {
     wait_until(PATIENCE, || server.log().contains(DONE));
     let log = server.log();
     assert!(log.contains("Received SIGALRM"), "{log}");
-    assert!(log.contains("src/server/commands/debug.rs"), "{log}");
+    assert!(log.contains("crates/server/src/commands/debug.rs"), "{log}");
     assert_eq!(crate::support::client::text(&sleeper.reply()), "OK");
     assert_eq!(server.text(&["PING"]), "PONG");
 }

@@ -133,14 +133,14 @@ fn code_in(folders: &[&str]) -> Vec<(PathBuf, String)> {
 
 #[test]
 fn an_option_is_marked_as_without_effect_exactly_if_no_code_reads_it() {
-    let code = code_in(&["src/server", "src/replay.rs", "crates/engine/src"]);
+    let code = code_in(&["crates/server/src", "crates/datafiles/src/replay.rs", "crates/engine/src"]);
     for option in OPTIONS.iter().filter(|option| option.lacks().is_none()) {
         let access = format!(".{}", option.field);
         let goes_on = |c: char| c.is_alphanumeric() || c == '_' || c == '(';
         let reads = |text: &str| text.split(&access).skip(1).any(|after| !after.starts_with(goes_on));
         // To repeat a value in INFO is no effect, but these two exist to change what INFO says.
         let shapes_info = ["replica-announced", "latency-tracking-info-percentiles"].contains(&option.name);
-        let counts = |path: &Path| shapes_info || !path.starts_with(root().join("src/server/metrics"));
+        let counts = |path: &Path| shapes_info || !path.starts_with(root().join("crates/server/src/metrics"));
         let readers: Vec<_> =
             code.iter().filter(|(path, text)| counts(path) && reads(text)).map(|(path, _)| path).collect();
         let works = matches!(option.support, Support::Works(_));

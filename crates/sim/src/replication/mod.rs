@@ -1,7 +1,7 @@
 //! A world for replication to be tested in: real nodes over model data, in virtual time and from one seed.
 //!
 //! ```text
-//!   seed ─► Plan ─► World ── server ── server ── …      each: a repl::Node, driven as src/server drives it, a list of writes
+//!   seed ─► Plan ─► World ── server ── server ── …      each: a repl::Node, driven as crates/server/src drives it, a list of writes
 //!                     │         └─ pipes of bytes ─┘    as its data, a data file, a link, clients
 //!                     ▼
 //!                  Checker    knows what each primary has written; compares whatever a server says that its data is

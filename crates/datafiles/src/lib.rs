@@ -1,0 +1,7 @@
+//! Data files on the real file system, for the server and the tools: the disk, atomic replacement, and replay into an engine.
+#![forbid(unsafe_code)]
+#![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
+
+pub mod disk;
+pub mod files;
+pub mod replay;

@@ -1,0 +1,189 @@
+//! Answers the requests of the admin port.
+//!
+//! However many requests come, the event loop gets one query of each kind at a time, at most one per [`QUERY_INTERVAL`]. Requests that
+//! wait together share the answer, and none gets values that are older than itself.
+
+use super::route::{Request, Route, route};
+use super::{Access, Asker, NotReady, Query};
+use crate::log::log;
+use crate::metrics::Scrape;
+use crate::metrics::prometheus::{Format, render};
+use crate::metrics::row::Snapshot;
+use http_body_util::Full;
+use hyper::StatusCode;
+use hyper::body::Bytes;
+use hyper::header::{ACCEPT, ALLOW, AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE};
+use hyper::http::request::Parts;
+use std::cell::{Cell, OnceCell, RefCell};
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::sync::{oneshot, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+/// The least time between two queries of one kind.
+const QUERY_INTERVAL: Duration = Duration::from_millis(50);
+/// An event loop that does not answer within this time counts as stuck.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The least time between two log lines about refused requests.
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
+
+type Response = hyper::Response<Full<Bytes>>;
+
+/// Who asks.
+#[derive(Clone, Copy)]
+pub struct Visitor {
+    /// The other end of the connection.
+    pub address: SocketAddr,
+    /// `tls-auth-clients` demands a certificate, and the client has shown none.
+    pub lacks_certificate: bool,
+}
+
+/// What all connections share.
+pub struct Pages {
+    asker: Asker,
+    access: watch::Receiver<Access>,
+    probes: Rc<Waiters<Result<(), NotReady>>>,
+    scrapes: Rc<Waiters<Rc<Scraped>>>,
+    /// The size of the last snapshot.
+    items: Cell<usize>,
+    refusals: Cell<u64>,
+    logged_at: Cell<Option<Instant>>,
+}
+
+/// A snapshot, and its page in each [`Format`] that was asked for.
+struct Scraped {
+    snapshot: Snapshot,
+    pages: [OnceCell<Bytes>; 2],
+}
+
+impl Pages {
+    /// Pages of the event loop that `asker` leads to.
+    pub(super) fn new(asker: Asker, access: watch::Receiver<Access>) -> Self {
+        Self {
+            asker,
+            access,
+            probes: Rc::new(Waiters(RefCell::new(None))),
+            scrapes: Rc::new(Waiters(RefCell::new(None))),
+            items: Cell::new(2048),
+            refusals: Cell::new(0),
+            logged_at: Cell::new(None),
+        }
+    }
+
+    /// What encrypts a new connection, if the server has TLS.
+    pub fn acceptor(&self) -> Option<tls::Acceptor> {
+        self.access.borrow().tls.clone()
+    }
+
+    /// The response to a request. It repeats nothing of the request.
+    pub async fn answer(&self, head: &Parts, visitor: Visitor) -> Response {
+        let header = |name| head.headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
+        let request = Request {
+            method: head.method.as_str().as_bytes(),
+            path: head.uri.path().as_bytes(),
+            authorization: header(AUTHORIZATION),
+            accept: header(ACCEPT),
+            lacks_certificate: visitor.lacks_certificate,
+        };
+        let token = self.access.borrow().token;
+        let stuck = || text(StatusCode::SERVICE_UNAVAILABLE, "the event loop does not answer\n");
+        match route(request, token) {
+            Route::Metrics { wants_open_metrics } => {
+                let format = if wants_open_metrics { Format::OpenMetrics } else { Format::Text };
+                let Some(page) = self.metrics(format).await else { return stuck() };
+                with_header(Response::new(Full::new(page)), CONTENT_TYPE, format.content_type())
+            }
+            Route::Health => self.readiness().await.map_or_else(stuck, |_| text(StatusCode::OK, "ok\n")),
+            Route::Readiness => match self.readiness().await {
+                Some(Ok(())) => text(StatusCode::OK, "ready\n"),
+                Some(Err(reason)) => text(StatusCode::SERVICE_UNAVAILABLE, reason.text()),
+                None => stuck(),
+            },
+            Route::UnknownPath => text(StatusCode::NOT_FOUND, "this port serves /metrics, /healthz and /readyz\n"),
+            Route::WrongMethod => with_header(text(StatusCode::METHOD_NOT_ALLOWED, "use GET\n"), ALLOW, "GET, HEAD"),
+            Route::WrongToken => {
+                self.log_refusal(visitor, "wrong or missing token");
+                let response = text(StatusCode::UNAUTHORIZED, "send `Authorization: Bearer` with the admin-token\n");
+                with_header(response, WWW_AUTHENTICATE, "Bearer")
+            }
+            Route::NoCertificate => {
+                self.log_refusal(visitor, "no client certificate");
+                text(StatusCode::FORBIDDEN, "tls-auth-clients demands a client certificate\n")
+            }
+        }
+    }
+
+    async fn readiness(&self) -> Option<Result<(), NotReady>> {
+        let asker = self.asker.clone();
+        self.probes.wait(async move || ask(&asker, Query::Readiness).await).await
+    }
+
+    async fn metrics(&self, format: Format) -> Option<Bytes> {
+        let (asker, items) = (self.asker.clone(), self.items.get());
+        let query = async move || {
+            let scrape = Box::new(Scrape::prepare(items + items / 8));
+            let scrape = ask(&asker, |done| Query::Scrape { scrape, longest_ns: 0, done }).await?;
+            Some(Rc::new(Scraped { snapshot: scrape.into_snapshot(), pages: Default::default() }))
+        };
+        let scraped = self.scrapes.wait(query).await?;
+        self.items.set(scraped.snapshot.items().len());
+        Some(scraped.pages[format as usize].get_or_init(|| render(&scraped.snapshot, format).into()).clone())
+    }
+
+    /// Logs a refusal, unless another one was logged just now.
+    pub fn log_refusal(&self, visitor: Visitor, why: impl std::fmt::Display) {
+        let count = self.refusals.get() + 1;
+        self.refusals.set(count);
+        if self.logged_at.get().is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            self.logged_at.set(Some(Instant::now()));
+            log!(Warning, "Admin port: refused {}: {why} ({count} refused so far)", visitor.address);
+        }
+    }
+}
+
+async fn ask<T>(asker: &Asker, query: impl FnOnce(oneshot::Sender<T>) -> Query) -> Option<T> {
+    let (sender, answer) = oneshot::channel();
+    asker.send(query(sender));
+    answer.await.ok()
+}
+
+/// The requests that wait for the next query of one kind; `None` while no task runs such queries.
+struct Waiters<T>(RefCell<Option<Vec<oneshot::Sender<T>>>>);
+
+impl<T: Clone + 'static> Waiters<T> {
+    /// The result of the next run of `query`; nothing after [`ANSWER_TIMEOUT`].
+    async fn wait(self: &Rc<Self>, query: impl AsyncFn() -> Option<T> + 'static) -> Option<T> {
+        let (sender, answer) = oneshot::channel();
+        let mut waiting = self.0.take().unwrap_or_else(|| {
+            // In a task of its own, a query survives the connection that caused it.
+            tokio::task::spawn_local(self.clone().serve(query));
+            Vec::new()
+        });
+        waiting.retain(|waiter| !waiter.is_closed());
+        waiting.push(sender);
+        self.0.replace(Some(waiting));
+        timeout(ANSWER_TIMEOUT, answer).await.ok()?.ok()
+    }
+
+    async fn serve(self: Rc<Self>, query: impl AsyncFn() -> Option<T>) {
+        while let Some(waiting) = self.0.take().filter(|waiting| !waiting.is_empty()) {
+            self.0.replace(Some(Vec::new()));
+            if let Some(result) = query().await {
+                waiting.into_iter().for_each(|waiter| _ = waiter.send(result.clone()));
+            }
+            sleep(QUERY_INTERVAL).await;
+        }
+    }
+}
+
+fn text(status: StatusCode, body: &'static str) -> Response {
+    let mut response = Response::new(body.into());
+    *response.status_mut() = status;
+    with_header(response, CONTENT_TYPE, "text/plain; charset=utf-8")
+}
+
+fn with_header(mut response: Response, name: HeaderName, value: &'static str) -> Response {
+    response.headers_mut().insert(name, HeaderValue::from_static(value));
+    response
+}

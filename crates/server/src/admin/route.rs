@@ -1,0 +1,128 @@
+//! Decides what a request to the admin port gets. It is pure: hyper has parsed the request, and `pages` answers it.
+
+use sha2::{Digest, Sha256};
+use subtle::ConstantTimeEq;
+
+/// The hash of `admin-token`. Hashes have one length, so comparing them tells nothing of the token's.
+#[derive(Clone, Copy)]
+pub struct Token([u8; 32]);
+
+impl Token {
+    /// Nothing for the empty text, which switches the check off. No header can carry the line feed at the end of a secret's file.
+    pub fn new(text: &str) -> Option<Self> {
+        (!text.is_empty()).then(|| Self(Sha256::digest(text.trim_ascii()).into()))
+    }
+
+    /// Whether the value of the header `Authorization` has this token (RFC 6750).
+    fn is_in(&self, authorization: &[u8]) -> bool {
+        let Some((scheme, token)) = authorization.split_at_checked("Bearer ".len()) else { return false };
+        let token = token.trim_ascii_start();
+        !token.is_empty() && scheme.eq_ignore_ascii_case(b"Bearer ") && Sha256::digest(token).ct_eq(&self.0).into()
+    }
+}
+
+/// The parts of a request that matter. A missing header is empty.
+#[derive(Clone, Copy)]
+pub struct Request<'a> {
+    /// The method.
+    pub method: &'a [u8],
+    /// The path without the query.
+    pub path: &'a [u8],
+    /// The header `Authorization`.
+    pub authorization: &'a [u8],
+    /// The header `Accept`.
+    pub accept: &'a [u8],
+    /// `tls-auth-clients` demands a certificate, and the client has shown none.
+    pub lacks_certificate: bool,
+}
+
+/// What a request gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Route {
+    /// `/metrics`.
+    Metrics { wants_open_metrics: bool },
+    /// `/healthz`.
+    Health,
+    /// `/readyz`.
+    Readiness,
+    /// Any other path.
+    UnknownPath,
+    /// A method other than GET and HEAD.
+    WrongMethod,
+    /// `/metrics` without the right token.
+    WrongToken,
+    /// `/metrics` without a certificate.
+    NoCertificate,
+}
+
+/// Probes need no credentials: a kubelet can show no certificate, and they reveal one line.
+pub fn route(request: Request, token: Option<Token>) -> Route {
+    match request.path {
+        _ if !matches!(request.method, b"GET" | b"HEAD") => Route::WrongMethod,
+        b"/healthz" => Route::Health,
+        b"/readyz" => Route::Readiness,
+        b"/metrics" if request.lacks_certificate => Route::NoCertificate,
+        b"/metrics" if token.is_some_and(|token| !token.is_in(request.authorization)) => Route::WrongToken,
+        b"/metrics" => {
+            let accept = str::from_utf8(request.accept).unwrap_or_default();
+            let open_metrics = quality(accept, "application/openmetrics-text");
+            Route::Metrics { wants_open_metrics: open_metrics > 0.0 && open_metrics >= quality(accept, "text/plain") }
+        }
+        _ => Route::UnknownPath,
+    }
+}
+
+/// The highest weight that the header `Accept` gives a media type by name (RFC 9110, 12.4.2).
+fn quality(accept: &str, media_type: &str) -> f32 {
+    let weight = |range: &str| {
+        let mut parts = range.split(';').map(str::trim);
+        parts.next().filter(|name| name.eq_ignore_ascii_case(media_type))?;
+        parts.find_map(|part| part.strip_prefix("q=")).unwrap_or("1").parse().ok()
+    };
+    accept.split(',').filter_map(weight).fold(0.0, f32::max)
+}
+
+/// The entry of the fuzz target `admin`: method, path, `Authorization` and `Accept`, a line each.
+pub fn fuzz_route(data: &[u8]) -> Route {
+    let mut lines = data.split(|byte| *byte == b'\n');
+    let [method, path, authorization, accept] = [(); 4].map(|()| lines.next().unwrap_or_default());
+    let route = route(Request { method, path, authorization, accept, lacks_certificate: false }, Token::new("secret"));
+    assert!(!matches!(route, Route::Metrics { .. }) || authorization.ends_with(b"secret"));
+    route
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_whole_token_opens_the_metrics() {
+        for header in
+            ["", "secret", "Bearer", "Bearer ", "Bearer secre", "Bearer secrets", "Bearer SECRET", "Basic  secret"]
+        {
+            assert_eq!(fuzz_route(format!("GET\n/metrics\n{header}").as_bytes()), Route::WrongToken, "{header}");
+        }
+        assert_eq!(fuzz_route(b"GET\n/readyz"), Route::Readiness);
+    }
+
+    #[test]
+    fn the_format_with_the_higher_weight_is_chosen() {
+        for (accept, wants_open_metrics) in [
+            ("", false),
+            ("*/*", false),
+            ("application/openmetrics-text;q=0", false),
+            ("application/openmetrics-text;q=0.3, text/plain; version=0.0.4; q=0.5", false),
+            ("text/plain;q=0.5, Application/OpenMetrics-Text; version=1.0.0", true),
+        ] {
+            let route = fuzz_route(format!("HEAD\n/metrics\nbearer secret\n{accept}").as_bytes());
+            assert_eq!(route, Route::Metrics { wants_open_metrics }, "{accept}");
+        }
+    }
+
+    #[test]
+    fn the_corpus_runs() {
+        let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz/corpus/admin")).unwrap();
+        let routes: Vec<_> = files.map(|file| fuzz_route(&std::fs::read(file.unwrap().path()).unwrap())).collect();
+        assert!(routes.contains(&Route::Metrics { wants_open_metrics: true }));
+    }
+}

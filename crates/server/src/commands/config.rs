@@ -1,0 +1,238 @@
+//! CONFIG GET, SET, REWRITE, RESETSTAT.
+
+use crate::log::{self, log};
+use crate::services::Services;
+use base::glob::glob_matches;
+use datafiles::disk::RealDisk;
+use engine::config::{self, Hook, Mark, OPTIONS, OptionSpec};
+use engine::engine::{Engine, Order};
+use engine::error::{self, Error, Result};
+use persist::Disk;
+use resp::Args;
+use std::collections::BTreeMap;
+
+/// CONFIG GET pattern …
+pub fn get(e: &mut Engine, a: &Args) -> Result {
+    let mut found: BTreeMap<&str, (&[u8], String)> = BTreeMap::new();
+    for pattern in a.iter_from(2) {
+        let exact = !pattern.iter().any(|b| b"*?[".contains(b));
+        for option in OPTIONS {
+            for name in option.names() {
+                let matches = if exact {
+                    name.as_bytes().eq_ignore_ascii_case(pattern)
+                } else {
+                    glob_matches(pattern, name.as_bytes(), true)
+                };
+                if matches && (exact || !option.mutability.is_hidden()) {
+                    // Who asks for a name finds it as he has spelt it.
+                    let spelling = if exact { pattern } else { name.as_bytes() };
+                    found.entry(name).or_insert_with(|| (spelling, option.show(&e.config)));
+                }
+            }
+        }
+    }
+    e.out.map(found.len());
+    for (name, value) in found.into_values() {
+        e.out.bulk(name);
+        e.out.bulk(value.as_bytes());
+    }
+    Ok(())
+}
+
+fn refused(name: &[u8], reason: &str) -> Error {
+    Error::quoting("ERR CONFIG SET failed (possibly related to argument '", name, &format!("') - {reason}"))
+}
+
+/// CONFIG SET name value … : all of them or none.
+pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
+    if !a.len().is_multiple_of(2) {
+        return Err(error::SYNTAX);
+    }
+    let mut chosen: Vec<(&'static OptionSpec, &[u8])> = Vec::new();
+    for i in (2..a.len()).step_by(2) {
+        let name = &a[i];
+        let Some(option) = config::find(name) else {
+            return Err(Error::quoting("ERR Unknown option or number of arguments for CONFIG SET - '", name, "'"));
+        };
+        if !option.mutability.is_live() {
+            return Err(refused(name, "can't set immutable config"));
+        }
+        let loading = services.loading_since_ms.is_some() || services.receiving().is_some();
+        if loading && option.is(Mark::NotWhileLoading) {
+            return Err(error::LOADING);
+        }
+        if option.is(Mark::Protected) && !protected_allowed(e) {
+            return Err(refused(name, "can't set protected config"));
+        }
+        if chosen.iter().any(|(other, _)| std::ptr::eq(*other, option)) {
+            return Err(refused(name, "duplicate parameter"));
+        }
+        chosen.push((option, name));
+    }
+    let mut next = e.config.clone();
+    for (n, (option, name)) in chosen.iter().enumerate() {
+        let value = &a[3 + 2 * n];
+        let words: Vec<Vec<u8>> = if option.takes_many() {
+            resp::split_args(value).map_err(|_| refused(name, "unbalanced quotes"))?
+        } else {
+            vec![value.to_vec()]
+        };
+        let words: Vec<&[u8]> = words.iter().map(|w| &w[..]).collect();
+        option.parse(&mut next, &words).map_err(|reason| refused(name, &reason))?;
+    }
+    for (option, name) in &chosen {
+        if let Some(missing) = next.lacking(option.name) {
+            return Err(refused(name, &format!("{}. {}.", missing.reason(), missing.advice())));
+        }
+    }
+    // Sockets come last: what else is refused then leaves them alone.
+    let (sockets, others): (Vec<_>, Vec<_>) = chosen.iter().partition(|(option, _)| option.hook.changes_sockets());
+    let mut applied: Vec<&OptionSpec> = Vec::new();
+    for (option, name) in others.into_iter().chain(sockets) {
+        // What already is as asked for needs nothing done.
+        if option.show(&next) == option.show(&e.config) && !option.is(Mark::NamesFile) {
+            continue;
+        }
+        if let Err(reason) = apply_outside(services, option.hook, &mut next) {
+            // All of them or none: what has been applied is taken back.
+            let mut old = e.config.clone();
+            for option in applied {
+                if let Err(error) = apply_outside(services, option.hook, &mut old) {
+                    log!(Warning, "{} could not be set back: {error}", option.name);
+                }
+            }
+            return Err(refused(name, &reason));
+        }
+        applied.push(option);
+    }
+    for (option, _) in &chosen {
+        e.config.take(option, &next);
+        e.orders.push_back(Order::SettingChanged(option.hook));
+    }
+    e.apply_config();
+    services.node.configure(crate::replication::settings(&e.config));
+    if services.loading_since_ms.is_none() {
+        services.appending.aof.configure(crate::appending::settings(&e.config));
+    }
+    services.set_gates(e);
+    e.out.ok();
+    Ok(())
+}
+
+fn protected_allowed(e: &mut Engine) -> bool {
+    use engine::config::values::Protected;
+    match e.config.enable_protected_configs {
+        Protected::Yes => true,
+        Protected::No => false,
+        Protected::Local => crate::startup::is_local(&e.client().addr),
+    }
+}
+
+/// What a change does at once, and may fail at.
+fn apply_outside(services: &mut Services, hook: Hook, next: &mut config::Config) -> std::result::Result<(), String> {
+    match hook {
+        Hook::LogLevel => log::set_level(next.loglevel),
+        Hook::UserData => base::private::hide(next.hide_user_data_from_log),
+        Hook::AppendOnly if next.appendonly => services.appending.directory.lock().attach().map_err(|error| format!("Unable to turn on AOF: {error}"))?,
+        Hook::Dir if !services.appending.aof.is_idle() => return Err("the append only file would stay behind: turn appendonly off first".into()),
+        Hook::Dir => {
+            std::env::set_current_dir(next.dir.get()).map_err(|e| format!("Changing directory: {e}"))?;
+            let absolute = std::env::current_dir().map_err(|e| format!("Changing directory: {e}"))?;
+            next.dir.0 = absolute.display().to_string();
+        }
+        // Both in one command are one change: the second finds what it wants.
+        Hook::OomScore => {
+            let is_replica = services.node.is_replica();
+            services.oom_score.apply(next, is_replica).map_err(|e| format!("Failed to set oom_score_adj: {e}"))?;
+        }
+        Hook::Port => services.sockets.change(next).map_err(|e| format!("Unable to listen on this port: {e}"))?,
+        Hook::TlsPort => {
+            services.encryption.change(next).map_err(|e| format!("Unable to update TLS configuration: {e}"))?;
+            services.sockets.change(next).map_err(|e| format!("Unable to listen on this port: {e}"))?;
+        }
+        Hook::Tls => {
+            services.encryption.change(next).map_err(|e| format!("Unable to update TLS configuration: {e}"))?;
+        }
+        Hook::Bind => services.sockets.change(next).map_err(|e| format!("Failed to bind to specified addresses: {e}"))?,
+        Hook::MaxClients => crate::descriptors::make_room_for_clients(next).map_err(|clients| {
+            format!(
+                "The operating system is not able to handle the specified number of clients, try with {clients}. Raise the limit of open files (ulimit -n) to serve more."
+            )
+        })?,
+        Hook::Nothing
+        | Hook::AppendOnly
+        | Hook::AdminToken
+        | Hook::Password
+        | Hook::AofHistory
+        | Hook::PrimaryLink
+        | Hook::ReplTimeout
+        | Hook::MaxMemory
+        | Hook::Allocator
+        | Hook::Title
+        | Hook::CrashLog
+        | Hook::Watchdog => {}
+    }
+    Ok(())
+}
+
+/// CONFIG REWRITE.
+pub fn rewrite(services: &Services, e: &mut Engine) -> Result {
+    rewrite_file(services, e)?;
+    e.out.ok();
+    Ok(())
+}
+
+/// Writes the present settings into the configuration file.
+pub fn rewrite_file(services: &Services, e: &Engine) -> Result {
+    let Some(path) = e.config.file.clone() else {
+        return Err(Error::fixed("ERR The server is running without a config file"));
+    };
+    if let Some((user, other)) = e.config.user_overruled(&e.acl.users) {
+        return Err(Error::new(format!(
+            "ERR Rewriting config file: the line `user {user}` in {other} no longer says what is so, and would count at the next start. Take it out first"
+        )));
+    }
+    let failed = |error: std::io::Error| Error::new(format!("ERR Rewriting config file: {error}"));
+    let old = match RealDisk.read(path.as_ref()) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+        Err(error) => return Err(failed(error)),
+    };
+    datafiles::files::replace(
+        std::path::Path::new(&path),
+        &config::rewrite(&old, &e.config, &e.acl.users, services.rewrite_all),
+    )
+    .map_err(failed)?;
+    log!(Notice, "CONFIG REWRITE executed with success.");
+    Ok(())
+}
+
+/// CONFIG HELP.
+pub fn help(e: &mut Engine) -> Result {
+    engine::commands::help(
+        e,
+        "CONFIG",
+        &[
+            ("GET <pattern> [<pattern> ...]", "The options whose names fit, and their values."),
+            ("SET <option> <value> [<option> <value> ...]", "Change options: all of these or none."),
+            ("RESETSTAT", "Set the counters of INFO back."),
+            ("REWRITE", "Write the present settings into the configuration file."),
+        ],
+    )
+}
+
+/// CONFIG RESETSTAT.
+pub fn reset_stat(services: &mut Services, e: &mut Engine) -> Result {
+    e.stats.reset();
+    services.appending.aof.reset_stats();
+    services.defragmenter.reset_stats();
+    services.appending.loop_ns = 0;
+    (services.saving.saves, services.saving.snapshot_us) = (0, 0);
+    if let Some(freed) = &services.saving.freed {
+        freed.reset();
+    }
+    e.store.stats = engine::store::StoreStats::default();
+    e.scripts.evicted = 0;
+    e.out.ok();
+    Ok(())
+}

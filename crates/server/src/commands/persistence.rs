@@ -1,0 +1,131 @@
+//! SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE, SHUTDOWN.
+
+use crate::log::log;
+use crate::saving::save_now;
+use crate::services::Services;
+use crate::worker::Reserved;
+use engine::commands::options::is;
+use engine::config::values::ShutdownMode;
+use engine::engine::{Engine, Order};
+use engine::error::{self, Error, Result};
+use resp::Args;
+
+/// SAVE: on the event loop's own thread, as asked for.
+pub fn save(services: &mut Services, e: &mut Engine) -> Result {
+    if services.saving.running_since_ms.is_some() {
+        return Err(Error::fixed("ERR Background save already in progress"));
+    }
+    let result = save_now(services, e);
+    services.set_gates(e);
+    match result {
+        Ok(()) => {
+            e.out.ok();
+            Ok(())
+        }
+        Err(error) => Err(Error::new(format!("ERR {error}"))),
+    }
+}
+
+/// `BGSAVE [SCHEDULE]`. The snapshot is taken before the reply, so the next request of a pipeline cannot change what is saved.
+pub fn bgsave(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
+    if a.len() == 2 && is(&a[1], "CANCEL") {
+        return cancel_bgsave(services, e);
+    }
+    // SCHEDULE makes Redis wait for a rewrite of the append-only file. Here both run at once.
+    if !(a.len() == 1 || (a.len() == 2 && is(&a[1], "SCHEDULE"))) {
+        return Err(error::SYNTAX);
+    }
+    if services.saving.running_since_ms.is_some() {
+        return Err(Error::fixed("ERR Background save already in progress"));
+    }
+    // Half of a transaction must not be in a file.
+    if e.origin.is_nested() || e.has_script_aside() || services.awaits_data() {
+        e.orders.push_back(Order::Save);
+        e.out.simple("Background saving scheduled");
+        return Ok(());
+    }
+    let thread = Reserved::new("rk-save").map_err(|error| {
+        log!(Warning, "Can't save in background: {error}");
+        (services.saving.last_failed, services.saving.last_try_ms) = (true, e.steady_ms);
+        Error::new(format!("ERR Can't save in background: no thread can be started: {error}"))
+    })?;
+    // The empty file of a FLUSHALL in this batch is due before its reply, and must not depend on a save that can be cancelled.
+    if e.orders.iter().any(|order| matches!(order, Order::Flushed)) && !e.config.save.0.is_empty() && !e.has_data() {
+        // The error is logged.
+        let _ = save_now(services, e);
+        services.set_gates(e);
+    }
+    services.start_save(e, Some(thread));
+    e.out.simple("Background saving started");
+    Ok(())
+}
+
+/// BGSAVE CANCEL, from Valkey 8.1. A save that is already replacing the file counts as finished.
+fn cancel_bgsave(services: &mut Services, e: &mut Engine) -> Result {
+    if e.orders.iter().any(|order| matches!(order, Order::Save)) {
+        e.orders.retain(|order| !matches!(order, Order::Save));
+        e.out.simple("Scheduled background saving cancelled");
+        return Ok(());
+    }
+    if services.saving.running_since_ms.is_none() || !services.saving.cancel(e) {
+        return Err(Error::fixed("ERR Background saving is currently not in progress or scheduled"));
+    }
+    log!(Notice, "Background saving cancelled");
+    e.out.simple("Background saving cancelled");
+    Ok(())
+}
+
+/// BGREWRITEAOF.
+pub fn bgrewriteaof(services: &mut Services, e: &mut Engine) -> Result {
+    if services.appending.aof.is_rewriting() {
+        return Err(Error::fixed("ERR Background append only file rewriting already in progress"));
+    }
+    services.appending.aof.request_rewrite();
+    let state = if e.origin.is_nested() { "scheduled" } else { "started" };
+    e.out.simple(&format!("Background append only file rewriting {state}"));
+    Ok(())
+}
+
+/// LASTSAVE.
+pub fn lastsave(services: &mut Services, e: &mut Engine) -> Result {
+    e.out.int(services.saving.last_save_s);
+    Ok(())
+}
+
+/// `SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE] [ABORT]`.
+pub fn shutdown(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
+    let (mut mode, mut abort) = (ShutdownMode::default(), false);
+    for word in a.iter_from(1) {
+        match () {
+            () if is(word, "NOSAVE") => mode.nosave = true,
+            () if is(word, "SAVE") => mode.save = true,
+            () if is(word, "NOW") => mode.now = true,
+            () if is(word, "FORCE") => mode.force = true,
+            () if is(word, "ABORT") => abort = true,
+            () => return Err(error::SYNTAX),
+        }
+    }
+    if (abort && a.len() > 2) || (mode.nosave && mode.save) {
+        return Err(error::SYNTAX);
+    }
+    if abort {
+        if services.shutdown.is_none() {
+            return Err(Error::fixed("ERR No shutdown in progress."));
+        }
+        log!(Warning, "Shutdown manually aborted.");
+        services.cancel_shutdown(e);
+        e.out.ok();
+        return Ok(());
+    }
+    if !mode.nosave
+        && let Some(busy) = e.busy()
+    {
+        return Err(busy);
+    }
+    if e.origin.is_nested() {
+        return Err(Error::fixed("ERR Can not execute SHUTDOWN inside a transaction"));
+    }
+    e.block_for_shutdown(a);
+    e.orders.push_back(Order::Stop(mode));
+    Ok(())
+}

@@ -1,0 +1,402 @@
+//! REPLICAOF, FAILOVER, PSYNC, SYNC, REPLCONF, WAIT, WAITAOF, ROLE: what clients ask of [`repl::Node`], and its answers in Redis's words.
+
+use crate::log::log;
+use crate::replication::{replica_id, seen_ip};
+use crate::services::Services;
+use crate::watchers::Memory;
+use engine::blocking::{Acknowledgements, LocalSync};
+use engine::client::ClientFlags;
+use engine::commands::options::{int, is};
+use engine::engine::{Engine, Order};
+use engine::error::{self, Error, Result};
+use engine::pause::Holder;
+use repl::{Contact, FailoverError, FailoverRequest, OldData, Parts, PsyncAnswer, PsyncError, ReplicaId, Stage};
+use resp::Args;
+
+/// REPLICAOF host port | NO ONE.
+pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
+    if e.client().flags.any(ClientFlags::REPLICA) {
+        return Err(Error::fixed("ERR Command is not valid when client is a replica."));
+    }
+    if services.node.failover_stage() != Stage::None {
+        return Err(Error::fixed("ERR REPLICAOF not allowed while failing over."));
+    }
+    if is(&a[1], "NO") && is(&a[2], "ONE") {
+        if services.receiving() == Some(OldData::Dropped) {
+            // It would be a primary without data.
+            return Err(error::LOADING);
+        }
+        if services.node.lineage().is_missing() {
+            return Err(Error::fixed(
+                "ERR This replica dropped its data for a full sync that has not succeeded yet, and would be an empty master. Let it follow a master, or restart it to load its data file",
+            ));
+        }
+        if let Some(primary) = services.node.primary().cloned() {
+            log!(Notice, "MASTER MODE enabled (user request from '{}')", e.client().addr);
+            promoted(services, e, primary);
+            services.node.promote(e.steady_ms);
+            services.reflect(e);
+        }
+        e.out.ok();
+        return Ok(());
+    }
+    let port = match base::num::parse_i64(&a[2]) {
+        Some(port @ 0..=65535) => port as u16,
+        Some(_) | None => return Err(Error::fixed("ERR Invalid master port")),
+    };
+    let host = String::from_utf8_lossy(&a[1]).into_owned();
+    if !engine::config::values::ReplicaOf::can_hold(&host) {
+        return Err(Error::fixed("ERR Invalid master host: it is empty, or begins or ends with a space"));
+    }
+    if services.node.primary() == Some(&(host.clone(), port)) {
+        log!(
+            Notice,
+            "REPLICAOF would result into synchronization with the master we are already connected with. No operation performed."
+        );
+        e.out.simple("OK Already connected to specified master");
+        return Ok(());
+    }
+    log!(Notice, "REPLICAOF {host}:{port} enabled (user request from '{}')", e.client().addr);
+    log!(Notice, "Connecting to MASTER {host}:{port}");
+    services.take_effects(e);
+    services.node.follow(e.steady_ms, host, port);
+    services.reflect(e);
+    e.out.ok();
+    Ok(())
+}
+
+/// `FAILOVER [TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]`.
+pub fn failover(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
+    let refused = |error: FailoverError| Error::new(format!("ERR {error}"));
+    if a.len() == 2 && is(&a[1], "abort") {
+        services.node.request_abort(e.steady_ms).map_err(refused)?;
+        services.reflect(e);
+        e.out.ok();
+        return Ok(());
+    }
+    let mut request = FailoverRequest::default();
+    let mut i = 1;
+    while let Some(word) = a.get(i) {
+        if is(word, "timeout") && i + 1 < a.len() && request.timeout_ms.is_none() {
+            let ms = int(&a[i + 1])?;
+            if ms <= 0 {
+                return Err(Error::fixed("ERR FAILOVER timeout must be greater than 0"));
+            }
+            request.timeout_ms = Some(ms);
+            i += 2;
+        } else if is(word, "to") && i + 2 < a.len() && request.target.is_none() {
+            request.target = Some((String::from_utf8_lossy(&a[i + 1]).into_owned(), int(&a[i + 2])?));
+            i += 3;
+        } else if is(word, "force") && !request.force {
+            request.force = true;
+            i += 1;
+        } else {
+            return Err(error::SYNTAX);
+        }
+    }
+    // The sentinel has chosen another one, maybe.
+    if e.pause.is_held_by(Holder::Sentinel, e.steady_ms) {
+        return Err(refused(FailoverError::InProgress));
+    }
+    services.take_effects(e);
+    services.node.request_failover(e.steady_ms, request).map_err(refused)?;
+    services.reflect(e);
+    e.out.ok();
+    Ok(())
+}
+
+/// The running client as the node knows it.
+fn current(e: &Engine) -> ReplicaId {
+    replica_id(e, e.current).expect("the client that runs a command is there")
+}
+
+fn refused(error: PsyncError) -> Error {
+    Error::new(error.to_string())
+}
+
+/// Answers that a client has not got yet would come in the middle of the data.
+fn refuse_pending_output(e: &Engine) -> Result {
+    let is_free = e.out.buf.is_empty();
+    is_free.then_some(()).ok_or(Error::fixed("ERR SYNC and PSYNC are invalid with pending output"))
+}
+
+/// `PSYNC id offset [FAILOVER]`. With the last word our primary asks us to take its role, and becomes our replica with this request.
+pub fn psync(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
+    if e.client().flags.any(ClientFlags::REPLICA) {
+        return Ok(());
+    }
+    let (client, now_ms) = (current(e), e.steady_ms);
+    services.take_effects(e);
+    refuse_pending_output(e)?;
+    if a.get(3).is_some_and(|word| is(word, "failover")) {
+        let old_primary = services.node.primary().cloned();
+        services.node.take_role_over(now_ms, &a[1]).map_err(refused)?;
+        if let (Some(asking), Some(old_primary)) = (&mut services.asking, old_primary) {
+            asking.watchers.take_over_from(old_primary, e);
+        }
+        log!(Notice, "MASTER MODE enabled (failover request from '{}')", e.logged_client_line(e.current));
+        services.reflect(e);
+    }
+    let Some(offset) = base::num::parse_i64(&a[2]) else {
+        log!(Warning, "Replica {} asks for synchronization but with a wrong offset", seen_ip(e, e.current));
+        return Err(error::NOT_INTEGER);
+    };
+    if let Some(feature) = e.store.keyspace.newest_feature() {
+        services.node.check_format(now_ms, client, feature, &a[1], offset).map_err(refused)?;
+    }
+    match services.node.psync(now_ms, client, seen_ip(e, e.current), &a[1], offset).map_err(refused)? {
+        PsyncAnswer::Continue(line) => {
+            e.stats.partial_syncs += 1;
+            e.out.simple(&line);
+        }
+        PsyncAnswer::FullSync { refused } => {
+            e.stats.partial_sync_refusals += u64::from(refused);
+            e.stats.full_syncs += 1;
+        }
+    }
+    attached(services, e);
+    Ok(())
+}
+
+/// SYNC: everything, without an answer line.
+pub fn sync(services: &mut Services, e: &mut Engine) -> Result {
+    if e.client().flags.any(ClientFlags::REPLICA) {
+        return Ok(());
+    }
+    refuse_pending_output(e)?;
+    services.take_effects(e);
+    services.node.sync(e.steady_ms, current(e), seen_ip(e, e.current)).map_err(refused)?;
+    e.stats.full_syncs += 1;
+    attached(services, e);
+    Ok(())
+}
+
+/// The running client is a replica now.
+fn attached(services: &mut Services, e: &mut Engine) {
+    if !services.node.is_replica()
+        && let Some(asking) = &mut services.asking
+        && let Some(contact) = services.node.replicas().contact(current(e)).filter(|contact| contact.port != 0)
+    {
+        let place = (contact.ip().to_owned(), contact.port);
+        asking.watchers.changed |= asking.watchers.memory.add_replica(place, e.steady_ms);
+    }
+    e.client().flags.set(ClientFlags::REPLICA, true);
+    services.reflect(e);
+    e.orders.push_back(Order::FeedReplica(e.current));
+}
+
+/// What is known of the running client as a replica.
+fn contact<'a>(services: &'a mut Services, e: &Engine) -> &'a mut Contact {
+    services.node.contact_mut(current(e), seen_ip(e, e.current))
+}
+
+/// REPLCONF option value …
+pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
+    if a.len().is_multiple_of(2) {
+        return Err(error::SYNTAX);
+    }
+    for i in (1..a.len()).step_by(2) {
+        let (option, value) = (&a[i], &a[i + 1]);
+        let number = || base::num::parse_i64(value).ok_or(error::NOT_INTEGER);
+        match () {
+            () if is(option, "listening-port") => {
+                let port = number()?;
+                contact(services, e).port = u16::try_from(port).map_err(|_| error::NOT_INTEGER)?;
+            }
+            () if is(option, "ip-address") => {
+                if value.len() > 255 {
+                    return Err(Error::new(format!(
+                        "ERR REPLCONF ip-address provided by replica instance is too long: {} bytes",
+                        value.len()
+                    )));
+                }
+                // Sentinels read it from INFO, and it goes into their files and ours.
+                if !value.iter().all(|byte| byte.is_ascii_graphic() && !b",=".contains(byte)) {
+                    return Err(Error::fixed(
+                        "ERR REPLCONF ip-address provided by replica instance is neither an address nor a host name",
+                    ));
+                }
+                contact(services, e).announced_ip = String::from_utf8_lossy(value).into_owned();
+            }
+            () if is(option, "capa") => {
+                let capabilities = &mut contact(services, e).capabilities;
+                capabilities.eof |= is(value, "eof");
+                capabilities.psync2 |= is(value, "psync2");
+            }
+            () if is(option, "version") => contact(services, e).field_format = repl::FieldFormat::of_version(value),
+            () if is(option, "sentinel-hello") => watched(services, e, value)?,
+            () if is(option, "rdb-only") => contact(services, e).data_only = number()? != 0,
+            () if is(option, "rdb-filter-only") => {
+                let names = resp::split_args(value).map_err(|_| Error::fixed("ERR Missing rdb-filter-only values"))?;
+                if let Some(name) = names.iter().find(|name| !is(name, "functions")) {
+                    return Err(Error::quoting("ERR Unsupported rdb-filter-only option: ", name, ""));
+                }
+                contact(services, e).parts = if names.is_empty() { Parts::Nothing } else { Parts::Functions };
+            }
+            () if is(option, "ack") => {
+                acknowledged(services, e, number()?);
+                for at in (i + 2..a.len()).step_by(2) {
+                    let number = base::num::parse_i64(&a[at + 1]);
+                    if is(&a[at], "priority") {
+                        // Only our replicas send it, and only if it is not the default.
+                        contact(services, e).priority =
+                            Some(number.and_then(|number| u32::try_from(number).ok()).ok_or(error::NOT_INTEGER)?);
+                    } else if is(&a[at], "fack")
+                        && let Some(offset) = number.and_then(|number| u64::try_from(number).ok())
+                    {
+                        services.node.acknowledge_fsync(current(e), offset);
+                        services.answer_fsync_waiters(e);
+                    }
+                }
+                return Ok(());
+            }
+            () if is(option, "getack") => {
+                if services.node.is_replica() && e.client().flags.any(ClientFlags::PRIMARY) {
+                    e.orders.push_back(Order::Acknowledge);
+                }
+                return Ok(());
+            }
+            () => {
+                return Err(Error::quoting("ERR Unrecognized REPLCONF option: ", option, ""));
+            }
+        }
+    }
+    e.out.ok();
+    Ok(())
+}
+
+/// This replica becomes a primary. Where a sentinel says so, and the server dies at once, it may have to follow its old primary at its next start;
+/// where a person does, its data is its own from now on, and the sentinels of its old group are forgotten.
+fn promoted(services: &mut Services, e: &mut Engine, old_primary: (String, u16)) {
+    let is_sentinel = e.client().flags.any(ClientFlags::SENTINEL);
+    let Some(asking) = &mut services.asking else { return };
+    if is_sentinel {
+        asking.watchers.take_over_from(old_primary, e);
+    } else {
+        asking.watchers.memory = Memory::default();
+        asking.watchers.changed = true;
+    }
+}
+
+/// A sentinel that watches this server introduces itself, with the hello that it also publishes.
+fn watched(services: &mut Services, e: &mut Engine, hello: &[u8]) -> Result {
+    let Ok(hello) = sentinel::Hello::parse(hello) else {
+        return Err(Error::fixed("ERR REPLCONF sentinel-hello needs the message that sentinels publish"));
+    };
+    // At the next start the sentinels that are remembered tell whom this server follows.
+    if !e.may_replace_primary() {
+        return Err(Error::fixed("NOPERM this user may not run 'replicaof', as a sentinel has to"));
+    }
+    e.client().flags.set(ClientFlags::SENTINEL, true);
+    let replicas = services.node.replicas();
+    let contacts = replicas.iter().filter(|_| !services.node.is_replica()).filter_map(|(id, _)| replicas.contact(id));
+    let replicas = contacts.filter(|contact| contact.port != 0).map(|c| (c.ip().to_owned(), c.port)).collect();
+    if let Some(asking) = &mut services.asking {
+        asking.watchers.changed |= asking.watchers.memory.hear(&hello, replicas, e.steady_ms);
+    }
+    Ok(())
+}
+
+/// A replica says how far it is; it gets no reply.
+fn acknowledged(services: &mut Services, e: &mut Engine, offset: i64) {
+    let id = current(e);
+    services.node.acknowledge(e.steady_ms, id, offset);
+    if let Some(replica) = services.node.replicas().get(id).filter(|replica| replica.is_online()) {
+        e.stats.data_was_late(e.store.now_ms / 1000, replica.lag_ms(e.steady_ms) as u64);
+    }
+    if e.blocking.awaiting_acknowledgements() > 0 {
+        let offsets: Vec<u64> = services.node.replicas().acknowledged().collect();
+        e.replicas_acknowledged(&offsets);
+    }
+}
+
+/// WAIT numreplicas timeout: until so many replicas have what this client has written.
+pub fn wait(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
+    if services.node.is_replica() {
+        return Err(Error::fixed(
+            "ERR WAIT cannot be used with replica instances. Please also note that since Redis 4.0 if a replica is configured to be writable (which is not the default) writes to replicas are just local and are not propagated.",
+        ));
+    }
+    let replicas = int(&a[1])?.max(0) as usize;
+    let reported: Vec<_> = services.node.replicas().acknowledged().collect();
+    wait_for(services, e, a, replicas, None, &reported)
+}
+
+/// WAITAOF numlocal numreplicas timeout: until this server, and so many replicas, have synced what this client has written.
+pub fn waitaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
+    let local = int(&a[1])?;
+    if !(0..=1).contains(&local) {
+        return Err(Error::fixed("ERR value is out of range, value must between 0 and 1"));
+    }
+    let replicas = base::num::parse_i64(&a[2]).and_then(|count| usize::try_from(count).ok());
+    let replicas = replicas.ok_or(Error::fixed("ERR value is out of range, must be positive"))?;
+    if services.node.is_replica() {
+        return Err(Error::fixed(
+            "ERR WAITAOF cannot be used with replica instances. Please also note that writes to replicas are just local and are not propagated.",
+        ));
+    }
+    if local == 1 && !e.config.appendonly {
+        return Err(error::AOF_DISABLED);
+    }
+    services.appending.has_waiters = true;
+    let reported: Vec<_> = services.node.replicas().iter().filter_map(|(_, replica)| replica.fsynced()).collect();
+    wait_for(services, e, a, replicas, Some(LocalSync { is_wanted: local == 1, is_done: false }), &reported)
+}
+
+/// Answers WAIT or WAITAOF if the offsets that replicas have `reported` are enough, and blocks the client otherwise.
+fn wait_for(
+    services: &Services,
+    e: &mut Engine,
+    a: &Args,
+    replicas: usize,
+    local: Option<LocalSync>,
+    reported: &[u64],
+) -> Result {
+    let timeout_ms = base::num::parse_i64(&a[a.len() - 1]).ok_or(error::TIMEOUT_NOT_INTEGER)?;
+    if timeout_ms < 0 {
+        return Err(error::TIMEOUT_NEGATIVE);
+    }
+    if timeout_ms.checked_add(e.steady_ms).is_none() {
+        return Err(Error::fixed("ERR timeout is out of range"));
+    }
+    // The client's last write may belong to a longer history that a full sync has replaced.
+    let offset = e.client().write_offset.min(e.stream.end_offset);
+    let mut wanted = Acknowledgements { offset, replicas, have: 0, local };
+    if wanted.count(services.appending.aof.synced_offset_in(&services.node), reported) || e.origin.is_nested() {
+        wanted.reply(&mut e.out);
+        return Ok(());
+    }
+    e.block_for_replicas(a, wanted, timeout_ms);
+    if wanted.have < replicas && !e.orders.contains(&Order::AskReplicas) {
+        e.orders.push_back(Order::AskReplicas);
+    }
+    Ok(())
+}
+
+/// ROLE.
+pub fn role(services: &mut Services, e: &mut Engine) -> Result {
+    services.take_effects(e);
+    if let Some(link) = services.node.link() {
+        let (host, port) = link.primary();
+        e.out.array(5);
+        e.out.bulk(b"slave");
+        e.out.bulk(host.as_bytes());
+        e.out.int(i64::from(*port));
+        e.out.bulk(link.state_name().as_bytes());
+        e.out.int(if link.is_up() { services.node.offset() as i64 } else { -1 });
+        return Ok(());
+    }
+    let replicas = services.node.replicas();
+    e.out.array(3);
+    e.out.bulk(b"master");
+    e.out.int(services.node.offset() as i64);
+    e.out.array(replicas.iter().filter(|(_, replica)| replica.is_online()).count());
+    for (id, replica) in replicas.iter().filter(|(_, replica)| replica.is_online()) {
+        let (ip, port) = replicas.contact(id).map_or(("", 0), |contact| (contact.ip(), contact.port));
+        e.out.array(3);
+        e.out.bulk(ip.as_bytes());
+        e.out.bulk(port.to_string().as_bytes());
+        e.out.bulk(replica.acknowledged().to_string().as_bytes());
+    }
+    Ok(())
+}

@@ -1,0 +1,73 @@
+//! What the system and the allocator say of this process. It is slow to read, but any thread can.
+
+use keyspace::memory::{Allocator, allocator};
+use std::cell::LazyCell;
+
+/// Each figure is read on first use.
+#[derive(Debug)]
+pub struct Process {
+    /// The operating system, as `uname` prints it.
+    pub system: LazyCell<String>,
+    /// Resident memory, bytes.
+    pub resident: LazyCell<u64>,
+    /// Memory of the machine, bytes.
+    pub total_memory: LazyCell<u64>,
+    /// What the allocator counts.
+    pub allocator: LazyCell<Allocator>,
+    /// [`cpu_seconds`] of the process, and of the event loop, which is its first thread.
+    pub cpu: LazyCell<[[f64; 4]; 2]>,
+}
+
+impl Process {
+    /// Reads nothing yet.
+    pub fn on_demand() -> Self {
+        Self {
+            system: LazyCell::new(operating_system),
+            resident: LazyCell::new(resident_bytes),
+            total_memory: LazyCell::new(total_memory),
+            allocator: LazyCell::new(allocator),
+            cpu: LazyCell::new(|| {
+                ["/proc/self/stat", &format!("/proc/self/task/{}/stat", std::process::id())].map(cpu_seconds)
+            }),
+        }
+    }
+
+    /// Reads everything on the calling thread.
+    pub fn read_now() -> Self {
+        let process = Self::on_demand();
+        let Self { system, resident, total_memory, allocator, cpu } = &process;
+        let _forced = (&**system, **resident, **total_memory, **allocator, **cpu);
+        process
+    }
+}
+
+/// The system's name, its release and the machine's kind, as `uname` prints them.
+fn operating_system() -> String {
+    let of = |file: &str| datafiles::disk::read_text(format!("/proc/sys/kernel/{file}")).unwrap_or_default();
+    format!("{} {} {}", of("ostype").trim(), of("osrelease").trim(), std::env::consts::ARCH)
+}
+
+/// Resident memory of this process, bytes.
+fn resident_bytes() -> u64 {
+    let statm = datafiles::disk::read_text("/proc/self/statm").unwrap_or_default();
+    statm
+        .split(' ')
+        .nth(1)
+        .and_then(|pages| pages.parse::<u64>().ok())
+        .map_or(0, |pages| pages * rustix::param::page_size() as u64)
+}
+
+fn total_memory() -> u64 {
+    let text = datafiles::disk::read_text("/proc/meminfo").unwrap_or_default();
+    let line = text.lines().find_map(|l| l.strip_prefix("MemTotal:"));
+    line.and_then(|l| l.trim().trim_end_matches(" kB").parse::<u64>().ok()).map_or(0, |kb| kb * 1024)
+}
+
+/// Seconds that a process or thread has spent: in user space and in the kernel, and what its ended children have spent in each.
+fn cpu_seconds(stat_file: &str) -> [f64; 4] {
+    let stat = datafiles::disk::read_text(stat_file).unwrap_or_default();
+    // The fields after the command's name, which may hold spaces; the times are in hundredths of a second, as the kernel
+    // fixes them for user space.
+    let mut fields = stat.rsplit(") ").next().unwrap_or("").split(' ').skip(11);
+    [(); 4].map(|()| fields.next().and_then(|f| f.parse::<f64>().ok()).unwrap_or(0.0) / 100.0)
+}

@@ -1,0 +1,164 @@
+//! Metrics of replication, on both sides.
+//!
+//! Charts search this section with `grep role` and `grep master_link_status`, so no other field may contain these words. Operators take
+//! the fields of `slaveN` by position.
+
+use super::{Labels, RECORD_ID, Snapshot, Source, Value, rows};
+use crate::link::SyncReason;
+use crate::spill::Spill;
+
+const PRIMARY: Labels = &[("master_host", "master_host"), ("master_port", "master_port")];
+const LINK: Labels = &[PRIMARY[0], PRIMARY[1], ("read_only", "slave_read_only")];
+const REPLICA: Labels = &[("slave_ip", "ip"), ("slave_port", "port")];
+const REPLICA_STATE: Labels = &[REPLICA[0], REPLICA[1], ("slave_state", "state")];
+const SYNC: Labels = &[("reason", "master_sync_last_reason"), ("way", "master_sync_last_way")];
+const REASON: Labels = &[("reason", RECORD_ID)];
+
+pub(super) fn replication(Source { services, e, .. }: Source, out: &mut Snapshot) {
+    let now_ms = e.steady_ms;
+    rows!(out, "role" => if services.node.is_replica() { "slave" } else { "master" };);
+    if let Some(link) = services.node.link() {
+        let (host, port) = link.primary();
+        // Sentinels promote who has most: an offset counts only with the data that it stands for.
+        let has_data = services.node.lineage().position().is_some();
+        let end = if has_data { services.node.offset() } else { 0 };
+        rows!(out,
+            "master_host" => host.to_owned();
+            "master_port" => *port;
+            "master_link_status" => Value::Status(link.is_up(), &["up", "down"]),
+                Gauge "redis_master_link_up" by PRIMARY: "1 while the link to the primary is up.";
+            "master_last_io_seconds_ago" => if link.is_up() { (now_ms - link.heard_ms()) / 1000 } else { -1 },
+                Gauge "redis_master_last_io_seconds_ago" by PRIMARY: "Time since the primary last sent something; -1 while the link is down.";
+            "master_sync_in_progress" => link.receiving().is_some(),
+                Gauge "redis_master_sync_in_progress" by PRIMARY: "1 while a full sync is being received.";
+            "slave_read_repl_offset" => end + services.node.lineage().transaction_len() as u64 + services.wire.unapplied_bytes(e);
+            "slave_repl_offset" => end,
+                Gauge "redis_slave_repl_offset" by PRIMARY: "The offset that this replica has applied.";
+        );
+        if let Some(arrival) = services.wire.arrival() {
+            let (total, read) = (arrival.total_bytes(), arrival.bytes() as i64);
+            let percent = if total == 0 { 0.0 } else { 100.0 * read as f64 / total as f64 };
+            rows!(out,
+                "master_sync_total_bytes" => total;
+                "master_sync_read_bytes" => read;
+                "master_sync_left_bytes" => total - read;
+                "master_sync_perc" => Value::Fixed(percent, 2);
+                "master_sync_last_io_seconds_ago" => (now_ms - arrival.heard_ms()).max(0) / 1000;
+            );
+        }
+        if !link.is_up() {
+            let down_s = link.down_since_ms().map_or(-1, |since_ms| (now_ms - since_ms) / 1000);
+            rows!(out, "master_link_down_since_seconds" => down_s;);
+        }
+        rows!(out,
+            "slave_priority" => e.config.replica_priority.get(),
+                Gauge "redis_slave_priority": "The priority for promotion: lowest first, 0 never.";
+            "slave_read_only" => e.config.replica_read_only;
+            "replica_announced" => e.config.replica_announced;
+            "_" => 1,
+                Gauge "redis_slave_info" by LINK: "Always 1 on a replica; the labels name its primary.";
+        );
+    }
+    let replicas = services.node.replicas();
+    rows!(out,
+        "connected_slaves" => replicas.len(),
+            Gauge "redis_connected_slaves": "Connected replicas.";
+    );
+    if e.config.min_replicas_to_write.get() > 0 {
+        rows!(out, "min_slaves_good_slaves" => replicas.good(now_ms, e.config.min_replicas_max_lag.get()););
+    }
+    let mut listed: Vec<_> = replicas.iter().collect();
+    if out.is_for_prometheus() {
+        // Of two replicas that announce one address Prometheus gets only the first, which must be the one that lags.
+        listed.sort_by_key(|(_, replica)| replica.acknowledged());
+    }
+    for (i, (id, replica)) in listed.into_iter().enumerate() {
+        let (ip, port) = replicas.contact(id).map_or(("", 0), |contact| (contact.ip(), contact.port));
+        out.record("slave", i, |out| {
+            rows!(out,
+                "ip" => ip.to_owned();
+                "port" => port;
+                "state" => replica.state_name();
+                "offset" => replica.acknowledged(),
+                    Gauge "redis_connected_slave_offset_bytes" by REPLICA_STATE: "The offset that a replica has acknowledged.";
+                "lag" => if replica.is_online() { (now_ms - replica.acknowledged_ms()) / 1000 } else { 0 },
+                    Gauge "redis_connected_slave_lag_seconds" by REPLICA_STATE: "Whole seconds since a replica's last acknowledgement.";
+                "lag_ms" => if replica.is_online() { replica.lag_ms(now_ms) } else { 0 },
+                    Gauge "rekindle_replica_lag_milliseconds" by REPLICA: "Age of a replica's data.";
+                "offset_lag" => services.node.offset().saturating_sub(replica.acknowledged()),
+                    Gauge "rekindle_replica_lag_bytes" by REPLICA: "Bytes that a replica has not acknowledged.";
+            );
+        });
+    }
+    let backlog = services.node.lineage().has_backlog();
+    let first = if backlog { services.node.log().first() + 1 } else { 0 };
+    rows!(out,
+        "master_failover_state" => services.node.failover_stage().name();
+        "master_replid" => services.node.history().id.to_string();
+        "master_replid2" => services.node.history().second_id.to_string();
+        "master_repl_offset" => services.node.offset(),
+            Gauge "redis_master_repl_offset": "The end of this server's replication log.";
+        "second_repl_offset" => services.node.history().second_offset,
+            Gauge "redis_second_repl_offset": "The offset up to which the second replication id is valid.";
+        "repl_backlog_active" => backlog,
+            Gauge "redis_repl_backlog_is_active": "1 if there is a backlog.";
+        "repl_backlog_size" => services.node.settings().backlog_bytes,
+            Gauge "redis_replication_backlog_bytes": "The size that the backlog may reach.";
+        "repl_backlog_first_byte_offset" => first,
+            Gauge "redis_repl_backlog_first_byte_offset": "The offset at which the backlog begins.";
+        "repl_backlog_histlen" => if backlog { services.node.log().len() } else { 0 },
+            Gauge "redis_repl_backlog_history_bytes": "Bytes in the backlog.";
+        // Valkey counts those between the two connections of its own way of syncing here; nobody takes that way.
+        "replicas_waiting_psync" => 0;
+        "repl_log_spilled_bytes" => Spill::bytes(services.node.log()),
+            Gauge "rekindle_log_spilled_bytes": "Replication log kept on disk for slow replicas.";
+        "repl_backpressure_ms" => services.node.replicas().backpressure_ms(),
+            Counter "rekindle_backpressure_seconds_total" / 1e3: "Time for which writers waited for a slow replica.";
+    );
+    if let Some(ms) = services.node.started_as_primary_ms_ago(now_ms) {
+        rows!(out, "started_as_primary_ms_ago" => ms;);
+    }
+    if let Some(link) = services.node.link() {
+        let period_ms = services.node.settings().heartbeat_s.saturating_mul(1000);
+        rows!(out,
+            "master_lag_ms" => link.data_age_ms(now_ms, period_ms),
+                Gauge "rekindle_primary_lag_milliseconds" by PRIMARY: "Age of the primary's last heartbeat on arrival, or its age now if the next one is overdue.";
+        );
+    }
+    if let Some(breakage) = services.node.link().map(repl::Link::breakage) {
+        rows!(out,
+            "master_stream_errors" => breakage.count(),
+                Counter "rekindle_broken_streams_total": "Times that this replica could not apply its primary's stream.";
+        );
+        if let Some(reason) = breakage.reason() {
+            rows!(out, "master_stream_error" => reason.to_owned(););
+        }
+    }
+    if let Some(sync) = services.wire.last_sync.as_ref().filter(|_| services.node.is_replica()) {
+        rows!(out,
+            "master_sync_last_reason" => sync.reason.name();
+            "master_sync_last_way" => sync.way;
+            "master_sync_last_duration_ms" => sync.took_ms,
+                Gauge "rekindle_last_full_sync_seconds" / 1e3 by SYNC: "Duration of the last full sync received.";
+            "master_sync_last_bytes" => sync.bytes,
+                Gauge "rekindle_last_full_sync_bytes" by SYNC: "Size of the last full sync received.";
+            "master_sync_last_keys_per_sec" => sync.keys * 1000 / sync.took_ms.max(1) as u64;
+        );
+    }
+    for (reason, total) in SyncReason::ALL.into_iter().zip(&services.wire.sync_totals) {
+        out.record("", reason.name(), |out| {
+            rows!(out,
+                "_" => total.count,
+                    Counter "rekindle_full_syncs_received_total" by REASON: "Full syncs that this server has loaded.";
+                "_" => total.took_ms,
+                    Counter "rekindle_full_syncs_received_seconds_total" / 1e3 by REASON: "Time spent on the full syncs that this server has loaded.";
+            );
+        });
+    }
+    rows!(out,
+        "_" => &e.stats.lag,
+            Histogram "rekindle_replication_lag_seconds": "Samples of the lag of this server and its replicas.";
+        "_" => e.stats.promotions,
+            Counter "rekindle_promotions_total": "Times that this server changed from replica to primary.";
+    );
+}

@@ -1,0 +1,196 @@
+//! Metrics of the process, its clients, options and certificates.
+
+use super::{Labels, RECORD_ID, Snapshot, Source, Value, rows};
+use crate::{REDIS_VERSION, clock};
+use engine::config::values::{OptionValue, OutputLimits};
+
+const INSTANCE: Labels = &[
+    ("role", "role"),
+    ("redis_version", "redis_version"),
+    ("redis_build_id", "redis_build_id"),
+    ("redis_mode", "redis_mode"),
+    ("os", "os"),
+    ("maxmemory_policy", "maxmemory_policy"),
+    ("tcp_port", "tcp_port"),
+    ("run_id", "run_id"),
+    ("process_id", "process_id"),
+    ("master_replid", "master_replid"),
+];
+const BUILD: Labels = &[("version", "rekindle_version"), ("io_backend", "multiplexing_api")];
+const CERTIFICATE: Labels = &[("certificate", RECORD_ID)];
+const LIMIT: Labels = &[("class", RECORD_ID), ("limit", "_limit")];
+
+pub(super) fn server(Source { services, e, process, .. }: Source, out: &mut Snapshot) {
+    let uptime_s = (e.steady_ms - services.facts.started_ms) / 1000;
+    rows!(out,
+        "redis_version" => REDIS_VERSION;
+        "redis_git_sha1" => "00000000";
+        "redis_git_dirty" => 0;
+        "redis_build_id" => "0";
+        "redis_mode" => services.mode();
+        "server_name" => "rekindle";
+        "rekindle_version" => env!("CARGO_PKG_VERSION");
+        "os" => (*process.system).clone();
+        "arch_bits" => 64;
+        "monotonic_clock" => "POSIX clock_gettime";
+        "multiplexing_api" => services.facts.backend;
+        "atomicvar_api" => "rust-atomics";
+        "gcc_version" => "0.0.0";
+        "process_id" => std::process::id(),
+            Gauge "redis_process_id": "The id of the process.";
+        "process_supervised" => OptionValue::show(&crate::process::supervisor(&e.config));
+        "run_id" => services.facts.run_id.clone();
+        "tcp_port" => e.config.any_port();
+        "server_time_usec" => clock::unix_us();
+        "uptime_in_seconds" => uptime_s,
+            Gauge "redis_uptime_in_seconds": "Seconds since the server started.";
+        "uptime_in_days" => uptime_s / 86400;
+        "hz" => e.config.hz.get(),
+            Gauge "redis_hz": "The option hz.";
+        "configured_hz" => e.config.hz.get(),
+            Gauge "redis_configured_hz": "The option hz, as it was set.";
+        "lru_clock" => (e.store.now_ms / 1000) & 0xFF_FFFF;
+        "executable" => services.facts.executable.clone();
+        "config_file" => e.config.file.clone().unwrap_or_default();
+        "io_threads_active" => 0,
+            Gauge "redis_io_threads_active": "Always 0: the event loop does all network I/O.";
+    );
+    if let Some(pending) = &services.shutdown {
+        rows!(out, "shutdown_in_milliseconds" => (pending.deadline_ms - e.steady_ms).max(0););
+    }
+    let of_port = |name, port: i64| (port > 0).then_some((name, &e.config.bind.0[..], Some(port)));
+    let socket = [e.config.unixsocket.get().to_owned()];
+    let listeners = [
+        of_port("tcp", e.config.port.get()),
+        (!socket[0].is_empty()).then_some(("unix", &socket[..], None)),
+        of_port("tls", e.config.tls_port.get()),
+    ];
+    for (i, (name, binds, port)) in listeners.into_iter().flatten().enumerate() {
+        out.record("listener", i, |out| {
+            rows!(out, "name" => name;);
+            for bind in binds {
+                rows!(out, "bind" => bind.clone(););
+            }
+            if let Some(port) = port {
+                rows!(out, "port" => port;);
+            }
+        });
+    }
+    rows!(out,
+        "_" => 1,
+            Gauge "redis_up": "Always 1. For a server that is down, Prometheus sets the series up to 0.";
+        "_" => 1,
+            Gauge "redis_instance_info" by INSTANCE: "Always 1; the labels describe the server.";
+        "_" => (e.store.now_ms - (e.steady_ms - services.facts.started_ms)) / 1000,
+            Gauge "redis_start_time_seconds": "Unix time at which the server started.";
+        "_" => 1,
+            Gauge "rekindle_build_info" by BUILD: "Always 1; the labels describe the program.";
+        "_" => services.readiness(e).is_ok(),
+            Gauge "rekindle_ready": "1 if /readyz answers 200.";
+    );
+}
+
+pub(super) fn clients(source: Source, out: &mut Snapshot) {
+    let (e, census) = (source.e, source.census());
+    rows!(out,
+        "connected_clients" => census.connected,
+            Gauge "redis_connected_clients": "Connected clients, without replicas.";
+        "cluster_connections" => 0,
+            Gauge "redis_cluster_connections": "Connections of the cluster bus.";
+        "maxclients" => e.config.maxclients.get(),
+            Gauge "redis_max_clients": "The most clients that may connect.";
+        "client_recent_max_input_buffer" => census.input_max,
+            Gauge "redis_client_recent_max_input_buffer_bytes": "The largest input buffer of a client.";
+        "client_recent_max_output_buffer" => census.output_max,
+            Gauge "redis_client_recent_max_output_buffer_bytes": "The largest output buffer of a client.";
+        "blocked_clients" => e.blocking.len() + census.postponed,
+            Gauge "redis_blocked_clients": "Clients that wait in a blocking command or a pause.";
+        "tracking_clients" => e.store.tracking.clients,
+            Gauge "redis_tracking_clients": "Clients with CLIENT TRACKING on.";
+        "pubsub_clients" => census.subscribed,
+            Gauge "redis_pubsub_clients": "Clients with subscriptions.";
+        "watching_clients" => census.watching,
+            Gauge "redis_watching_clients": "Clients that watch keys.";
+        "clients_in_timeout_table" => e.blocking.with_deadline(),
+            Gauge "redis_clients_in_timeout_table": "Blocked clients with a timeout.";
+        "total_watched_keys" => e.store.watched_keys(),
+            Gauge "redis_total_watched_keys": "Keys that clients watch.";
+        "total_blocking_keys" => e.store.awaited_keys(),
+            Gauge "redis_total_blocking_keys": "Keys that clients are blocked on.";
+        "total_blocking_keys_on_nokey" => e.store.keys_awaited_for_changes(),
+            Gauge "redis_total_blocking_keys_on_nokey": "Keys whose deletion unblocks a client.";
+    );
+}
+
+pub(super) fn cpu(Source { process, .. }: Source, out: &mut Snapshot) {
+    let [[user, sys, children_user, children_sys], [main_user, main_sys, ..]] = *process.cpu;
+    rows!(out,
+        "used_cpu_sys" => Value::Fixed(sys, 6),
+            Counter "redis_cpu_sys_seconds_total": "CPU time in the kernel.";
+        "used_cpu_user" => Value::Fixed(user, 6),
+            Counter "redis_cpu_user_seconds_total": "CPU time in user space.";
+        "used_cpu_sys_children" => Value::Fixed(children_sys, 6),
+            Counter "redis_cpu_sys_children_seconds_total": "CPU time of ended child processes in the kernel.";
+        "used_cpu_user_children" => Value::Fixed(children_user, 6),
+            Counter "redis_cpu_user_children_seconds_total": "CPU time of ended child processes in user space.";
+        "used_cpu_sys_main_thread" => Value::Fixed(main_sys, 6),
+            Counter "redis_cpu_sys_main_thread_seconds_total": "CPU time of the event loop in the kernel.";
+        "used_cpu_user_main_thread" => Value::Fixed(main_user, 6),
+            Counter "redis_cpu_user_main_thread_seconds_total": "CPU time of the event loop in user space.";
+    );
+}
+
+pub(super) fn cluster(_: Source, out: &mut Snapshot) {
+    rows!(out,
+        "cluster_enabled" => 0,
+            Gauge "redis_cluster_enabled": "1 in cluster mode.";
+    );
+}
+
+/// The certificates in use, with the fields of Valkey 9.1.
+pub(super) fn tls(Source { services, e, .. }: Source, out: &mut Snapshot) {
+    for (what, certificate) in services.encryption.certificates() {
+        let left_s = (certificate.expires_s - e.store.now_ms / 1000).max(0);
+        out.record("tls_", format!("{what}_cert_serial"), |out| {
+            rows!(out, "" => certificate.serial.clone(););
+        });
+        out.record("tls_", format!("{what}_cert_expires_in_seconds"), |out| {
+            rows!(out, "" => left_s;);
+        });
+        out.record("", *what, |out| {
+            rows!(out,
+                "_" => certificate.expires_s,
+                    Gauge "rekindle_certificate_expiry_timestamp_seconds" by CERTIFICATE: "Unix time at which a certificate expires.";
+            );
+        });
+    }
+}
+
+/// What the exporter takes from `CONFIG GET`.
+pub(super) fn config(Source { e, .. }: Source, out: &mut Snapshot) {
+    rows!(out,
+        "_" => e.config.maxclients.get(),
+            Gauge "redis_config_maxclients": "The option maxclients.";
+        "_" => e.config.maxmemory.get(),
+            Gauge "redis_config_maxmemory": "The option maxmemory.";
+        "_" => e.config.io_threads.get(),
+            Gauge "redis_config_io_threads": "The option io-threads.";
+        "_" => e.config.repl_backlog_size.get(),
+            Gauge "redis_config_repl_backlog_size": "The option repl-backlog-size.";
+    );
+    for (class, limit) in OutputLimits::CLASSES.into_iter().zip(e.config.client_output_buffer_limit.0) {
+        for (name, bytes, seconds) in
+            [("hard", limit.hard_bytes, None), ("soft", limit.soft_bytes, Some(limit.soft_seconds))]
+        {
+            out.record("", class, |out| {
+                rows!(out,
+                    "_limit" => name;
+                    "_" => bytes,
+                        Gauge "redis_config_client_output_buffer_limit_bytes" by LIMIT: "The limit on unread output; 0 for none.";
+                    "_" => seconds,
+                        Gauge "redis_config_client_output_buffer_limit_overcome_seconds" by LIMIT: "How long a client may exceed the limit.";
+                );
+            });
+        }
+    }
+}

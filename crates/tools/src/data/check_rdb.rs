@@ -1,0 +1,109 @@
+//! `rekindle check-rdb`: reads a whole RDB file and says whether it is good, and if not, where and what was being read.
+//!
+//! The reading and judging is `persist::check`, and then the server's own loader, so that no file is called good that a server refuses; this is its command line, with the report in the lines that
+//! `redis-check-rdb` prints, so that scripts which look for them keep working. Limit: the file's auxiliary fields
+//! are reported without their offsets.
+
+use super::{ServerOptions, ToolError, open, progress_of};
+use base::text::quoted;
+use clap::Parser;
+use datafiles::replay::Counted;
+use engine::rdb::{self, LoadOptions};
+use persist::check::check_rdb;
+use persist::disk::Cursor;
+use persist::error::Fault;
+use std::process::ExitCode;
+
+/// Checks that an RDB file can be read to its end; the exit status is 1 if it can't.
+#[derive(Parser, Debug)]
+#[command(name = "rekindle check-rdb", version)]
+pub struct Options {
+    /// The file to check.
+    file: String,
+    /// Load the data into memory, and print the keys and memory of each type and the biggest keys.
+    #[arg(long)]
+    stats: bool,
+    #[command(flatten)]
+    server: ServerOptions,
+}
+
+/// Runs the command with these arguments.
+pub fn main(args: &[String]) -> ExitCode {
+    super::run(args, check)
+}
+
+fn check(options: Options) -> Result<bool, ToolError> {
+    println!("[offset 0] Checking RDB file {}", options.file);
+    let (file, now_ms) = (open(options.file.as_ref())?, super::now_ms());
+    // The file is read twice.
+    let bar = progress_of([&file, &file]);
+    let progress = |bytes| bar.inc(bytes);
+    let source = || Counted(Cursor::new(file.clone()), &progress);
+    let report = check_rdb(source(), Default::default(), now_ms);
+    // What can be read need not be what a server can hold: it is asked, too.
+    let load = LoadOptions::from_config(&options.server.config(), now_ms);
+    let loaded = match (report.is_good(), options.stats) {
+        (false, _) => Ok(None),
+        (true, false) => rdb::check_names(source(), &load).map(|()| None),
+        (true, true) => rdb::load(source(), &load).map(|(loaded, _, _)| Some(loaded.keyspace)),
+    };
+    bar.finish_and_clear();
+    for (name, value) in &report.aux {
+        println!("[info] AUX FIELD {} = '{}'", String::from_utf8_lossy(name), String::from_utf8_lossy(value));
+    }
+    for db in &report.databases {
+        println!("[info] Selecting DB ID {db}");
+    }
+    if report.functions > 0 {
+        println!("[info] {} function libraries read", report.functions);
+    }
+    let good = match report.outcome.as_ref().expect("the check sets its outcome") {
+        Ok(summary) => {
+            match summary.checksum {
+                Some(_) => println!("[offset {}] Checksum OK", summary.bytes),
+                None => println!(
+                    "[offset {}] RDB file was saved with checksum disabled: no check performed.",
+                    summary.bytes
+                ),
+            }
+            match &loaded {
+                Ok(_) => {
+                    println!("[offset {}] \\o/ RDB looks OK! \\o/", summary.bytes);
+                    true
+                }
+                Err(error) => {
+                    println!("--- RDB ERROR DETECTED ---");
+                    println!("The file is whole, and the server refuses it: {error}");
+                    false
+                }
+            }
+        }
+        Err(error) => {
+            println!("--- RDB ERROR DETECTED ---");
+            println!("[offset {}] {}", error.offset, error.fault);
+            if error.is_unsupported() {
+                println!("[additional info] The file may well be intact: check it with the server that wrote it");
+            }
+            if let Fault::Truncated { expected } = &error.fault {
+                println!("[additional info] While doing: {expected}");
+            }
+            if let Some(key) = &error.key {
+                println!("[additional info] Reading key {}", quoted(key));
+            }
+            if let Some((_, kind)) = report.last_key.as_ref().filter(|_| error.key.is_some()) {
+                println!("[additional info] Reading type {kind} ({})", persist::format::kind_name(*kind));
+            }
+            false
+        }
+    };
+    println!("[info] {} keys read", report.keys);
+    println!("[info] {} expires", report.expires);
+    println!("[info] {} already expired", report.already_expired);
+    if report.empty_keys > 0 {
+        println!("[info] {} empty keys skipped", report.empty_keys);
+    }
+    if let Ok(Some(keyspace)) = &loaded {
+        super::stats::print(keyspace);
+    }
+    Ok(good)
+}

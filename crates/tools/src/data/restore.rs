@@ -1,0 +1,136 @@
+//! `rekindle restore`: builds a new data directory from a backup, or from an append-only file up to a point in time.
+//!
+//! The source is only read. The result is a `dump.rdb` without a replication position, so no replica resumes on data that went back in time.
+
+use super::{ServerOptions, ToolError, file_error, find_manifest, location_of, open, progress_of, write_whole};
+use aof::{AofError, Archive, Damage, End, Manifest};
+use datafiles::disk::RealDisk;
+use datafiles::replay::{Base, Rebuild};
+use engine::replay::Replayer;
+use persist::disk::{Disk, Handle};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+/// Builds a data directory from a backup or an append-only file, without changing either.
+#[derive(clap::Parser, Debug)]
+#[command(name = "rekindle restore", version)]
+pub struct Options {
+    /// A data directory, an appendonlydir, a manifest, or a single RDB or AOF file.
+    source: PathBuf,
+    /// Stop at the end of this second: '2026-03-01 12:00:03' in local time, 2026-03-01T12:00:03Z, or Unix seconds.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    to: Option<i64>,
+    /// The directory to write dump.rdb into.
+    #[arg(long, value_name = "DIR", default_value = "restored")]
+    into: PathBuf,
+    #[command(flatten)]
+    server: ServerOptions,
+}
+
+fn parse_time(text: &str) -> Result<i64, jiff::Error> {
+    let local = |_| Ok(text.parse::<jiff::civil::DateTime>()?.to_zoned(jiff::tz::TimeZone::system())?.timestamp());
+    text.parse().or_else(|_| text.parse::<jiff::Timestamp>().or_else(local).map(jiff::Timestamp::as_second))
+}
+
+/// Runs the command with these arguments.
+pub fn main(args: &[String]) -> ExitCode {
+    super::run(args, |options: Options| {
+        let path = options.into.join("dump.rdb");
+        // A server would load an append-only file there instead of the restored data.
+        let taken = [path.clone(), options.into.join("appendonlydir"), options.into.join("appendonly.aof")];
+        if let Some(taken) = taken.into_iter().find(|path| path.exists()) {
+            return Err(ToolError::Exists(taken));
+        }
+        let data = load(&options)?;
+        let mut base = Base::new(data.engine(), true, None);
+        base.options.is_aof_base = false;
+        RealDisk.create_dir(&options.into).map_err(file_error(&options.into))?;
+        write_whole(&path, |file| base.write(file).map_err(std::io::Error::other).map_err(file_error(&path)))?;
+        println!(
+            "Restored {} keys to {}. To serve them: rekindle server --dir {}",
+            data.finish().keys,
+            path.display(),
+            options.into.display()
+        );
+        println!(
+            "
+To restore a group of a primary, replicas and sentinels, replacing the data of all its servers:
+  1. Stop every sentinel. One that runs promotes a replica, which undoes the restore.
+  2. Stop the primary with SHUTDOWN. Leave the replicas running.
+  3. In its dir, move dump.rdb and appendonlydir away, and copy {} there.
+  4. Start the primary, and wait until each replica reports master_link_status:up (up to 20 seconds).
+  5. Start the sentinels.",
+            path.display()
+        );
+        Ok(true)
+    })
+}
+
+fn load(options: &Options) -> Result<Replayer, ToolError> {
+    let source: &Path = &options.source;
+    let path = if source.is_dir() {
+        find_manifest(source)?.unwrap_or_else(|| source.join("dump.rdb"))
+    } else {
+        source.to_owned()
+    };
+    println!("Reading {}", path.display());
+    if location_of(&path).is_some() && source.join("dump.rdb").exists() {
+        println!("There is a dump.rdb too. If the server last ran with `appendonly no`, restore that file instead.");
+    }
+    let Some(location) = location_of(&path) else { return replay(&[(path.clone(), open(&path)?)], options) };
+    for generation in Manifest::read(&RealDisk, &path)?.generations() {
+        match replay(&aof::open_listed(&RealDisk, &location.dir, &generation)?, options) {
+            Err(ToolError::TooEarly) => {}
+            result => return result,
+        }
+    }
+    Err(ToolError::TooEarly)
+}
+
+fn replay(files: &[(PathBuf, Handle)], options: &Options) -> Result<Replayer, ToolError> {
+    let bar = progress_of(files.iter().map(|(_, file)| file));
+    let progress = |bytes| bar.inc(bytes);
+    let mut rebuild = Rebuild::new(&options.server.config(), super::now_ms(), &progress);
+    rebuild.until_s = options.to;
+    let mut has_later = false;
+    for (index, (path, file)) in files.iter().enumerate() {
+        let scan = aof::read_file(file, path, &mut rebuild, &mut Archive::default())?;
+        if options.to.is_some_and(|to| rebuild.base_s > Some(to))
+            || (index, scan.end, scan.intact) == (0, End::Stopped, 0)
+        {
+            return Err(ToolError::TooEarly);
+        }
+        match scan.end {
+            End::Whole => {}
+            End::Stopped => {
+                has_later = true;
+                break;
+            }
+            End::Torn if index + 1 == files.len() => {
+                bar.suspend(|| eprintln!("Skipped the incomplete end of {} after byte {}", path.display(), scan.intact))
+            }
+            End::Torn => {
+                return Err(AofError::Damaged {
+                    path: path.clone(),
+                    offset: scan.intact,
+                    intact: scan.intact,
+                    damage: Damage::Truncated,
+                }
+                .into());
+            }
+        }
+    }
+    if options.to.is_some() && rebuild.has_undated {
+        return Err(ToolError::NoTimestamps);
+    }
+    bar.finish_and_clear();
+    if options.to.is_some() && !has_later {
+        let last = rebuild.last_s.or(rebuild.base_s).and_then(|unix_s| jiff::Timestamp::from_second(unix_s).ok());
+        let last = last.map_or_else(|| "an unknown time".into(), |time| time.to_string());
+        eprintln!(
+            "Warning: the timestamps end at {last}. If `appendonly` or `aof-timestamp-enabled` was off after that, the data is not from the requested time."
+        );
+    }
+    rebuild.replayer.warnings.iter().for_each(|text| eprintln!("Warning: a command failed: {text}"));
+    Ok(rebuild.replayer)
+}

@@ -1,0 +1,8 @@
+//! The programs that come with the server. They reach a server only as its clients, or through its files.
+#![forbid(unsafe_code)]
+#![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
+
+pub mod benchmark;
+pub mod cli;
+pub mod data;
+pub mod up;

@@ -1,0 +1,111 @@
+//! What can go wrong in `rekindle up`, as whoever runs it reads it.
+
+use std::fmt;
+use std::io;
+use std::path::PathBuf;
+
+/// Why something could not be done. The first ones end the program, what an [`Action`](super::state::Action) meets is shown on the screen.
+#[derive(Debug)]
+pub enum Error {
+    /// The ports do not fit below 65536.
+    PortsTooHigh { option: &'static str },
+    /// More replicas than there are ports.
+    TooManyReplicas,
+    /// The sentinels' ports, which follow from the primary's, do not fit below 65536.
+    SentinelPortsTooHigh,
+    /// A port can't be listened on, as where somebody else does.
+    Port { port: u16, option: &'static str, error: io::Error },
+    /// The folder is of an earlier run with processes on other ports.
+    OtherPorts { path: PathBuf, servers: Vec<u16>, sentinels: Vec<u16> },
+    /// A folder or a file in it can't be written.
+    Folder { path: PathBuf, error: io::Error },
+    /// Certificates can't be made; why, in OpenSSL's words.
+    Certificates(String),
+    /// Signals can't be watched for.
+    Signals(io::Error),
+    /// A thread can't be started; `what` says what it does.
+    Thread { what: String, error: io::Error },
+    /// The terminal can't be used, or no longer.
+    Terminal(io::Error),
+    /// Plain lines can't be written, as where their reader is gone.
+    Output(io::Error),
+    /// A process has ended, or does not answer, while all are being started. `log` is the end of what it has logged.
+    NotStarted { port: u16, log: String },
+    /// A process can't be started.
+    Spawn(io::Error),
+    /// A process can't be asked.
+    Unreachable(io::Error),
+    /// A process answers with an error.
+    Refused(String),
+    /// A signal can't be sent.
+    Signal(io::Error),
+    /// The process has ended.
+    HasEnded,
+    /// No sentinel runs that could be asked.
+    NoSentinel,
+    /// There is no primary.
+    NoPrimary,
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::PortsTooHigh { option } => write!(f, "the ports would go beyond 65535: choose a lower {option}"),
+            Self::TooManyReplicas => write!(f, "that many replicas have no ports: choose fewer with --replicas"),
+            Self::SentinelPortsTooHigh => {
+                let first = super::SENTINEL_PORTS;
+                write!(
+                    f,
+                    "the sentinels' ports, which are {first} higher than the primary's, would go beyond 65535: "
+                )?;
+                write!(f, "choose a lower --port, or give the first one with --sentinel-port")
+            }
+            Self::Port { port, option, error } if error.kind() == io::ErrorKind::AddrInUse => {
+                write!(f, "port {port} is in use; choose another one with {option}, or stop what listens there")
+            }
+            Self::Port { port, option, error } => {
+                write!(f, "can't listen on port {port}: {}; choose another one with {option}", client::reason(error))
+            }
+            Self::OtherPorts { path, servers, sentinels } => {
+                let list = |ports: &[u16]| ports.iter().map(u16::to_string).collect::<Vec<_>>().join(", ");
+                write!(f, "the folder {} is of servers on the ports {}", path.display(), list(servers))?;
+                if !sentinels.is_empty() {
+                    write!(f, " and sentinels on {}", list(sentinels))?;
+                }
+                write!(f, ": start as many on the same ports, or choose another folder with --dir")
+            }
+            Self::Folder { path, error } => {
+                write!(f, "can't write to the folder {}: {error}; choose another one with --dir", path.display())
+            }
+            Self::Certificates(error) => write!(f, "can't make certificates: {error}"),
+            Self::Signals(error) => write!(f, "can't watch for signals: {error}"),
+            Self::Thread { what, error } => write!(f, "can't start the thread that {what}: {error}"),
+            Self::Terminal(error) => write!(f, "can't use the terminal: {error}; try --plain"),
+            Self::Output(error) => write!(f, "can't write to the output: {error}"),
+            Self::NotStarted { port, log } => write!(f, "the process on port {port} did not start:\n{log}"),
+            Self::Spawn(error) => write!(f, "can't start a process: {error}"),
+            Self::Unreachable(error) | Self::Signal(error) => write!(f, "{error}"),
+            Self::Refused(error) => write!(f, "{error}"),
+            Self::HasEnded => write!(f, "the process has ended"),
+            Self::NoSentinel => write!(f, "no sentinel is running"),
+            Self::NoPrimary => write!(f, "there is no primary"),
+        }
+    }
+}
+
+impl std::error::Error for Error {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_that_is_forbidden_is_not_called_in_use() {
+        let said = |kind: io::ErrorKind| Error::Port { port: 80, option: "--port", error: kind.into() }.to_string();
+        assert!(said(io::ErrorKind::AddrInUse).starts_with("port 80 is in use; choose another one with --port"));
+        assert_eq!(
+            said(io::ErrorKind::PermissionDenied),
+            "can't listen on port 80: permission denied; choose another one with --port"
+        );
+    }
+}
