@@ -12,12 +12,12 @@
 //!   └───────────────── timers: expiry, time-outs, saving, heartbeats
 //! ```
 
-use super::EventLoop;
-use super::batch::{Part, Request};
-use super::conns::Peer;
-use super::freer::Size;
-use super::log::log;
-use super::replication::replica_id;
+use crate::EventLoop;
+use crate::drivers::replication::replica_id;
+use crate::io::batch::{Part, Request};
+use crate::io::conn::Peer;
+use crate::os::freer::Size;
+use crate::os::log::log;
 use engine::client::{ClientFlags, ClientKey};
 use engine::engine::{Flow, Order};
 use engine::pause::Holder;
@@ -44,12 +44,12 @@ impl EventLoop {
         let mut events = Vec::new();
         loop {
             let timeout = self.timeout();
-            super::process::round();
+            crate::os::process::round();
             if let Err(error) = self.net.poll(timeout, &mut events) {
                 log!(Warning, "Polling the sockets failed, the server stops: {error}");
                 return std::process::ExitCode::FAILURE;
             }
-            self.engine.set_clocks(super::clock::unix_us(), super::clock::steady_ms());
+            self.engine.set_clocks(crate::os::clock::unix_us(), crate::os::clock::steady_ms());
             if self.services.node.wake(self.engine.steady_ms) {
                 self.services.reflect(&mut self.engine);
             }
@@ -77,7 +77,7 @@ impl EventLoop {
                 self.close_leaving();
             }
             self.run_timers();
-            let now_ns = super::clock::monotonic_ns();
+            let now_ns = crate::os::clock::monotonic_ns();
             let rounds = &mut self.engine.stats.rounds;
             rounds.count += 1;
             rounds.durations.add(now_ns.saturating_sub(began_ns));
@@ -95,7 +95,7 @@ impl EventLoop {
         if !self.resumed.is_empty() || self.engine.script_runs() {
             return Some(Duration::ZERO);
         }
-        let now = super::clock::steady_ms();
+        let now = crate::os::clock::steady_ms();
         let mut next = self.next_tick_ms;
         if let Some(at) = self.engine.blocking.next_deadline_ms() {
             next = next.min(at);
@@ -569,7 +569,7 @@ impl EventLoop {
             }
             Order::Flushed => self.flushed(),
             Order::Warn(text) => log!(Warning, "{text}"),
-            Order::Log(level, text) => super::log::write(super::log::Level::from_number(level), &text),
+            Order::Log(level, text) => crate::os::log::write(crate::os::log::Level::from_number(level), &text),
             Order::ResumePostponed => self.resume_postponed(),
             Order::CloseAfterReply(key) => {
                 if let Some(id) = self.conns.of_client(key) {
@@ -662,7 +662,7 @@ impl EventLoop {
     }
 
     /// Whether a connection's requests wait for a script, or for a moment for the sake of a replica, and will be run then.
-    fn awaits_turn(&self, conn: &super::conns::Conn) -> bool {
+    fn awaits_turn(&self, conn: &crate::io::conn::Conn) -> bool {
         let engine = &self.engine;
         let is = |key, flag| engine.clients.get(key).is_some_and(|c| c.flags.any(flag));
         // A script that stands still in the debugger goes on when its client has gone.
@@ -791,7 +791,7 @@ impl Intents for Window<'_> {
 
 /// The bytes of a connection while its batch runs.
 #[inline]
-fn bytes_of<'a>(net: &'a net::Net, conns: &'a super::conns::Conns, part: &Part) -> Option<&'a [u8]> {
+fn bytes_of<'a>(net: &'a net::Net, conns: &'a crate::io::conn::Conns, part: &Part) -> Option<&'a [u8]> {
     match part.slot {
         Some(slot) => Some(net.data(slot)),
         None => conns.get(part.conn).map(|conn| &conn.input[..]),

@@ -8,60 +8,32 @@
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
 mod admin;
-mod ahead;
-mod appending;
-mod batch;
-mod candidates;
-mod clock;
 mod commands;
-mod conns;
-mod crash;
-mod dataset;
-mod descriptors;
-mod encryption;
+mod config;
+mod dispatch;
+mod drivers;
 mod event_loop;
-mod feeding;
-mod freer;
-mod hint;
-mod input;
-mod limits;
-mod link;
+mod io;
 mod listening;
-mod loading;
-mod log;
 mod metrics;
 mod notes;
-mod output;
+mod os;
 mod services;
+mod start;
 
-mod process;
-mod receive;
-mod replication;
-mod restored;
-mod saving;
-mod sentinel;
-mod settings;
 mod shutdown;
-mod signals;
-mod spill;
-mod startup;
-mod timers;
-mod transfers;
-mod watchers;
-mod withheld;
-mod worker;
 
-use conns::Conns;
+use crate::io::conn::Conns;
+use crate::os::freer::Freer;
 use engine::engine::Engine;
-use freer::Freer;
 use net::{ConnId, DataSlot, Net};
 use notes::Note;
 use services::Services;
 use std::process::ExitCode;
 use std::sync::mpsc::Receiver;
 
+pub use crate::start::{SENTINEL_USAGE, USAGE, main, sentinel_main};
 pub use admin::fuzz_route;
-pub use startup::{SENTINEL_USAGE, USAGE, main, sentinel_main};
 
 use engine::REDIS_VERSION;
 
@@ -71,12 +43,12 @@ struct EventLoop {
     conns: Conns,
     engine: Engine,
     services: Services,
-    batch: batch::Batch,
+    batch: crate::io::batch::Batch,
     freer: Freer,
     /// The HTTP port for metrics and probes, if it is on.
     admin: Option<admin::AdminPort>,
     /// Listening sockets.
-    listeners: Vec<listening::Listener>,
+    listeners: Vec<crate::listening::sockets::Listener>,
     /// Connections whose kept input is to be run in the next round.
     resumed: Vec<ConnId>,
     /// Buffers that came for connections already in the batch.
@@ -88,7 +60,7 @@ struct EventLoop {
     /// Connections that may have something to send.
     touched: Vec<ConnId>,
     /// Replies that wait for the append-only file.
-    withheld: withheld::Withheld,
+    withheld: crate::dispatch::gate::Withheld,
     notes: Receiver<Note>,
     /// Notes that wait for the end of a script.
     held_notes: Vec<Note>,

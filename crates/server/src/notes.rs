@@ -1,7 +1,7 @@
 //! What other threads tell the event loop.
 
-use super::hint::Verdict;
-use super::loading::{LoadError, StartData};
+use crate::drivers::discovery::ask::Verdict;
+use crate::drivers::persistence::loading::{LoadError, StartData};
 use engine::rdb::Loaded;
 use net::{Handshake, Lent};
 use repl::{ReplicaId, TransferError};
@@ -56,7 +56,7 @@ pub enum Note {
         /// Which attempt it was: an abandoned one's end is of no interest.
         attempt: u64,
         /// The data, or what went wrong.
-        result: Result<Box<Received>, super::receive::Failure>,
+        result: Result<Box<Received>, crate::drivers::replication::receive::Failure>,
     },
     /// Something that a sentinel has asked for.
     Sentinel(::sentinel::Event),

@@ -1,12 +1,12 @@
 //! What surrounds the engine and is not a socket: the replication log and its readers, the
 //! link to a primary, saving, the configuration file. Commands reach it through [`Host`].
 
-use super::link::Wire;
-use super::log::log;
-use super::replication::replica_id;
-use super::saving::Saving;
-use super::spill::Spill;
-use super::transfers::Transfers;
+use crate::drivers::persistence::saving::Saving;
+use crate::drivers::replication::link::Wire;
+use crate::drivers::replication::replica_id;
+use crate::drivers::replication::spill::Spill;
+use crate::drivers::replication::transfers::Transfers;
+use crate::os::log::log;
 use engine::client::{ClientFlags, ClientKey};
 use engine::engine::{Engine, Gates, Order};
 use engine::error::{self, Error, Result};
@@ -26,33 +26,33 @@ pub struct Services {
     /// The socket and the threads behind the link to our primary.
     pub wire: Wire,
     /// How threads reach the event loop.
-    pub teller: super::worker::Teller,
+    pub teller: crate::os::worker::Teller,
     /// Saving.
     pub saving: Saving,
     /// The append-only file.
-    pub appending: super::appending::Appending,
+    pub appending: crate::drivers::persistence::appending::Appending,
     /// Active defragmentation.
     pub defragmenter: engine::defrag::Defragmenter,
     /// How far loading at startup is.
-    pub load_progress: std::sync::Arc<super::loading::Progress>,
+    pub load_progress: std::sync::Arc<crate::drivers::persistence::loading::Progress>,
     /// Facts that do not change while the server runs.
     pub facts: Facts,
     /// The data set of the start is being loaded.
     pub loading_since_ms: Option<i64>,
     /// The sentinels are asked for our role before the start is over.
-    pub asking: Option<super::hint::Asking>,
+    pub asking: Option<crate::drivers::discovery::ask::Asking>,
     /// The data file of the start, while it may be one that an operator has restored.
-    pub start_file: Option<super::restored::StartFile>,
+    pub start_file: Option<crate::drivers::replication::start_file::StartFile>,
     /// Where clients come in.
-    pub sockets: super::listening::Sockets,
+    pub sockets: crate::listening::sockets::Sockets,
     /// What encrypted connections need.
-    pub encryption: super::encryption::Encryption,
+    pub encryption: crate::listening::encryption::Encryption,
     /// Connections that `MIGRATE` has made.
-    pub targets: super::commands::migrate::Targets,
+    pub targets: crate::commands::migrate::Targets,
     /// Our place in the kernel's choice of victims.
-    pub oom_score: super::process::OomScore,
+    pub oom_score: crate::os::process::OomScore,
     /// The stop that is under way, if any.
-    pub shutdown: Option<super::shutdown::Pending>,
+    pub shutdown: Option<crate::shutdown::Pending>,
     /// DEBUG PAUSE-CRON: nothing happens by time.
     pub cron_paused: bool,
     /// DEBUG CONFIG-REWRITE-FORCE-ALL: also options that have their defaults are written.
@@ -66,7 +66,7 @@ pub struct Services {
     /// Replicas are to be asked how far they are as soon as writes no longer wait.
     pub ask_later: bool,
     /// This process is a sentinel.
-    pub sentinel: Option<Box<super::sentinel::Driver>>,
+    pub sentinel: Option<Box<crate::drivers::sentinel::Driver>>,
 }
 
 /// Facts that do not change while the server runs.
@@ -228,13 +228,13 @@ impl Services {
         engine.gates.set(Gates::ASYNC_LOADING, receiving == Some(OldData::Served));
         engine.stats.promotions += u64::from(engine.store.is_replica && !following);
         engine.store.is_replica = following;
-        super::log::set_role(if following { b'S' } else { b'M' });
+        crate::os::log::set_role(if following { b'S' } else { b'M' });
     }
 }
 
 impl Host for Services {
     fn command(&mut self, command: HostCommand, engine: &mut Engine, args: &Args) -> Result {
-        use super::commands::{acl, config, debug, info, memory, migrate, persistence, replication};
+        use crate::commands::{acl, config, debug, info, memory, migrate, persistence, replication};
         match command {
             HostCommand::AclGenPass => acl::genpass(engine, args),
             HostCommand::AclLoad => acl::load(engine),
@@ -260,7 +260,7 @@ impl Host for Services {
             HostCommand::ReplicaOf => replication::replicaof(self, engine, args),
             HostCommand::Role => replication::role(self, engine),
             HostCommand::Save => persistence::save(self, engine),
-            HostCommand::Sentinel => super::sentinel::command(self, engine, args),
+            HostCommand::Sentinel => crate::drivers::sentinel::command(self, engine, args),
             HostCommand::Shutdown => persistence::shutdown(self, engine, args),
             HostCommand::Sync => replication::sync(self, engine),
             HostCommand::Wait => replication::wait(self, engine, args),

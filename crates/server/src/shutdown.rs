@@ -11,10 +11,10 @@
 //! The server cannot stop while the append-only file lacks its base. `SHUTDOWN` then fails, and its client can try again. Nobody sends a
 //! signal twice, so a signal waits for the base.
 
-use super::EventLoop;
-use super::log::log;
-use super::saving::{data_path, save_now, temporary_path};
-use super::services::Services;
+use crate::EventLoop;
+use crate::drivers::persistence::saving::{data_path, save_now, temporary_path};
+use crate::os::log::log;
+use crate::services::Services;
 use datafiles::disk::RealDisk;
 use engine::config::values::ShutdownMode;
 use engine::engine::Engine;
@@ -90,7 +90,7 @@ impl Services {
 impl EventLoop {
     /// A signal has come.
     pub fn signalled(&mut self, signal: i32) {
-        let name = super::signals::name_of_stop(signal);
+        let name = crate::os::signals::name_of_stop(signal);
         let mode = match signal {
             signal_hook::consts::SIGINT => self.engine.config.shutdown_on_sigint,
             _ => self.engine.config.shutdown_on_sigterm,
@@ -268,7 +268,7 @@ impl EventLoop {
     }
 
     fn leave(&mut self, code: ExitCode) {
-        super::process::tell_systemd(&self.engine.config, "STOPPING=1\n");
+        crate::os::process::tell_systemd(&self.engine.config, "STOPPING=1\n");
         let pidfile = self.engine.config.pidfile.get();
         if !pidfile.is_empty() {
             log!(Notice, "Removing the pid file.");

@@ -5,7 +5,7 @@
 //! the event loop is never evicted: new ones then wait in the kernel.
 
 use super::pages::{Pages, Visitor};
-use crate::log::log;
+use crate::os::log::log;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;

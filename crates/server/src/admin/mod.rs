@@ -17,12 +17,13 @@ mod route;
 pub use connections::CONNECTIONS_MAX;
 pub use route::fuzz_route;
 
-use super::clock::monotonic_ns;
-use super::log::log;
-use super::metrics::Scrape;
-use super::notes::Note;
-use super::services::Services;
-use super::{EventLoop, worker};
+use crate::EventLoop;
+use crate::metrics::Scrape;
+use crate::notes::Note;
+use crate::os::clock::monotonic_ns;
+use crate::os::log::log;
+use crate::os::worker;
+use crate::services::Services;
 use engine::engine::Engine;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -105,7 +106,7 @@ impl NotReady {
 impl Services {
     /// What `/readyz` reports.
     pub fn readiness(&self, engine: &Engine) -> Result<(), NotReady> {
-        let is_asking = self.asking.as_ref().is_some_and(super::hint::Asking::is_waiting);
+        let is_asking = self.asking.as_ref().is_some_and(crate::drivers::discovery::ask::Asking::is_waiting);
         let reasons = [
             (self.shutdown.is_some(), NotReady::Stopping),
             (is_asking || !self.node.is_replica() && self.node.doubts_data(), NotReady::AskingSentinels),
@@ -126,7 +127,7 @@ impl EventLoop {
         if port == 0 {
             return Ok(());
         }
-        let sockets = super::listening::listen_for_admin(&self.engine.config).map_err(|error| {
+        let sockets = crate::listening::sockets::listen_for_admin(&self.engine.config).map_err(|error| {
             format!("Can't open the admin port: {error}. Check the options `admin-port` and `admin-bind`.")
         })?;
         let access = self.admin_access();
@@ -164,7 +165,7 @@ impl EventLoop {
         let (sockets, asker, access) = (admin.sockets.clone(), admin.asker.clone(), admin.access.subscribe());
         let nice = self.engine.config.background_nice.get();
         let work = move |teller: &worker::Teller| {
-            super::process::give_way(nice);
+            crate::os::process::give_way(nice);
             let Err(error) = connections::serve(&sockets, pages::Pages::new(asker, access));
             teller.tell(Note::AdminFailed(error.to_string()));
         };

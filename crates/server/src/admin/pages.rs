@@ -5,10 +5,10 @@
 
 use super::route::{Request, Route, route};
 use super::{Access, Asker, NotReady, Query};
-use crate::log::log;
 use crate::metrics::Scrape;
 use crate::metrics::prometheus::{Format, render};
 use crate::metrics::row::Snapshot;
+use crate::os::log::log;
 use http_body_util::Full;
 use hyper::StatusCode;
 use hyper::body::Bytes;

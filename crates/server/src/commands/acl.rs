@@ -1,7 +1,7 @@
 //! ACL GENPASS, LOAD and SAVE: random bytes, and the ACL file.
 
 use crate::fill_random;
-use crate::log::log;
+use crate::os::log::log;
 use datafiles::disk::RealDisk;
 use engine::acl::Users;
 use engine::acl::file::{self, FileErrors};

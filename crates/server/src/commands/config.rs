@@ -1,6 +1,6 @@
 //! CONFIG GET, SET, REWRITE, RESETSTAT.
 
-use crate::log::{self, log};
+use crate::os::log::{self, log};
 use crate::services::Services;
 use base::glob::glob_matches;
 use datafiles::disk::RealDisk;
@@ -110,9 +110,9 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         e.orders.push_back(Order::SettingChanged(option.hook));
     }
     e.apply_config();
-    services.node.configure(crate::replication::settings(&e.config));
+    services.node.configure(crate::drivers::replication::settings(&e.config));
     if services.loading_since_ms.is_none() {
-        services.appending.aof.configure(crate::appending::settings(&e.config));
+        services.appending.aof.configure(crate::drivers::persistence::appending::settings(&e.config));
     }
     services.set_gates(e);
     e.out.ok();
@@ -124,7 +124,7 @@ fn protected_allowed(e: &mut Engine) -> bool {
     match e.config.enable_protected_configs {
         Protected::Yes => true,
         Protected::No => false,
-        Protected::Local => crate::startup::is_local(&e.client().addr),
+        Protected::Local => crate::start::is_local(&e.client().addr),
     }
 }
 
@@ -154,7 +154,7 @@ fn apply_outside(services: &mut Services, hook: Hook, next: &mut config::Config)
             services.encryption.change(next).map_err(|e| format!("Unable to update TLS configuration: {e}"))?;
         }
         Hook::Bind => services.sockets.change(next).map_err(|e| format!("Failed to bind to specified addresses: {e}"))?,
-        Hook::MaxClients => crate::descriptors::make_room_for_clients(next).map_err(|clients| {
+        Hook::MaxClients => crate::os::descriptors::make_room_for_clients(next).map_err(|clients| {
             format!(
                 "The operating system is not able to handle the specified number of clients, try with {clients}. Raise the limit of open files (ulimit -n) to serve more."
             )

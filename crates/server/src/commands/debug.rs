@@ -1,8 +1,8 @@
 //! DEBUG, as far as test suites and operators need it.
 
-use crate::saving;
+use crate::drivers::persistence::saving;
+use crate::os::worker::{self, Fault};
 use crate::services::Services;
-use crate::worker::{self, Fault};
 use engine::commands::options::{float, int, is};
 use engine::config::values::Protected;
 use engine::digest::Digest;
@@ -18,7 +18,7 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let allowed = match e.config.enable_debug_command {
         Protected::Yes => true,
         Protected::No => false,
-        Protected::Local => crate::startup::is_local(&e.client().addr),
+        Protected::Local => crate::start::is_local(&e.client().addr),
     };
     if !allowed {
         return Err(Error::fixed(
@@ -100,7 +100,10 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         }
         () if is(word, "reload") => reload(services, e, a)?,
         () if is(word, "log") && a.len() == 3 => {
-            crate::log::write(crate::log::Level::Warning, &format!("DEBUG LOG: {}", String::from_utf8_lossy(&a[2])));
+            crate::os::log::write(
+                crate::os::log::Level::Warning,
+                &format!("DEBUG LOG: {}", String::from_utf8_lossy(&a[2])),
+            );
             e.out.ok();
         }
         () if is(word, "change-repl-id") => {
@@ -218,7 +221,8 @@ fn reload(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         (false, true) => RestorePolicy::Replace,
         (false, false) => RestorePolicy::Append,
     };
-    let loaded = crate::loading::load_file(&saving::data_path(e), &options, &services.load_progress);
+    let loaded =
+        crate::drivers::persistence::loading::load_file(&saving::data_path(e), &options, &services.load_progress);
     let loaded = loaded.map_err(|error| error.to_string()).and_then(|loaded| {
         let restored = e.restore_libraries(&loaded.functions.texts(), policy).map_err(|error| error.to_string());
         restored.map(|()| loaded)
@@ -228,7 +232,7 @@ fn reload(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             e.store.replace_data(loaded.keyspace);
             e.stats.loaded_keys = loaded.keys;
             e.stats.load_expired_keys = loaded.expired;
-            crate::log::write(crate::log::Level::Warning, "DB reloaded by DEBUG RELOAD");
+            crate::os::log::write(crate::os::log::Level::Warning, "DB reloaded by DEBUG RELOAD");
             e.out.ok();
             Ok(())
         }

@@ -4,8 +4,8 @@
 //! is always at one of the two places, or with COPY at both.
 //! Values and expiry travel as arguments of `RESTORE`, all keys in one pipeline.
 
-use crate::descriptors::Lease;
-use crate::log::log;
+use crate::os::descriptors::Lease;
+use crate::os::log::log;
 use crate::services::Services;
 use client::Connection;
 use engine::commands::dump::dumped;

@@ -1,9 +1,9 @@
 //! SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE, SHUTDOWN.
 
-use crate::log::log;
-use crate::saving::save_now;
+use crate::drivers::persistence::saving::save_now;
+use crate::os::log::log;
+use crate::os::worker::Reserved;
 use crate::services::Services;
-use crate::worker::Reserved;
 use engine::commands::options::is;
 use engine::config::values::ShutdownMode;
 use engine::engine::{Engine, Order};

@@ -1,9 +1,9 @@
 //! REPLICAOF, FAILOVER, PSYNC, SYNC, REPLCONF, WAIT, WAITAOF, ROLE: what clients ask of [`repl::Node`], and its answers in Redis's words.
 
-use crate::log::log;
-use crate::replication::{replica_id, seen_ip};
+use crate::drivers::discovery::file::Memory;
+use crate::drivers::replication::{replica_id, seen_ip};
+use crate::os::log::log;
 use crate::services::Services;
-use crate::watchers::Memory;
 use engine::blocking::{Acknowledgements, LocalSync};
 use engine::client::ClientFlags;
 use engine::commands::options::{int, is};

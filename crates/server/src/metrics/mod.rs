@@ -19,7 +19,7 @@ pub use process::Process;
 pub use scrape::Scrape;
 pub use table::{Listed, Section, sections};
 
-use super::services::Services;
+use crate::services::Services;
 use engine::engine::Engine;
 use std::cell::OnceCell;
 

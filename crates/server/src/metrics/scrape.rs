@@ -4,7 +4,7 @@
 
 use super::row::{Reader, Snapshot};
 use super::{Census, Process, Source, sections};
-use crate::clock::monotonic_ns;
+use crate::os::clock::monotonic_ns;
 use crate::services::Services;
 use engine::engine::Engine;
 use std::cell::OnceCell;

@@ -4,8 +4,8 @@
 //! the fields of `slaveN` by position.
 
 use super::{Labels, RECORD_ID, Snapshot, Source, Value, rows};
-use crate::link::SyncReason;
-use crate::spill::Spill;
+use crate::drivers::replication::link::SyncReason;
+use crate::drivers::replication::spill::Spill;
 
 const PRIMARY: Labels = &[("master_host", "master_host"), ("master_port", "master_port")];
 const LINK: Labels = &[PRIMARY[0], PRIMARY[1], ("read_only", "slave_read_only")];

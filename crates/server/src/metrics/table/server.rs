@@ -1,7 +1,8 @@
 //! Metrics of the process, its clients, options and certificates.
 
 use super::{Labels, RECORD_ID, Snapshot, Source, Value, rows};
-use crate::{REDIS_VERSION, clock};
+use crate::REDIS_VERSION;
+use crate::os::clock;
 use engine::config::values::{OptionValue, OutputLimits};
 
 const INSTANCE: Labels = &[
@@ -38,7 +39,7 @@ pub(super) fn server(Source { services, e, process, .. }: Source, out: &mut Snap
         "gcc_version" => "0.0.0";
         "process_id" => std::process::id(),
             Gauge "redis_process_id": "The id of the process.";
-        "process_supervised" => OptionValue::show(&crate::process::supervisor(&e.config));
+        "process_supervised" => OptionValue::show(&crate::os::process::supervisor(&e.config));
         "run_id" => services.facts.run_id.clone();
         "tcp_port" => e.config.any_port();
         "server_time_usec" => clock::unix_us();

@@ -1,0 +1,220 @@
+//! The settings that a start begins with: from [`DEFAULTS`], a file, the standard input and the command line, in this order.
+//!
+//! Later ones win, whatever they come from. What they ask for and is not there ends the start, unless `unsupported-options warn`
+//! says otherwise: then [`warn`] says in the log what the server does without.
+
+use crate::os::log::log;
+use datafiles::disk::RealDisk;
+use datafiles::files;
+use engine::config::{Config, RelativeDir, Source};
+use persist::Disk;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+/// The environment variable with options that a file can override, unlike those of the command line. The image sets it.
+const DEFAULTS: &str = "REKINDLE_DEFAULTS";
+
+/// The settings that these arguments mean, on top of `config`.
+///
+/// # Errors
+/// Text for the operator: which line of what cannot be taken, why, and what to do.
+pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
+    read_defaults(&mut config)?;
+    let mut args = args;
+    if let Some(path) = args.first().filter(|a| !a.starts_with('-')) {
+        args = &args[1..];
+        read_file(path, &mut config)?;
+    }
+    // A `-` stands first or last.
+    let starts_with_dash = config.file.is_none() && args.first().is_some_and(|first| first == "-");
+    let (options, ends_with_dash) = option_lines(&args[usize::from(starts_with_dash)..]);
+    if starts_with_dash || ends_with_dash {
+        let mut input = Vec::new();
+        io::stdin()
+            .read_to_end(&mut input)
+            .map_err(|e| format!("Can't read the configuration from standard input: {e}"))?;
+        config.source = Source::StandardInput;
+        config.load(&input, &mut include).map_err(|e| e.to_string())?;
+    }
+    config.source = Source::CommandLine;
+    config.load(options.as_bytes(), &mut include).map_err(|e| e.to_string())?;
+    if let Some((host, _)) = &config.replicaof.0
+        && host.is_empty()
+    {
+        return Err("replicaof needs a host and a port, such as: replicaof 192.0.2.1 6379".into());
+    }
+    settle_dir(&mut config)?;
+    config.reject_unsupported().map_err(|refusal| refusal.to_string())?;
+    config.users().map_err(|e| e.to_string())?;
+    Ok(config)
+}
+
+/// A relative `dir` after another one starts from that one, as in Redis. Earlier versions started from the working directory, and
+/// may have left the data there.
+fn settle_dir(config: &mut Config) -> Result<(), String> {
+    let Some(RelativeDir { before, last }) = config.relative_dir.clone() else { return Ok(()) };
+    let Ok(old) = datafiles::disk::canonicalize(&last) else { return Ok(()) };
+    let new = match datafiles::disk::canonicalize(config.dir.get()) {
+        Ok(new) => new,
+        // Redis would not start. This is `--dir data` after CONFIG REWRITE has written that folder into the file.
+        Err(error) if error.kind() == io::ErrorKind::NotFound && Path::new(&before).is_dir() => {
+            config.dir.0 = last;
+            return Ok(());
+        }
+        Err(_) => config.dir.get().into(),
+    };
+    let snapshot = Some(old.join(&config.dbfilename.0)).filter(|file| has_bytes(file));
+    match snapshot.or_else(|| append_only_data(&old, config)).filter(|_| new != old && !config.sentinel) {
+        None => Ok(()),
+        Some(data) => Err(format!(
+            "{place}\nThis `dir` follows `dir {before}`, so the data folder is {new}. Earlier versions of Rekindle used {old}, and there \
+             is data: {data}. Move the data files to {new}, or name the folder that you want with an absolute `dir`.",
+            place = config.given.get("dir").cloned().unwrap_or_default(),
+            new = new.display(),
+            old = old.display(),
+            data = data.display(),
+        )),
+    }
+}
+
+fn read_defaults(config: &mut Config) -> Result<(), String> {
+    let Some(text) = std::env::var_os(DEFAULTS) else { return Ok(()) };
+    let words = resp::split_args(text.as_encoded_bytes()).map_err(|_| format!("Unbalanced quotes in {DEFAULTS}"))?;
+    let words: Result<Vec<_>, _> = words.iter().map(|word| str::from_utf8(word).map(str::to_owned)).collect();
+    let (lines, reads_input) = option_lines(&words.map_err(|_| format!("{DEFAULTS} is not UTF-8"))?);
+    if reads_input {
+        return Err(format!("{DEFAULTS} takes only options: put the `-` on the command line"));
+    }
+    config.source = Source::Environment(DEFAULTS);
+    config.load_defaults(lines.as_bytes(), &mut include).map_err(|e| e.to_string())
+}
+
+fn read_file(path: &str, config: &mut Config) -> Result<(), String> {
+    let text =
+        RealDisk.read(path.as_ref()).map_err(|e| format!("Fatal error, can't open config file '{path}': {e}"))?;
+    let absolute = datafiles::disk::canonicalize(path).map_or_else(|_| path.to_owned(), |p| p.display().to_string());
+    config.source = Source::File(absolute.clone());
+    config.load(&text, &mut include).map_err(|e| format!("{e}{}", files::hint_at_copy(Path::new(&absolute))))?;
+    config.file = Some(absolute);
+    Ok(())
+}
+
+/// The options of the command line as lines of a file, and whether the standard input is to be read before them. What follows an
+/// option's bare name is its value, even if it looks like an option; what begins with two dashes elsewhere begins another
+/// option; all else is a further value.
+fn option_lines(args: &[String]) -> (String, bool) {
+    let mut text = String::new();
+    let mut awaits_value = false;
+    let mut rest = args.iter().peekable();
+    while let Some(arg) = rest.next() {
+        if arg == "-" && rest.peek().is_none() {
+            return (text, true);
+        }
+        match arg.strip_prefix("--") {
+            // By itself it is the mode, which has been seen already; with words it is a line.
+            Some("sentinel") if rest.peek().is_none_or(|next| next.starts_with("--")) => {}
+            Some(option) if !awaits_value => {
+                text.push('\n');
+                text.push_str(option);
+                awaits_value = !option.trim().contains(' ');
+                if option.trim().eq_ignore_ascii_case("save") && rest.peek().is_none_or(|next| next.starts_with("--")) {
+                    text.push_str(" \"\"");
+                    awaits_value = false;
+                }
+            }
+            _ => {
+                let mut quoted = Vec::new();
+                base::text::quote(arg.as_bytes(), &mut quoted);
+                text.push(' ');
+                text.push_str(&String::from_utf8_lossy(&quoted));
+                awaits_value = false;
+            }
+        }
+    }
+    (text, false)
+}
+
+/// Reads included files; a name may hold wildcards, which need not fit anything.
+fn include(pattern: &str) -> Result<Vec<(String, Vec<u8>)>, String> {
+    let files = match pattern.contains(WILDCARDS) {
+        true => matching(Path::new(pattern)).into_iter().filter(|path| !path.is_dir()).collect(),
+        false => vec![PathBuf::from(pattern)],
+    };
+    let read = |file: PathBuf| {
+        let name = file.display().to_string();
+        let text = RealDisk.read(&file).map_err(|e| format!("Fatal error, can't open config file '{name}': {e}"))?;
+        Ok((name, text))
+    };
+    files.into_iter().map(read).collect()
+}
+
+const WILDCARDS: [char; 3] = ['*', '?', '['];
+
+/// What a shell would make of a name with wildcards: hidden names fit only a pattern that begins with a dot itself.
+fn matching(pattern: &Path) -> Vec<PathBuf> {
+    let mut found = vec![PathBuf::new()];
+    for part in pattern.components() {
+        let part = part.as_os_str();
+        let text = part.to_string_lossy();
+        if !text.contains(WILDCARDS) {
+            found.iter_mut().for_each(|path| path.push(part));
+            continue;
+        }
+        let fits = |name: &[u8]| {
+            (text.starts_with('.') || !name.starts_with(b".")) && base::glob::glob_matches(text.as_bytes(), name, false)
+        };
+        let inside = |folder: &PathBuf| {
+            let listed = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
+            let names = RealDisk.list(listed).into_iter().flatten();
+            names.filter(|name| fits(name.as_encoded_bytes())).map(|name| folder.join(name)).collect::<Vec<_>>()
+        };
+        found = found.iter().flat_map(inside).collect();
+        found.sort();
+    }
+    found.retain(|path| path.exists());
+    found
+}
+
+fn has_bytes(path: &Path) -> bool {
+    RealDisk.stat(path).is_ok_and(|stat| stat.is_file && stat.len > 0)
+}
+
+/// Where in `dir` an append-only file with something in it lies, if one does: a folder of Redis 7, or a file of older versions.
+fn append_only_data(dir: &Path, config: &Config) -> Option<PathBuf> {
+    let folder = dir.join(&config.appenddirname.0);
+    if RealDisk.list(&folder).is_ok_and(|names| names.iter().any(|name| has_bytes(&folder.join(name)))) {
+        return Some(folder);
+    }
+    Some(dir.join(&config.appendfilename.0)).filter(|file| has_bytes(file))
+}
+
+/// Says in the log what was asked for and is not there, and what data is not loaded or cannot be saved. The present folder is the one of the option `dir`.
+pub fn warn(config: &Config) {
+    for ask in &config.ignored {
+        log!(Warning, "WARNING: {}", ask.to_string().replace('\n', " "));
+    }
+    let writes_files = config.appendonly || !config.save.0.is_empty() || config.replicaof.0.is_some();
+    let dir = Path::new(config.dir.get());
+    if !config.sentinel
+        && writes_files
+        && let Err(error) = datafiles::disk::check_writable(dir)
+    {
+        log!(Warning, "WARNING: No data can be saved in {}: {error}.{}", dir.display(), files::cure(dir, &error));
+    }
+    if !config.sentinel && config.dbfilename.0.is_empty() && !config.save.0.is_empty() {
+        log!(
+            Warning,
+            "WARNING: dbfilename is empty, so every save will fail. Name a file, or turn saving off with `save \"\"`."
+        );
+    }
+    if !config.sentinel
+        && !config.appendonly
+        && let Some(path) = append_only_data(dir, config)
+    {
+        log!(
+            Warning,
+            "WARNING: The data in {} is NOT loaded, because appendonly is off. To load it, restart with `appendonly yes`.",
+            path.display()
+        );
+    }
+}

@@ -1,0 +1,4 @@
+//! Role discovery.
+
+pub mod ask;
+pub mod file;

@@ -1,0 +1,6 @@
+//! The I/O that the state machines ask for.
+
+pub mod discovery;
+pub mod persistence;
+pub mod replication;
+pub mod sentinel;

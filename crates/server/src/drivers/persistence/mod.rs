@@ -1,0 +1,5 @@
+//! The data files.
+
+pub mod appending;
+pub mod loading;
+pub mod saving;

@@ -1,0 +1,405 @@
+//! Receiving a full sync, on a thread of its own: straight from the socket into new databases, or
+//! through a file where the old data must not be given up for a transfer that may break.
+//!
+//! ```text
+//! from the socket   socket ─► parse and build ─► SyncLoaded
+//! through a file    socket ─► temp-TIME.PID.rdb ─► read it once, building nothing ─► SyncReceived ─► build from it ─► SyncLoaded
+//!                                                                                       └─ the event loop drops the old data
+//! ```
+//!
+//! The primary hears once a second that we live, whichever part is under way. What it sends is `$length` and so many
+//! bytes, or `$EOF:mark`, bytes, and the mark again; the replication stream follows.
+
+use crate::notes::{Note, Received};
+use datafiles::disk::RealDisk;
+use engine::rdb::LoadOptions;
+use net::{BlockingReader, Lent};
+use persist::disk::{Appender, Cursor, Disk, Mode};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+/// A line before the data longer than this is none.
+const LINE_BYTES_MAX: usize = 4096;
+/// Bytes that are read from the socket, and from the file, at once.
+const CHUNK_BYTES: usize = 256 << 10;
+
+/// How far a full sync is, as `INFO` tells it.
+#[derive(Debug)]
+pub struct Arrival {
+    total_bytes: AtomicI64,
+    bytes: AtomicU64,
+    heard_ms: AtomicI64,
+}
+
+impl Arrival {
+    /// Nothing has come yet.
+    pub fn new(now_ms: i64) -> Self {
+        Self { total_bytes: AtomicI64::new(-1), bytes: AtomicU64::new(0), heard_ms: AtomicI64::new(now_ms) }
+    }
+
+    /// Bytes that the primary has announced: -1 before it has, 0 where it marks the end instead.
+    pub fn total_bytes(&self) -> i64 {
+        self.total_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Bytes of the data that have come.
+    pub fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// When something came last, milliseconds on the steady clock.
+    pub fn heard_ms(&self) -> i64 {
+        self.heard_ms.load(Ordering::Relaxed)
+    }
+
+    fn begin(&self, end: &End, bytes: u64) {
+        let total = if let End::Length(length) = end { i64::try_from(*length).unwrap_or(i64::MAX) } else { 0 };
+        self.total_bytes.store(total, Ordering::Relaxed);
+        self.bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    fn hear(&self, bytes: u64) {
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.heard_ms.store(crate::os::clock::steady_ms(), Ordering::Relaxed);
+    }
+}
+
+/// A full sync to be received.
+pub struct Reception {
+    /// The connection to the primary.
+    pub connection: Lent,
+    /// What has been read from it beyond the handshake.
+    pub input: Vec<u8>,
+    /// How long the primary may be silent.
+    pub stall: Duration,
+    /// How far it is.
+    pub arrival: Arc<Arrival>,
+    /// How the data is loaded, and whether anybody still wants it.
+    pub options: LoadOptions,
+    /// The folder of the file, where it goes through one.
+    pub folder: Option<PathBuf>,
+    /// Which attempt of the link this is.
+    pub attempt: u64,
+}
+
+impl Reception {
+    /// Receives and builds the data set. `tell` sends a note to the event loop.
+    pub fn run(self, tell: &dyn Fn(Note)) -> Result<Received, Failure> {
+        let copy = || self.connection.try_clone().map_err(|e| e.to_string());
+        let beat = Heartbeat { connection: copy()?, at: Instant::now() };
+        let reader = BlockingReader::new(copy()?, self.stall, self.options.cancelled.clone());
+        let mut source = SocketSource { input: self.input, at: 0, left: u64::MAX, reader, beat, arrival: self.arrival };
+        let end = source.header()?;
+        source.arrival.begin(&end, (source.input.len() - source.at) as u64);
+        let Some(folder) = &self.folder else {
+            return from_socket(source, &end, &self.options, self.connection);
+        };
+        fits_on_disk(&end, folder)?;
+        let mut file = TemporaryFile::create(folder)?;
+        let rest = to_file(&mut source, &end, &mut file)?;
+        let mut beat = source.beat;
+        let (mut source, beyond) = engine::rdb::check(file.source(&mut beat, &self.options.cancelled)?, &self.options)?;
+        if !beyond.is_empty() || persist::Source::read(&mut source, &mut [0]).map_err(|e| e.to_string())? > 0 {
+            return Err(ended_early());
+        }
+        let path = file.hand_over();
+        tell(Note::SyncReceived { attempt: self.attempt, path });
+        let (loaded, _, _) = engine::rdb::load(file.source(&mut beat, &self.options.cancelled)?, &self.options)?;
+        Ok(Received { loaded, connection: self.connection, rest })
+    }
+}
+
+/// Why a full sync was not received.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// The connection, the disk or a thread failed; the next attempt may succeed.
+    Broken(String),
+    /// The data is not what this version can load, or the disk has no room for it: the next attempt most likely fails alike.
+    Lasting(String),
+}
+
+impl std::fmt::Display for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Broken(text) | Self::Lasting(text) => f.write_str(text),
+        }
+    }
+}
+
+impl From<String> for Failure {
+    fn from(text: String) -> Self {
+        Self::Broken(text)
+    }
+}
+
+impl From<Box<persist::RdbError>> for Failure {
+    fn from(error: Box<persist::RdbError>) -> Self {
+        let text = error.to_string();
+        if error.is_lasting() { Self::Lasting(text) } else { Self::Broken(text) }
+    }
+}
+
+/// The data tells its own end, and that must be where the primary has said: else a part of the stream was taken for data, and writes would be
+/// lost without a word.
+fn ended_early() -> Failure {
+    Failure::Lasting(
+        "the data ends before the place that the primary has announced, so what follows cannot be told from it".into(),
+    )
+}
+
+/// How the data ends.
+enum End {
+    /// After so many bytes.
+    Length(u64),
+    /// With this mark.
+    Mark(Vec<u8>),
+}
+
+/// A length that the disk cannot take is refused before the disk is full.
+fn fits_on_disk(end: &End, folder: &Path) -> Result<(), Failure> {
+    let End::Length(length) = end else { return Ok(()) };
+    // Where the room is not known, writing tells.
+    let Ok(room) = RealDisk.open(folder, Mode::Read).and_then(|folder| folder.space()) else { return Ok(()) };
+    if *length <= room {
+        return Ok(());
+    }
+    let folder = folder.display();
+    Err(Failure::Lasting(format!("the primary announces {length} bytes, and the disk of {folder} has room for {room}")))
+}
+
+fn from_socket(
+    mut source: SocketSource,
+    end: &End,
+    options: &LoadOptions,
+    connection: Lent,
+) -> Result<Received, Failure> {
+    if let End::Length(length) = end {
+        source.left = *length;
+    }
+    let (loaded, mut source, mut rest) = engine::rdb::load(source, options)?;
+    match end {
+        End::Length(_) if source.left > 0 || !rest.is_empty() => return Err(ended_early()),
+        End::Length(_) => {}
+        End::Mark(mark) => {
+            while rest.len() < mark.len() {
+                let mut more = [0; 64];
+                let n = persist::Source::read(&mut source, &mut more).map_err(|e| e.to_string())?;
+                if n == 0 {
+                    return Err(Failure::Broken("the connection ended before the mark after the data".into()));
+                }
+                rest.extend_from_slice(&more[..n]);
+            }
+            if !rest.starts_with(mark) {
+                return Err(Failure::Broken("Replication stream EOF marker is broken".into()));
+            }
+            rest.drain(..mark.len());
+        }
+    }
+    rest.extend_from_slice(&source.input[source.at..]);
+    Ok(Received { loaded, connection, rest })
+}
+
+/// What data files begin with.
+const MAGICS: [&[u8]; 2] = [b"REDIS", b"VALKEY"];
+const MAGIC_MAX: usize = 6;
+
+/// Writes the data to the file; what follows it is given back.
+fn to_file(source: &mut SocketSource, end: &End, file: &mut TemporaryFile) -> Result<Vec<u8>, Failure> {
+    let mut chunk = vec![0; CHUNK_BYTES];
+    let next = |source: &mut SocketSource, chunk: &mut [u8]| match persist::Source::read(source, chunk) {
+        Ok(0) => Err("the connection ended before the data did".to_owned()),
+        Ok(n) => Ok(n),
+        Err(error) => Err(error.to_string()),
+    };
+    match end {
+        End::Length(length) => {
+            let mut left = *length;
+            while left > 0 {
+                let most = chunk.len().min(usize::try_from(left).unwrap_or(usize::MAX));
+                let n = next(source, &mut chunk[..most])?;
+                file.write(&chunk[..n])?;
+                left -= n as u64;
+            }
+            Ok(source.input[source.at..].to_vec())
+        }
+        End::Mark(mark) => {
+            // The mark may come in two parts: so many bytes are held back.
+            let mut held: Vec<u8> = Vec::new();
+            let mut has_begun = false;
+            loop {
+                let n = next(source, &mut chunk)?;
+                held.extend_from_slice(&chunk[..n]);
+                if !has_begun && held.len() >= MAGIC_MAX {
+                    has_begun = true;
+                    // Nobody says how much will come: it is not to fill the disk for nothing.
+                    if !MAGICS.iter().any(|magic| held.starts_with(magic)) {
+                        return Err(Failure::Broken("what the primary sends does not begin like a data file".into()));
+                    }
+                }
+                if let Some(at) = memchr::memmem::find(&held, mark) {
+                    file.write(&held[..at])?;
+                    let mut rest = held.split_off(at + mark.len());
+                    rest.extend_from_slice(&source.input[source.at..]);
+                    return Ok(rest);
+                }
+                let sure = held.len().saturating_sub(mark.len() - 1);
+                file.write(&held[..sure])?;
+                held.drain(..sure);
+            }
+        }
+    }
+}
+
+/// A file that is removed with this, unless somebody else has taken over its name.
+struct TemporaryFile {
+    file: Appender,
+    path: PathBuf,
+    handed_over: bool,
+}
+
+impl TemporaryFile {
+    fn create(folder: &Path) -> Result<Self, String> {
+        let now_s = crate::os::clock::unix_ms() / 1000;
+        let path = folder.join(format!("temp-{now_s}.{}.rdb", std::process::id()));
+        let file = RealDisk.open(&path, Mode::CreatePrivate).map_err(|e| {
+            format!("Opening the temp file needed for MASTER <-> REPLICA synchronization, {}: {e}", path.display())
+        })?;
+        Ok(Self { file: Appender::new(file, true), path, handed_over: false })
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        self.file.append(bytes).map_err(|e| {
+            let text = format!("Write error or short write writing to the DB dump file needed for MASTER <-> REPLICA synchronization: {e}");
+            // Each attempt would fill the disk again.
+            if e.kind() == io::ErrorKind::StorageFull { Failure::Lasting(text) } else { Failure::Broken(text) }
+        })
+    }
+
+    /// The file from its beginning.
+    fn source<'a>(&self, beat: &'a mut Heartbeat, cancel: &'a AtomicBool) -> Result<FileSource<'a>, String> {
+        self.file.file().sync().map_err(|e| e.to_string())?;
+        Ok(FileSource { file: Cursor::new(self.file.file().clone()), beat, cancel })
+    }
+
+    /// From now on its name is somebody else's business.
+    fn hand_over(&mut self) -> PathBuf {
+        self.handed_over = true;
+        self.path.clone()
+    }
+}
+
+impl Drop for TemporaryFile {
+    fn drop(&mut self) {
+        if !self.handed_over {
+            let _ = RealDisk.remove(&self.path);
+        }
+    }
+}
+
+/// The received file as a source of bytes. The primary still hears of us.
+struct FileSource<'a> {
+    file: Cursor,
+    beat: &'a mut Heartbeat,
+    cancel: &'a AtomicBool,
+}
+
+impl persist::Source for FileSource<'_> {
+    fn read(&mut self, buf: &mut [u8]) -> Result<usize, persist::SourceError> {
+        if self.cancel.load(Ordering::Relaxed) {
+            return Err(persist::SourceError::new("cancelled"));
+        }
+        self.beat.give();
+        persist::Source::read(&mut self.file, buf)
+    }
+}
+
+/// Tells the primary once a second that we live.
+struct Heartbeat {
+    connection: Lent,
+    at: Instant,
+}
+
+impl Heartbeat {
+    /// Call before each read.
+    fn give(&mut self) {
+        sys::scheduling::preemption_point();
+        if self.at.elapsed() >= Duration::from_secs(1) {
+            self.at = Instant::now();
+            // A full send buffer means that the primary has our earlier signs of life to read.
+            self.connection.send_if_room(b"\n");
+        }
+    }
+}
+
+/// The socket of a full sync as a source of bytes.
+struct SocketSource {
+    input: Vec<u8>,
+    at: usize,
+    /// Bytes of the data that are still to come, where its length is known.
+    left: u64,
+    reader: BlockingReader,
+    beat: Heartbeat,
+    arrival: Arc<Arrival>,
+}
+
+impl SocketSource {
+    /// A line; empty ones are the primary's heartbeats.
+    fn line(&mut self) -> Result<Vec<u8>, String> {
+        let mut line = Vec::new();
+        loop {
+            let mut byte = [0];
+            if persist::Source::read(self, &mut byte).map_err(|e| e.to_string())? == 0 {
+                return Err("the connection ended before the data".into());
+            }
+            if byte[0] != b'\n' {
+                line.push(byte[0]);
+            } else if !line.trim_ascii().is_empty() {
+                return Ok(line.trim_ascii_end().to_vec());
+            }
+            if line.len() > LINE_BYTES_MAX {
+                return Err("the line before the data does not end".into());
+            }
+        }
+    }
+
+    /// What is said before the data: how it ends.
+    fn header(&mut self) -> Result<End, String> {
+        let header = self.line()?;
+        if let Some(mark) = header.strip_prefix(b"$EOF:").filter(|mark| !mark.is_empty()) {
+            return Ok(End::Mark(mark.to_vec()));
+        }
+        let length = header.strip_prefix(b"$").and_then(base::num::parse_i64).and_then(|n| u64::try_from(n).ok());
+        length.map(End::Length).ok_or_else(|| {
+            format!(
+                "Bad protocol from MASTER, expected '$' and a length or an end mark (we received '{}'), are you sure the host and port are right?",
+                String::from_utf8_lossy(&header)
+            )
+        })
+    }
+}
+
+impl persist::Source for SocketSource {
+    fn read(&mut self, buf: &mut [u8]) -> Result<usize, persist::SourceError> {
+        let most = buf.len().min(usize::try_from(self.left).unwrap_or(usize::MAX));
+        let buf = &mut buf[..most];
+        if buf.is_empty() {
+            return Ok(0);
+        }
+        let n = if self.at < self.input.len() {
+            let n = buf.len().min(self.input.len() - self.at);
+            buf[..n].copy_from_slice(&self.input[self.at..self.at + n]);
+            self.at += n;
+            n
+        } else {
+            self.beat.give();
+            let n = self.reader.read(buf).map_err(|e| persist::SourceError::new(e.to_string()))?;
+            self.arrival.hear(n as u64);
+            n
+        };
+        self.left -= n as u64;
+        Ok(n)
+    }
+}

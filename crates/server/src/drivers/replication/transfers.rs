@@ -1,0 +1,385 @@
+//! Full syncs to our replicas: threads that write a snapshot to their sockets.
+//!
+//! ```text
+//!   snapshot ─► thread ─► thread ─┬─► socket of A      by mark: as it is read; the first thread may be far ahead (`ahead.rs`)
+//!                                 └─► socket of B      by length: into a file first, which is then sent, by one thread
+//! ```
+//! Who is sent everything, and when, is decided by [`repl::Node`]. Each socket and each file takes a descriptor; a replica for which
+//! there is none waits until another transfer ends.
+
+use crate::EventLoop;
+use crate::drivers::replication::client_of;
+use crate::drivers::replication::spool as ahead;
+use crate::io::conn::Peer;
+use crate::notes::Note;
+use crate::os::descriptors::Lease;
+use crate::os::log::log;
+use datafiles::disk::RealDisk;
+use engine::client::ClientKey;
+use engine::config::values::RdbDialect;
+use engine::rdb::{SaveOptions, Ticket, write_snapshot};
+use net::{BlockingWriter, Stall};
+use persist::disk::{Cursor, Disk, Mode};
+use repl::{FieldFormat, Parts, ReplicaId, TransferError};
+use std::collections::BTreeMap;
+use std::io::{Read, Write};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+/// The full syncs that are under way.
+#[derive(Debug, Default)]
+pub struct Transfers {
+    running: BTreeMap<ReplicaId, Running>,
+    /// How long a replica may take nothing of its transfer: `repl-timeout`.
+    stall: Stall,
+    /// Replicas wait for descriptors, and the log has said so.
+    is_short: bool,
+}
+
+/// A transfer that is about to begin.
+struct Planned {
+    group: Arc<Group>,
+    targets: Vec<Target>,
+    /// For its temporary file.
+    lease: Lease,
+}
+
+/// Why a replica's full sync does not begin now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Delay {
+    /// The replica is gone, or replies to it are still on their way.
+    NotReady,
+    /// The limit of open files has no room for it.
+    NoDescriptor,
+}
+
+/// The thread's work for one replica.
+#[derive(Debug)]
+struct Running {
+    /// The thread has begun to send. Until then the event loop tells the replica that we live; a byte from it within the data would
+    /// spoil it, so the event loop holds the lock while it sends.
+    has_begun: Arc<Mutex<bool>>,
+    /// Tells the thread to leave this replica out.
+    cancel: Arc<AtomicBool>,
+    group: Arc<Group>,
+}
+
+/// What a transfer is like.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Kind {
+    /// A mark tells the end, and not a length: no file is made.
+    by_mark: bool,
+    parts: Parts,
+    /// The data has hash fields with an expiry, which are written in Valkey's format.
+    for_valkey: bool,
+}
+
+/// The replicas of one transfer.
+#[derive(Debug, Default)]
+struct Group {
+    /// How many are left.
+    left: AtomicUsize,
+    /// When the last has gone, nothing more needs to be written.
+    ticket: Arc<Ticket>,
+}
+
+impl Transfers {
+    /// Nobody needs what this replica is sent any more.
+    pub fn cancel(&mut self, id: ReplicaId) {
+        let Some(Running { cancel, group, .. }) = self.running.remove(&id) else { return };
+        cancel.store(true, Ordering::Relaxed);
+        if group.left.fetch_sub(1, Ordering::Relaxed) == 1 {
+            group.ticket.cancel();
+        }
+    }
+}
+
+impl EventLoop {
+    /// A client has become a replica: its connection is fed from the log now.
+    pub fn replica_attached(&mut self, key: ClientKey) {
+        let Some(id) = self.conns.of_client(key) else { return };
+        if let Some(conn) = self.conns.get_mut(id) {
+            conn.peer = Peer::Replica;
+        }
+        if self.engine.config.repl_disable_tcp_nodelay
+            && let Some(fd) = self.net.fd(id)
+            && let Err(error) = net::set_nodelay(fd, false)
+        {
+            log!(Verbose, "Can't turn TCP_NODELAY off for a replica: {error}");
+        }
+        self.touch(id);
+    }
+
+    /// Begins full syncs to those who wait for one.
+    pub fn begin_transfers(&mut self) {
+        if self.engine.has_script_aside() {
+            // The data is in the middle of a change; the next tick asks again.
+            return;
+        }
+        self.services.take_effects(&mut self.engine);
+        self.engine.stream.forget_selected();
+        let replicas = self.services.node.replicas();
+        let waiting: Vec<ReplicaId> = replicas.iter().filter(|(_, r)| r.is_waiting()).map(|(id, _)| id).collect();
+        // Those who want the same in the same way share a transfer.
+        let mut planned = BTreeMap::new();
+        let is_short = waiting.into_iter().any(|id| self.plan_transfer(id, &mut planned) == Err(Delay::NoDescriptor));
+        if !std::mem::replace(&mut self.services.transfers.is_short, is_short) && is_short {
+            log!(
+                Warning,
+                "Replicas wait for their full sync until others end: the limit of open files has no room for more. Raise it (ulimit -n) or lower maxclients"
+            );
+        }
+        for (kind, transfer) in planned {
+            self.spawn_transfer(kind, transfer);
+        }
+    }
+
+    /// Adds a replica to the transfer of its kind. After a delay the next tick tries again.
+    fn plan_transfer(&mut self, id: ReplicaId, planned: &mut BTreeMap<Kind, Planned>) -> Result<(), Delay> {
+        let key = client_of(&self.engine, id).ok_or(Delay::NotReady)?;
+        let conn_id = self.conns.of_client(key).ok_or(Delay::NotReady)?;
+        if self.conns.get(conn_id).is_none_or(|conn| conn.sending) || !self.engine.clients[key].out.buf.is_empty() {
+            self.touch(conn_id);
+            return Err(Delay::NotReady);
+        }
+        let lease = || Lease::take(&self.engine.config).ok_or(Delay::NoDescriptor);
+        let (for_socket, for_file) = (lease()?, lease()?);
+        let connection = self.net.lend(conn_id).ok_or(Delay::NotReady)?;
+        let repl::Transfer { line, by_mark } =
+            self.services.node.begin_transfer(self.engine.steady_ms, id).ok_or(Delay::NotReady)?;
+        let cancel = Arc::new(AtomicBool::new(false));
+        let parts = self.services.node.replicas().contact(id).map_or(Parts::All, |contact| contact.parts);
+        // A backup becomes a file, so the option for files decides.
+        let files_are_valkey = self.engine.config.rdb_dialect == RdbDialect::Valkey;
+        let contact = self.services.node.replicas().contact(id);
+        let for_valkey = contact.is_some_and(|contact| {
+            if contact.data_only { files_are_valkey } else { contact.field_format == FieldFormat::Valkey }
+        }) && self.engine.store.keyspace.has_expiring_fields();
+        let first = Planned { group: Arc::default(), targets: Vec::new(), lease: for_file };
+        let Planned { group, targets, .. } = planned.entry(Kind { by_mark, parts, for_valkey }).or_insert(first);
+        group.left.fetch_add(1, Ordering::Relaxed);
+        let has_begun = Arc::new(Mutex::new(by_mark));
+        let running = Running { has_begun: has_begun.clone(), cancel: cancel.clone(), group: group.clone() };
+        self.services.transfers.running.insert(id, running);
+        let writer = BlockingWriter::new(connection, self.services.transfers.stall.clone(), cancel);
+        targets.push(Target { id, has_begun, line, socket: Ok((writer, for_socket)) });
+        Ok(())
+    }
+
+    fn spawn_transfer(&mut self, kind: Kind, Planned { group, targets, lease }: Planned) {
+        let Kind { by_mark, parts, for_valkey } = kind;
+        let replicas = self.services.node.replicas();
+        let names: Vec<String> =
+            targets.iter().filter_map(|t| replicas.contact(t.id)).map(|contact| contact.to_string()).collect();
+        log!(
+            Notice,
+            "Starting BGSAVE for SYNC with target: {} ({})",
+            if by_mark { "replicas sockets" } else { "disk" },
+            names.join(", ")
+        );
+        let begun_ns = crate::os::clock::monotonic_ns();
+        let mut options = crate::drivers::persistence::saving::options(&self.services, &self.engine);
+        options.ticket = Some(group.ticket.clone());
+        options.dialect = if for_valkey { RdbDialect::Valkey } else { RdbDialect::Redis };
+        if parts == Parts::Nothing {
+            options.leave_functions_out();
+        }
+        let keyspace = &self.engine.store.keyspace;
+        let snapshot = match parts {
+            Parts::All => keyspace.snapshot(),
+            Parts::Functions | Parts::Nothing => keyspace::Keyspace::new(keyspace.databases()).snapshot(),
+        };
+        self.set_transfer_timeout();
+        let waiting: Vec<ReplicaId> = targets.iter().map(|target| target.id).collect();
+        let dir = self.engine.config.dir.get().to_owned();
+        // A data file is smaller than the data in memory.
+        let reserve = self.engine.store.meter.used() as u64;
+        let nice = self.engine.config.background_nice.get();
+        log!(Notice, "Background RDB transfer started by thread rk-sync");
+        let work = move |teller: &crate::os::worker::Teller| {
+            let (_registered, _lease) = (keyspace::memory::register_thread(), lease);
+            crate::os::process::give_way(nice);
+            let ids: Vec<_> = targets.iter().map(|target| (target.id, target.has_begun.clone())).collect();
+            let mut outputs = Outputs { targets, bytes: 0 };
+            let result = if by_mark {
+                read_ahead(snapshot, options, &dir, reserve, nice).and_then(|data| transfer_by_mark(&mut outputs, data))
+            } else {
+                let sending = || {
+                    for (replica, has_begun) in &ids {
+                        *has_begun.lock().unwrap_or_else(PoisonError::into_inner) = true;
+                        teller.tell(Note::TransferSending { replica: *replica });
+                    }
+                };
+                transfer_by_length(&mut outputs, snapshot, &options, &dir, &sending)
+            };
+            let Outputs { targets, bytes } = outputs;
+            let left = targets.iter().filter(|target| target.socket.is_ok()).count();
+            match if result.is_ok() { left } else { 0 } {
+                _ if !by_mark => {}
+                0 => log!(Notice, "Diskless rdb transfer ended early, no replica received all data"),
+                _ => log!(Notice, "Diskless rdb transfer, all data sent, {left} replicas still up"),
+            }
+            for target in targets {
+                let error = target.socket.err().or_else(|| result.as_ref().err().cloned());
+                teller.tell(Note::Transferred { replica: target.id, result: error.map_or(Ok(bytes), Err) });
+            }
+        };
+        crate::os::worker::start("rk-sync", self.teller(), work, |why| {
+            let ended = |replica| Note::Transferred { replica, result: Err(TransferError::Failed(why.to_owned())) };
+            waiting.into_iter().map(ended).collect()
+        });
+        self.services.note_snapshot_pause(&mut self.engine, begun_ns);
+    }
+
+    /// Once a second: replicas whose data file is being made get an empty line each, so that they see that we live.
+    pub fn keep_waiting_replicas(&mut self) {
+        for (id, running) in &self.services.transfers.running {
+            let has_begun = running.has_begun.lock().unwrap_or_else(PoisonError::into_inner);
+            let conn = client_of(&self.engine, *id).and_then(|key| self.conns.of_client(key));
+            if !*has_begun && let Some(conn) = conn {
+                // A full send buffer means that it has earlier signs of life to read.
+                self.net.send_if_room(conn, b"\n");
+            }
+        }
+    }
+
+    /// Lets the transfers know of `repl-timeout`, those too that are under way.
+    pub fn set_transfer_timeout(&self) {
+        let seconds = self.engine.config.repl_timeout.get().max(1) as u64;
+        self.services.transfers.stall.set(Duration::from_secs(seconds));
+    }
+
+    /// A transfer thread has ended.
+    pub fn transferred(&mut self, replica: ReplicaId, result: Result<u64, TransferError>) {
+        self.services.transfers.running.remove(&replica);
+        self.tell_node(repl::Event::TransferEnded { replica, result });
+    }
+}
+
+fn failure(error: &std::io::Error) -> TransferError {
+    let text = error.to_string();
+    if error.kind() == std::io::ErrorKind::TimedOut {
+        TransferError::Stalled(text)
+    } else {
+        TransferError::Failed(text)
+    }
+}
+
+/// One replica of a transfer.
+struct Target {
+    id: ReplicaId,
+    has_begun: Arc<Mutex<bool>>,
+    line: String,
+    /// Its socket, or why it was left out: then its descriptor is free at once, however long the others take.
+    socket: Result<(BlockingWriter, Lease), TransferError>,
+}
+
+impl Target {
+    fn write_all(&mut self, bytes: &[u8]) {
+        if let Ok((writer, _)) = &mut self.socket
+            && let Err(error) = writer.write_all(bytes)
+        {
+            self.socket = Err(failure(&error));
+        }
+    }
+}
+
+/// All replicas of a transfer, written to alike. One that fails is left out; when all have, the transfer ends.
+struct Outputs {
+    targets: Vec<Target>,
+    bytes: u64,
+}
+
+impl Outputs {
+    fn write_all(&mut self, bytes: &[u8]) -> Result<(), TransferError> {
+        for target in &mut self.targets {
+            sys::scheduling::preemption_point();
+            target.write_all(bytes);
+        }
+        self.bytes += bytes.len() as u64;
+        let any = self.targets.iter().any(|target| target.socket.is_ok());
+        if any { Ok(()) } else { Err(TransferError::Failed("no replica is left to send to".into())) }
+    }
+
+    fn write_lines(&mut self, after: &str) {
+        for target in &mut self.targets {
+            let text = format!("{}{after}", target.line);
+            target.write_all(text.as_bytes());
+        }
+    }
+}
+
+/// Lets another thread read a snapshot; gives what it reads.
+fn read_ahead(
+    snapshot: keyspace::Snapshot,
+    options: SaveOptions,
+    dir: &str,
+    reserve: u64,
+    nice: i64,
+) -> Result<ahead::Reader, TransferError> {
+    let (mut writer, reader) = ahead::channel(std::path::Path::new(dir), reserve);
+    let read = move || {
+        let _registered = keyspace::memory::register_thread();
+        crate::os::process::give_way(nice);
+        let result = write_snapshot(snapshot, &mut writer, &options);
+        writer.end(result.map_err(TransferError::Failed));
+    };
+    // Whoever waits for the data hears of a panic by the loss of the writer.
+    let started = crate::os::worker::run("rk-read", read, || {});
+    started.map_err(|error| TransferError::Failed(format!("no thread can read the data: {error}")))?;
+    Ok(reader)
+}
+
+fn transfer_by_mark(outputs: &mut Outputs, mut data: ahead::Reader) -> Result<(), TransferError> {
+    let mut mark = [0; 20];
+    crate::fill_random(&mut mark);
+    let mark = repl::ReplicationId::from_random(mark);
+    outputs.write_lines(&format!("$EOF:{mark}\r\n"));
+    let mut buf = Vec::new();
+    while data.next(&mut buf)? {
+        outputs.write_all(&buf)?;
+    }
+    outputs.write_all(mark.as_str().as_bytes())
+}
+
+fn transfer_by_length(
+    outputs: &mut Outputs,
+    snapshot: keyspace::Snapshot,
+    options: &SaveOptions,
+    dir: &str,
+    sending: &dyn Fn(),
+) -> Result<(), TransferError> {
+    let path = std::path::Path::new(dir).join(format!(
+        "temp-sync-{}-{:?}.rdb",
+        std::process::id(),
+        std::thread::current().id()
+    ));
+    let result = send_file(outputs, snapshot, options, &path, sending);
+    let _ = RealDisk.remove(&path);
+    result
+}
+
+fn send_file(
+    outputs: &mut Outputs,
+    snapshot: keyspace::Snapshot,
+    options: &SaveOptions,
+    path: &std::path::Path,
+    sending: &dyn Fn(),
+) -> Result<(), TransferError> {
+    let text = |error: std::io::Error| TransferError::Failed(format!("temporary file {}: {error}", path.display()));
+    crate::drivers::persistence::saving::write_file(snapshot, options, path).map_err(TransferError::NoFile)?;
+    let file = RealDisk.open(path, Mode::Read).map_err(text)?;
+    let len = file.stat().map_err(text)?.len;
+    let mut file = Cursor::new(file);
+    sending();
+    outputs.write_lines(&format!("${len}\r\n"));
+    let mut buf = vec![0; 64 << 10];
+    loop {
+        let n = file.read(&mut buf).map_err(text)?;
+        if n == 0 {
+            return Ok(());
+        }
+        outputs.write_all(&buf[..n])?;
+    }
+}

@@ -1,0 +1,5 @@
+//! Connections and their input.
+
+pub mod batch;
+pub mod conn;
+pub mod input;

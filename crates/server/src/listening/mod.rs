@@ -1,0 +1,4 @@
+//! Where connections come in, and how they are encrypted.
+
+pub mod encryption;
+pub mod sockets;

@@ -1,0 +1,370 @@
+//! The sockets that clients come in by: opening them at the start, and changing them while
+//! the server runs.
+//!
+//! Why a change is made in two parts: `CONFIG SET port` and `bind` must not answer OK before the new address takes
+//! connections, and must leave everything as it was where it cannot be had. So the command opens the sockets, which lets the
+//! kernel accept connections from then on, and the event loop takes them over after the batch.
+//!
+//! ```text
+//! CONFIG SET ─► Sockets::change ─► opened, closed ─► (reply is still held back) ─► EventLoop::take_sockets
+//! ```
+//!
+//! An address that stays is left alone. One that overlaps with another on the same port (`127.0.0.1` and `*`) can only be
+//! opened when the other is closed; if it then fails, the other is opened again.
+
+use crate::EventLoop;
+use crate::Listening;
+use crate::os::log::log;
+use engine::config::Config;
+use net::ListenerId;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::os::fd::OwnedFd;
+use std::path::Path;
+
+/// How often an address that is in use is tried again.
+const LISTEN_ATTEMPTS: u32 = 20;
+/// How long to wait in between.
+const LISTEN_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
+
+/// A listening socket of the event loop.
+#[derive(Debug)]
+pub struct Listener {
+    id: ListenerId,
+    kind: Listening,
+    /// Where it listens, of TCP.
+    place: Option<Place>,
+}
+
+impl Listener {
+    /// What it is for.
+    pub fn kind(&self) -> Listening {
+        self.kind
+    }
+
+    /// How the event loop names it.
+    pub fn id(&self) -> ListenerId {
+        self.id
+    }
+}
+
+/// Where clients come in over TCP.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Place {
+    addr: SocketAddr,
+    /// Their connections are encrypted.
+    is_secure: bool,
+}
+
+impl Place {
+    fn kind(self) -> Listening {
+        if self.is_secure { Listening::Tls } else { Listening::Tcp }
+    }
+}
+
+/// A place that the settings ask for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Wanted {
+    place: Place,
+    /// It may be missing on this machine.
+    optional: bool,
+}
+
+/// The TCP sockets as commands see them: a second handle of each, and what the event loop has still to take over.
+#[derive(Debug, Default)]
+pub struct Sockets {
+    open: Vec<(Place, OwnedFd)>,
+    opened: Vec<(Place, OwnedFd)>,
+    closed: Vec<Place>,
+}
+
+impl Sockets {
+    /// Opens what `config` asks for and closes what it no longer does; where that fails all is as it was.
+    pub fn change(&mut self, config: &Config) -> Result<(), String> {
+        let wanted = wanted(config)?;
+        if wanted.is_empty() && config.unixsocket.get().is_empty() {
+            return Err("nobody could connect any more: there is no `tls-port` and no `unixsocket`".into());
+        }
+        let backlog = config.tcp_backlog.get() as i32;
+        let mut missing: Vec<Wanted> =
+            wanted.iter().filter(|w| !self.open.iter().any(|(place, _)| *place == w.place)).cloned().collect();
+        let mut fresh = Vec::new();
+        // What can be opened beside the old sockets is opened first, so that most failures change nothing.
+        let mut refused = None;
+        let open = &self.open;
+        let own_port = |port: u16| open.iter().any(|(place, _)| place.addr.port() == port);
+        missing.retain(|w| match net::listen_tcp(w.place.addr, backlog) {
+            Ok(fd) => {
+                fresh.push((w.place, fd));
+                false
+            }
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && own_port(w.place.addr.port()) => true,
+            Err(error) if w.optional && is_missing(&error) => false,
+            Err(error) => {
+                refused = Some(refusal(w.place.addr, &error));
+                false
+            }
+        });
+        if let Some(refused) = refused {
+            return Err(refused);
+        }
+        let (stay, go): (Vec<_>, Vec<_>) =
+            self.open.drain(..).partition(|(place, _)| wanted.iter().any(|w| w.place == *place));
+        self.open = stay;
+        // The backend closes a socket some time later; its address must be free now.
+        let gone: Vec<Place> = go.iter().map(|(place, _)| *place).collect();
+        for (_, fd) in go {
+            let _ = rustix::net::shutdown(&fd, rustix::net::Shutdown::Both);
+        }
+        self.closed.extend(&gone);
+        for w in missing {
+            match net::listen_tcp(w.place.addr, backlog) {
+                Ok(fd) => fresh.push((w.place, fd)),
+                Err(error) => {
+                    drop(fresh);
+                    self.reopen(&gone, backlog);
+                    return Err(refusal(w.place.addr, &error));
+                }
+            }
+        }
+        if fresh.is_empty() && self.open.is_empty() && config.any_port() > 0 && names_an_address(config) {
+            self.reopen(&gone, backlog);
+            return Err("none of the addresses of the option `bind` is this machine's".into());
+        }
+        for (place, fd) in fresh {
+            self.add(place, fd).map_err(|e| e.to_string())?;
+        }
+        Ok(())
+    }
+
+    fn reopen(&mut self, gone: &[Place], backlog: i32) {
+        for place in gone {
+            let opened = net::listen_tcp(place.addr, backlog).and_then(|fd| self.add(*place, fd));
+            if let Err(error) = opened {
+                log!(Warning, "Can't listen on {} again: {error}", place.addr);
+            }
+        }
+    }
+
+    fn add(&mut self, place: Place, fd: OwnedFd) -> io::Result<()> {
+        self.open.push((place, fd.try_clone()?));
+        self.opened.push((place, fd));
+        Ok(())
+    }
+}
+
+fn refusal(addr: SocketAddr, error: &io::Error) -> String {
+    format!("{addr}: {error}. {}", advice(error))
+}
+
+/// What the operator can do where an address cannot be listened on.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the standard library may add kinds of errors")]
+fn advice(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::AddrInUse => "Choose another port, or stop what listens there.",
+        io::ErrorKind::AddrNotAvailable | io::ErrorKind::Unsupported => {
+            "This machine has no such address: correct the option `bind`, or put a `-` before the address to do without it where it is missing."
+        }
+        io::ErrorKind::PermissionDenied => "Ports below 1024 are for privileged processes: choose a higher one.",
+        // What else may happen has no usual cure.
+        _ => "Look at the options `bind` and `port`.",
+    }
+}
+
+fn is_missing(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::AddrNotAvailable | io::ErrorKind::Unsupported)
+}
+
+/// Whether `bind` names an address at all: `bind ""` asks for none.
+fn names_an_address(config: &Config) -> bool {
+    !config.bind.0.iter().all(String::is_empty)
+}
+
+/// The places that the settings ask for.
+fn wanted(config: &Config) -> Result<Vec<Wanted>, String> {
+    let ports = [(config.port.get() as u16, false), (config.tls_port.get() as u16, true)];
+    if ports[0].0 > 0 && ports[0].0 == ports[1].0 {
+        return Err("`port` and `tls-port` are the same: a port is either encrypted or not".into());
+    }
+    let mut all = Vec::new();
+    for (port, is_secure) in ports.into_iter().filter(|(port, _)| *port > 0) {
+        add_wanted(&config.bind.0, port, is_secure, &mut all)?;
+    }
+    Ok(all)
+}
+
+/// Opens the sockets of `admin-port`.
+pub fn listen_for_admin(config: &Config) -> Result<Vec<OwnedFd>, String> {
+    let (mut wanted, mut sockets) = (Vec::new(), Vec::new());
+    add_wanted(&config.admin_bind.0, config.admin_port.get() as u16, false, &mut wanted)?;
+    for Wanted { place, optional } in wanted {
+        match net::listen_tcp(place.addr, config.tcp_backlog.get() as i32) {
+            Ok(socket) => sockets.push(socket),
+            Err(error) if optional && is_missing(&error) => {}
+            Err(error) => return Err(format!("{}: {error}", place.addr)),
+        }
+    }
+    if sockets.is_empty() { Err("there is no address to listen on".into()) } else { Ok(sockets) }
+}
+
+fn add_wanted(binds: &[String], port: u16, is_secure: bool, all: &mut Vec<Wanted>) -> Result<(), String> {
+    for bind in binds.iter().filter(|bind| !bind.is_empty()) {
+        let (optional, host) = bind.strip_prefix('-').map_or((false, bind.as_str()), |host| (true, host));
+        let addresses = addresses(host, port);
+        if addresses.is_empty() && !optional {
+            return Err(format!("{host} has no address"));
+        }
+        for addr in addresses {
+            if !all.iter().any(|w: &Wanted| w.place.addr == addr) {
+                all.push(Wanted { place: Place { addr, is_secure }, optional });
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The addresses that a word of `bind` means.
+fn addresses(host: &str, port: u16) -> Vec<SocketAddr> {
+    match host {
+        "*" => vec![(Ipv4Addr::UNSPECIFIED, port).into()],
+        "::*" => vec![(Ipv6Addr::UNSPECIFIED, port).into()],
+        _ => match host.parse::<IpAddr>() {
+            Ok(ip) => vec![(ip, port).into()],
+            Err(_) => (host, port).to_socket_addrs().map_or(Vec::new(), Iterator::collect),
+        },
+    }
+}
+
+/// Listens on an address. The kernel closes the sockets of a killed process that used io_uring a
+/// moment after the process is gone, so an address in use is tried again before that is an error.
+fn listen_patiently(addr: SocketAddr, backlog: i32) -> io::Result<OwnedFd> {
+    for _ in 0..LISTEN_ATTEMPTS {
+        match net::listen_tcp(addr, backlog) {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => std::thread::sleep(LISTEN_PAUSE),
+            result => return result,
+        }
+    }
+    net::listen_tcp(addr, backlog)
+}
+
+impl EventLoop {
+    /// Opens all sockets, at the start.
+    pub fn open_sockets(&mut self) -> Result<(), String> {
+        let config = &self.engine.config;
+        let backlog = config.tcp_backlog.get() as i32;
+        let port = config.any_port();
+        for Wanted { place, optional } in wanted(config)? {
+            let Place { addr, is_secure } = place;
+            match listen_patiently(addr, backlog) {
+                Ok(fd) => self.services.sockets.add(place, fd).map_err(|e| e.to_string())?,
+                Err(error) => {
+                    let (port, kind) = (addr.port(), if is_secure { "tls" } else { "tcp" });
+                    log!(Warning, "Warning: Could not create server TCP listening socket {addr}: bind: {error}");
+                    if !(optional && is_missing(&error)) {
+                        return Err(format!(
+                            "Failed listening on port {port} ({kind}), aborting: {}",
+                            refusal(addr, &error)
+                        ));
+                    }
+                }
+            }
+        }
+        self.take_sockets();
+        if port > 0 && self.listeners.is_empty() && names_an_address(&self.engine.config) {
+            return Err(format!(
+                "Failed listening on port {port} (tcp), aborting: none of the addresses of the option `bind` is this machine's."
+            ));
+        }
+        let socket = self.engine.config.unixsocket.get().to_owned();
+        if !socket.is_empty() {
+            let perm = self.engine.config.unixsocketperm.0;
+            let fd = net::listen_unix(Path::new(&socket), (perm > 0).then_some(perm), backlog)
+                .map_err(|e| {
+                    let is_file = e.kind() == io::ErrorKind::AddrInUse;
+                    let advice = if is_file { ". There is a file of that name which is no socket: move it away, or choose another path with `unixsocket`" } else { "" };
+                    format!("Failed opening Unix socket {socket}: bind: {e}{advice}")
+                })?;
+            let group = self.engine.config.unixsocketgroup.get();
+            if !group.is_empty() {
+                let id = crate::os::process::group_id(group)
+                    .ok_or_else(|| format!("unixsocketgroup: there is no group {group}"))?;
+                std::os::unix::fs::chown(&socket, None, Some(id))
+                    .map_err(|e| format!("Can't give the Unix socket {socket} to the group {group}: {e}"))?;
+            }
+            let id = self.net.listen(fd);
+            self.listeners.push(Listener { id, kind: Listening::Unix, place: None });
+        }
+        if self.listeners.is_empty() {
+            return Err("Configured to not listen anywhere, exiting: set `port`, `tls-port` or `unixsocket`.".into());
+        }
+        Ok(())
+    }
+
+    /// Takes over the sockets that a command has opened, and gives up those that it has closed.
+    pub fn take_sockets(&mut self) {
+        self.take_encryption();
+        let (opened, closed) =
+            (std::mem::take(&mut self.services.sockets.opened), std::mem::take(&mut self.services.sockets.closed));
+        let net = &mut self.net;
+        self.listeners.retain(|listener| {
+            let goes = listener.place.is_some_and(|place| closed.contains(&place));
+            if goes {
+                net.unlisten(listener.id);
+            }
+            !goes
+        });
+        for (place, fd) in opened {
+            let id = if place.is_secure { self.net.listen_secure(fd) } else { self.net.listen(fd) };
+            self.listeners.push(Listener { id, kind: place.kind(), place: Some(place) });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::{TcpListener, TcpStream};
+
+    fn config(lines: &str) -> Config {
+        let mut config = Config::default();
+        config.load(lines.as_bytes(), &mut |_| Err(String::new())).unwrap();
+        config
+    }
+
+    fn free_port() -> u16 {
+        TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    }
+
+    fn answers(host: &str, port: u16) -> bool {
+        TcpStream::connect((host, port)).is_ok()
+    }
+
+    #[test]
+    fn a_changed_address_takes_connections_at_once() {
+        let (first, second) = (free_port(), free_port());
+        let mut sockets = Sockets::default();
+        sockets.change(&config(&format!("port {first}\nbind 127.0.0.1\n"))).unwrap();
+        assert!(answers("127.0.0.1", first));
+        sockets.change(&config(&format!("port {second}\nbind 127.0.0.1\n"))).unwrap();
+        assert!(answers("127.0.0.1", second) && !answers("127.0.0.1", first));
+        // An address that overlaps with the old one takes its place.
+        sockets.change(&config(&format!("port {second}\nbind *\n"))).unwrap();
+        assert!(answers("127.0.0.1", second) && answers("127.0.0.2", second));
+    }
+
+    #[test]
+    fn a_change_that_fails_leaves_what_was() {
+        let (port, taken) = (free_port(), TcpListener::bind("127.0.0.1:0").unwrap());
+        let taken_port = taken.local_addr().unwrap().port();
+        let mut sockets = Sockets::default();
+        sockets.change(&config(&format!("port {port}\nbind 127.0.0.1\n"))).unwrap();
+        for lines in [
+            format!("port {taken_port}\nbind 127.0.0.1\n"),
+            format!("port {port}\nbind 127.0.0.2 203.0.113.7\n"),
+            format!("port {port}\nbind -203.0.113.7\n"),
+        ] {
+            let error = sockets.change(&config(&lines)).unwrap_err();
+            assert!(!error.is_empty() && answers("127.0.0.1", port), "{lines}: {error}");
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! How the limit of open files is shared out, so that saving the data never fails for want of a descriptor.
+//!
+//! ```text
+//!   | maxclients | admin port | the server's own files | leases ─► more, while the system raises the limit
+//! ```
+//! Work whose amount others decide, such as full syncs, takes a [`Lease`] for each descriptor and waits if there is none.
+
+use engine::config::Config;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+/// Descriptors that the server needs beside those of its clients: files, listening sockets, links to other servers.
+const OWN_FILES: i64 = 64;
+/// So many of [`OWN_FILES`] are for leases.
+const LEASES_RESERVED: i64 = 16;
+
+/// The leases that exist. The limit is the process's, so this count is too.
+static LEASED: AtomicI64 = AtomicI64::new(0);
+
+/// Descriptors that are not for clients.
+pub fn reserved_files(config: &Config) -> i64 {
+    OWN_FILES + if config.admin_port.get() > 0 { crate::admin::CONNECTIONS_MAX as i64 } else { 0 }
+}
+
+/// Sees to it that so many clients can be served.
+///
+/// # Errors
+/// How many can be, for want of descriptors; at least one.
+pub fn make_room_for_clients(config: &Config) -> Result<(), i64> {
+    let (clients, reserved) = (config.maxclients.get(), reserved_files(config));
+    let wanted = u64::try_from(clients.saturating_add(reserved)).unwrap_or(0);
+    let granted = net::raise_nofile(wanted);
+    if granted >= wanted { Ok(()) } else { Err((i64::try_from(granted).unwrap_or(i64::MAX) - reserved).max(1)) }
+}
+
+/// The right to hold one descriptor, until this is dropped.
+#[derive(Debug)]
+pub struct Lease(());
+
+impl Lease {
+    /// A lease, unless it would take a descriptor that clients or the server's own files may need.
+    pub fn take(config: &Config) -> Option<Self> {
+        let beyond = LEASED.fetch_add(1, Ordering::Relaxed) + 1 - LEASES_RESERVED;
+        let lease = Self(());
+        let wanted = config.maxclients.get().saturating_add(reserved_files(config) + beyond) as u64;
+        (beyond <= 0 || net::raise_nofile(wanted) >= wanted).then_some(lease)
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        LEASED.fetch_sub(1, Ordering::Relaxed);
+    }
+}

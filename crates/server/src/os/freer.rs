@@ -1,0 +1,102 @@
+//! Freeing what takes long, on a thread of its own.
+
+use crate::os::log::log;
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::mpsc::{SendError, Sender, channel};
+
+/// How many objects wait to be freed, and how many were.
+#[derive(Debug, Clone, Default)]
+pub struct Counts {
+    pending: Arc<AtomicU64>,
+    pending_bytes: Arc<AtomicUsize>,
+    freed: Arc<AtomicU64>,
+}
+
+impl Counts {
+    /// How many objects wait.
+    pub fn pending(&self) -> u64 {
+        self.pending.load(Ordering::Relaxed)
+    }
+
+    /// About how many bytes those take that were weighed.
+    pub fn pending_bytes(&self) -> usize {
+        self.pending_bytes.load(Ordering::Relaxed)
+    }
+
+    /// How many have been freed.
+    pub fn freed(&self) -> u64 {
+        self.freed.load(Ordering::Relaxed)
+    }
+
+    /// Begins to count anew what has been freed.
+    pub fn reset(&self) {
+        self.freed.store(0, Ordering::Relaxed);
+    }
+
+    fn add(&self, size: Size) {
+        self.pending.fetch_add(size.objects as u64, Ordering::Relaxed);
+        self.pending_bytes.fetch_add(size.bytes, Ordering::Relaxed);
+    }
+
+    fn free(&self, size: Size) {
+        self.pending.fetch_sub(size.objects as u64, Ordering::Relaxed);
+        self.pending_bytes.fetch_sub(size.bytes, Ordering::Relaxed);
+        self.freed.fetch_add(size.objects as u64, Ordering::Relaxed);
+    }
+}
+
+/// How much is to be freed.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Size {
+    /// Keys and their values.
+    pub objects: usize,
+    /// Bytes, 0 where that does not matter: `maxmemory` does not count them.
+    pub bytes: usize,
+}
+
+/// A value on its way, and its size.
+type Parcel = (Box<dyn Any + Send>, Size);
+
+/// The way to the thread that frees.
+#[derive(Debug)]
+pub struct Freer {
+    sender: Sender<Parcel>,
+    /// What it has done.
+    pub counts: Counts,
+}
+
+impl Freer {
+    /// Starts the thread, on these processors.
+    pub fn start(processors: &str) -> std::io::Result<Self> {
+        let processors = processors.to_owned();
+        let (sender, receiver) = channel::<Parcel>();
+        let counts = Counts::default();
+        let there = counts.clone();
+        let free = move || {
+            let _registered = keyspace::memory::register_thread();
+            crate::os::process::bind_to_processors(&processors);
+            for (value, size) in receiver {
+                // A value that cannot be freed is lost; all others still are to be.
+                if catch_unwind(AssertUnwindSafe(|| drop(value))).is_err() {
+                    log!(Warning, "The thread rk-free has panicked over a value and goes on with the next");
+                }
+                there.free(size);
+            }
+        };
+        // Without it whoever has something to be freed does it himself.
+        crate::os::worker::run("rk-free", free, || {})?;
+        Ok(Self { sender, counts })
+    }
+
+    /// Frees a value of this size there.
+    pub fn free<T: Any + Send>(&self, value: T, size: Size) {
+        self.counts.add(size);
+        if let Err(SendError((value, size))) = self.sender.send((Box::new(value), size)) {
+            drop(value);
+            self.counts.free(size);
+        }
+    }
+}
