@@ -54,15 +54,15 @@ pub struct Context {
     pub can_snapshot: bool,
     /// A background save is running.
     pub is_saving: bool,
-    /// More writers are about to join the next sync: see [`Gathering`](crate::Gathering).
+    /// More writers are about to join the next sync: see [`GroupCommit`](crate::GroupCommit).
     pub expects_writers: bool,
 }
 
 /// Names all changes up to some moment. Unlike an offset it also counts local writes and never goes back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ticket(pub(crate) u64);
+pub struct CommitSeq(pub(crate) u64);
 
-/// What to do with a reply that depends on a [`Ticket`].
+/// What to do with a reply that depends on a [`CommitSeq`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Send it.

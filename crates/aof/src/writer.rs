@@ -11,7 +11,7 @@
 //! Under `always` the changes that arrive during one sync share the next write and the next sync (group commit). A failed sync is never
 //! retried, because the kernel may have dropped the pages: only a new base ends the failure. Rewrites are in `rewrite.rs`.
 
-use crate::api::{Action, Context, Done, Fsync, Job, Outcome, Settings, Stats, Ticket, Verdict, Work};
+use crate::api::{Action, CommitSeq, Context, Done, Fsync, Job, Outcome, Settings, Stats, Verdict, Work};
 use crate::archive::Archive;
 use crate::error::AofError;
 use crate::record::Position;
@@ -42,10 +42,10 @@ pub(crate) enum State {
     On,
 }
 
-/// All changes up to a ticket, and the replication offset at that moment.
+/// All changes up to a sequence number, and the replication offset at that moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Point {
-    ticket: Ticket,
+    seq: CommitSeq,
     offset: u64,
 }
 
@@ -83,10 +83,10 @@ pub struct Aof {
     seen: Point,
     written: Point,
     synced: Point,
-    /// Replies up to this ticket no longer wait.
-    decided: Ticket,
-    /// The tickets whose replies the last failure refused.
-    refused: Range<Ticket>,
+    /// Replies up to this sequence number no longer wait.
+    decided: CommitSeq,
+    /// The sequence numbers whose replies the last failure refused.
+    refused: Range<CommitSeq>,
     unsynced_since_ms: Option<i64>,
     /// Writers are waiting for a late sync under `everysec`.
     is_delayed: bool,
@@ -103,7 +103,7 @@ impl Aof {
         let Opened { mut tail, archive, closed_bytes, base_bytes, is_disjointed, .. } = opened;
         node.set_aof_reader(Some(AofReader::default()));
         tail.select_first(context.stream_db);
-        let point = Point { ticket: Ticket::default(), offset: node.offset() };
+        let point = Point { seq: CommitSeq::default(), offset: node.offset() };
         let stats = Stats { base_bytes, ..Stats::default() };
         let mut aof = Self {
             settings,
@@ -147,8 +147,8 @@ impl Aof {
             && !self.is_rewriting()
     }
 
-    /// Takes note of the changes since the last call: those in the log, and the `local` ones, which it drains. Returns their ticket.
-    pub fn observe(&mut self, node: &mut Node, local: &mut Vec<(u64, Vec<u8>)>, context: &Context) -> Ticket {
+    /// Takes note of the changes since the last call: those in the log, and the `local` ones, which it drains. Returns their sequence number.
+    pub fn observe(&mut self, node: &mut Node, local: &mut Vec<(u64, Vec<u8>)>, context: &Context) -> CommitSeq {
         if self.state == State::Off && self.settings.enabled {
             node.set_aof_reader(Some(AofReader::default()));
             self.gaps = node.gaps();
@@ -160,7 +160,7 @@ impl Aof {
             self.note_change(context);
         }
         self.decide(context);
-        self.seen.ticket
+        self.seen.seq
     }
 
     /// Appends what is due and starts the next job. Call it after [`Aof::observe`], before replicas are fed and replies are sent.
@@ -191,7 +191,7 @@ impl Aof {
         }
         self.decide(context);
         self.register(node, context);
-        assert!(self.synced.ticket <= self.written.ticket && self.written.ticket <= self.seen.ticket);
+        assert!(self.synced.seq <= self.written.seq && self.written.seq <= self.seen.seq);
         assert!(self.state != State::On || self.tail.is_some(), "a complete append-only file has a tail");
     }
 
@@ -226,11 +226,11 @@ impl Aof {
         self.actions.pop_front()
     }
 
-    /// What to do with a reply that depends on the changes up to `ticket`.
-    pub fn verdict(&self, ticket: Ticket) -> Verdict {
-        if self.refused.contains(&ticket) {
+    /// What to do with a reply that depends on the changes up to `seq`.
+    pub fn verdict(&self, seq: CommitSeq) -> Verdict {
+        if self.refused.contains(&seq) {
             Verdict::Refuse
-        } else if ticket <= self.decided {
+        } else if seq <= self.decided {
             Verdict::Send
         } else {
             Verdict::Wait
@@ -369,7 +369,7 @@ impl Aof {
     }
 
     fn note_change(&mut self, context: &Context) {
-        self.seen.ticket.0 += 1;
+        self.seen.seq.0 += 1;
         self.unsynced_since_ms.get_or_insert(context.now_ms);
         if let Some(running) = &mut self.running {
             running.uncovered_since_ms.get_or_insert(context.now_ms);
@@ -424,7 +424,7 @@ impl Aof {
         } else {
             self.seen
         };
-        self.decided = self.decided.max(allowed.ticket);
+        self.decided = self.decided.max(allowed.seq);
     }
 
     fn register(&self, node: &mut Node, context: &Context) {
@@ -460,11 +460,11 @@ impl Aof {
     }
 
     fn refuse_waiting(&mut self) {
-        if self.decided < self.seen.ticket && !breaks(Mutant::AofFailureAcknowledges) {
-            // Later replies get a ticket outside the refused range.
-            self.seen.ticket.0 += 1;
-            self.refused = Ticket(self.decided.0 + 1)..self.seen.ticket;
-            self.decided = self.seen.ticket;
+        if self.decided < self.seen.seq && !breaks(Mutant::AofFailureAcknowledges) {
+            // Later replies get a sequence number outside the refused range.
+            self.seen.seq.0 += 1;
+            self.refused = CommitSeq(self.decided.0 + 1)..self.seen.seq;
+            self.decided = self.seen.seq;
         }
     }
 

@@ -166,7 +166,7 @@ impl World {
     /// Sends each replica what there is for it.
     fn feed(&mut self, lets_go: bool) {
         let lets_go = self.node.begin_feeding(self.now_ms, self.now_ms as u64 * 1_000_000) || lets_go;
-        self.node.brake(self.now_ms);
+        self.node.apply_backpressure(self.now_ms);
         let mut last = None;
         while let Some(id) = self.node.next_due(last, lets_go) {
             last = Some(id);

@@ -21,7 +21,7 @@
 extern crate alloc;
 
 mod api;
-mod brake;
+mod backpressure;
 mod breakage;
 mod doubt;
 mod durability;

@@ -397,19 +397,19 @@ impl Node {
     }
 
     /// After each batch: whether writes wait for a moment, so that a replica which is slow is not cut off.
-    pub fn brake(&mut self, now_ms: i64) -> bool {
+    pub fn apply_backpressure(&mut self, now_ms: i64) -> bool {
         // What a replica passes on is written elsewhere.
         if self.replicas.is_empty() || self.is_replica() {
             return false;
         }
         let (end, limit) = (self.offset(), self.lag_limit());
         let strain = self.replicas.table.values().map(|replica| replica.strain(&limit, end, now_ms)).max().unwrap_or(0);
-        self.replicas.brake.press(now_ms, strain, self.settings.backpressure_percent)
+        self.replicas.backpressure.press(now_ms, strain, self.settings.backpressure_percent)
     }
 
-    /// When the writes that [`Node::brake`] holds back may go on, milliseconds on the steady clock.
-    pub fn brake_ends_ms(&self) -> i64 {
-        self.replicas.brake.until_ms()
+    /// When the writes that [`Node::apply_backpressure`] holds back may go on, milliseconds on the steady clock.
+    pub fn backpressure_ends_ms(&self) -> i64 {
+        self.replicas.backpressure.until_ms()
     }
 
     /// In how many nanoseconds something that the kernel keeps back is to go, if nothing else happens.

@@ -1,7 +1,7 @@
 //! All replicas as their primary sees them, and what clients have said of themselves before they became replicas.
 
 use crate::api::ReplicaId;
-use crate::brake::Brake;
+use crate::backpressure::Backpressure;
 use crate::formats::{FieldFormat, Unconfirmed};
 use crate::handshake::Capabilities;
 use crate::pace::Pace;
@@ -77,7 +77,7 @@ pub struct Replicas {
     pub(crate) file_retry: Option<(u32, i64)>,
     pub(crate) unconfirmed: Unconfirmed,
     pub(crate) pace: Pace,
-    pub(crate) brake: Brake,
+    pub(crate) backpressure: Backpressure,
     pub(crate) timeline: Timeline,
 }
 
@@ -95,7 +95,7 @@ impl Replicas {
 
     /// How long writes have waited for those who were slow, milliseconds in all.
     pub fn backpressure_ms(&self) -> i64 {
-        self.brake.total_ms()
+        self.backpressure.total_ms()
     }
 
     /// One of them.

@@ -101,7 +101,7 @@ impl EventLoop {
             next = next.min(at);
         }
         if self.services.braked {
-            next = next.min(self.services.node.brake_ends_ms());
+            next = next.min(self.services.node.backpressure_ends_ms());
         }
         if let Some(driver) = &self.services.sentinel {
             next = next.min(now + driver.wakes_in_ms());

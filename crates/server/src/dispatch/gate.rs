@@ -11,7 +11,7 @@
 
 use crate::EventLoop;
 use crate::io::conn::Peer;
-use aof::{Ticket, Verdict};
+use aof::{CommitSeq, Verdict};
 use engine::client::ClientFlags;
 use engine::spec::Flags;
 use net::ConnId;
@@ -21,7 +21,7 @@ use std::collections::{HashMap, VecDeque};
 #[derive(Debug, Default)]
 pub struct Holds {
     /// The output up to each length waits for its ticket, oldest first.
-    waiting: VecDeque<(Ticket, usize)>,
+    waiting: VecDeque<(CommitSeq, usize)>,
     /// The length of the output before them that no longer waits.
     released: usize,
 }
@@ -49,12 +49,12 @@ impl Holds {
 #[derive(Debug, Default)]
 pub struct Withheld {
     /// The last write to each key, by the key's hash.
-    keys: HashMap<u64, Ticket>,
+    keys: HashMap<u64, CommitSeq>,
     /// The oldest ticket in `keys`, or an older one.
-    oldest_key: Ticket,
+    oldest_key: CommitSeq,
     /// The last write that may have touched any key.
-    any_key: Ticket,
-    last_write: Ticket,
+    any_key: CommitSeq,
+    last_write: CommitSeq,
     conns: Vec<ConnId>,
     /// Some output did not come from the client's own request in the batch: a served `BLMOVE`, a slow script, a message.
     has_unprompted_output: bool,
@@ -73,7 +73,7 @@ impl Withheld {
     }
 
     /// The ticket that a request's reply waits for. `now` covers all changes so far.
-    fn judge(&mut self, command: Option<&engine::table::Command>, hash: u64, now: Ticket) -> Ticket {
+    fn judge(&mut self, command: Option<&engine::table::Command>, hash: u64, now: CommitSeq) -> CommitSeq {
         let key = command.is_some_and(|command| command.spec.has_single_key()).then_some(hash);
         if command
             .is_none_or(|command| command.flags.any(Flags::WRITE | Flags::RUNS_QUEUED) || command.program.is_some())
@@ -86,14 +86,14 @@ impl Withheld {
         } else if command.is_some_and(|command| command.flags.has(Flags::READONLY)) {
             self.last_write
         } else {
-            Ticket::default()
+            CommitSeq::default()
         }
     }
 }
 
 impl EventLoop {
     /// Holds back the new replies that depend on unsynced changes. `now` covers all changes so far.
-    pub fn withhold_replies(&mut self, now: Ticket) {
+    pub fn withhold_replies(&mut self, now: CommitSeq) {
         let is_unprompted = std::mem::take(&mut self.withheld.has_unprompted_output);
         let is_new_batch = !std::mem::replace(&mut self.batch.is_judged, true);
         let (aof, withheld) = (&self.services.appending.aof, &mut self.withheld);
@@ -124,7 +124,7 @@ impl EventLoop {
         }
     }
 
-    fn withhold(&mut self, id: ConnId, ticket: Ticket) {
+    fn withhold(&mut self, id: ConnId, ticket: CommitSeq) {
         let Some(conn) = self.conns.get_mut(id).filter(|conn| conn.peer == Peer::Client) else { return };
         let len = conn.client.and_then(|key| self.engine.clients.get(key)).map_or(0, |client| client.out.buf.len());
         if len > 0 && self.services.appending.aof.verdict(ticket) == Verdict::Wait {

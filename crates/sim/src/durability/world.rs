@@ -2,7 +2,7 @@
 
 use super::model::{History, Model, Recovered, Violation, Write, encode, encode_writes, replicated};
 use crate::disk::{Fault, Image, SimDisk};
-use aof::{Action, Aof, Context, Directory, Fsync, Job, Outcome, RecoverOptions, Settings, Ticket, Verdict};
+use aof::{Action, Aof, CommitSeq, Context, Directory, Fsync, Job, Outcome, RecoverOptions, Settings, Verdict};
 use base::rng::Rng;
 use persist::disk::{Disk, Handle, Mode};
 use repl::{Event, Feed, Identity, Node, PsyncAnswer, ReplicaId, ReplicationId};
@@ -26,7 +26,7 @@ pub struct Counts {
 /// A write that ran while the server said that its file was complete.
 #[derive(Clone, Copy)]
 struct Reply {
-    ticket: Ticket,
+    seq: CommitSeq,
     version: usize,
     ran_ms: i64,
 }
@@ -258,9 +258,9 @@ impl World<'_> {
         self.register_history();
         let (context, promises) = (self.context(), (self.model.synced, self.model.written));
         let process = &mut self.process;
-        let ticket = process.aof.observe(&mut process.node, &mut process.local, &context);
+        let seq = process.aof.observe(&mut process.node, &mut process.local, &context);
         if has_reply && process.aof.is_healthy() {
-            process.waiting.push(Reply { ticket, version: self.model.versions.len() - 1, ran_ms: self.now_ms });
+            process.waiting.push(Reply { seq, version: self.model.versions.len() - 1, ran_ms: self.now_ms });
         }
         if let Some(outcome) = process.outcome.take_if(|_| self.rng.below(4) > 0) {
             process.aof.job_done(outcome, &context);
@@ -306,8 +306,8 @@ impl World<'_> {
     /// Sends the replies that may leave, and notes what they and `WAITAOF` promise.
     fn answer(&mut self) {
         let Process { aof, waiting, answered, .. } = &mut self.process;
-        for reply in waiting.extract_if(.., |reply| aof.verdict(reply.ticket) != Verdict::Wait) {
-            if aof.verdict(reply.ticket) == Verdict::Refuse {
+        for reply in waiting.extract_if(.., |reply| aof.verdict(reply.seq) != Verdict::Wait) {
+            if aof.verdict(reply.seq) == Verdict::Refuse {
                 self.counts.refusals += 1;
                 continue;
             }

@@ -234,7 +234,7 @@ impl World {
         let (now_ms, now_ns) = (self.now_ms(), CLOCK_NS + self.now * 1_000_000);
         let Some(node) = &mut self.servers[s].node else { return false };
         let has_replicas = !node.replicas().is_empty();
-        let brakes_until_ms = node.brake(now_ms).then(|| node.brake_ends_ms());
+        let brakes_until_ms = node.apply_backpressure(now_ms).then(|| node.backpressure_ends_ms());
         let lets_go = node.begin_feeding(now_ms, now_ns);
         let mut last = None;
         while has_replicas && let Some(id) = self.servers[s].node.as_ref().and_then(|node| node.next_due(last, lets_go))

@@ -12,7 +12,7 @@ use crate::os::freer::Size;
 use crate::os::log::log;
 use crate::os::worker::{self, Teller};
 use crate::services::Services;
-use aof::{Action, Aof, Context, Directory, Fsync, Gathering, Job, Location, Outcome, Settings};
+use aof::{Action, Aof, Context, Directory, Fsync, GroupCommit, Job, Location, Outcome, Settings};
 use datafiles::disk::RealDisk;
 use datafiles::replay::Base;
 use engine::config::Config;
@@ -64,7 +64,7 @@ pub struct Appending {
     pub last_sync_ns: Option<u64>,
     /// `DEBUG AOF-FLUSH-SLEEP`: the pause before each write.
     pub write_delay: Duration,
-    gathering: Gathering,
+    gathering: GroupCommit,
     /// The channels of the thread `rk-aof`, which starts with its first job.
     thread: Option<(Sender<Job>, Receiver<Finished>)>,
     /// The snapshot of a rewrite whose file is not ready yet.
@@ -109,7 +109,7 @@ impl Appending {
             loop_ns: 0,
             last_sync_ns: None,
             write_delay: Duration::ZERO,
-            gathering: Gathering::default(),
+            gathering: GroupCommit::default(),
             thread: None,
             base: None,
             ticket: Arc::default(),

@@ -218,7 +218,7 @@ impl EventLoop {
 
     /// After each batch: slows writers down while a replica is about to be cut off.
     pub fn brake(&mut self) {
-        let brakes = self.services.node.brake(self.engine.steady_ms);
+        let brakes = self.services.node.apply_backpressure(self.engine.steady_ms);
         if brakes != std::mem::replace(&mut self.services.braked, brakes) {
             self.services.reflect(&mut self.engine);
         }

@@ -16,7 +16,7 @@ const PERIOD_MS: i64 = 10;
 
 /// See the module's description. All times are on the steady clock.
 #[derive(Debug, Default)]
-pub struct Brake {
+pub struct Backpressure {
     /// Writes wait until then.
     until_ms: i64,
     /// When the next period may begin.
@@ -25,7 +25,7 @@ pub struct Brake {
     total_ms: i64,
 }
 
-impl Brake {
+impl Backpressure {
     /// Whether writes wait now, where a replica has used up `strain` percent of the second half of its limit and writes may wait for `most` percent of
     /// the time.
     pub(crate) fn press(&mut self, now_ms: i64, strain: i64, most: i64) -> bool {
@@ -55,9 +55,9 @@ mod tests {
 
     /// How many of a thousand milliseconds writes wait.
     fn share(strain: i64, most: i64) -> usize {
-        let mut brake = Brake::default();
-        let waited = (0..1000).filter(|now_ms| brake.press(*now_ms, strain, most)).count();
-        assert_eq!(brake.total_ms(), waited as i64);
+        let mut backpressure = Backpressure::default();
+        let waited = (0..1000).filter(|now_ms| backpressure.press(*now_ms, strain, most)).count();
+        assert_eq!(backpressure.total_ms(), waited as i64);
         waited
     }
 
@@ -69,8 +69,8 @@ mod tests {
 
     #[test]
     fn they_go_on_when_the_strain_is_over() {
-        let mut brake = Brake::default();
-        assert!(brake.press(0, 100, 50) && brake.press(4, 0, 50) && !brake.press(5, 0, 50));
-        assert_eq!(brake.until_ms(), 5);
+        let mut backpressure = Backpressure::default();
+        assert!(backpressure.press(0, 100, 50) && backpressure.press(4, 0, 50) && !backpressure.press(5, 0, 50));
+        assert_eq!(backpressure.until_ms(), 5);
     }
 }

@@ -13,7 +13,7 @@ const SKIPS_MAX: u32 = 16;
 
 /// The wait before a sync. Times are nanoseconds on a steady clock.
 #[derive(Debug, Default)]
-pub struct Gathering {
+pub struct GroupCommit {
     /// How many writers are expected, and until when.
     wait: Option<(usize, u64)>,
     /// The moving average of the syncs' durations.
@@ -23,7 +23,7 @@ pub struct Gathering {
     skips: u32,
 }
 
-impl Gathering {
+impl GroupCommit {
     /// A sync has completed after `took_ns`, while so many `writers` waited for it or for the next.
     pub fn synced(&mut self, now_ns: u64, took_ns: u64, writers: usize) {
         self.average_ns = if self.average_ns == 0 { took_ns } else { (7 * self.average_ns + took_ns) / 8 };
@@ -41,7 +41,7 @@ impl Gathering {
         self.wait.is_some()
     }
 
-    /// When to call [`Gathering::expects_more`] again at the latest.
+    /// When to call [`GroupCommit::expects_more`] again at the latest.
     pub fn deadline_ns(&self) -> Option<u64> {
         self.wait.map(|(_, until_ns)| until_ns)
     }
@@ -53,19 +53,19 @@ mod tests {
 
     #[test]
     fn the_wait_ends_when_all_writers_are_back() {
-        let mut gathering = Gathering::default();
-        gathering.synced(1000, 400, 50);
-        assert!(gathering.expects_more(1100, 49) && !gathering.expects_more(1200, 50));
-        gathering.synced(2000, 400, 50);
-        assert_eq!(gathering.deadline_ns(), Some(2400));
+        let mut group_commit = GroupCommit::default();
+        group_commit.synced(1000, 400, 50);
+        assert!(group_commit.expects_more(1100, 49) && !group_commit.expects_more(1200, 50));
+        group_commit.synced(2000, 400, 50);
+        assert_eq!(group_commit.deadline_ns(), Some(2400));
     }
 
     #[test]
     fn writers_that_stay_away_delay_few_syncs() {
-        let mut gathering = Gathering::default();
+        let mut group_commit = GroupCommit::default();
         let delayed = (0..1000).filter(|round| {
-            gathering.synced(round * 1000, 400, 50);
-            gathering.expects_more(round * 1000, 20) && !gathering.expects_more(round * 1000 + 400, 20)
+            group_commit.synced(round * 1000, 400, 50);
+            group_commit.expects_more(round * 1000, 20) && !group_commit.expects_more(round * 1000 + 400, 20)
         });
         assert!((1..100).contains(&delayed.count()));
     }
