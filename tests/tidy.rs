@@ -10,7 +10,7 @@ const LINES_MAX: usize = 800;
 const UNSAFE_ALLOWED: &[&str] = &["crates/keyspace/", "crates/net/", "crates/script/", "crates/sys/", "crates/tls/"];
 
 /// The crates whose imports are checked.
-const CRATES: [&str; 17] = [
+const CRATES: [&str; 18] = [
     "aof",
     "base",
     "resp",
@@ -25,6 +25,7 @@ const CRATES: [&str; 17] = [
     "sys",
     "tls",
     "client",
+    "member",
     "datafiles",
     "server",
     "tools",

@@ -36,5 +36,5 @@ pub use group_commit::GroupCommit;
 pub use manifest::{Entry, Manifest, ManifestFault};
 pub use reader::{End, Preamble, Refusal, Replay, Scan, has_preamble, read_file};
 pub use record::{Position, timestamp};
-pub use recovery::{Cut, Opened, RecoverOptions, create, cut, open_listed, recover};
+pub use recovery::{Cut, Found, Opened, RecoverOptions, create, cut, open_listed, recover};
 pub use writer::Aof;

@@ -61,26 +61,31 @@ pub struct Opened {
     pub(crate) is_disjointed: bool,
 }
 
+/// An append-only file that exists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Found {
+    /// `appendonly` was off since it was written, and its new base was not finished.
+    pub is_outdated: bool,
+    /// When a listed file last changed.
+    pub last_write: Option<std::time::SystemTime>,
+}
+
 impl Directory {
-    /// Attaches the directory, moves a single-file AOF of Redis 6 into it, and returns whether the data is to be loaded from it rather
-    /// than from the RDB file `rdb`.
+    /// Attaches the directory, moves a single-file AOF of Redis 6 into it, and returns what it holds.
     ///
     /// # Errors
     /// As [`Directory::attach`], and if files hold data but have no manifest.
-    pub fn find(&mut self, rdb: &Path) -> Result<bool, AofError> {
+    pub fn find(&mut self) -> Result<Option<Found>, AofError> {
         self.attach()?;
         self.upgrade()?;
         if self.manifest().is_empty() {
-            return self.refuse_unlisted().map(|()| false);
+            return self.refuse_unlisted().map(|()| None);
         }
-        let is_saved_later =
-            self.disk().stat(rdb).is_ok_and(|saved| saved.is_file && Some(saved.modified) >= self.last_write());
-        Ok(!(self.manifest().is_outdated && is_saved_later))
-    }
-
-    /// When a listed file last changed, if there is one.
-    pub fn last_write(&self) -> Option<std::time::SystemTime> {
-        self.manifest().files().filter_map(|entry| Some(self.disk().stat(&self.path(entry)).ok()?.modified)).max()
+        let written = self.manifest().files().filter_map(|entry| self.disk().stat(&self.path(entry)).ok());
+        Ok(Some(Found {
+            is_outdated: self.manifest().is_outdated,
+            last_write: written.map(|stat| stat.modified).max(),
+        }))
     }
 
     /// The manifest is written before the file moves, so the next start can finish an interrupted upgrade.

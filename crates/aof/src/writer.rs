@@ -242,6 +242,12 @@ impl Aof {
         (self.is_flushing, self.next_retry_ms, self.next_verify_ms) = (true, 0, 0);
     }
 
+    /// Whether there is an append-only file, complete or not.
+    #[inline]
+    pub fn is_on(&self) -> bool {
+        self.state != State::Off
+    }
+
     /// Whether a job is running.
     pub fn is_busy(&self) -> bool {
         self.running.is_some()

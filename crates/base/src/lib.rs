@@ -14,6 +14,7 @@ pub mod kind;
 pub mod listpack;
 pub mod num;
 pub mod private;
+pub mod restart_timers;
 pub mod rng;
 pub mod stream;
 pub mod text;

@@ -88,19 +88,20 @@ impl Connection {
         let mut addresses: Vec<SocketAddr> = (host, port).to_socket_addrs()?.collect();
         prefer.sort(&mut addresses);
         for addr in addresses {
-            let connected = match timeout {
-                Some(timeout) => TcpStream::connect_timeout(&addr, timeout),
-                None => TcpStream::connect(addr),
-            };
-            match connected {
-                Ok(stream) => {
-                    stream.set_nodelay(true)?;
-                    return Ok(Self { socket: Socket::Tcp(stream), input: Vec::new(), at: 0, may_need_tls: false });
-                }
+            match Self::to_address(addr, timeout) {
+                Ok(connection) => return Ok(connection),
                 Err(error) => last = error,
             }
         }
         Err(last)
+    }
+
+    /// Connects over TCP to one address.
+    pub fn to_address(addr: SocketAddr, timeout: Option<Duration>) -> io::Result<Self> {
+        let stream =
+            timeout.map_or_else(|| TcpStream::connect(addr), |timeout| TcpStream::connect_timeout(&addr, timeout))?;
+        stream.set_nodelay(true)?;
+        Ok(Self { socket: Socket::Tcp(stream), input: Vec::new(), at: 0, may_need_tls: false })
     }
 
     /// Connects over a Unix socket.

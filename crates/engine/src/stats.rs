@@ -225,6 +225,8 @@ pub struct Stats {
     pub fsyncs: Timings,
     /// How long the starts of saves, rewrites and full syncs stopped the event loop.
     pub snapshot_pauses: Timings,
+    /// The last of these pauses, nanoseconds.
+    pub last_snapshot_pause_ns: u64,
     /// How long the slices of scrapes stopped the event loop.
     pub scrape_pauses: Timings,
     /// The longest slice of the last complete scrape, nanoseconds.

@@ -22,6 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 mod hashes;
 mod observers;
+mod removals;
 mod strings;
 
 pub use base::kind::KeyKind;
@@ -124,6 +125,8 @@ pub struct Store {
     pub limits: Limits,
     /// Counters.
     pub stats: StoreStats,
+    /// The keys that expired or were evicted.
+    pub removals: removals::Removals,
     /// Memory in use.
     pub meter: Meter,
     /// Clients that are told when what they have read changes.
@@ -198,6 +201,7 @@ impl Store {
             alarms: BTreeSet::new(),
             limits: Limits::default(),
             stats: StoreStats::default(),
+            removals: removals::Removals::default(),
             meter: Meter::new(),
             tracking: Tracking::default(),
             news: false,

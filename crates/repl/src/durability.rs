@@ -49,7 +49,7 @@ impl Node {
     }
 
     /// Answers `PSYNC id offset` from the log and the files.
-    pub(crate) fn decide(&self, id: &[u8], offset: i64) -> Decision {
+    pub fn decide(&self, id: &[u8], offset: i64) -> Decision {
         match self.aof_reader().archived.filter(|first| *first < self.log().first() && self.lineage.has_backlog()) {
             Some(first) => self.history().decide(id, offset, Some((first, self.offset()))),
             None => self.lineage.decide(id, offset),
@@ -87,7 +87,7 @@ mod tests {
     fn restarted(offset: u64, backlog: &[u8]) -> Node {
         let mut node = Node::new([7; 20], Settings::default());
         node.restore_with_backlog(ReplicationId::parse(OLD).unwrap(), offset, backlog);
-        node.begin_to_serve(0, false);
+        node.begin_to_serve(0);
         node
     }
 

@@ -105,14 +105,14 @@ impl Node {
         feature: Feature,
         id: &[u8],
         offset: i64,
+        may_defer: bool,
     ) -> Result<(), PsyncError> {
         // Tools that only fetch the data have no port, and acknowledge nothing.
         let Some(contact) = self.replicas.contacts.get(&client).filter(|c| c.port != 0 && !c.data_only) else {
             return Ok(());
         };
-        // A request that `psync` may defer is not an attempt.
-        let deferred =
-            self.can_serve_replicas().is_err() || self.doubts_data() || (offset > 0 && self.has_started_empty(now_ms));
+        // A request that the caller or `psync` may defer is not an attempt.
+        let deferred = may_defer || self.can_serve_replicas().is_err();
         let format = match (feature, contact.field_format) {
             (Feature::NewerStreams, FieldFormat::Valkey) => FieldFormat::Unknown,
             (Feature::NewerStreams | Feature::FieldExpiry, format) => format,

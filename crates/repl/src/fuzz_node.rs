@@ -50,7 +50,9 @@ pub fn fuzz_node(data: &[u8]) {
     let mut choices = Choices(data);
     let backlog_bytes = u64::from(choices.byte()) << 10;
     let mut node = Node::new([7; 20], Settings { backlog_bytes, ..Settings::default() });
-    node.begin_to_serve(0, choices.one_in(2));
+    // The stored inputs have a byte here.
+    choices.byte();
+    node.begin_to_serve(0);
     let (first, restarts) = (node.log().end(), node.log().restarts());
     let mut world =
         World { node, now_ms: 0, stream: Vec::new(), first, restarts, transaction: Vec::new(), numbers: [0, 1, 2] };

@@ -100,7 +100,6 @@ impl Node {
 
     /// Whether a replica has caught up, or the time for that is over. All that was written before is in the log.
     pub fn advance_failover(&mut self, now_ms: i64) {
-        self.advance_roll_call(now_ms);
         if self.failover.stage != Stage::WaitForSync {
             return;
         }
@@ -220,11 +219,6 @@ impl Node {
         if let Some(Stop { step: step @ StopStep::HandOver, .. }) = &mut self.stop {
             *step = StopStep::TakenOver;
         }
-    }
-
-    /// Whether writes wait for a fail-over: our own, or one that may have happened while we stalled.
-    pub fn failover_holds_writes(&self) -> bool {
-        self.failover.stage != Stage::None || self.roll_call.is_some()
     }
 
     /// Whether writes wait for a stop.

@@ -23,7 +23,6 @@ extern crate alloc;
 mod api;
 mod backpressure;
 mod breakage;
-mod doubt;
 mod durability;
 mod failover;
 mod formats;
@@ -45,7 +44,6 @@ mod progress;
 mod replica;
 mod replicas;
 mod settings;
-mod stall;
 mod timeline;
 
 pub use api::{Action, Event, Level, ReplicaId, Signal, TransferError};

@@ -106,6 +106,26 @@ pub enum Mutant {
     AofHalfTransaction,
     /// A replica's new incremental file does not select the stream's database.
     AofForgetsDatabase,
+    /// The commit gate lets a read see a write that is not committed.
+    GateLetsReadsPass,
+    /// The commit gate does not count expiry and eviction as changes.
+    GateIgnoresRemovals,
+    /// The commit gate releases all replies of a client together with its first.
+    GateReleasesLaterReplies,
+    /// A restarted primary keeps its role, whatever its sentinels say.
+    IgnoresVerdict,
+    /// A restarted primary takes writes at once.
+    NoFenceAfterRestart,
+    /// A primary takes writes at once after a stall.
+    NoLeadershipCheck,
+    /// After a clean stop any data file is trusted.
+    CleanStopExcusesOldFile,
+    /// An RDB file always wins over the append-only file.
+    SnapshotBeatsAof,
+    /// An append-only file from before `appendonly` was off wins over a later RDB file.
+    OutdatedAofBeatsSnapshot,
+    /// An RDB file wins because its save ended after the last append, although its snapshot is older.
+    LateSaveBeatsAof,
 }
 
 /// Whether this rule is broken now.

@@ -18,7 +18,6 @@
 //! stops.
 
 use crate::api::{Action, Event, Level};
-use crate::doubt::Doubt;
 use crate::durability::AofReader;
 use crate::failover::{Failover, Stage, Stop};
 use crate::history::{History, OFFSET_MAX, ReplicationId};
@@ -29,7 +28,6 @@ use crate::log::Log;
 use crate::mutants::{Mutant, breaks};
 use crate::replicas::Replicas;
 use crate::settings::Settings;
-use crate::stall::RollCall;
 use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
@@ -49,22 +47,12 @@ pub struct Node {
     pub(crate) stop: Option<Stop>,
     /// The data of the start is loaded: others are served.
     pub(crate) serves: bool,
-    /// When it began to serve without any data.
-    pub(crate) empty_since_ms: Option<i64>,
     /// Sentinels watch this server.
     pub(crate) is_watched: bool,
-    /// A replica has shown that it has more data than this server had at its start.
-    pub(crate) has_less: bool,
     /// When it began to serve, if it has been a primary ever since.
     pub(crate) primary_from_start_ms: Option<i64>,
     /// A change is under way whose end is not in the log.
     pub(crate) is_changing: bool,
-    /// Its replicas may have more than it has.
-    pub(crate) doubt: Option<Doubt>,
-    /// When the last round began.
-    pub(crate) awake_ms: i64,
-    /// It has stalled, and checks whether it was replaced.
-    pub(crate) roll_call: Option<RollCall>,
     /// When the heartbeats were last looked at, and how many seconds were counted.
     pub(crate) second_ms: i64,
     pub(crate) seconds: i64,
@@ -92,14 +80,9 @@ impl Node {
             failover: Failover::default(),
             stop: None,
             serves: false,
-            empty_since_ms: None,
             is_watched: false,
-            has_less: false,
             primary_from_start_ms: None,
             is_changing: false,
-            doubt: None,
-            awake_ms: 0,
-            roll_call: None,
             second_ms: 0,
             seconds: 0,
             aof: None,
@@ -179,10 +162,9 @@ impl Node {
     }
 
     /// The data of the start is loaded, or there is none: from now on others are served, and a primary is followed.
-    pub fn begin_to_serve(&mut self, now_ms: i64, is_empty: bool) {
+    pub fn begin_to_serve(&mut self, now_ms: i64) {
         self.serves = true;
         self.primary_from_start_ms = self.link.is_none().then_some(now_ms);
-        self.empty_since_ms = is_empty.then_some(now_ms);
         self.second_ms = now_ms;
         if self.link.is_some() {
             self.connect(now_ms);
@@ -198,6 +180,11 @@ impl Node {
     /// Whether sentinels watch this server: told with each tick.
     pub fn watch(&mut self, is_watched: bool) {
         self.is_watched = is_watched;
+    }
+
+    /// Whether sentinels watch this server.
+    pub fn is_watched(&self) -> bool {
+        self.is_watched
     }
 
     /// Whether a long change is under way, a script's, that will be in the log when it ends. Until then no replica has everything.
@@ -245,7 +232,6 @@ impl Node {
                 self.link_tick(now_ms);
                 self.advance_failover(now_ms);
                 self.look_for_transfers(now_ms);
-                self.ease_doubt(now_ms);
                 if now_ms - self.second_ms >= 1000 {
                     self.second_ms = now_ms;
                     self.seconds += 1;

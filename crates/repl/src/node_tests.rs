@@ -14,7 +14,7 @@ const B: ReplicaId = ReplicaId { number: 2, slot: 1 };
 
 fn node(n: u8, settings: Settings) -> Node {
     let mut node = Node::new([n; 20], settings);
-    node.begin_to_serve(0, false);
+    node.begin_to_serve(0);
     node
 }
 
@@ -326,7 +326,7 @@ fn a_replica_that_has_started_with_data_keeps_it_when_its_primary_is_back_with_l
         node.follow(0, "10.0.0.9".into(), 6379);
         node.restore(crate::ReplicationId::parse(HISTORY.as_bytes()).unwrap(), 500);
         node.watch(is_watched);
-        node.begin_to_serve(0, false);
+        node.begin_to_serve(0);
         answer_psync(&mut node, 0, "+FULLRESYNC 9999999999999999999999999999999999999999 0");
         assert_eq!(node.link().unwrap().state_name(), if is_watched { "connect" } else { "sync" });
     }
@@ -342,21 +342,6 @@ fn a_primary_again_whose_data_is_in_no_log_lets_nobody_continue() {
     node.data_differs(0);
     assert!(node.history().id != before.id && node.history().second_id != before.second_id);
     assert!(actions(&mut node).contains(&Action::CloseReplica(A)));
-}
-
-#[test]
-fn a_server_that_has_started_without_data_does_not_give_that_to_who_has_some() {
-    for (is_watched, until_ms) in [(false, 3000), (true, 10_000)] {
-        let mut node = Node::new([1; 20], Settings::default());
-        node.begin_to_serve(0, true);
-        node.watch(is_watched);
-        let refused = Err(PsyncError::StartedEmpty);
-        assert_eq!(node.psync(until_ms - 1, A, "10.0.0.1", HISTORY.as_bytes(), 501), refused);
-        for id in [&b"?"[..], HISTORY.as_bytes()] {
-            assert!(node.psync(0, B, "10.0.0.1", id, -1).is_ok(), "who has nothing is served at once");
-        }
-        assert!(node.psync(until_ms, A, "10.0.0.1", HISTORY.as_bytes(), 501).is_ok());
-    }
 }
 
 #[test]
@@ -460,7 +445,7 @@ fn a_fail_over_waits_for_the_replica_and_then_follows_it() {
     attach(&mut node, A, 0);
     node.record(b"abc");
     node.request_failover(0, FailoverRequest::default()).unwrap();
-    assert!(node.failover_holds_writes());
+    assert_eq!(node.failover_stage(), Stage::WaitForSync);
     assert_eq!(actions(&mut node), [Action::Append(Signal::AskAcknowledgement)]);
     node.advance_failover(0);
     assert_eq!(node.failover_stage(), Stage::WaitForSync);
@@ -468,7 +453,7 @@ fn a_fail_over_waits_for_the_replica_and_then_follows_it() {
     node.advance_failover(0);
     assert_eq!((node.failover_stage(), node.primary()), (Stage::InProgress, Some(&("10.0.0.1".to_string(), 7000))));
     answer_psync(&mut node, 0, &format!("+CONTINUE {HISTORY}"));
-    assert_eq!((node.failover_stage(), node.failover_holds_writes(), node.is_linked()), (Stage::None, false, true));
+    assert_eq!((node.failover_stage(), node.is_linked()), (Stage::None, true));
 }
 
 #[test]
@@ -679,7 +664,7 @@ fn a_replica_that_was_started_again_takes_no_role_over_before_it_follows() {
     let mut node = Node::new([3; 20], Settings::default());
     node.follow(0, "10.0.0.9".into(), 6379);
     node.restore(crate::ReplicationId::parse(HISTORY.as_bytes()).unwrap(), 500);
-    node.begin_to_serve(0, false);
+    node.begin_to_serve(0);
     assert_eq!(node.take_role_over(0, HISTORY.as_bytes()), Err(PsyncError::NoPrimaryLink));
     answer_psync(&mut node, 0, &format!("+CONTINUE {HISTORY}"));
     node.handle(0, Event::LinkClosed { attempt: node.attempt(), error: None });
@@ -755,14 +740,14 @@ fn a_file_with_a_position_is_gone_on_with_in_both_roles() {
     let id = crate::ReplicationId::parse(HISTORY.as_bytes()).unwrap();
     let mut node = Node::new([3; 20], Settings::default());
     node.restore(id, 500);
-    node.begin_to_serve(0, false);
+    node.begin_to_serve(0);
     assert!(!node.is_replica());
     assert!(matches!(node.psync(0, A, "10.0.0.1", HISTORY.as_bytes(), 501), Ok(PsyncAnswer::Continue(_))));
     let mut node = Node::new([3; 20], Settings { data_policy: DataPolicy::SwapDb, ..Settings::default() });
     node.follow(0, "10.0.0.9".into(), 6379);
     assert_eq!(actions(&mut node), [], "the data is not there yet");
     node.restore(id, 500);
-    node.begin_to_serve(0, false);
+    node.begin_to_serve(0);
     answer_psync(&mut node, 0, "+FULLRESYNC 9999999999999999999999999999999999999999 7");
     assert_eq!(node.receive_data(0, node.attempt(), false).unwrap().old_data, OldData::Hidden);
 }
@@ -777,7 +762,7 @@ fn offsets_from_outside_never_overflow() {
         node.restore(id, offset);
         assert_eq!(node.history().second_id == id, is_known, "{offset}");
         assert_eq!(lines(&mut node).len(), usize::from(!is_known));
-        node.begin_to_serve(0, false);
+        node.begin_to_serve(0);
         attach(&mut node, A, 0);
         node.record(b"goes on");
         node.acknowledge(1, A, i64::MAX);

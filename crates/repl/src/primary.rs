@@ -17,12 +17,6 @@ use base::kind::Feature;
 /// The backlog keeps at least so much, whatever `repl-backlog-size` says, as in Redis.
 const BACKLOG_BYTES_MIN: u64 = 16 << 10;
 
-/// For so long after its start a server without data does not give its emptiness to a replica that has data, milliseconds: sentinels that
-/// connect meanwhile make themselves known.
-const EMPTY_MS: i64 = 3000;
-/// The same where sentinels watch the server: they may make a primary of the one that has the data.
-const EMPTY_WATCHED_MS: i64 = 10_000;
-
 /// The pause after the file for a full sync could not be written, milliseconds. It doubles with each further failure.
 const FILE_RETRY_MS: i64 = 2000;
 /// How often it doubles at most.
@@ -45,10 +39,6 @@ pub enum PsyncAnswer {
 pub enum PsyncError {
     /// We are a replica that has no link to its own primary.
     NoPrimaryLink,
-    /// We have started without data a moment ago, and it has some.
-    StartedEmpty,
-    /// We have started a moment ago with less data than it has.
-    StartedWithLess,
     /// It needs a full sync in a format that it does not read.
     UnreadableFormat(Feature),
     /// It asks us to take its role, and we are a primary already.
@@ -61,11 +51,6 @@ impl core::fmt::Display for PsyncError {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.write_str(match self {
             Self::NoPrimaryLink => "NOMASTERLINK Can't SYNC while not connected with my master",
-            // A word that replicas of all products take for a reason to ask again.
-            Self::StartedEmpty => "NOMASTERLINK This server has just started without data and you have some: ask again",
-            Self::StartedWithLess => {
-                "NOMASTERLINK This server has just started with less data than you have: ask again"
-            }
             Self::UnreadableFormat(Feature::NewerStreams) => {
                 "NOMASTERLINK The data has streams with idempotence state or released entries, which need Redis 8.8"
             }
@@ -150,27 +135,8 @@ impl Node {
                 replica.count_lag_from(self.log().first());
                 self.is_shared = true;
                 self.replicas.table.insert(client, replica);
-                self.ease_doubt(now_ms);
                 self.check();
                 Ok(PsyncAnswer::Continue(if psync2 { format!("CONTINUE {history}") } else { "CONTINUE".into() }))
-            }
-            // Who lacks the first byte has no data either.
-            Decision::FullResync(Refusal::UnknownId) if offset > 0 && self.has_started_empty(now_ms) => {
-                self.prove_doubt();
-                self.warn(format!(
-                    "Replica {name} has data and this server has started without any: it is to ask again, so that a sentinel has time to name a server with the data"
-                ));
-                Err(PsyncError::StartedEmpty)
-            }
-            // Offsets count on when a history gets another name: they tell who has more, even where our file is older than the name.
-            Decision::FullResync(Refusal::BeyondSecondId | Refusal::UnknownId)
-                if self.doubts_data() && offset > self.history().second_offset =>
-            {
-                self.prove_doubt();
-                self.warn(format!(
-                    "Replica {name} has data up to offset {offset} and this server has started with less: it is to ask again, so that a sentinel has time to name a server with the data"
-                ));
-                Err(PsyncError::StartedWithLess)
             }
             Decision::FullResync(why) => {
                 self.tell_refusal(why, &name, id, offset);
@@ -192,17 +158,15 @@ impl Node {
     }
 
     /// Whether others can be served: a replica without a link does not know whether its data is still its primary's.
-    pub(crate) fn can_serve_replicas(&self) -> Result<(), PsyncError> {
+    ///
+    /// # Errors
+    /// If it is such a replica.
+    pub fn can_serve_replicas(&self) -> Result<(), PsyncError> {
         if self.is_replica() && !self.is_linked() && !breaks(Mutant::ServeWithoutLink) {
             Err(PsyncError::NoPrimaryLink)
         } else {
             Ok(())
         }
-    }
-
-    pub(crate) fn has_started_empty(&self, now_ms: i64) -> bool {
-        let patience_ms = if self.is_watched { EMPTY_WATCHED_MS } else { EMPTY_MS };
-        !self.is_replica() && self.empty_since_ms.is_some_and(|since_ms| now_ms - since_ms < patience_ms)
     }
 
     fn tell_refusal(&mut self, why: Refusal, name: &str, id: &[u8], offset: i64) {
@@ -545,7 +509,7 @@ mod tests {
     #[test]
     fn full_syncs_back_off_while_their_file_cannot_be_written() {
         let mut node = Node::new([1; 20], Settings { diskless_sync: false, ..Settings::default() });
-        node.begin_to_serve(0, false);
+        node.begin_to_serve(0);
         let (replica, mut attempts) = (ReplicaId { number: 1, slot: 0 }, Vec::new());
         for second in 0..100 {
             let now_ms = second * 1000;

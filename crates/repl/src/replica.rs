@@ -13,7 +13,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 /// For so long a replica that sentinels watch keeps its data when its primary is back with less, milliseconds.
-const KEEP_MS: i64 = 10_000;
+const KEEP_MS: i64 = base::restart_timers::Timer::ReplicaKeepsData.ms();
 
 /// A full sync that begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -401,7 +401,6 @@ impl Node {
         let Some(link) = self.link.as_mut().filter(|_| attempt == self.attempt) else { return false };
         let LinkState::Receiving { id, offset, .. } = link.state else { return false };
         link.come_up(now_ms);
-        self.empty_since_ms = None;
         // Those who followed the old data begin anew.
         if !breaks(Mutant::ReplicasOutliveData) {
             self.close_replicas();

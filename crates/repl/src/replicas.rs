@@ -149,7 +149,8 @@ impl Replicas {
         })
     }
 
-    pub(crate) fn name(&self, id: ReplicaId) -> String {
+    /// A replica as the log shows it.
+    pub fn name(&self, id: ReplicaId) -> String {
         self.contacts.get(&id).map_or_else(|| String::from("(unknown)"), |contact| alloc::format!("{contact}"))
     }
 }

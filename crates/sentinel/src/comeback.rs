@@ -38,8 +38,8 @@ use crate::state::{NEVER, Sentinel};
 use alloc::format;
 use alloc::string::String;
 
-/// How long after its return such a primary can be refused. Later, what clients have written to it since counts for more.
-const KEPT_MS: u64 = 10_000;
+/// How long after its return such a primary can be refused.
+const KEPT_MS: u64 = base::restart_timers::Timer::DataLossDetection.ms() as u64;
 /// Seconds are cut off in what a replica says of its link, and the primary last answered up to a PING earlier than it died.
 const ROUNDING_MS: u64 = 2000;
 

@@ -1,799 +1,607 @@
-//! The event loop: one thread that owns the data.
+//! The event loop: the one thread that owns the data. It decides nothing itself: it orders the steps of a round, and routes each event and
+//! action to the part that owns it.
 //!
 //! ```text
-//!  poll ─► events ─► parse all requests of all ready connections   (in place, into `batch`)
-//!   ▲                  │
-//!   │                  ▼  by windows of WINDOW requests
-//!   │               prefetch the keys' paths ─► run them one after another
-//!   │                  │
-//!   │                  ▼
-//!   │               effects ─► replication log ─► append-only file, replicas
-//!   │               replies ─► one send per connection
-//!   └───────────────── timers: expiry, time-outs, saving, heartbeats
+//!   poll ─► read ─► execute ─► member ─► commit (append, sync) ─► feed replicas ─► send replies ─► timers
 //! ```
 
-use crate::EventLoop;
-use crate::drivers::replication::replica_id;
-use crate::io::batch::{Part, Request};
-use crate::io::conn::Peer;
-use crate::os::freer::Size;
-use crate::os::log::log;
-use engine::client::{ClientFlags, ClientKey};
-use engine::engine::{Flow, Order};
-use engine::pause::Holder;
-use keyspace::{End, Intents};
-use net::{ConnId, DataSlot, Event};
-use resp::{Args, Limits, Status};
+use crate::admin::AdminPort;
+use crate::dispatch::housekeeping::{self, Timers};
+use crate::dispatch::{self, Context, Dispatcher, accept, gate};
+use crate::drivers::discovery::{self, Discovery};
+use crate::drivers::replication::Received;
+use crate::drivers::{persistence, replication};
+use crate::io::{Connections, Departure, Peer};
+use crate::listening::encryption;
+use crate::os::log::{self, log};
+use crate::os::{clock, process, signals};
+use crate::services::{Mode, Services};
+use engine::client::ClientKey;
+use engine::config::Hook;
+use engine::engine::{Engine, Gates, Order};
+use engine::error::Error;
+use member::{Action, Event, Now, StopAction, StopEvent};
+use net::ConnId;
+use std::process::ExitCode;
+use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
-/// Requests whose keys are prefetched together.
-const WINDOW: usize = 64;
-/// Requests that one connection brings to a batch; what it has sent beyond them is left for the next round.
-const PART_REQUESTS_MAX: usize = 4096;
-/// Input of a client above which it is no longer read while it waits, or while whole requests are left for the next round.
-const INPUT_PAUSE_BYTES: usize = 1 << 20;
-/// Input above which the requests of a client whose output is full no longer wait. Many clients send a whole pipeline before they read the
-/// first reply; they must not wait for us while we wait for them.
-const INPUT_HELD_BYTES: usize = 256 << 20;
-/// A buffer larger than this is given back to the allocator after use.
-pub const SPARE_BYTES_MAX: usize = 256 << 10;
+/// Each sentinel that watches a server subscribes to this channel.
+const HELLO_CHANNEL: &[u8] = b"__sentinel__:hello";
+
+/// Everything that another thread can report.
+pub enum WorkerEvent {
+    /// A signal to stop.
+    Signal(i32),
+    /// A result that goes straight to the member.
+    Member(Event),
+    /// Of a full sync, or of the link to the primary.
+    Replication(replication::WorkerEvent),
+    /// Of a save, a rewrite, or the loading at the start.
+    Persistence(persistence::WorkerEvent),
+    /// Of something that a sentinel asked for.
+    Sentinel(sentinel::Event),
+    /// Of TLS handshakes.
+    Tls(encryption::WorkerEvent),
+    /// The thread of the admin port has ended, for this reason.
+    AdminFailed(String),
+}
+
+/// See the module's description.
+pub struct EventLoop {
+    connections: Connections,
+    dispatcher: Dispatcher,
+    engine: Engine,
+    services: Services,
+    discovery: Discovery,
+    /// The HTTP port for metrics and probes, if it is on.
+    admin: Option<AdminPort>,
+    timers: Timers,
+    workers: Receiver<WorkerEvent>,
+    /// Reports that wait for the end of a script.
+    held: Vec<WorkerEvent>,
+    /// Set when the loop is to end.
+    exit: Option<ExitCode>,
+}
+
+/// Lends the shared parts out. A method would borrow the drivers too.
+macro_rules! context {
+    ($this:ident) => {
+        &mut Context {
+            engine: &mut $this.engine,
+            membership: &mut $this.services.membership,
+            connections: &mut $this.connections,
+            encryption: &$this.services.encryption,
+        }
+    };
+}
 
 impl EventLoop {
-    /// Runs until the server is told to stop.
-    pub fn run(&mut self) -> std::process::ExitCode {
+    /// A loop over these parts, whose sockets are open.
+    pub fn new(
+        connections: Connections,
+        engine: Engine,
+        services: Services,
+        discovery: Discovery,
+        admin: Option<AdminPort>,
+        workers: Receiver<WorkerEvent>,
+    ) -> Self {
+        let (dispatcher, timers) = (Dispatcher::default(), Timers::new(engine.steady_ms));
+        Self {
+            connections,
+            dispatcher,
+            engine,
+            services,
+            discovery,
+            admin,
+            timers,
+            workers,
+            held: Vec::new(),
+            exit: None,
+        }
+    }
+
+    /// Starts the member, and runs until it stops.
+    pub fn run(mut self) -> ExitCode {
+        self.start();
         let mut events = Vec::new();
         loop {
-            let timeout = self.timeout();
-            crate::os::process::round();
-            if let Err(error) = self.net.poll(timeout, &mut events) {
+            process::round();
+            if let Err(error) = self.connections.poll(self.timeout(), &mut events) {
                 log!(Warning, "Polling the sockets failed, the server stops: {error}");
-                return std::process::ExitCode::FAILURE;
+                return ExitCode::FAILURE;
             }
-            self.engine.set_clocks(crate::os::clock::unix_us(), crate::os::clock::steady_ms());
-            if self.services.node.wake(self.engine.steady_ms) {
-                self.services.reflect(&mut self.engine);
-            }
-            self.take_events(&mut events);
-            self.begin_loading();
-            if self.exit.is_some() {
-                // The data is saved: what came with the order to stop is neither run nor answered.
-                self.batch.clear();
-            }
-            // What has come in is counted before it is run: afterwards it would be gone.
-            self.evict_clients();
-            let commands = self.engine.stats.commands_total;
-            self.run_batch();
-            self.engine.go_on_with_script(&mut self.services);
-            if !self.held_notes.is_empty() && !self.engine.has_script_aside() {
-                self.take_notes();
-            }
-            // CONFIG RESETSTAT may have set the counter back.
-            let commands = self.engine.stats.commands_total.saturating_sub(commands);
-            // The engine looks at the clock after each command, so this look costs nothing.
-            let ran_ns = if commands > 0 { self.engine.tick_ns - self.engine.time_set_ns } else { 0 };
-            let began_ns = self.engine.time_set_ns;
+            self.engine.set_clocks(clock::unix_us(), clock::steady_ms());
+            self.handle(Event::RoundBegins);
+            self.read(&mut events);
+            let round = self.execute();
             self.end_round();
-            if !self.leaving.is_empty() {
-                self.close_leaving();
-            }
+            self.dispatcher.close_leaving(context!(self));
             self.run_timers();
-            let now_ns = crate::os::clock::monotonic_ns();
-            let rounds = &mut self.engine.stats.rounds;
-            rounds.count += 1;
-            rounds.durations.add(now_ns.saturating_sub(began_ns));
-            rounds.longest_ns = rounds.longest_ns.max(now_ns.saturating_sub(began_ns));
-            rounds.command_ns += ran_ns;
-            rounds.commands_max = rounds.commands_max.max(commands);
+            round.finish(&mut self.engine);
             if let Some(code) = self.exit {
                 return code;
             }
         }
     }
 
-    /// How long the loop may sleep.
-    fn timeout(&self) -> Option<Duration> {
-        if !self.resumed.is_empty() || self.engine.script_runs() {
-            return Some(Duration::ZERO);
-        }
-        let now = crate::os::clock::steady_ms();
-        let mut next = self.next_tick_ms;
-        if let Some(at) = self.engine.blocking.next_deadline_ms() {
-            next = next.min(at);
-        }
-        if self.services.braked {
-            next = next.min(self.services.node.backpressure_ends_ms());
-        }
-        if let Some(driver) = &self.services.sentinel {
-            next = next.min(now + driver.wakes_in_ms());
-        }
-        let timeout = Duration::from_millis((next - now).clamp(0, 1000) as u64);
-        let held_ns = self
-            .services
-            .node
-            .held_ns(self.engine.tick_ns)
-            .into_iter()
-            .chain(self.services.appending.gathers_ns())
-            .min();
-        Some(held_ns.map_or(timeout, |held| timeout.min(Duration::from_nanos(held))))
+    fn start(&mut self) {
+        self.engine.set_clocks(clock::unix_us(), clock::steady_ms());
+        self.handle(Event::Start(Box::new(discovery::recall(&self.engine))));
+        self.run_actions();
+        self.drive_sentinel();
+        self.services.persistence.begin_load(&mut self.engine, &mut self.services.membership);
+        self.run_actions();
     }
 
-    fn take_events(&mut self, events: &mut Vec<Event>) {
-        self.batch.clear();
-        for conn in std::mem::take(&mut self.resumed) {
-            self.parse(conn, None);
+    /// How long the loop may sleep.
+    fn timeout(&self) -> Duration {
+        if self.engine.script_runs() {
+            return Duration::ZERO;
         }
+        let now = Now { ms: clock::steady_ms(), ns: clock::monotonic_ns(), unix_s: 0 };
+        let sentinel_ms = self.services.mode.sentinel().map(|driver| now.ms + driver.wakes_in_ms());
+        let others = self.engine.blocking.next_deadline_ms().into_iter().chain(sentinel_ms);
+        let timeout =
+            Duration::from_millis((others.fold(self.timers.next_ms(), i64::min) - now.ms).clamp(0, 1000) as u64);
+        self.services.membership.next_deadline(now).map_or(timeout, |wait| wait.min(timeout))
+    }
+
+    fn handle(&mut self, event: Event) {
+        self.services.membership.handle(&mut self.engine, event);
+    }
+
+    // The steps of a round.
+
+    /// Parses what clients have sent into a batch, and gives everything else to its owner.
+    fn read(&mut self, events: &mut Vec<net::Event>) {
+        self.dispatcher.begin_batch(context!(self));
         for event in events.drain(..) {
             match event {
-                Event::Data { conn, slot } => self.received(conn, slot),
-                Event::Sent { conn, buf } => self.sent(conn, buf),
-                Event::Accepted { listener, conn } => self.accepted(listener, conn),
-                Event::AcceptFailed { error, .. } => log!(Warning, "Accepting a client connection failed: {error}"),
-                Event::Connected { conn, result } => match self.conns.get(conn).map(|c| c.peer) {
-                    Some(Peer::Watched) => self.watched_connected(conn, result),
-                    _ => self.link_connected(conn, result),
+                net::Event::Data { conn, slot } => match self.client_of(conn) {
+                    Some(key) => self.dispatcher.received(context!(self), conn, key, slot),
+                    None => self.on_link(conn, Link::Received(slot)),
                 },
-                Event::Eof { conn } => self.leaves(conn, None),
-                Event::Error { conn, error } => self.leaves(conn, Some(error)),
-                Event::Woken => self.take_notes(),
-                Event::Handshake(handshake) => self.run_handshake(handshake),
-                Event::Secured { conn } => self.secured(conn),
+                net::Event::Sent { conn, buf } => {
+                    self.connections.sent(conn, buf);
+                    match self.client_of(conn) {
+                        Some(key) => context!(self).sent(conn, key),
+                        None => self.on_link(conn, Link::Sent),
+                    }
+                }
+                net::Event::Connected { conn, result } => self.on_link(conn, Link::Connected(result)),
+                net::Event::Accepted { listener, conn } => {
+                    accept::accepted(context!(self), conn, self.services.sockets.is_unix(listener));
+                }
+                net::Event::AcceptFailed { error, .. } => {
+                    log!(Warning, "Accepting a client connection failed: {error}")
+                }
+                net::Event::Eof { conn } => self.peer_left(conn, None),
+                net::Event::Error { conn, error } => self.peer_left(conn, Some(error)),
+                net::Event::Woken => self.take_reports(),
+                net::Event::Handshake(handshake) => self.services.encryption.run_handshake(handshake),
+                net::Event::Secured { conn } => accept::secured(context!(self), conn),
             }
+        }
+        if self.services.replication.link.begin_reception(context!(self)) {
+            self.run_actions();
         }
     }
 
-    fn received(&mut self, id: ConnId, slot: DataSlot) {
-        let len = self.net.data(slot).len();
-        let Some(conn) = self.conns.get_mut(id) else { return };
-        if conn.peer == Peer::Primary && conn.client.is_none() {
-            self.link_received(id, slot);
-            return;
+    /// Runs the batch, and a slice of a suspended script.
+    fn execute(&mut self) -> housekeeping::Round {
+        if self.exit.is_some() {
+            // The data is saved, so what came with the request to stop is neither run nor answered.
+            self.dispatcher.drop_batch();
         }
-        if conn.peer == Peer::Watched {
-            self.watched_received(id, slot);
-            return;
+        // Input is counted before it runs: afterwards it would be gone.
+        dispatch::evict_clients(context!(self));
+        let commands_before = self.engine.stats.commands_total;
+        self.dispatcher.run_batch(&mut self.engine, &self.connections, &mut self.services);
+        self.dispatcher.end_batch(context!(self));
+        self.engine.go_on_with_script(&mut self.services);
+        if !self.held.is_empty() && !self.engine.has_script_aside() {
+            self.take_reports();
         }
-        let Some(key) = conn.client else { return };
-        let Some(client) = self.engine.clients.get_mut(key) else { return };
-        client.traffic.received_bytes += len as u64;
-        self.engine.stats.reads += 1;
-        match conn.peer {
-            Peer::Client | Peer::Replica | Peer::Watched => self.engine.stats.net_in += len as u64,
-            Peer::Primary => {
-                self.engine.stats.repl_in += len as u64;
-                self.services.node.heard(self.engine.steady_ms);
-            }
-        }
-        if conn.in_batch {
-            // A second buffer of a connection in one round waits for the first one's requests.
-            self.late.push((id, slot));
-            return;
-        }
-        if !conn.input.is_empty() {
-            conn.input.extend_towards(conn.parser.bytes_wanted(), self.net.data(slot));
-            self.parse(id, None);
-        } else {
-            self.parse(id, Some(slot));
-        }
+        housekeeping::Round::after_batch(&self.engine, commands_before)
     }
 
-    /// Parses what a connection has sent, into the batch.
-    fn parse(&mut self, id: ConnId, slot: Option<DataSlot>) {
-        let Some(conn) = self.conns.get_mut(id) else { return };
-        let Some(key) = conn.client else { return };
-        let input_max = self.engine.config.client_query_buffer_limit.get();
-        if slot.is_none() && conn.peer != Peer::Primary && conn.input.len() as i64 > input_max {
-            self.close_for_input(id);
-            return;
+    /// Everything that follows from commands and timers. The order is what makes a reply a promise: the append-only file, then the
+    /// replicas, then the clients. So an acknowledged write is on its way to the replicas even if the process is killed.
+    fn end_round(&mut self) {
+        housekeeping::before_replies(&mut self.engine, &self.services.freer);
+        self.settle();
+        self.drive_sentinel();
+        self.handle(Event::BatchDone);
+        self.settle();
+        if !self.services.membership.aof().is_idle() {
+            self.commit(false);
+            self.settle();
         }
-        let Some(client) = self.engine.clients.get(key) else { return };
-        let waits = client
-            .flags
-            .any(ClientFlags::BLOCKED | ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY | ClientFlags::POSTPONED);
-        if waits || conn.held {
-            // Only who is read is known to have gone, and what such a client is served with would be lost.
-            let is_served = client.authenticated && client.flags.any(ClientFlags::BLOCKED);
-            let input_max = if waits && !is_served { INPUT_PAUSE_BYTES } else { INPUT_HELD_BYTES };
-            if let Some(slot) = slot {
-                conn.input.extend_from_slice(self.net.data(slot));
-            }
-            self.note_input(id);
-            let Some(conn) = self.conns.get_mut(id) else { return };
-            if conn.input.len() <= input_max {
-                return;
-            }
-            if !waits {
-                conn.runs_on = true;
-                self.resume(id);
-            } else if !conn.paused {
-                conn.paused = true;
-                self.net.pause(id);
-            }
-            return;
-        }
-        // What our primary has taken we take, too; a request as a whole can't be longer.
-        let bulk_bytes_max = match conn.peer {
-            Peer::Primary => i64::from(u32::MAX),
-            Peer::Client | Peer::Replica | Peer::Watched => self.engine.config.proto_max_bulk_len.get(),
-        };
-        let limits = Limits { bulk_bytes_max, authenticated: client.authenticated };
-        let bytes: &[u8] = match slot {
-            Some(slot) => self.net.data(slot),
-            None => &conn.input,
-        };
-        let batch = &mut self.batch;
-        let (first, part) = (batch.requests.len(), batch.parts.len());
-        let (mut at, mut error) = (0, None);
-        let (mut more, mut is_alive) = (false, false);
-        while at < bytes.len() {
-            if batch.requests.len() - first == PART_REQUESTS_MAX {
-                more = true;
+        let lets_go = self.services.membership.feeder().begin(dispatch::membership::now(&self.engine));
+        self.run_actions();
+        self.services.replication.feed(context!(self), lets_go);
+        self.dispatcher.send_replies(context!(self));
+        dispatch::evict_clients(context!(self));
+        self.services.replication.trim_log(context!(self));
+        self.engine.uncounted_bytes = self.services.membership.uncounted_bytes(&self.engine)
+            + self.engine.debug_copies_bytes()
+            + self.dispatcher.exempt_bytes(&self.engine, &self.connections);
+        housekeeping::free_trash(&mut self.engine, &self.services.freer);
+    }
+
+    /// Shows the commit gate the new replies, and appends to the file. With `waits`, until no job is left.
+    fn commit(&mut self, waits: bool) {
+        let began_ns = clock::monotonic_ns();
+        self.dispatcher.hold_replies(context!(self));
+        self.services.persistence.appending.begin_commit(&self.services.membership);
+        loop {
+            self.services.persistence.appending.append(&mut self.engine, &mut self.services.membership);
+            self.run_actions();
+            if !self.services.persistence.appending.has_outcome(&self.services.membership, waits) {
                 break;
             }
-            let spans_start = batch.spans.len();
-            let (owned, start, end, len) = match conn.parser.parse(&bytes[at..], limits, &mut batch.spans) {
-                Ok(Status::Complete { len }) => (None, at, at + len, len),
-                Ok(Status::Inline { len, request }) => {
-                    let end = request.len();
-                    batch.owned.push(request);
-                    (Some(batch.owned.len() as u32 - 1), 0, end, len)
-                }
-                Ok(Status::Empty { len }) => {
-                    is_alive = true;
-                    at += len;
-                    continue;
-                }
-                Ok(Status::Incomplete) => break,
-                Err(e) => {
-                    error = Some(e);
-                    break;
-                }
-            };
-            at += len;
-            let spans = (spans_start as u32, batch.spans.len() as u32);
-            let mut request = Request { part, owned, start, end, next: at, spans, command: None };
-            let args = batch.args(bytes, &request);
-            request.command = self.engine.find_plain(&args);
-            let hash = request.first_key(&args).map_or(0, keyspace::hash);
-            batch.requests.push(request);
-            batch.hashes.push(hash);
         }
-        let requests = first..batch.requests.len();
-        if is_alive
-            && conn.peer == Peer::Replica
-            && let Some(replica) = conn.client.and_then(|key| replica_id(&self.engine, key))
-        {
-            // It is loading the data that it was sent.
-            self.services.node.hear_replica(self.engine.steady_ms, replica);
-        }
-        conn.in_batch = true;
-        batch.parts.push(Part { conn: id, slot, consumed: at, cut: false, more, requests, error });
-        if slot.is_none() && self.engine.client_memory.is_watched() {
-            self.note_input(id);
+        self.services.persistence.appending.loop_ns += clock::monotonic_ns().saturating_sub(began_ns);
+    }
+
+    /// Writes and syncs everything, and waits for it.
+    fn flush_aof(&mut self) {
+        if !self.services.membership.aof().is_idle() {
+            self.handle(Event::FlushAof);
+            self.commit(true);
+            self.handle(Event::AofFlushed);
         }
     }
 
-    /// Runs the batch and keeps what is left of each connection's bytes.
-    fn run_batch(&mut self) {
-        let total = self.batch.requests.len();
-        if self.engine.client_memory.is_watched() {
-            self.engine.uncounted_bytes += self.batch.measure(&self.net);
-        }
-        let mut next = 0;
-        let mut open = None;
-        while next < total {
-            let window_end = (next + WINDOW).min(total);
-            if window_end - next > 1 {
-                self.prefetch(next..window_end);
+    fn run_timers(&mut self) {
+        self.engine.end_waits();
+        if !self.timers.begin_tick(self.engine.steady_ms) {
+            if self.has_unsettled_work() {
+                self.end_round();
             }
-            while next < window_end {
-                let part = self.batch.requests[next].part;
-                if open != Some(part) {
-                    if open.take().is_some() {
-                        self.engine.end();
-                    }
-                    let client = self.client_of(part);
-                    if let Some(key) = client {
-                        self.engine.begin(key);
-                        open = Some(part);
-                    }
-                }
-                let end = self.batch.parts[part].requests.end.min(window_end);
-                if open.is_some() && !self.batch.parts[part].cut {
-                    self.run_part(part, next..end);
-                }
-                next = end;
-            }
-        }
-        if open.is_some() {
-            self.engine.end();
-        }
-        self.keep_rests();
-    }
-
-    /// The client of a part, if it is still there.
-    fn client_of(&self, part: usize) -> Option<ClientKey> {
-        let key = self.conns.get(self.batch.parts[part].conn)?.client?;
-        self.engine.clients.get(key).map(|_| key)
-    }
-
-    /// Brings what some requests will need into the cache.
-    fn prefetch(&self, requests: std::ops::Range<usize>) {
-        let db = self.client_of(self.batch.requests[requests.start].part).map_or(0, |key| self.engine.clients[key].db);
-        let window = Window { server: self, first: requests.start };
-        self.engine.store.keyspace.db(db).prefetch(&self.batch.hashes[requests], &window);
-    }
-
-    /// Runs some requests of one part, whose client is the running one, as far as they can be run now.
-    fn run_part(&mut self, part_index: usize, requests: std::ops::Range<usize>) {
-        let output_pause = self.output_pause();
-        let EventLoop { net, conns, engine, services, batch, postponed, .. } = self;
-        let part = &batch.parts[part_index];
-        let (Some(bytes), Some(conn)) = (bytes_of(net, conns, part), conns.get(part.conn)) else { return };
-        let from_primary = conn.peer == Peer::Primary;
-        let output_pause = if conn.runs_on { usize::MAX } else { output_pause };
-        for i in requests {
-            let request = &batch.requests[i];
-            let args = batch.args(bytes, request);
-            if let Some(name) = request.first_key(&args) {
-                engine.store.hint(name, batch.hashes[i]);
-            }
-            let flow = engine.execute(services, request.command, &args);
-            engine.store.clear_hint();
-            // What was not run is not ours yet: it is asked for again, or comes when the pause is over.
-            if from_primary && !matches!(flow, Flow::Dropped | Flow::Postponed) {
-                services.applied(engine, engine.current, args.raw());
-            }
-            let consumed = match flow {
-                Flow::Done if engine.out.buf.len() < output_pause => continue,
-                Flow::Done | Flow::Blocked => request.next,
-                Flow::Postponed => {
-                    engine.client().flags.set(ClientFlags::POSTPONED, true);
-                    postponed.push(part.conn);
-                    if i > part.requests.start { batch.requests[i - 1].next } else { 0 }
-                }
-                Flow::Close | Flow::Dropped => usize::MAX,
-            };
-            let part = &mut batch.parts[part_index];
-            part.consumed = consumed;
-            part.cut = true;
             return;
         }
+        if self.services.cron_paused {
+            return self.end_round();
+        }
+        clock::adjust();
+        let began_ns = clock::monotonic_ns();
+        if !self.engine.has_script_aside() {
+            self.tend_data();
+        }
+        housekeeping::sample(&mut self.engine);
+        if self.engine.gates.any(Gates::PAUSED) {
+            self.engine.pause_changed();
+        }
+        self.handle(Event::Tick { has_sentinel_subscriber: self.engine.pubsub.channels.contains_key(HELLO_CHANNEL) });
+        self.run_actions();
+        self.services.replication.tick(context!(self));
+        if let Some(seconds) = self.timers.begin_second(self.engine.steady_ms) {
+            self.each_second(seconds);
+        }
+        self.end_round();
+        self.engine.stats.rounds.timer_ns += clock::monotonic_ns().saturating_sub(began_ns);
     }
 
-    /// After a batch: bytes that were not run are kept with their connections, protocol errors
-    /// are answered, replies are marked to be sent.
-    fn keep_rests(&mut self) {
-        let output_pause = self.output_pause();
-        let parts = std::mem::take(&mut self.batch.parts);
-        for part in &parts {
-            let id = part.conn;
-            let Some(conn) = self.conns.get_mut(id) else { continue };
-            conn.in_batch = false;
-            let from_primary = conn.peer == Peer::Primary;
-            if part.cut {
-                conn.parser = resp::RequestParser::default();
+    /// The timers that read or change the data, and so wait while a script is suspended.
+    fn tend_data(&mut self) {
+        let Services { membership, persistence, defragmenter, .. } = &mut self.services;
+        self.timers.expire_and_evict(&mut self.engine, membership.is_starting());
+        persistence.saving.tick(&mut self.engine, membership);
+        self.timers.defragment(&mut self.engine, defragmenter);
+        housekeeping::expire_stream_state(&mut self.engine);
+        // A stream that has expired or was evicted wakes its blocked consumers.
+        if self.engine.store.has_ready() {
+            self.engine.serve_blocked(&mut self.services);
+        }
+    }
+
+    fn each_second(&mut self, seconds: u64) {
+        self.services.replication.transfers.keep_alive(context!(self));
+        housekeeping::each_second(context!(self), &mut self.services.defragmenter);
+        if self.services.encryption.tend_certificates(&self.engine.config, seconds, self.engine.store.now_ms / 1000) {
+            self.apply_encryption();
+        }
+        if let Some(admin) = &mut self.admin {
+            admin.run_thread(&self.engine.config);
+        }
+        self.services.targets.close_idle(self.engine.steady_ms);
+        process::reap_orphans();
+    }
+
+    // Routing what comes in.
+
+    #[inline]
+    fn client_of(&self, conn: ConnId) -> Option<ClientKey> {
+        self.connections.get(conn)?.client().map(ClientKey)
+    }
+
+    /// Something happened on a connection that a driver reads itself.
+    fn on_link(&mut self, conn: ConnId, event: Link) {
+        let (peer, cx) = (self.connections.get(conn).map(|conn| conn.peer), context!(self));
+        match (peer, self.services.mode.sentinel_mut(), event) {
+            (Some(Peer::Primary), _, Link::Connected(result)) => {
+                self.services.replication.link.connected(cx, conn, result)
             }
-            match part.slot {
-                Some(slot) => {
-                    let bytes = self.net.data(slot);
-                    if part.consumed < bytes.len() {
-                        conn.input.extend_towards(conn.parser.bytes_wanted(), &bytes[part.consumed..]);
+            (Some(Peer::Primary), _, Link::Received(slot)) => self.services.replication.link.received(cx, conn, slot),
+            (Some(Peer::Primary), _, Link::Sent) => self.services.replication.link.sent(cx, conn),
+            (Some(Peer::Watched), Some(driver), Link::Connected(result)) => driver.connected(cx, conn, result),
+            (Some(Peer::Watched), Some(driver), Link::Received(slot)) => driver.received(cx, conn, slot),
+            (Some(Peer::Watched), Some(driver), Link::Sent) => driver.sent(cx, conn),
+            (Some(Peer::Watched | Peer::Client | Peer::Replica) | None, _, _) => {}
+        }
+        // The next event of this connection may depend on it: the handshake's last answer turns it into a client.
+        self.run_actions();
+    }
+
+    fn peer_left(&mut self, conn: ConnId, error: Option<std::io::Error>) {
+        self.dispatcher.peer_left(context!(self), conn, error);
+        self.run_actions();
+    }
+
+    /// Takes what other threads have reported.
+    fn take_reports(&mut self) {
+        if let Some(admin) = &self.admin {
+            admin.answer(&self.services, &mut self.engine);
+        }
+        let is_suspended = self.engine.has_script_aside();
+        let held = if is_suspended { Vec::new() } else { std::mem::take(&mut self.held) };
+        for report in held.into_iter().chain(self.workers.try_iter().collect::<Vec<_>>()) {
+            match report {
+                // New data waits for the script that works on the old.
+                WorkerEvent::Replication(ref event) if is_suspended && event.replaces_data() => self.held.push(report),
+                WorkerEvent::Signal(signal) => self.signalled(signal),
+                WorkerEvent::Member(event) => self.handle(event),
+                WorkerEvent::Replication(event) => {
+                    let received = self.services.replication.report(context!(self), event);
+                    let Services { persistence, membership, .. } = &mut self.services;
+                    match received {
+                        Some(Received::File(path)) => {
+                            persistence.saving.adopt_file(&mut self.engine, membership, &path)
+                        }
+                        Some(Received::Memory) => persistence.saving.data_replaced(&mut self.engine, membership),
+                        None => {}
                     }
                 }
-                None => conn.input.consume(part.consumed),
-            }
-            conn.runs_on &= !conn.input.is_empty();
-            let Some(key) = conn.client else { continue };
-            let input = conn.input.len();
-            if let Some(client) = self.engine.clients.get_mut(key) {
-                // A part of a request is a sign of life as well.
-                client.active_ms = self.engine.steady_ms;
-                client.traffic.argument_bytes = conn.parser.bytes_done().min(input);
-                client.traffic.query_bytes = input - client.traffic.argument_bytes;
-                client.traffic.query_capacity = conn.input.capacity();
-                if !client.flags.any(ClientFlags::BLOCKED)
-                    && part.cut
-                    && !client.flags.any(ClientFlags::POSTPONED)
-                    && part.consumed != usize::MAX
-                {
-                    // Its output is full: it goes on when that has been sent.
-                    if client.out.buf.len() >= output_pause {
-                        conn.held = true;
+                WorkerEvent::Persistence(event) => {
+                    if self
+                        .services
+                        .persistence
+                        .report(&mut self.engine, &mut self.services.membership, event)
+                        .is_break()
+                    {
+                        self.exit = Some(ExitCode::FAILURE);
                     }
                 }
-                if !client.out.buf.is_empty() {
-                    self.touch(id);
-                } else {
-                    self.engine.count_client_memory(key);
+                WorkerEvent::Sentinel(event) => {
+                    self.services.mode.sentinel_mut().expect("only a sentinel asks").report(event)
                 }
+                WorkerEvent::Tls(event) => self.services.encryption.report(&mut self.connections, event),
+                WorkerEvent::AdminFailed(why) => self.admin.as_mut().expect("the port is open").thread_failed(&why),
             }
-            self.pace_input(id, part);
-            if let Some(error) = &part.error {
-                if !part.cut {
-                    self.protocol_error(id, error);
-                }
-            } else if !from_primary && input as i64 > self.engine.config.client_query_buffer_limit.get() {
-                self.close_for_input(id);
-            }
-        }
-        self.batch.parts = parts;
-        for (id, second) in std::mem::take(&mut self.late) {
-            if let Some(conn) = self.conns.get_mut(id) {
-                conn.input.extend_towards(conn.parser.bytes_wanted(), self.net.data(second));
-                if !self.resumed.contains(&id) {
-                    self.resumed.push(id);
-                }
-                self.note_input(id);
-            }
+            self.run_actions();
         }
     }
 
-    /// Requests that the next rounds will run are not read faster than that. A request that has not come whole is read on, and so is a
-    /// client whose output is full: it may write all of its pipeline before it reads.
-    fn pace_input(&mut self, id: ConnId, part: &Part) {
-        let Some(conn) = self.conns.get_mut(id) else { return };
-        if part.more && !part.cut {
-            if !self.resumed.contains(&id) {
-                self.resumed.push(id);
-            }
-            if conn.input.len() > INPUT_PAUSE_BYTES && !conn.paused {
-                conn.paused = true;
-                self.net.pause(id);
-            }
-        } else if conn.paused && (conn.held || !part.cut) {
-            conn.paused = false;
-            self.net.recv(id);
-        }
+    fn signalled(&mut self, signal: i32) {
+        let (config, is_interrupt) = (&self.engine.config, signal == signal_hook::consts::SIGINT);
+        let mode = if is_interrupt { config.shutdown_on_sigint } else { config.shutdown_on_sigterm };
+        let (name, mode) = (signals::name_of_stop(signal), crate::config::member::stop_mode(config, mode));
+        self.handle(Event::Stop(StopEvent::Signal {
+            name,
+            mode,
+            is_interrupt,
+            waits_for_tick: self.services.cron_paused,
+        }));
     }
 
-    fn close_for_input(&mut self, id: ConnId) {
-        log!(Warning, "Closing client that reached max query buffer length: {}", self.client_text(id));
-        self.engine.stats.query_limit_closes += 1;
-        self.close(id);
+    // Routing what is to be done.
+
+    #[inline]
+    fn has_unsettled_work(&self) -> bool {
+        !self.engine.orders.is_empty() || !self.engine.dirty_clients.is_empty() || self.connections.has_departures()
     }
 
-    fn protocol_error(&mut self, id: ConnId, error: &resp::ProtocolError) {
-        let Some(conn) = self.conns.get(id) else { return };
-        if conn.peer == Peer::Primary {
-            return self.stream_broken(id, &error.to_string());
-        }
-        let Some(key) = conn.client else { return };
-        log!(Verbose, "{error} from client: {}", self.client_text(id));
-        self.engine.stats.count_error(b"ERR");
-        self.engine.output_of(key).error(&[&b"ERR Protocol error: "[..], &error.0].concat());
-        self.engine.close_after_reply(key);
-    }
-
-    /// Puts a connection on the list of those to be flushed.
-    pub fn touch(&mut self, id: ConnId) {
-        if let Some(conn) = self.conns.get_mut(id)
-            && !conn.touched
-        {
-            conn.touched = true;
-            self.touched.push(id);
-        }
-    }
-
-    /// After each batch: orders of the engine, effects to the log, replies to the sockets.
-    pub fn end_round(&mut self) {
-        let freeing_bytes = self.freer.counts.pending_bytes();
-        if freeing_bytes != self.engine.freeing_bytes {
-            // In this order nothing counts that has been freed meanwhile.
-            self.engine.freeing_bytes = freeing_bytes;
-            self.engine.store.meter.refresh();
-        }
-        self.engine.store.keyspace.forget_kept();
-        self.engine.broadcast_invalidations();
-        self.services.take_effects(&mut self.engine);
-        self.services.node.note_change(self.engine.has_script_aside());
-        self.obey_orders();
-        self.drive_replication();
-        self.drive_sentinel();
-        self.advance_failover();
-        self.brake();
-        self.obey_orders();
-        self.drive_aof();
-        // The stream goes before the replies: who has been answered finds the write on its way, even if the process is killed.
-        self.feed_replicas();
-        for id in std::mem::take(&mut self.touched) {
-            if let Some(conn) = self.conns.get_mut(id) {
-                conn.touched = false;
-            }
-            self.flush(id);
-            self.count_memory(id);
-        }
-        self.evict_clients();
-        self.trim_log();
-        if self.engine.client_memory.is_watched() {
-            self.batch.measure(&self.net);
-        }
-        self.engine.uncounted_bytes = self.services.uncounted_bytes(&self.engine) + self.batch.exempt_bytes();
-        let keyspace = &mut self.engine.store.keyspace;
-        if keyspace.has_trash() {
-            let counts = self.engine.config.maxmemory.get() > 0 || keyspace.snapshots_alive() > 0;
-            let bytes = if counts { keyspace.weigh_trash() } else { 0 };
-            let trash = keyspace.take_trash();
-            let objects = trash.keys();
-            self.freer.free(trash, Size { objects, bytes });
-            self.engine.freeing_bytes += bytes;
-        }
-        for interpreter in self.engine.scripts.discarded.drain(..) {
-            let bytes = interpreter.memory_used();
-            self.freer.free(interpreter, Size { objects: 0, bytes });
-            self.engine.freeing_bytes += bytes;
-        }
-        for readers in self.engine.store.tracking.discarded.drain(..) {
-            self.freer.free(readers, Size::default());
-        }
-    }
-
-    /// Does what commands have left to be done, and what that leaves. Clients that have got something are looked at afterwards.
-    pub fn obey_orders(&mut self) {
-        while !self.engine.orders.is_empty() || !self.engine.dirty_clients.is_empty() {
-            for key in std::mem::take(&mut self.engine.dirty_clients) {
-                self.withheld.note_unprompted_output();
-                if let Some(client) = self.engine.clients.get_mut(key) {
-                    client.in_dirty_list = false;
-                }
-                if let Some(id) = self.conns.of_client(key) {
-                    self.touch(id);
-                }
+    /// Does what the engine and the member have asked for, and what follows from that.
+    fn settle(&mut self) {
+        loop {
+            if !self.engine.dirty_clients.is_empty() {
+                self.dispatcher.note_unprompted_output(context!(self));
             }
             while let Some(order) = self.engine.orders.pop_front() {
-                self.obey(order);
+                self.run_engine_action(order);
+            }
+            self.run_actions();
+            if !self.has_unsettled_work() {
+                return;
             }
         }
     }
 
-    fn obey(&mut self, order: Order) {
-        match order {
-            Order::Close(key) => {
-                let Some(id) = self.conns.of_client(key) else { return };
-                self.close(id);
+    /// Does what the member has asked for, and reports closed connections to the drivers.
+    fn run_actions(&mut self) {
+        loop {
+            while let Some(action) = self.services.membership.poll() {
+                self.run_member_action(action);
             }
-            Order::CloseReplica(key, command) => {
-                let Some(id) = self.conns.of_client(key) else { return };
-                let text = self.client_text(id);
-                log!(Warning, "Replica generated a reply to command '{command}', disconnecting it: {text}");
-                self.close(id);
+            if !self.connections.has_departures() {
+                return;
             }
-            Order::StreamBroken(key, what) => {
-                if let Some(id) = self.conns.of_client(key) {
-                    self.stream_broken(id, &what);
-                }
-            }
-            Order::CloseForInput(key) => {
-                if let Some(id) = self.conns.of_client(key) {
-                    self.close_for_input(id);
-                }
-            }
-            Order::Flushed => self.flushed(),
-            Order::Warn(text) => log!(Warning, "{text}"),
-            Order::Log(level, text) => crate::os::log::write(crate::os::log::Level::from_number(level), &text),
-            Order::ResumePostponed => self.resume_postponed(),
-            Order::CloseAfterReply(key) => {
-                if let Some(id) = self.conns.of_client(key) {
-                    if let Some(conn) = self.conns.get_mut(id) {
-                        conn.close_when_sent = true;
-                        conn.input.clear();
+            for departure in self.connections.take_departures() {
+                let (cx, sentinel) = (context!(self), self.services.mode.sentinel_mut());
+                match (departure, sentinel) {
+                    (Departure::Primary(conn, error), _) => self.services.replication.link.lost(cx, conn, error),
+                    (Departure::Watched(conn, error), Some(driver)) => driver.lost(cx, conn, error),
+                    (Departure::Watched(conn, _), None) => cx.discard(conn),
+                    (Departure::Client(number, _), Some(driver)) => driver.client_gone(number),
+                    (Departure::Client(number, slot), None) => {
+                        self.services.replication.transfers.cancel(repl::ReplicaId { number, slot });
                     }
-                    self.touch(id);
                 }
             }
-            Order::Resume(key) => {
-                if let Some(id) = self.conns.of_client(key) {
-                    self.resume(id);
+        }
+    }
+
+    fn run_member_action(&mut self, action: Action) {
+        let cx = context!(self);
+        match action {
+            Action::Log(level, text) => log::write(level.into(), &text),
+            Action::AskSentinels { name, sentinels, limit_ms } => self.discovery.ask(cx, &name, sentinels, limit_ms),
+            Action::MatchPrimary { primary, replicas } => self.discovery.match_primary(primary, replicas),
+            Action::StoreSentinels { known, at_once } => self.discovery.store(cx, known, at_once),
+            Action::InstallData => self.services.persistence.install_data(cx.engine, cx.membership),
+            Action::Ready => {
+                process::notify_systemd(&cx.engine.config, "STATUS=Ready to accept connections\nREADY=1\n");
+                self.services.sockets.announce();
+            }
+            Action::Replication(action) => self.services.replication.run(cx, action),
+            Action::Aof(action) => {
+                self.services.persistence.appending.run(cx.engine, cx.membership, action, cx.connections.len());
+            }
+            Action::AofSynced => cx.membership.answer_fsync_waiters(cx.engine),
+            Action::AofFailed => persistence::appending::failed(cx.engine, cx.membership),
+            Action::Release(client) => {
+                cx.conn_of(ClientKey(client)).into_iter().for_each(|id| cx.connections.touch(id))
+            }
+            Action::Refuse(refused) => gate::refuse(cx, refused),
+            Action::Stop(action) => self.run_stop_action(action),
+        }
+    }
+
+    fn run_stop_action(&mut self, action: StopAction) {
+        let (engine, Services { persistence, membership, .. }) = (&mut self.engine, &mut self.services);
+        match action {
+            // Nobody would tell a script that waits in the debugger to continue.
+            StopAction::Begun => engine.hasten_debugged_script(),
+            StopAction::HandedOver => {}
+            StopAction::CancelSave => {
+                if persistence.saving.cancel_and_log(engine, membership) {
+                    self.handle(Event::Stop(StopEvent::SaveCancelled));
                 }
             }
-            Order::FeedReplica(key) => self.replica_attached(key),
-            Order::Acknowledge => self.acknowledge(),
+            StopAction::FlushAof => {
+                self.flush_aof();
+                self.handle(Event::Stop(StopEvent::AofFlushed));
+            }
+            StopAction::Save => {
+                let is_saved = persistence.saving.save_last(engine, membership);
+                self.handle(Event::Stop(StopEvent::Saved { is_saved }));
+            }
+            StopAction::Failed => crate::commands::persistence::fail_shutdown(engine),
+            StopAction::Exit { is_success } => {
+                process::leave(&engine.config);
+                self.exit = Some(if is_success { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+            }
+        }
+    }
+
+    fn run_engine_action(&mut self, order: Order) {
+        let cx = context!(self);
+        match order {
+            Order::Close(key) => cx.conn_of(key).into_iter().for_each(|id| cx.close(id)),
+            Order::CloseReplica(key, command) => {
+                let Some(id) = cx.conn_of(key) else { return };
+                log!(
+                    Warning,
+                    "Replica generated a reply to command '{command}', disconnecting it: {}",
+                    cx.client_text(id)
+                );
+                cx.close(id);
+            }
+            Order::CloseForInput(key) => cx.conn_of(key).into_iter().for_each(|id| dispatch::close_for_input(cx, id)),
+            Order::CloseAfterReply(key) => {
+                let Some(id) = cx.conn_of(key) else { return };
+                cx.connections.close_when_sent(id);
+                cx.connections.touch(id);
+            }
+            Order::Resume(key) => cx.conn_of(key).into_iter().for_each(|id| cx.connections.resume(id)),
+            Order::ResumePostponed => self.dispatcher.resume_postponed(cx),
+            Order::Warn(text) => log!(Warning, "{text}"),
+            Order::Log(level, text) => log::write(log::Level::from_number(level), &text),
+            Order::StreamBroken(key, what) => cx.membership.stream_broken(cx.engine, key, what),
+            Order::FeedReplica(key) => replication::replica_attached(cx, key),
+            Order::Acknowledge => self.services.replication.link.acknowledge(cx),
             Order::Heartbeat(sent_ms) => {
-                let age_ms = self.engine.store.now_ms.saturating_sub(sent_ms).max(0);
-                self.services.node.heartbeat(self.engine.steady_ms, age_ms);
-                self.engine.stats.data_was_late(self.engine.store.now_ms / 1000, age_ms as u64);
+                let age_ms = cx.engine.store.now_ms.saturating_sub(sent_ms).max(0);
+                cx.handle(Event::Heartbeat { age_ms });
+                cx.engine.stats.data_was_late(cx.engine.store.now_ms / 1000, age_ms as u64);
             }
-            Order::AskReplicas => {
-                self.services.ask_later = true;
-                self.ask_replicas_if_wanted();
+            Order::AskReplicas => cx.handle(Event::AwaitsReplicas),
+            Order::WarnOfOldReplicas(feature) => cx.handle(Event::NewerFeature(feature)),
+            Order::Flushed => self.services.persistence.saving.flushed(cx.engine, cx.membership),
+            Order::Save => self.services.persistence.saving.begin(cx.engine, cx.membership),
+            Order::ReloadAof(key) => {
+                self.flush_aof();
+                match persistence::loading::reload_aof(&mut self.engine) {
+                    Ok(()) => self.engine.answer(key, resp::Out::ok),
+                    Err::<(), Error>(error) => _ = self.engine.unblock_with(key, Some(&error)),
+                }
             }
-            Order::WarnOfOldReplicas(feature) => self.services.node.warn_of_old_replicas(feature),
-            Order::Save => self.begin_save(),
-            Order::ReloadAof(key) => self.reload_aof(key),
-            Order::Stop(mode) => self.begin_shutdown(mode),
+            Order::Stop(mode) => {
+                cx.handle(Event::Stop(StopEvent::Command(crate::config::member::stop_mode(&cx.engine.config, mode))));
+            }
             Order::SettingChanged(hook) => self.setting_changed(hook),
             Order::Sleep(time) => std::thread::sleep(time),
         }
     }
 
-    /// A connection's client may go on: what it has sent meanwhile is run in the next round.
-    pub fn resume(&mut self, id: ConnId) {
-        let Some(conn) = self.conns.get_mut(id) else { return };
-        conn.held = false;
-        // A round that runs what there is reads on by itself.
-        if conn.paused && !conn.sending && conn.input.len() <= INPUT_PAUSE_BYTES {
-            conn.paused = false;
-            self.net.recv(id);
-        }
-        if !conn.input.is_empty() && !self.resumed.contains(&id) {
-            self.resumed.push(id);
+    /// The part of `CONFIG SET` that needs the sockets or must follow the batch.
+    fn setting_changed(&mut self, hook: Hook) {
+        let config = &self.engine.config;
+        match hook {
+            Hook::Tls => self.apply_encryption(),
+            Hook::Port | Hook::TlsPort | Hook::Bind => {
+                self.apply_encryption();
+                self.services.sockets.apply(&mut self.connections);
+                process::set_title(&self.engine.config, &self.services.facts.program);
+            }
+            Hook::AdminToken => {
+                self.admin.iter().for_each(|admin| admin.update_access(config, &self.services.encryption))
+            }
+            Hook::Title => process::set_title(config, &self.services.facts.program),
+            Hook::PrimaryLink => self.handle(Event::Replication(repl::Event::LinkSettingsChanged)),
+            Hook::AppendOnly if !config.appendonly => {
+                self.flush_aof();
+                self.services.membership.answer_fsync_waiters(&mut self.engine);
+            }
+            Hook::AofHistory => self.flush_aof(),
+            Hook::ReplTimeout => self.services.replication.transfers.set_timeout(config),
+            Hook::CrashLog => sys::stacks::enable(config.crash_log_enabled),
+            Hook::MaxMemory => _ = self.engine.make_room(),
+            Hook::Watchdog => process::set_watchdog(config.watchdog_period.get()),
+            Hook::Allocator => keyspace::memory::free_in_background(config.jemalloc_bg_thread),
+            Hook::Password => log!(Notice, "The password of the default user has changed"),
+            Hook::Nothing
+            | Hook::AppendOnly
+            | Hook::Dir
+            | Hook::MaxClients
+            | Hook::OomScore
+            | Hook::LogLevel
+            | Hook::UserData => {}
         }
     }
 
-    /// Tells the engine how much a client has sent that has not been run.
-    fn note_input(&mut self, id: ConnId) {
-        let Some(conn) = self.conns.get(id) else { return };
-        let Some(key) = conn.client else { return };
-        let Some(client) = self.engine.clients.get_mut(key) else { return };
-        let (len, done) = (conn.input.len(), conn.parser.bytes_done().min(conn.input.len()));
-        client.traffic.argument_bytes = done;
-        client.traffic.query_bytes = len - done;
-        client.traffic.query_capacity = conn.input.capacity();
-        self.engine.count_client_memory(key);
+    /// New TLS settings or certificates apply from now on.
+    fn apply_encryption(&mut self) {
+        self.services.encryption.apply(&mut self.connections);
+        if let Some(admin) = &self.admin {
+            admin.update_access(&self.engine.config, &self.services.encryption);
+        }
+        self.services.replication.link.drop_if_unencrypted(context!(self));
     }
 
-    /// Counts what a connection's client takes of the memory, where that is limited.
     #[inline]
-    pub fn count_memory(&mut self, id: ConnId) {
-        if self.engine.client_memory.is_watched()
-            && let Some(key) = self.conns.get(id).and_then(|c| c.client)
-        {
-            self.engine.count_client_memory(key);
+    fn drive_sentinel(&mut self) {
+        if let Mode::Sentinel(driver, threads) = &mut self.services.mode {
+            driver.run(context!(self), threads);
         }
-    }
-
-    /// Closes clients, large ones first, while all together take more memory than they may.
-    fn evict_clients(&mut self) {
-        while let Some(key) = self.engine.next_evicted_client() {
-            log!(Notice, "Evicting client: {}", self.engine.logged_client_line(key));
-            self.engine.stats.evicted_clients += 1;
-            match self.conns.of_client(key) {
-                Some(id) => self.close(id),
-                None => self.engine.remove_client(key),
-            }
-        }
-    }
-
-    /// A connection has ended. What it sent before is run all the same.
-    fn leaves(&mut self, id: ConnId, error: Option<std::io::Error>) {
-        match self.conns.get(id) {
-            Some(conn) if conn.in_batch || conn.held || self.awaits_turn(conn) => self.leaving.push((id, error)),
-            _ => self.ended(id, error),
-        }
-    }
-
-    /// Whether a connection's requests wait for a script, or for a moment for the sake of a replica, and will be run then.
-    fn awaits_turn(&self, conn: &crate::io::conn::Conn) -> bool {
-        let engine = &self.engine;
-        let is = |key, flag| engine.clients.get(key).is_some_and(|c| c.flags.any(flag));
-        // A script that stands still in the debugger goes on when its client has gone.
-        let runs = |key| engine.client_of_script() == Some(key) && !is(key, ClientFlags::DEBUGGING);
-        let holders = [Holder::Client, Holder::Sentinel];
-        let is_paused = || holders.iter().any(|holder| engine.pause.is_held_by(*holder, engine.steady_ms));
-        conn.client.is_some_and(|key| runs(key) || is(key, ClientFlags::POSTPONED) && !is_paused())
-    }
-
-    /// Closes the connections that ended with requests in the batch. Who has only ended its own side still reads the replies.
-    fn close_leaving(&mut self) {
-        for (id, error) in std::mem::take(&mut self.leaving) {
-            let Some(conn) = self.conns.get(id) else { continue };
-            let reads_nothing = conn.held && error.is_some();
-            if conn.held || self.resumed.contains(&id) || self.awaits_turn(conn) {
-                self.leaving.push((id, error));
-                if reads_nothing {
-                    // Nobody takes the replies, so its requests need not wait for that.
-                    self.conns.get_mut(id).expect("it is there").sending = false;
-                    self.flush(id);
-                }
-                continue;
-            }
-            let Some(conn) = self.conns.get_mut(id) else { continue };
-            let client = conn.client.and_then(|key| self.engine.clients.get(key));
-            let waits = ClientFlags::BLOCKED | ClientFlags::POSTPONED;
-            let unsent = client.is_some_and(|c| !c.flags.any(waits) && (conn.sending || !c.out.buf.is_empty()));
-            if unsent && error.is_none() && conn.peer == Peer::Client {
-                conn.close_when_sent = true;
-                self.net.hasten();
-            } else {
-                self.ended(id, error);
-            }
-        }
-    }
-
-    fn ended(&mut self, id: ConnId, error: Option<std::io::Error>) {
-        let Some(conn) = self.conns.get(id) else { return };
-        match conn.peer {
-            Peer::Primary => self.link_lost(id, error),
-            Peer::Watched => self.watched_lost(id, error),
-            Peer::Replica => {
-                self.replica_lost(id, error.as_ref());
-                self.close(id);
-            }
-            Peer::Client => {
-                match error {
-                    Some(error) => log!(Verbose, "Reading from client: {error}"),
-                    None => log!(Verbose, "Client closed connection {}", self.client_text(id)),
-                }
-                self.close(id);
-            }
-        }
-    }
-
-    /// Closes a connection and forgets its client. Where it is the link to our primary, the link is made anew, whatever the
-    /// reason is.
-    pub fn close(&mut self, id: ConnId) {
-        if self.services.wire.has_conn(id) {
-            // It comes back here when the link has let go of the connection.
-            return self.link_lost(id, None);
-        }
-        let Some(conn) = self.conns.remove(id) else { return };
-        if self.engine.orders.iter().any(|order| matches!(order, Order::Sleep(_)))
-            && let Some(fd) = self.net.fd(id)
-        {
-            // The backend closes the socket when it is polled next; the other side is to see it before we sleep. One
-            // that is gone already needs nothing.
-            let _ = rustix::net::shutdown(fd, rustix::net::Shutdown::Both);
-        }
-        self.net.close(id);
-        if let Some(key) = conn.client {
-            self.services.forget_replica(&self.engine, key);
-            if self.services.sentinel.is_some()
-                && let Some(client) = self.engine.clients.get(key)
-            {
-                self.forget_sentinel_client(client.id);
-            }
-            self.engine.remove_client(key);
-        }
-    }
-
-    /// A client as the log shows it.
-    pub fn client_text(&self, id: ConnId) -> String {
-        let client = self.conns.get(id).and_then(|c| c.client).and_then(|k| self.engine.clients.get(k));
-        client.map_or_else(
-            || "(unknown)".into(),
-            |c| {
-                let name = base::private::Private(String::from_utf8_lossy(&c.name));
-                let name = if c.name.is_empty() { String::new() } else { name.to_string() };
-                format!("id={} addr={} laddr={} name={name}", c.id, c.addr, c.laddr)
-            },
-        )
     }
 }
 
-/// Some requests of the batch. What they say of themselves before they run are guesses that cost little where they are wrong.
-struct Window<'a> {
-    server: &'a EventLoop,
-    /// The number of the first one.
-    first: usize,
-}
-
-impl Window<'_> {
-    #[inline]
-    fn args(&self, i: usize) -> Option<Args<'_>> {
-        let EventLoop { net, conns, batch, .. } = self.server;
-        let request = &batch.requests[self.first + i];
-        Some(batch.args(bytes_of(net, conns, &batch.parts[request.part])?, request))
-    }
-}
-
-impl Intents for Window<'_> {
-    #[inline]
-    fn end(&self, i: usize) -> End {
-        self.server.batch.requests[self.first + i].end()
-    }
-
-    /// A member follows its key, or its score.
-    #[inline]
-    fn member(&self, i: usize, scored: bool) -> Option<u64> {
-        let args = self.args(i)?;
-        args.get(if scored && args.len() > 3 { 3 } else { 2 }).map(keyspace::hash)
-    }
-}
-
-/// The bytes of a connection while its batch runs.
-#[inline]
-fn bytes_of<'a>(net: &'a net::Net, conns: &'a crate::io::conn::Conns, part: &Part) -> Option<&'a [u8]> {
-    match part.slot {
-        Some(slot) => Some(net.data(slot)),
-        None => conns.get(part.conn).map(|conn| &conn.input[..]),
-    }
+/// What can happen on a connection that a driver reads itself.
+enum Link {
+    Connected(std::io::Result<()>),
+    Received(net::DataSlot),
+    Sent,
 }

@@ -1,25 +1,27 @@
 //! The start: settings from file and command line, sockets, the first lines of the log.
 
-use crate::EventLoop;
-use crate::Listening;
-use crate::REDIS_VERSION;
-use crate::config::read as settings;
-use crate::fill_random;
-use crate::io::conn::{Conns, Peer};
-use crate::os::clock;
-use crate::os::descriptors;
+use crate::admin::AdminPort;
+use crate::dispatch::Membership;
+use crate::drivers::discovery::Discovery;
+use crate::drivers::migration::Targets;
+use crate::drivers::persistence::Persistence;
+use crate::drivers::replication::Replication;
+use crate::event_loop::{EventLoop, WorkerEvent};
+use crate::io::Connections;
+use crate::listening::encryption::Encryption;
+use crate::listening::sockets::Sockets;
 use crate::os::freer::Freer;
 use crate::os::log::{self, log};
 use crate::os::process::{self, Syslog};
-use crate::services::{Facts, Services};
-use base::text::as_word;
-use datafiles::disk;
-use datafiles::files;
+use crate::os::worker::LoopHandle;
+use crate::os::{clock, descriptors, fill_random, signals};
+use crate::services::{Facts, Mode, Services};
+use datafiles::{disk, files};
+use engine::REDIS_VERSION;
+use engine::config::Config;
 use engine::config::values::{IoBackend, Supervised};
-use engine::config::{Config, Hook};
 use engine::engine::Engine;
-use net::{Choice, ConnId, ListenerId, Net};
-use std::net::IpAddr;
+use net::{Choice, Net};
 use std::process::ExitCode;
 use std::sync::mpsc::channel;
 
@@ -80,7 +82,7 @@ fn run(args: &[String], sentinel: bool) -> ExitCode {
             _ => {}
         }
     }
-    let settings = settings::read(args, if sentinel { Config::of_sentinel() } else { Config::default() });
+    let settings = crate::config::read::read(args, if sentinel { Config::of_sentinel() } else { Config::default() });
     let settings = settings.and_then(|config| {
         let driver = if sentinel { Some(crate::drivers::sentinel::read_setup(&config)?) } else { None };
         Ok((config, driver))
@@ -93,7 +95,7 @@ fn run(args: &[String], sentinel: bool) -> ExitCode {
         }
     };
     match start(config, driver) {
-        Ok(mut server) => server.run(),
+        Ok(server) => server.run(),
         Err(error) => {
             log!(Warning, "{error}");
             if !error.is_empty() {
@@ -102,13 +104,6 @@ fn run(args: &[String], sentinel: bool) -> ExitCode {
             ExitCode::FAILURE
         }
     }
-}
-
-/// Whether a client's address is this machine's loopback or a Unix socket.
-pub fn is_local(addr: &str) -> bool {
-    let Some((ip, port)) = addr.rsplit_once(':') else { return false };
-    let ip = ip.trim_start_matches('[').trim_end_matches(']');
-    ip.parse::<IpAddr>().map_or(port == "0", |ip| ip.is_loopback())
 }
 
 /// The program as it was called: by a link of its own, or by its name and a word.
@@ -174,9 +169,9 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
     files::on_rights_not_kept(|path, error| {
         log!(Verbose, "{} changes its owner or permissions: {error}", path.display())
     });
-    let signals = crate::os::signals::take()?;
+    let signals = signals::take()?;
     let program = program();
-    crate::os::log::set_program(&program);
+    log::set_program(&program);
     // Both want the thread that stays, and before there are others.
     if config.set_proc_title && !sys::title::prepare() {
         log!(Verbose, "There is no room for the process's title");
@@ -198,7 +193,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
             "Warning: no config file specified, using the default config. In order to specify a config file use rekindle server /path/to/rekindle.conf"
         ),
     }
-    settings::warn(&config);
+    crate::config::read::warn(&config);
     let wanted = config.maxclients.get() + descriptors::reserved_files(&config);
     if let Err(clients) = descriptors::make_room_for_clients(&config) {
         log!(
@@ -234,234 +229,61 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
         let users = crate::commands::acl::read(&engine);
         engine.replace_users(users.map_err(|e| format!("Aborting Redis startup because of ACL errors: {e}"))?);
     }
-    let started_ms = engine.steady_ms;
     let freer = Freer::start(engine.config.bio_cpulist.get()).map_err(|e| format!("Can't start a thread: {e}"))?;
-    let (notes_sender, notes) = channel();
-    let services = Services {
-        teller: crate::os::worker::Teller::new(notes_sender, net.waker()),
-        node: repl::Node::new(entropy, crate::drivers::replication::settings(&engine.config)),
-        spill: crate::drivers::replication::spill::Spill::default(),
-        transfers: crate::drivers::replication::transfers::Transfers::default(),
-        wire: crate::drivers::replication::link::Wire::default(),
-        saving: crate::drivers::persistence::saving::Saving {
-            last_save_s: engine.store.now_ms / 1000,
-            last_save_ms: started_ms,
-            last_took_s: -1,
-            snapshot_us: 0,
-            _claim: crate::drivers::persistence::saving::claim_data_file(&engine),
-            startup_memory: keyspace::memory::used_memory(),
-            freed: Some(freer.counts.clone()),
-            ..Default::default()
-        },
-        appending: crate::drivers::persistence::appending::Appending::new(&engine.config),
+    let (sender, workers) = channel();
+    let threads = LoopHandle::new(sender, net.waker());
+    let mut services = Services {
+        mode: sentinel.map_or(Mode::Standalone, |driver| Mode::Sentinel(driver, threads.map(WorkerEvent::Sentinel))),
+        membership: Membership::new(entropy, &engine.config),
+        replication: Replication::new(threads.map(WorkerEvent::Replication), freer.clone()),
+        persistence: Persistence::new(&engine, &threads.map(WorkerEvent::Persistence), &freer),
+        sockets: Sockets::default(),
+        encryption: Encryption::new(threads.map(WorkerEvent::Tls)),
+        targets: Targets::default(),
         defragmenter: engine::defrag::Defragmenter::default(),
-        load_progress: std::sync::Arc::default(),
+        freer,
         facts: Facts {
-            has_unplaced_start: false,
-            started_ms,
+            started_ms: engine.steady_ms,
+            startup_memory: keyspace::memory::used_memory(),
             run_id: repl::ReplicationId::from_random(run_id).to_string(),
             backend: net.backend(),
             executable: std::env::current_exe().map_or(String::new(), |p| p.display().to_string()),
             program,
         },
-        loading_since_ms: None,
-        asking: sentinel.is_none().then(crate::drivers::discovery::ask::Asking::default),
-        start_file: None,
-        shutdown: None,
         cron_paused: false,
-        rewrite_all: false,
-        writes_held: [false; 3],
-        braked: false,
-        changes_at_stop: None,
-        ask_later: false,
-        sockets: crate::listening::sockets::Sockets::default(),
-        encryption: crate::listening::encryption::Encryption::default(),
-        targets: crate::commands::migrate::Targets::default(),
-        oom_score: process::OomScore::default(),
-        sentinel,
     };
-    let mut server = EventLoop {
-        net,
-        conns: Conns::default(),
-        engine,
-        services,
-        batch: crate::io::batch::Batch::default(),
-        freer,
-        admin: None,
-        listeners: Vec::new(),
-        resumed: Vec::new(),
-        late: Vec::new(),
-        postponed: Vec::new(),
-        leaving: Vec::new(),
-        touched: Vec::new(),
-        withheld: crate::dispatch::gate::Withheld::default(),
-        notes,
-        held_notes: Vec::new(),
-        next_tick_ms: 0,
-        second_ms: started_ms,
-        seconds: 0,
-        exit: None,
-    };
-    server.banner();
-    let encryption = server.services.encryption.change(&server.engine.config);
-    encryption.map_err(|error| format!("Failed to configure TLS: {error}"))?;
-    server.warn_of_expiry();
-    server.open_sockets()?;
-    server.open_admin_port()?;
-    // Only now: another server may run with the same settings, and the file is its own.
-    let pidfile = server.engine.config.pidfile.get();
+    let (config, mut connections) = (&engine.config, Connections::new(net));
+    banner(config, services.mode.name());
+    services.encryption.change(config).map_err(|error| format!("Failed to configure TLS: {error}"))?;
+    services.encryption.warn_of_expiry(engine.store.now_ms / 1000);
+    services.encryption.apply(&mut connections);
+    services.sockets.open(config, &mut connections)?;
+    let admin = AdminPort::open(config, &services.encryption, threads.map(WorkerEvent::AdminFailed))?;
+    // Not before the sockets are open: another server may run with the same settings, and the file is its own.
+    let pidfile = config.pidfile.get();
     if !pidfile.is_empty()
         && let Err(error) = disk::write_unsynced(pidfile, format!("{}\n", std::process::id()))
     {
         log!(Warning, "Failed to write PID file {pidfile}: {error}");
     }
-    server.watch_signals(signals)?;
-    process::set_title(&server.engine.config, &server.services.facts.program);
-    server.services.apply_oom_score(&server.engine);
-    process::set_watchdog(server.engine.config.watchdog_period.get());
+    signals::watch(signals, threads.map(WorkerEvent::Signal))?;
+    process::set_title(config, &services.facts.program);
+    services.membership.apply_oom_score(config);
+    process::set_watchdog(config.watchdog_period.get());
     log!(Warning, "Server initialized");
-    if server.services.sentinel.is_some() {
-        server.drive_sentinel();
-        server.ready();
-        return Ok(server);
-    }
-    if let Some((host, port)) = server.engine.config.replicaof.0.clone() {
-        server.services.node.follow(started_ms, host, port);
-        server.services.reflect(&mut server.engine);
-    } else {
-        server.ask_for_role();
-    }
-    server.begin_start_load();
-    Ok(server)
+    let discovery = Discovery::new(threads.map(WorkerEvent::Member));
+    Ok(EventLoop::new(connections, engine, services, discovery, admin, workers))
 }
 
-impl EventLoop {
-    fn banner(&self) {
-        let port = self.engine.config.any_port();
-        let mode = self.services.mode();
-        if self.engine.config.always_show_logo {
-            log::raw(&format!(
-                "\n    Rekindle {} (Redis {REDIS_VERSION}) 64 bit\n    Running in {mode} mode\n    Port: {port}\n    PID: {}\n\n",
-                env!("CARGO_PKG_VERSION"),
-                std::process::id()
-            ));
-        } else {
-            log!(Notice, "Running mode={mode}, port={port}.");
-        }
-    }
-
-    /// The data is loaded: clients are served, a primary is followed.
-    pub fn ready(&mut self) {
-        if let Some((host, port)) = self.services.node.primary() {
-            log!(Notice, "Ready to accept connections in read-only mode.");
-            log!(Notice, "Connecting to MASTER {host}:{port}");
-        }
-        self.expect_watchers();
-        let is_empty = !self.engine.has_data();
-        self.services.node.begin_to_serve(self.engine.steady_ms, is_empty);
-        self.doubt_data();
-        self.services.reflect(&mut self.engine);
-        self.drive_replication();
-        process::tell_systemd(&self.engine.config, "STATUS=Ready to accept connections\nREADY=1\n");
-        for (kind, name) in [(Listening::Tcp, "tcp"), (Listening::Tls, "tls"), (Listening::Unix, "unix")] {
-            if self.listeners.iter().any(|l| l.kind() == kind) {
-                log!(Notice, "Ready to accept connections {name}");
-            }
-        }
-    }
-
-    /// Both ends of a connection, as clients see them.
-    pub fn addresses(&self, id: ConnId) -> (String, String) {
-        match self.net.fd(id) {
-            Some(fd) => [net::peer_addr(fd), net::local_addr(fd)]
-                .map(|addr| as_word(&addr.unwrap_or_default()).into_owned())
-                .into(),
-            None => Default::default(),
-        }
-    }
-
-    /// A connection has come in.
-    pub fn accepted(&mut self, listener: ListenerId, id: ConnId) {
-        let unix = self.listeners.iter().any(|l| l.id() == listener && l.kind() == Listening::Unix);
-        self.engine.stats.connections += 1;
-        let (mut addr, laddr) = self.addresses(id);
-        if unix {
-            addr = format!("{}:0", as_word(self.engine.config.unixsocket.get()));
-        }
-        if self.conns.len() as i64 >= self.engine.config.maxclients.get() {
-            self.engine.stats.refused_connections += 1;
-            self.refuse(id, b"-ERR max number of clients reached\r\n");
-            return;
-        }
-        if self.engine.config.protected_mode
-            && self.engine.acl.users.default_user().is_open()
-            && !unix
-            && !is_local(&addr)
-        {
-            self.engine.stats.refused_connections += 1;
-            self.refuse(id, b"-DENIED Redis is running in protected mode because protected mode is enabled and no password is set for the default user. In this mode connections are only accepted from the loopback interface. If you want to connect from external computers to Redis you may adopt one of the following solutions: 1) Just disable protected mode sending the command 'CONFIG SET protected-mode no' from the loopback interface by connecting to Redis from the same host the server is running, however MAKE SURE Redis is not publicly accessible from internet if you do so. Use CONFIG REWRITE to make this change permanent. 2) Alternatively you can just disable the protected mode by editing the Redis configuration file, and setting the protected mode option to 'no', and then restarting the server. 3) If you started the server manually just for testing, restart it with the '--protected-mode no' option. 4) Set up an authentication password for the default user. NOTE: You only need to do one of the above things in order for the server to start accepting connections from the outside.\r\n");
-            return;
-        }
-        let mut raw_fd = -1;
-        if let Some(fd) = self.net.fd(id) {
-            raw_fd = std::os::fd::AsRawFd::as_raw_fd(&fd);
-            if !unix {
-                let keepalive = self.engine.config.tcp_keepalive.get();
-                let set = net::set_nodelay(fd, true)
-                    .and_then(|()| if keepalive > 0 { net::set_keepalive(fd, keepalive as u64) } else { Ok(()) });
-                if let Err(error) = set {
-                    log!(Verbose, "Can't set options of a client's socket: {error}");
-                }
-            }
-        }
-        log!(Verbose, "Accepted {addr}");
-        let key = self.engine.clients.add(addr, laddr, raw_fd, self.engine.steady_ms);
-        self.engine.clients[key].flags.set(engine::client::ClientFlags::UNIX, unix);
-        self.engine.become_default_user(key);
-        self.conns.add(id, Some(key), Peer::Client);
-        self.net.recv(id);
-    }
-
-    fn refuse(&mut self, id: ConnId, text: &[u8]) {
-        // The text is small and the socket new: it fits, and the close follows it.
-        self.net.send_if_room(id, text);
-        self.net.close(id);
-    }
-
-    /// A setting has changed while the server runs.
-    pub fn setting_changed(&mut self, hook: Hook) {
-        match hook {
-            Hook::Tls => self.take_encryption(),
-            Hook::Port | Hook::TlsPort | Hook::Bind => {
-                self.take_sockets();
-                self.update_admin_access();
-                process::set_title(&self.engine.config, &self.services.facts.program);
-            }
-            Hook::AdminToken => self.update_admin_access(),
-            Hook::Title => process::set_title(&self.engine.config, &self.services.facts.program),
-            Hook::PrimaryLink => self.tell_node(repl::Event::LinkSettingsChanged),
-            Hook::AppendOnly if !self.engine.config.appendonly => {
-                self.flush_aof();
-                self.services.answer_fsync_waiters(&mut self.engine);
-            }
-            Hook::AofHistory => self.flush_aof(),
-            Hook::ReplTimeout => self.set_transfer_timeout(),
-            Hook::CrashLog => sys::stacks::enable(self.engine.config.crash_log_enabled),
-            Hook::MaxMemory => {
-                self.engine.make_room();
-            }
-            Hook::Watchdog => process::set_watchdog(self.engine.config.watchdog_period.get()),
-            Hook::Allocator => keyspace::memory::free_in_background(self.engine.config.jemalloc_bg_thread),
-            Hook::Password => {
-                log!(Notice, "The password of the default user has changed");
-            }
-            Hook::Nothing
-            | Hook::AppendOnly
-            | Hook::Dir
-            | Hook::MaxClients
-            | Hook::OomScore
-            | Hook::LogLevel
-            | Hook::UserData => {}
-        }
+fn banner(config: &Config, mode: &str) {
+    let port = config.any_port();
+    if config.always_show_logo {
+        log::raw(&format!(
+            "\n    Rekindle {} (Redis {REDIS_VERSION}) 64 bit\n    Running in {mode} mode\n    Port: {port}\n    PID: {}\n\n",
+            env!("CARGO_PKG_VERSION"),
+            std::process::id()
+        ));
+    } else {
+        log!(Notice, "Running mode={mode}, port={port}.");
     }
 }

@@ -167,6 +167,11 @@ impl SimDisk {
         self.state().image.clone()
     }
 
+    /// The time of day as files show it, Unix seconds. Each change takes one.
+    pub fn clock_s(&self) -> i64 {
+        self.image().changes as i64
+    }
+
     /// Its state after each change since the last call. The first call starts the recording.
     pub fn take_images(&self) -> Vec<Image> {
         self.state().images.replace(Vec::new()).unwrap_or_default()
@@ -221,7 +226,7 @@ impl File for SimFile {
 
     fn stat(&self) -> io::Result<Stat> {
         let inode = &self.0.state().image.inodes[self.1];
-        let modified = UNIX_EPOCH + Duration::from_millis(inode.modified);
+        let modified = UNIX_EPOCH + Duration::from_secs(inode.modified);
         Ok(Stat { len: inode.cached.len() as u64, is_file: !inode.is_dir, modified, identity: (0, self.1 as u64) })
     }
 

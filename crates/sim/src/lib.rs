@@ -12,8 +12,8 @@
 //! everything but perhaps one primary is healed, and in the *liveness* phase all must agree on one primary within a bound that
 //! follows from the plan.
 //!
-//! Real sentinels (`crates/sentinel`) run in it, driven as the binary drives them. Servers are a model (`server.rs`): roles,
-//! replication ids and offsets, what Sentinel sends and reads. The checkers (`check.rs`) see what goes over the wire
+//! Real sentinels (`crates/sentinel`) watch real members (`crates/member`), with replication and, in some worlds, the append-only file
+//! on a simulated disk. Only the data and the commands are a model. The checkers (`check.rs`) see what goes over the wire
 //! and what was synced, and share no code with Sentinel.
 //!
 //! - [`explore`] runs seeds of both worlds and, where one fails, shrinks it and says how to repeat it; [`phases`] are the two of this one.

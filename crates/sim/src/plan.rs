@@ -60,6 +60,8 @@ pub struct Plan {
     pub full_sync_ms: u64,
     /// Servers notice that sentinels watch them: a replica keeps its data for a while before it copies a primary that came back with less.
     pub watched: bool,
+    /// `appendfsync`, if the servers keep an append-only file.
+    pub aof: Option<aof::Fsync>,
     /// How often servers save their data.
     pub save_every_ms: u64,
     /// How long a server loads its data file.
@@ -102,6 +104,7 @@ impl Plan {
             replication_timeout_ms: 5000,
             full_sync_ms: 200,
             watched: false,
+            aof: None,
             save_every_ms: 2000,
             load_ms: 0,
             write_ms: 0,
@@ -164,6 +167,7 @@ impl Plan {
         plan.load_ms = rng.below(2) * rng.below(1500);
         // A file may be older than several changes of primary.
         plan.save_every_ms = if rng.below(2) == 0 { 2000 } else { 20_000 };
+        plan.aof = replication::draw_aof(&mut rng).filter(|_| !plan.old_servers);
         plan
     }
 
@@ -172,6 +176,7 @@ impl Plan {
         let mut group = replication::Plan::quiet(self.follows.clone());
         (group.seed, group.delay_ms) = (self.seed, self.delay_ms);
         (group.watched, group.load_ms, group.piece_ms) = (self.watched, self.load_ms, self.full_sync_ms / 5);
+        (group.aof, group.min_replicas) = (self.aof, self.min_replicas);
         // Only the client of this world writes.
         (group.write_ms, group.save_every_ms) = (0, self.save_every_ms);
         for settings in &mut group.settings {

@@ -3,15 +3,18 @@
 use crate::check::Violation;
 use crate::faults::FaultKind;
 use crate::net::{ConnId, NodeId, Payload};
-use crate::replication::{Data, DataFile, PORT, address, server_at};
+use crate::replication::{Data, DataFile, PORT, Question, address, server_at};
 use crate::server::{Disk, Server};
 use crate::world::{Happening, World};
+use member::{Answer, Event, Writes};
 use repl::FailoverRequest;
-use sentinel::Reply;
+use sentinel::{Hello, Reply};
 use std::fmt::Write;
 
 /// What a server has lost counts for so long after its start; then what it has is its data.
 const LOSS_MS: u64 = 10_000;
+/// How soon a starting server asks a silent sentinel again.
+const ASK_AGAIN_MS: u64 = 100;
 
 fn ok() -> Reply {
     Reply::Status(b"OK".to_vec())
@@ -56,7 +59,7 @@ impl World {
         let (now, old) = (self.now, self.plan.old_servers);
         let words: Vec<&str> = args.iter().map(|a| std::str::from_utf8(a).unwrap_or("")).collect();
         Some(match words.as_slice() {
-            ["PING" | "SLAVEOF" | "FAILOVER", ..] if !self.group.servers[server].serves => {
+            ["PING" | "SLAVEOF" | "FAILOVER", ..] if !self.group.servers[server].serves() => {
                 error("LOADING Redis is loading the dataset in memory")
             }
             ["PING"] => Reply::Status(b"PONG".to_vec()),
@@ -74,15 +77,21 @@ impl World {
                 ])
             }
             ["SLAVEOF", ..] if self.plan.sabotage == Some(crate::plan::Sabotage::DeafServers) => ok(),
-            ["SLAVEOF", "NO", "ONE"] => self.repoint(server, None),
+            ["SLAVEOF", "NO", "ONE"] => self.repoint(server, None, true),
             ["SLAVEOF", host, _] => match server_at(host) {
-                Some(to) if to != server => self.repoint(server, Some(to)),
+                Some(to) if to != server => self.repoint(server, Some(to), true),
                 _ => {
                     let what = format!("server {server} is to follow {host}");
                     self.checker.violations.push(Violation { at: now, what });
                     error("ERR no")
                 }
             },
+            ["REPLCONF", "sentinel-hello", hello] if self.plan.watched => {
+                let Hello { name, run_id, host, port, .. } =
+                    Hello::parse(hello.as_bytes()).expect("a sentinel wrote it");
+                self.group.handle(server, Event::SentinelHello { name, run_id, address: (host, port) });
+                ok()
+            }
             ["CONFIG", "REWRITE"] => {
                 self.group.save_role(server);
                 ok()
@@ -117,9 +126,13 @@ impl World {
         })
     }
 
-    fn repoint(&mut self, server: usize, follows: Option<usize>) -> Reply {
+    fn repoint(&mut self, server: usize, follows: Option<usize>, by_sentinel: bool) -> Reply {
         self.tell(|| format!("server {server} is to follow {follows:?}"));
-        if self.group.repoint(server, follows) { ok() } else { error("ERR REPLICAOF not allowed while failing over.") }
+        if self.group.repoint(server, follows, by_sentinel) {
+            ok()
+        } else {
+            error("ERR REPLICAOF not allowed while failing over.")
+        }
     }
 
     /// An operator calls `FAILOVER TO`.
@@ -133,7 +146,7 @@ impl World {
     /// What `INFO` says.
     fn info(&self, server: usize) -> String {
         let (now_ms, group, process) = (self.now as i64, &self.group.servers[server], &self.servers[server]);
-        let node = group.node.as_ref().expect("it answers");
+        let node = group.node().expect("it answers");
         let mut text = String::with_capacity(900);
         let role = if node.is_replica() { "slave" } else { "master" };
         let _ = write!(
@@ -173,7 +186,7 @@ impl World {
             let _ = write!(
                 text,
                 "loading:{}\r\nrdb_last_load_keys_expired:0\r\nrdb_last_load_keys_loaded:{}\r\naof_enabled:0\r\n",
-                u8::from(!group.serves),
+                u8::from(!group.serves()),
                 self.group.tree.len(process.loaded)
             );
         }
@@ -222,8 +235,8 @@ impl World {
     /// anew. `knows` is the connection whose command has just been executed.
     pub(crate) fn look_at_servers(&mut self, knows: Option<ConnId>) {
         for server in 0..self.servers.len() {
-            let holds = self.group.servers[server].holds_writes();
-            let Some(node) = &self.group.servers[server].node else { continue };
+            let holds = self.member_holds_writes(server);
+            let Some(node) = self.group.servers[server].node() else { continue };
             let (is_replica, is_linked) = (node.is_replica(), node.is_linked());
             let process = &mut self.servers[server];
             if is_linked && std::mem::take(&mut process.has_lost) {
@@ -237,6 +250,31 @@ impl World {
             }
         }
         self.checker.violations.append(&mut self.group.checker.violations);
+        self.acknowledged.extend(self.group.acknowledged.drain(..).map(|number| (number, self.now)));
+        for question in std::mem::take(&mut self.group.questions) {
+            let at = self.now + 2 * self.net.delay(&mut self.rng);
+            self.plan_at(at, Happening::Ask(question));
+        }
+    }
+
+    /// A starting server asks a sentinel for the primary, until it gets an answer or the time is up.
+    pub(crate) fn ask_sentinel(&mut self, question: Question) {
+        let (server, at) = (question.server, self.nodes.len() + question.server);
+        if self.now >= question.until || self.group.servers[server].run != question.run {
+            return;
+        }
+        let node = question.sentinel.0.parse().ok().and_then(|ip| self.node_at(ip)).expect("it has said hello");
+        let is_reached = self.nodes[node].runs(self.now) && self.net.reaches(at, node) && self.net.reaches(node, at);
+        let command = (is_reached && self.server_runs(server))
+            .then(|| self.command(node, &["SENTINEL", "get-master-addr-by-name", &question.name]));
+        let Some(Reply::Array(parts)) = command.and_then(|command| self.answer(command)) else {
+            return self.plan_at(self.now + ASK_AGAIN_MS, Happening::Ask(question));
+        };
+        let Reply::Bulk(host) = &parts[0] else { unreachable!("a sentinel names a host") };
+        let host = String::from_utf8_lossy(host).into_owned();
+        let answer = if host == address(server) { Answer::Ours } else { Answer::Other((host, PORT)) };
+        self.group.handle(server, Event::SentinelAnswered(question.sentinel, answer));
+        self.look_at_servers(None);
     }
 
     fn drop_sentinels(&mut self, server: usize, knows: Option<ConnId>) {
@@ -252,33 +290,36 @@ impl World {
     /// Whether a server does anything now.
     pub fn server_runs(&self, server: usize) -> bool {
         let server = &self.group.servers[server];
-        server.node.is_some() && self.now >= server.hung_until
+        server.member.is_some() && self.now >= server.hung_until
     }
 
     /// Whether the stream of its primary reaches a server.
     pub fn is_linked(&self, server: usize) -> bool {
-        self.group.servers[server].node.as_ref().is_some_and(repl::Node::is_linked)
+        self.group.servers[server].node().is_some_and(repl::Node::is_linked)
     }
 
     /// Whether clients that write to a server have to wait.
     fn holds_writes(&self, server: usize) -> bool {
-        self.now < self.servers[server].paused_until || self.group.servers[server].holds_writes()
+        self.now < self.servers[server].paused_until || self.member_holds_writes(server)
     }
 
-    /// A client writes: `None` while it has to wait, otherwise the number of the write, if it was acknowledged.
+    fn member_holds_writes(&self, server: usize) -> bool {
+        self.group.status(server).is_some_and(|status| status.hold().is_some())
+    }
+
+    /// A client writes: `None` while it has to wait, otherwise the number of the write, if it ran. The commit gate decides when it
+    /// appears in [`World::acknowledged`].
     pub fn write(&mut self, server: usize) -> Option<Option<u32>> {
         self.group.wake(server);
-        let (needed, lag_s) = self.plan.min_replicas;
-        let Some(node) = self.group.servers[server].node.as_ref().filter(|_| self.server_runs(server)) else {
-            return Some(None);
+        let written = match self.group.status(server).filter(|_| self.server_runs(server)).map(|status| status.writes())
+        {
+            None | Some(Writes::Refuse(_)) => Some(None),
+            Some(Writes::Hold(_)) => None,
+            Some(Writes::Accept) if self.holds_writes(server) => None,
+            Some(Writes::Accept) => Some(Some(self.group.write_one(server))),
         };
-        if node.is_replica() || needed > 0 && node.replicas().good(self.now as i64, lag_s) < needed {
-            return Some(None);
-        }
-        if self.holds_writes(server) {
-            return None;
-        }
-        Some(self.group.servers[server].takes_writes().then(|| self.group.write_one(server)))
+        self.look_at_servers(None);
+        written
     }
 
     // Faults.
@@ -293,19 +334,16 @@ impl World {
     /// Kills a server.
     pub fn crash_server(&mut self, server: usize, reset: bool) {
         let group = &self.group.servers[server];
-        let Some(node) = &group.node else { return };
+        let Some(node) = group.node() else { return };
         self.tell(|| format!("server {server} crashes"));
         let process = &mut self.servers[server];
-        if group.serves {
+        if group.serves() {
             // Old servers forget whose history their own began with.
             let forgets = self.plan.old_servers && !node.is_replica();
             process.had = DataFile { data: group.data, position: node.lineage().position().filter(|_| !forgets) };
             // What it had when it had run for long enough is its data, however much was lost before.
             process.has_lost &= self.now < process.started_at + LOSS_MS;
         }
-        let replicas = node.replicas().len();
-        let died_with = (group.serves && self.plan.watched && !node.is_replica() && replicas > 0).then_some(replicas);
-        self.group.servers[server].died_with = died_with;
         self.group.end(server, reset);
         for conn in 0..self.conns.len() {
             let c = &self.conns[conn];
@@ -317,24 +355,25 @@ impl World {
 
     /// Starts it again.
     pub fn start_server(&mut self, server: usize, disk: Disk) {
-        let (group, process) = (&mut self.group.servers[server], &mut self.servers[server]);
-        if group.node.is_some() || process.dead_for_good {
+        if self.group.servers[server].member.is_some() || self.servers[server].dead_for_good {
             return;
         }
-        group.file = match disk {
-            Disk::Whole => Some(process.had),
-            Disk::Old => group.file,
-            Disk::Lost => None,
-        };
-        process.loaded = group.file.map_or(Data::EMPTY, |file| file.data);
-        // It lacks still what it lacked when it crashed. What the stream had besides writes counts: nobody else can tell the difference.
-        let end = |file: DataFile| file.position.map_or(0, |(_, offset)| offset);
-        process.has_lost |=
-            !self.group.tree.includes(process.loaded, process.had.data) || group.file.map_or(0, end) < end(process.had);
-        (process.run_id, process.started_at) = (Server::fresh_id(&mut self.rng), self.now);
-        (process.paused_until, process.held, process.was_replica) = (0, false, group.follows.is_some());
+        match disk {
+            Disk::Whole => self.group.servers[server].file = Some(self.servers[server].had),
+            Disk::Old => self.group.lose_power(server),
+            Disk::Lost => self.group.lose_disk(server),
+        }
         self.tell(|| format!("server {server} starts"));
         self.group.start(server);
+        let (group, process) = (&self.group.servers[server], &mut self.servers[server]);
+        process.loaded = group.start_file.map_or(Data::EMPTY, |file| file.data);
+        // It lacks still what it lacked when it crashed. What the stream had besides writes counts: nobody else can tell the difference.
+        let end = |file: DataFile| file.position.map_or(0, |(_, offset)| offset);
+        process.has_lost |= !self.group.tree.includes(process.loaded, process.had.data)
+            || group.start_file.map_or(0, end) < end(process.had);
+        (process.run_id, process.started_at) = (Server::fresh_id(&mut self.rng), self.now);
+        (process.paused_until, process.held, process.was_replica) = (0, false, group.follows.is_some());
+        self.look_at_servers(None);
     }
 
     pub(crate) fn fault(&mut self, kind: FaultKind, ms: u64, ends: bool) {
@@ -394,7 +433,7 @@ impl World {
             }
             FaultKind::Meddle { server, follows } => {
                 if self.server_runs(server) {
-                    self.repoint(server, follows);
+                    self.repoint(server, follows, false);
                     self.look_at_servers(None);
                 }
             }

@@ -1,5 +1,5 @@
 //! What a data server is to sentinels: a process with an id and a priority, whose writes can be paused, and which may come back with less data
-//! than it had. Its part in replication is a real node, in [`crate::replication`].
+//! than it had. Its part in replication is a real member, in [`crate::replication`].
 
 use crate::Time;
 use crate::plan::Plan;
@@ -36,9 +36,9 @@ pub struct Server {
 /// What a server finds on its disk when it starts again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disk {
-    /// Everything.
+    /// Everything, or with an append-only file what a killed process leaves.
     Whole,
-    /// What was saved some time ago: a file without the last writes.
+    /// What was saved some time ago: a file without the last writes. An append-only file has seen a power loss.
     Old,
     /// Nothing.
     Lost,

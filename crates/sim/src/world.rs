@@ -41,6 +41,8 @@ pub(crate) enum Happening {
     ScriptEnds { node: NodeId, run: u32, script: sentinel::ScriptId },
     /// The client writes.
     Write,
+    /// A starting server asks a sentinel for the primary.
+    Ask(replication::Question),
     /// Paused commands are executed.
     Unpause { server: usize },
     /// A fault of the plan begins, or ends.
@@ -243,6 +245,7 @@ impl World {
                 }
             }
             Happening::Write => self.client_writes(),
+            Happening::Ask(question) => self.ask_sentinel(question),
             Happening::Unpause { server } => self.unpause(server),
             Happening::Fault { kind, ms, ends } => self.fault(kind, ms, ends),
             Happening::StartServer { server, disk } => self.start_server(server, disk),
@@ -377,7 +380,7 @@ impl World {
             true => (self.nodes[to].sentinel.is_some(), self.nodes[to].run),
             false => {
                 let server = &self.group.servers[to - sentinels];
-                (server.node.is_some(), server.run)
+                (server.member.is_some(), server.run)
             }
         };
         let c = &mut self.conns[conn];
@@ -568,7 +571,7 @@ impl World {
         }
     }
 
-    fn node_at(&self, address: IpAddr) -> Option<NodeId> {
+    pub(crate) fn node_at(&self, address: IpAddr) -> Option<NodeId> {
         let IpAddr::V4(ip) = address else { return None };
         let [10, 0, kind, n] = ip.octets() else { return None };
         let index = usize::from(n).checked_sub(1)?;
@@ -693,9 +696,8 @@ impl World {
         self.plan_at(self.now + every, Happening::Write);
         let (now, target) = (self.now, self.client_target);
         match self.write(target) {
-            Some(Some(number)) => self.acknowledged.push((number, now)),
-            // It waits for the end of the pause.
-            None => {}
+            // It waits for the end of the pause, or for its reply.
+            None | Some(Some(_)) => {}
             Some(None) => {
                 self.refused.push(now);
                 // Ask a sentinel who is the primary.

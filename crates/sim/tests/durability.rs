@@ -18,7 +18,11 @@ fn every_crash_recovers_what_was_promised() {
         }
     }
     println!("{count} seeds: {counts:?}");
-    assert!(counts.positions.min(counts.archive_reads).min(counts.refusals) >= count / 100, "too tame: {counts:?}");
+    let Counts { positions, archive_reads, refusals, held_reads, snapshots, .. } = counts;
+    assert!(
+        positions.min(archive_reads).min(refusals).min(held_reads).min(snapshots) >= count / 100,
+        "too tame: {counts:?}"
+    );
 }
 
 #[test]
@@ -42,6 +46,12 @@ fn each_broken_rule_is_found() {
         AofUnmarkedKeepsPosition,
         AofHalfTransaction,
         AofForgetsDatabase,
+        GateLetsReadsPass,
+        GateIgnoresRemovals,
+        GateReleasesLaterReplies,
+        SnapshotBeatsAof,
+        OutdatedAofBeatsSnapshot,
+        LateSaveBeatsAof,
         PromotedKeepsName,
         SecondIdForEver,
     ];

@@ -11,7 +11,7 @@ const SEEDS: u64 = 2000;
 const SEEDS_FOR_A_MUTANT: u64 = 10_000;
 
 /// Every rule that can be broken.
-const MUTANTS: [Mutant; 33] = [
+const MUTANTS: [Mutant; 35] = [
     Mutant::AskOneByteTooFar,
     Mutant::AdoptOneByteTooMuch,
     Mutant::SecondIdForEver,
@@ -45,6 +45,8 @@ const MUTANTS: [Mutant; 33] = [
     Mutant::NoHeartbeats,
     Mutant::NoSignsOfLife,
     Mutant::OldAttemptCounts,
+    Mutant::AofReplyBeforeSync,
+    Mutant::SnapshotBeatsAof,
 ];
 
 #[test]
@@ -101,9 +103,10 @@ fn each_property_is_put_to_the_test() {
         all.waits += judged.waits;
         all.failovers += judged.failovers;
         all.stops += judged.stops;
+        all.recoveries += judged.recoveries;
     }
     eprintln!("{all:?}");
-    let Judged { positions, partial_syncs, full_syncs, waits, failovers, stops } = all;
+    let Judged { positions, partial_syncs, full_syncs, waits, failovers, stops, recoveries } = all;
     assert!(positions > 10_000 && partial_syncs > 200 && full_syncs > 200 && waits > 1000, "{all:?}");
-    assert!(failovers > 10 && stops > 10, "{all:?}");
+    assert!(failovers > 10 && stops > 10 && recoveries > 5, "{all:?}");
 }

@@ -56,6 +56,7 @@ impl Store {
     /// Says that a key of a database is gone because its time is up.
     fn tell_of_expiry(&mut self, db: usize, key: &[u8]) {
         self.stats.expired += 1;
+        self.removals.note(key);
         self.fx.before(db, &[self.expire_word, key]);
         self.tell_observers_of_expiry(db, key);
         self.notify_in(db, Classes::EXPIRED, "expired", key);

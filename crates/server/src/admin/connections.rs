@@ -5,6 +5,7 @@
 //! the event loop is never evicted: new ones then wait in the kernel.
 
 use super::pages::{Pages, Visitor};
+use crate::os::descriptors::ADMIN_CONNECTIONS_MAX as CONNECTIONS_MAX;
 use crate::os::log::log;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -23,8 +24,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, LocalSet, spawn_local, yield_now};
 use tokio::time::{sleep, timeout};
 
-/// Connections that are open at once.
-pub const CONNECTIONS_MAX: usize = 128;
 /// From accepting a connection to closing it.
 const LIFETIME: Duration = Duration::from_secs(10);
 /// Bytes of a request's line and headers.

@@ -14,16 +14,16 @@ mod connections;
 mod pages;
 mod route;
 
-pub use connections::CONNECTIONS_MAX;
 pub use route::fuzz_route;
 
-use crate::EventLoop;
+use crate::listening::encryption::Encryption;
+use crate::listening::sockets;
 use crate::metrics::Scrape;
-use crate::notes::Note;
 use crate::os::clock::monotonic_ns;
 use crate::os::log::log;
-use crate::os::worker;
-use crate::services::Services;
+use crate::os::worker::{self, LoopHandle};
+use crate::services::{NotReady, Services};
+use engine::config::Config;
 use engine::engine::Engine;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -32,6 +32,7 @@ use tokio::sync::{oneshot, watch};
 
 /// The open port.
 pub struct AdminPort {
+    threads: LoopHandle<String>,
     /// They outlive a thread that fails.
     sockets: Arc<[OwnedFd]>,
     access: watch::Sender<Access>,
@@ -67,129 +68,67 @@ enum Query {
     Scrape { scrape: Box<Scrape>, longest_ns: u64, done: oneshot::Sender<Box<Scrape>> },
 }
 
-/// Why clients should not be sent to this process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NotReady {
-    /// It has been told to stop.
-    Stopping,
-    /// It has restarted, and its sentinels have not confirmed its role or its data.
-    AskingSentinels,
-    /// It receives a full sync.
-    FullSync,
-    /// It loads its files.
-    Loading,
-    /// It is a replica that could not apply its primary's stream.
-    BrokenStream,
-    /// It is a replica without a link to its primary.
-    StaleLink,
-    /// A script has run for longer than `busy-reply-threshold`.
-    Busy,
-}
-
-impl NotReady {
-    fn text(self) -> &'static str {
-        match self {
-            Self::Stopping => "not ready: shutting down\n",
-            Self::AskingSentinels => "not ready: waiting for the sentinels to confirm this primary\n",
-            Self::FullSync => "not ready: receiving a full sync\n",
-            Self::Loading => "not ready: loading data\n",
-            Self::Busy => "not ready: a script keeps the server busy\n",
-            // The reason may quote keys, and this route needs no token.
-            Self::BrokenStream => {
-                "not ready: could not apply a command of the primary (master_stream_error in INFO); a full sync follows\n"
-            }
-            Self::StaleLink => "not ready: the link to the primary is down\n",
-        }
+impl Access {
+    fn of(config: &Config, encryption: &Encryption) -> Self {
+        Self { token: route::Token::new(config.admin_token.get()), tls: encryption.acceptor(config) }
     }
 }
 
-impl Services {
-    /// What `/readyz` reports.
-    pub fn readiness(&self, engine: &Engine) -> Result<(), NotReady> {
-        let is_asking = self.asking.as_ref().is_some_and(crate::drivers::discovery::ask::Asking::is_waiting);
-        let reasons = [
-            (self.shutdown.is_some(), NotReady::Stopping),
-            (is_asking || !self.node.is_replica() && self.node.doubts_data(), NotReady::AskingSentinels),
-            (self.node.link().is_some_and(|link| link.breakage().reason().is_some()), NotReady::BrokenStream),
-            (self.receiving().is_some(), NotReady::FullSync),
-            (self.is_loading(), NotReady::Loading),
-            (self.node.is_replica() && !self.node.is_linked(), NotReady::StaleLink),
-            (engine.busy().is_some(), NotReady::Busy),
-        ];
-        reasons.into_iter().find(|(holds, _)| *holds).map_or(Ok(()), |(_, reason)| Err(reason))
-    }
-}
-
-impl EventLoop {
-    /// Opens the port if `admin-port` is set.
-    pub fn open_admin_port(&mut self) -> Result<(), String> {
-        let port = self.engine.config.admin_port.get();
+impl AdminPort {
+    /// Opens the port if `admin-port` is set. Its thread reports to `threads` why it has ended.
+    pub fn open(config: &Config, encryption: &Encryption, threads: LoopHandle<String>) -> Result<Option<Self>, String> {
+        let port = config.admin_port.get();
         if port == 0 {
-            return Ok(());
+            return Ok(None);
         }
-        let sockets = crate::listening::sockets::listen_for_admin(&self.engine.config).map_err(|error| {
+        let sockets = sockets::listen_for_admin(config).map_err(|error| {
             format!("Can't open the admin port: {error}. Check the options `admin-port` and `admin-bind`.")
         })?;
-        let access = self.admin_access();
+        let access = Access::of(config, encryption);
         let scheme = if access.tls.is_some() { "HTTPS" } else { "HTTP" };
         log!(Notice, "Serving /metrics, /healthz and /readyz over {scheme} on port {port}");
         let (sender, queries) = channel();
-        let asker = Asker(sender, self.net.waker());
-        self.admin = Some(AdminPort {
-            asker,
-            queries,
-            sockets: sockets.into(),
-            access: watch::Sender::new(access),
-            has_thread: false,
-        });
-        self.run_admin_thread();
-        Ok(())
-    }
-
-    fn admin_access(&self) -> Access {
-        let config = &self.engine.config;
-        Access { token: route::Token::new(config.admin_token.get()), tls: self.services.encryption.acceptor(config) }
+        let (asker, access) = (Asker(sender, threads.waker()), watch::Sender::new(access));
+        let mut admin = Self { threads, asker, queries, sockets: sockets.into(), access, has_thread: false };
+        admin.run_thread(config);
+        Ok(Some(admin))
     }
 
     /// The token or the TLS options have changed.
-    pub fn update_admin_access(&self) {
-        if let Some(admin) = &self.admin {
-            admin.access.send_replace(self.admin_access());
-        }
+    pub fn update_access(&self, config: &Config, encryption: &Encryption) {
+        self.access.send_replace(Access::of(config, encryption));
     }
 
     /// Starts the port's thread if it has none.
-    pub fn run_admin_thread(&mut self) {
-        let Some(admin) = self.admin.as_mut().filter(|admin| !admin.has_thread) else { return };
-        admin.has_thread = true;
-        let (sockets, asker, access) = (admin.sockets.clone(), admin.asker.clone(), admin.access.subscribe());
-        let nice = self.engine.config.background_nice.get();
-        let work = move |teller: &worker::Teller| {
+    pub fn run_thread(&mut self, config: &Config) {
+        if std::mem::replace(&mut self.has_thread, true) {
+            return;
+        }
+        let (sockets, asker, access) = (self.sockets.clone(), self.asker.clone(), self.access.subscribe());
+        let nice = config.background_nice.get();
+        let work = move |handle: &LoopHandle<_>| {
             crate::os::process::give_way(nice);
             let Err(error) = connections::serve(&sockets, pages::Pages::new(asker, access));
-            teller.tell(Note::AdminFailed(error.to_string()));
+            handle.send(error.to_string());
         };
-        worker::start("rk-admin", self.teller(), work, |why| vec![Note::AdminFailed(why.to_owned())]);
+        worker::start("rk-admin", self.threads.clone(), work, |why| vec![why.to_owned()]);
     }
 
     /// The port's thread has ended. The timers start another one.
-    pub fn admin_failed(&mut self, why: &str) {
+    pub fn thread_failed(&mut self, why: &str) {
         log!(Warning, "The admin port is unavailable: {why}. Retrying in a second.");
-        if let Some(admin) = &mut self.admin {
-            admin.has_thread = false;
-        }
+        self.has_thread = false;
     }
 
     /// Answers the queries that have come.
-    pub fn answer_admin(&mut self) {
-        let Self { admin: Some(admin), services, engine, .. } = self else { return };
+    pub fn answer(&self, services: &Services, engine: &mut Engine) {
         keyspace::memory::unmetered(|| {
-            // Collected first: what is sent again is for the next round.
-            let queries: Vec<_> = admin.queries.try_iter().collect();
+            // They are collected first, because the rest of a scrape is for the next round.
+            let queries: Vec<_> = self.queries.try_iter().collect();
             queries
                 .into_iter()
                 .filter_map(|query| query.answer(services, engine))
-                .for_each(|rest| admin.asker.send(rest));
+                .for_each(|rest| self.asker.send(rest));
         });
         engine.store.meter.refresh();
     }

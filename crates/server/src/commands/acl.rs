@@ -1,6 +1,6 @@
 //! ACL GENPASS, LOAD and SAVE: random bytes, and the ACL file.
 
-use crate::fill_random;
+use crate::os::fill_random;
 use crate::os::log::log;
 use datafiles::disk::RealDisk;
 use engine::acl::Users;

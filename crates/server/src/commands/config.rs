@@ -3,11 +3,9 @@
 use crate::os::log::{self, log};
 use crate::services::Services;
 use base::glob::glob_matches;
-use datafiles::disk::RealDisk;
 use engine::config::{self, Hook, Mark, OPTIONS, OptionSpec};
 use engine::engine::{Engine, Order};
 use engine::error::{self, Error, Result};
-use persist::Disk;
 use resp::Args;
 use std::collections::BTreeMap;
 
@@ -57,7 +55,7 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         if !option.mutability.is_live() {
             return Err(refused(name, "can't set immutable config"));
         }
-        let loading = services.loading_since_ms.is_some() || services.receiving().is_some();
+        let loading = !matches!(services.membership.loading(), member::Loading::No | member::Loading::Missing);
         if loading && option.is(Mark::NotWhileLoading) {
             return Err(error::LOADING);
         }
@@ -110,11 +108,7 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         e.orders.push_back(Order::SettingChanged(option.hook));
     }
     e.apply_config();
-    services.node.configure(crate::drivers::replication::settings(&e.config));
-    if services.loading_since_ms.is_none() {
-        services.appending.aof.configure(crate::drivers::persistence::appending::settings(&e.config));
-    }
-    services.set_gates(e);
+    services.membership.configure(e);
     e.out.ok();
     Ok(())
 }
@@ -124,7 +118,7 @@ fn protected_allowed(e: &mut Engine) -> bool {
     match e.config.enable_protected_configs {
         Protected::Yes => true,
         Protected::No => false,
-        Protected::Local => crate::start::is_local(&e.client().addr),
+        Protected::Local => crate::listening::is_local(&e.client().addr),
     }
 }
 
@@ -133,18 +127,15 @@ fn apply_outside(services: &mut Services, hook: Hook, next: &mut config::Config)
     match hook {
         Hook::LogLevel => log::set_level(next.loglevel),
         Hook::UserData => base::private::hide(next.hide_user_data_from_log),
-        Hook::AppendOnly if next.appendonly => services.appending.directory.lock().attach().map_err(|error| format!("Unable to turn on AOF: {error}"))?,
-        Hook::Dir if !services.appending.aof.is_idle() => return Err("the append only file would stay behind: turn appendonly off first".into()),
+        Hook::AppendOnly if next.appendonly => services.persistence.appending.directory.lock().attach().map_err(|error| format!("Unable to turn on AOF: {error}"))?,
+        Hook::Dir if !services.membership.aof().is_idle() => return Err("the append only file would stay behind: turn appendonly off first".into()),
         Hook::Dir => {
             std::env::set_current_dir(next.dir.get()).map_err(|e| format!("Changing directory: {e}"))?;
             let absolute = std::env::current_dir().map_err(|e| format!("Changing directory: {e}"))?;
             next.dir.0 = absolute.display().to_string();
         }
         // Both in one command are one change: the second finds what it wants.
-        Hook::OomScore => {
-            let is_replica = services.node.is_replica();
-            services.oom_score.apply(next, is_replica).map_err(|e| format!("Failed to set oom_score_adj: {e}"))?;
-        }
+        Hook::OomScore => services.membership.set_oom_score(next).map_err(|e| format!("Failed to set oom_score_adj: {e}"))?,
         Hook::Port => services.sockets.change(next).map_err(|e| format!("Unable to listen on this port: {e}"))?,
         Hook::TlsPort => {
             services.encryption.change(next).map_err(|e| format!("Unable to update TLS configuration: {e}"))?;
@@ -175,35 +166,10 @@ fn apply_outside(services: &mut Services, hook: Hook, next: &mut config::Config)
     Ok(())
 }
 
-/// CONFIG REWRITE.
-pub fn rewrite(services: &Services, e: &mut Engine) -> Result {
-    rewrite_file(services, e)?;
+/// CONFIG REWRITE. With `all`, also the options that have their defaults are written.
+pub fn rewrite(e: &mut Engine, all: bool) -> Result {
+    crate::config::rewrite_file(e, all)?;
     e.out.ok();
-    Ok(())
-}
-
-/// Writes the present settings into the configuration file.
-pub fn rewrite_file(services: &Services, e: &Engine) -> Result {
-    let Some(path) = e.config.file.clone() else {
-        return Err(Error::fixed("ERR The server is running without a config file"));
-    };
-    if let Some((user, other)) = e.config.user_overruled(&e.acl.users) {
-        return Err(Error::new(format!(
-            "ERR Rewriting config file: the line `user {user}` in {other} no longer says what is so, and would count at the next start. Take it out first"
-        )));
-    }
-    let failed = |error: std::io::Error| Error::new(format!("ERR Rewriting config file: {error}"));
-    let old = match RealDisk.read(path.as_ref()) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
-        Err(error) => return Err(failed(error)),
-    };
-    datafiles::files::replace(
-        std::path::Path::new(&path),
-        &config::rewrite(&old, &e.config, &e.acl.users, services.rewrite_all),
-    )
-    .map_err(failed)?;
-    log!(Notice, "CONFIG REWRITE executed with success.");
     Ok(())
 }
 
@@ -224,13 +190,10 @@ pub fn help(e: &mut Engine) -> Result {
 /// CONFIG RESETSTAT.
 pub fn reset_stat(services: &mut Services, e: &mut Engine) -> Result {
     e.stats.reset();
-    services.appending.aof.reset_stats();
+    services.membership.handle(e, member::Event::ResetStats);
     services.defragmenter.reset_stats();
-    services.appending.loop_ns = 0;
-    (services.saving.saves, services.saving.snapshot_us) = (0, 0);
-    if let Some(freed) = &services.saving.freed {
-        freed.reset();
-    }
+    (services.persistence.appending.loop_ns, services.persistence.saving.saves) = (0, 0);
+    services.freer.counts.reset();
     e.store.stats = engine::store::StoreStats::default();
     e.scripts.evicted = 0;
     e.out.ok();

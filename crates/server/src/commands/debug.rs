@@ -1,6 +1,6 @@
 //! DEBUG, as far as test suites and operators need it.
 
-use crate::drivers::persistence::saving;
+use crate::dispatch::dataset;
 use crate::os::worker::{self, Fault};
 use crate::services::Services;
 use engine::commands::options::{float, int, is};
@@ -18,7 +18,7 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let allowed = match e.config.enable_debug_command {
         Protected::Yes => true,
         Protected::No => false,
-        Protected::Local => crate::start::is_local(&e.client().addr),
+        Protected::Local => crate::listening::is_local(&e.client().addr),
     };
     if !allowed {
         return Err(Error::fixed(
@@ -58,7 +58,7 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             e.out.ok();
         }
         () if is(word, "aof-flush-sleep") && a.len() == 3 => {
-            services.appending.write_delay = std::time::Duration::from_micros(int(&a[2])?.max(0) as u64);
+            services.persistence.appending.write_delay = std::time::Duration::from_micros(int(&a[2])?.max(0) as u64);
             e.out.ok();
         }
         () if is(word, "pause-cron") && a.len() == 3 => {
@@ -75,9 +75,7 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             e.out.ok();
         }
         () if is(word, "config-rewrite-force-all") && a.len() == 2 => {
-            services.rewrite_all = true;
-            let result = crate::commands::config::rewrite(services, e);
-            services.rewrite_all = false;
+            let result = super::config::rewrite(e, true);
             result?;
         }
         () if is(word, "digest") && a.len() == 2 => e.out.simple(&Digest::of_data(&e.store.keyspace).to_string()),
@@ -93,7 +91,7 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         () if is(word, "loadaof") && e.origin.is_nested() => {
             return Err(Error::fixed("ERR DEBUG LOADAOF is not allowed inside a transaction"));
         }
-        () if is(word, "loadaof") && services.is_loading() => return Err(error::LOADING),
+        () if is(word, "loadaof") && services.membership.loading().hides_data() => return Err(error::LOADING),
         () if is(word, "loadaof") => {
             e.block_for_answer(a);
             e.orders.push_back(Order::ReloadAof(e.current));
@@ -107,7 +105,7 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             e.out.ok();
         }
         () if is(word, "change-repl-id") => {
-            services.node.rename_history();
+            services.membership.handle(e, member::Event::RenameHistory);
             e.out.ok();
         }
         () if is(word, "stringmatch-len") && a.len() == 4 => {
@@ -210,7 +208,11 @@ fn reload(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         }
     }
     if save {
-        saving::save_now(services, e).map_err(|error| Error::new(format!("ERR {error}")))?;
+        services
+            .persistence
+            .saving
+            .save_now(e, &mut services.membership)
+            .map_err(|error| Error::new(format!("ERR {error}")))?;
     }
     let mut options = LoadOptions::from_config(&e.config, e.store.now_ms);
     // Replicas and the append-only file must get a DEL for each key that expires, and a replica waits for that of its primary.
@@ -221,8 +223,11 @@ fn reload(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         (false, true) => RestorePolicy::Replace,
         (false, false) => RestorePolicy::Append,
     };
-    let loaded =
-        crate::drivers::persistence::loading::load_file(&saving::data_path(e), &options, &services.load_progress);
+    let loaded = crate::drivers::persistence::loading::load_file(
+        &dataset::data_path(e),
+        &options,
+        &services.persistence.loading.progress,
+    );
     let loaded = loaded.map_err(|error| error.to_string()).and_then(|loaded| {
         let restored = e.restore_libraries(&loaded.functions.texts(), policy).map_err(|error| error.to_string());
         restored.map(|()| loaded)

@@ -13,7 +13,7 @@ use std::fmt::Write;
 /// INFO [section …].
 pub fn info(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     // The offsets include the writes before this command in its batch.
-    services.take_effects(e);
+    services.membership.catch_up(e);
     let has = |word: &str| a.iter_from(1).any(|arg| arg.eq_ignore_ascii_case(word.as_bytes()));
     let all = has("all") || has("everything");
     let default = all || a.len() == 1 || has("default");

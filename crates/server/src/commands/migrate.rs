@@ -4,6 +4,7 @@
 //! is always at one of the two places, or with COPY at both.
 //! Values and expiry travel as arguments of `RESTORE`, all keys in one pipeline.
 
+use crate::drivers::migration::Destination;
 use crate::os::descriptors::Lease;
 use crate::os::log::log;
 use crate::services::Services;
@@ -20,58 +21,6 @@ use tls::Connector;
 
 /// The timeout where none, or one below a millisecond, is given.
 const TIMEOUT_MS: i64 = 1000;
-
-/// So many connections are kept at most.
-const TARGETS_MAX: usize = 64;
-/// How long one is kept that nobody uses, milliseconds. Both as in Redis.
-const TARGET_KEPT_MS: i64 = 10_000;
-
-/// Connections to servers that keys went to, for the next ones.
-#[derive(Debug, Default)]
-pub struct Targets(Vec<Target>);
-
-#[derive(Debug)]
-struct Target {
-    place: Place,
-    connection: Connection,
-    used_ms: i64,
-    _lease: Lease,
-}
-
-/// Where a connection leads, and as whom. Nobody takes over what another one has logged in to.
-#[derive(Debug, PartialEq, Eq)]
-struct Place {
-    host: Box<[u8]>,
-    port: Box<[u8]>,
-    login: Vec<Box<[u8]>>,
-    is_encrypted: bool,
-}
-
-impl Targets {
-    fn take(&mut self, place: &Place) -> Option<Connection> {
-        let at = self.0.iter().position(|target| target.place == *place)?;
-        Some(self.0.swap_remove(at).connection)
-    }
-
-    fn keep(&mut self, place: Place, connection: Connection, lease: Lease, now_ms: i64) {
-        if self.0.len() == TARGETS_MAX
-            && let Some((oldest, _)) = self.0.iter().enumerate().min_by_key(|(_, target)| target.used_ms)
-        {
-            self.0.swap_remove(oldest);
-        }
-        self.0.push(Target { place, connection, used_ms: now_ms, _lease: lease });
-    }
-
-    /// How many there are.
-    pub fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    /// Closes those that nobody has used for a while.
-    pub fn close_idle(&mut self, now_ms: i64) {
-        self.0.retain(|target| now_ms - target.used_ms <= TARGET_KEPT_MS);
-    }
-}
 
 /// What the request asks for.
 struct Migration<'a> {
@@ -149,7 +98,7 @@ pub fn migrate(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     };
     let connector = services.encryption.migration_connector(&e.config);
     let connector = connector.map(|connector| connector.for_host(&String::from_utf8_lossy(&a[1])));
-    let place = Place {
+    let destination = Destination {
         host: a[1].into(),
         port: a[2].into(),
         login: login.iter().map(|&word| word.into()).collect(),
@@ -161,7 +110,7 @@ pub fn migrate(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         let first = target.reply().map_err(|why| (why, "reading to target instance"))?;
         Ok((target, first))
     };
-    let (mut target, first) = match services.targets.take(&place).map(ask) {
+    let (mut target, first) = match services.targets.take(&destination).map(ask) {
         Some(Ok(answered)) => answered,
         Some(Err((why, what))) if is_timeout(&why) => return Err(failed(&why, what)),
         // One that was kept has been closed there meanwhile.
@@ -219,7 +168,7 @@ pub fn migrate(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         // Idle connections must leave room for one full sync.
         && let [Some(_), Some(_)] = [Lease::take(&e.config), Lease::take(&e.config)]
     {
-        services.targets.keep(place, target, lease, e.steady_ms);
+        services.targets.keep(destination, target, lease, e.steady_ms);
     }
     if !copy {
         remove(e, &moved);

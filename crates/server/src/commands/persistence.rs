@@ -1,6 +1,5 @@
 //! SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE, SHUTDOWN.
 
-use crate::drivers::persistence::saving::save_now;
 use crate::os::log::log;
 use crate::os::worker::Reserved;
 use crate::services::Services;
@@ -8,22 +7,21 @@ use engine::commands::options::is;
 use engine::config::values::ShutdownMode;
 use engine::engine::{Engine, Order};
 use engine::error::{self, Error, Result};
+use member::{Event, StopEvent};
 use resp::Args;
 
 /// SAVE: on the event loop's own thread, as asked for.
 pub fn save(services: &mut Services, e: &mut Engine) -> Result {
-    if services.saving.running_since_ms.is_some() {
+    if services.persistence.saving.running_since_ms().is_some() {
         return Err(Error::fixed("ERR Background save already in progress"));
     }
-    let result = save_now(services, e);
-    services.set_gates(e);
-    match result {
-        Ok(()) => {
-            e.out.ok();
-            Ok(())
-        }
-        Err(error) => Err(Error::new(format!("ERR {error}"))),
-    }
+    services
+        .persistence
+        .saving
+        .save_now(e, &mut services.membership)
+        .map_err(|error| Error::new(format!("ERR {error}")))?;
+    e.out.ok();
+    Ok(())
 }
 
 /// `BGSAVE [SCHEDULE]`. The snapshot is taken before the reply, so the next request of a pipeline cannot change what is saved.
@@ -35,27 +33,26 @@ pub fn bgsave(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if !(a.len() == 1 || (a.len() == 2 && is(&a[1], "SCHEDULE"))) {
         return Err(error::SYNTAX);
     }
-    if services.saving.running_since_ms.is_some() {
+    if services.persistence.saving.running_since_ms().is_some() {
         return Err(Error::fixed("ERR Background save already in progress"));
     }
     // Half of a transaction must not be in a file.
-    if e.origin.is_nested() || e.has_script_aside() || services.awaits_data() {
+    if e.origin.is_nested() || e.has_script_aside() || services.membership.loading().awaits_data() {
         e.orders.push_back(Order::Save);
         e.out.simple("Background saving scheduled");
         return Ok(());
     }
     let thread = Reserved::new("rk-save").map_err(|error| {
         log!(Warning, "Can't save in background: {error}");
-        (services.saving.last_failed, services.saving.last_try_ms) = (true, e.steady_ms);
+        services.persistence.saving.could_not_start(e, &mut services.membership);
         Error::new(format!("ERR Can't save in background: no thread can be started: {error}"))
     })?;
     // The empty file of a FLUSHALL in this batch is due before its reply, and must not depend on a save that can be cancelled.
     if e.orders.iter().any(|order| matches!(order, Order::Flushed)) && !e.config.save.0.is_empty() && !e.has_data() {
         // The error is logged.
-        let _ = save_now(services, e);
-        services.set_gates(e);
+        let _ = services.persistence.saving.save_now(e, &mut services.membership);
     }
-    services.start_save(e, Some(thread));
+    services.persistence.saving.start(e, &mut services.membership, Some(thread));
     e.out.simple("Background saving started");
     Ok(())
 }
@@ -67,20 +64,21 @@ fn cancel_bgsave(services: &mut Services, e: &mut Engine) -> Result {
         e.out.simple("Scheduled background saving cancelled");
         return Ok(());
     }
-    if services.saving.running_since_ms.is_none() || !services.saving.cancel(e) {
+    if services.persistence.saving.running_since_ms().is_none()
+        || !services.persistence.saving.cancel_and_log(e, &mut services.membership)
+    {
         return Err(Error::fixed("ERR Background saving is currently not in progress or scheduled"));
     }
-    log!(Notice, "Background saving cancelled");
     e.out.simple("Background saving cancelled");
     Ok(())
 }
 
 /// BGREWRITEAOF.
 pub fn bgrewriteaof(services: &mut Services, e: &mut Engine) -> Result {
-    if services.appending.aof.is_rewriting() {
+    if services.membership.aof().is_rewriting() {
         return Err(Error::fixed("ERR Background append only file rewriting already in progress"));
     }
-    services.appending.aof.request_rewrite();
+    services.membership.handle(e, Event::Rewrite);
     let state = if e.origin.is_nested() { "scheduled" } else { "started" };
     e.out.simple(&format!("Background append only file rewriting {state}"));
     Ok(())
@@ -88,7 +86,7 @@ pub fn bgrewriteaof(services: &mut Services, e: &mut Engine) -> Result {
 
 /// LASTSAVE.
 pub fn lastsave(services: &mut Services, e: &mut Engine) -> Result {
-    e.out.int(services.saving.last_save_s);
+    e.out.int(services.persistence.saving.last_save_s);
     Ok(())
 }
 
@@ -109,11 +107,12 @@ pub fn shutdown(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         return Err(error::SYNTAX);
     }
     if abort {
-        if services.shutdown.is_none() {
+        if services.membership.stop_deadline_ms().is_none() {
             return Err(Error::fixed("ERR No shutdown in progress."));
         }
         log!(Warning, "Shutdown manually aborted.");
-        services.cancel_shutdown(e);
+        services.membership.handle(e, Event::Stop(StopEvent::Abort));
+        fail_shutdown(e);
         e.out.ok();
         return Ok(());
     }
@@ -128,4 +127,12 @@ pub fn shutdown(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     e.block_for_shutdown(a);
     e.orders.push_back(Order::Stop(mode));
     Ok(())
+}
+
+/// The server keeps running, so the clients that wait in `SHUTDOWN` get an error.
+pub fn fail_shutdown(e: &mut Engine) {
+    let error = Error::fixed("ERR Errors trying to SHUTDOWN. Check logs.");
+    for key in e.clients_in_shutdown() {
+        e.unblock_with(key, Some(&error));
+    }
 }

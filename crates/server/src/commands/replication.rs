@@ -1,7 +1,6 @@
-//! REPLICAOF, FAILOVER, PSYNC, SYNC, REPLCONF, WAIT, WAITAOF, ROLE: what clients ask of [`repl::Node`], and its answers in Redis's words.
+//! REPLICAOF, FAILOVER, PSYNC, SYNC, REPLCONF, WAIT, WAITAOF, ROLE: what clients ask of the member, and its answers in Redis's words.
 
-use crate::drivers::discovery::file::Memory;
-use crate::drivers::replication::{replica_id, seen_ip};
+use crate::dispatch::membership::replica_id;
 use crate::os::log::log;
 use crate::services::Services;
 use engine::blocking::{Acknowledgements, LocalSync};
@@ -9,8 +8,8 @@ use engine::client::ClientFlags;
 use engine::commands::options::{int, is};
 use engine::engine::{Engine, Order};
 use engine::error::{self, Error, Result};
-use engine::pause::Holder;
-use repl::{Contact, FailoverError, FailoverRequest, OldData, Parts, PsyncAnswer, PsyncError, ReplicaId, Stage};
+use member::{Event, PromoteError, SyncError, SyncRequest};
+use repl::{Contact, FailoverError, FailoverRequest, Parts, PsyncAnswer, ReplicaId, Stage};
 use resp::Args;
 
 /// REPLICAOF host port | NO ONE.
@@ -18,24 +17,20 @@ pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if e.client().flags.any(ClientFlags::REPLICA) {
         return Err(Error::fixed("ERR Command is not valid when client is a replica."));
     }
-    if services.node.failover_stage() != Stage::None {
+    if services.membership.node().failover_stage() != Stage::None {
         return Err(Error::fixed("ERR REPLICAOF not allowed while failing over."));
     }
     if is(&a[1], "NO") && is(&a[2], "ONE") {
-        if services.receiving() == Some(OldData::Dropped) {
-            // It would be a primary without data.
-            return Err(error::LOADING);
-        }
-        if services.node.lineage().is_missing() {
-            return Err(Error::fixed(
+        let (was_replica, by_sentinel) =
+            (services.membership.node().is_replica(), e.client().flags.any(ClientFlags::SENTINEL));
+        services.membership.change(e, |member, now| member.promote(now, by_sentinel)).map_err(|error| match error {
+            PromoteError::Loading => error::LOADING,
+            PromoteError::DataMissing => Error::fixed(
                 "ERR This replica dropped its data for a full sync that has not succeeded yet, and would be an empty master. Let it follow a master, or restart it to load its data file",
-            ));
-        }
-        if let Some(primary) = services.node.primary().cloned() {
+            ),
+        })?;
+        if was_replica {
             log!(Notice, "MASTER MODE enabled (user request from '{}')", e.client().addr);
-            promoted(services, e, primary);
-            services.node.promote(e.steady_ms);
-            services.reflect(e);
         }
         e.out.ok();
         return Ok(());
@@ -48,7 +43,7 @@ pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if !engine::config::values::ReplicaOf::can_hold(&host) {
         return Err(Error::fixed("ERR Invalid master host: it is empty, or begins or ends with a space"));
     }
-    if services.node.primary() == Some(&(host.clone(), port)) {
+    if services.membership.node().primary() == Some(&(host.clone(), port)) {
         log!(
             Notice,
             "REPLICAOF would result into synchronization with the master we are already connected with. No operation performed."
@@ -58,9 +53,7 @@ pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     }
     log!(Notice, "REPLICAOF {host}:{port} enabled (user request from '{}')", e.client().addr);
     log!(Notice, "Connecting to MASTER {host}:{port}");
-    services.take_effects(e);
-    services.node.follow(e.steady_ms, host, port);
-    services.reflect(e);
+    services.membership.handle(e, Event::Follow((host, port)));
     e.out.ok();
     Ok(())
 }
@@ -69,8 +62,7 @@ pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
 pub fn failover(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let refused = |error: FailoverError| Error::new(format!("ERR {error}"));
     if a.len() == 2 && is(&a[1], "abort") {
-        services.node.request_abort(e.steady_ms).map_err(refused)?;
-        services.reflect(e);
+        services.membership.change(e, |member, now| member.failover(now, None)).map_err(refused)?;
         e.out.ok();
         return Ok(());
     }
@@ -94,23 +86,17 @@ pub fn failover(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             return Err(error::SYNTAX);
         }
     }
-    // The sentinel has chosen another one, maybe.
-    if e.pause.is_held_by(Holder::Sentinel, e.steady_ms) {
-        return Err(refused(FailoverError::InProgress));
-    }
-    services.take_effects(e);
-    services.node.request_failover(e.steady_ms, request).map_err(refused)?;
-    services.reflect(e);
+    services.membership.change(e, |member, now| member.failover(now, Some(request))).map_err(refused)?;
     e.out.ok();
     Ok(())
 }
 
-/// The running client as the node knows it.
+/// The running client as the member knows it.
 fn current(e: &Engine) -> ReplicaId {
     replica_id(e, e.current).expect("the client that runs a command is there")
 }
 
-fn refused(error: PsyncError) -> Error {
+fn refused(error: SyncError) -> Error {
     Error::new(error.to_string())
 }
 
@@ -125,26 +111,18 @@ pub fn psync(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if e.client().flags.any(ClientFlags::REPLICA) {
         return Ok(());
     }
-    let (client, now_ms) = (current(e), e.steady_ms);
-    services.take_effects(e);
     refuse_pending_output(e)?;
     if a.get(3).is_some_and(|word| is(word, "failover")) {
-        let old_primary = services.node.primary().cloned();
-        services.node.take_role_over(now_ms, &a[1]).map_err(refused)?;
-        if let (Some(asking), Some(old_primary)) = (&mut services.asking, old_primary) {
-            asking.watchers.take_over_from(old_primary, e);
-        }
+        services.membership.change(e, |member, now| member.take_over(now, &a[1])).map_err(refused)?;
         log!(Notice, "MASTER MODE enabled (failover request from '{}')", e.logged_client_line(e.current));
-        services.reflect(e);
     }
+    let (client, seen_ip) = (current(e), &seen_ip(e));
     let Some(offset) = base::num::parse_i64(&a[2]) else {
-        log!(Warning, "Replica {} asks for synchronization but with a wrong offset", seen_ip(e, e.current));
+        log!(Warning, "Replica {seen_ip} asks for synchronization but with a wrong offset");
         return Err(error::NOT_INTEGER);
     };
-    if let Some(feature) = e.store.keyspace.newest_feature() {
-        services.node.check_format(now_ms, client, feature, &a[1], offset).map_err(refused)?;
-    }
-    match services.node.psync(now_ms, client, seen_ip(e, e.current), &a[1], offset).map_err(refused)? {
+    let request = SyncRequest { client, seen_ip, id: &a[1], offset, newest_feature: e.store.keyspace.newest_feature() };
+    match services.membership.change(e, |member, now| member.psync(now, request)).map_err(refused)? {
         PsyncAnswer::Continue(line) => {
             e.stats.partial_syncs += 1;
             e.out.simple(&line);
@@ -154,7 +132,7 @@ pub fn psync(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             e.stats.full_syncs += 1;
         }
     }
-    attached(services, e);
+    attached(e);
     Ok(())
 }
 
@@ -164,30 +142,28 @@ pub fn sync(services: &mut Services, e: &mut Engine) -> Result {
         return Ok(());
     }
     refuse_pending_output(e)?;
-    services.take_effects(e);
-    services.node.sync(e.steady_ms, current(e), seen_ip(e, e.current)).map_err(refused)?;
+    let (client, seen_ip) = (current(e), seen_ip(e));
+    services.membership.change(e, |member, now| member.sync(now, client, &seen_ip)).map_err(refused)?;
     e.stats.full_syncs += 1;
-    attached(services, e);
+    attached(e);
     Ok(())
 }
 
 /// The running client is a replica now.
-fn attached(services: &mut Services, e: &mut Engine) {
-    if !services.node.is_replica()
-        && let Some(asking) = &mut services.asking
-        && let Some(contact) = services.node.replicas().contact(current(e)).filter(|contact| contact.port != 0)
-    {
-        let place = (contact.ip().to_owned(), contact.port);
-        asking.watchers.changed |= asking.watchers.memory.add_replica(place, e.steady_ms);
-    }
+fn attached(e: &mut Engine) {
     e.client().flags.set(ClientFlags::REPLICA, true);
-    services.reflect(e);
     e.orders.push_back(Order::FeedReplica(e.current));
+}
+
+/// The address that the running client comes from, without its port.
+fn seen_ip(e: &Engine) -> String {
+    let addr = &e.clients[e.current].addr;
+    addr.rsplit_once(':').map_or(&**addr, |(ip, _)| ip).trim_start_matches('[').trim_end_matches(']').to_owned()
 }
 
 /// What is known of the running client as a replica.
 fn contact<'a>(services: &'a mut Services, e: &Engine) -> &'a mut Contact {
-    services.node.contact_mut(current(e), seen_ip(e, e.current))
+    services.membership.contact_mut(current(e), &seen_ip(e))
 }
 
 /// REPLCONF option value …
@@ -244,14 +220,14 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                     } else if is(&a[at], "fack")
                         && let Some(offset) = number.and_then(|number| u64::try_from(number).ok())
                     {
-                        services.node.acknowledge_fsync(current(e), offset);
-                        services.answer_fsync_waiters(e);
+                        services.membership.handle(e, Event::ReplicaSynced(current(e), offset));
+                        services.membership.answer_fsync_waiters(e);
                     }
                 }
                 return Ok(());
             }
             () if is(option, "getack") => {
-                if services.node.is_replica() && e.client().flags.any(ClientFlags::PRIMARY) {
+                if services.membership.node().is_replica() && e.client().flags.any(ClientFlags::PRIMARY) {
                     e.orders.push_back(Order::Acknowledge);
                 }
                 return Ok(());
@@ -265,60 +241,43 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-/// This replica becomes a primary. Where a sentinel says so, and the server dies at once, it may have to follow its old primary at its next start;
-/// where a person does, its data is its own from now on, and the sentinels of its old group are forgotten.
-fn promoted(services: &mut Services, e: &mut Engine, old_primary: (String, u16)) {
-    let is_sentinel = e.client().flags.any(ClientFlags::SENTINEL);
-    let Some(asking) = &mut services.asking else { return };
-    if is_sentinel {
-        asking.watchers.take_over_from(old_primary, e);
-    } else {
-        asking.watchers.memory = Memory::default();
-        asking.watchers.changed = true;
-    }
-}
-
 /// A sentinel that watches this server introduces itself, with the hello that it also publishes.
 fn watched(services: &mut Services, e: &mut Engine, hello: &[u8]) -> Result {
     let Ok(hello) = sentinel::Hello::parse(hello) else {
         return Err(Error::fixed("ERR REPLCONF sentinel-hello needs the message that sentinels publish"));
     };
-    // At the next start the sentinels that are remembered tell whom this server follows.
+    // At the next start the remembered sentinels decide whom this server follows.
     if !e.may_replace_primary() {
         return Err(Error::fixed("NOPERM this user may not run 'replicaof', as a sentinel has to"));
     }
     e.client().flags.set(ClientFlags::SENTINEL, true);
-    let replicas = services.node.replicas();
-    let contacts = replicas.iter().filter(|_| !services.node.is_replica()).filter_map(|(id, _)| replicas.contact(id));
-    let replicas = contacts.filter(|contact| contact.port != 0).map(|c| (c.ip().to_owned(), c.port)).collect();
-    if let Some(asking) = &mut services.asking {
-        asking.watchers.changed |= asking.watchers.memory.hear(&hello, replicas, e.steady_ms);
-    }
+    let sentinel::Hello { name, run_id, host, port, .. } = hello;
+    services.membership.handle(e, Event::SentinelHello { name, run_id, address: (host, port) });
     Ok(())
 }
 
 /// A replica says how far it is; it gets no reply.
 fn acknowledged(services: &mut Services, e: &mut Engine, offset: i64) {
     let id = current(e);
-    services.node.acknowledge(e.steady_ms, id, offset);
-    if let Some(replica) = services.node.replicas().get(id).filter(|replica| replica.is_online()) {
+    services.membership.handle(e, Event::ReplicaAcknowledged(id, offset));
+    if let Some(replica) = services.membership.node().replicas().get(id).filter(|replica| replica.is_online()) {
         e.stats.data_was_late(e.store.now_ms / 1000, replica.lag_ms(e.steady_ms) as u64);
     }
     if e.blocking.awaiting_acknowledgements() > 0 {
-        let offsets: Vec<u64> = services.node.replicas().acknowledged().collect();
+        let offsets: Vec<u64> = services.membership.node().replicas().acknowledged().collect();
         e.replicas_acknowledged(&offsets);
     }
 }
 
 /// WAIT numreplicas timeout: until so many replicas have what this client has written.
 pub fn wait(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
-    if services.node.is_replica() {
+    if services.membership.node().is_replica() {
         return Err(Error::fixed(
             "ERR WAIT cannot be used with replica instances. Please also note that since Redis 4.0 if a replica is configured to be writable (which is not the default) writes to replicas are just local and are not propagated.",
         ));
     }
     let replicas = int(&a[1])?.max(0) as usize;
-    let reported: Vec<_> = services.node.replicas().acknowledged().collect();
+    let reported: Vec<_> = services.membership.node().replicas().acknowledged().collect();
     wait_for(services, e, a, replicas, None, &reported)
 }
 
@@ -330,7 +289,7 @@ pub fn waitaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     }
     let replicas = base::num::parse_i64(&a[2]).and_then(|count| usize::try_from(count).ok());
     let replicas = replicas.ok_or(Error::fixed("ERR value is out of range, must be positive"))?;
-    if services.node.is_replica() {
+    if services.membership.node().is_replica() {
         return Err(Error::fixed(
             "ERR WAITAOF cannot be used with replica instances. Please also note that writes to replicas are just local and are not propagated.",
         ));
@@ -338,8 +297,7 @@ pub fn waitaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if local == 1 && !e.config.appendonly {
         return Err(error::AOF_DISABLED);
     }
-    services.appending.has_waiters = true;
-    let reported: Vec<_> = services.node.replicas().iter().filter_map(|(_, replica)| replica.fsynced()).collect();
+    let reported = services.membership.await_fsyncs();
     wait_for(services, e, a, replicas, Some(LocalSync { is_wanted: local == 1, is_done: false }), &reported)
 }
 
@@ -362,7 +320,9 @@ fn wait_for(
     // The client's last write may belong to a longer history that a full sync has replaced.
     let offset = e.client().write_offset.min(e.stream.end_offset);
     let mut wanted = Acknowledgements { offset, replicas, have: 0, local };
-    if wanted.count(services.appending.aof.synced_offset_in(&services.node), reported) || e.origin.is_nested() {
+    if wanted.count(services.membership.aof().synced_offset_in(services.membership.node()), reported)
+        || e.origin.is_nested()
+    {
         wanted.reply(&mut e.out);
         return Ok(());
     }
@@ -375,21 +335,21 @@ fn wait_for(
 
 /// ROLE.
 pub fn role(services: &mut Services, e: &mut Engine) -> Result {
-    services.take_effects(e);
-    if let Some(link) = services.node.link() {
+    services.membership.catch_up(e);
+    if let Some(link) = services.membership.node().link() {
         let (host, port) = link.primary();
         e.out.array(5);
         e.out.bulk(b"slave");
         e.out.bulk(host.as_bytes());
         e.out.int(i64::from(*port));
         e.out.bulk(link.state_name().as_bytes());
-        e.out.int(if link.is_up() { services.node.offset() as i64 } else { -1 });
+        e.out.int(if link.is_up() { services.membership.node().offset() as i64 } else { -1 });
         return Ok(());
     }
-    let replicas = services.node.replicas();
+    let replicas = services.membership.node().replicas();
     e.out.array(3);
     e.out.bulk(b"master");
-    e.out.int(services.node.offset() as i64);
+    e.out.int(services.membership.node().offset() as i64);
     e.out.array(replicas.iter().filter(|(_, replica)| replica.is_online()).count());
     for (id, replica) in replicas.iter().filter(|(_, replica)| replica.is_online()) {
         let (ip, port) = replicas.contact(id).map_or(("", 0), |contact| (contact.ip(), contact.port));

@@ -1,3 +1,28 @@
-//! The options.
+//! The options: reading them at the start, writing them back, and translating them for the member.
 
+pub mod member;
 pub mod read;
+
+use crate::os::log::log;
+use datafiles::disk::RealDisk;
+use engine::engine::Engine;
+use engine::error::{Error, Result};
+use persist::Disk;
+
+/// Writes the current options into the configuration file. With `all`, also those that have their defaults.
+pub fn rewrite_file(engine: &Engine, all: bool) -> Result {
+    let Some(path) = engine.config.file.clone() else {
+        return Err(Error::fixed("ERR The server is running without a config file"));
+    };
+    if let Some((user, other)) = engine.config.user_overruled(&engine.acl.users) {
+        return Err(Error::new(format!(
+            "ERR Rewriting config file: the line `user {user}` in {other} no longer says what is so, and would count at the next start. Take it out first"
+        )));
+    }
+    let failed = |error: std::io::Error| Error::new(format!("ERR Rewriting config file: {error}"));
+    let old = persist::disk::found(RealDisk.read(path.as_ref())).map_err(failed)?.unwrap_or_default();
+    let new = engine::config::rewrite(&old, &engine.config, &engine.acl.users, all);
+    datafiles::files::replace(path.as_ref(), &new).map_err(failed)?;
+    log!(Notice, "CONFIG REWRITE executed with success.");
+    Ok(())
+}

@@ -1,47 +1,51 @@
-//! Replacing the whole data set: by that of a primary, of a file, or by nothing.
+//! The data set as a whole: where its file is, taking snapshots of it, and replacing it. Replication and persistence both need these.
 
-use crate::EventLoop;
+use super::Membership;
+use crate::os::clock;
 use crate::os::log::log;
+use base::private::Private;
+use engine::engine::Engine;
+use engine::rdb::{Loaded, SaveOptions};
+use std::path::{Path, PathBuf};
 
-impl EventLoop {
-    /// Empties all databases; what was in them is freed elsewhere.
-    pub fn drop_data(&mut self) {
-        log!(Notice, "MASTER <-> REPLICA sync: Flushing old data");
-        let databases = self.engine.store.keyspace.databases();
-        self.engine.store.replace_data(keyspace::Keyspace::new(databases));
-        self.engine.flush_functions();
-        self.engine.spread_news();
-    }
+/// The data file's path.
+pub fn data_path(engine: &Engine) -> PathBuf {
+    Path::new(engine.config.dir.get()).join(&engine.config.dbfilename.0)
+}
 
-    /// Puts a data set that was loaded from our own files in the place of the present one.
-    pub fn take_over(&mut self, loaded: engine::rdb::Loaded) {
-        self.take_over_from(loaded, "disk");
-    }
+/// What a snapshot's file says besides the data. With the replication ID and offset a restarted server can resume.
+pub fn save_options(engine: &Engine, membership: &Membership) -> SaveOptions {
+    SaveOptions::new(engine, keyspace::memory::used_memory(), membership.position(engine))
+}
 
-    /// Puts a loaded data set in the place of the present one. `source` is where it came from, for the log.
-    pub fn take_over_from(&mut self, loaded: engine::rdb::Loaded, source: &str) {
-        let took_ms = loaded.took_ms.max(1);
-        for name in &loaded.empty_names {
-            log!(Notice, "skipping empty key: {}", base::private::Private(String::from_utf8_lossy(name)));
-        }
-        log!(
-            Notice,
-            "Done loading RDB, keys loaded: {}, keys expired: {}, empty keys skipped: {}.",
-            loaded.keys,
-            loaded.expired,
-            loaded.empty
-        );
-        log!(
-            Notice,
-            "DB loaded from {source}: {}.{:03} seconds, {} keys/s",
-            took_ms / 1000,
-            took_ms % 1000,
-            loaded.keys * 1000 / took_ms
-        );
-        self.engine.stats.loaded_keys = loaded.keys;
-        self.engine.stats.load_expired_keys = loaded.expired;
-        self.engine.store.replace_data(loaded.keyspace);
-        self.engine.replace_functions(loaded.functions);
-        self.engine.spread_news();
+/// The event loop has spent the time since `begun_ns` on handing a snapshot to a thread.
+pub fn note_snapshot_pause(engine: &mut Engine, begun_ns: u64) {
+    let took_ns = clock::monotonic_ns().saturating_sub(begun_ns);
+    engine.stats.last_snapshot_pause_ns = took_ns;
+    engine.stats.snapshot_pauses.add(took_ns);
+}
+
+/// Empties all databases for a full sync. Another thread frees what was in them.
+pub fn drop_data(engine: &mut Engine) {
+    log!(Notice, "MASTER <-> REPLICA sync: Flushing old data");
+    let databases = engine.store.keyspace.databases();
+    engine.store.replace_data(keyspace::Keyspace::new(databases));
+    engine.flush_functions();
+    engine.spread_news();
+}
+
+/// Replaces the data with a loaded set. `source` is where that came from, for the log.
+pub fn replace_data(engine: &mut Engine, loaded: Loaded, source: &str) {
+    let Loaded { keys, expired, empty, .. } = loaded;
+    let took_ms = loaded.took_ms.max(1);
+    for name in &loaded.empty_names {
+        log!(Notice, "skipping empty key: {}", Private(String::from_utf8_lossy(name)));
     }
+    log!(Notice, "Done loading RDB, keys loaded: {keys}, keys expired: {expired}, empty keys skipped: {empty}.");
+    let (seconds, millis, rate) = (took_ms / 1000, took_ms % 1000, keys * 1000 / took_ms);
+    log!(Notice, "DB loaded from {source}: {seconds}.{millis:03} seconds, {rate} keys/s");
+    (engine.stats.loaded_keys, engine.stats.load_expired_keys) = (keys, expired);
+    engine.store.replace_data(loaded.keyspace);
+    engine.replace_functions(loaded.functions);
+    engine.spread_news();
 }

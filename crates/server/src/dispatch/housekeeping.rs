@@ -1,15 +1,17 @@
-//! What happens by time: expiry, time-outs, saving, samples of rates, heartbeats.
+//! The engine's upkeep: expiry, eviction, defragmentation, idle clients, statistics, and freeing what commands have discarded.
 
-use crate::EventLoop;
-use crate::notes::Note;
+use super::context::Context;
+use super::limits;
+use crate::os::clock::monotonic_ns;
+use crate::os::freer::{Freer, Size};
 use crate::os::log::log;
+use base::restart_timers::Timer;
 use engine::client::{ClientFlags, ClientKey};
-use engine::engine::Gates;
+use engine::defrag::Defragmenter;
+use engine::engine::{Engine, Gates};
 use engine::eviction::Room;
 
-/// How often the timers run, milliseconds.
-const TICK_MS: i64 = 100;
-/// How soon they run again while more keys are due than one round may remove.
+/// How soon the timers run again while more keys are due than one round may remove, milliseconds.
 const BUSY_TICK_MS: i64 = 4;
 /// How soon they run again while memory in use is still above `maxmemory` and there is more to evict.
 const EVICTION_TICK_MS: i64 = 1;
@@ -20,258 +22,244 @@ const EXPIRE_PORTION: usize = 32;
 /// How many expired tokens of streams one tick forgets: a few milliseconds of work.
 const TOKENS_PER_TICK: usize = 20_000;
 
-impl EventLoop {
-    /// Runs the timers that are due.
-    pub fn run_timers(&mut self) {
-        self.engine.end_waits();
-        let now_ms = self.engine.steady_ms;
-        if now_ms < self.next_tick_ms {
-            if !self.engine.orders.is_empty() || !self.engine.dirty_clients.is_empty() {
-                self.end_round();
-            }
-            return;
-        }
-        self.next_tick_ms = now_ms + TICK_MS;
-        if self.services.cron_paused {
-            self.end_round();
-            return;
-        }
-        crate::os::clock::adjust();
-        let began_ns = crate::os::clock::monotonic_ns();
-        if !self.engine.has_script_aside() {
-            self.tend_data(now_ms);
-            self.engine.store.expire_tokens(TOKENS_PER_TICK);
-            self.engine.store.signal_due();
-            // A stream that has expired or was evicted wakes its blocked consumers.
-            if self.engine.store.has_ready() {
-                self.engine.serve_blocked(&mut self.services);
-            }
-        }
-        self.sample();
-        self.end_pause();
-        self.replication_cron();
-        self.shutdown_cron();
-        self.remember_watchers();
-        if now_ms - self.second_ms >= 1000 {
-            self.second_ms = now_ms;
-            self.seconds += 1;
-            self.each_second();
-            crate::os::process::reap_orphans();
-        }
-        self.end_round();
-        self.engine.stats.rounds.timer_ns += crate::os::clock::monotonic_ns().saturating_sub(began_ns);
+/// When the timers run. All times are milliseconds on the steady clock.
+#[derive(Debug)]
+pub struct Timers {
+    next_ms: i64,
+    /// When they last ran for a whole second, and how many seconds have run.
+    second_ms: i64,
+    seconds: u64,
+}
+
+impl Timers {
+    /// The first tick is due at once.
+    pub fn new(now_ms: i64) -> Self {
+        Self { next_ms: 0, second_ms: now_ms, seconds: 0 }
     }
 
-    /// What looks at the data or changes it, and so waits while a script is in the middle of a change.
-    fn tend_data(&mut self, now_ms: i64) {
-        if !self.expire_keys() {
-            self.next_tick_ms = now_ms + BUSY_TICK_MS;
-        }
-        // A limit that was lowered, or memory that others than commands took, is seen here.
-        if self.engine.gates.any(Gates::MEMORY) && self.engine.evict() == Room::Later {
-            self.next_tick_ms = now_ms + EVICTION_TICK_MS;
-        }
-        self.saving_cron();
-        self.defragment(now_ms);
+    /// When the next tick is due.
+    pub fn next_ms(&self) -> i64 {
+        self.next_ms
     }
 
-    fn defragment(&mut self, now_ms: i64) {
-        let (engine, clock) = (&mut self.engine, crate::os::clock::monotonic_ns);
-        let began_ns = clock();
-        if let Some(next_ms) = self.services.defragmenter.run(now_ms, &engine.config, &mut engine.store.keyspace, clock)
+    /// Begins a tick, if one is due.
+    #[inline]
+    pub fn begin_tick(&mut self, now_ms: i64) -> bool {
+        let is_due = now_ms >= self.next_ms;
+        if is_due {
+            self.next_ms = now_ms + Timer::Tick.ms();
+        }
+        is_due
+    }
+
+    /// Begins the work of a second, if that is due, and returns how many have begun.
+    pub fn begin_second(&mut self, now_ms: i64) -> Option<u64> {
+        (now_ms - self.second_ms >= 1000).then(|| {
+            (self.second_ms, self.seconds) = (now_ms, self.seconds + 1);
+            self.seconds
+        })
+    }
+
+    /// Removes keys whose time is up or for which there is no room. If work is left, the next tick comes sooner.
+    pub fn expire_and_evict(&mut self, engine: &mut Engine, is_starting: bool) {
+        let now_ms = engine.steady_ms;
+        if !expire_keys(engine, is_starting) {
+            self.next_ms = now_ms + BUSY_TICK_MS;
+        }
+        // This notices a lowered limit, and memory that no command has taken.
+        if engine.gates.any(Gates::MEMORY) && engine.evict() == Room::Later {
+            self.next_ms = now_ms + EVICTION_TICK_MS;
+        }
+    }
+
+    /// Runs a slice of active defragmentation.
+    pub fn defragment(&mut self, engine: &mut Engine, defragmenter: &mut Defragmenter) {
+        let began_ns = monotonic_ns();
+        if let Some(next_ms) =
+            defragmenter.run(engine.steady_ms, &engine.config, &mut engine.store.keyspace, monotonic_ns)
         {
-            self.next_tick_ms = self.next_tick_ms.min(next_ms);
-            let took_ms = clock().saturating_sub(began_ns) / 1_000_000;
+            self.next_ms = self.next_ms.min(next_ms);
+            let took_ms = monotonic_ns().saturating_sub(began_ns) / 1_000_000;
             engine.stats.latency_event("active-defrag-cycle", engine.store.now_ms / 1000, took_ms);
         }
     }
+}
 
-    fn each_second(&mut self) {
-        self.follow_data_folder();
-        self.keep_waiting_replicas();
-        self.close_idle_clients();
-        self.check_soft_limits();
-        self.tend_certificates();
-        self.run_admin_thread();
-        self.services.targets.close_idle(self.engine.steady_ms);
-        self.engine.count_all_client_memory();
-        self.engine.store.meter.refresh();
-        if self.engine.config.activedefrag {
-            self.services.defragmenter.review(
-                self.engine.steady_ms,
-                &self.engine.config,
-                keyspace::memory::allocator(),
-            );
-        }
+/// The statistics of one round.
+#[derive(Debug)]
+pub struct Round {
+    began_ns: u64,
+    commands: u64,
+    command_ns: u64,
+}
+
+impl Round {
+    /// The batch has run.
+    #[inline]
+    pub fn after_batch(engine: &Engine, commands_before: u64) -> Self {
+        // CONFIG RESETSTAT may have reset the counter.
+        let commands = engine.stats.commands_total.saturating_sub(commands_before);
+        // The engine reads the clock after each command anyway.
+        let command_ns = if commands > 0 { engine.tick_ns - engine.time_set_ns } else { 0 };
+        Self { began_ns: engine.time_set_ns, commands, command_ns }
     }
 
-    /// The process works in the data folder, which may have been renamed, or removed and created again.
-    fn follow_data_folder(&mut self) {
-        match std::env::current_dir() {
-            Ok(folder) => self.engine.config.dir.0 = folder.display().to_string(),
-            Err(_) => _ = std::env::set_current_dir(self.engine.config.dir.get()),
-        }
+    /// The round is over.
+    #[inline]
+    pub fn finish(self, engine: &mut Engine) {
+        let (rounds, took_ns) = (&mut engine.stats.rounds, monotonic_ns().saturating_sub(self.began_ns));
+        rounds.count += 1;
+        rounds.durations.add(took_ns);
+        rounds.longest_ns = rounds.longest_ns.max(took_ns);
+        rounds.command_ns += self.command_ns;
+        rounds.commands_max = rounds.commands_max.max(self.commands);
     }
+}
 
-    /// Removes keys whose time is up, for a bounded time; false where more are due.
-    fn expire_keys(&mut self) -> bool {
-        if self.engine.store.is_replica && !self.engine.store.frozen {
-            let started = crate::os::clock::monotonic_ns();
-            while self.engine.store.expire_own(EXPIRE_PORTION) == EXPIRE_PORTION
-                && crate::os::clock::monotonic_ns() - started < EXPIRE_NS
-            {}
-            self.engine.propagate(0, b"");
+/// After the commands of a round: notes what has been freed, and writes the invalidations that they caused.
+pub fn before_replies(engine: &mut Engine, freer: &Freer) {
+    let freeing_bytes = freer.counts.pending_bytes();
+    if freeing_bytes != engine.freeing_bytes {
+        // In this order nothing counts that has been freed meanwhile.
+        engine.freeing_bytes = freeing_bytes;
+        engine.store.meter.refresh();
+    }
+    engine.store.keyspace.forget_kept();
+    engine.broadcast_invalidations();
+}
+
+/// Hands what the round has discarded to the thread that frees.
+pub fn free_trash(engine: &mut Engine, freer: &Freer) {
+    let keyspace = &mut engine.store.keyspace;
+    if keyspace.has_trash() {
+        let counts = engine.config.maxmemory.get() > 0 || keyspace.snapshots_alive() > 0;
+        let bytes = if counts { keyspace.weigh_trash() } else { 0 };
+        let trash = keyspace.take_trash();
+        let objects = trash.keys();
+        freer.free(trash, Size { objects, bytes });
+        engine.freeing_bytes += bytes;
+    }
+    for interpreter in engine.scripts.discarded.drain(..) {
+        let bytes = interpreter.memory_used();
+        freer.free(interpreter, Size { objects: 0, bytes });
+        engine.freeing_bytes += bytes;
+    }
+    for readers in engine.store.tracking.discarded.drain(..) {
+        freer.free(readers, Size::default());
+    }
+}
+
+/// Forgets the expired tokens of streams, and marks the keys whose blocked clients are due.
+pub fn expire_stream_state(engine: &mut Engine) {
+    engine.store.expire_tokens(TOKENS_PER_TICK);
+    engine.store.signal_due();
+}
+
+/// Removes keys whose time is up, for a bounded time. Returns false if more are due.
+fn expire_keys(engine: &mut Engine, is_starting: bool) -> bool {
+    let started = monotonic_ns();
+    if engine.store.is_replica && !engine.store.frozen {
+        while engine.store.expire_own(EXPIRE_PORTION) == EXPIRE_PORTION && monotonic_ns() - started < EXPIRE_NS {}
+        engine.propagate(0, b"");
+    }
+    if engine.store.is_replica
+        || !engine.store.active_expire
+        || engine.pause.holds_writes(engine.steady_ms)
+        || is_starting
+    {
+        return true;
+    }
+    let effort = engine.config.active_expire_effort.get() as u64;
+    let mut all_done = true;
+    for db in 0..engine.store.keyspace.databases() {
+        // There may be tens of thousands of databases.
+        let data = engine.store.keyspace.db(db);
+        if data.expires_len() == 0 && data.expiring_hashes() == 0 {
+            continue;
         }
-        let store = &self.engine.store;
-        if store.is_replica
-            || !store.active_expire
-            || self.engine.pause.holds_writes(self.engine.steady_ms)
-            || self.services.loading_since_ms.is_some()
-        {
-            return true;
-        }
-        let effort = self.engine.config.active_expire_effort.get() as u64;
-        let started = crate::os::clock::monotonic_ns();
-        let mut all_done = true;
-        for db in 0..self.engine.store.keyspace.databases() {
-            // There may be tens of thousands of databases.
-            let data = self.engine.store.keyspace.db(db);
-            if data.expires_len() == 0 && data.expiring_hashes() == 0 {
-                continue;
+        loop {
+            let removed = engine.store.expire_some(db, EXPIRE_PORTION);
+            engine.propagate(db, b"");
+            if removed < EXPIRE_PORTION {
+                break;
             }
-            loop {
-                let removed = self.engine.store.expire_some(db, EXPIRE_PORTION);
-                self.engine.propagate(db, b"");
-                if removed < EXPIRE_PORTION {
-                    break;
-                }
-                if crate::os::clock::monotonic_ns() - started > EXPIRE_NS * effort {
-                    self.engine.store.stats.expire_cap_reached += 1;
-                    all_done = false;
-                    break;
-                }
-            }
-        }
-        let took_ns = crate::os::clock::monotonic_ns() - started;
-        self.engine.stats.latency_event("expire-cycle", self.engine.store.now_ms / 1000, took_ns / 1_000_000);
-        self.engine.store.stats.expire_ns += took_ns;
-        self.engine.note_stale_keys(all_done);
-        all_done
-    }
-
-    fn sample(&mut self) {
-        let stats = &mut self.engine.stats;
-        let rounds = &stats.rounds;
-        let counters = [
-            stats.commands_total,
-            stats.net_in,
-            stats.net_out,
-            stats.repl_in,
-            stats.repl_out,
-            rounds.count,
-            rounds.durations.nanos,
-        ];
-        stats.rates.sample(self.engine.steady_ms, counters);
-        let used = self.engine.store.meter.used();
-        if used > stats.peak_memory {
-            stats.peak_memory = used;
-            stats.peak_memory_at_s = self.engine.store.now_ms / 1000;
-        }
-    }
-
-    /// Lets postponed clients go on when the pause is over.
-    pub fn end_pause(&mut self) {
-        if self.engine.gates.any(Gates::PAUSED) {
-            self.engine.pause_changed();
-        }
-        self.ask_replicas_if_wanted();
-    }
-
-    /// Gives postponed clients' requests to the engine again. Those who must go on waiting keep their places.
-    pub fn resume_postponed(&mut self) {
-        for id in std::mem::take(&mut self.postponed) {
-            let key = self.conns.get(id).and_then(|conn| conn.client);
-            if let Some(client) = key.and_then(|key| self.engine.clients.get_mut(key)) {
-                client.flags.set(ClientFlags::POSTPONED, false);
-                self.resume(id);
+            if monotonic_ns() - started > EXPIRE_NS * effort {
+                engine.store.stats.expire_cap_reached += 1;
+                all_done = false;
+                break;
             }
         }
     }
+    let took_ns = monotonic_ns() - started;
+    engine.stats.latency_event("expire-cycle", engine.store.now_ms / 1000, took_ns / 1_000_000);
+    engine.store.stats.expire_ns += took_ns;
+    engine.note_stale_keys(all_done);
+    all_done
+}
 
-    /// A client may go over its soft limit and be sent nothing more, so that no send sees how long it has been there.
-    fn check_soft_limits(&mut self) {
-        let over: Vec<ClientKey> =
-            self.engine.clients.iter().filter(|(_, c)| c.soft_limit_since_ms.is_some()).map(|(k, _)| k).collect();
-        for key in over {
-            if let Some(id) = self.conns.of_client(key) {
-                self.check_output_limit(id);
-            }
-        }
+/// Samples the rates and the peak of memory.
+pub fn sample(engine: &mut Engine) {
+    let stats = &mut engine.stats;
+    let rounds = &stats.rounds;
+    let counters = [
+        stats.commands_total,
+        stats.net_in,
+        stats.net_out,
+        stats.repl_in,
+        stats.repl_out,
+        rounds.count,
+        rounds.durations.nanos,
+    ];
+    stats.rates.sample(engine.steady_ms, counters);
+    let used = engine.store.meter.used();
+    if used > stats.peak_memory {
+        (stats.peak_memory, stats.peak_memory_at_s) = (used, engine.store.now_ms / 1000);
     }
+}
 
-    fn close_idle_clients(&mut self) {
-        let limit_ms = self.engine.config.timeout.get() * 1000;
-        if limit_ms == 0 {
-            return;
-        }
-        let now_ms = self.engine.steady_ms;
-        let exempt = ClientFlags::REPLICA
-            | ClientFlags::PRIMARY
-            | ClientFlags::BLOCKED
-            | ClientFlags::PUBSUB
-            | ClientFlags::MONITOR
-            | ClientFlags::POSTPONED
-            | ClientFlags::DEBUGGING;
-        let idle: Vec<ClientKey> = self
-            .engine
-            .clients
-            .iter()
-            .filter(|(_, c)| !c.flags.any(exempt) && now_ms - c.active_ms > limit_ms)
-            .map(|(k, _)| k)
-            .collect();
-        for key in idle {
-            if self.is_reading(key) {
-                self.engine.clients[key].active_ms = now_ms;
-                continue;
-            }
+/// The upkeep that is due once a second.
+pub fn each_second(cx: &mut Context, defragmenter: &mut Defragmenter) {
+    // The process works in the data folder, which may have been renamed, or removed and created again.
+    match std::env::current_dir() {
+        Ok(folder) => cx.engine.config.dir.0 = folder.display().to_string(),
+        Err(_) => _ = std::env::set_current_dir(cx.engine.config.dir.get()),
+    }
+    close_idle_clients(cx);
+    // A client above its soft limit may be sent nothing more, so no send would notice how long it has been there.
+    let over = cx.engine.clients.iter().filter(|(_, client)| client.soft_limit_since_ms.is_some());
+    for id in over.filter_map(|(key, _)| cx.conn_of(key)).collect::<Vec<_>>() {
+        limits::check_output(cx, id);
+    }
+    cx.engine.count_all_client_memory();
+    cx.engine.store.meter.refresh();
+    if cx.engine.config.activedefrag {
+        defragmenter.review(cx.engine.steady_ms, &cx.engine.config, keyspace::memory::allocator());
+    }
+}
+
+fn close_idle_clients(cx: &mut Context) {
+    let (now_ms, limit_ms) = (cx.engine.steady_ms, cx.engine.config.timeout.get() * 1000);
+    if limit_ms == 0 {
+        return;
+    }
+    let exempt = ClientFlags::REPLICA
+        | ClientFlags::PRIMARY
+        | ClientFlags::BLOCKED
+        | ClientFlags::PUBSUB
+        | ClientFlags::MONITOR
+        | ClientFlags::POSTPONED
+        | ClientFlags::DEBUGGING;
+    let idle = cx
+        .engine
+        .clients
+        .iter()
+        .filter(|(_, client)| !client.flags.any(exempt) && now_ms - client.active_ms > limit_ms);
+    for key in idle.map(|(key, _)| key).collect::<Vec<ClientKey>>() {
+        if cx.conn_of(key).is_some_and(|id| cx.connections.is_reading(id)) {
+            cx.engine.clients[key].active_ms = now_ms;
+        } else {
             log!(Verbose, "Closing idle client");
-            self.engine.close(key);
-        }
-    }
-
-    /// Whether a client has taken some of a long reply since it was last looked at.
-    fn is_reading(&mut self, key: ClientKey) -> bool {
-        let Some(id) = self.conns.of_client(key) else { return false };
-        let left = self.net.unsent(id);
-        let before = self.conns.get_mut(id).map(|conn| std::mem::replace(&mut conn.unsent_bytes, left));
-        left > 0 && before != Some(left)
-    }
-
-    /// Takes what other threads have sent.
-    pub fn take_notes(&mut self) {
-        self.answer_admin();
-        let held = if self.engine.has_script_aside() { Vec::new() } else { std::mem::take(&mut self.held_notes) };
-        for note in held.into_iter().chain(std::iter::from_fn(|| self.notes.try_recv().ok()).collect::<Vec<_>>()) {
-            match note {
-                // New data waits for the script that works on the old.
-                Note::SyncReceived { .. } | Note::SyncLoaded { .. } if self.engine.has_script_aside() => {
-                    self.held_notes.push(note);
-                }
-                Note::Signal(signal) => self.signalled(signal),
-                Note::Saved { number, error, took_ms } => self.saved(number, error, took_ms),
-                Note::BaseWritten { rewrite, result } => self.base_written(rewrite, result),
-                Note::Role(verdict) => self.role_told(verdict),
-                Note::StartLoaded(result) => self.start_loaded(result),
-                Note::TransferSending { replica } => self.tell_node(repl::Event::TransferSending { replica }),
-                Note::Transferred { replica, result } => self.transferred(replica, result),
-                Note::SyncReceived { attempt, path } => self.sync_received(attempt, &path),
-                Note::SyncLoaded { attempt, result } => self.sync_loaded(attempt, result),
-                Note::Sentinel(event) => self.tell_sentinel(event),
-                Note::Handshaken(handshake) => self.net.handshaken(handshake),
-                Note::HandshakesLost(why) => self.handshakes_lost(&why),
-                Note::AdminFailed(why) => self.admin_failed(&why),
-                Note::Resolved { attempt, result } => self.resolved(attempt, result),
-            }
+            cx.engine.close(key);
         }
     }
 }

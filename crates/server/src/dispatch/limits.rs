@@ -1,58 +1,97 @@
-//! What clients may leave unread: `client-output-buffer-limit`. Replicas have a rule of their own, in the `repl` crate.
+//! What clients may leave unrun and unread: the limits of their buffers. Replicas have a rule of their own, in the `repl` crate.
 
-use crate::EventLoop;
+use super::context::Context;
+use crate::io::{Conn, Peer};
 use crate::os::log::log;
 use engine::client::{Class, Client, ClientFlags, OUTPUT_LIMIT_BYTES_MIN};
+use engine::engine::Engine;
 use engine::tracking::{Interest, Mode};
 use net::ConnId;
 
-/// Whether what a client leaves unread grows by itself, as what a subscriber leaves does: it hears of all that others do.
+/// Unsent replies above which a client's further requests wait until it has read some.
+const OUTPUT_PAUSE_BYTES: usize = 1 << 20;
+/// The same where `maxmemory-clients` is set, which may close the client before.
+const OUTPUT_PAUSE_BYTES_LIMITED: usize = 64 << 20;
+
+/// Unsent replies above which a client's further requests wait.
+#[inline]
+pub fn output_pause(engine: &Engine) -> usize {
+    if engine.client_memory.is_limited() { OUTPUT_PAUSE_BYTES_LIMITED } else { OUTPUT_PAUSE_BYTES }
+}
+
+/// Whether a connection's unrun input is above `client-query-buffer-limit`.
+#[inline]
+pub fn exceeds_input_limit(engine: &Engine, conn: &Conn) -> bool {
+    conn.input_len() as i64 > engine.config.client_query_buffer_limit.get() && conn.peer != Peer::Primary
+}
+
+/// Closes a client whose input is above its limit.
+pub fn close_for_input(cx: &mut Context, id: ConnId) {
+    log!(Warning, "Closing client that reached max query buffer length: {}", cx.client_text(id));
+    cx.engine.stats.query_limit_closes += 1;
+    cx.close(id);
+}
+
+/// Closes a client whose output is above its limit.
+pub fn close_for_output(cx: &mut Context, id: ConnId) {
+    log!(Warning, "Client {} scheduled to be closed ASAP for overcoming of output buffer limits.", cx.client_text(id));
+    cx.engine.stats.output_limit_closes += 1;
+    cx.close(id);
+}
+
+/// Closes clients, large ones first, while all together take more memory than they may.
+pub fn evict_clients(cx: &mut Context) {
+    while let Some(key) = cx.engine.next_evicted_client() {
+        log!(Notice, "Evicting client: {}", cx.engine.logged_client_line(key));
+        cx.engine.stats.evicted_clients += 1;
+        match cx.conn_of(key) {
+            Some(id) => cx.discard(id),
+            None => cx.engine.remove_client(key),
+        }
+    }
+}
+
+/// Whether a client's output grows with what other clients do, as a subscriber's does.
 fn hears_of_others(client: &Client) -> bool {
     let is_broadcast = |interest: &Interest| interest.mode == Mode::Broadcast;
     client.flags.any(ClientFlags::MONITOR) || client.tracking.as_deref().is_some_and(is_broadcast)
 }
 
-impl EventLoop {
-    /// A reply that is longer than its client may leave unread is not begun to be sent.
-    pub fn exceeds_hard_limit(&mut self, id: ConnId) -> bool {
-        let limits = &self.engine.config.client_output_buffer_limit.0;
-        if limits[0].hard_bytes == 0 && limits[2].hard_bytes == 0 {
-            return false;
-        }
-        self.check_output_limit(id);
-        self.conns.get(id).is_none()
+/// Closes a client instead of beginning to send it more than it may leave unread. Returns whether it did.
+#[inline]
+pub fn exceeds_hard_limit(cx: &mut Context, id: ConnId) -> bool {
+    let limits = &cx.engine.config.client_output_buffer_limit.0;
+    if limits[0].hard_bytes == 0 && limits[2].hard_bytes == 0 {
+        return false;
     }
+    check_output(cx, id);
+    cx.connections.get(id).is_none()
+}
 
-    /// Closes a client that leaves more unread than its class may.
-    pub fn check_output_limit(&mut self, id: ConnId) {
-        let Some(key) = self.conns.get(id).and_then(|c| c.client) else { return };
-        let now_ms = self.engine.steady_ms;
-        let limits = self.engine.config.client_output_buffer_limit.0;
-        let Some(client) = self.engine.clients.get_mut(key) else { return };
-        let unlimited = limits[0].hard_bytes == 0 && limits[0].soft_bytes == 0;
-        let limit = match client.class() {
-            Class::Normal if unlimited && hears_of_others(client) => limits[2],
-            Class::Normal => limits[0],
-            Class::Replica => limits[1],
-            Class::PubSub => limits[2],
-            Class::Primary => return,
-        };
-        let bytes = client.output_bytes() as i64;
-        let counts = client.class() == Class::Replica || bytes > OUTPUT_LIMIT_BYTES_MIN as i64;
-        let hard = counts && limit.hard_bytes > 0 && bytes >= limit.hard_bytes;
-        let mut soft = counts && limit.soft_bytes > 0 && bytes >= limit.soft_bytes;
-        if soft {
-            let since = *client.soft_limit_since_ms.get_or_insert(now_ms);
-            // Whole seconds, as in Redis: nobody is closed before the time is over.
-            soft = now_ms / 1000 - since / 1000 > limit.soft_seconds;
-        } else {
-            client.soft_limit_since_ms = None;
-        }
-        if hard || soft {
-            let text = self.client_text(id);
-            log!(Warning, "Client {text} scheduled to be closed ASAP for overcoming of output buffer limits.");
-            self.engine.stats.output_limit_closes += 1;
-            self.close(id);
-        }
+/// Closes a client that leaves more unread than its class may.
+pub fn check_output(cx: &mut Context, id: ConnId) {
+    let (now_ms, limits) = (cx.engine.steady_ms, cx.engine.config.client_output_buffer_limit.0);
+    let Some(client) = cx.key(id).and_then(|key| cx.engine.clients.get_mut(key)) else { return };
+    let unlimited = limits[0].hard_bytes == 0 && limits[0].soft_bytes == 0;
+    let limit = match client.class() {
+        Class::Normal if unlimited && hears_of_others(client) => limits[2],
+        Class::Normal => limits[0],
+        Class::Replica => limits[1],
+        Class::PubSub => limits[2],
+        Class::Primary => return,
+    };
+    let bytes = client.output_bytes() as i64;
+    let counts = client.class() == Class::Replica || bytes > OUTPUT_LIMIT_BYTES_MIN as i64;
+    let hard = counts && limit.hard_bytes > 0 && bytes >= limit.hard_bytes;
+    let mut soft = counts && limit.soft_bytes > 0 && bytes >= limit.soft_bytes;
+    if soft {
+        let since = *client.soft_limit_since_ms.get_or_insert(now_ms);
+        // Whole seconds, as in Redis: no client is closed before its time is over.
+        soft = now_ms / 1000 - since / 1000 > limit.soft_seconds;
+    } else {
+        client.soft_limit_since_ms = None;
+    }
+    if hard || soft {
+        close_for_output(cx, id);
     }
 }

@@ -1,7 +1,407 @@
-//! From requests to replies.
+//! From requests to replies: the [`Dispatcher`] parses a batch, runs it on the engine, and sends what the commit gate allows.
+//!
+//! ```text
+//!   parse all ready connections ─► by windows: prefetch the keys, run the requests ─► commit gate ─► one send for each connection
+//! ```
 
+pub mod accept;
+mod context;
 pub mod dataset;
 pub mod gate;
 pub mod housekeeping;
-pub mod limits;
-pub mod output;
+mod limits;
+pub mod membership;
+
+pub use context::Context;
+pub use limits::{close_for_input, close_for_output, evict_clients};
+pub use membership::Membership;
+
+use crate::io::{Batch, Conn, Connections, Part, Peer, Wait};
+use crate::os::log::log;
+use context::{key_of, wait_of};
+use engine::client::{ClientFlags, ClientKey};
+use engine::engine::{Engine, Flow};
+use engine::host::Host;
+use keyspace::{End, Intents};
+use member::Event;
+use net::{ConnId, DataSlot};
+use resp::{Args, Limits};
+use std::io;
+use std::ops::Range;
+
+/// Requests whose keys are prefetched together.
+const WINDOW: usize = 64;
+/// This much of a batch's memory counts for `maxmemory`: all of it under light load.
+const COUNTED_BYTES: usize = 64 << 10;
+
+/// The command that a request names, unless the engine has to resolve it.
+type Command = Option<&'static engine::table::Command>;
+
+/// The first key of a request, unless it has none or only its options tell.
+#[inline]
+fn first_key<'a>(command: Command, args: &Args<'a>) -> Option<&'a [u8]> {
+    args.get(usize::from(command?.first_key))
+}
+
+/// See the module's description.
+#[derive(Default)]
+pub struct Dispatcher {
+    batch: Batch<Command>,
+    /// What `maxmemory` leaves out of the batch's memory, as last measured.
+    exempt_bytes: usize,
+    /// The batch has run, and the commit gate has not seen its replies.
+    has_new_replies: bool,
+    /// Since the commit gate last looked, a client got output outside its own requests.
+    has_unprompted_output: bool,
+    /// Connections in [`Wait::Turn`] or [`Wait::Pause`], in the order in which they began to wait.
+    postponed: Vec<ConnId>,
+    /// Connections that ended while requests of theirs were still to run.
+    leaving: Vec<(ConnId, Option<io::Error>)>,
+    /// The connections that are being flushed. The list keeps its memory.
+    flushed: Vec<ConnId>,
+}
+
+impl Dispatcher {
+    // Reading.
+
+    /// Begins a batch with the input that connections have kept.
+    pub fn begin_batch(&mut self, cx: &mut Context) {
+        self.drop_batch();
+        for id in cx.connections.take_resumed() {
+            self.parse(cx, id, None);
+        }
+    }
+
+    /// Forgets the requests of the batch.
+    pub fn drop_batch(&mut self) {
+        self.batch.clear();
+        self.has_new_replies = false;
+    }
+
+    /// A buffer has arrived for this client.
+    #[inline]
+    pub fn received(&mut self, cx: &mut Context, id: ConnId, key: ClientKey, slot: DataSlot) {
+        let len = cx.connections.net().data(slot).len() as u64;
+        let Some(client) = cx.engine.clients.get_mut(key) else { return };
+        client.traffic.received_bytes += len;
+        cx.engine.stats.reads += 1;
+        if client.flags.any(ClientFlags::PRIMARY) {
+            cx.engine.stats.repl_in += len;
+            cx.membership.heard_primary(cx.engine);
+        } else {
+            cx.engine.stats.net_in += len;
+        }
+        if let Some(slot) = cx.connections.receive(id, slot) {
+            self.parse(cx, id, slot);
+        }
+    }
+
+    /// Parses a buffer, or without one the kept input, into the batch.
+    fn parse(&mut self, cx: &mut Context, id: ConnId, slot: Option<DataSlot>) {
+        let Some(conn) = cx.connections.get(id) else { return };
+        let (Some(key), peer, engine) = (key_of(conn), conn.peer, &*cx.engine) else { return };
+        if slot.is_none() && limits::exceeds_input_limit(engine, conn) {
+            return close_for_input(cx, id);
+        }
+        let Some(client) = engine.clients.get(key) else { return };
+        if let Some(wait) = wait_of(engine, conn, client) {
+            cx.connections.keep_input(id, slot, wait, client.authenticated);
+        } else {
+            // What our primary has accepted we accept too, up to the length of a whole request.
+            let bulk_bytes_max =
+                if peer == Peer::Primary { i64::from(u32::MAX) } else { engine.config.proto_max_bulk_len.get() };
+            let limits = Limits { bulk_bytes_max, authenticated: client.authenticated };
+            let has_empty_line = cx.connections.parse(id, slot, limits, &mut self.batch, |args| {
+                let command = engine.find_plain(args);
+                (command, first_key(command, args).map_or(0, keyspace::hash))
+            });
+            if has_empty_line && peer == Peer::Replica {
+                cx.handle(Event::ReplicaAlive(repl::ReplicaId { number: client.id, slot: key.0 }));
+            }
+            if slot.is_some() || !cx.engine.client_memory.is_watched() {
+                return;
+            }
+        }
+        if let Some(conn) = cx.connections.get(id) {
+            count_input(cx.engine, conn);
+        }
+    }
+
+    // Running.
+
+    /// Runs the batch. [`Dispatcher::end_batch`] must follow.
+    pub fn run_batch<H: Host + AsMut<Membership>>(
+        &mut self,
+        engine: &mut Engine,
+        connections: &Connections,
+        host: &mut H,
+    ) {
+        if engine.client_memory.is_watched() {
+            engine.uncounted_bytes += self.measure(connections);
+        }
+        let (total, mut next, mut open) = (self.batch.requests.len(), 0, None);
+        while next < total {
+            let window_end = (next + WINDOW).min(total);
+            if window_end - next > 1 {
+                self.prefetch(engine, connections, next..window_end);
+            }
+            while next < window_end {
+                let part = self.batch.requests[next].part;
+                if open != Some(part) {
+                    if open.take().is_some() {
+                        engine.end();
+                    }
+                    if let Some(key) = self.client_of(engine, connections, part) {
+                        engine.begin(key);
+                        open = Some(part);
+                    }
+                }
+                let end = self.batch.parts[part].requests.end.min(window_end);
+                if open.is_some() && !self.batch.parts[part].is_cut() {
+                    self.run_part(engine, connections, host, part, next..end);
+                }
+                next = end;
+            }
+        }
+        if open.is_some() {
+            engine.end();
+        }
+        self.has_new_replies = true;
+    }
+
+    /// The client of a part, if it is still there.
+    #[inline]
+    fn client_of(&self, engine: &Engine, connections: &Connections, part: usize) -> Option<ClientKey> {
+        key_of(connections.get(self.batch.parts[part].conn)?).filter(|key| engine.clients.get(*key).is_some())
+    }
+
+    /// Brings what some requests will need into the cache.
+    fn prefetch(&self, engine: &Engine, connections: &Connections, requests: Range<usize>) {
+        let client = self.client_of(engine, connections, self.batch.requests[requests.start].part);
+        let window = Window { batch: &self.batch, connections, first: requests.start };
+        engine
+            .store
+            .keyspace
+            .db(client.map_or(0, |key| engine.clients[key].db))
+            .prefetch(&self.batch.hashes[requests], &window);
+    }
+
+    /// Runs some requests of the part whose client is the running one, as far as they can run now.
+    fn run_part<H: Host + AsMut<Membership>>(
+        &mut self,
+        engine: &mut Engine,
+        connections: &Connections,
+        host: &mut H,
+        index: usize,
+        requests: Range<usize>,
+    ) {
+        let (batch, part) = (&self.batch, &self.batch.parts[index]);
+        let (Some(bytes), Some(conn)) = (connections.bytes(part), connections.get(part.conn)) else { return };
+        let from_primary = conn.peer == Peer::Primary;
+        let output_pause = if conn.ignores_output() { usize::MAX } else { limits::output_pause(engine) };
+        for i in requests {
+            let request = &batch.requests[i];
+            let args = batch.args(bytes, request);
+            if let Some(name) = first_key(request.command, &args) {
+                engine.store.hint(name, batch.hashes[i]);
+            }
+            let flow = engine.execute(host, request.command, &args);
+            engine.store.clear_hint();
+            // What did not run is not ours yet: it is asked for again, or runs when the pause is over.
+            if from_primary && !matches!(flow, Flow::Dropped | Flow::Postponed) {
+                host.as_mut().receive(engine, args.raw());
+            }
+            let (consumed, is_answered) = match flow {
+                Flow::Done if engine.out.buf.len() < output_pause => continue,
+                Flow::Done => (request.next, true),
+                Flow::Blocked => (request.next, false),
+                Flow::Postponed => {
+                    engine.client().flags.set(ClientFlags::POSTPONED, true);
+                    self.postponed.push(part.conn);
+                    (if i > part.requests.start { batch.requests[i - 1].next } else { 0 }, false)
+                }
+                Flow::Close | Flow::Dropped => (usize::MAX, true),
+            };
+            let answered = i - part.requests.start + usize::from(is_answered);
+            return self.batch.parts[index].cut(consumed, answered);
+        }
+    }
+
+    /// Keeps the bytes that did not run, answers protocol errors, and marks the connections that have replies.
+    pub fn end_batch(&mut self, cx: &mut Context) {
+        for part in &self.batch.parts {
+            end_part(cx, part);
+        }
+        cx.connections.retain_late(|conn| count_input(cx.engine, conn));
+    }
+
+    /// Gives postponed requests to the engine again. Those that must wait longer keep their order.
+    pub fn resume_postponed(&mut self, cx: &mut Context) {
+        for id in std::mem::take(&mut self.postponed) {
+            if let Some(client) = cx.key(id).and_then(|key| cx.engine.clients.get_mut(key)) {
+                client.flags.set(ClientFlags::POSTPONED, false);
+                cx.connections.resume(id);
+            }
+        }
+    }
+
+    // Replying.
+
+    /// Marks the clients that got output outside their own requests.
+    pub fn note_unprompted_output(&mut self, cx: &mut Context) {
+        for key in std::mem::take(&mut cx.engine.dirty_clients) {
+            self.has_unprompted_output = true;
+            if let Some(client) = cx.engine.clients.get_mut(key) {
+                client.in_dirty_list = false;
+            }
+            let Some(id) = cx.conn_of(key) else { continue };
+            cx.connections.get_mut(id).into_iter().for_each(|conn| conn.new_replies += 1);
+            cx.connections.touch(id);
+        }
+    }
+
+    /// Shows the commit gate all new output.
+    pub fn hold_replies(&mut self, cx: &mut Context) {
+        let batch = std::mem::take(&mut self.has_new_replies).then_some(&self.batch);
+        gate::hold_replies(cx, batch, std::mem::take(&mut self.has_unprompted_output));
+    }
+
+    /// Sends the output of all marked connections.
+    pub fn send_replies(&mut self, cx: &mut Context) {
+        self.has_new_replies = false;
+        cx.connections.take_touched(&mut self.flushed);
+        for id in self.flushed.drain(..) {
+            cx.flush(id);
+            cx.count_memory(id);
+        }
+    }
+
+    // Leaving.
+
+    /// The peer has closed a connection, or it broke. What it sent before still runs.
+    pub fn peer_left(&mut self, cx: &mut Context, id: ConnId, error: Option<io::Error>) {
+        if cx.connections.get(id).is_some_and(Conn::is_in_batch) || cx.wait(id).is_some_and(Wait::outlasts_peer) {
+            self.leaving.push((id, error));
+        } else {
+            cx.ended(id, error);
+        }
+    }
+
+    /// Closes those of these connections whose requests have run. A peer that has closed only its own side still gets the replies.
+    pub fn close_leaving(&mut self, cx: &mut Context) {
+        for (id, error) in std::mem::take(&mut self.leaving) {
+            let (Some(conn), wait) = (cx.connections.get(id), cx.wait(id)) else { continue };
+            let has_output =
+                key_of(conn).and_then(|key| cx.engine.clients.get(key)).is_some_and(|c| !c.out.buf.is_empty());
+            let has_replies = (conn.is_sending() || has_output) && !wait.is_some_and(Wait::is_unanswered);
+            if cx.connections.is_resumed(id) || wait.is_some_and(Wait::outlasts_peer) {
+                if wait == Some(Wait::Output) && error.is_some() {
+                    // Nobody takes the replies, so its requests need not wait for that.
+                    cx.connections.abandon_send(id);
+                    cx.flush(id);
+                }
+                self.leaving.push((id, error));
+            } else if has_replies && error.is_none() && conn.peer == Peer::Client {
+                cx.connections.close_when_sent(id);
+                cx.connections.net_mut().hasten();
+            } else {
+                cx.ended(id, error);
+            }
+        }
+    }
+
+    // Memory.
+
+    /// The memory of the batch and of the TLS buffers that `maxmemory` does not count.
+    pub fn exempt_bytes(&mut self, engine: &Engine, connections: &Connections) -> usize {
+        if engine.client_memory.is_watched() {
+            self.measure(connections);
+        }
+        self.exempt_bytes
+    }
+
+    /// Measures that memory, and returns by how many bytes it has grown.
+    fn measure(&mut self, connections: &Connections) -> usize {
+        let all = self.batch.allocations().map(engine::transit::allocated).sum::<usize>()
+            + connections.net().tls_buffer_bytes();
+        let before = std::mem::replace(&mut self.exempt_bytes, all.saturating_sub(COUNTED_BYTES));
+        self.exempt_bytes.saturating_sub(before)
+    }
+}
+
+#[inline]
+fn end_part(cx: &mut Context, part: &Part) {
+    let id = part.conn;
+    let is_output_full = part.is_cut()
+        && cx.wait(id).is_none()
+        && cx
+            .key(id)
+            .and_then(|key| cx.engine.clients.get(key))
+            .is_some_and(|c| c.out.buf.len() >= limits::output_pause(cx.engine));
+    let Some(conn) = cx.connections.retain_unparsed(part, is_output_full) else { return };
+    let (Some(key), is_over_limit) = (key_of(conn), limits::exceeds_input_limit(cx.engine, conn)) else { return };
+    let has_script = part.is_cut() && cx.engine.client_of_script() == Some(key);
+    let Some(client) = cx.engine.clients.get_mut(key) else { return };
+    if has_script || client.out.buf.len() < conn.old_output {
+        // A suspended script takes the earlier replies along, and returns them before its own.
+        conn.new_replies += part.answered() + usize::from(std::mem::take(&mut conn.old_output) > 0);
+        cx.membership.shift_output(key, None);
+    }
+    // A part of a request is a sign of life as well.
+    client.active_ms = cx.engine.steady_ms;
+    let traffic = &mut client.traffic;
+    (traffic.argument_bytes, traffic.query_bytes, traffic.query_capacity) = conn.input_memory();
+    if client.out.buf.is_empty() {
+        cx.engine.count_client_memory(key);
+    } else {
+        cx.connections.touch(id);
+    }
+    match &part.error {
+        Some(error) if !part.is_cut() => protocol_error(cx, id, key, error),
+        None if is_over_limit => close_for_input(cx, id),
+        Some(_) | None => {}
+    }
+}
+
+#[cold]
+fn protocol_error(cx: &mut Context, id: ConnId, key: ClientKey, error: &resp::ProtocolError) {
+    if cx.connections.get(id).is_some_and(|conn| conn.peer == Peer::Primary) {
+        return cx.membership.stream_broken(cx.engine, key, error.to_string());
+    }
+    log!(Verbose, "{error} from client: {}", cx.client_text(id));
+    cx.engine.stats.count_error(b"ERR");
+    cx.engine.output_of(key).error(&[&b"ERR Protocol error: "[..], &error.0].concat());
+    cx.engine.close_after_reply(key);
+}
+
+/// Reports to the engine how much a client has sent that has not run.
+fn count_input(engine: &mut Engine, conn: &Conn) {
+    let Some(key) = key_of(conn) else { return };
+    let Some(client) = engine.clients.get_mut(key) else { return };
+    let traffic = &mut client.traffic;
+    (traffic.argument_bytes, traffic.query_bytes, traffic.query_capacity) = conn.input_memory();
+    engine.count_client_memory(key);
+}
+
+/// Some requests of the batch. What it says about them before they run are guesses that cost little when they are wrong.
+struct Window<'a> {
+    batch: &'a Batch<Command>,
+    connections: &'a Connections,
+    /// The index of the first one.
+    first: usize,
+}
+
+impl Intents for Window<'_> {
+    #[inline]
+    fn end(&self, i: usize) -> End {
+        self.batch.requests[self.first + i].command.map_or(End::Front, |command| command.end)
+    }
+
+    /// A member follows its key, or its score.
+    #[inline]
+    fn member(&self, i: usize, scored: bool) -> Option<u64> {
+        let request = &self.batch.requests[self.first + i];
+        let args = self.batch.args(self.connections.bytes(&self.batch.parts[request.part])?, request);
+        args.get(if scored && args.len() > 3 { 3 } else { 2 }).map(keyspace::hash)
+    }
+}

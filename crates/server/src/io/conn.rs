@@ -1,7 +1,6 @@
-//! The connections of the event loop: each one's socket, unread input and client.
+//! One connection: its unread input, the state of its output, and why it waits. And the table of all of them.
 
-use crate::io::input::Input;
-use engine::client::ClientKey;
+use super::input::Input;
 use net::ConnId;
 use resp::RequestParser;
 
@@ -18,93 +17,197 @@ pub enum Peer {
     Watched,
 }
 
+/// Why the next request of a connection does not run.
+#[derive(Debug, PartialEq, Eq, Clone, Copy)]
+pub enum Wait {
+    /// Its last command is blocked, as `BLPOP` and `WAIT` are.
+    Blocked,
+    /// Its script is suspended, and runs on by itself.
+    Script,
+    /// It waits for its turn: for the end of another client's script, a handover or backpressure.
+    Turn,
+    /// `CLIENT PAUSE` holds it.
+    Pause,
+    /// Its output is full.
+    Output,
+    /// It is being closed.
+    Closing,
+}
+
+impl Wait {
+    /// Whether a command of the connection is still unanswered.
+    pub fn is_unanswered(self) -> bool {
+        match self {
+            Self::Blocked | Self::Script | Self::Turn | Self::Pause => true,
+            Self::Output | Self::Closing => false,
+        }
+    }
+
+    /// Whether the wait ends soon, so that the requests still run after the peer has closed its side.
+    pub fn outlasts_peer(self) -> bool {
+        match self {
+            Self::Script | Self::Turn | Self::Output => true,
+            Self::Blocked | Self::Pause | Self::Closing => false,
+        }
+    }
+}
+
+/// Whether unsent output holds a connection's requests back.
+#[derive(Debug, PartialEq, Eq, Clone, Copy)]
+pub(super) enum Backlog {
+    /// Not until there is too much of it.
+    Small,
+    /// Yes: [`Wait::Output`].
+    Full,
+    /// Not until its input is used up. The client seems to write its whole pipeline before it reads.
+    Ignored,
+}
+
 /// One connection.
 #[derive(Debug)]
 pub struct Conn {
-    /// Its socket.
-    pub id: ConnId,
-    /// Its client in the engine; nothing for a link to a primary that is still in its handshake, and for
-    /// those that a sentinel watches.
-    pub client: Option<ClientKey>,
+    id: ConnId,
+    /// The slot of its client. The link to a primary has none during its handshake, nor has one that a sentinel made.
+    pub(super) client: Option<u32>,
     /// Who it is.
     pub peer: Peer,
-    /// State of an unfinished request.
-    pub parser: RequestParser,
-    /// Bytes received and not run yet; empty unless a request is unfinished or its client waits.
-    pub input: Input,
-    /// A buffer is with the kernel.
-    pub sending: bool,
-    /// Bytes of that buffer.
-    pub sending_bytes: usize,
-    /// What the socket had not taken of it when its client was last looked at for being idle.
-    pub unsent_bytes: usize,
+    /// The state of an unfinished request.
+    pub(super) parser: RequestParser,
+    /// Bytes received and not run yet; empty unless a request is unfinished or the connection waits.
+    pub(super) input: Input,
+    /// The length of the buffer that the kernel has, if it has one.
+    pub(super) sending: Option<usize>,
+    /// What the socket had not taken when the client was last checked for being idle.
+    pub(super) unsent_bytes: usize,
     /// The last send was a large one.
-    pub sent_much: bool,
-    /// An empty buffer to be used for the next send.
-    pub spare: Vec<u8>,
-    /// Receiving is stopped until the output has drained or the client goes on.
-    pub paused: bool,
-    /// Its requests wait until the output has drained.
-    pub held: bool,
-    /// They wait for that no longer: it may write everything before it reads.
-    pub runs_on: bool,
-    /// The part of its output that waits for the append-only file.
-    pub holds: crate::dispatch::gate::Holds,
+    pub(super) sent_much: bool,
+    /// An empty buffer for the next send.
+    pub(super) spare: Vec<u8>,
+    /// The socket is not being read.
+    pub(super) is_paused: bool,
+    pub(super) backlog: Backlog,
     /// Close it when everything has been sent.
-    pub close_when_sent: bool,
-    /// It is on the list of connections to be flushed.
-    pub touched: bool,
-    /// Bytes of it are in the batch that is being made or run.
-    pub in_batch: bool,
+    pub(super) closes_when_sent: bool,
+    /// It is on the list of connections to flush.
+    pub(super) is_touched: bool,
+    /// Its bytes are in the batch that is being made or run.
+    pub(super) in_batch: bool,
+    /// How much of the unsent output is older than this round. It ends between two replies.
+    pub old_output: usize,
+    /// At least how many replies and messages follow the old output, as far as they were counted.
+    pub new_replies: usize,
+}
+
+impl Conn {
+    /// The slot of its client.
+    #[inline]
+    pub fn client(&self) -> Option<u32> {
+        self.client
+    }
+
+    /// Whether its bytes are in the batch that is being made or run.
+    pub fn is_in_batch(&self) -> bool {
+        self.in_batch
+    }
+
+    /// Whether the kernel has a buffer of it.
+    #[inline]
+    pub fn is_sending(&self) -> bool {
+        self.sending.is_some()
+    }
+
+    /// Whether its requests wait for its output to drain.
+    #[inline]
+    pub fn is_output_full(&self) -> bool {
+        self.backlog == Backlog::Full
+    }
+
+    /// Whether its requests run however much output there is.
+    #[inline]
+    pub fn ignores_output(&self) -> bool {
+        self.backlog == Backlog::Ignored
+    }
+
+    /// Whether something has to happen when its output has been sent.
+    #[inline]
+    pub fn awaits_send(&self) -> bool {
+        self.closes_when_sent || self.is_paused || self.is_output_full()
+    }
+
+    /// Whether it is to be closed when its output has been sent.
+    pub fn closes_when_sent(&self) -> bool {
+        self.closes_when_sent
+    }
+
+    /// The bytes that were received and not run.
+    #[inline]
+    pub fn input_len(&self) -> usize {
+        self.input.len()
+    }
+
+    /// Of the unread input: the bytes of complete arguments, the other bytes, and the buffer's capacity.
+    #[inline]
+    pub fn input_memory(&self) -> (usize, usize, usize) {
+        let arguments = self.parser.bytes_done().min(self.input.len());
+        (arguments, self.input.len() - arguments, self.input.capacity())
+    }
+
+    /// An empty buffer for the next send.
+    #[inline]
+    pub fn take_spare(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.spare)
+    }
+
+    /// Returns the buffer of [`Conn::take_spare`] unused.
+    pub fn return_spare(&mut self, buf: Vec<u8>) {
+        self.spare = buf;
+    }
+
+    /// The capacity of that buffer.
+    #[inline]
+    pub fn spare_capacity(&self) -> usize {
+        self.spare.capacity()
+    }
 }
 
 /// All connections, by socket and by client.
 #[derive(Debug, Default)]
-pub struct Conns {
+pub(super) struct Table {
     by_index: Vec<Option<Box<Conn>>>,
     by_client: Vec<Option<ConnId>>,
     count: usize,
 }
 
-impl Conns {
-    /// Adds a connection.
-    pub fn add(&mut self, id: ConnId, client: Option<ClientKey>, peer: Peer) -> &mut Conn {
+impl Table {
+    pub fn add(&mut self, id: ConnId, peer: Peer) {
         let index = id.index();
         if self.by_index.len() <= index {
             self.by_index.resize_with(index + 1, || None);
         }
         self.count += 1;
-        let slot = &mut self.by_index[index];
-        debug_assert!(slot.is_none(), "a connection's index is free again only after it was removed");
-        let conn = Conn {
+        debug_assert!(self.by_index[index].is_none(), "a connection's index is free again only after it was removed");
+        self.by_index[index] = Some(Box::new(Conn {
             id,
-            client,
+            client: None,
             peer,
             parser: RequestParser::default(),
             input: Input::default(),
-            sending: false,
-            sending_bytes: 0,
+            sending: None,
             unsent_bytes: 0,
             sent_much: false,
             spare: Vec::new(),
-            paused: false,
-            held: false,
-            runs_on: false,
-            holds: crate::dispatch::gate::Holds::default(),
-            close_when_sent: false,
-            touched: false,
+            is_paused: false,
+            backlog: Backlog::Small,
+            closes_when_sent: false,
+            is_touched: false,
             in_batch: false,
-        };
-        *slot = Some(Box::new(conn));
-        if let Some(client) = client {
-            self.bind(id, client);
-        }
-        self.by_index[index].as_mut().expect("just put there")
+            old_output: 0,
+            new_replies: 0,
+        }));
     }
 
-    /// Notes which client a connection belongs to.
-    pub fn bind(&mut self, id: ConnId, client: ClientKey) {
-        let at = client.0 as usize;
+    pub fn bind(&mut self, id: ConnId, client: u32) {
+        let at = client as usize;
         if self.by_client.len() <= at {
             self.by_client.resize(at + 1, None);
         }
@@ -114,38 +217,30 @@ impl Conns {
         }
     }
 
-    /// The connection, if it is still open.
     #[inline]
     pub fn get(&self, id: ConnId) -> Option<&Conn> {
-        self.by_index.get(id.index())?.as_deref().filter(|c| c.id == id)
+        self.by_index.get(id.index())?.as_deref().filter(|conn| conn.id == id)
     }
 
-    /// The connection, if it is still open.
     #[inline]
     pub fn get_mut(&mut self, id: ConnId) -> Option<&mut Conn> {
-        self.by_index.get_mut(id.index())?.as_deref_mut().filter(|c| c.id == id)
+        self.by_index.get_mut(id.index())?.as_deref_mut().filter(|conn| conn.id == id)
     }
 
-    /// The connection of a client.
-    pub fn of_client(&self, client: ClientKey) -> Option<ConnId> {
-        self.by_client.get(client.0 as usize).copied().flatten()
+    #[inline]
+    pub fn of_client(&self, client: u32) -> Option<ConnId> {
+        self.by_client.get(client as usize).copied().flatten()
     }
 
-    /// Takes a connection out.
     pub fn remove(&mut self, id: ConnId) -> Option<Box<Conn>> {
-        let slot = self.by_index.get_mut(id.index())?;
-        if slot.as_ref().is_none_or(|c| c.id != id) {
-            return None;
-        }
-        let conn = slot.take()?;
+        let conn = self.by_index.get_mut(id.index())?.take_if(|conn| conn.id == id)?;
         self.count -= 1;
         if let Some(client) = conn.client {
-            self.by_client[client.0 as usize] = None;
+            self.by_client[client as usize] = None;
         }
         Some(conn)
     }
 
-    /// How many there are.
     pub fn len(&self) -> usize {
         self.count
     }

@@ -14,7 +14,7 @@
 use std::ops::Deref;
 
 /// A buffer larger than this is given back to the allocator when it is empty.
-const KEPT_BYTES_MAX: usize = crate::event_loop::SPARE_BYTES_MAX;
+pub const KEPT_BYTES_MAX: usize = 256 << 10;
 
 /// The sizes of the buffer of an unfinished request: what the request needs, divided by a power of this. The smallest one that holds
 /// what has come is taken, so the buffer is never larger than this many times that.

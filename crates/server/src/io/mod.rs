@@ -1,5 +1,468 @@
-//! Connections and their input.
+//! [`Connections`] owns the sockets, their input, its parsing, and sending.
+//!
+//! ```text
+//!   socket ─► input ─► parse ─► Batch ─► (the caller runs it) ─► retain_unparsed
+//!   socket ◄─ send ◄─ a buffer of replies
+//! ```
+//! It knows a client only by a slot number, and imports neither the engine nor the member, so that a thread can own some connections later.
 
-pub mod batch;
-pub mod conn;
-pub mod input;
+mod batch;
+mod conn;
+mod input;
+
+pub use batch::{Batch, Part};
+pub use conn::{Conn, Peer, Wait};
+
+use base::text::as_word;
+use batch::Request;
+use conn::{Backlog, Table};
+use input::KEPT_BYTES_MAX;
+use net::{ConnId, DataSlot, Detached, Event, How, Lent, Net};
+use resp::{Args, Limits, Status};
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+/// Requests that one connection brings to a batch. What it has sent beyond them is left for the next round.
+const PART_REQUESTS_MAX: usize = 4096;
+/// Input above which a connection is no longer read while it waits, or while whole requests are left for the next round.
+const INPUT_PAUSE_BYTES: usize = 1 << 20;
+/// Input above which the requests of a client whose output is full no longer wait. Many clients send a whole pipeline before they read the
+/// first reply; they must not wait for us while we wait for them.
+const INPUT_HELD_BYTES: usize = 256 << 20;
+/// A send buffer up to this size is kept for the next send.
+const SPARE_BYTES: usize = 16 << 10;
+
+/// A connection's end that a driver has to hear of.
+#[derive(Debug)]
+pub enum Departure {
+    /// The connection of the client with this number and slot was closed.
+    Client(u64, u32),
+    /// The link to the primary has ended or must end. It stays open until its driver closes it.
+    Primary(ConnId, Option<io::Error>),
+    /// The same for a link of a sentinel.
+    Watched(ConnId, Option<io::Error>),
+}
+
+/// See the module's description.
+pub struct Connections {
+    net: Net,
+    table: Table,
+    /// Connections whose kept input runs in the next round.
+    resumed: Vec<ConnId>,
+    /// Buffers that came for connections already in the batch.
+    late: Vec<(ConnId, DataSlot)>,
+    /// Connections that may have something to send.
+    touched: Vec<ConnId>,
+    departures: Vec<Departure>,
+}
+
+impl Connections {
+    /// No connections yet.
+    pub fn new(net: Net) -> Self {
+        Self {
+            net,
+            table: Table::default(),
+            resumed: Vec::new(),
+            late: Vec::new(),
+            touched: Vec::new(),
+            departures: Vec::new(),
+        }
+    }
+
+    /// Waits for the sockets. It does not wait while kept input is ready to run.
+    pub fn poll(&mut self, timeout: Duration, events: &mut Vec<Event>) -> io::Result<()> {
+        self.net.poll(Some(if self.resumed.is_empty() { timeout } else { Duration::ZERO }), events)
+    }
+
+    /// The sockets, to read their state.
+    #[inline]
+    pub fn net(&self) -> &Net {
+        &self.net
+    }
+
+    /// The sockets, for what leaves the table and the buffers alone: listeners, TLS handshakes, lending a socket to a thread.
+    pub fn net_mut(&mut self) -> &mut Net {
+        &mut self.net
+    }
+
+    // The table.
+
+    /// The connection, if it is still open.
+    #[inline]
+    pub fn get(&self, id: ConnId) -> Option<&Conn> {
+        self.table.get(id)
+    }
+
+    /// The connection, if it is still open.
+    #[inline]
+    pub fn get_mut(&mut self, id: ConnId) -> Option<&mut Conn> {
+        self.table.get_mut(id)
+    }
+
+    /// The connection of the client in this slot.
+    #[inline]
+    pub fn of_client(&self, client: u32) -> Option<ConnId> {
+        self.table.of_client(client)
+    }
+
+    /// How many there are.
+    pub fn len(&self) -> usize {
+        self.table.len()
+    }
+
+    /// Both ends of a connection, as clients see them: the peer's, then ours.
+    pub fn addresses(&self, id: ConnId) -> (String, String) {
+        let Some(fd) = self.net.fd(id) else { return Default::default() };
+        [net::peer_addr(fd), net::local_addr(fd)].map(|addr| as_word(&addr.unwrap_or_default()).into_owned()).into()
+    }
+
+    // Opening and closing.
+
+    /// Takes an accepted connection, and reads it.
+    pub fn add_client(&mut self, id: ConnId, client: u32) {
+        self.table.add(id, Peer::Client);
+        self.table.bind(id, client);
+        self.net.recv(id);
+    }
+
+    /// Refuses an accepted connection. The text is small and the socket is new, so it fits before the close.
+    pub fn refuse(&mut self, id: ConnId, text: &[u8]) {
+        self.net.send_if_room(id, text);
+        self.net.close(id);
+    }
+
+    /// Begins to connect to a peer.
+    ///
+    /// # Errors
+    /// If there is no socket for it.
+    pub fn connect(
+        &mut self,
+        peer: Peer,
+        addr: SocketAddr,
+        source: Option<IpAddr>,
+        tls: Option<&tls::Connector>,
+    ) -> io::Result<ConnId> {
+        let id = match tls {
+            Some(connector) => self.net.connect_secure(addr, source, connector),
+            None => self.net.connect(addr, source),
+        }?;
+        self.table.add(id, peer);
+        Ok(id)
+    }
+
+    /// A connection of [`Connections::connect`] is made: it is read, and sends at once.
+    ///
+    /// # Errors
+    /// If `TCP_NODELAY` cannot be set. The connection works all the same.
+    pub fn connected(&mut self, id: ConnId) -> io::Result<()> {
+        self.net.recv(id);
+        self.net.fd(id).map_or(Ok(()), |fd| net::set_nodelay(fd, true))
+    }
+
+    /// From now on the connection's input runs as this client's requests, beginning with `input`.
+    pub fn attach_client(&mut self, id: ConnId, client: u32, input: Vec<u8>) {
+        self.table.bind(id, client);
+        if let Some(conn) = self.table.get_mut(id) {
+            conn.input = input.into();
+        }
+        self.resumed.push(id);
+    }
+
+    /// Takes a connection out, for a thread.
+    pub fn detach(&mut self, id: ConnId) -> Option<Detached> {
+        self.table.remove(id);
+        self.net.detach(id)
+    }
+
+    /// Takes a connection back from a thread, and reads it.
+    pub fn adopt(&mut self, connection: Lent, peer: Peer) -> ConnId {
+        let id = self.net.adopt(connection);
+        self.table.add(id, peer);
+        self.net.recv(id);
+        id
+    }
+
+    /// Closes a connection, and returns the slot of its client. The backend closes the socket at the next poll; `at_once` also shuts it
+    /// down now.
+    pub fn close(&mut self, id: ConnId, at_once: bool) -> Option<u32> {
+        let conn = self.table.remove(id)?;
+        if at_once && let Some(fd) = self.net.fd(id) {
+            // A peer that is gone already needs nothing.
+            let _ = rustix::net::shutdown(fd, rustix::net::Shutdown::Both);
+        }
+        self.net.close(id);
+        conn.client
+    }
+
+    /// The connection is to be closed when its output has been sent. Its unread input is dropped.
+    pub fn close_when_sent(&mut self, id: ConnId) {
+        if let Some(conn) = self.table.get_mut(id) {
+            conn.closes_when_sent = true;
+            conn.input.clear();
+        }
+    }
+
+    /// Queues a departure for the event loop.
+    pub fn report(&mut self, departure: Departure) {
+        self.departures.push(departure);
+    }
+
+    /// Whether a departure is queued.
+    #[inline]
+    pub fn has_departures(&self) -> bool {
+        !self.departures.is_empty()
+    }
+
+    /// The queued departures, oldest first.
+    pub fn take_departures(&mut self) -> Vec<Departure> {
+        std::mem::take(&mut self.departures)
+    }
+
+    // Input.
+
+    /// Takes a received buffer. Returns what to pass to [`Connections::parse`], unless the connection is in the batch already.
+    #[inline]
+    pub fn receive(&mut self, id: ConnId, slot: DataSlot) -> Option<Option<DataSlot>> {
+        let conn = self.table.get_mut(id)?;
+        if conn.in_batch {
+            self.late.push((id, slot));
+            return None;
+        }
+        if conn.input.is_empty() {
+            return Some(Some(slot));
+        }
+        conn.input.extend_towards(conn.parser.bytes_wanted(), self.net.data(slot));
+        Some(None)
+    }
+
+    /// The connections whose kept input is to be parsed in this round.
+    pub fn take_resumed(&mut self) -> Vec<ConnId> {
+        std::mem::take(&mut self.resumed)
+    }
+
+    /// Whether a connection has requests for the next batch.
+    pub fn is_resumed(&self, id: ConnId) -> bool {
+        self.resumed.contains(&id)
+    }
+
+    /// Keeps the input of a connection that waits, and stops reading it when there is too much. A trusted blocked client is read for longer:
+    /// only a socket that is read shows that its peer has gone, and what the client is served with would be lost.
+    pub fn keep_input(&mut self, id: ConnId, slot: Option<DataSlot>, wait: Wait, is_trusted: bool) {
+        let Some(conn) = self.table.get_mut(id) else { return };
+        if let Some(slot) = slot {
+            conn.input.extend_from_slice(self.net.data(slot));
+        }
+        let input_max = match wait {
+            Wait::Output => INPUT_HELD_BYTES,
+            Wait::Blocked | Wait::Script if is_trusted => INPUT_HELD_BYTES,
+            Wait::Blocked | Wait::Script | Wait::Turn | Wait::Pause | Wait::Closing => INPUT_PAUSE_BYTES,
+        };
+        if conn.input.len() <= input_max {
+        } else if wait == Wait::Output {
+            conn.backlog = Backlog::Ignored;
+            self.resume(id);
+        } else if !std::mem::replace(&mut conn.is_paused, true) {
+            self.net.pause(id);
+        }
+    }
+
+    /// Parses a received buffer, or without one the kept input, into the batch. `resolve` gives each request's command and the hash of its
+    /// first key. Returns whether there was an empty line, which is a replica's sign of life.
+    #[inline]
+    pub fn parse<C: Default>(
+        &mut self,
+        id: ConnId,
+        slot: Option<DataSlot>,
+        limits: Limits,
+        batch: &mut Batch<C>,
+        resolve: impl Fn(&Args) -> (C, u64),
+    ) -> bool {
+        let Some(conn) = self.table.get_mut(id) else { return false };
+        let bytes: &[u8] = match slot {
+            Some(slot) => self.net.data(slot),
+            None => &conn.input,
+        };
+        let (first, part) = (batch.requests.len(), batch.parts.len());
+        let (mut at, mut error) = (0, None);
+        let (mut more, mut has_empty_line) = (false, false);
+        while at < bytes.len() {
+            if batch.requests.len() - first == PART_REQUESTS_MAX {
+                more = true;
+                break;
+            }
+            let spans_start = batch.spans.len();
+            let (owned, start, end, len) = match conn.parser.parse(&bytes[at..], limits, &mut batch.spans) {
+                Ok(Status::Complete { len }) => (None, at, at + len, len),
+                Ok(Status::Inline { len, request }) => {
+                    let end = request.len();
+                    batch.owned.push(request);
+                    (Some(batch.owned.len() as u32 - 1), 0, end, len)
+                }
+                Ok(Status::Empty { len }) => {
+                    has_empty_line = true;
+                    at += len;
+                    continue;
+                }
+                Ok(Status::Incomplete) => break,
+                Err(e) => {
+                    error = Some(e);
+                    break;
+                }
+            };
+            at += len;
+            let spans = (spans_start as u32, batch.spans.len() as u32);
+            let mut request = Request { part, owned, start, end, next: at, spans, command: C::default() };
+            let hash;
+            (request.command, hash) = resolve(&batch.args(bytes, &request));
+            batch.requests.push(request);
+            batch.hashes.push(hash);
+        }
+        conn.in_batch = true;
+        let requests = first..batch.requests.len();
+        batch.parts.push(Part { conn: id, slot, consumed: at, cut: None, more, requests, error });
+        has_empty_line
+    }
+
+    /// The bytes of a part while its batch runs.
+    #[inline]
+    pub fn bytes(&self, part: &Part) -> Option<&[u8]> {
+        match part.slot {
+            Some(slot) => Some(self.net.data(slot)),
+            None => self.table.get(part.conn).map(|conn| &conn.input[..]),
+        }
+    }
+
+    /// After a batch: keeps the bytes of a part that did not run. With `is_output_full` its requests wait until the output has drained.
+    #[inline]
+    pub fn retain_unparsed(&mut self, part: &Part, is_output_full: bool) -> Option<&mut Conn> {
+        let id = part.conn;
+        let conn = self.table.get_mut(id)?;
+        conn.in_batch = false;
+        if part.is_cut() {
+            conn.parser = resp::RequestParser::default();
+        }
+        match part.slot.map(|slot| self.net.data(slot)) {
+            Some(bytes) if part.consumed < bytes.len() => {
+                conn.input.extend_towards(conn.parser.bytes_wanted(), &bytes[part.consumed..]);
+            }
+            Some(_) => {}
+            None => conn.input.consume(part.consumed),
+        }
+        if is_output_full {
+            conn.backlog = Backlog::Full;
+        } else if conn.ignores_output() && conn.input.is_empty() {
+            conn.backlog = Backlog::Small;
+        }
+        // Requests are not read faster than the next rounds run them. An unfinished request is read on, and so is a client whose output is
+        // full: it may write its whole pipeline before it reads.
+        if part.more && !part.is_cut() {
+            if !self.resumed.contains(&id) {
+                self.resumed.push(id);
+            }
+            if conn.input.len() > INPUT_PAUSE_BYTES && !std::mem::replace(&mut conn.is_paused, true) {
+                self.net.pause(id);
+            }
+        } else if conn.is_paused && (conn.is_output_full() || !part.is_cut()) {
+            conn.is_paused = false;
+            self.net.recv(id);
+        }
+        Some(conn)
+    }
+
+    /// After all parts: keeps the buffers that came late for the next round, and reports each connection to `kept`.
+    pub fn retain_late(&mut self, mut kept: impl FnMut(&Conn)) {
+        for (id, slot) in self.late.drain(..) {
+            let Some(conn) = self.table.get_mut(id) else { continue };
+            conn.input.extend_towards(conn.parser.bytes_wanted(), self.net.data(slot));
+            if !self.resumed.contains(&id) {
+                self.resumed.push(id);
+            }
+            kept(conn);
+        }
+    }
+
+    /// A connection's wait is over: what it has sent meanwhile runs in the next round.
+    pub fn resume(&mut self, id: ConnId) {
+        let Some(conn) = self.table.get_mut(id) else { return };
+        if conn.is_output_full() {
+            conn.backlog = Backlog::Small;
+        }
+        // With more input than that, the round that runs it resumes reading.
+        if conn.is_paused && !conn.is_sending() && conn.input.len() <= INPUT_PAUSE_BYTES {
+            conn.is_paused = false;
+            self.net.recv(id);
+        }
+        if !conn.input.is_empty() && !self.resumed.contains(&id) {
+            self.resumed.push(id);
+        }
+    }
+
+    // Output.
+
+    /// Puts a connection on the list of those to flush.
+    #[inline]
+    pub fn touch(&mut self, id: ConnId) {
+        if let Some(conn) = self.table.get_mut(id)
+            && !std::mem::replace(&mut conn.is_touched, true)
+        {
+            self.touched.push(id);
+        }
+    }
+
+    /// The connections to flush.
+    pub fn touched(&self) -> &[ConnId] {
+        &self.touched
+    }
+
+    /// Empties that list into `into`, which keeps its memory.
+    pub fn take_touched(&mut self, into: &mut Vec<ConnId>) {
+        std::mem::swap(&mut self.touched, into);
+        for id in into {
+            if let Some(conn) = self.table.get_mut(*id) {
+                conn.is_touched = false;
+            }
+        }
+    }
+
+    /// Sends a buffer, and returns whether the kernel has taken it at once. Otherwise [`Event::Sent`] follows.
+    #[inline]
+    pub fn send(&mut self, id: ConnId, buf: Vec<u8>, how: How) -> bool {
+        let Some(conn) = self.table.get_mut(id) else { return false };
+        conn.sending = Some(buf.len());
+        self.net.send_with(id, buf, how).map(|buf| recycle(conn, buf)).is_some()
+    }
+
+    /// The kernel has taken a buffer.
+    #[inline]
+    pub fn sent(&mut self, id: ConnId, buf: Vec<u8>) {
+        if let Some(conn) = self.table.get_mut(id) {
+            recycle(conn, buf);
+        }
+    }
+
+    /// The socket has failed, so no send will complete.
+    pub fn abandon_send(&mut self, id: ConnId) {
+        if let Some(conn) = self.table.get_mut(id) {
+            conn.sending = None;
+        }
+    }
+
+    /// Whether the peer has taken some of a long reply since the last call.
+    pub fn is_reading(&mut self, id: ConnId) -> bool {
+        let left = self.net.unsent(id);
+        let before = self.table.get_mut(id).map(|conn| std::mem::replace(&mut conn.unsent_bytes, left));
+        left > 0 && before != Some(left)
+    }
+}
+
+/// Keeps a sent buffer for the next send. A large one is kept only where one was needed twice in a row.
+#[inline]
+fn recycle(conn: &mut Conn, mut buf: Vec<u8>) {
+    let is_large = conn.sending.take().is_some_and(|len| len > SPARE_BYTES);
+    let is_twice = std::mem::replace(&mut conn.sent_much, is_large) && is_large;
+    if buf.capacity() <= SPARE_BYTES || (is_twice && buf.capacity() <= KEPT_BYTES_MAX) {
+        buf.clear();
+        conn.spare = buf;
+    }
+}

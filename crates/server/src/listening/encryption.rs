@@ -7,13 +7,13 @@
 //!
 //! A change that cannot be used changes nothing. Connections that are there keep the certificate that they began with.
 
-use crate::EventLoop;
-use crate::notes::Note;
+use crate::io::Connections;
 use crate::os::log::log;
+use crate::os::worker::{self, LoopHandle};
 use datafiles::disk::RealDisk;
 use engine::config::Config;
-use engine::config::values::{TlsAuthClients, TlsAuthClientsUser};
-use net::{ConnId, Handshake};
+use engine::config::values::TlsAuthClients;
+use net::Handshake;
 use persist::Disk;
 use std::sync::mpsc::{Sender, channel};
 use std::time::SystemTime;
@@ -29,9 +29,17 @@ const WARN_EVERY_S: u64 = 86_400;
 /// The advice for a link in plain text that its peer closes without a reply, as a TLS port does.
 pub const FORGOTTEN: &str = "If that port speaks TLS, set `tls-replication yes`";
 
+/// What the thread that runs handshakes reports.
+pub enum WorkerEvent {
+    /// A step of a handshake has run.
+    Handshaken(Handshake),
+    /// The thread has failed for this reason, and its steps are lost. The next step gets a new thread.
+    HandshakesLost(String),
+}
+
 /// What encrypted connections need.
-#[derive(Default)]
 pub struct Encryption {
+    threads: LoopHandle<WorkerEvent>,
     /// For connections to other servers.
     connector: Option<Connector>,
     /// For new connections.
@@ -91,6 +99,12 @@ fn changed_at(settings: &Settings) -> Vec<Option<SystemTime>> {
 }
 
 impl Encryption {
+    /// Nothing is encrypted yet.
+    pub fn new(threads: LoopHandle<WorkerEvent>) -> Self {
+        let (certificates, changed_at) = (Vec::new(), Vec::new());
+        Self { threads, connector: None, acceptor: None, settings: None, certificates, changed_at, worker: None }
+    }
+
     /// Reads what the settings name, if any connection is to be encrypted.
     ///
     /// # Errors
@@ -130,22 +144,17 @@ impl Encryption {
     pub fn certificates(&self) -> &[(&'static str, Certificate)] {
         &self.certificates
     }
-}
 
-impl EventLoop {
-    /// Takes over what a command, or the start, has read.
-    pub fn take_encryption(&mut self) {
-        if let Some(acceptor) = self.services.encryption.acceptor.clone() {
-            self.net.set_acceptor(acceptor);
+    /// New connections use the settings that were read last.
+    pub fn apply(&self, connections: &mut Connections) {
+        if let Some(acceptor) = self.acceptor.clone() {
+            connections.net_mut().set_acceptor(acceptor);
         }
-        self.update_admin_access();
-        self.drop_unencrypted_link();
     }
 
-    /// A step of a handshake is to be run.
+    /// Has a thread run a step of a handshake.
     pub fn run_handshake(&mut self, handshake: Handshake) {
-        let encryption = &mut self.services.encryption;
-        let handshake = match &encryption.worker {
+        let handshake = match &self.worker {
             Some(worker) => match worker.send(handshake) {
                 Ok(()) => return,
                 Err(unsent) => unsent.0,
@@ -154,69 +163,53 @@ impl EventLoop {
         };
         let (sender, steps) = channel::<Handshake>();
         let _ = sender.send(handshake);
-        encryption.worker = Some(sender);
-        let work = move |teller: &crate::os::worker::Teller| {
+        self.worker = Some(sender);
+        let work = move |handle: &LoopHandle<_>| {
             let _registered = keyspace::memory::register_thread();
             for mut handshake in steps {
                 handshake.run();
-                teller.tell(Note::Handshaken(handshake));
+                handle.send(WorkerEvent::Handshaken(handshake));
             }
         };
-        crate::os::worker::start("rk-tls", self.teller(), work, |why| vec![Note::HandshakesLost(why.to_owned())]);
+        worker::start("rk-tls", self.threads.clone(), work, |why| vec![WorkerEvent::HandshakesLost(why.to_owned())]);
     }
 
-    /// The thread that runs handshakes has failed; the next one gets a new thread.
-    pub fn handshakes_lost(&mut self, why: &str) {
-        log!(Warning, "TLS handshakes were broken off: {why}");
-        self.services.encryption.worker = None;
-        self.net.give_up_handshakes(why);
-    }
-
-    /// An encrypted connection is ready. Its certificate may name the user.
-    pub fn secured(&mut self, id: ConnId) {
-        let field = self.engine.config.tls_auth_clients_user;
-        if field == TlsAuthClientsUser::Off {
-            return;
-        }
-        let Some(key) = self.conns.get(id).and_then(|conn| conn.client) else { return };
-        let Some(peer) = self.net.peer(id) else { return };
-        let names = match field {
-            TlsAuthClientsUser::Off => return,
-            TlsAuthClientsUser::Cn => peer.common_name.into_iter().collect(),
-            TlsAuthClientsUser::Uri => peer.uris,
-        };
-        match names.iter().find(|name| self.engine.become_named_user(key, name.as_bytes())) {
-            Some(name) => log!(Verbose, "TLS: {} is the user '{}'", self.client_text(id), base::private::Private(name)),
-            None => log!(Verbose, "TLS: no enabled user has a name of the certificate of {}", self.client_text(id)),
-        }
-    }
-
-    /// Once a second: reads files anew that have changed, where that is wanted, and warns of certificates that are about to expire.
-    pub fn tend_certificates(&mut self) {
-        let Some(settings) = &self.services.encryption.settings else { return };
-        let interval = self.engine.config.tls_auto_reload_interval.get() as u64;
-        if interval > 0
-            && self.seconds.is_multiple_of(interval)
-            && changed_at(settings) != self.services.encryption.changed_at
-        {
-            match self.services.encryption.change(&self.engine.config) {
-                Ok(()) => {
-                    log!(Notice, "TLS: the certificates were read again");
-                    self.take_encryption();
-                }
-                // It is tried again as long as the files are not what is in use.
-                Err(error) => log!(Warning, "TLS: the changed certificates cannot be used, the old ones stay: {error}"),
+    /// Takes a report of that thread.
+    pub fn report(&mut self, connections: &mut Connections, event: WorkerEvent) {
+        match event {
+            WorkerEvent::Handshaken(handshake) => connections.net_mut().handshaken(handshake),
+            WorkerEvent::HandshakesLost(why) => {
+                log!(Warning, "TLS handshakes were broken off: {why}");
+                self.worker = None;
+                connections.net_mut().give_up_handshakes(&why);
             }
         }
-        if self.seconds.is_multiple_of(WARN_EVERY_S) {
-            self.warn_of_expiry();
+    }
+
+    /// Once a second, after this many `seconds`: reloads changed files if that is wanted, and warns of certificates that are about to expire.
+    /// Returns whether the certificates have changed.
+    pub fn tend_certificates(&mut self, config: &Config, seconds: u64, now_s: i64) -> bool {
+        let Some(settings) = &self.settings else { return false };
+        let interval = config.tls_auto_reload_interval.get() as u64;
+        let is_due = interval > 0 && seconds.is_multiple_of(interval) && changed_at(settings) != self.changed_at;
+        let reloaded = is_due.then(|| self.change(config));
+        match &reloaded {
+            Some(Ok(())) => log!(Notice, "TLS: the certificates were read again"),
+            // The next interval tries again, as long as the files differ from those in use.
+            Some(Err(error)) => {
+                log!(Warning, "TLS: the changed certificates cannot be used, the old ones stay: {error}")
+            }
+            None => {}
         }
+        if seconds.is_multiple_of(WARN_EVERY_S) {
+            self.warn_of_expiry(now_s);
+        }
+        matches!(reloaded, Some(Ok(())))
     }
 
     /// Warns of certificates that are about to expire.
-    pub fn warn_of_expiry(&self) {
-        let now_s = self.engine.store.now_ms / 1000;
-        for (what, certificate) in self.services.encryption.certificates() {
+    pub fn warn_of_expiry(&self, now_s: i64) {
+        for (what, certificate) in self.certificates() {
             let left_s = certificate.expires_s - now_s;
             let days = left_s / 86_400;
             if left_s <= 0 {

@@ -12,8 +12,7 @@
 //! An address that stays is left alone. One that overlaps with another on the same port (`127.0.0.1` and `*`) can only be
 //! opened when the other is closed; if it then fails, the other is opened again.
 
-use crate::EventLoop;
-use crate::Listening;
+use crate::io::Connections;
 use crate::os::log::log;
 use engine::config::Config;
 use net::ListenerId;
@@ -29,23 +28,19 @@ const LISTEN_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
 
 /// A listening socket of the event loop.
 #[derive(Debug)]
-pub struct Listener {
+struct Listener {
     id: ListenerId,
     kind: Listening,
     /// Where it listens, of TCP.
     place: Option<Place>,
 }
 
-impl Listener {
-    /// What it is for.
-    pub fn kind(&self) -> Listening {
-        self.kind
-    }
-
-    /// How the event loop names it.
-    pub fn id(&self) -> ListenerId {
-        self.id
-    }
+/// What a listening socket is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Listening {
+    Tcp,
+    Tls,
+    Unix,
 }
 
 /// Where clients come in over TCP.
@@ -70,15 +65,99 @@ struct Wanted {
     optional: bool,
 }
 
-/// The TCP sockets as commands see them: a second handle of each, and what the event loop has still to take over.
+/// The listening sockets. Commands work on a second handle of each TCP socket, and the event loop takes their changes over.
 #[derive(Debug, Default)]
 pub struct Sockets {
     open: Vec<(Place, OwnedFd)>,
     opened: Vec<(Place, OwnedFd)>,
     closed: Vec<Place>,
+    /// The sockets that the event loop has.
+    listeners: Vec<Listener>,
 }
 
 impl Sockets {
+    /// Opens all sockets, at the start.
+    pub fn open(&mut self, config: &Config, connections: &mut Connections) -> Result<(), String> {
+        let backlog = config.tcp_backlog.get() as i32;
+        let port = config.any_port();
+        for Wanted { place, optional } in wanted(config)? {
+            let Place { addr, is_secure } = place;
+            match listen_patiently(addr, backlog) {
+                Ok(fd) => self.add(place, fd).map_err(|e| e.to_string())?,
+                Err(error) => {
+                    let (port, kind) = (addr.port(), if is_secure { "tls" } else { "tcp" });
+                    log!(Warning, "Warning: Could not create server TCP listening socket {addr}: bind: {error}");
+                    if !(optional && is_missing(&error)) {
+                        return Err(format!(
+                            "Failed listening on port {port} ({kind}), aborting: {}",
+                            refusal(addr, &error)
+                        ));
+                    }
+                }
+            }
+        }
+        self.apply(connections);
+        if port > 0 && self.listeners.is_empty() && names_an_address(config) {
+            return Err(format!(
+                "Failed listening on port {port} (tcp), aborting: none of the addresses of the option `bind` is this machine's."
+            ));
+        }
+        let socket = config.unixsocket.get().to_owned();
+        if !socket.is_empty() {
+            let perm = config.unixsocketperm.0;
+            let fd = net::listen_unix(Path::new(&socket), (perm > 0).then_some(perm), backlog)
+                .map_err(|e| {
+                    let is_file = e.kind() == io::ErrorKind::AddrInUse;
+                    let advice = if is_file { ". There is a file of that name which is no socket: move it away, or choose another path with `unixsocket`" } else { "" };
+                    format!("Failed opening Unix socket {socket}: bind: {e}{advice}")
+                })?;
+            let group = config.unixsocketgroup.get();
+            if !group.is_empty() {
+                let id = crate::os::process::group_id(group)
+                    .ok_or_else(|| format!("unixsocketgroup: there is no group {group}"))?;
+                std::os::unix::fs::chown(&socket, None, Some(id))
+                    .map_err(|e| format!("Can't give the Unix socket {socket} to the group {group}: {e}"))?;
+            }
+            let id = connections.net_mut().listen(fd);
+            self.listeners.push(Listener { id, kind: Listening::Unix, place: None });
+        }
+        if self.listeners.is_empty() {
+            return Err("Configured to not listen anywhere, exiting: set `port`, `tls-port` or `unixsocket`.".into());
+        }
+        Ok(())
+    }
+
+    /// Takes over the sockets that a command has opened, and gives up those that it has closed.
+    pub fn apply(&mut self, connections: &mut Connections) {
+        let (opened, closed) = (std::mem::take(&mut self.opened), std::mem::take(&mut self.closed));
+        let net = connections.net_mut();
+        self.listeners.retain(|listener| {
+            let goes = listener.place.is_some_and(|place| closed.contains(&place));
+            if goes {
+                net.unlisten(listener.id);
+            }
+            !goes
+        });
+        for (place, fd) in opened {
+            let id = if place.is_secure { net.listen_secure(fd) } else { net.listen(fd) };
+            self.listeners.push(Listener { id, kind: place.kind(), place: Some(place) });
+        }
+    }
+
+    /// Whether this is the Unix socket.
+    pub fn is_unix(&self, id: ListenerId) -> bool {
+        self.listeners.iter().any(|listener| listener.id == id && listener.kind == Listening::Unix)
+    }
+
+    /// Logs that the server is ready, once for each kind of socket.
+    pub fn announce(&self) {
+        for (kind, name) in [(Listening::Tcp, "tcp"), (Listening::Tls, "tls"), (Listening::Unix, "unix")] {
+            if self.listeners.iter().any(|listener| listener.kind == kind) {
+                log!(Notice, "Ready to accept connections {name}");
+            }
+        }
+    }
+
     /// Opens what `config` asks for and closes what it no longer does; where that fails all is as it was.
     pub fn change(&mut self, config: &Config) -> Result<(), String> {
         let wanted = wanted(config)?;
@@ -245,79 +324,6 @@ fn listen_patiently(addr: SocketAddr, backlog: i32) -> io::Result<OwnedFd> {
         }
     }
     net::listen_tcp(addr, backlog)
-}
-
-impl EventLoop {
-    /// Opens all sockets, at the start.
-    pub fn open_sockets(&mut self) -> Result<(), String> {
-        let config = &self.engine.config;
-        let backlog = config.tcp_backlog.get() as i32;
-        let port = config.any_port();
-        for Wanted { place, optional } in wanted(config)? {
-            let Place { addr, is_secure } = place;
-            match listen_patiently(addr, backlog) {
-                Ok(fd) => self.services.sockets.add(place, fd).map_err(|e| e.to_string())?,
-                Err(error) => {
-                    let (port, kind) = (addr.port(), if is_secure { "tls" } else { "tcp" });
-                    log!(Warning, "Warning: Could not create server TCP listening socket {addr}: bind: {error}");
-                    if !(optional && is_missing(&error)) {
-                        return Err(format!(
-                            "Failed listening on port {port} ({kind}), aborting: {}",
-                            refusal(addr, &error)
-                        ));
-                    }
-                }
-            }
-        }
-        self.take_sockets();
-        if port > 0 && self.listeners.is_empty() && names_an_address(&self.engine.config) {
-            return Err(format!(
-                "Failed listening on port {port} (tcp), aborting: none of the addresses of the option `bind` is this machine's."
-            ));
-        }
-        let socket = self.engine.config.unixsocket.get().to_owned();
-        if !socket.is_empty() {
-            let perm = self.engine.config.unixsocketperm.0;
-            let fd = net::listen_unix(Path::new(&socket), (perm > 0).then_some(perm), backlog)
-                .map_err(|e| {
-                    let is_file = e.kind() == io::ErrorKind::AddrInUse;
-                    let advice = if is_file { ". There is a file of that name which is no socket: move it away, or choose another path with `unixsocket`" } else { "" };
-                    format!("Failed opening Unix socket {socket}: bind: {e}{advice}")
-                })?;
-            let group = self.engine.config.unixsocketgroup.get();
-            if !group.is_empty() {
-                let id = crate::os::process::group_id(group)
-                    .ok_or_else(|| format!("unixsocketgroup: there is no group {group}"))?;
-                std::os::unix::fs::chown(&socket, None, Some(id))
-                    .map_err(|e| format!("Can't give the Unix socket {socket} to the group {group}: {e}"))?;
-            }
-            let id = self.net.listen(fd);
-            self.listeners.push(Listener { id, kind: Listening::Unix, place: None });
-        }
-        if self.listeners.is_empty() {
-            return Err("Configured to not listen anywhere, exiting: set `port`, `tls-port` or `unixsocket`.".into());
-        }
-        Ok(())
-    }
-
-    /// Takes over the sockets that a command has opened, and gives up those that it has closed.
-    pub fn take_sockets(&mut self) {
-        self.take_encryption();
-        let (opened, closed) =
-            (std::mem::take(&mut self.services.sockets.opened), std::mem::take(&mut self.services.sockets.closed));
-        let net = &mut self.net;
-        self.listeners.retain(|listener| {
-            let goes = listener.place.is_some_and(|place| closed.contains(&place));
-            if goes {
-                net.unlisten(listener.id);
-            }
-            !goes
-        });
-        for (place, fd) in opened {
-            let id = if place.is_secure { self.net.listen_secure(fd) } else { self.net.listen(fd) };
-            self.listeners.push(Listener { id, kind: place.kind(), place: Some(place) });
-        }
-    }
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@
 //! The table gets shared references only, so reading changes nothing. docs/monitoring.md says how to add a metric.
 
 mod census;
+pub mod figures;
 mod process;
 pub mod prometheus;
 pub mod row;

@@ -4,8 +4,8 @@
 //! What Redis adds to it (INFO, the clients, registers, a test of the memory) is left out: it would be read
 //! beside the thread that owns it.
 
-use crate::REDIS_VERSION;
 use crate::os::log::{self, log};
+use engine::REDIS_VERSION;
 use sys::stacks::{self, Crash};
 
 const START: &str = "\n\n=== REDIS BUG REPORT START: Cut & paste starting from here ===\n";

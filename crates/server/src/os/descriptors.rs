@@ -13,12 +13,15 @@ const OWN_FILES: i64 = 64;
 /// So many of [`OWN_FILES`] are for leases.
 const LEASES_RESERVED: i64 = 16;
 
+/// How many connections the admin port serves at once.
+pub const ADMIN_CONNECTIONS_MAX: usize = 128;
+
 /// The leases that exist. The limit is the process's, so this count is too.
 static LEASED: AtomicI64 = AtomicI64::new(0);
 
 /// Descriptors that are not for clients.
 pub fn reserved_files(config: &Config) -> i64 {
-    OWN_FILES + if config.admin_port.get() > 0 { crate::admin::CONNECTIONS_MAX as i64 } else { 0 }
+    OWN_FILES + if config.admin_port.get() > 0 { ADMIN_CONNECTIONS_MAX as i64 } else { 0 }
 }
 
 /// Sees to it that so many clients can be served.

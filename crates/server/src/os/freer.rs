@@ -61,7 +61,7 @@ pub struct Size {
 type Parcel = (Box<dyn Any + Send>, Size);
 
 /// The way to the thread that frees.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Freer {
     sender: Sender<Parcel>,
     /// What it has done.

@@ -1,4 +1,4 @@
-//! The operating system: clocks, the log, threads, signals and the process.
+//! The operating system: clocks, the log, threads, signals and the process. Nothing here knows of clients or replication.
 
 pub mod clock;
 pub mod crash;
@@ -8,3 +8,8 @@ pub mod log;
 pub mod process;
 pub mod signals;
 pub mod worker;
+
+/// Fills `bytes` with random data from the operating system. All of the server's randomness enters here.
+pub fn fill_random(bytes: &mut [u8]) {
+    getrandom::fill(bytes).expect("the operating system gives random bytes");
+}

@@ -97,7 +97,7 @@ pub fn stop_for_upstart(config: &Config) {
 }
 
 /// Tells systemd a state such as `READY=1`, where it wants to know.
-pub fn tell_systemd(config: &Config, state: &str) {
+pub fn notify_systemd(config: &Config, state: &str) {
     if supervisor(config) == Supervised::Systemd
         && let Some(path) = std::env::var_os("NOTIFY_SOCKET")
         && let Err(error) = notify(&path, state)
@@ -112,6 +112,22 @@ fn notify(path: &OsStr, state: &str) -> io::Result<()> {
         None => SocketAddr::from_pathname(Path::new(path))?,
     };
     UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &addr).map(|_| ())
+}
+
+/// The last steps before the process ends.
+pub fn leave(config: &Config) {
+    notify_systemd(config, "STOPPING=1\n");
+    let pidfile = config.pidfile.get();
+    if !pidfile.is_empty() {
+        log!(Notice, "Removing the pid file.");
+        datafiles::disk::remove_written(std::path::Path::new(pidfile));
+    }
+    let socket = config.unixsocket.get();
+    if !socket.is_empty() {
+        log!(Notice, "Removing the unix socket file.");
+        let _ = persist::Disk::remove(&datafiles::disk::RealDisk, socket.as_ref());
+    }
+    log!(Warning, "Redis is now ready to exit, bye bye...");
 }
 
 /// As a container's first process, reaps the orphans that have ended: probes and scripts leave them, and nobody else would.

@@ -14,13 +14,16 @@
 //! limit: in Redis it hits the child that saves, here it would hit the server. TSTP, TTIN and TTOU stop the process until CONT, as
 //! everywhere.
 
-use crate::EventLoop;
-use crate::notes::Note;
 use crate::os::log::log;
+use crate::os::worker::LoopHandle;
+use datafiles::disk::RealDisk;
+use persist::Disk;
 use signal_hook::consts::{
     SIGALRM, SIGHUP, SIGINT, SIGIO, SIGPROF, SIGQUIT, SIGTERM, SIGUSR1, SIGVTALRM, SIGXCPU, SIGXFSZ,
 };
 use signal_hook::iterator::Signals;
+use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
 
 /// Not among those that signal-hook names; the same on all processors that Linux has but MIPS, SPARC and Alpha.
 const SIGSTKFLT: i32 = 16;
@@ -43,7 +46,7 @@ const IGNORED: [(i32, &str); 7] = [
     (SIGXFSZ, "SIGXFSZ: a file has reached the limit of its size (ulimit -f)"),
 ];
 
-/// Takes the signals over. They wait until [`EventLoop::watch_signals`].
+/// Takes the signals over. They wait until [`watch`].
 ///
 /// # Errors
 /// As of the operating system.
@@ -64,31 +67,49 @@ pub fn name_of_stop(signal: i32) -> &'static str {
     STOPS.iter().find(|(number, _)| *number == signal).map_or("a signal", |(_, name)| name)
 }
 
-impl EventLoop {
-    /// Acts upon signals from now on, by a thread of its own.
-    pub fn watch_signals(&mut self, mut signals: Signals) -> Result<(), String> {
-        let teller = self.services.teller.clone();
-        let body = move || {
-            for signal in signals.forever() {
-                if signal == SIGALRM {
-                    crate::os::crash::show_stacks("Received SIGALRM");
-                    continue;
-                }
-                if !STOPS.iter().any(|(number, _)| *number == signal) {
-                    let name = IGNORED.iter().find(|(number, _)| *number == signal).map(|(_, name)| *name);
-                    match name {
-                        Some(name) => log!(Notice, "Received {name}. It changes nothing."),
-                        None => log!(Notice, "Received signal {signal}. It changes nothing."),
-                    }
-                    continue;
-                }
-                if signal == SIGINT {
-                    crate::shutdown::insist();
-                }
-                teller.tell(Note::Signal(signal));
+/// Acts on signals from now on, on a thread of its own. Those that stop the server go to `handle`.
+pub fn watch(mut signals: Signals, handle: LoopHandle<i32>) -> Result<(), String> {
+    let body = move || {
+        for signal in signals.forever() {
+            if signal == SIGALRM {
+                crate::os::crash::show_stacks("Received SIGALRM");
+                continue;
             }
-        };
-        let panicked = || log!(Warning, "Signals are no longer heard: the thread for them has panicked");
-        crate::os::worker::run("rk-signals", body, panicked).map_err(|e| format!("Can't start a thread: {e}"))
+            if !STOPS.iter().any(|(number, _)| *number == signal) {
+                let name = IGNORED.iter().find(|(number, _)| *number == signal).map(|(_, name)| *name);
+                match name {
+                    Some(name) => log!(Notice, "Received {name}. It changes nothing."),
+                    None => log!(Notice, "Received signal {signal}. It changes nothing."),
+                }
+                continue;
+            }
+            if signal == SIGINT {
+                force_exit();
+            }
+            handle.send(signal);
+        }
+    };
+    let panicked = || log!(Warning, "Signals are no longer heard: the thread for them has panicked");
+    crate::os::worker::run("rk-signals", body, panicked).map_err(|e| format!("Can't start a thread: {e}"))
+}
+
+/// The temporary file of the final save, while that keeps the event loop busy.
+static LAST_SAVE: Mutex<Option<PathBuf>> = Mutex::new(None);
+
+/// Runs the final save, which writes to `temporary`. Meanwhile SIGINT ends the process without it.
+pub fn during_last_save<T>(temporary: PathBuf, save: impl FnOnce() -> T) -> T {
+    let set = |path| *LAST_SAVE.lock().unwrap_or_else(PoisonError::into_inner) = path;
+    set(Some(temporary));
+    let result = save();
+    set(None);
+    result
+}
+
+fn force_exit() {
+    let path = LAST_SAVE.lock().unwrap_or_else(PoisonError::into_inner).take();
+    if let Some(path) = path {
+        log!(Warning, "You insist... exiting now.");
+        let _ = RealDisk.remove(&path);
+        std::process::exit(1);
     }
 }

@@ -1,58 +1,75 @@
-//! Every thread of the server starts here, and whoever counts on it hears of its end in any case.
+//! Every thread of the server starts here, and its end is always reported.
 //!
-//! Why: who waits for a save, a full sync or a load waits for a note. A thread that panics, or that the system does not give us, would
-//! leave it waiting for ever; so what tells of a failure is made before there is a thread, and tells it by being dropped.
+//! The event loop waits for a report of each save, full sync and load. A thread that panics, or that the system refuses, would leave it
+//! waiting for ever. So the report of a failure exists before the thread does, and is sent when it is dropped.
 //!
-//! [`start`] is for one piece of work that ends with a note to the event loop, [`run`] for all others.
+//! [`start`] is for one piece of work that ends with a report to the event loop, [`run`] for all others.
 
-use crate::EventLoop;
-use crate::notes::Note;
-use crate::os::log::log;
+use super::log::log;
 use net::Waker;
 use std::io;
 use std::sync::mpsc::{Sender, channel};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
-/// The way to the event loop.
-#[derive(Clone)]
-pub struct Teller {
-    sender: Sender<Note>,
+/// Sends reports of type `T` to the event loop. All handles share one channel, so reports keep their order.
+pub struct LoopHandle<T> {
+    send: Arc<dyn Fn(T) + Send + Sync>,
     waker: Waker,
 }
 
-impl Teller {
-    /// Notes go into `sender`, and `waker` makes the event loop look at them.
-    pub fn new(sender: Sender<Note>, waker: Waker) -> Self {
-        Self { sender, waker }
-    }
-
-    /// Tells the event loop. It is gone only when the process is about to end.
-    pub fn tell(&self, note: Note) {
-        let _ = self.sender.send(note);
-        self.waker.wake();
+impl<T> Clone for LoopHandle<T> {
+    fn clone(&self) -> Self {
+        Self { send: self.send.clone(), waker: self.waker.clone() }
     }
 }
 
-/// What tells of the failure unless the work was done.
-struct Report<F: FnOnce(&str) -> Vec<Note>> {
-    teller: Teller,
+impl<T: Send + 'static> LoopHandle<T> {
+    /// Reports go into `sender`, and `waker` makes the event loop take them.
+    pub fn new(sender: Sender<T>, waker: Waker) -> Self {
+        // The event loop is gone only when the process is about to end.
+        Self { send: Arc::new(move |report| _ = sender.send(report)), waker }
+    }
+
+    /// A handle for one part of the server, whose reports `wrap` turns into those of this handle.
+    pub fn map<U: 'static>(&self, wrap: fn(U) -> T) -> LoopHandle<U> {
+        let send = self.send.clone();
+        LoopHandle { send: Arc::new(move |report| send(wrap(report))), waker: self.waker.clone() }
+    }
+}
+
+impl<T> LoopHandle<T> {
+    /// Sends a report.
+    pub fn send(&self, report: T) {
+        (self.send)(report);
+        self.waker.wake();
+    }
+
+    /// Wakes the event loop, for a thread that has a channel of its own.
+    pub fn waker(&self) -> Waker {
+        self.waker.clone()
+    }
+}
+
+/// Reports a failure unless the work was done.
+struct Report<T, F: FnOnce(&str) -> Vec<T>> {
+    handle: LoopHandle<T>,
     failed: Option<F>,
 }
 
-impl<F: FnOnce(&str) -> Vec<Note>> Report<F> {
+impl<T, F: FnOnce(&str) -> Vec<T>> Report<T, F> {
     fn work_is_done(mut self) {
         self.failed = None;
     }
 
     fn fail(&mut self, why: &str) {
         if let Some(failed) = self.failed.take() {
-            failed(why).into_iter().for_each(|note| self.teller.tell(note));
+            failed(why).into_iter().for_each(|report| self.handle.send(report));
         }
     }
 }
 
-impl<F: FnOnce(&str) -> Vec<Note>> Drop for Report<F> {
+impl<T, F: FnOnce(&str) -> Vec<T>> Drop for Report<T, F> {
     fn drop(&mut self) {
         self.fail(if thread::panicking() { "its thread has panicked" } else { "its thread has ended" });
     }
@@ -95,24 +112,24 @@ where
     })
 }
 
-/// Starts a thread that does `work`, which tells of its own end. Where it is not started, or panics, `failed` makes the notes of the end
-/// from the reason.
-pub fn start<W, F>(name: &str, teller: Teller, work: W, failed: F)
+/// Starts a thread that does `work`, which reports its own end. If the thread does not start, or panics, `failed` makes the
+/// reports from the reason.
+pub fn start<T: 'static, W, F>(name: &str, handle: LoopHandle<T>, work: W, failed: F)
 where
-    W: FnOnce(&Teller) + Send + 'static,
-    F: FnOnce(&str) -> Vec<Note> + Send + 'static,
+    W: FnOnce(&LoopHandle<T>) + Send + 'static,
+    F: FnOnce(&str) -> Vec<T> + Send + 'static,
 {
     // The report stays here until the thread exists, so that it can name the system's error.
-    let (sender, receiver) = channel::<Report<F>>();
-    let mut report = Report { teller, failed: Some(failed) };
+    let (sender, receiver) = channel::<Report<T, F>>();
+    let mut report = Report { handle, failed: Some(failed) };
     let body = move || {
         if let Ok(report) = receiver.recv() {
-            work(&report.teller);
+            work(&report.handle);
             report.work_is_done();
         }
     };
     match run(name, body, || {}) {
-        // A thread that has panicked already drops the report, which then tells of it.
+        // A thread that has panicked already drops the report, which sends the failure.
         Ok(()) => drop(sender.send(report)),
         Err(error) => {
             log!(Warning, "Can't start a thread: {error}");
@@ -122,10 +139,14 @@ where
 }
 
 /// Wraps `work` so that `failed` is reported unless it runs to its end.
-fn reported(teller: Teller, work: impl FnOnce(&Teller), failed: impl FnOnce(&str) -> Vec<Note>) -> impl FnOnce() {
-    let report = Report { teller, failed: Some(failed) };
+fn reported<T>(
+    handle: LoopHandle<T>,
+    work: impl FnOnce(&LoopHandle<T>),
+    failed: impl FnOnce(&str) -> Vec<T>,
+) -> impl FnOnce() {
+    let report = Report { handle, failed: Some(failed) };
     move || {
-        work(&report.teller);
+        work(&report.handle);
         report.work_is_done();
     }
 }
@@ -145,20 +166,13 @@ impl Reserved {
     }
 
     /// Like [`start`], on this thread.
-    pub fn start<W, F>(self, teller: Teller, work: W, failed: F)
+    pub fn start<T: 'static, W, F>(self, handle: LoopHandle<T>, work: W, failed: F)
     where
-        W: FnOnce(&Teller) + Send + 'static,
-        F: FnOnce(&str) -> Vec<Note> + Send + 'static,
+        W: FnOnce(&LoopHandle<T>) + Send + 'static,
+        F: FnOnce(&str) -> Vec<T> + Send + 'static,
     {
         // If the thread has died, the work is dropped and so reports its failure.
-        let _ = self.0.send(Box::new(reported(teller, work, failed)));
-    }
-}
-
-impl EventLoop {
-    /// The way to this event loop, for a thread.
-    pub fn teller(&self) -> Teller {
-        self.services.teller.clone()
+        let _ = self.0.send(Box::new(reported(handle, work, failed)));
     }
 }
 

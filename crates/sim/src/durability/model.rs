@@ -2,7 +2,8 @@
 
 use crate::disk::SimDisk;
 use aof::{AofError, Directory, Location, Opened, Preamble, RecoverOptions, Refusal, Replay};
-use persist::disk::Cursor;
+use member::files::{SnapshotHeader, Source, choose};
+use persist::disk::{Cursor, Disk, Mode};
 use repl::ReplicationId;
 use resp::{Args, Value};
 use std::sync::Arc;
@@ -101,11 +102,49 @@ impl Replay for Collect {
     }
 }
 
+/// The RDB file.
+pub(super) const SNAPSHOT: &str = "dump.rdb";
+
+/// A snapshot of the data. Its file is a list of numbers.
+#[derive(Clone, Debug)]
+pub(super) struct Snapshot {
+    pub data: Vec<Write>,
+    pub header: SnapshotHeader,
+}
+
+impl Snapshot {
+    /// Replaces the file atomically.
+    pub fn save(&self, disk: &SimDisk) -> std::io::Result<()> {
+        let header = (usize::from(self.header.was_appended), self.header.created_s.unwrap_or(0) as u64);
+        let text: String = [header].iter().chain(&self.data).map(|(a, b)| format!("{a} {b} ")).collect();
+        let (temporary, _) = ("temp.rdb".as_ref(), disk.remove("temp.rdb".as_ref()));
+        let file = disk.open(temporary, Mode::Create)?;
+        file.write_at(text.as_bytes(), 0).and_then(|()| file.sync())?;
+        disk.rename(temporary, SNAPSHOT.as_ref())?;
+        disk.sync_dir(".".as_ref())
+    }
+
+    fn load(disk: &SimDisk) -> Option<(Vec<Write>, SnapshotHeader)> {
+        let bytes = disk.read(SNAPSHOT.as_ref()).ok()?;
+        let numbers: Vec<u64> = bytes.trim_ascii().split(|byte| *byte == b' ').map(number).collect();
+        let mut pairs = numbers.chunks(2).map(|pair| (pair[0] as usize, pair[1]));
+        let (was_appended, created_s) = pairs.next()?;
+        Some((pairs.collect(), SnapshotHeader { created_s: Some(created_s as i64), was_appended: was_appended == 1 }))
+    }
+}
+
 /// What the files hold after a start.
 pub(super) struct Recovered {
     pub directory: Directory,
     pub opened: Opened,
     pub data: Vec<Write>,
+}
+
+fn create(directory: &mut Directory, data: &[Write]) -> Result<Opened, AofError> {
+    let bytes = [aof::timestamp(0).into_bytes(), encode_writes(data)].concat();
+    aof::create(directory, false, |file| {
+        file.write_at(&bytes, 0).map_err(|error| persist::SinkError::new(error.to_string()))
+    })
 }
 
 #[derive(Debug, Default)]
@@ -128,13 +167,15 @@ impl Model {
     pub fn recover(&self, disk: &SimDisk, oldest: usize, options: RecoverOptions) -> Result<Recovered, Violation> {
         let mut directory = Directory::new(Arc::new(disk.clone()), Location { dir: "aof".into(), stem: "a".into() });
         let mut data = Collect(Vec::new());
-        let opened = match directory.find("dump.rdb".as_ref()) {
-            Ok(true) => aof::recover(&mut directory, options, &mut data),
-            Ok(false) => aof::create(&mut directory, false, |file| {
-                file.write_at(aof::timestamp(0).as_bytes(), 0)
-                    .map_err(|error| persist::SinkError::new(error.to_string()))
-            }),
-            Err(error) => Err(error),
+        let found = directory.find().map_err(Violation::Unloadable)?;
+        let modified = disk.stat(SNAPSHOT.as_ref()).ok().map(|stat| stat.modified);
+        let opened = match choose(found, modified, || Ok(Snapshot::load(disk)))? {
+            Source::Aof => aof::recover(&mut directory, options, &mut data),
+            Source::Snapshot(saved) => {
+                data.0 = saved;
+                create(&mut directory, &data.0)
+            }
+            Source::Nothing => create(&mut directory, &[]),
         };
         let (opened, Collect(data)) = (opened.map_err(Violation::Unloadable)?, data);
         if !self.versions[oldest..].contains(&data) {

@@ -51,6 +51,8 @@ pub struct Judged {
     pub failovers: u64,
     /// Stops that waited for replicas.
     pub stops: u64,
+    /// Restarts that had to keep acknowledged writes.
+    pub recoveries: u64,
 }
 
 /// What a server says of itself.

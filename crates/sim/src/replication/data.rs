@@ -9,6 +9,8 @@
 //!   *1 PING, *3 REPLCONF GETACK *       what a node appends
 //! ```
 
+use std::io::Write;
+
 /// A data set: where it stands in the tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Data(u32);
@@ -136,43 +138,50 @@ pub const UNIX_MS: i64 = 1_700_000_000_000;
 const HEARTBEAT: &[u8] = b"*2\r\n$4\r\nPING\r\n$13\r\n1700000000000\r\n";
 const ASK: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
 
+/// The stream is RESP, because the append-only file stores it and reads it back.
+pub const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
+/// The end of a transaction.
+pub const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
+/// How `W number filler` begins.
+const WRITE: &[u8] = b"*3\r\n$1\r\nW\r\n$4\r\n";
+
 /// A write as the stream has it.
 pub fn encode_write(out: &mut Vec<u8>, number: u32, filler: u16) {
-    out.push(b'w');
+    out.extend_from_slice(WRITE);
     out.extend_from_slice(&number.to_le_bytes());
-    out.extend_from_slice(&filler.to_le_bytes());
+    let _ = write!(out, "\r\n${filler}\r\n");
     out.resize(out.len() + usize::from(filler), number as u8);
+    out.extend_from_slice(b"\r\n");
 }
 
 /// Reads the first item.
 pub fn parse(bytes: &[u8]) -> Parsed {
-    match bytes {
-        [] => Parsed::Partial,
-        [b'm', ..] => Parsed::Item(Item::Begin, 1),
-        [b'x', ..] => Parsed::Item(Item::End, 1),
-        [b'w', a, b, c, d, e, f, rest @ ..] => {
-            let (number, len) = (u32::from_le_bytes([*a, *b, *c, *d]), usize::from(u16::from_le_bytes([*e, *f])));
-            match rest.get(..len) {
-                None => Parsed::Partial,
-                Some(filler) if filler.iter().all(|byte| *byte == number as u8) => {
-                    Parsed::Item(Item::Write(number), 7 + len)
-                }
-                Some(_) => Parsed::Alien,
-            }
+    if let Some(rest) = bytes.strip_prefix(WRITE) {
+        return parse_write(rest);
+    }
+    let fixed =
+        [(MULTI, Item::Begin), (EXEC, Item::End), (HEARTBEAT, Item::Heartbeat), (ASK, Item::AskAcknowledgement)];
+    match fixed.iter().find(|(words, _)| bytes.starts_with(words)) {
+        Some((words, item)) => Parsed::Item(*item, words.len()),
+        None if WRITE.starts_with(bytes) || fixed.iter().any(|(words, _)| words.starts_with(bytes)) => Parsed::Partial,
+        None => Parsed::Alien,
+    }
+}
+
+fn parse_write(bytes: &[u8]) -> Parsed {
+    let [a, b, c, d, _, _, _, rest @ ..] = bytes else { return Parsed::Partial };
+    let number = u32::from_le_bytes([*a, *b, *c, *d]);
+    let Some(digits) = rest.iter().position(|byte| *byte == b'\r') else { return Parsed::Partial };
+    let Some(len) = base::num::parse_i64(&rest[..digits]).and_then(|len| u16::try_from(len).ok()) else {
+        return Parsed::Alien;
+    };
+    let end = digits + 2 + usize::from(len) + 2;
+    match rest.get(digits + 2..end) {
+        None => Parsed::Partial,
+        Some([filler @ .., b'\r', b'\n']) if filler.iter().all(|byte| *byte == number as u8) => {
+            Parsed::Item(Item::Write(number), WRITE.len() + 7 + end)
         }
-        [b'w', ..] => Parsed::Partial,
-        [b'*', ..] => {
-            for (words, item) in [(HEARTBEAT, Item::Heartbeat), (ASK, Item::AskAcknowledgement)] {
-                if bytes.starts_with(words) {
-                    return Parsed::Item(item, words.len());
-                }
-                if words.starts_with(bytes) {
-                    return Parsed::Partial;
-                }
-            }
-            Parsed::Alien
-        }
-        _ => Parsed::Alien,
+        Some(_) => Parsed::Alien,
     }
 }
 

@@ -5,7 +5,8 @@ use super::data::{Data, Item, Parsed, parse};
 use super::serve::{HEADER_BYTES, MARK_BYTES, POSITION_BYTES};
 use super::server::{DataFile, Link, Reader, Reception, Stream, address, server_at};
 use super::world::{Inside, World};
-use repl::{DataPolicy, Event, Identity, LinkState, Node, OldData, ReplicationId, Stage};
+use member::Member;
+use repl::{DataPolicy, Event, Identity, LinkState, OldData, ReplicationId, Stage};
 
 /// Writes that nobody has made have numbers from here on.
 const DAMAGE: u32 = 1 << 31;
@@ -13,7 +14,7 @@ const DAMAGE: u32 = 1 << 31;
 impl World {
     pub(super) fn connect(&mut self, s: usize, attempt: u64) {
         let (conn, server) = (self.conns.len(), &mut self.servers[s]);
-        let Some((host, _)) = server.node.as_ref().and_then(|node| node.primary()) else { return };
+        let Some((host, _)) = server.node().and_then(|node| node.primary()) else { return };
         let primary = server_at(host).expect("everybody follows a server of this world");
         server.link = Some(Link { conn, attempt, reader: Reader::Node });
         self.conns.push(Conn::new(s, server.run, primary, server.replaced));
@@ -48,7 +49,7 @@ impl World {
 
     pub(super) fn acknowledge(&mut self, s: usize) {
         let server = &self.servers[s];
-        if let (Some(node), Some(Link { conn, reader: Reader::Stream(_), .. })) = (&server.node, &server.link) {
+        if let (Some(node), Some(Link { conn, reader: Reader::Stream(_), .. })) = (server.node(), &server.link) {
             let (conn, mut bytes) = (*conn, Vec::new());
             let offset = node.offset().to_string();
             resp::encode_command(&mut bytes, [&b"REPLCONF"[..], b"ACK", offset.as_bytes()].into_iter());
@@ -100,10 +101,13 @@ impl World {
     // A full sync.
 
     pub(super) fn take_over(&mut self, s: usize, attempt: u64) {
-        let (now_ms, server) = (self.now_ms(), &mut self.servers[s]);
-        let Some(node) = &mut server.node else { return };
-        let (is_empty, had) = (server.data == Data::EMPTY, node.lineage().position());
-        let Some(begun) = node.receive_data(now_ms, attempt, is_empty) else { return };
+        let (now, server) = (self.clock(), &mut self.servers[s]);
+        let Some(member) = &mut server.member else { return };
+        let (is_empty, had) = (server.data == Data::EMPTY, member.node().lineage().position());
+        let Some(member::Reception { sync: begun, .. }) = member.begin_reception(now, attempt, is_empty) else {
+            return;
+        };
+        let node = member.node();
         let link = server.link.as_mut().expect("an attempt that is wanted has a connection");
         let conn = link.conn;
         let (input, old_data) = (begun.input, begun.old_data);
@@ -181,7 +185,7 @@ impl World {
             let id = ReplicationId::parse(&said[..40]).expect("forty digits");
             let offset = u64::from_le_bytes(said[40..48].try_into().expect("eight bytes"));
             server.file = Some(DataFile { data, position: Some((id, offset)) });
-            if server.node.as_mut().is_some_and(|node| node.data_is_whole(attempt)) {
+            if server.member.as_mut().is_some_and(|member| member.data_is_whole(attempt)) {
                 self.replace_data(s, conn, Data::EMPTY);
                 self.end_round(s);
             }
@@ -190,9 +194,9 @@ impl World {
     }
 
     pub(super) fn built(&mut self, s: usize, attempt: u64) {
-        let (now_ms, data_bytes) = (self.now_ms(), self.plan.data_bytes);
+        let (now, data_bytes) = (self.clock(), self.plan.data_bytes);
         let server = &mut self.servers[s];
-        if !server.node.as_mut().is_some_and(|node| node.data_is_built(now_ms, attempt)) {
+        if !server.member.as_mut().is_some_and(|member| member.data_is_built(now, attempt)) {
             return;
         }
         let link = server.link.as_mut().expect("an attempt that is wanted has a connection");
@@ -235,13 +239,13 @@ impl World {
 
     /// Runs the commands that are whole.
     pub(super) fn run_stream(&mut self, s: usize) {
-        let now_ms = self.now_ms();
+        let now_ms = self.clock().ms;
         let server = &mut self.servers[s];
-        let (Some(node), Some(Link { reader: Reader::Stream(stream), .. })) = (&mut server.node, &mut server.link)
+        let (Some(member), Some(Link { reader: Reader::Stream(stream), .. })) = (&mut server.member, &mut server.link)
         else {
             return;
         };
-        node.heard(now_ms);
+        member.heard_primary(now_ms);
         let (mut at, mut asked) = (0, false);
         while let Parsed::Item(item, len) = parse(&stream.input[at..]) {
             let bytes = &stream.input[at..at + len];
@@ -258,7 +262,7 @@ impl World {
                 (Item::AskAcknowledgement, _) => asked = true,
                 (Item::Heartbeat, _) => {}
             }
-            node.receive(bytes, stream.transaction.is_some());
+            member.receive(bytes, stream.transaction.is_some());
         }
         if parse(&stream.input[at..]) == Parsed::Alien {
             self.checker.fail(self.now, format!("the stream of server {s} holds what nobody has written"));
@@ -281,15 +285,15 @@ impl World {
     }
 
     /// `REPLICAOF`, which is refused while a replica takes over: then this is false.
-    pub(crate) fn repoint(&mut self, s: usize, follows: Option<usize>) -> bool {
-        let (now_ms, server) = (self.now_ms(), &mut self.servers[s]);
-        let is_free = |node: &&mut Node| server.serves && node.failover_stage() == Stage::None;
-        let Some(node) = server.node.as_mut().filter(is_free) else { return false };
-        match follows {
-            Some(primary) if node.primary().is_some_and(|(host, _)| *host == address(primary)) => return true,
-            Some(primary) => node.follow(now_ms, address(primary), super::server::PORT),
-            None if node.lineage().is_missing() => return false,
-            None => node.promote(now_ms),
+    pub(crate) fn repoint(&mut self, s: usize, follows: Option<usize>, by_sentinel: bool) -> bool {
+        let (now, server) = (self.clock(), &mut self.servers[s]);
+        let is_free = |member: &&mut Member| !member.is_starting() && member.node().failover_stage() == Stage::None;
+        let Some(member) = server.member.as_mut().filter(is_free) else { return false };
+        match follows.map(|primary| (address(primary), super::server::PORT)) {
+            Some(primary) if member.node().primary() == Some(&primary) => return true,
+            Some(primary) => member.handle(now, member::Event::Follow(primary)),
+            None if member.promote(now, by_sentinel).is_err() => return false,
+            None => {}
         }
         server.led_at = self.now;
         self.end_round(s);

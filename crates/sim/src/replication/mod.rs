@@ -1,8 +1,8 @@
-//! A world for replication to be tested in: real nodes over model data, in virtual time and from one seed.
+//! A world for replication to be tested in: real members over model data, in virtual time and from one seed.
 //!
 //! ```text
-//!   seed ─► Plan ─► World ── server ── server ── …      each: a repl::Node, driven as crates/server/src drives it, a list of writes
-//!                     │         └─ pipes of bytes ─┘    as its data, a data file, a link, clients
+//!   seed ─► Plan ─► World ── server ── server ── …      each: a member::Member, a list of writes as its data,
+//!                     │         └─ pipes of bytes ─┘    its files, a link, clients
 //!                     ▼
 //!                  Checker    knows what each primary has written; compares whatever a server says that its data is
 //! ```
@@ -14,8 +14,10 @@
 //!   with the same position have the same data, and no partial resync joins two histories.
 //! - Whom `WAIT` counts has the write; it may lose it only by a crash, or with all its data to another primary.
 //! - A fail-over that was not forced, and a stop that waited for its replicas, lose nothing.
+//! - Under `appendfsync always` a server restarts with every write that it has acknowledged.
 //!
-//! Files: `world.rs` time, connections, actions; `follow.rs` and `serve.rs` the two parts of a driver; `people.rs` what befalls it.
+//! Files: `world.rs` time, connections, actions; `follow.rs` and `serve.rs` the two parts of a driver; `files.rs` its disk;
+//! `people.rs` what befalls it.
 //!
 //! Limits: data is a list of writes, with no keys; a stream that a primary writes twice alike is not noticed.
 
@@ -23,6 +25,7 @@ mod check;
 mod conn;
 mod data;
 mod faults;
+mod files;
 mod follow;
 mod people;
 mod phases;
@@ -35,6 +38,6 @@ pub use check::{Checker, Judged};
 pub use data::{Data, Tree};
 pub use faults::{Disk, Fault, FaultKind};
 pub use phases::run;
-pub use plan::Plan;
+pub use plan::{Plan, draw_aof};
 pub use server::{DataFile, PORT, address, server_at};
-pub use world::World;
+pub use world::{Question, World};

@@ -1,70 +1,115 @@
 //! What befalls the world from outside: machines that fail, and people who write, point servers elsewhere, hand over, stop, set options.
 
 use super::conn::ConnId;
-use super::data::{Data, encode_write};
+use super::data::{Data, EXEC, MULTI, encode_write};
 use super::faults::{Disk, FaultKind};
+use super::files::AofFiles;
 use super::server::{DataFile, Link, PORT, Reader, Spill, Stopping, address, server_at};
 use super::world::{Happening, Inside, World};
 use crate::Time;
-use repl::{Event, FailoverError, FailoverRequest, Node, Stage, StopAdvice, StopPlan};
+use member::{Event, KnownSentinels, Loaded, Member, Recalled, Start, StopAction, StopEvent, StopMode};
+use repl::{FailoverError, FailoverRequest, Node, Stage};
 
 impl World {
     // Starting and ending.
 
+    /// The options of a server.
+    fn settings(&self, s: usize) -> member::Settings {
+        let (enabled, fsync) = (self.plan.aof.is_some(), self.plan.aof.unwrap_or_default());
+        member::Settings {
+            replication: self.servers[s].settings,
+            aof: aof::Settings {
+                enabled,
+                fsync,
+                rewrite_percent: 100,
+                rewrite_min_bytes: 20_000,
+                ..Default::default()
+            },
+            replica_read_only: true,
+            replica_serves_stale_data: true,
+            min_replicas: self.plan.min_replicas.0,
+            min_replicas_lag_s: self.plan.min_replicas.1,
+            ..member::Settings::default()
+        }
+    }
+
     pub(crate) fn start(&mut self, s: usize) {
         let entropy = std::array::from_fn(|_| self.rng.below(256) as u8);
-        let now_ms = self.now_ms();
-        let server = &mut self.servers[s];
-        if server.node.is_some() {
+        let (now_ms, settings, server) = (self.clock().ms, self.settings(s), &mut self.servers[s]);
+        if server.member.is_some() {
             return;
         }
         server.run += 1;
         server.is_gone = false;
-        let mut node = Node::new(entropy, server.settings);
-        if let Some(primary) = server.follows {
-            node.follow(now_ms, address(primary), PORT);
-        }
-        server.node = Some(node);
-        server.braked = false;
-        let load_ms = if server.file.is_some() { self.plan.load_ms } else { 0 };
+        server.member = Some(Member::new(entropy, settings));
+        let known = server.sentinels_file.as_ref().and_then(|text| KnownSentinels::read(text, &address(s), now_ms));
+        let follows = server.follows.map(|primary| (address(primary), PORT));
+        let start = Start { follows, hint: None, recalled: known.map_or(Recalled::Nothing, Recalled::Known) };
+        self.read_files(s);
+        let load_ms = if self.servers[s].start_file.is_some() { self.plan.load_ms } else { 0 };
         let first_tick = self.rng.below(100);
         self.plan_inside(s, first_tick, Inside::Tick);
         self.plan_inside(s, load_ms, Inside::Loaded);
-        self.end_round(s);
+        self.handle(s, Event::Start(Box::new(start)));
     }
 
-    pub(super) fn loaded(&mut self, s: usize) {
-        let (now_ms, server) = (self.now_ms(), &mut self.servers[s]);
-        let Some(node) = &mut server.node else { return };
-        if let Some(file) = server.file {
+    fn read_files(&mut self, s: usize) {
+        let (server, mut aof) = (&mut self.servers[s], None);
+        server.start_file = server.file;
+        if self.plan.aof.is_some() {
+            match server.aof.open(&mut self.tree, server.file, server.settings.backlog_bytes) {
+                Ok((file, opened)) => (server.start_file, aof) = (Some(file), Some(opened)),
+                Err(error) => self.checker.fail(self.now, format!("the files of server {s} do not load: {error}")),
+            }
+        }
+        let (data, position) = server.start_file.map_or((Data::EMPTY, None), |file| (file.data, file.position));
+        self.checker.has_all(self.now, &self.tree, "appendfsync always", s, (s, data), server.promised);
+        self.checker.judged.recoveries += u64::from(server.promised != Data::EMPTY);
+        server.loaded = Some(Box::new(Loaded { position, aof, has_snapshot_keys: false }));
+    }
+
+    pub(super) fn install_data(&mut self, s: usize) {
+        let server = &mut self.servers[s];
+        if let Some(file) = server.start_file {
             server.data = file.data;
             if let Some((id, offset)) = file.position {
-                node.restore(id, offset);
                 self.checker.restored(s, id.as_str(), offset, file.data);
             }
         }
-        node.watch(self.plan.watched);
-        node.begin_to_serve(now_ms, server.data == Data::EMPTY);
-        if let Some(replicas) = server.died_with.take() {
-            node.doubt_data(now_ms, replicas);
+        let is_empty = server.data == Data::EMPTY;
+        self.report(s, Event::Installed { is_empty });
+    }
+
+    /// The server's disk is replaced by an empty one.
+    pub(crate) fn lose_disk(&mut self, s: usize) {
+        let server = &mut self.servers[s];
+        (server.file, server.sentinels_file, server.aof, server.promised) =
+            (None, None, AofFiles::default(), Data::EMPTY);
+    }
+
+    /// The machine of a server that has ended loses what was not synced.
+    pub(crate) fn lose_power(&mut self, s: usize) {
+        if self.plan.aof.is_some() {
+            self.servers[s].aof.lose_power(&mut self.rng);
         }
-        server.serves = true;
-        self.save_later(s);
-        self.end_round(s);
     }
 
     /// The process ends. With `reset` those who talk to it are told.
     pub(crate) fn end(&mut self, s: usize, reset: bool) {
         let server = &mut self.servers[s];
-        if server.node.take().is_none() {
+        if server.member.take().is_none() {
             return;
         }
-        (server.serves, server.is_gone, server.told, server.stopping) = (false, !reset, None, None);
+        (server.is_gone, server.told, server.stopping, server.replies_seen) = (!reset, None, None, 0);
         (server.link, server.spill, server.is_forced, server.hung_until) = (None, Spill::default(), false, 0);
         (server.gives, server.took_from) = (false, None);
         server.waits.clear();
         server.clients.clear();
+        server.replies.clear();
+        server.aof.kill();
+        let promised = server.promised;
         server.replace_data(Data::EMPTY);
+        server.promised = promised;
         self.checker.no_position(s);
         for conn in 0..self.conns.len() {
             for end in [0, 1] {
@@ -88,7 +133,7 @@ impl World {
 
     /// Points a server at another, for good.
     fn lead(&mut self, s: usize, follows: Option<usize>) {
-        if self.repoint(s, follows) {
+        if self.repoint(s, follows, false) {
             self.save_role(s);
         }
     }
@@ -103,7 +148,7 @@ impl World {
 
     pub(super) fn save(&mut self, s: usize) {
         let server = &self.servers[s];
-        if let Some(node) = server.node.as_ref().filter(|_| server.serves) {
+        if let Some(node) = server.node().filter(|_| server.serves()) {
             let file = DataFile { data: server.data, position: node.lineage().position() };
             let save_ms = self.plan.save_ms;
             self.plan_inside(s, save_ms, Inside::Saved { file });
@@ -119,7 +164,7 @@ impl World {
         let every = 1 + self.rng.below(2 * self.plan.write_ms);
         self.plan_at(self.now + every, Happening::Write);
         let s = self.rng.below(self.servers.len() as u64) as usize;
-        if !self.servers[s].takes_writes() || self.servers[s].hung_until > self.now {
+        if !self.accepts_writes(s) || self.servers[s].hung_until > self.now {
             return;
         }
         let writes = if self.rng.below(5) == 0 { 2 + self.rng.below(4) } else { 1 };
@@ -150,7 +195,7 @@ impl World {
         let mut bytes = std::mem::take(&mut self.spare);
         let server = &mut self.servers[s];
         if writes > 1 {
-            bytes.push(b'm');
+            bytes.extend_from_slice(MULTI);
         }
         for _ in 0..writes {
             server.data = self.tree.after(server.data, self.next_write);
@@ -158,11 +203,10 @@ impl World {
             self.next_write += 1;
         }
         if writes > 1 {
-            bytes.push(b'x');
+            bytes.extend_from_slice(EXEC);
         }
-        if let Some(node) = server.node.as_mut().filter(|node| node.lineage().is_recording()) {
-            node.record(&bytes);
-        }
+        server.replies.push_back((self.next_write - 1, server.data));
+        self.record(s, &bytes);
         bytes.clear();
         self.spare = bytes;
         self.judge(s);
@@ -170,7 +214,7 @@ impl World {
 
     pub(super) fn burst(&mut self, s: usize, bytes: u16, until: Time) {
         for _ in 0..3 {
-            if self.servers[s].takes_writes() {
+            if self.accepts_writes(s) {
                 self.write(s, 1, bytes / 3);
                 self.end_round(s);
             }
@@ -201,7 +245,7 @@ impl World {
                     self.abort_fail_over(server);
                 }
             }
-            FaultKind::FailOver { server, target, timeout_ms, force, abort: _ } if self.servers[server].serves => {
+            FaultKind::FailOver { server, target, timeout_ms, force, abort: _ } if self.servers[server].serves() => {
                 let target = target.map(|target| (address(target), i64::from(PORT)));
                 // It may be in no state to do so.
                 let request = FailoverRequest { target, timeout_ms: timeout_ms.map(|ms| ms as i64), force };
@@ -217,11 +261,16 @@ impl World {
             _ if ends => {}
             FaultKind::Crash { server, reset, disk } => {
                 self.end(server, reset);
-                self.servers[server].file = match disk {
-                    Disk::Kept => self.servers[server].file,
-                    Disk::Lost => None,
-                    Disk::CopyOf(other) => self.servers[other].file,
-                };
+                match disk {
+                    Disk::Kept if reset => {}
+                    Disk::Kept => self.lose_power(server),
+                    Disk::Lost => self.lose_disk(server),
+                    Disk::CopyOf(other) => {
+                        let file = self.servers[other].file;
+                        self.lose_disk(server);
+                        self.servers[server].file = file;
+                    }
+                }
             }
             FaultKind::Hang { server } => self.servers[server].hung_until = until.min(self.plan.heal_at),
             FaultKind::ReadSlowly { server } => self.servers[server].slow_until = until,
@@ -241,39 +290,38 @@ impl World {
             FaultKind::Save { server } => self.save(server),
             FaultKind::Burst { server, bytes } => {
                 let until = until.min(self.now + 30);
-                if self.servers[server].node.is_some() {
+                if self.servers[server].member.is_some() {
                     self.burst(server, bytes, until);
                 }
             }
             FaultKind::Repoint { server, follows } => self.lead(server, follows),
             FaultKind::Stop { server, hand_over, wait, timeout_ms, cancel: _ } => {
-                self.stop(server, hand_over, wait, timeout_ms, fault.ms);
+                let mode = StopMode { save: true, now: !wait, failover: hand_over, ..StopMode::default() };
+                self.stop(server, mode, timeout_ms, Some(fault.ms));
             }
             FaultKind::Configure { server, settings } => {
                 self.servers[server].settings = settings;
-                if let Some(node) = &mut self.servers[server].node {
-                    node.configure(settings);
-                    self.give(server, Event::LinkSettingsChanged);
-                }
+                self.report(server, Event::Configure(Box::new(self.settings(server))));
+                self.give(server, repl::Event::LinkSettingsChanged);
             }
         }
     }
 
     /// `FAILOVER`. What keeps the server from it is its error.
     pub(crate) fn fail_over(&mut self, s: usize, request: FailoverRequest) -> Result<(), FailoverError> {
-        let (now, now_ms, server) = (self.now, self.now_ms(), &mut self.servers[s]);
-        let (Some(node), force) = (&mut server.node, request.force) else { return Ok(()) };
-        node.request_failover(now_ms, request)?;
-        (server.is_forced, server.gives_since) = (force, now);
+        let (now, server) = (self.clock(), &mut self.servers[s]);
+        let (Some(member), force) = (&mut server.member, request.force) else { return Ok(()) };
+        member.failover(now, Some(request))?;
+        (server.is_forced, server.gives_since) = (force, self.now);
         self.end_round(s);
         Ok(())
     }
 
     /// `FAILOVER ABORT`. Two primaries may come of that.
     pub(crate) fn abort_fail_over(&mut self, s: usize) {
-        let (now_ms, server) = (self.now_ms(), &mut self.servers[s]);
-        if let Some(node) = &mut server.node {
-            let _ = node.request_abort(now_ms);
+        let (now, server) = (self.clock(), &mut self.servers[s]);
+        if let Some(member) = &mut server.member {
+            let _ = member.failover(now, None);
             server.gives = false;
             self.end_round(s);
         }
@@ -281,47 +329,49 @@ impl World {
 
     // Stopping.
 
-    fn stop(&mut self, s: usize, hand_over: bool, wait: bool, timeout_ms: u64, down_ms: u64) {
-        let (now, now_ms, server) = (self.now, self.now_ms(), &mut self.servers[s]);
-        let Some(node) = server.node.as_mut().filter(|_| server.serves && server.stopping.is_none()) else { return };
-        let deadline = now + timeout_ms;
-        if hand_over && node.failover_stage() == Stage::None {
+    /// `SHUTDOWN`, with this `shutdown-timeout`. The server starts again after `down_ms`, if that is given.
+    pub fn stop(&mut self, s: usize, mode: StopMode, timeout_ms: u64, down_ms: Option<u64>) {
+        let (now, server) = (self.now, &mut self.servers[s]);
+        let Some(node) = server.node().filter(|_| server.serves() && server.stopping.is_none()) else { return };
+        if mode.failover && node.failover_stage() == Stage::None {
             (server.is_forced, server.gives_since) = (false, now);
         }
-        server.stopping = Some(Stopping { wait, deadline, has_successor: false, down_ms });
-        let plan = StopPlan { deadline_ms: deadline as i64, hand_over, wait, abandons_change: false };
-        let advice = node.begin_stop(now_ms, plan);
-        self.stop_goes_on(s, advice);
+        server.stopping = Some(Stopping { wait: !mode.now, deadline: now + timeout_ms, has_successor: false, down_ms });
+        let settings = member::Settings { shutdown_timeout_ms: timeout_ms as i64, ..self.settings(s) };
+        self.report(s, Event::Configure(Box::new(settings)));
+        self.handle(s, Event::Stop(StopEvent::Command(mode)));
     }
 
-    /// With each tick.
-    pub(super) fn advance_stop(&mut self, s: usize) {
-        let (now_ms, server) = (self.now_ms(), &mut self.servers[s]);
-        if let (Some(node), Some(_)) = (&mut server.node, server.stopping) {
-            let advice = node.advance_stop(now_ms);
-            self.stop_goes_on(s, advice);
-        }
-    }
-
-    fn stop_goes_on(&mut self, s: usize, advice: StopAdvice) {
+    pub(super) fn continue_stop(&mut self, s: usize, action: StopAction) {
         let server = &mut self.servers[s];
-        let (Some(node), Some(stopping)) = (&server.node, &mut server.stopping) else { return };
-        match advice {
-            StopAdvice::Wait => self.end_round(s),
-            StopAdvice::HandedOver => {
-                stopping.has_successor = true;
+        let Some(stopping) = server.stopping else { return };
+        match action {
+            StopAction::Begun => {}
+            StopAction::HandedOver => {
+                server.stopping = Some(Stopping { has_successor: true, ..stopping });
                 self.judge_successor(s);
-                self.end_round(s);
             }
-            StopAdvice::Go => {
-                let (stopping, position) = (*stopping, node.lineage().position());
+            StopAction::CancelSave => {
                 if stopping.wait && !stopping.has_successor && self.now < stopping.deadline {
                     self.judge_stop(s);
                 }
-                let server = &mut self.servers[s];
+                self.report(s, Event::Stop(StopEvent::SaveCancelled));
+            }
+            StopAction::FlushAof => {
+                self.flush_aof(s);
+                self.report(s, Event::Stop(StopEvent::AofFlushed));
+            }
+            StopAction::Save => {
+                let position = server.node().and_then(|node| node.lineage().position());
                 server.file = Some(DataFile { data: server.data, position });
+                self.report(s, Event::Stop(StopEvent::Saved { is_saved: true }));
+            }
+            StopAction::Failed => (server.stopping, server.gives) = (None, false),
+            StopAction::Exit { .. } => {
                 self.end(s, true);
-                self.plan_at(self.now + stopping.down_ms, Happening::Start { server: s });
+                if let Some(down_ms) = stopping.down_ms {
+                    self.plan_at(self.now + down_ms, Happening::Start { server: s });
+                }
             }
         }
     }
@@ -329,12 +379,12 @@ impl World {
     /// A replica has taken over from a server that stops: it must have everything.
     fn judge_successor(&mut self, s: usize) {
         let server = &self.servers[s];
-        let is_known = server.node.as_ref().is_some_and(|node| node.lineage().position().is_some());
+        let is_known = server.node().is_some_and(|node| node.lineage().position().is_some());
         let is_free = server.is_forced || server.led_at >= server.gives_since;
         let Some(link) = server.link.as_ref().filter(|_| is_known && !is_free) else { return };
         let end = &self.conns[link.conn].ends[1];
         let successor = &self.servers[end.server];
-        if successor.run == end.run && successor.node.is_some() {
+        if successor.run == end.run && successor.member.is_some() {
             let (has, data) = ((end.server, successor.data), server.data);
             self.checker.has_all(self.now, &self.tree, "a stop that hands over", s, has, data);
         }
@@ -356,11 +406,9 @@ impl World {
     }
 
     fn cancel_stop(&mut self, s: usize) {
-        let (now_ms, server) = (self.now_ms(), &mut self.servers[s]);
-        if let (Some(node), Some(_)) = (&mut server.node, server.stopping.take()) {
-            node.cancel_stop(now_ms);
-            server.gives = false;
-            self.end_round(s);
+        if self.servers[s].stopping.take().is_some() {
+            self.servers[s].gives = false;
+            self.handle(s, Event::Stop(StopEvent::Abort));
         }
     }
 
@@ -375,7 +423,7 @@ impl World {
             let server = &mut self.servers[s];
             (server.slow_until, server.refuses_data) = (0, None);
             self.cancel_stop(s);
-            if self.servers[s].node.as_ref().is_some_and(|node| node.failover_stage() == Stage::WaitForSync) {
+            if self.servers[s].node().is_some_and(|node| node.failover_stage() == Stage::WaitForSync) {
                 self.abort_fail_over(s);
             }
             self.start(s);
@@ -386,13 +434,13 @@ impl World {
     /// that is still loading, or gives its role away, lets nobody do that.
     pub fn make_one_primary(&mut self) -> bool {
         let is_busy = |node: &Node| node.failover_stage() != Stage::None;
-        if self.servers.iter().any(|server| !server.serves || server.node.as_ref().is_some_and(is_busy)) {
+        if self.servers.iter().any(|server| !server.serves() || server.node().is_some_and(is_busy)) {
             return false;
         }
         let mut all = 0..self.servers.len();
         let first = all.clone().find(|s| self.follows(*s).is_none());
         // One that has dropped its data refuses to be a primary.
-        let has_data = |s: &usize| self.servers[*s].node.as_ref().is_some_and(|node| !node.lineage().is_missing());
+        let has_data = |s: &usize| self.servers[*s].node().is_some_and(|node| !node.lineage().is_missing());
         let primary = first.or_else(|| all.find(has_data)).unwrap_or(0);
         self.lead(primary, None);
         for s in 0..self.servers.len() {
@@ -405,7 +453,7 @@ impl World {
 
     /// Whom a server follows.
     pub fn follows(&self, s: usize) -> Option<usize> {
-        let (host, _) = self.servers[s].node.as_ref()?.primary()?;
+        let (host, _) = self.servers[s].node()?.primary()?;
         server_at(host)
     }
 
@@ -428,7 +476,7 @@ impl World {
     pub fn agreement(&self) -> Result<(), String> {
         let primary = (0..self.servers.len()).find(|s| self.follows(*s).is_none()).ok_or("there is no primary")?;
         for (s, server) in self.servers.iter().enumerate() {
-            let node = server.node.as_ref().ok_or_else(|| format!("server {s} does not run"))?;
+            let node = server.node().ok_or_else(|| format!("server {s} does not run"))?;
             if s != primary && !node.is_linked() {
                 let link = node.link().map(|link| (link.state_name(), link.primary().0.clone()));
                 return Err(format!("server {s} is not linked: {link:?}"));
@@ -438,7 +486,7 @@ impl World {
                 return Err(format!("server {s} has {has} writes of its own, the primary {primary} has {all}"));
             }
         }
-        if !self.servers[primary].takes_writes() {
+        if !self.accepts_writes(primary) {
             return Err(format!("the primary {primary} takes no writes"));
         }
         Ok(())
@@ -448,7 +496,7 @@ impl World {
     pub(super) fn remembers_the_gone(&self) -> Option<usize> {
         (0..self.servers.len()).find(|s| {
             let followers = (0..self.servers.len()).filter(|other| self.follows(*other) == Some(*s)).count();
-            self.servers[*s].node.as_ref().is_some_and(|node| node.replicas().len() != followers)
+            self.servers[*s].node().is_some_and(|node| node.replicas().len() != followers)
         })
     }
 

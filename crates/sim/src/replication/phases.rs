@@ -119,6 +119,7 @@ impl Explored for Plan {
         |p| p.save_ms = 0,
         |p| p.save_every_ms = 0,
         |p| p.watched = false,
+        |p| p.aof = None,
         Self::heal_early,
         Self::set_plainly,
     ];

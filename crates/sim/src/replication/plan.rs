@@ -2,6 +2,7 @@
 
 use super::faults::{Fault, FaultKind, draw_faults};
 use crate::Time;
+use aof::Fsync;
 use base::rng::Rng;
 use repl::{DataPolicy, LagLimit, Settings};
 
@@ -29,6 +30,12 @@ pub struct Plan {
     pub feed_bytes: usize,
     /// Sentinels watch the servers: data is given up only after a while where a primary is back with less.
     pub watched: bool,
+    /// `appendfsync`, if the servers keep an append-only file.
+    pub aof: Option<Fsync>,
+    /// How long a job of that file takes.
+    pub sync_ms: u64,
+    /// `min-replicas-to-write` (0: off) and `min-replicas-max-lag`, seconds.
+    pub min_replicas: (usize, i64),
     /// How often a client writes; 0: never.
     pub write_ms: u64,
     /// How long the data of a full sync is, and how long each of its pieces takes.
@@ -64,6 +71,11 @@ const PLAIN: Settings = Settings {
     data_policy: DataPolicy::Disabled,
 };
 
+/// One world in four has append-only files.
+pub fn draw_aof(rng: &mut Rng) -> Option<Fsync> {
+    [Fsync::Always, Fsync::Always, Fsync::EverySec].get(rng.below(12) as usize).copied()
+}
+
 impl Plan {
     /// A quiet world: what a scenario begins with.
     pub fn quiet(follows: Vec<Option<usize>>) -> Self {
@@ -76,6 +88,9 @@ impl Plan {
             buffer_bytes: 64 << 10,
             feed_bytes: 16 << 10,
             watched: false,
+            aof: None,
+            sync_ms: 3,
+            min_replicas: (0, 0),
             write_ms: 10,
             data_bytes: 100,
             piece_ms: 1,
@@ -121,6 +136,8 @@ impl Plan {
         plan.rests = rng.below(8) == 0;
         plan.watched = rng.below(4) == 0;
         plan.faults = draw_faults(&mut rng, &plan);
+        plan.aof = draw_aof(&mut rng);
+        plan.sync_ms = rng.below(40);
         plan
     }
 

@@ -4,6 +4,7 @@ use super::conn::{ConnId, Parcel};
 use super::data::UNIX_MS;
 use super::server::{Server, Spill, Transfer, Wait, address};
 use super::world::{Inside, World};
+use member::SyncRequest;
 use repl::{Event, Feed, PsyncAnswer, ReplicaId, Signal, TransferError};
 use resp::Value;
 use std::collections::VecDeque;
@@ -17,11 +18,9 @@ pub const POSITION_BYTES: usize = 4 + 40 + 8;
 
 /// For how long the kernel keeps something back at most.
 const KERNEL_MS: u64 = 200;
-/// The monotonic clock's beginning, nanoseconds.
-const CLOCK_NS: u64 = 1_000_000_000;
 
 fn id_of(conn: ConnId) -> ReplicaId {
-    ReplicaId { number: conn as u64, slot: conn as u32 }
+    ReplicaId { number: conn as u64, slot: conn as u32 + 1 }
 }
 
 impl World {
@@ -47,21 +46,21 @@ impl World {
     }
 
     fn command(&mut self, s: usize, conn: ConnId, words: &[&[u8]]) {
-        let (now_ms, id, ip) = (self.now_ms(), id_of(conn), address(self.conns[conn].ends[0].server));
+        let (id, ip) = (id_of(conn), address(self.conns[conn].ends[0].server));
         let server = &mut self.servers[s];
-        let (Some(node), Some(_)) = (&mut server.node, server.clients.get(&conn)) else { return };
+        let (Some(member), Some(_)) = (&mut server.member, server.clients.get(&conn)) else { return };
         match words {
-            [b"PING" | b"PSYNC", ..] if !server.serves => {
+            [b"PING" | b"PSYNC", ..] if member.is_starting() => {
                 self.reply(conn, "-LOADING Redis is loading the dataset in memory");
             }
             [b"PING"] => self.reply(conn, "+PONG"),
             [b"REPLCONF", b"ACK", offset] => {
                 let offset = std::str::from_utf8(offset).ok().and_then(|text| text.parse().ok()).expect("a number");
-                node.acknowledge(now_ms, id, offset);
+                self.report(s, member::Event::ReplicaAcknowledged(id, offset));
                 self.look_at_waits(s);
             }
             [b"REPLCONF", options @ ..] => {
-                let contact = node.contact_mut(id, &ip);
+                let contact = member.contact_mut(id, &ip);
                 for option in options.chunks(2) {
                     match option {
                         [b"listening-port", port] => {
@@ -83,19 +82,20 @@ impl World {
     }
 
     fn psync(&mut self, s: usize, conn: ConnId, history: &[u8], offset: i64, take_over: bool) {
-        let (now_ms, id, replica) = (self.now_ms(), id_of(conn), self.conns[conn].ends[0].server);
-        let Some(node) = &mut self.servers[s].node else { return };
+        let (now, client, replica) = (self.clock(), id_of(conn), self.conns[conn].ends[0].server);
+        let Some(member) = &mut self.servers[s].member else { return };
         if take_over {
-            let before = node.lineage().position();
-            if let Err(error) = node.take_role_over(now_ms, history) {
+            let before = member.node().lineage().position();
+            if let Err(error) = member.take_over(now, history) {
                 return self.reply(conn, &format!("-{error}"));
             }
             self.judge_target(s, conn, before.is_some_and(|(id, _)| id.as_str().as_bytes() == history));
         }
         self.judge(s);
-        let Some(node) = &mut self.servers[s].node else { return };
-        let kept_from = node.log().first();
-        match node.psync(now_ms, id, &address(replica), history, offset) {
+        let Some(member) = &mut self.servers[s].member else { return };
+        let kept_from = member.node().log().first();
+        let request = SyncRequest { client, seen_ip: &address(replica), id: history, offset, newest_feature: None };
+        match member.psync(now, request) {
             Ok(PsyncAnswer::Continue(line)) => self.reply(conn, &format!("+{line}")),
             Ok(PsyncAnswer::FullSync { .. }) => {
                 let history = String::from_utf8_lossy(history);
@@ -132,35 +132,28 @@ impl World {
     }
 
     fn forget_client(&mut self, s: usize, conn: ConnId) {
-        let server = &mut self.servers[s];
-        server.clients.remove(&conn);
-        if let Some(node) = &mut server.node {
-            node.forget_client(id_of(conn));
-            self.end_round(s);
-        }
+        self.servers[s].clients.remove(&conn);
+        self.handle(s, member::Event::ClientGone(id_of(conn)));
     }
 
     pub(super) fn close_client(&mut self, s: usize, conn: ConnId) {
         self.close(conn, 1);
-        let server = &mut self.servers[s];
-        server.clients.remove(&conn);
-        if let Some(node) = &mut server.node {
-            node.forget_client(id_of(conn));
-        }
+        self.servers[s].clients.remove(&conn);
+        self.report(s, member::Event::ClientGone(id_of(conn)));
     }
 
     // Full syncs.
 
     pub(super) fn begin_transfers(&mut self, s: usize) {
-        let (now_ms, data_bytes, save_ms) = (self.now_ms(), self.plan.data_bytes, self.plan.save_ms);
+        let (now, data_bytes, save_ms) = (self.clock(), self.plan.data_bytes, self.plan.save_ms);
         let server = &mut self.servers[s];
-        let Some(node) = &mut server.node else { return };
+        let Some(member) = &mut server.member else { return };
         let waiting: Vec<ReplicaId> =
-            node.replicas().iter().filter(|(_, r)| r.is_waiting()).map(|(id, _)| id).collect();
+            member.node().replicas().iter().filter(|(_, r)| r.is_waiting()).map(|(id, _)| id).collect();
         let mut begun_now = Vec::new();
         for id in waiting {
-            let Some(begun) = node.begin_transfer(now_ms, id) else { continue };
-            let (history, offset) = node.lineage().position().expect("what is sent has a position");
+            let Some(begun) = member.begin_transfer(now, id) else { continue };
+            let (history, offset) = member.node().lineage().position().expect("what is sent has a position");
             let header = if begun.by_mark { "$EOF:mark-\r\n".into() } else { format!("${data_bytes:0>9}\r\n") };
             let mut content = header.into_bytes();
             content.extend_from_slice(&server.data.to_bytes());
@@ -224,34 +217,30 @@ impl World {
 
     /// Puts a command into the stream that changes no data.
     pub(super) fn append(&mut self, s: usize, signal: Signal) {
-        if let Some(node) = self.servers[s].node.as_mut().filter(|node| node.lineage().is_recording()) {
-            node.record(&signal.encode(UNIX_MS));
+        self.record(s, &signal.encode(UNIX_MS));
+    }
+
+    /// Puts changes into the stream, if there is one.
+    pub(super) fn record(&mut self, s: usize, bytes: &[u8]) {
+        let records = self.status(s).is_some_and(|status| status.records);
+        if let Some(member) = self.servers[s].member.as_mut().filter(|_| records) {
+            member.record(bytes);
         }
     }
 
-    /// Sends replicas what the log has for them. Says whether there are any.
-    pub(super) fn feed(&mut self, s: usize) -> bool {
-        let (now_ms, now_ns) = (self.now_ms(), CLOCK_NS + self.now * 1_000_000);
-        let Some(node) = &mut self.servers[s].node else { return false };
-        let has_replicas = !node.replicas().is_empty();
-        let brakes_until_ms = node.apply_backpressure(now_ms).then(|| node.backpressure_ends_ms());
-        let lets_go = node.begin_feeding(now_ms, now_ns);
+    /// Sends replicas what the log has for them.
+    pub(super) fn feed(&mut self, s: usize) {
+        let now = self.clock();
+        let Some(member) = &mut self.servers[s].member else { return };
+        let lets_go = member.feeder().begin(now);
+        self.run_actions(s);
         let mut last = None;
-        while has_replicas && let Some(id) = self.servers[s].node.as_ref().and_then(|node| node.next_due(last, lets_go))
+        while let Some(id) = self.servers[s].member.as_mut().and_then(|member| member.feeder().next_due(last, lets_go))
         {
             last = Some(id);
             self.feed_replica(s, id, lets_go);
         }
-        self.servers[s].braked = brakes_until_ms.is_some();
-        if let Some(until_ms) = brakes_until_ms {
-            self.plan_inside(s, (until_ms - now_ms) as u64, Inside::Feed);
-        }
-        let Some(node) = &self.servers[s].node else { return false };
-        if let Some(held_ns) = node.held_ns(now_ns) {
-            self.plan_inside(s, held_ns.div_ceil(1_000_000), Inside::Feed);
-        }
         self.move_log_out(s);
-        has_replicas
     }
 
     fn feed_replica(&mut self, s: usize, id: ReplicaId, lets_go: bool) {
@@ -260,11 +249,12 @@ impl World {
         loop {
             let end = &mut self.conns[conn].ends[1];
             end.is_blocked = end.unread >= self.plan.buffer_bytes;
-            let Server { node: Some(node), spill, .. } = &mut self.servers[s] else { break };
+            let Server { member: Some(member), spill, .. } = &mut self.servers[s] else { break };
+            let mut feeder = member.feeder();
             if end.is_blocked {
                 break;
             }
-            match node.feed(id, lets_go, feed_bytes, &mut buf) {
+            match feeder.feed(id, lets_go, feed_bytes, &mut buf) {
                 Feed::Nothing => break,
                 Feed::LetGo => {
                     self.let_go(conn);
@@ -273,7 +263,7 @@ impl World {
                 Feed::Stored { position, len } => {
                     let at = (position - spill.base) as usize;
                     buf.extend_from_slice(&spill.bytes[at..at + len]);
-                    node.fed(id, len);
+                    feeder.fed(id, len);
                 }
                 Feed::Bytes { more, keep_back } => {
                     let kept = &mut self.conns[conn].kept_back;
@@ -318,9 +308,10 @@ impl World {
 
     /// Drops what nobody needs of the log, and moves what lies far back to the disk.
     fn move_log_out(&mut self, s: usize) {
-        let Server { node: Some(node), spill, .. } = &mut self.servers[s] else { return };
-        let Some(window) = node.trim() else { return };
-        let log = node.log();
+        let Server { member: Some(member), spill, .. } = &mut self.servers[s] else { return };
+        let mut feeder = member.feeder();
+        let Some(window) = feeder.trim() else { return };
+        let log = feeder.log();
         let mut next = spill.base + spill.bytes.len() as u64;
         if spill.restarts != log.restarts() || next < log.held() || log.first() == log.held() && next == log.held() {
             // Nothing of the log is in the file.
@@ -334,7 +325,7 @@ impl World {
             spill.bytes.extend_from_slice(&block);
             next += block.len() as u64;
         }
-        node.stored(written);
+        feeder.stored(written);
     }
 
     // Waiting for replicas.
@@ -342,27 +333,16 @@ impl World {
     /// `WAIT` after a write.
     pub(super) fn wait(&mut self, s: usize, replicas: usize) {
         let server = &mut self.servers[s];
-        let Some(node) = &mut server.node else { return };
-        server.waits.push(Wait { offset: node.offset(), data: server.data, replicas });
-        server.ask_later = true;
+        let Some(offset) = server.node().map(repl::Node::offset) else { return };
+        server.waits.push(Wait { offset, data: server.data, replicas });
         self.look_at_waits(s);
-        self.ask_replicas(s);
-    }
-
-    /// While writes are held the stream must not grow, so nobody is asked.
-    pub(super) fn ask_replicas(&mut self, s: usize) {
-        let server = &mut self.servers[s];
-        if server.ask_later && server.takes_writes() {
-            server.ask_later = false;
-            if let Some(node) = &mut server.node {
-                node.ask_replicas();
-            }
-        }
+        self.report(s, member::Event::AwaitsReplicas);
     }
 
     /// Who waits for replicas that have everything is answered; whoever counted must have it.
     fn look_at_waits(&mut self, s: usize) {
-        let Server { node: Some(node), waits, .. } = &mut self.servers[s] else { return };
+        let Server { member: Some(member), waits, .. } = &mut self.servers[s] else { return };
+        let node = member.node();
         let mut answered = Vec::new();
         waits.retain(|wait| {
             let done = node.replicas().acknowledged().filter(|offset| *offset >= wait.offset).count() >= wait.replicas;
@@ -372,7 +352,7 @@ impl World {
             !done
         });
         for wait in answered {
-            let Some(node) = &self.servers[s].node else { return };
+            let Some(node) = self.servers[s].node() else { return };
             let counted = node.replicas().iter().filter(|(_, r)| r.has_all(wait.offset));
             for conn in counted.map(|(id, _)| id.number as ConnId).collect::<Vec<_>>() {
                 self.must_have(s, conn, "WAIT", wait.data);
@@ -384,7 +364,7 @@ impl World {
     pub(super) fn must_have(&mut self, s: usize, conn: ConnId, why: &str, data: super::data::Data) {
         let this = &self.conns[conn];
         let (end, replica) = (&this.ends[0], &self.servers[this.ends[0].server]);
-        if end.run == replica.run && this.replaced == replica.replaced && replica.node.is_some() {
+        if end.run == replica.run && this.replaced == replica.replaced && replica.member.is_some() {
             self.checker.judged.waits += 1;
             let has = (end.server, replica.data);
             self.checker.has_all(self.now, &self.tree, why, s, has, data);

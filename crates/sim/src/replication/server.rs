@@ -1,8 +1,10 @@
-//! A server: a real node, and what its driver has: connections, files, the data.
+//! A server: a real member, and what its driver has: connections, files, the data.
 
 use super::conn::ConnId;
 use super::data::Data;
+use super::files::AofFiles;
 use crate::Time;
+use member::{Loaded, Member};
 use repl::{Node, OldData, ReplicationId, Settings};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -129,19 +131,21 @@ pub struct Stopping {
     pub deadline: Time,
     /// A replica has taken over.
     pub has_successor: bool,
-    /// How long it stays down.
-    pub down_ms: u64,
+    /// How long it stays down, unless a test starts it.
+    pub down_ms: Option<u64>,
 }
 
 /// See the module's description.
 #[derive(Debug)]
 pub struct Server {
     /// The process, if it runs.
-    pub node: Option<Node>,
+    pub member: Option<Member>,
     /// Counts its runs.
     pub run: u32,
-    /// The data of the start is loaded.
-    pub serves: bool,
+    /// What it has read from its files at its start.
+    pub start_file: Option<DataFile>,
+    /// The same for the member, until loading ends.
+    pub loaded: Option<Box<Loaded>>,
     /// The data.
     pub data: Data,
     /// How often the data was replaced and not only written to.
@@ -154,8 +158,16 @@ pub struct Server {
     pub settings: Settings,
     /// Its data file.
     pub file: Option<DataFile>,
-    /// It died as a primary with so many replicas, which may have more than its file.
-    pub died_with: Option<usize>,
+    /// Its append-only file.
+    pub aof: AofFiles,
+    /// The file that names its sentinels.
+    pub sentinels_file: Option<String>,
+    /// The output of the client that writes, one byte for each reply: the write's number, and the data after it.
+    pub replies: VecDeque<(u32, Data)>,
+    /// How many of them the commit gate has seen.
+    pub replies_seen: usize,
+    /// The data that it has promised to keep through a power loss.
+    pub promised: Data,
     /// It does not run until then.
     pub hung_until: Time,
     /// It reads little at a time until then.
@@ -170,8 +182,6 @@ pub struct Server {
     pub spill: Spill,
     /// Clients that wait for replicas.
     pub waits: Vec<Wait>,
-    /// A client waits, and replicas were not asked yet, since writes are held.
-    pub ask_later: bool,
     /// The fail-over may lose something.
     pub is_forced: bool,
     /// When it was last asked to give its role away.
@@ -186,8 +196,6 @@ pub struct Server {
     pub stopping: Option<Stopping>,
     /// The next data cannot be used; whether that will stay so.
     pub refuses_data: Option<bool>,
-    /// Writes wait for a moment, since a replica is slow.
-    pub braked: bool,
     /// What is known to be judged already.
     pub told: Option<(ReplicationId, u64, Data, bool)>,
 }
@@ -196,16 +204,21 @@ impl Server {
     /// One that was never started.
     pub fn new(follows: Option<usize>, settings: Settings) -> Self {
         Self {
-            node: None,
+            member: None,
             run: 0,
-            serves: false,
+            start_file: None,
+            loaded: None,
             data: Data::EMPTY,
             replaced: 0,
             full_syncs: 0,
             follows,
             settings,
             file: None,
-            died_with: None,
+            aof: AofFiles::default(),
+            sentinels_file: None,
+            replies: VecDeque::new(),
+            replies_seen: 0,
+            promised: Data::EMPTY,
             hung_until: 0,
             slow_until: 0,
             is_gone: false,
@@ -213,7 +226,6 @@ impl Server {
             clients: BTreeMap::new(),
             spill: Spill::default(),
             waits: Vec::new(),
-            ask_later: false,
             is_forced: false,
             gives_since: 0,
             gives: false,
@@ -221,25 +233,24 @@ impl Server {
             led_at: 0,
             stopping: None,
             refuses_data: None,
-            braked: false,
             told: None,
         }
     }
 
-    /// Whether clients may write to it now.
-    pub fn takes_writes(&self) -> bool {
-        let free = |node: &Node| !node.is_replica() && !node.doubts_data();
-        self.serves && !self.holds_writes() && self.node.as_ref().is_some_and(free)
+    /// Its part in replication, if it runs.
+    pub fn node(&self) -> Option<&Node> {
+        self.member.as_ref().map(Member::node)
     }
 
-    /// Whether clients that write have to wait.
-    pub fn holds_writes(&self) -> bool {
-        self.braked || self.node.as_ref().is_some_and(|node| node.failover_holds_writes() || node.stop_holds_writes())
+    /// Whether it runs and its start is over.
+    pub fn serves(&self) -> bool {
+        self.member.as_ref().is_some_and(|member| !member.is_starting())
     }
 
     /// Puts other data in the place of what there is.
     pub fn replace_data(&mut self, data: Data) {
         self.data = data;
         self.replaced += 1;
+        self.promised = Data::EMPTY;
     }
 }

@@ -2,18 +2,38 @@
 
 use super::check::{Checker, Position};
 use super::conn::{Conn, ConnId, Parcel};
-use super::data::Tree;
+use super::data::{Tree, UNIX_MS};
 use super::plan::Plan;
 use super::server::{DataFile, Server};
 use crate::Time;
 use crate::agenda::Agenda;
 use crate::net::Network;
 use base::rng::Rng;
-use repl::{Action, Event, Stage};
+use member::{Access, Action, Event, HostPort, Member, Now, Output, Status, Writes};
+use repl::Stage;
 
 /// What a slow reader takes at once, and how often it does.
 const SLOW_BYTES: usize = 300;
 const SLOW_MS: u64 = 10;
+/// The monotonic clock's beginning, nanoseconds.
+const CLOCK_NS: u64 = 1_000_000_000;
+/// The slot of the client that writes. Replicas have the others.
+const WRITER: u32 = 0;
+
+/// A starting server asks a sentinel for the primary.
+#[derive(Clone, Debug)]
+pub struct Question {
+    /// The server.
+    pub server: usize,
+    /// Its run.
+    pub run: u32,
+    /// The sentinels' name for the primary.
+    pub name: String,
+    /// The sentinel.
+    pub sentinel: HostPort,
+    /// When the server gives up.
+    pub until: Time,
+}
 
 /// What will happen. Where a run is named, it is dropped when that is over.
 #[derive(Debug)]
@@ -39,7 +59,13 @@ pub(super) enum Happening {
 pub(super) enum Inside {
     /// A tenth of a second has passed.
     Tick,
-    /// Replicas may be sent more.
+    /// A thread runs the next job of the append-only file.
+    Job,
+    /// A thread writes the base of a rewrite.
+    Base,
+    /// A thread stores the known sentinels.
+    StoreSentinels { known: member::KnownSentinels },
+    /// A deadline of the member has come, or replicas may be sent more.
     Feed,
     /// The kernel has taken what was sent to the primary.
     Sent { attempt: u64 },
@@ -85,6 +111,10 @@ pub struct World {
     pub(super) next_write: u32,
     /// Clients write.
     pub(super) writes: bool,
+    /// The writes that were acknowledged since the world of sentinels last looked.
+    pub(crate) acknowledged: Vec<u32>,
+    /// The questions that were asked since then.
+    pub(crate) questions: Vec<Question>,
     /// Who judges.
     pub checker: Checker,
     /// A hash of all that happened; equal for equal runs.
@@ -112,6 +142,8 @@ impl World {
             tree: Tree::default(),
             next_write: 1,
             writes: plan.write_ms > 0,
+            acknowledged: Vec::new(),
+            questions: Vec::new(),
             checker: Checker::default(),
             trace: 0xCBF2_9CE4_8422_2325,
             steps: 0,
@@ -141,9 +173,19 @@ impl World {
         self.plan_at(self.now + after_ms, Happening::Inside { server, run, what });
     }
 
-    /// The time as nodes are told it.
-    pub(super) fn now_ms(&self) -> i64 {
-        self.now as i64
+    /// The time as members get it.
+    pub(super) fn clock(&self) -> Now {
+        Now { ms: self.now as i64, ns: CLOCK_NS + self.now * 1_000_000, unix_s: UNIX_MS / 1000 }
+    }
+
+    /// The status of a server, if it runs.
+    pub fn status(&self, server: usize) -> Option<Status> {
+        self.servers[server].member.as_ref().map(|member| member.status(self.now as i64))
+    }
+
+    /// Whether a client's write would run on this server.
+    pub fn accepts_writes(&self, server: usize) -> bool {
+        self.status(server).is_some_and(|status| status.writes() == Writes::Accept)
     }
 
     pub(super) fn tell(&self, text: impl FnOnce() -> String) {
@@ -178,7 +220,7 @@ impl World {
             Happening::Fault { index, ends } => self.fault(index, ends),
             Happening::Inside { server, run, what } => {
                 let process = &self.servers[server];
-                if process.run != run || process.node.is_none() {
+                if process.run != run || process.member.is_none() {
                     return;
                 }
                 if process.hung_until > self.now {
@@ -195,12 +237,21 @@ impl World {
         match what {
             Inside::Tick => {
                 self.plan_inside(server, 100, Inside::Tick);
-                self.advance_stop(server);
                 self.watch_reception(server);
-                self.give(server, Event::Tick);
+                self.handle(server, Event::Tick { has_sentinel_subscriber: self.plan.watched });
             }
+            Inside::Job => {
+                self.run_job(server);
+                self.end_round(server);
+            }
+            Inside::Base => {
+                if let Some((rewrite, result)) = self.servers[server].aof.write_base() {
+                    self.handle(server, Event::BaseWritten(rewrite, result));
+                }
+            }
+            Inside::StoreSentinels { known } => self.store_sentinels(server, &known, false),
             Inside::Feed => self.end_round(server),
-            Inside::Sent { attempt } => self.give(server, Event::LinkSent { attempt }),
+            Inside::Sent { attempt } => self.give(server, repl::Event::LinkSent { attempt }),
             Inside::TakeOver { attempt } => self.take_over(server, attempt),
             Inside::Received { attempt } => self.received(server, attempt),
             Inside::Built { attempt } => self.built(server, attempt),
@@ -216,77 +267,185 @@ impl World {
                 self.save_later(server);
             }
             Inside::Saved { file } => self.servers[server].file = Some(file),
-            Inside::Loaded => self.loaded(server),
+            Inside::Loaded => {
+                let loaded = self.servers[server].loaded.take().expect("the files are read at the start");
+                self.handle(server, Event::Loaded(loaded));
+            }
             Inside::Burst { bytes, until } => self.burst(server, bytes, until),
         }
     }
 
     /// A round of a server's event loop begins, unless the server hangs.
     pub(crate) fn wake(&mut self, server: usize) {
-        let (now_ms, process) = (self.now_ms(), &mut self.servers[server]);
-        if process.hung_until <= self.now && process.node.as_mut().is_some_and(|node| node.wake(now_ms)) {
-            self.end_round(server);
+        if self.servers[server].hung_until <= self.now {
+            self.report(server, Event::RoundBegins);
+            self.run_actions(server);
         }
     }
 
-    /// Tells a node what happened, and does what it wants.
-    pub(super) fn give(&mut self, server: usize, event: Event) {
-        let now_ms = self.now_ms();
-        if let Some(node) = &mut self.servers[server].node {
-            node.handle(now_ms, event);
-            self.end_round(server);
+    /// Gives a member an event, in the middle of a round.
+    pub(super) fn report(&mut self, server: usize, event: Event) {
+        let now = self.clock();
+        if let Some(member) = &mut self.servers[server].member {
+            member.handle(now, event);
         }
     }
 
-    /// What a driver does after each batch: all that the node wants, in order; then replicas are fed.
+    /// Gives a member an event, and ends the round.
+    pub(crate) fn handle(&mut self, server: usize, event: Event) {
+        self.report(server, event);
+        self.end_round(server);
+    }
+
+    /// The same for an event of replication.
+    pub(super) fn give(&mut self, server: usize, event: repl::Event) {
+        self.handle(server, Event::Replication(event));
+    }
+
+    /// The steps after a batch, in the order that [`Member`] documents.
     pub(super) fn end_round(&mut self, server: usize) {
-        let now_ms = self.now_ms();
-        if let Some(node) = &mut self.servers[server].node {
-            node.advance_failover(now_ms);
-        }
-        self.do_actions(server);
-        if self.feed(server) {
-            self.do_actions(server);
+        self.report(server, Event::BatchDone);
+        self.run_actions(server);
+        self.commit(server);
+        self.feed(server);
+        self.send_replies(server);
+        let now = self.clock();
+        if let Some(wait) = self.servers[server].member.as_ref().and_then(|member| member.next_deadline(now)) {
+            self.plan_inside(server, wait.as_nanos().div_ceil(1_000_000) as u64, Inside::Feed);
         }
     }
 
-    fn do_actions(&mut self, server: usize) {
+    fn commit(&mut self, s: usize) {
+        let (now, Server { member, replies, replies_seen, .. }) = (self.clock(), &mut self.servers[s]);
+        let Some(member) = member.as_mut().filter(|member| !member.aof().is_idle()) else { return };
+        let start = std::mem::replace(replies_seen, replies.len());
+        if let Some(mut gate) = member.commit(now, &mut Vec::new()) {
+            let seq = gate.request(Access::Write(None));
+            gate.hold(WRITER, seq, Output { start, end: replies.len(), is_one_reply: false });
+        }
+        member.handle(now, Event::Append);
+        self.run_actions(s);
+    }
+
+    fn send_replies(&mut self, s: usize) {
+        let Server { member: Some(member), replies, replies_seen, promised, .. } = &mut self.servers[s] else { return };
+        let count =
+            member.sendable(WRITER).inspect(|count| member.shift_output(WRITER, Some(*count))).unwrap_or(replies.len());
+        for (number, data) in replies.drain(..count) {
+            self.acknowledged.push(number);
+            if self.plan.aof == Some(aof::Fsync::Always) && member.aof().is_healthy() {
+                *promised = data;
+            }
+        }
+        *replies_seen = replies.len();
+    }
+
+    /// Runs the job of the append-only file that is due, if any.
+    fn run_job(&mut self, server: usize) -> bool {
+        let Some((outcome, is_sync)) = self.servers[server].aof.run_job() else { return false };
+        self.report(server, Event::JobDone { outcome, sync_ns: is_sync.then_some(self.plan.sync_ms * 1_000_000) });
+        true
+    }
+
+    /// Writes and syncs everything, while no time passes.
+    pub(super) fn flush_aof(&mut self, server: usize) {
+        self.report(server, Event::FlushAof);
+        self.commit(server);
+        while self.run_job(server) {
+            self.commit(server);
+        }
+        self.report(server, Event::AofFlushed);
+    }
+
+    fn store_sentinels(&mut self, server: usize, known: &member::KnownSentinels, at_once: bool) {
+        self.servers[server].sentinels_file = (!known.is_empty()).then(|| known.write(&super::address(server)));
+        self.report(server, Event::SentinelsStored { at_once, is_stored: true });
+    }
+
+    pub(super) fn run_actions(&mut self, server: usize) {
         loop {
             self.judge(server);
-            let Some(action) = self.servers[server].node.as_mut().and_then(repl::Node::poll_action) else { return };
+            let Some(action) = self.servers[server].member.as_mut().and_then(Member::poll) else { return };
             match action {
-                Action::Log { text, .. } => self.tell(|| format!("server {server}: {text}")),
-                Action::Connect { attempt } => self.connect(server, attempt),
-                Action::Send { attempt, bytes } => self.send_to_primary(server, attempt, bytes),
-                Action::Receive { attempt } => {
-                    let soon = self.rng.below(3);
-                    self.plan_inside(server, soon, Inside::TakeOver { attempt });
+                Action::Log(_, text) => self.tell(|| format!("server {server}: {text}")),
+                Action::AskSentinels { name, sentinels, limit_ms } => {
+                    let (run, until) = (self.servers[server].run, self.now + limit_ms as u64);
+                    let ask = |sentinel| Question { server, run, name: name.clone(), sentinel, until };
+                    self.questions.extend(sentinels.into_iter().map(ask));
                 }
-                Action::Stream { attempt, rest } => self.stream(server, attempt, rest),
-                Action::CloseLink => {
-                    if let Some(link) = self.servers[server].link.take() {
-                        self.close(link.conn, 0);
-                        if self.rng.below(4) == 0 {
-                            let later = self.rng.below(1500);
-                            self.plan_inside(server, later, Inside::LateNews { attempt: link.attempt });
-                        }
+                // Every server has one name here.
+                Action::MatchPrimary { .. } => self.report(server, Event::PrimaryMatched { was_replica: false }),
+                Action::InstallData => self.install_data(server),
+                Action::Ready => self.save_later(server),
+                Action::StoreSentinels { known, at_once: true } => self.store_sentinels(server, &known, true),
+                Action::StoreSentinels { known, at_once: false } => {
+                    self.plan_inside(server, self.plan.sync_ms, Inside::StoreSentinels { known });
+                }
+                Action::Replication(action) => self.replicate(server, action),
+                Action::Aof(action) => self.work_on_aof(server, action),
+                Action::AofSynced | Action::AofFailed | Action::Release(_) => {}
+                Action::Refuse(refused) => {
+                    self.servers[server].replies.truncate(refused.output.start);
+                    self.servers[server].replies_seen = refused.output.start;
+                }
+                Action::Stop(action) => self.continue_stop(server, action),
+            }
+        }
+    }
+
+    fn work_on_aof(&mut self, server: usize, action: aof::Action) {
+        let Server { aof, data, .. } = &mut self.servers[server];
+        match action {
+            aof::Action::Run(job) => {
+                aof.job = Some(job);
+                self.plan_inside(server, self.plan.sync_ms, Inside::Job);
+            }
+            aof::Action::Snapshot { .. } => aof.snapshot = Some(*data),
+            aof::Action::WriteBase { rewrite, file } => {
+                aof.base = Some((rewrite, file));
+                self.plan_inside(server, self.plan.save_ms, Inside::Base);
+            }
+            aof::Action::CancelBase => (aof.snapshot, aof.base) = (None, None),
+            aof::Action::Close(_) => {}
+            aof::Action::Log(_, text) => self.tell(|| format!("server {server}: {text}")),
+        }
+    }
+
+    fn replicate(&mut self, server: usize, action: repl::Action) {
+        use repl::Action;
+        match action {
+            Action::Log { text, .. } => self.tell(|| format!("server {server}: {text}")),
+            Action::Connect { attempt } => self.connect(server, attempt),
+            Action::Send { attempt, bytes } => self.send_to_primary(server, attempt, bytes),
+            Action::Receive { attempt } => {
+                let soon = self.rng.below(3);
+                self.plan_inside(server, soon, Inside::TakeOver { attempt });
+            }
+            Action::Stream { attempt, rest } => self.stream(server, attempt, rest),
+            Action::CloseLink => {
+                if let Some(link) = self.servers[server].link.take() {
+                    self.close(link.conn, 0);
+                    if self.rng.below(4) == 0 {
+                        let later = self.rng.below(1500);
+                        self.plan_inside(server, later, Inside::LateNews { attempt: link.attempt });
                     }
                 }
-                Action::Acknowledge => self.acknowledge(server),
-                Action::CloseReplica(id) | Action::CutOff(id) => self.close_client(server, id.number as ConnId),
-                Action::Transfer => self.begin_transfers(server),
-                Action::Append(signal) => self.append(server, signal),
-                Action::SaveRole => self.save_role(server),
-                Action::KeepAlive(id) => self.send(id.number as ConnId, 1, Parcel::Bytes(b"\n".to_vec())),
             }
+            Action::Acknowledge => self.acknowledge(server),
+            Action::CloseReplica(id) | Action::CutOff(id) => self.close_client(server, id.number as ConnId),
+            Action::Transfer => self.begin_transfers(server),
+            Action::Append(signal) => self.append(server, signal),
+            Action::SaveRole => self.save_role(server),
+            Action::KeepAlive(id) => self.send(id.number as ConnId, 1, Parcel::Bytes(b"\n".to_vec())),
         }
     }
 
     /// Shows the checker where a server stands.
     pub(super) fn judge(&mut self, server: usize) {
         self.judge_role(server);
-        let Server { node: Some(node), data, run, told, .. } = &mut self.servers[server] else { return };
-        let Some((id, offset)) = node.lineage().position() else {
+        let Server { member: Some(member), data, run, told, .. } = &mut self.servers[server] else { return };
+        let node = member.node();
+        let Some((id, offset)) = node.lineage().position().filter(|_| !member.is_starting()) else {
             if told.take().is_some() {
                 self.checker.no_position(server);
             }
@@ -305,7 +464,8 @@ impl World {
     fn judge_role(&mut self, server: usize) {
         let process = &mut self.servers[server];
         let giver = Some((server, process.run, process.gives_since));
-        let Server { node: Some(node), waits, gives, took_from, .. } = process else { return };
+        let Server { member: Some(member), waits, gives, took_from, .. } = process else { return };
+        let node = member.node();
         if node.is_replica() {
             waits.clear();
             *took_from = None;
@@ -384,7 +544,7 @@ impl World {
         let this = &mut self.conns[conn].ends[end];
         let server = &mut self.servers[this.server];
         if matches!(parcel, Parcel::Syn) {
-            let answer = if server.node.is_some() {
+            let answer = if server.member.is_some() {
                 (this.open, this.run) = (true, server.run);
                 server.clients.insert(conn, super::server::Client::default());
                 Parcel::SynAck

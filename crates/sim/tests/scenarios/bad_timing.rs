@@ -9,7 +9,7 @@ fn a_primary_that_was_replaced_while_frozen_acknowledges_no_write() {
     world.run_for(4999);
     assert_ne!(world.believed_primary(), 0);
     world.run_for(1);
-    assert!(!world.run_until_so(3000, |w| w.group.servers[0].takes_writes()));
+    assert!(!world.run_until_so(3000, |w| w.group.accepts_writes(0)));
     assert_ne!(agreed(&mut world, 10_000), 0);
 }
 
@@ -72,7 +72,7 @@ fn replicated_writes_survive_a_successor_that_dies_right_after_failover() {
             world.group.servers[1].follows = follows;
             world.start_server(1, Disk::Old);
             world.run_for(4000u64.saturating_sub(away_ms));
-            if !world.group.servers[world.believed_primary()].takes_writes() {
+            if !world.group.accepts_writes(world.believed_primary()) {
                 bad.push(format!("{case}: no primary"));
             }
             let primary = agreed(&mut world, 40_000);

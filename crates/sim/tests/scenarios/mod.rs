@@ -1,6 +1,7 @@
 //! Scenarios by hand, in the same world as the random ones: what a user does, and what must come of it.
 
 mod bad_timing;
+mod restarts;
 
 use sentinel::Reply;
 use sim::plan::Plan;
@@ -595,7 +596,7 @@ fn a_primary_with_a_file_older_than_its_history_is_replaced_by_one_with_the_data
         let mut world = settled(plan);
         let file = |world: &World, server: usize| {
             let server = &world.group.servers[server];
-            let position = server.node.as_ref().and_then(|node| node.lineage().position());
+            let position = server.node().and_then(|node| node.lineage().position());
             DataFile { data: server.data, position }
         };
         let files = [0, 1, 2].map(|server| file(&world, server));

@@ -6,26 +6,29 @@
 //!                   └─► there is none: the RDB file becomes its first base ──┘
 //! ```
 
-use crate::EventLoop;
-use crate::drivers::persistence::appending::{self, SharedDirectory};
-use crate::drivers::persistence::saving::{data_path, is_nameless};
-use crate::drivers::replication::start_file::StartFile;
-use crate::notes::Note;
+use super::WorkerEvent;
+use super::appending::{self, SharedDirectory};
+use super::saving::is_nameless;
+use crate::dispatch::Membership;
+use crate::dispatch::dataset::{self, data_path};
 use crate::os::log::log;
-use crate::os::worker::{self, Teller};
-use aof::{Aof, AofError, Archive, Cut, Damage, End, Manifest, Opened, RecoverOptions};
+use crate::os::worker::{self, LoopHandle};
+use aof::{AofError, Archive, Cut, Damage, End, Manifest, Opened, RecoverOptions};
 use datafiles::disk::RealDisk;
 use datafiles::files;
 use datafiles::replay::{self, Base, Rebuild};
-use engine::client::ClientKey;
 use engine::config::Config;
+use engine::engine::Engine;
 use engine::error::Error;
 use engine::rdb::{LoadOptions, Loaded, Position, Threads};
+use member::Event;
+use member::files::{SnapshotHeader, Source};
 use persist::RdbError;
 use persist::disk::{Cursor, Disk, Mode, found};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 /// The first clients wait this long for a small append-only file instead of getting `LOADING`, as they do with Redis.
@@ -134,12 +137,6 @@ fn load_rdb(path: &Path, options: &LoadOptions, progress: &Progress) -> Result<L
     })
 }
 
-/// A save that ended after the last append may still have taken its snapshot before.
-fn predates(saved: &Loaded, last_append: SystemTime) -> bool {
-    let appended_s = last_append.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
-    saved.was_appended() || saved.created_s().is_some_and(|created_s| created_s < appended_s)
-}
-
 fn load_aof(
     directory: &SharedDirectory,
     config: &Config,
@@ -151,10 +148,16 @@ fn load_aof(
     let mut rebuild = Rebuild::new(config, options.now_ms, &add);
     rebuild.options.threads = options.threads;
     let was_single_file = !is_missing(&directory.location().single_file());
-    let is_current = directory.find(rdb).map_err(LoadError::Aof)?;
-    let mut saved = (!is_current && !is_missing(rdb)).then(|| load_rdb(rdb, options, progress)).transpose()?;
-    let is_replayed =
-        is_current || saved.take_if(|saved| directory.last_write().is_some_and(|at| predates(saved, at))).is_some();
+    let found = directory.find().map_err(LoadError::Aof)?;
+    let modified = RealDisk.stat(rdb).ok().filter(|stat| stat.is_file).map(|stat| stat.modified);
+    let source = member::files::choose(found, modified, || {
+        let loaded = (!is_missing(rdb)).then(|| load_rdb(rdb, options, progress)).transpose()?;
+        Ok(loaded.map(|loaded| {
+            let header = SnapshotHeader { created_s: loaded.created_s(), was_appended: loaded.was_appended() };
+            (loaded, header)
+        }))
+    })?;
+    let is_replayed = matches!(source, Source::Aof);
     let mut position = None;
     let opened = if is_replayed {
         let sizes = directory.manifest().files().filter_map(|entry| RealDisk.stat(&directory.path(entry)).ok());
@@ -167,7 +170,7 @@ fn load_aof(
         };
         aof::recover(&mut directory, options, &mut rebuild)
     } else {
-        if let Some(mut loaded) = saved {
+        if let Source::Snapshot(mut loaded) = source {
             log!(Notice, "There is no current append only file: it starts with the data of {}", rdb.display());
             position = loaded.replication.take();
             rebuild.replayer.start_from(loaded);
@@ -204,28 +207,38 @@ fn load_aof(
     Ok(StartData { loaded, opened: Some(opened), is_replayed })
 }
 
-impl EventLoop {
-    /// Begins to load the data, if there is any.
-    pub fn begin_start_load(&mut self) {
-        let (path, appends) = (data_path(&self.engine), self.engine.config.appendonly);
-        if !appends && is_missing(&path) {
-            self.start_data(None);
-            return;
+/// The loading at the start.
+pub struct Loading {
+    threads: LoopHandle<WorkerEvent>,
+    /// The data, from the end of loading until the member has it installed.
+    data: Option<Loaded>,
+    /// When the start began, Unix milliseconds.
+    pub since_ms: i64,
+    /// How far it is.
+    pub progress: Arc<Progress>,
+    /// The data came from an append-only file without a position, so the replication IDs do not show how much it is.
+    pub lacks_position: bool,
+}
+
+impl Loading {
+    pub(super) fn new(engine: &Engine, threads: LoopHandle<WorkerEvent>) -> Self {
+        Self { threads, data: None, since_ms: engine.store.now_ms, progress: Arc::default(), lacks_position: false }
+    }
+
+    pub(super) fn begin(&mut self, engine: &mut Engine, membership: &mut Membership, directory: &SharedDirectory) {
+        let (path, appends) = (data_path(engine), engine.config.appendonly);
+        if engine.config.sentinel || !appends && is_missing(&path) {
+            return membership.handle(engine, Event::Loaded(Box::default()));
         }
-        self.services.loading_since_ms = Some(self.engine.store.now_ms);
-        self.services.set_gates(&mut self.engine);
-        let mut options = LoadOptions::from_config(&self.engine.config, self.engine.store.now_ms);
+        let mut options = LoadOptions::from_config(&engine.config, engine.store.now_ms);
         options.name_expired = true;
         options.threads = builder_threads();
-        // Who goes on from a primary's stream may still be told that a key lives on; a primary removes them, and says so.
-        options.keep_expired = appends
-            || self.services.node.is_replica()
-            || self.services.asking.as_ref().is_some_and(crate::drivers::discovery::ask::Asking::is_waiting);
+        // A primary's stream may still extend the life of an expired key. A primary removes such keys, and propagates that.
+        options.keep_expired = appends || membership.node().is_replica() || membership.is_asking_sentinels();
         log!(Notice, "Loading DB in memory...");
-        let (config, directory) = (self.engine.config.clone(), self.services.appending.directory.clone());
-        let progress = self.services.load_progress.clone();
+        let (config, directory, progress) = (engine.config.clone(), directory.clone(), self.progress.clone());
         let (running, ended) = std::sync::mpsc::channel::<()>();
-        let work = move |teller: &Teller| {
+        let work = move |handle: &LoopHandle<_>| {
             let (_registered, _running) = (keyspace::memory::register_thread(), running);
             let data = if appends {
                 load_aof(&directory, &config, &path, &options, &progress)
@@ -236,167 +249,133 @@ impl EventLoop {
                     is_replayed: false,
                 })
             };
-            teller.tell(Note::StartLoaded(data.map(Box::new)));
+            handle.send(WorkerEvent::Loaded(data.map(Box::new)));
         };
-        worker::start("rk-load", self.teller(), work, |why| {
-            vec![Note::StartLoaded(Err(LoadError::Thread(why.to_owned())))]
-        });
+        let failed = |why: &str| vec![WorkerEvent::Loaded(Err(LoadError::Thread(why.to_owned())))];
+        worker::start("rk-load", self.threads.clone(), work, failed);
         if appends {
             let _ = ended.recv_timeout(QUICK_LOAD);
         }
     }
 
-    /// Replicas that go on from the state in the file still have the keys whose time came before we loaded it.
-    fn tell_of_expired(&mut self, expired: &[(usize, Box<[u8]>)]) {
-        if !self.engine.stream.enabled {
-            return;
-        }
-        for (db, key) in expired {
-            let word = self.engine.store.expire_word;
-            self.engine.store.fx.rewrite(*db, &[word, key]);
-            self.engine.propagate(*db, b"");
-        }
-        self.services.take_effects(&mut self.engine);
-    }
-
-    /// The loading thread has ended.
-    pub fn start_loaded(&mut self, result: Result<Box<StartData>, LoadError>) {
-        match result {
-            Ok(data) => return self.start_data(Some(data)),
-            Err(error) if error.is_unsupported() => {
-                log!(Warning, "Fatal error loading the DB, check server logs. Exiting. {error}");
-                log!(
-                    Warning,
-                    "The data files in {} are unchanged and may well be intact. Open them with the server that wrote them",
-                    self.engine.config.dir.get()
-                );
-            }
-            Err(LoadError::Aof(error)) => {
-                log!(Warning, "Fatal error loading the append only file. Exiting. {error}");
-                if matches!(error, AofError::Damaged { damage: Damage::Refused(_), .. }) {
-                    log!(
-                        Warning,
-                        "The file may be intact. To keep all data, use the options of the server that wrote it, or run BGREWRITEAOF on that server. To skip a command that fails for its data, start once with `propagation-error-behavior ignore` and run BGREWRITEAOF"
-                    );
-                }
-                if matches!(error, AofError::Damaged { .. }) {
-                    let location = appending::location(&self.engine.config);
-                    let listed = Some(location.manifest()).filter(|path| !is_missing(path));
-                    let file = Path::new(self.engine.config.dir.get()).join(listed.unwrap_or(location.single_file()));
-                    log!(
-                        Warning,
-                        "The files are unchanged. To drop everything from the damage on, keeping a copy: rekindle check-aof --fix {}",
-                        file.components().collect::<PathBuf>().display()
-                    );
-                }
-            }
-            Err(LoadError::Thread(why)) => {
-                log!(Warning, "The data was not loaded, and its files are unchanged. Exiting: {why}");
-            }
-            Err(LoadError::Unreadable(path, error)) => {
-                log!(Warning, "Terminating server after rdb file reading failure.");
-                log!(Warning, "Fatal error loading the DB, check server logs. Exiting. {}: {error}", path.display());
-                log!(
-                    Warning,
-                    "The file can't be opened. It may be intact, and was left as it is.{}",
-                    files::cure(&path, &error)
-                );
-            }
-            Err(LoadError::Rdb(error)) if matches!(error.fault, persist::error::Fault::Source(_)) => {
-                log!(Warning, "Terminating server after rdb file reading failure.");
-                log!(Warning, "Fatal error loading the DB, check server logs. Exiting. {error}");
-                let path = data_path(&self.engine);
-                log!(Warning, "The system can't read {}. It may be intact, and was left as it is.", path.display());
-            }
-            Err(error @ LoadError::Rdb(_)) => {
-                let path = data_path(&self.engine);
-                log!(Warning, "Terminating server after rdb file reading failure.");
-                log!(Warning, "Fatal error loading the DB, check server logs. Exiting. {error}");
-                log!(
-                    Warning,
-                    "The file {} was left as it is: mend it, or move it away to start empty.{}",
-                    path.display(),
-                    files::hint_at_copy(&path)
-                );
-            }
-        }
-        self.exit = Some(std::process::ExitCode::FAILURE);
-    }
-
-    /// The role is known and the data is there, if there is any: the start is over.
-    pub fn begin_to_serve(&mut self, data: Option<Box<StartData>>) {
-        self.services.loading_since_ms = None;
-        if let Some(data) = data {
-            self.take_start_data(*data);
-        }
-        self.services.appending.aof.configure(appending::settings(&self.engine.config));
-        self.services.set_gates(&mut self.engine);
-        self.ready();
-    }
-
-    fn take_start_data(&mut self, StartData { mut loaded, opened, is_replayed }: StartData) {
-        if let Some(Position { id, offset, db }) = loaded.replication.clone()
-            && let Some(id) = repl::ReplicationId::parse(id.as_bytes())
-        {
-            // The file says whose data it is and how far it goes, so that we, or those who
-            // followed us, can go on from there.
-            self.services.node.restore_with_backlog(id, offset, opened.as_ref().map_or(&[], |opened| &opened.backlog));
-            self.services.wire.db = db;
-        }
-        // Only a server that is configured as a primary asks its sentinels.
-        let was_primary = !self.services.node.is_replica()
-            || self.services.asking.as_ref().is_some_and(|asking| asking.verdict.is_some());
-        if was_primary && !is_replayed && loaded.keys > 0 {
-            let offset = loaded.replication.as_ref().map(|position| position.offset);
-            self.services.start_file = Some(StartFile::new(data_path(&self.engine), offset, self.engine.steady_ms));
-        }
-        self.services.facts.has_unplaced_start = is_replayed && loaded.replication.is_none();
-        if let Some(opened) = opened {
-            let (settings, context) =
-                (appending::settings(&self.engine.config), self.services.aof_context(&self.engine));
-            self.services.appending.aof = Aof::resume(opened, settings, &mut self.services.node, &context);
-            self.engine.stream.keeps_local = true;
-        }
-        self.services.reflect(&mut self.engine);
-        let expired = std::mem::take(&mut loaded.expired_names);
-        self.take_over(loaded);
-        self.tell_of_expired(&expired);
-        self.services.saving.note_saved(&self.engine);
-    }
-
-    /// `DEBUG LOADAOF`: replaces the data with that of the files, on the event loop, and answers the client.
-    pub fn reload_aof(&mut self, client: ClientKey) {
-        self.flush_aof();
-        let result = self.engine.has_script_aside().then(|| Error::fixed("BUSY a script is running"));
-        let error = result.or_else(|| {
-            self.replay_files()
-                .err()
-                .map(|error| Error::new(format!("ERR Error trying to load the AOF files: {error}")))
+    /// The files have been read: the member gets what they say, and the data waits for its word.
+    pub(super) fn loaded(&mut self, engine: &mut Engine, membership: &mut Membership, data: StartData) {
+        let StartData { loaded, opened, is_replayed } = data;
+        let position = loaded.replication.as_ref().and_then(|Position { id, offset, db }| {
+            let id = repl::ReplicationId::parse(id.as_bytes())?;
+            membership.restore_stream_db(*db);
+            Some((id, *offset))
         });
-        match error {
-            Some(error) => _ = self.engine.unblock_with(client, Some(&error)),
-            None => self.engine.answer(client, resp::Out::ok),
-        }
+        self.lacks_position = is_replayed && loaded.replication.is_none();
+        let has_snapshot_keys = !is_replayed && loaded.keys > 0;
+        self.data = Some(loaded);
+        membership.handle(engine, Event::Loaded(Box::new(member::Loaded { position, aof: opened, has_snapshot_keys })));
     }
 
-    fn replay_files(&mut self) -> Result<(), AofError> {
-        let location = appending::location(&self.engine.config);
-        let manifest = Manifest::read(&RealDisk, &location.manifest())?;
-        let mut rebuild = Rebuild::new(&self.engine.config, self.engine.store.now_ms, &|_| {});
-        for (path, file) in aof::open_listed(&RealDisk, &location.dir, &manifest)? {
-            let scan = aof::read_file(&file, &path, &mut rebuild, &mut Archive::default())?;
-            if scan.end != End::Whole {
-                return Err(AofError::Damaged {
-                    path,
-                    offset: scan.intact,
-                    intact: scan.intact,
-                    damage: Damage::Truncated,
-                });
+    /// Gives the data to the engine, and returns whether there was any.
+    pub(super) fn install(&mut self, engine: &mut Engine) -> bool {
+        let Some(mut loaded) = self.data.take() else { return false };
+        let expired = std::mem::take(&mut loaded.expired_names);
+        dataset::replace_data(engine, loaded, "disk");
+        // Replicas that resume from the file's position still have the keys that expired before it was loaded.
+        if engine.stream.enabled {
+            for (db, key) in &expired {
+                let word = engine.store.expire_word;
+                engine.store.fx.rewrite(*db, &[word, key]);
+                engine.propagate(*db, b"");
             }
         }
-        self.take_over(rebuild.replayer.finish());
-        self.engine.stats.dirty = 0;
-        log!(Notice, "Append Only File loaded by DEBUG LOADAOF");
-        Ok(())
+        true
     }
+}
+
+/// Logs why the server cannot start, and what the operator can do.
+pub(super) fn explain(engine: &Engine, error: LoadError) {
+    match error {
+        error if error.is_unsupported() => {
+            log!(Warning, "Fatal error loading the DB, check server logs. Exiting. {error}");
+            log!(
+                Warning,
+                "The data files in {} are unchanged and may well be intact. Open them with the server that wrote them",
+                engine.config.dir.get()
+            );
+        }
+        LoadError::Aof(error) => {
+            log!(Warning, "Fatal error loading the append only file. Exiting. {error}");
+            if matches!(error, AofError::Damaged { damage: Damage::Refused(_), .. }) {
+                log!(
+                    Warning,
+                    "The file may be intact. To keep all data, use the options of the server that wrote it, or run BGREWRITEAOF on that server. To skip a command that fails for its data, start once with `propagation-error-behavior ignore` and run BGREWRITEAOF"
+                );
+            }
+            if matches!(error, AofError::Damaged { .. }) {
+                let location = appending::location(&engine.config);
+                let listed = Some(location.manifest()).filter(|path| !is_missing(path));
+                let file = Path::new(engine.config.dir.get()).join(listed.unwrap_or(location.single_file()));
+                log!(
+                    Warning,
+                    "The files are unchanged. To drop everything from the damage on, keeping a copy: rekindle check-aof --fix {}",
+                    file.components().collect::<PathBuf>().display()
+                );
+            }
+        }
+        LoadError::Thread(why) => {
+            log!(Warning, "The data was not loaded, and its files are unchanged. Exiting: {why}");
+        }
+        LoadError::Unreadable(path, error) => {
+            log!(Warning, "Terminating server after rdb file reading failure.");
+            log!(Warning, "Fatal error loading the DB, check server logs. Exiting. {}: {error}", path.display());
+            log!(
+                Warning,
+                "The file can't be opened. It may be intact, and was left as it is.{}",
+                files::cure(&path, &error)
+            );
+        }
+        LoadError::Rdb(error) if matches!(error.fault, persist::error::Fault::Source(_)) => {
+            log!(Warning, "Terminating server after rdb file reading failure.");
+            log!(Warning, "Fatal error loading the DB, check server logs. Exiting. {error}");
+            let path = data_path(engine);
+            log!(Warning, "The system can't read {}. It may be intact, and was left as it is.", path.display());
+        }
+        error @ LoadError::Rdb(_) => {
+            let path = data_path(engine);
+            log!(Warning, "Terminating server after rdb file reading failure.");
+            log!(Warning, "Fatal error loading the DB, check server logs. Exiting. {error}");
+            log!(
+                Warning,
+                "The file {} was left as it is: repair it, or move it away to start empty.{}",
+                path.display(),
+                files::hint_at_copy(&path)
+            );
+        }
+    }
+}
+
+/// `DEBUG LOADAOF`: replaces the data with that of the files, on the event loop.
+pub fn reload_aof(engine: &mut Engine) -> Result<(), Error> {
+    if engine.has_script_aside() {
+        return Err(Error::fixed("BUSY a script is running"));
+    }
+    replay_files(engine).map_err(|error| Error::new(format!("ERR Error trying to load the AOF files: {error}")))
+}
+
+fn replay_files(engine: &mut Engine) -> Result<(), AofError> {
+    let location = appending::location(&engine.config);
+    let manifest = Manifest::read(&RealDisk, &location.manifest())?;
+    let mut rebuild = Rebuild::new(&engine.config, engine.store.now_ms, &|_| {});
+    for (path, file) in aof::open_listed(&RealDisk, &location.dir, &manifest)? {
+        let scan = aof::read_file(&file, &path, &mut rebuild, &mut Archive::default())?;
+        if scan.end != End::Whole {
+            return Err(AofError::Damaged {
+                path,
+                offset: scan.intact,
+                intact: scan.intact,
+                damage: Damage::Truncated,
+            });
+        }
+    }
+    dataset::replace_data(engine, rebuild.replayer.finish(), "disk");
+    engine.stats.dirty = 0;
+    log!(Notice, "Append Only File loaded by DEBUG LOADAOF");
+    Ok(())
 }

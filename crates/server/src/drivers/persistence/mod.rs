@@ -1,5 +1,83 @@
-//! The data files.
+//! The driver of the data files: `loading.rs` reads them at the start, `saving.rs` writes snapshots, and `appending.rs` runs the jobs of the
+//! append-only file.
 
 pub mod appending;
 pub mod loading;
 pub mod saving;
+
+use crate::dispatch::Membership;
+use crate::os::freer::Freer;
+use crate::os::worker::LoopHandle;
+use appending::Appending;
+use engine::engine::Engine;
+use loading::{LoadError, Loading, StartData};
+use member::Event;
+use saving::Saving;
+use std::ops::ControlFlow;
+
+/// What this driver's threads report.
+pub enum WorkerEvent {
+    /// The files of the start have been read.
+    Loaded(Result<Box<StartData>, LoadError>),
+    /// A background save has ended.
+    Saved {
+        /// Which one it was. The end of a cancelled one is ignored.
+        number: u64,
+        /// What went wrong, if anything.
+        error: Option<String>,
+        /// How long it took, milliseconds.
+        took_ms: u64,
+    },
+    /// The base of the rewrite with this number has been written and synced.
+    BaseWritten(u64, Result<(), persist::SinkError>),
+}
+
+/// See the module's description.
+pub struct Persistence {
+    /// The start.
+    pub loading: Loading,
+    /// Snapshots.
+    pub saving: Saving,
+    /// The append-only file.
+    pub appending: Appending,
+}
+
+impl Persistence {
+    /// No file has been touched yet.
+    pub fn new(engine: &Engine, threads: &LoopHandle<WorkerEvent>, freer: &Freer) -> Self {
+        Self {
+            loading: Loading::new(engine, threads.clone()),
+            saving: Saving::new(engine, threads.clone(), freer.clone()),
+            appending: Appending::new(&engine.config, threads.clone(), freer.clone()),
+        }
+    }
+
+    /// Begins to read the files of the start, if there are any.
+    pub fn begin_load(&mut self, engine: &mut Engine, membership: &mut Membership) {
+        self.loading.begin(engine, membership, &self.appending.directory);
+    }
+
+    /// Gives the data of the start to the engine.
+    pub fn install_data(&mut self, engine: &mut Engine, membership: &mut Membership) {
+        if self.loading.install(engine) {
+            self.saving.note_saved(engine);
+        }
+        membership.handle(engine, Event::Installed { is_empty: !engine.has_data() });
+    }
+
+    /// Takes a thread's report. Breaks if the server cannot start.
+    pub fn report(&mut self, engine: &mut Engine, membership: &mut Membership, event: WorkerEvent) -> ControlFlow<()> {
+        match event {
+            WorkerEvent::Loaded(Ok(data)) => self.loading.loaded(engine, membership, *data),
+            WorkerEvent::Loaded(Err(error)) => {
+                loading::explain(engine, error);
+                return ControlFlow::Break(());
+            }
+            WorkerEvent::Saved { number, error, took_ms } => {
+                self.saving.ended(engine, membership, number, error, took_ms)
+            }
+            WorkerEvent::BaseWritten(rewrite, result) => membership.handle(engine, Event::BaseWritten(rewrite, result)),
+        }
+        ControlFlow::Continue(())
+    }
+}

@@ -1,18 +1,21 @@
-//! Data files: saving a snapshot from a thread.
+//! The RDB file: saving a snapshot, from a thread or at once.
 //!
-//! A save writes a temporary file, forces it to disk, renames it over the old file and forces
-//! the folder to disk: at every moment there is one whole file under the name.
+//! A save writes a temporary file, syncs it, renames it over the old file and syncs the folder. So there is always one whole file under
+//! the name.
 
-use crate::EventLoop;
-use crate::notes::Note;
+use super::WorkerEvent;
+use crate::dispatch::Membership;
+use crate::dispatch::dataset::{self, data_path};
+use crate::os::freer::{Freer, Size};
 use crate::os::log::log;
-use crate::os::worker::{self, Teller};
-use crate::services::Services;
+use crate::os::worker::{self, LoopHandle};
+use crate::os::{clock, process, signals};
 use datafiles::disk::{BackgroundFile, RealDisk};
 use datafiles::files;
 use engine::engine::{Engine, Order};
 use engine::rdb::{SaveOptions, Ticket, write_snapshot};
 use keyspace::Snapshot;
+use member::{Event, SaveState};
 use persist::disk::{Appender, Disk, Mode};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -20,89 +23,298 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
-/// Saving, as `INFO persistence` and `stop-writes-on-bgsave-error` see it.
-#[derive(Default)]
-pub struct Saving {
-    /// Since when a save is under way, milliseconds on the steady clock.
-    pub running_since_ms: Option<i64>,
-    /// By which the running save can be cancelled.
-    pub ticket: Arc<Ticket>,
-    /// The number of the running or last save in the background.
-    pub number: u64,
-    /// Another one was asked for meanwhile.
-    pub scheduled: bool,
-    /// When the data was last saved, Unix seconds; and milliseconds on the steady clock, for the save points.
-    pub last_save_s: i64,
-    /// See `last_save_s`.
-    pub last_save_ms: i64,
-    /// Whether the last save succeeded.
-    pub last_failed: bool,
-    /// When the last attempt was made, milliseconds on the steady clock.
-    pub last_try_ms: i64,
-    /// How long the last save took, seconds; -1 where there was none.
-    pub last_took_s: i64,
-    /// Changes that the running save does not cover yet are counted from here.
-    pub dirty_at_start: u64,
-    /// Tells other servers that the data file is in use.
-    pub _claim: Option<UnixDatagram>,
-    /// Saves so far.
-    pub saves: u64,
-    /// Memory in use when the server was ready to start, bytes.
-    pub startup_memory: usize,
-    /// How long the event loop stood still for the last snapshot and the start of the thread that reads it, microseconds.
-    pub snapshot_us: u64,
-    /// How many values wait to be freed elsewhere, and how many were.
-    pub freed: Option<crate::os::freer::Counts>,
-}
-
-impl Saving {
-    /// Ends the save that is running, if it is not about to end anyway; whether none is running now.
-    pub fn cancel(&mut self, engine: &Engine) -> bool {
-        if self.running_since_ms.is_none() {
-            return true;
-        }
-        if !self.ticket.cancel() {
-            return false;
-        }
-        self.running_since_ms = None;
-        // Its thread removes the file too, but we may have ended by then.
-        let _ = RealDisk.remove(&temporary_path(&data_path(engine), Some(self.number)));
-        true
-    }
-
-    /// The data is on the disk, or has just come from there.
-    pub fn note_saved(&mut self, engine: &Engine) {
-        (self.last_save_s, self.last_save_ms) = (engine.store.now_ms / 1000, engine.steady_ms);
-    }
-
-    /// Whether writes are refused because saving fails.
-    pub fn blocks_writes(&self, engine: &Engine) -> bool {
-        self.last_failed && engine.config.stop_writes_on_bgsave_error && !engine.config.save.0.is_empty()
-    }
-}
-
 /// How long after a failed save the save points try again, milliseconds.
 const RETRY_MS: i64 = 5000;
 
-/// The data file's path.
-pub fn data_path(engine: &Engine) -> PathBuf {
-    Path::new(engine.config.dir.get()).join(&engine.config.dbfilename.0)
+/// The state of saving. Times in milliseconds are on the steady clock.
+pub struct Saving {
+    threads: LoopHandle<WorkerEvent>,
+    freer: Freer,
+    running: Option<Running>,
+    /// The number of the running or last background save.
+    number: u64,
+    /// A save was asked for while none could begin.
+    is_scheduled: bool,
+    /// Whether the last background save failed.
+    last_failed: bool,
+    last_save_ms: i64,
+    last_try_ms: i64,
+    /// When the data was last saved, Unix seconds.
+    pub last_save_s: i64,
+    /// How long the last save took, seconds; -1 if there was none.
+    pub last_took_s: i64,
+    /// The number of saves so far.
+    pub saves: u64,
+    /// Shows other servers that the data file is in use.
+    _claim: Option<UnixDatagram>,
+}
+
+/// A background save.
+struct Running {
+    since_ms: i64,
+    cancel: Arc<Ticket>,
+    /// The changes that its snapshot covers.
+    dirty: u64,
+}
+
+impl Saving {
+    pub(super) fn new(engine: &Engine, threads: LoopHandle<WorkerEvent>, freer: Freer) -> Self {
+        Self {
+            threads,
+            freer,
+            running: None,
+            number: 0,
+            is_scheduled: false,
+            last_failed: false,
+            last_save_ms: engine.steady_ms,
+            last_try_ms: 0,
+            last_save_s: engine.store.now_ms / 1000,
+            last_took_s: -1,
+            saves: 0,
+            _claim: claim_data_file(engine),
+        }
+    }
+
+    /// Since when a background save is running.
+    pub fn running_since_ms(&self) -> Option<i64> {
+        self.running.as_ref().map(|running| running.since_ms)
+    }
+
+    /// Whether the last background save failed.
+    pub fn last_failed(&self) -> bool {
+        self.last_failed
+    }
+
+    /// The only way to change these two facts, on which the member acts.
+    fn set(&mut self, engine: &mut Engine, membership: &mut Membership, running: Option<Running>, last_failed: bool) {
+        membership.handle(engine, Event::Saving(SaveState { is_running: running.is_some(), last_failed }));
+        (self.running, self.last_failed) = (running, last_failed);
+    }
+
+    /// The data is on the disk, or has just come from there.
+    pub(super) fn note_saved(&mut self, engine: &Engine) {
+        (self.last_save_s, self.last_save_ms) = (engine.store.now_ms / 1000, engine.steady_ms);
+    }
+
+    // On this thread.
+
+    /// Saves at once.
+    pub fn save_now(&mut self, engine: &mut Engine, membership: &mut Membership) -> Result<(), String> {
+        if membership.loading().awaits_data() {
+            return Err("the data has not been loaded yet".into());
+        }
+        if !self.cancel(engine, membership) {
+            return Err("a save in the background is just ending, try again".into());
+        }
+        membership.catch_up(engine);
+        let (options, path) = (dataset::save_options(engine, membership), data_path(engine));
+        let result = save_snapshot(engine.store.keyspace.snapshot(), &options, &path, &temporary_path(&path, None));
+        self.last_try_ms = engine.steady_ms;
+        match &result {
+            Ok(()) => {
+                engine.stats.dirty = 0;
+                self.saved(engine, membership);
+            }
+            // The caller gets the error. As in Redis, only a failed background save makes the server refuse writes.
+            Err(error) => log!(Warning, "Error saving DB on disk: {error}"),
+        }
+        result
+    }
+
+    /// The final save of a stop, which SIGINT can break off. Returns whether it succeeded.
+    pub fn save_last(&mut self, engine: &mut Engine, membership: &mut Membership) -> bool {
+        signals::during_last_save(temporary_path(&data_path(engine), None), || {
+            self.save_now(engine, membership).is_ok()
+        })
+    }
+
+    fn saved(&mut self, engine: &mut Engine, membership: &mut Membership) {
+        self.saves += 1;
+        self.note_saved(engine);
+        self.set(engine, membership, None, false);
+        log!(Notice, "DB saved on disk");
+    }
+
+    // In the background.
+
+    /// Begins a background save, or schedules one if it cannot begin now.
+    pub fn begin(&mut self, engine: &mut Engine, membership: &mut Membership) {
+        if self.running.is_some() || engine.has_script_aside() || membership.loading().awaits_data() {
+            self.is_scheduled = true;
+        } else {
+            self.start(engine, membership, None);
+        }
+    }
+
+    /// Takes a snapshot and saves it on `thread`, or on a new one. No other save may be running, and no transaction or script may be
+    /// halfway through.
+    pub fn start(&mut self, engine: &mut Engine, membership: &mut Membership, thread: Option<worker::Reserved>) {
+        let cancel = Arc::<Ticket>::default();
+        let running = Running { since_ms: engine.steady_ms, cancel: cancel.clone(), dirty: engine.stats.dirty };
+        self.set(engine, membership, Some(running), self.last_failed);
+        (self.last_try_ms, self.is_scheduled, self.number) = (engine.steady_ms, false, self.number + 1);
+        // A FLUSHALL of this batch is in the snapshot already.
+        engine.orders.retain(|order| !matches!(order, Order::Flushed));
+        let (number, path, mut options) = (self.number, data_path(engine), dataset::save_options(engine, membership));
+        options.ticket = Some(cancel);
+        let begun_ns = clock::monotonic_ns();
+        let snapshot = engine.store.keyspace.snapshot();
+        log!(Notice, "Background saving started by thread rk-save");
+        let (processors, nice) = (engine.config.bgsave_cpulist.get().to_owned(), engine.config.background_nice.get());
+        let temporary = temporary_path(&path, Some(number));
+        let left_over = temporary.clone();
+        let work = move |handle: &LoopHandle<_>| {
+            process::bind_to_processors(&processors);
+            let _registered = keyspace::memory::register_thread();
+            process::give_way(nice);
+            let started = Instant::now();
+            let error = save_snapshot(snapshot, &options, &path, &temporary).err();
+            handle.send(WorkerEvent::Saved { number, error, took_ms: started.elapsed().as_millis() as u64 });
+        };
+        let failed = move |why: &str| {
+            let _ = RealDisk.remove(&left_over);
+            vec![WorkerEvent::Saved { number, error: Some(why.to_owned()), took_ms: 0 }]
+        };
+        match thread {
+            Some(thread) => thread.start(self.threads.clone(), work, failed),
+            None => worker::start("rk-save", self.threads.clone(), work, failed),
+        }
+        dataset::note_snapshot_pause(engine, begun_ns);
+    }
+
+    /// No thread could be started for a background save.
+    pub fn could_not_start(&mut self, engine: &mut Engine, membership: &mut Membership) {
+        self.last_try_ms = engine.steady_ms;
+        self.set(engine, membership, None, true);
+    }
+
+    pub(super) fn ended(
+        &mut self,
+        engine: &mut Engine,
+        membership: &mut Membership,
+        number: u64,
+        error: Option<String>,
+        took_ms: u64,
+    ) {
+        let Some(Running { dirty, .. }) = self.running.as_ref().filter(|_| number == self.number) else { return };
+        self.last_took_s = (took_ms / 1000) as i64;
+        if let Some(error) = error {
+            self.set(engine, membership, None, true);
+            engine.stats.latency_fault("rdb-error", engine.store.now_ms / 1000);
+            log!(Warning, "Background saving error: {error}");
+        } else {
+            engine.stats.dirty = engine.stats.dirty.saturating_sub(*dirty);
+            self.saved(engine, membership);
+            log!(Notice, "Background saving terminated with success");
+        }
+        if self.is_scheduled {
+            self.begin(engine, membership);
+        }
+    }
+
+    /// Cancels the running save, unless its file is already replacing the old one. Returns whether none is running now.
+    fn cancel(&mut self, engine: &mut Engine, membership: &mut Membership) -> bool {
+        if self.running.as_ref().is_some_and(|running| running.cancel.cancel()) {
+            self.set(engine, membership, None, self.last_failed);
+            // Its thread removes the file too, but the process may have ended by then.
+            let _ = RealDisk.remove(&temporary_path(&data_path(engine), Some(self.number)));
+        }
+        self.running.is_none()
+    }
+
+    /// The same, with a line in the log.
+    pub fn cancel_and_log(&mut self, engine: &mut Engine, membership: &mut Membership) -> bool {
+        if self.running.is_some() && self.cancel(engine, membership) {
+            log!(Notice, "Background saving cancelled");
+        }
+        self.running.is_none()
+    }
+
+    /// Each tick: the scheduled save, and the save points.
+    pub fn tick(&mut self, engine: &mut Engine, membership: &mut Membership) {
+        if self.running.is_some() || membership.loading().awaits_data() || membership.stop_deadline_ms().is_some() {
+            return;
+        }
+        if self.is_scheduled {
+            return self.begin(engine, membership);
+        }
+        let (now_ms, dirty) = (engine.steady_ms, engine.stats.dirty);
+        let may_retry = !self.last_failed || now_ms - self.last_try_ms > RETRY_MS;
+        let since_s = (now_ms - self.last_save_ms) / 1000;
+        let due =
+            engine.config.save.0.iter().find(|(seconds, changes)| dirty >= (*changes).max(1) && since_s > *seconds);
+        if let Some((seconds, changes)) = due.filter(|_| may_retry) {
+            log!(Notice, "{changes} changes in {seconds} seconds. Saving...");
+            self.begin(engine, membership);
+        }
+    }
+
+    // When all data has changed.
+
+    /// After FLUSHALL a save of the old data is useless. With save points the file is replaced at once, so that a restart does not bring
+    /// the old data back.
+    pub fn flushed(&mut self, engine: &mut Engine, membership: &mut Membership) {
+        let (has_points, is_cancelled) = (!engine.config.save.0.is_empty(), self.cancel_and_log(engine, membership));
+        // Half of a script must not be in a file, and a save that cannot be cancelled is followed by another.
+        if engine.has_script_aside() || !is_cancelled {
+            self.is_scheduled |= has_points;
+            return;
+        }
+        if self.is_scheduled {
+            self.begin(engine, membership);
+        }
+        if !has_points || self.running.is_some() {
+        } else if engine.has_data() {
+            // What has been written since may take long to save.
+            self.begin(engine, membership);
+        } else if membership.loading() == member::Loading::No {
+            // The error is logged.
+            let _ = self.save_now(engine, membership);
+        }
+    }
+
+    /// A full sync has put its data straight into memory, so it is in no file yet.
+    pub fn data_replaced(&mut self, engine: &mut Engine, membership: &mut Membership) {
+        if !engine.config.save.0.is_empty() {
+            self.cancel_and_log(engine, membership);
+            self.is_scheduled = true;
+        }
+    }
+
+    /// The file of a full sync becomes the data file, or is removed if none is wanted.
+    pub fn adopt_file(&mut self, engine: &mut Engine, membership: &mut Membership, path: &Path) {
+        let (config, data_path) = (&engine.config, data_path(engine));
+        // `--dir /dev --dbfilename null` keeps nothing, and a device is never replaced.
+        let is_unwanted = config.rdb_del_sync_files && !config.appendonly && config.save.0.is_empty()
+            || RealDisk.stat(&data_path).is_ok_and(|old| !old.is_file);
+        let result = if is_unwanted {
+            RealDisk.remove(path)
+        } else if self.cancel_and_log(engine, membership) {
+            // The last close of a large file without a name waits until the file is freed.
+            let old = RealDisk.open(&data_path, Mode::Read);
+            let result = files::put_in_place(path, &data_path);
+            self.freer.free(old, Size::default());
+            result
+        } else {
+            // A save of the old data is about to replace the file, so the new data is saved after it.
+            self.is_scheduled = true;
+            RealDisk.remove(path)
+        };
+        if let Err(error) = result {
+            log!(Warning, "Can't put the received data file {} in its place: {error}", path.display());
+            let _ = RealDisk.remove(path);
+            self.is_scheduled |= !is_unwanted;
+        }
+    }
 }
 
 /// Whether this is the [`data_path`] of `dbfilename ""`, which stands for no data file.
-pub fn is_nameless(data_path: &Path) -> bool {
+pub(super) fn is_nameless(data_path: &Path) -> bool {
     data_path.as_os_str().as_encoded_bytes().ends_with(b"/")
 }
 
-/// Writes a snapshot to a new file that only we may read.
-pub fn write_file(snapshot: Snapshot, options: &SaveOptions, path: &Path) -> Result<(), String> {
-    let file = RealDisk.open(path, Mode::CreatePrivate).map_err(|e| format!("{}: {e}", path.display()))?;
-    write_snapshot(snapshot, &mut BackgroundFile(Appender::new(file, options.syncs_incrementally)), options)
-}
-
-/// The file that a save writes before it takes the data file's place: of the save in the background with this number,
-/// or of the one on the event loop's thread.
-pub fn temporary_path(path: &Path, number: Option<u64>) -> PathBuf {
+/// The file that a save writes before it replaces the data file. A background save has a number.
+fn temporary_path(path: &Path, number: Option<u64>) -> PathBuf {
     let number = number.map_or(String::new(), |n| format!(".{n}"));
     let name = format!("temp-{}{number}.rdb", std::process::id());
     if is_nameless(path) { path.join(name) } else { path.with_file_name(name) }
@@ -129,197 +341,9 @@ fn save_snapshot(snapshot: Snapshot, options: &SaveOptions, path: &Path, tempora
     })
 }
 
-/// Saves at once, on the calling thread.
-pub fn save_now(services: &mut Services, engine: &mut Engine) -> Result<(), String> {
-    if services.awaits_data() {
-        return Err("the data has not been loaded yet".into());
-    }
-    if !services.saving.cancel(engine) {
-        return Err("a save in the background is just ending, try again".into());
-    }
-    services.take_effects(engine);
-    let options = options(services, engine);
-    let path = data_path(engine);
-    let result = save_snapshot(engine.store.keyspace.snapshot(), &options, &path, &temporary_path(&path, None));
-    services.saving.last_try_ms = engine.steady_ms;
-    match &result {
-        Ok(()) => {
-            engine.stats.dirty = 0;
-            services.saving.saves += 1;
-            services.saving.note_saved(engine);
-            services.saving.last_failed = false;
-            log!(Notice, "DB saved on disk");
-        }
-        // Whoever asked for it hears of the error. Writes are refused after failed saves in the background only, as in Redis.
-        Err(error) => log!(Warning, "Error saving DB on disk: {error}"),
-    }
-    result
-}
-
-/// What a data file says besides the data: with a replication id and offset a restarted server can go on.
-pub fn options(services: &Services, engine: &Engine) -> SaveOptions {
-    SaveOptions::new(engine, keyspace::memory::used_memory(), services.position(engine))
-}
-
-impl Services {
-    /// Takes a snapshot now and saves it in the background, on `thread` or a new one. No other save may be running, and no transaction or
-    /// script may be halfway through.
-    pub fn start_save(&mut self, engine: &mut Engine, thread: Option<worker::Reserved>) {
-        self.take_effects(engine);
-        let now_ms = engine.steady_ms;
-        let saving = &mut self.saving;
-        saving.running_since_ms = Some(now_ms);
-        saving.last_try_ms = now_ms;
-        saving.scheduled = false;
-        saving.dirty_at_start = engine.stats.dirty;
-        saving.ticket = Arc::default();
-        saving.number += 1;
-        let (number, ticket) = (saving.number, saving.ticket.clone());
-        // A FLUSHALL of this batch is in the snapshot already.
-        engine.orders.retain(|order| !matches!(order, Order::Flushed));
-        let mut options = options(self, engine);
-        options.ticket = Some(ticket);
-        let path = data_path(engine);
-        let begun_ns = crate::os::clock::monotonic_ns();
-        let snapshot = engine.store.keyspace.snapshot();
-        log!(Notice, "Background saving started by thread rk-save");
-        let processors = engine.config.bgsave_cpulist.get().to_owned();
-        let temporary = temporary_path(&path, Some(number));
-        let left_over = temporary.clone();
-        let nice = engine.config.background_nice.get();
-        let work = move |teller: &Teller| {
-            crate::os::process::bind_to_processors(&processors);
-            let _registered = keyspace::memory::register_thread();
-            crate::os::process::give_way(nice);
-            let started = Instant::now();
-            let error = save_snapshot(snapshot, &options, &path, &temporary).err();
-            teller.tell(Note::Saved { number, error, took_ms: started.elapsed().as_millis() as u64 });
-        };
-        let failed = move |why: &str| {
-            let _ = RealDisk.remove(&left_over);
-            vec![Note::Saved { number, error: Some(why.to_owned()), took_ms: 0 }]
-        };
-        match thread {
-            Some(thread) => thread.start(self.teller.clone(), work, failed),
-            None => worker::start("rk-save", self.teller.clone(), work, failed),
-        }
-        self.note_snapshot_pause(engine, begun_ns);
-    }
-
-    /// The event loop has spent the time since `begun_ns` on handing a snapshot to a thread.
-    pub fn note_snapshot_pause(&mut self, engine: &mut Engine, begun_ns: u64) {
-        let took_ns = crate::os::clock::monotonic_ns().saturating_sub(begun_ns);
-        self.saving.snapshot_us = took_ns / 1000;
-        engine.stats.snapshot_pauses.add(took_ns);
-    }
-}
-
-impl EventLoop {
-    /// Begins a save in the background, or schedules one if it cannot begin now.
-    pub fn begin_save(&mut self) {
-        let is_busy = self.services.saving.running_since_ms.is_some() || self.engine.has_script_aside();
-        if is_busy || self.services.awaits_data() {
-            self.services.saving.scheduled = true;
-            return;
-        }
-        self.services.start_save(&mut self.engine, None);
-    }
-
-    /// A background save has ended.
-    pub fn saved(&mut self, number: u64, error: Option<String>, took_ms: u64) {
-        let saving = &mut self.services.saving;
-        if number != saving.number || saving.running_since_ms.is_none() {
-            return;
-        }
-        saving.running_since_ms = None;
-        saving.last_took_s = (took_ms / 1000) as i64;
-        match error {
-            None => {
-                saving.saves += 1;
-                saving.last_failed = false;
-                saving.note_saved(&self.engine);
-                self.engine.stats.dirty = self.engine.stats.dirty.saturating_sub(saving.dirty_at_start);
-                log!(Notice, "DB saved on disk");
-                log!(Notice, "Background saving terminated with success");
-            }
-            Some(error) => {
-                saving.last_failed = true;
-                self.engine.stats.latency_fault("rdb-error", self.engine.store.now_ms / 1000);
-                log!(Warning, "Background saving error: {error}");
-            }
-        }
-        self.services.set_gates(&mut self.engine);
-        if self.services.saving.scheduled {
-            self.begin_save();
-        }
-    }
-
-    /// Ends the save that is running, if any; whether none is running now.
-    pub fn cancel_save(&mut self) -> bool {
-        let was_running = self.services.saving.running_since_ms.is_some();
-        let ended = self.services.saving.cancel(&self.engine);
-        if was_running && ended {
-            log!(Notice, "Background saving cancelled");
-        }
-        ended
-    }
-
-    /// After FLUSHALL a save of the old data is of no use. Where there are save points, the file is made anew at once: a
-    /// restart shall not bring back what was thrown away.
-    pub fn flushed(&mut self) {
-        if self.engine.has_script_aside() {
-            // Half of what it does must not be in a file.
-            self.cancel_save();
-            self.services.saving.scheduled |= !self.engine.config.save.0.is_empty();
-            return;
-        }
-        if !self.cancel_save() {
-            // It is too late for the old data's file; the next one follows it.
-            self.services.saving.scheduled |= !self.engine.config.save.0.is_empty();
-        } else if self.services.saving.scheduled {
-            self.begin_save();
-        }
-        let wanted = !self.engine.config.save.0.is_empty() && self.services.saving.running_since_ms.is_none();
-        if wanted && self.engine.has_data() {
-            // What has been written since may take long to save.
-            self.begin_save();
-        } else if wanted && self.services.receiving().is_none() && !self.services.awaits_data() {
-            // The error is logged.
-            let _ = save_now(&mut self.services, &mut self.engine);
-            self.services.set_gates(&mut self.engine);
-        }
-    }
-
-    /// Each tick: the save points.
-    pub fn saving_cron(&mut self) {
-        let saving = &self.services.saving;
-        if saving.running_since_ms.is_some() || self.services.awaits_data() || self.services.shutdown.is_some() {
-            return;
-        }
-        if saving.scheduled {
-            return self.begin_save();
-        }
-        let now_ms = self.engine.steady_ms;
-        let dirty = self.engine.stats.dirty;
-        let rested = !saving.last_failed || now_ms - saving.last_try_ms > RETRY_MS;
-        let since_s = (now_ms - saving.last_save_ms) / 1000;
-        let due = self
-            .engine
-            .config
-            .save
-            .0
-            .iter()
-            .find(|(seconds, changes)| dirty >= (*changes).max(1) && since_s > *seconds);
-        if let Some((seconds, changes)) = due.filter(|_| rested) {
-            log!(Notice, "{changes} changes in {seconds} seconds. Saving...");
-            self.begin_save();
-        }
-    }
-}
-
 /// Claims the data file for as long as the result lives, and warns if another server on this machine has claimed it. The claim is a
 /// socket in the abstract namespace, so it leaves nothing in the directory.
-pub fn claim_data_file(engine: &Engine) -> Option<UnixDatagram> {
+fn claim_data_file(engine: &Engine) -> Option<UnixDatagram> {
     if engine.config.sentinel || engine.config.save.0.is_empty() {
         return None;
     }

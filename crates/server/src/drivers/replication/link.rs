@@ -1,50 +1,46 @@
-//! The socket and the threads behind the link to our primary. When it is tried and what is said over it is decided by [`repl::Node`].
+//! The socket and the threads behind the link to our primary. The member decides when to try it and what to send.
 //!
 //! ```text
-//!   find (a thread looks the name up) ─► connect ─► handshake ─┬─► the stream, run like a client's requests
+//!   find (a thread resolves the name) ─► connect ─► handshake ─┬─► the stream, run like a client's requests
 //!                                                              └─► a thread receives and builds the data ─► the stream
 //! ```
 
-use crate::EventLoop;
-use crate::drivers::replication::candidates::Candidates;
-use crate::drivers::replication::receive::{Arrival, Failure, Reception};
-use crate::io::conn::Peer;
-use crate::notes::{Note, Received};
-use crate::os::freer::Size;
+use super::candidates::Candidates;
+use super::receive::{self, Arrival, Failure, Reception};
+use super::{Received, WorkerEvent, start_file};
+use crate::dispatch::{Context, dataset};
+use crate::io::Peer;
+use crate::listening::encryption::FORGOTTEN;
+use crate::os::freer::{Freer, Size};
 use crate::os::log::log;
-use crate::os::worker::{self, Teller};
+use crate::os::process;
+use crate::os::worker::{self, LoopHandle};
 use datafiles::disk::RealDisk;
-use engine::client::{ClientFlags, ClientKey};
-use engine::engine::Engine;
-use net::{ConnId, DataSlot};
-use persist::disk::{Disk, Mode};
-use repl::{Event, Identity, LinkState, Node, OldData};
+use engine::client::ClientFlags;
+use net::{ConnId, DataSlot, How};
+use persist::disk::Disk;
+use repl::{Event, Identity, LinkState, OldData};
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
-use std::path::Path;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// What belongs to the present attempt to follow the primary.
-#[derive(Debug, Default)]
-pub struct Wire {
-    /// The attempt's number.
+/// What belongs to the current attempt to follow the primary.
+pub struct PrimaryLink {
+    threads: LoopHandle<WorkerEvent>,
+    freer: Freer,
     attempt: u64,
     conn: Option<ConnId>,
     /// The primary's addresses, while the attempt is connecting.
     candidates: Candidates,
     /// Whether the attempt's connection is encrypted.
     is_encrypted: bool,
-    /// The client as which the stream's commands are run.
-    client: Option<ClientKey>,
-    /// The primary is about to send everything: that begins when this round's events are taken, since some of them may hold its first
-    /// bytes.
-    announced: bool,
+    /// The primary is about to send its data. Reception begins after this round's events, because some of them may hold its first bytes.
+    is_announced: bool,
     /// The thread that receives the data.
     reception: Option<Incoming>,
-    /// The database that the stream had selected when the link was last up.
-    pub db: usize,
     /// The last full sync that was received whole.
     pub last_sync: Option<LastSync>,
     /// All full syncs that were received whole, by [`SyncReason`].
@@ -107,16 +103,24 @@ struct Incoming {
     to_disk: bool,
 }
 
-impl Wire {
-    /// Whether this is the link's connection.
-    #[inline]
-    pub fn has_conn(&self, id: ConnId) -> bool {
-        self.conn == Some(id)
-    }
+fn report(cx: &mut Context, event: Event) {
+    cx.handle(member::Event::Replication(event));
+}
 
-    /// The primary is about to send everything.
-    pub fn announce(&mut self, attempt: u64) {
-        self.announced = attempt == self.attempt;
+impl PrimaryLink {
+    pub(super) fn new(threads: LoopHandle<WorkerEvent>, freer: Freer) -> Self {
+        Self {
+            threads,
+            freer,
+            attempt: 0,
+            conn: None,
+            candidates: Candidates::default(),
+            is_encrypted: false,
+            is_announced: false,
+            reception: None,
+            last_sync: None,
+            sync_totals: Default::default(),
+        }
     }
 
     /// How far the full sync is that is being received.
@@ -124,123 +128,85 @@ impl Wire {
         self.reception.as_ref().map(|incoming| &*incoming.arrival)
     }
 
-    /// The database that the stream has selected as far as it is applied.
-    pub fn stream_db(&self, engine: &Engine) -> usize {
-        self.client.and_then(|key| engine.clients.get(key)).map_or(self.db, |client| client.db)
-    }
+    // Connecting.
 
-    /// Bytes of the stream that have come and are not applied yet.
-    pub fn unapplied_bytes(&self, engine: &Engine) -> u64 {
-        self.client.and_then(|key| engine.clients.get(key)).map_or(0, |client| client.traffic.query_bytes as u64)
-    }
-
-    /// Where the node has given the attempt up, nothing more of its stream is run: it is asked for again.
-    pub fn leave_old_stream(&mut self, node: &mut Node, engine: &mut Engine) {
-        if self.attempt == node.attempt() {
-            return;
-        }
-        if let Some(key) = self.client.take()
-            && let Some(client) = engine.clients.get(key)
-        {
-            self.db = client.db;
-            if engine.client_of_script() == Some(key) {
-                // What its transaction has still to do may lead to another database.
-                node.data_differs(engine.steady_ms);
-            }
-            engine.close(key);
-        }
-    }
-}
-
-impl EventLoop {
     /// Finds the primary's address and connects to it.
-    pub fn find_primary(&mut self, attempt: u64) {
-        let Some((host, port)) = self.services.node.primary().cloned() else { return };
-        self.services.wire.attempt = attempt;
+    pub(super) fn find_primary(&mut self, cx: &mut Context, attempt: u64) {
+        let Some((host, port)) = cx.membership.node().primary().cloned() else { return };
+        self.attempt = attempt;
         if let Ok(ip) = host.parse::<IpAddr>() {
-            return self.resolved(attempt, Ok(vec![(ip, port).into()]));
+            return self.resolved(cx, attempt, Ok(vec![(ip, port).into()]));
         }
-        let work = move |teller: &Teller| {
-            let result = (host.as_str(), port).to_socket_addrs().map(Iterator::collect);
-            teller.tell(Note::Resolved { attempt, result });
+        let work = move |handle: &LoopHandle<_>| {
+            handle.send(WorkerEvent::Resolved(attempt, (host.as_str(), port).to_socket_addrs().map(Iterator::collect)));
         };
-        worker::start("rk-resolve", self.teller(), work, move |why| {
-            vec![Note::Resolved { attempt, result: Err(io::Error::other(why)) }]
-        });
+        let failed = move |why: &str| vec![WorkerEvent::Resolved(attempt, Err(io::Error::other(why)))];
+        worker::start("rk-resolve", self.threads.clone(), work, failed);
     }
 
-    /// The primary's name has been looked up.
-    pub fn resolved(&mut self, attempt: u64, result: io::Result<Vec<SocketAddr>>) {
-        if attempt != self.services.node.attempt() {
+    pub(super) fn resolved(&mut self, cx: &mut Context, attempt: u64, result: io::Result<Vec<SocketAddr>>) {
+        if attempt != cx.membership.node().attempt() {
             return;
         }
         match result {
             Ok(addresses) => {
-                self.services.wire.candidates = Candidates::new(addresses);
-                self.connect_primary();
+                self.candidates = Candidates::new(addresses);
+                self.connect(cx);
             }
-            Err(error) => self.primary_unreachable(&error),
+            Err(error) => self.unreachable(cx, &error),
         }
     }
 
     /// Connects to the next address of the primary, in place of the one that was being tried.
-    fn connect_primary(&mut self) {
-        if let Some(id) = self.services.wire.conn.take() {
-            self.close(id);
+    fn connect(&mut self, cx: &mut Context) {
+        if let Some(id) = self.conn.take() {
+            cx.discard(id);
         }
-        let source = self.engine.config.bind_source_addr.0;
-        let host = self.services.node.primary().map_or("", |(host, _)| host);
-        let connector = self.services.encryption.connector(&self.engine.config).map(|all| all.for_host(host));
+        let host = cx.membership.node().primary().map_or("", |(host, _)| host);
+        let connector = cx.encryption.connector(&cx.engine.config).map(|all| all.for_host(host));
         let mut failure = io::Error::other("the name has no address");
-        while let Some(addr) = self.services.wire.candidates.advance(self.engine.steady_ms) {
-            let connected = match &connector {
-                Some(connector) => self.net.connect_secure(addr, source, connector),
-                None => self.net.connect(addr, source),
-            };
-            match connected {
+        while let Some(addr) = self.candidates.advance(cx.engine.steady_ms) {
+            match cx.connections.connect(Peer::Primary, addr, cx.engine.config.bind_source_addr.0, connector.as_ref()) {
                 Ok(id) => {
-                    self.conns.add(id, None, Peer::Primary);
-                    (self.services.wire.conn, self.services.wire.is_encrypted) = (Some(id), connector.is_some());
-                    log!(Notice, "MASTER <-> REPLICA sync started");
-                    return;
+                    (self.conn, self.is_encrypted) = (Some(id), connector.is_some());
+                    return log!(Notice, "MASTER <-> REPLICA sync started");
                 }
                 Err(error) => failure = error,
             }
         }
-        self.primary_unreachable(&failure);
+        self.unreachable(cx, &failure);
     }
 
-    fn primary_unreachable(&mut self, error: &io::Error) {
-        let name = self.services.node.primary().map_or(String::new(), |(host, port)| format!("{host}:{port}"));
+    fn unreachable(&self, cx: &mut Context, error: &io::Error) {
+        let name = cx.membership.node().primary().map_or(String::new(), |(host, port)| format!("{host}:{port}"));
         log!(Warning, "Unable to connect to MASTER {name}: {error}");
-        self.tell_node(Event::LinkFailed { attempt: self.services.wire.attempt });
+        report(cx, Event::LinkFailed { attempt: self.attempt });
     }
 
-    /// Each tick: moves on to the primary's next address if the current one stays silent.
-    pub fn skip_silent_address(&mut self) {
-        if let Some(addr) = self.services.wire.candidates.take_overdue(self.engine.steady_ms) {
+    /// Tries the primary's next address if the current one stays silent.
+    pub(super) fn skip_silent_address(&mut self, cx: &mut Context) {
+        if let Some(addr) = self.candidates.take_overdue(cx.engine.steady_ms) {
             log!(Notice, "The address {addr} of the MASTER does not answer, trying the next");
-            self.connect_primary();
+            self.connect(cx);
         }
     }
 
     /// The connection to the primary is made, or could not be.
-    pub fn link_connected(&mut self, id: ConnId, result: io::Result<()>) {
-        if !self.services.wire.has_conn(id) {
+    pub fn connected(&mut self, cx: &mut Context, id: ConnId, result: io::Result<()>) {
+        if self.conn != Some(id) {
             return;
         }
-        let attempt = self.services.wire.attempt;
         if let Err(error) = result {
-            if self.services.wire.candidates.has_more() {
+            if self.candidates.has_more() {
                 log!(Notice, "One address of the MASTER failed, trying the next: {error}");
-                return self.connect_primary();
+                return self.connect(cx);
             }
             log!(Warning, "Error condition on socket for SYNC: {error}");
-            return self.tell_node(Event::LinkFailed { attempt });
+            return report(cx, Event::LinkFailed { attempt: self.attempt });
         }
-        self.services.wire.candidates = Candidates::default();
+        self.candidates = Candidates::default();
         log!(Notice, "Non blocking connect for SYNC fired the event.");
-        let config = &self.engine.config;
+        let config = &cx.engine.config;
         let announced = config.replica_announce_port.get();
         let identity = Identity {
             port: if announced > 0 { announced as u16 } else { config.servers_port() },
@@ -249,288 +215,237 @@ impl EventLoop {
             password: config.primaryauth.get().to_owned(),
             version: repl::FieldFormat::ANNOUNCED.to_owned(),
         };
-        if let Some(fd) = self.net.fd(id)
-            && let Err(error) = net::set_nodelay(fd, true)
-        {
+        if let Err(error) = cx.connections.connected(id) {
             log!(Verbose, "Can't set TCP_NODELAY on the link to the primary: {error}");
         }
-        self.net.recv(id);
-        self.tell_node(Event::LinkOpened { attempt, identity });
+        report(cx, Event::LinkOpened { attempt: self.attempt, identity });
     }
 
-    /// Sends a question of the handshake.
-    pub fn link_send(&mut self, attempt: u64, bytes: Vec<u8>) {
-        let Some(id) = self.services.wire.conn.filter(|_| attempt == self.services.wire.attempt) else { return };
-        let sent = self.net.send(id, bytes).is_some();
-        if let Some(conn) = self.conns.get_mut(id) {
-            conn.sending = !sent;
-        }
-        if sent {
-            self.tell_node(Event::LinkSent { attempt });
+    // The handshake.
+
+    pub(super) fn send(&mut self, cx: &mut Context, attempt: u64, bytes: Vec<u8>) {
+        if let Some(id) = self.conn.filter(|_| attempt == self.attempt)
+            && cx.connections.send(id, bytes, How::default())
+        {
+            self.sent(cx, id);
         }
     }
 
     /// The kernel has taken what was sent to the primary.
-    pub fn link_sent(&mut self, id: ConnId) {
-        if self.services.wire.has_conn(id) {
-            self.tell_node(Event::LinkSent { attempt: self.services.wire.attempt });
+    pub fn sent(&mut self, cx: &mut Context, id: ConnId) {
+        if self.conn == Some(id) {
+            report(cx, Event::LinkSent { attempt: self.attempt });
         }
     }
 
     /// The primary has sent something during the handshake.
-    pub fn link_received(&mut self, id: ConnId, slot: DataSlot) {
-        if self.services.wire.has_conn(id) {
-            let bytes = self.net.data(slot).to_vec();
-            self.tell_node(Event::LinkData { attempt: self.services.wire.attempt, bytes });
+    pub fn received(&mut self, cx: &mut Context, id: ConnId, slot: DataSlot) {
+        if self.conn == Some(id) {
+            let bytes = cx.connections.net().data(slot).to_vec();
+            report(cx, Event::LinkData { attempt: self.attempt, bytes });
         }
     }
 
-    /// The stream follows the answers of the handshake.
-    pub fn stream_follows(&mut self, attempt: u64, rest: Vec<u8>) {
-        if let Some(id) = self.services.wire.conn.filter(|_| attempt == self.services.wire.attempt) {
-            self.run_stream(id, rest, self.services.wire.db);
+    // The stream.
+
+    /// The primary has granted a partial resync.
+    pub(super) fn stream_follows(&mut self, cx: &mut Context, attempt: u64, rest: Vec<u8>) {
+        if let Some(id) = self.conn.filter(|_| attempt == self.attempt) {
+            self.run_stream(cx, id, rest, None);
         }
     }
 
-    /// What comes over this connection is run from here on. `db` is the database that the stream has selected.
-    fn run_stream(&mut self, id: ConnId, rest: Vec<u8>, db: usize) {
-        let (addr, laddr) = self.addresses(id);
-        let key = self.engine.clients.add(addr, laddr, -1, self.engine.steady_ms);
-        let client = &mut self.engine.clients[key];
+    /// From here on the connection's input is run. After a full sync `db` is the database that the stream has selected.
+    fn run_stream(&self, cx: &mut Context, id: ConnId, rest: Vec<u8>, db: Option<usize>) {
+        let (addr, laddr) = cx.connections.addresses(id);
+        let key = cx.engine.clients.add(addr, laddr, -1, cx.engine.steady_ms);
+        let client = &mut cx.engine.clients[key];
         client.flags.set(ClientFlags::PRIMARY, true);
         (client.logged_in, client.authenticated) = (true, true);
-        client.db = db;
-        self.engine.stream.followed_db = db;
-        self.conns.bind(id, key);
-        if let Some(conn) = self.conns.get_mut(id) {
-            conn.input = rest.into();
-        }
-        self.services.wire.client = Some(key);
-        self.resumed.push(id);
+        cx.membership.attach_stream(cx.engine, key, self.attempt, db);
+        cx.connections.attach_client(id, key.0, rest);
     }
 
-    /// Tells the primary how far we are.
-    pub fn acknowledge(&mut self) {
-        let Some(key) = self.services.wire.client else { return };
-        let offset = self.services.node.offset().to_string();
-        let priority = self.engine.config.replica_priority.get();
-        let shown = priority.to_string();
-        let synced = self.services.appending.aof.synced_offset_in(&self.services.node).map(|offset| offset.to_string());
+    /// Reports our offsets to the primary.
+    pub fn acknowledge(&self, cx: &mut Context) {
+        let (Some(id), Some(key), node) = (self.conn, cx.membership.stream_client(), cx.membership.node()) else {
+            return;
+        };
+        let (offset, priority) = (node.offset().to_string(), cx.engine.config.replica_priority.get());
+        let (shown, synced) =
+            (priority.to_string(), cx.membership.aof().synced_offset_in(node).map(|at| at.to_string()));
         let mut words = vec![&b"REPLCONF"[..], b"ACK", offset.as_bytes()];
         words.extend(synced.iter().flat_map(|offset| [b"FACK", offset.as_bytes()]));
         // Primaries of other products read no further than this.
         if priority != i64::from(repl::PRIORITY) {
             words.extend([b"PRIORITY", shown.as_bytes()]);
         }
-        if let Some(client) = self.engine.clients.get_mut(key) {
+        if let Some(client) = cx.engine.clients.get_mut(key) {
             resp::encode_command(&mut client.out.buf, words.into_iter());
         }
-        if let Some(id) = self.services.wire.conn {
-            self.touch(id);
-        }
+        cx.connections.touch(id);
     }
 
-    /// The link's connection has ended.
-    pub fn link_lost(&mut self, id: ConnId, error: Option<io::Error>) {
-        if !self.services.wire.has_conn(id) {
-            return self.close(id);
+    // Closing.
+
+    /// A connection to the primary has ended, or must end.
+    pub fn lost(&mut self, cx: &mut Context, id: ConnId, error: Option<io::Error>) {
+        if self.conn != Some(id) {
+            return cx.discard(id);
         }
-        let (attempt, error) = (self.services.wire.attempt, error.map(|error| error.to_string()));
-        let is_unanswered = self.services.node.link().is_some_and(
+        let is_unanswered = cx.membership.node().link().is_some_and(
             |link| matches!(link.state(), LinkState::Handshake { exchange, .. } if exchange.awaits_first_reply()),
         );
-        if is_unanswered && !self.services.wire.is_encrypted {
-            log!(
-                Warning,
-                "The MASTER closed the connection without a reply. {}",
-                crate::listening::encryption::FORGOTTEN
-            );
+        if is_unanswered && !self.is_encrypted {
+            log!(Warning, "The MASTER closed the connection without a reply. {FORGOTTEN}");
         }
-        self.tell_node(Event::LinkClosed { attempt, error });
-        if self.services.wire.has_conn(id) {
-            self.release_wire();
-        }
+        report(cx, Event::LinkClosed { attempt: self.attempt, error: error.map(|error| error.to_string()) });
+        self.close(cx);
     }
 
     /// Drops a link in plain text once `tls-replication` is on, so that the option holds from now on. The next attempt is encrypted.
-    pub fn drop_unencrypted_link(&mut self) {
-        let wire = &self.services.wire;
-        let is_open = wire.conn.is_some() || wire.reception.is_some();
-        if self.engine.config.tls_replication && is_open && !wire.is_encrypted {
+    pub fn drop_if_unencrypted(&self, cx: &mut Context) {
+        let is_open = self.conn.is_some() || self.reception.is_some();
+        if cx.engine.config.tls_replication && is_open && !self.is_encrypted {
             let error = Some("it is not encrypted, and tls-replication is on now".to_owned());
-            self.tell_node(Event::LinkClosed { attempt: wire.attempt, error });
+            report(cx, Event::LinkClosed { attempt: self.attempt, error });
         }
     }
 
-    /// Closes the link's connection and stops the thread that receives data.
-    pub fn release_wire(&mut self) {
-        let wire = &mut self.services.wire;
-        wire.announced = false;
-        if let Some(incoming) = wire.reception.take() {
+    /// Closes the connection and stops the thread that receives data.
+    pub(super) fn close(&mut self, cx: &mut Context) {
+        (self.is_announced, self.candidates) = (false, Candidates::default());
+        if let Some(incoming) = self.reception.take() {
             incoming.cancel.store(true, Ordering::Relaxed);
         }
-        wire.candidates = Candidates::default();
-        if let Some(id) = wire.conn.take() {
-            if self.net.awaits_handshake(id) {
+        if let Some(id) = self.conn.take() {
+            if cx.connections.net_mut().awaits_handshake(id) {
                 log!(Warning, "The MASTER did not finish the TLS handshake: `tls-replication yes` needs its tls-port");
             }
-            self.close(id);
+            cx.discard(id);
         }
     }
 
-    /// The primary's stream is not one.
-    pub fn stream_broken(&mut self, id: ConnId, what: &str) {
-        if self.services.wire.has_conn(id) {
-            self.tell_node(Event::StreamBroken { what: what.to_owned() });
-        }
+    // A full sync.
+
+    /// The primary is about to send its data.
+    pub(super) fn announce(&mut self, attempt: u64) {
+        self.is_announced = attempt == self.attempt;
     }
 
-    /// The primary sends everything, if it has said so in this round: a thread takes the socket over and builds the data.
-    pub fn begin_loading(&mut self) {
-        if !self.services.wire.announced {
-            return;
+    /// If the primary has announced its data, a thread takes the socket over and builds it. Returns whether it was announced.
+    #[inline]
+    pub fn begin_reception(&mut self, cx: &mut Context) -> bool {
+        if !self.is_announced {
+            return false;
         }
-        if self.engine.has_script_aside() {
-            // It may be working on the old data. The new data waits where it is.
-            if let Some(id) = self.services.wire.conn {
-                self.net.pause(id);
-            }
-            return;
+        if !cx.engine.has_script_aside() {
+            self.receive(cx);
+        } else if let Some(id) = self.conn {
+            // The script may be working on the old data. The new data waits in the socket.
+            cx.connections.net_mut().pause(id);
         }
-        self.services.wire.announced = false;
-        let Some(id) = self.services.wire.conn.take() else { return };
-        let attempt = self.services.wire.attempt;
-        self.conns.remove(id);
-        let Some(detached) = self.net.detach(id) else {
-            return self.tell_node(Event::LinkFailed { attempt });
-        };
-        let is_empty = !self.engine.has_data();
-        let now_ms = self.engine.steady_ms;
-        let Some(reception) = self.services.node.receive_data(now_ms, attempt, is_empty) else { return };
-        let mut input = reception.input;
-        input.extend_from_slice(&detached.received);
-        let folder = (reception.old_data == OldData::Kept).then(|| self.engine.config.dir.get().into());
+        true
+    }
+
+    fn receive(&mut self, cx: &mut Context) {
+        self.is_announced = false;
+        let (Some(id), attempt) = (self.conn.take(), self.attempt) else { return };
+        let Some(detached) = cx.connections.detach(id) else { return report(cx, Event::LinkFailed { attempt }) };
+        let (is_empty, now_ms) = (!cx.engine.has_data(), cx.engine.steady_ms);
+        let begun = cx.membership.change(cx.engine, |member, now| member.begin_reception(now, attempt, is_empty));
+        let Some(member::Reception { sync, keeps }) = begun else { return };
+        let input = [sync.input, detached.received].concat();
+        let folder = (sync.old_data == OldData::Kept).then(|| cx.engine.config.dir.get().into());
         let target = if folder.is_some() { "disk" } else { "parser" };
         log!(Notice, "MASTER <-> REPLICA sync: receiving the data set to {target}");
-        let incoming = Incoming {
+        let incoming = self.reception.insert(Incoming {
             cancel: Arc::default(),
             arrival: Arc::new(Arrival::new(now_ms)),
             since_ms: now_ms,
-            was_refused: reception.was_refused,
+            was_refused: sync.was_refused,
             to_disk: folder.is_some(),
-        };
-        let (cancelled, arrival) = (incoming.cancel.clone(), incoming.arrival.clone());
-        self.services.wire.reception = Some(incoming);
-        self.services.reflect(&mut self.engine);
-        self.drive_replication();
-        if reception.old_data == OldData::Dropped {
-            self.drop_data();
+        });
+        if sync.old_data == OldData::Dropped {
+            dataset::drop_data(cx.engine);
         }
         if folder.is_none() {
             log!(Notice, "MASTER <-> REPLICA sync: Loading DB in memory");
         }
-        let mut options = engine::rdb::LoadOptions::from_config(&self.engine.config, self.engine.store.now_ms);
+        let config = &cx.engine.config;
+        let mut options = engine::rdb::LoadOptions::from_config(config, cx.engine.store.now_ms);
         // The primary decides what has expired.
         options.keep_expired = true;
-        options.cancelled = cancelled;
-        let nice = self.engine.config.background_nice.get();
-        let stall = Duration::from_secs(self.engine.config.repl_timeout.get().max(1) as u64);
-        let start_file = self.services.start_file.clone().filter(|file| file.is_due(now_ms));
-        let work = move |teller: &Teller| {
+        options.cancelled = incoming.cancel.clone();
+        let (stall, arrival) = (Duration::from_secs(config.repl_timeout.get().max(1) as u64), incoming.arrival.clone());
+        let reception = Reception { connection: detached.connection, input, stall, arrival, options, folder };
+        let (nice, data_path) = (config.background_nice.get(), dataset::data_path(cx.engine));
+        let work = move |handle: &LoopHandle<_>| {
             let _registered = keyspace::memory::register_thread();
-            crate::os::process::give_way(nice);
-            if let Some(Err(error)) = start_file.map(|file| file.keep()) {
-                let why =
-                    format!("no copy can be kept of the data file, which may be a restored one: {error}. Move it away");
-                teller.tell(Note::SyncLoaded { attempt, result: Err(Failure::Lasting(why)) });
-                return;
-            }
-            let reception =
-                Reception { connection: detached.connection, input, stall, arrival, options, folder, attempt };
-            let result = reception.run(&|note| teller.tell(note)).map(Box::new);
-            teller.tell(Note::SyncLoaded { attempt, result });
+            process::give_way(nice);
+            let kept = keeps.map_or(Ok(()), |keep| {
+                start_file::keep(&data_path, keep).map(|()| handle.send(WorkerEvent::StartFileKept))
+            });
+            let kept = kept.map_err(|error| {
+                Failure::Lasting(format!(
+                    "no copy can be kept of the data file, which may be a restored one: {error}. Move it away"
+                ))
+            });
+            let result =
+                kept.and_then(|()| reception.run(&|path| handle.send(WorkerEvent::SyncReceived(attempt, path))));
+            handle.send(WorkerEvent::SyncLoaded(attempt, result.map(Box::new)));
         };
-        worker::start("rk-load", self.teller(), work, move |why| {
-            vec![Note::SyncLoaded { attempt, result: Err(Failure::Broken(why.to_owned())) }]
-        });
-    }
-
-    /// The data of a full sync lies in a file and is whole: the old data gives way to it.
-    pub fn sync_received(&mut self, attempt: u64, path: &Path) {
-        if !self.services.node.data_is_whole(attempt) {
-            let _ = RealDisk.remove(path);
-            return;
-        }
-        self.services.reflect(&mut self.engine);
-        self.drive_replication();
-        self.drop_data();
-        log!(Notice, "MASTER <-> REPLICA sync: Loading DB in memory");
-        // The file is our newest data file; where none is wanted it goes.
-        let config = &self.engine.config;
-        let data_path = crate::drivers::persistence::saving::data_path(&self.engine);
-        // `--dir /dev --dbfilename null` keeps nothing, and a device is never replaced.
-        let unwanted = config.rdb_del_sync_files && !config.appendonly && config.save.0.is_empty()
-            || RealDisk.stat(&data_path).is_ok_and(|old| !old.is_file);
-        // A save of the old data would take the place of the new; where it is too late to end it, the new data is saved after it.
-        let result = if unwanted {
-            RealDisk.remove(path)
-        } else if self.cancel_save() {
-            // Whoever closes a large file that has no name any more waits until it is freed.
-            let old = RealDisk.open(&data_path, Mode::Read);
-            let result = datafiles::files::put_in_place(path, &data_path);
-            self.freer.free(old, Size::default());
-            result
-        } else {
-            self.services.saving.scheduled = true;
-            RealDisk.remove(path)
-        };
-        if let Err(error) = result {
-            log!(Warning, "Can't put the received data file {} in its place: {error}", path.display());
-            let _ = RealDisk.remove(path);
-            self.services.saving.scheduled |= !unwanted;
-        }
+        let failed = move |why: &str| vec![WorkerEvent::SyncLoaded(attempt, Err(Failure::Broken(why.to_owned())))];
+        worker::start("rk-load", self.threads.clone(), work, failed);
     }
 
     /// The data of a full sync has been received and built, or that failed.
-    pub fn sync_loaded(&mut self, attempt: u64, result: Result<Box<Received>, Failure>) {
-        let received = match result {
-            Ok(received) => received,
+    pub(super) fn sync_loaded(
+        &mut self,
+        cx: &mut Context,
+        attempt: u64,
+        result: Result<Box<receive::Received>, Failure>,
+    ) -> Option<Received> {
+        let receive::Received { loaded, connection, rest } = match result {
+            Ok(received) => *received,
             Err(error) => {
                 let lasting = matches!(error, Failure::Lasting(_));
-                return self.tell_node(Event::ReceptionFailed { attempt, error: error.to_string(), lasting });
+                report(cx, Event::ReceptionFailed { attempt, error: error.to_string(), lasting });
+                return None;
             }
         };
-        let Received { loaded, connection, rest } = *received;
-        if !self.services.node.data_is_built(self.engine.steady_ms, attempt) {
+        if !cx.membership.change(cx.engine, |member, now| member.data_is_built(now, attempt)) {
             self.freer.free(loaded.keyspace, Size::default());
-            return;
+            return None;
         }
         let (db, keys) = (loaded.stream_db, loaded.keys);
-        self.take_over_from(loaded, "the primary");
-        self.services.reflect(&mut self.engine);
-        let id = self.net.adopt(connection);
-        self.conns.add(id, None, Peer::Primary);
-        if let Some(incoming) = self.services.wire.reception.take() {
-            if !incoming.to_disk && !self.engine.config.save.0.is_empty() {
-                // What came straight from the socket is in no file yet, and a save of the old data is of no use.
-                self.cancel_save();
-                self.services.saving.scheduled = true;
-            }
-            let sync = self.services.wire.last_sync.insert(LastSync {
-                reason: if incoming.was_refused { SyncReason::Refused } else { SyncReason::NoData },
-                way: if incoming.to_disk { "disk" } else { "memory" },
-                took_ms: self.engine.steady_ms - incoming.since_ms,
-                bytes: incoming.arrival.bytes(),
-                keys,
-            });
-            let total = &mut self.services.wire.sync_totals[sync.reason as usize];
-            total.count += 1;
-            total.took_ms += sync.took_ms;
-        }
-        self.services.wire.conn = Some(id);
-        self.net.recv(id);
-        self.run_stream(id, rest, db);
-        self.drive_replication();
+        dataset::replace_data(cx.engine, loaded, "the primary");
+        let id = cx.connections.adopt(connection, Peer::Primary);
+        self.conn = Some(id);
+        self.run_stream(cx, id, rest, Some(db));
         log!(Notice, "MASTER <-> REPLICA sync: Finished with success");
+        let incoming = self.reception.take()?;
+        let sync = self.last_sync.insert(LastSync {
+            reason: if incoming.was_refused { SyncReason::Refused } else { SyncReason::NoData },
+            way: if incoming.to_disk { "disk" } else { "memory" },
+            took_ms: cx.engine.steady_ms - incoming.since_ms,
+            bytes: incoming.arrival.bytes(),
+            keys,
+        });
+        let total = &mut self.sync_totals[sync.reason as usize];
+        total.count += 1;
+        total.took_ms += sync.took_ms;
+        (!incoming.to_disk).then_some(Received::Memory)
     }
+}
+
+/// The data of a full sync is complete in a file, so the old data is dropped.
+pub(super) fn sync_received(cx: &mut Context, attempt: u64, path: PathBuf) -> Option<Received> {
+    if !cx.membership.change(cx.engine, |member, _| member.data_is_whole(attempt)) {
+        let _ = RealDisk.remove(&path);
+        return None;
+    }
+    dataset::drop_data(cx.engine);
+    log!(Notice, "MASTER <-> REPLICA sync: Loading DB in memory");
+    Some(Received::File(path))
 }

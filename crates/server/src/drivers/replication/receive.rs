@@ -10,9 +10,8 @@
 //! The primary hears once a second that we live, whichever part is under way. What it sends is `$length` and so many
 //! bytes, or `$EOF:mark`, bytes, and the mark again; the replication stream follows.
 
-use crate::notes::{Note, Received};
 use datafiles::disk::RealDisk;
-use engine::rdb::LoadOptions;
+use engine::rdb::{LoadOptions, Loaded};
 use net::{BlockingReader, Lent};
 use persist::disk::{Appender, Cursor, Disk, Mode};
 use std::io::{self, Read};
@@ -25,6 +24,17 @@ use std::time::{Duration, Instant};
 const LINE_BYTES_MAX: usize = 4096;
 /// Bytes that are read from the socket, and from the file, at once.
 const CHUNK_BYTES: usize = 256 << 10;
+
+/// A data set received from a primary, and the connection that carries the stream.
+#[derive(Debug)]
+pub struct Received {
+    /// The data.
+    pub loaded: Loaded,
+    /// The connection.
+    pub connection: Lent,
+    /// Bytes read beyond the data set.
+    pub rest: Vec<u8>,
+}
 
 /// How far a full sync is, as `INFO` tells it.
 #[derive(Debug)]
@@ -81,13 +91,11 @@ pub struct Reception {
     pub options: LoadOptions,
     /// The folder of the file, where it goes through one.
     pub folder: Option<PathBuf>,
-    /// Which attempt of the link this is.
-    pub attempt: u64,
 }
 
 impl Reception {
-    /// Receives and builds the data set. `tell` sends a note to the event loop.
-    pub fn run(self, tell: &dyn Fn(Note)) -> Result<Received, Failure> {
+    /// Receives and builds the data set. If it goes through a file, `received` is called as soon as that is complete.
+    pub fn run(self, received: &dyn Fn(PathBuf)) -> Result<Received, Failure> {
         let copy = || self.connection.try_clone().map_err(|e| e.to_string());
         let beat = Heartbeat { connection: copy()?, at: Instant::now() };
         let reader = BlockingReader::new(copy()?, self.stall, self.options.cancelled.clone());
@@ -106,7 +114,7 @@ impl Reception {
             return Err(ended_early());
         }
         let path = file.hand_over();
-        tell(Note::SyncReceived { attempt: self.attempt, path });
+        received(path);
         let (loaded, _, _) = engine::rdb::load(file.source(&mut beat, &self.options.cancelled)?, &self.options)?;
         Ok(Received { loaded, connection: self.connection, rest })
     }

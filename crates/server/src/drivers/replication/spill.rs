@@ -18,8 +18,9 @@
 
 use crate::os::log::log;
 use datafiles::files;
+use member::Feeder;
 use persist::disk::Handle;
-use repl::{Log, Node};
+use repl::Log;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -98,10 +99,10 @@ impl Spill {
 
     /// Moves what the log holds beyond `window` bytes to the disk, which keeps `reserve` bytes free. Called after each batch, when the log
     /// has been trimmed.
-    pub fn move_out(&mut self, node: &mut Node, window: u64, dir: &str, reserve: u64) {
-        self.follow_log(node.log());
+    pub fn move_out(&mut self, feeder: &mut Feeder, window: u64, dir: &str, reserve: u64) {
+        self.follow_log(feeder.log());
         let keep = window + SLACK_BYTES;
-        let log = node.log();
+        let log = feeder.log();
         if self.open.is_none() {
             if log.end() - log.held() <= keep {
                 self.refused = false;
@@ -122,9 +123,9 @@ impl Spill {
         let Some(open) = &mut self.open else { return };
         let written = open.progress.written.load(Ordering::Acquire);
         if written > log.held() {
-            node.stored(written);
+            feeder.stored(written);
         }
-        let log = node.log();
+        let log = feeder.log();
         // What was trimmed before it was handed over is not needed in the file.
         open.next = open.next.max(log.held());
         while open.next + keep < log.end()

@@ -1,35 +1,36 @@
 //! Full syncs to our replicas: threads that write a snapshot to their sockets.
 //!
 //! ```text
-//!   snapshot ─► thread ─► thread ─┬─► socket of A      by mark: as it is read; the first thread may be far ahead (`ahead.rs`)
+//!   snapshot ─► thread ─► thread ─┬─► socket of A      by mark: as it is read; the first thread may be far ahead (`spool.rs`)
 //!                                 └─► socket of B      by length: into a file first, which is then sent, by one thread
 //! ```
-//! Who is sent everything, and when, is decided by [`repl::Node`]. Each socket and each file takes a descriptor; a replica for which
+//! The member decides which replica gets one, and when. Each socket and each file takes a descriptor; a replica for which
 //! there is none waits until another transfer ends.
 
-use crate::EventLoop;
-use crate::drivers::replication::client_of;
-use crate::drivers::replication::spool as ahead;
-use crate::io::conn::Peer;
-use crate::notes::Note;
+use super::{WorkerEvent, spool};
+use crate::dispatch::membership::client_of;
+use crate::dispatch::{Context, dataset};
 use crate::os::descriptors::Lease;
 use crate::os::log::log;
-use datafiles::disk::RealDisk;
-use engine::client::ClientKey;
+use crate::os::worker::LoopHandle;
+use datafiles::disk::{BackgroundFile, RealDisk};
+use engine::config::Config;
 use engine::config::values::RdbDialect;
 use engine::rdb::{SaveOptions, Ticket, write_snapshot};
+use keyspace::Snapshot;
 use net::{BlockingWriter, Stall};
-use persist::disk::{Cursor, Disk, Mode};
+use persist::disk::{Appender, Cursor, Disk, Mode};
 use repl::{FieldFormat, Parts, ReplicaId, TransferError};
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// The full syncs that are under way.
-#[derive(Debug, Default)]
 pub struct Transfers {
+    threads: LoopHandle<WorkerEvent>,
     running: BTreeMap<ReplicaId, Running>,
     /// How long a replica may take nothing of its transfer: `repl-timeout`.
     stall: Stall,
@@ -57,7 +58,7 @@ enum Delay {
 /// The thread's work for one replica.
 #[derive(Debug)]
 struct Running {
-    /// The thread has begun to send. Until then the event loop tells the replica that we live; a byte from it within the data would
+    /// The thread has begun to send. Until then the event loop sends the replica signs of life; a byte from it within the data would
     /// spoil it, so the event loop holds the lock while it sends.
     has_begun: Arc<Mutex<bool>>,
     /// Tells the thread to leave this replica out.
@@ -85,6 +86,10 @@ struct Group {
 }
 
 impl Transfers {
+    pub(super) fn new(threads: LoopHandle<WorkerEvent>) -> Self {
+        Self { threads, running: BTreeMap::new(), stall: Stall::default(), is_short: false }
+    }
+
     /// Nobody needs what this replica is sent any more.
     pub fn cancel(&mut self, id: ReplicaId) {
         let Some(Running { cancel, group, .. }) = self.running.remove(&id) else { return };
@@ -93,83 +98,68 @@ impl Transfers {
             group.ticket.cancel();
         }
     }
-}
 
-impl EventLoop {
-    /// A client has become a replica: its connection is fed from the log now.
-    pub fn replica_attached(&mut self, key: ClientKey) {
-        let Some(id) = self.conns.of_client(key) else { return };
-        if let Some(conn) = self.conns.get_mut(id) {
-            conn.peer = Peer::Replica;
-        }
-        if self.engine.config.repl_disable_tcp_nodelay
-            && let Some(fd) = self.net.fd(id)
-            && let Err(error) = net::set_nodelay(fd, false)
-        {
-            log!(Verbose, "Can't turn TCP_NODELAY off for a replica: {error}");
-        }
-        self.touch(id);
-    }
-
-    /// Begins full syncs to those who wait for one.
-    pub fn begin_transfers(&mut self) {
-        if self.engine.has_script_aside() {
+    /// Begins full syncs to the replicas that wait for one.
+    pub(super) fn begin(&mut self, cx: &mut Context) {
+        if cx.engine.has_script_aside() {
             // The data is in the middle of a change; the next tick asks again.
             return;
         }
-        self.services.take_effects(&mut self.engine);
-        self.engine.stream.forget_selected();
-        let replicas = self.services.node.replicas();
+        cx.membership.catch_up(cx.engine);
+        cx.engine.stream.forget_selected();
+        let replicas = cx.membership.node().replicas();
         let waiting: Vec<ReplicaId> = replicas.iter().filter(|(_, r)| r.is_waiting()).map(|(id, _)| id).collect();
-        // Those who want the same in the same way share a transfer.
+        // Replicas that want the same data in the same way share a transfer.
         let mut planned = BTreeMap::new();
-        let is_short = waiting.into_iter().any(|id| self.plan_transfer(id, &mut planned) == Err(Delay::NoDescriptor));
-        if !std::mem::replace(&mut self.services.transfers.is_short, is_short) && is_short {
+        let is_short = waiting.into_iter().any(|id| self.plan(cx, id, &mut planned) == Err(Delay::NoDescriptor));
+        if !std::mem::replace(&mut self.is_short, is_short) && is_short {
             log!(
                 Warning,
                 "Replicas wait for their full sync until others end: the limit of open files has no room for more. Raise it (ulimit -n) or lower maxclients"
             );
         }
         for (kind, transfer) in planned {
-            self.spawn_transfer(kind, transfer);
+            self.spawn(cx, kind, transfer);
         }
     }
 
     /// Adds a replica to the transfer of its kind. After a delay the next tick tries again.
-    fn plan_transfer(&mut self, id: ReplicaId, planned: &mut BTreeMap<Kind, Planned>) -> Result<(), Delay> {
-        let key = client_of(&self.engine, id).ok_or(Delay::NotReady)?;
-        let conn_id = self.conns.of_client(key).ok_or(Delay::NotReady)?;
-        if self.conns.get(conn_id).is_none_or(|conn| conn.sending) || !self.engine.clients[key].out.buf.is_empty() {
-            self.touch(conn_id);
+    fn plan(&mut self, cx: &mut Context, id: ReplicaId, planned: &mut BTreeMap<Kind, Planned>) -> Result<(), Delay> {
+        let key = client_of(cx.engine, id).ok_or(Delay::NotReady)?;
+        let conn_id = cx.conn_of(key).ok_or(Delay::NotReady)?;
+        if cx.connections.get(conn_id).is_none_or(|conn| conn.is_sending())
+            || !cx.engine.clients[key].out.buf.is_empty()
+        {
+            cx.connections.touch(conn_id);
             return Err(Delay::NotReady);
         }
-        let lease = || Lease::take(&self.engine.config).ok_or(Delay::NoDescriptor);
+        let lease = || Lease::take(&cx.engine.config).ok_or(Delay::NoDescriptor);
         let (for_socket, for_file) = (lease()?, lease()?);
-        let connection = self.net.lend(conn_id).ok_or(Delay::NotReady)?;
+        let connection = cx.connections.net_mut().lend(conn_id).ok_or(Delay::NotReady)?;
         let repl::Transfer { line, by_mark } =
-            self.services.node.begin_transfer(self.engine.steady_ms, id).ok_or(Delay::NotReady)?;
+            cx.membership.change(cx.engine, |member, now| member.begin_transfer(now, id)).ok_or(Delay::NotReady)?;
         let cancel = Arc::new(AtomicBool::new(false));
-        let parts = self.services.node.replicas().contact(id).map_or(Parts::All, |contact| contact.parts);
+        let parts = cx.membership.node().replicas().contact(id).map_or(Parts::All, |contact| contact.parts);
         // A backup becomes a file, so the option for files decides.
-        let files_are_valkey = self.engine.config.rdb_dialect == RdbDialect::Valkey;
-        let contact = self.services.node.replicas().contact(id);
+        let files_are_valkey = cx.engine.config.rdb_dialect == RdbDialect::Valkey;
+        let contact = cx.membership.node().replicas().contact(id);
         let for_valkey = contact.is_some_and(|contact| {
             if contact.data_only { files_are_valkey } else { contact.field_format == FieldFormat::Valkey }
-        }) && self.engine.store.keyspace.has_expiring_fields();
+        }) && cx.engine.store.keyspace.has_expiring_fields();
         let first = Planned { group: Arc::default(), targets: Vec::new(), lease: for_file };
         let Planned { group, targets, .. } = planned.entry(Kind { by_mark, parts, for_valkey }).or_insert(first);
         group.left.fetch_add(1, Ordering::Relaxed);
         let has_begun = Arc::new(Mutex::new(by_mark));
         let running = Running { has_begun: has_begun.clone(), cancel: cancel.clone(), group: group.clone() };
-        self.services.transfers.running.insert(id, running);
-        let writer = BlockingWriter::new(connection, self.services.transfers.stall.clone(), cancel);
+        self.running.insert(id, running);
+        let writer = BlockingWriter::new(connection, self.stall.clone(), cancel);
         targets.push(Target { id, has_begun, line, socket: Ok((writer, for_socket)) });
         Ok(())
     }
 
-    fn spawn_transfer(&mut self, kind: Kind, Planned { group, targets, lease }: Planned) {
+    fn spawn(&mut self, cx: &mut Context, kind: Kind, Planned { group, targets, lease }: Planned) {
         let Kind { by_mark, parts, for_valkey } = kind;
-        let replicas = self.services.node.replicas();
+        let replicas = cx.membership.node().replicas();
         let names: Vec<String> =
             targets.iter().filter_map(|t| replicas.contact(t.id)).map(|contact| contact.to_string()).collect();
         log!(
@@ -179,25 +169,25 @@ impl EventLoop {
             names.join(", ")
         );
         let begun_ns = crate::os::clock::monotonic_ns();
-        let mut options = crate::drivers::persistence::saving::options(&self.services, &self.engine);
+        let mut options = dataset::save_options(cx.engine, cx.membership);
         options.ticket = Some(group.ticket.clone());
         options.dialect = if for_valkey { RdbDialect::Valkey } else { RdbDialect::Redis };
         if parts == Parts::Nothing {
             options.leave_functions_out();
         }
-        let keyspace = &self.engine.store.keyspace;
+        let keyspace = &cx.engine.store.keyspace;
         let snapshot = match parts {
             Parts::All => keyspace.snapshot(),
             Parts::Functions | Parts::Nothing => keyspace::Keyspace::new(keyspace.databases()).snapshot(),
         };
-        self.set_transfer_timeout();
+        self.set_timeout(&cx.engine.config);
         let waiting: Vec<ReplicaId> = targets.iter().map(|target| target.id).collect();
-        let dir = self.engine.config.dir.get().to_owned();
+        let dir = cx.engine.config.dir.get().to_owned();
         // A data file is smaller than the data in memory.
-        let reserve = self.engine.store.meter.used() as u64;
-        let nice = self.engine.config.background_nice.get();
+        let reserve = cx.engine.store.meter.used() as u64;
+        let nice = cx.engine.config.background_nice.get();
         log!(Notice, "Background RDB transfer started by thread rk-sync");
-        let work = move |teller: &crate::os::worker::Teller| {
+        let work = move |handle: &LoopHandle<_>| {
             let (_registered, _lease) = (keyspace::memory::register_thread(), lease);
             crate::os::process::give_way(nice);
             let ids: Vec<_> = targets.iter().map(|target| (target.id, target.has_begun.clone())).collect();
@@ -208,7 +198,7 @@ impl EventLoop {
                 let sending = || {
                     for (replica, has_begun) in &ids {
                         *has_begun.lock().unwrap_or_else(PoisonError::into_inner) = true;
-                        teller.tell(Note::TransferSending { replica: *replica });
+                        handle.send(WorkerEvent::TransferSending(*replica));
                     }
                 };
                 transfer_by_length(&mut outputs, snapshot, &options, &dir, &sending)
@@ -222,38 +212,38 @@ impl EventLoop {
             }
             for target in targets {
                 let error = target.socket.err().or_else(|| result.as_ref().err().cloned());
-                teller.tell(Note::Transferred { replica: target.id, result: error.map_or(Ok(bytes), Err) });
+                handle.send(WorkerEvent::Transferred(target.id, error.map_or(Ok(bytes), Err)));
             }
         };
-        crate::os::worker::start("rk-sync", self.teller(), work, |why| {
-            let ended = |replica| Note::Transferred { replica, result: Err(TransferError::Failed(why.to_owned())) };
+        crate::os::worker::start("rk-sync", self.threads.clone(), work, |why| {
+            let ended = |replica| WorkerEvent::Transferred(replica, Err(TransferError::Failed(why.to_owned())));
             waiting.into_iter().map(ended).collect()
         });
-        self.services.note_snapshot_pause(&mut self.engine, begun_ns);
+        dataset::note_snapshot_pause(cx.engine, begun_ns);
     }
 
-    /// Once a second: replicas whose data file is being made get an empty line each, so that they see that we live.
-    pub fn keep_waiting_replicas(&mut self) {
-        for (id, running) in &self.services.transfers.running {
+    /// Once a second: replicas whose data file is being made get an empty line each, to show that this server is alive.
+    pub fn keep_alive(&self, cx: &mut Context) {
+        for (id, running) in &self.running {
             let has_begun = running.has_begun.lock().unwrap_or_else(PoisonError::into_inner);
-            let conn = client_of(&self.engine, *id).and_then(|key| self.conns.of_client(key));
+            let conn = client_of(cx.engine, *id).and_then(|key| cx.conn_of(key));
             if !*has_begun && let Some(conn) = conn {
                 // A full send buffer means that it has earlier signs of life to read.
-                self.net.send_if_room(conn, b"\n");
+                cx.connections.net_mut().send_if_room(conn, b"\n");
             }
         }
     }
 
-    /// Lets the transfers know of `repl-timeout`, those too that are under way.
-    pub fn set_transfer_timeout(&self) {
-        let seconds = self.engine.config.repl_timeout.get().max(1) as u64;
-        self.services.transfers.stall.set(Duration::from_secs(seconds));
+    /// Applies `repl-timeout`, also to running transfers.
+    pub fn set_timeout(&self, config: &Config) {
+        let seconds = config.repl_timeout.get().max(1) as u64;
+        self.stall.set(Duration::from_secs(seconds));
     }
 
     /// A transfer thread has ended.
-    pub fn transferred(&mut self, replica: ReplicaId, result: Result<u64, TransferError>) {
-        self.services.transfers.running.remove(&replica);
-        self.tell_node(repl::Event::TransferEnded { replica, result });
+    pub(super) fn ended(&mut self, cx: &mut Context, replica: ReplicaId, result: Result<u64, TransferError>) {
+        self.running.remove(&replica);
+        cx.handle(member::Event::Replication(repl::Event::TransferEnded { replica, result }));
     }
 }
 
@@ -312,13 +302,13 @@ impl Outputs {
 
 /// Lets another thread read a snapshot; gives what it reads.
 fn read_ahead(
-    snapshot: keyspace::Snapshot,
+    snapshot: Snapshot,
     options: SaveOptions,
     dir: &str,
     reserve: u64,
     nice: i64,
-) -> Result<ahead::Reader, TransferError> {
-    let (mut writer, reader) = ahead::channel(std::path::Path::new(dir), reserve);
+) -> Result<spool::Reader, TransferError> {
+    let (mut writer, reader) = spool::channel(Path::new(dir), reserve);
     let read = move || {
         let _registered = keyspace::memory::register_thread();
         crate::os::process::give_way(nice);
@@ -331,9 +321,9 @@ fn read_ahead(
     Ok(reader)
 }
 
-fn transfer_by_mark(outputs: &mut Outputs, mut data: ahead::Reader) -> Result<(), TransferError> {
+fn transfer_by_mark(outputs: &mut Outputs, mut data: spool::Reader) -> Result<(), TransferError> {
     let mut mark = [0; 20];
-    crate::fill_random(&mut mark);
+    crate::os::fill_random(&mut mark);
     let mark = repl::ReplicationId::from_random(mark);
     outputs.write_lines(&format!("$EOF:{mark}\r\n"));
     let mut buf = Vec::new();
@@ -345,16 +335,12 @@ fn transfer_by_mark(outputs: &mut Outputs, mut data: ahead::Reader) -> Result<()
 
 fn transfer_by_length(
     outputs: &mut Outputs,
-    snapshot: keyspace::Snapshot,
+    snapshot: Snapshot,
     options: &SaveOptions,
     dir: &str,
     sending: &dyn Fn(),
 ) -> Result<(), TransferError> {
-    let path = std::path::Path::new(dir).join(format!(
-        "temp-sync-{}-{:?}.rdb",
-        std::process::id(),
-        std::thread::current().id()
-    ));
+    let path = Path::new(dir).join(format!("temp-sync-{}-{:?}.rdb", std::process::id(), std::thread::current().id()));
     let result = send_file(outputs, snapshot, options, &path, sending);
     let _ = RealDisk.remove(&path);
     result
@@ -362,13 +348,13 @@ fn transfer_by_length(
 
 fn send_file(
     outputs: &mut Outputs,
-    snapshot: keyspace::Snapshot,
+    snapshot: Snapshot,
     options: &SaveOptions,
-    path: &std::path::Path,
+    path: &Path,
     sending: &dyn Fn(),
 ) -> Result<(), TransferError> {
     let text = |error: std::io::Error| TransferError::Failed(format!("temporary file {}: {error}", path.display()));
-    crate::drivers::persistence::saving::write_file(snapshot, options, path).map_err(TransferError::NoFile)?;
+    write_file(snapshot, options, path).map_err(TransferError::NoFile)?;
     let file = RealDisk.open(path, Mode::Read).map_err(text)?;
     let len = file.stat().map_err(text)?.len;
     let mut file = Cursor::new(file);
@@ -382,4 +368,10 @@ fn send_file(
         }
         outputs.write_all(&buf[..n])?;
     }
+}
+
+/// Writes a snapshot to a new file that only we may read.
+fn write_file(snapshot: Snapshot, options: &SaveOptions, path: &Path) -> Result<(), String> {
+    let file = RealDisk.open(path, Mode::CreatePrivate).map_err(|e| format!("{}: {e}", path.display()))?;
+    write_snapshot(snapshot, &mut BackgroundFile(Appender::new(file, options.syncs_incrementally)), options)
 }

@@ -1,163 +1,145 @@
-//! A sentinel's own connections: to the servers that it watches and to other sentinels.
+//! A sentinel's own connections: to the servers that it watches, and to other sentinels. What happens on them becomes an [`Event`].
 
-use crate::EventLoop;
-use crate::io::conn::Peer;
+use crate::dispatch::Context;
+use crate::io::Peer;
+use crate::listening::encryption::FORGOTTEN;
+use crate::os::log::log;
 use ::sentinel::{Event, LinkId, Reply};
-use net::{ConnId, DataSlot};
+use net::{ConnId, DataSlot, How};
 use resp::Value;
-use std::net::{IpAddr, SocketAddr};
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
 
-/// A reply that is longer is none that a sentinel has asked for: the link is closed.
+/// A sentinel asks for no reply that is longer, so the link is closed.
 const REPLY_BYTES_MAX: usize = 2 << 20;
 /// A link whose peer does not read is closed when more than this waits to be sent to it.
 const OUTPUT_BYTES_MAX: usize = 1 << 20;
 
 /// One connection.
 #[derive(Debug)]
-pub struct Link {
+struct Link {
     conn: ConnId,
-    /// Received and not a whole reply yet.
+    /// Received, and not a whole reply yet.
     input: Vec<u8>,
     /// To be sent when the kernel has taken what came before.
     output: Vec<u8>,
 }
 
-impl EventLoop {
+/// All links.
+#[derive(Debug, Default)]
+pub struct Links {
+    by_id: BTreeMap<LinkId, Link>,
+    by_conn: BTreeMap<ConnId, LinkId>,
+}
+
+impl Links {
     /// Begins to connect.
-    pub(super) fn open_link(&mut self, link: LinkId, host: &str, address: IpAddr, port: u16) {
-        let address = SocketAddr::new(address, port);
-        let connected = match self.services.encryption.connector(&self.engine.config) {
-            Some(connector) => self.net.connect_secure(address, None, &connector.for_host(host)),
-            None => self.net.connect(address, None),
-        };
-        match connected {
+    pub fn open(&mut self, cx: &mut Context, link: LinkId, host: &str, address: SocketAddr) -> Option<Event> {
+        let connector = cx.encryption.connector(&cx.engine.config).map(|connector| connector.for_host(host));
+        match cx.connections.connect(Peer::Watched, address, None, connector.as_ref()) {
             Ok(conn) => {
-                self.conns.add(conn, None, Peer::Watched);
-                let Some(driver) = &mut self.services.sentinel else { return };
-                driver.links.insert(link, Link { conn, input: Vec::new(), output: Vec::new() });
-                driver.by_conn.insert(conn, link);
+                self.by_id.insert(link, Link { conn, input: Vec::new(), output: Vec::new() });
+                self.by_conn.insert(conn, link);
+                None
             }
-            Err(error) => self.tell_sentinel(Event::LinkClosed { link, reason: error.to_string() }),
+            Err(error) => Some(Event::LinkClosed { link, reason: error.to_string() }),
         }
     }
 
     /// A connection is made, or could not be.
-    pub fn watched_connected(&mut self, id: ConnId, result: std::io::Result<()>) {
-        let Some(link) = self.link_of(id) else { return };
-        let local = result.and_then(|()| self.local_ip(id).ok_or_else(|| std::io::ErrorKind::NotConnected.into()));
-        match local {
+    pub fn connected(&mut self, cx: &mut Context, id: ConnId, result: io::Result<()>) -> Option<Event> {
+        let (link, (_, own)) = (*self.by_conn.get(&id)?, cx.connections.addresses(id));
+        let ip = own.rsplit_once(':').and_then(|(ip, _)| ip.trim_start_matches('[').trim_end_matches(']').parse().ok());
+        match result.and_then(|()| ip.ok_or_else(|| io::ErrorKind::NotConnected.into())) {
             Ok(local) => {
-                if let Some(fd) = self.net.fd(id)
-                    && let Err(error) = net::set_nodelay(fd, true)
-                {
-                    crate::os::log::log!(Verbose, "Can't set TCP_NODELAY on a link: {error}");
+                if let Err(error) = cx.connections.connected(id) {
+                    log!(Verbose, "Can't set TCP_NODELAY on a link: {error}");
                 }
-                self.net.recv(id);
-                self.tell_sentinel(Event::LinkOpened { link, local });
+                Some(Event::LinkOpened { link, local })
             }
-            Err(error) => self.lose_link(link, error.to_string()),
+            Err(error) => self.fail(cx, link, error.to_string()),
         }
     }
 
-    /// Bytes have come.
-    pub fn watched_received(&mut self, id: ConnId, slot: DataSlot) {
-        let Some(link) = self.link_of(id) else { return };
-        let bytes = self.net.data(slot);
-        let Some(entry) = self.services.sentinel.as_mut().and_then(|driver| driver.links.get_mut(&link)) else {
-            return;
-        };
-        entry.input.extend_from_slice(bytes);
-        let mut at = 0;
-        loop {
-            // What the machine does about one reply may close the link.
-            let Some(driver) = &mut self.services.sentinel else { return };
-            let Some(entry) = driver.links.get_mut(&link) else { return };
-            match resp::parse_value(&entry.input[at..]) {
+    /// Bytes have arrived. Gives each whole reply to `take`.
+    pub fn received(
+        &mut self,
+        cx: &mut Context,
+        id: ConnId,
+        slot: DataSlot,
+        mut take: impl FnMut(Event),
+    ) -> Option<Event> {
+        let link = *self.by_conn.get(&id)?;
+        let (input, mut at) = (&mut self.by_id.get_mut(&link)?.input, 0);
+        input.extend_from_slice(cx.connections.net().data(slot));
+        let reason = loop {
+            match resp::parse_value(&input[at..]) {
                 Ok(Some((value, len))) => {
                     at += len;
-                    driver.handle(Event::Received { link, reply: reply(value) });
+                    take(Event::Received { link, reply: reply(value) });
+                }
+                Ok(None) if input.len() - at > REPLY_BYTES_MAX => {
+                    break "a reply is longer than any that a sentinel asks for".into();
                 }
                 Ok(None) => {
-                    entry.input.drain(..at);
-                    if entry.input.len() > REPLY_BYTES_MAX {
-                        self.lose_link(link, "a reply is longer than any that a sentinel asks for".into());
-                    }
-                    return;
+                    input.drain(..at);
+                    return None;
                 }
-                Err(error) => {
-                    self.lose_link(link, error.to_string());
-                    return;
-                }
+                Err(error) => break error.to_string(),
             }
-        }
+        };
+        self.fail(cx, link, reason)
     }
 
-    /// The other side has closed a connection, or it broke.
-    pub fn watched_lost(&mut self, id: ConnId, error: Option<std::io::Error>) {
-        let Some(link) = self.link_of(id) else { return };
-        let mut reason = error.map_or_else(|| "Connection closed".into(), |e| e.to_string());
-        // The machine logs the reason only if no reply has come.
-        if !self.engine.config.tls_replication {
-            reason = format!("{reason}. {}", crate::listening::encryption::FORGOTTEN);
+    /// The peer has closed a connection, or it broke.
+    pub fn lost(&mut self, cx: &mut Context, id: ConnId, error: Option<io::Error>) -> Option<Event> {
+        let mut reason = error.map_or_else(|| "Connection closed".into(), |error| error.to_string());
+        // The sentinel logs the reason only if no reply has come.
+        if !cx.engine.config.tls_replication {
+            reason = format!("{reason}. {FORGOTTEN}");
         }
-        self.lose_link(link, reason);
+        self.fail(cx, *self.by_conn.get(&id)?, reason)
     }
 
-    /// The kernel has taken what was sent.
-    pub fn watched_sent(&mut self, id: ConnId) {
-        if let Some(link) = self.link_of(id) {
-            self.flush_link(link);
+    /// Sends a command.
+    pub fn send(&mut self, cx: &mut Context, link: LinkId, args: &[Vec<u8>]) -> Option<Event> {
+        let Link { conn, output, .. } = self.by_id.get_mut(&link)?;
+        resp::encode_command(output, args.iter().map(Vec::as_slice));
+        if output.len() > OUTPUT_BYTES_MAX {
+            return self.fail(cx, link, "it does not read what is sent to it".into());
         }
+        let id = *conn;
+        self.flush(cx, id);
+        None
     }
 
-    pub(super) fn send_on_link(&mut self, link: LinkId, args: &[Vec<u8>]) {
-        let Some(entry) = self.services.sentinel.as_mut().and_then(|driver| driver.links.get_mut(&link)) else {
+    /// Sends what waits for a connection, unless a send is under way.
+    pub fn flush(&mut self, cx: &mut Context, id: ConnId) {
+        let Some(link) = self.by_conn.get(&id).and_then(|link| self.by_id.get_mut(link)) else { return };
+        let Some(conn) = cx.connections.get_mut(id).filter(|conn| !conn.is_sending() && !link.output.is_empty()) else {
             return;
         };
-        resp::encode_command(&mut entry.output, args.iter().map(Vec::as_slice));
-        if entry.output.len() > OUTPUT_BYTES_MAX {
-            self.lose_link(link, "it does not read what is sent to it".into());
-            return;
-        }
-        self.flush_link(link);
+        let output = std::mem::replace(&mut link.output, conn.take_spare());
+        cx.engine.stats.net_out += output.len() as u64;
+        cx.connections.send(id, output, How::default());
     }
 
-    fn flush_link(&mut self, link: LinkId) {
-        let Some(entry) = self.services.sentinel.as_mut().and_then(|driver| driver.links.get_mut(&link)) else {
-            return;
-        };
-        let Some(conn) = self.conns.get_mut(entry.conn) else { return };
-        if conn.sending || entry.output.is_empty() {
-            return;
-        }
-        self.engine.stats.net_out += entry.output.len() as u64;
-        let sent = self.net.send(entry.conn, std::mem::take(&mut entry.output));
-        conn.sending = sent.is_none();
-        if let Some(buffer) = sent {
-            entry.output = buffer;
+    /// Closes a connection.
+    pub fn close(&mut self, cx: &mut Context, link: LinkId) {
+        if let Some(Link { conn, .. }) = self.by_id.remove(&link) {
+            self.by_conn.remove(&conn);
+            cx.discard(conn);
         }
     }
 
-    /// Closes a connection at the machine's wish.
-    pub(super) fn close_link(&mut self, link: LinkId) {
-        let Some(driver) = &mut self.services.sentinel else { return };
-        if let Some(entry) = driver.links.remove(&link) {
-            driver.by_conn.remove(&entry.conn);
-            self.close(entry.conn);
-        }
-    }
-
-    fn lose_link(&mut self, link: LinkId, reason: String) {
-        self.close_link(link);
-        self.tell_sentinel(Event::LinkClosed { link, reason });
-    }
-
-    fn link_of(&self, id: ConnId) -> Option<LinkId> {
-        self.services.sentinel.as_ref()?.by_conn.get(&id).copied()
+    fn fail(&mut self, cx: &mut Context, link: LinkId, reason: String) -> Option<Event> {
+        self.close(cx, link);
+        Some(Event::LinkClosed { link, reason })
     }
 }
 
-/// What came, as the machine knows it.
+/// A reply as the sentinel knows it.
 fn reply(value: Value) -> Reply {
     match value {
         Value::Null => Reply::Null,

@@ -9,7 +9,7 @@
 //!
 //! It is the same event loop, the same connections and the same engine as a server's, with the command table of a sentinel
 //! and nothing in its databases: clients, Pub/Sub, AUTH, INFO and so on come from there. Actions are carried out in the order in
-//! which they come; whatever may take time is done by a thread, which reports by a note.
+//! which they come; whatever may take time is done by a thread, which reports to the event loop.
 
 mod links;
 mod scripts;
@@ -17,21 +17,20 @@ mod setup;
 
 pub use setup::read as read_setup;
 
-use crate::EventLoop;
-use crate::notes::Note;
+use crate::dispatch::Context;
 use crate::os::clock;
 use crate::os::log::{self, Level, log};
-use crate::os::worker;
-use crate::services::Services;
-use ::sentinel::{Action, ClientId, Event, LinkId, LogLevel, Millis, Reply, SaveId, ScriptId, Sentinel};
+use crate::os::worker::{self, LoopHandle};
+use ::sentinel::{Action, ClientId, Event, LogLevel, Millis, Reply, SaveId, ScriptId, Sentinel};
 use engine::client::ClientKey;
 use engine::config::values;
 use engine::engine::Engine;
 use engine::error::Result;
-use net::ConnId;
+use net::{ConnId, DataSlot};
 use resp::{Args, Out};
 use std::collections::{BTreeMap, VecDeque};
-use std::net::{IpAddr, ToSocketAddrs};
+use std::io;
+use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
 
 /// The clock begins here, so that "long ago" can be told from "never".
@@ -43,8 +42,7 @@ pub struct Driver {
     machine: Sentinel,
     /// What it wants done and is not done yet.
     todo: VecDeque<Action>,
-    links: BTreeMap<LinkId, links::Link>,
-    by_conn: BTreeMap<ConnId, LinkId>,
+    links: links::Links,
     /// Clients that wait for an answer, by the ids that the machine knows them by.
     waiting: BTreeMap<u64, ClientKey>,
     scripts: BTreeMap<ScriptId, scripts::Script>,
@@ -52,7 +50,7 @@ pub struct Driver {
     file: PathBuf,
 }
 
-/// Writes the configuration file, and tells how that went.
+/// Writes the configuration file, and returns how that went.
 fn saved(save: SaveId, file: &Path, dir: &Path, text: &[u8]) -> Event {
     let error = datafiles::files::replace_or_overwrite(file, text, dir).err();
     Event::Saved { save, error: error.map(|e| format!("{}: {e}", file.display())) }
@@ -69,8 +67,7 @@ impl Driver {
         let mut driver = Self {
             machine,
             todo: VecDeque::new(),
-            links: BTreeMap::new(),
-            by_conn: BTreeMap::new(),
+            links: links::Links::default(),
             waiting: BTreeMap::new(),
             scripts: BTreeMap::new(),
             file: file.to_owned(),
@@ -110,27 +107,124 @@ impl Driver {
     pub fn machine(&self) -> &Sentinel {
         &self.machine
     }
-}
 
-/// SENTINEL, PUBLISH and ROLE of a client.
-pub fn command(services: &mut Services, engine: &mut Engine, args: &Args) -> Result {
-    let driver = services.sentinel.as_mut().expect("only a sentinel's table has these commands");
-    let id = ClientId(engine.client().id);
-    driver.handle(Event::Command { client: id, args: args.iter().map(<[u8]>::to_vec).collect() });
-    let at = driver.todo.iter().position(|action| matches!(action, Action::Answer { client, .. } if *client == id));
-    match at.and_then(|at| driver.todo.remove(at)) {
-        Some(Action::Answer { reply, .. }) => {
-            if let Reply::Error(text) = &reply {
-                engine.stats.count_error(text.split(|b| *b == b' ').next().unwrap_or_default());
+    /// SENTINEL, PUBLISH and ROLE of a client.
+    pub fn command(&mut self, engine: &mut Engine, args: &Args) -> Result {
+        let id = ClientId(engine.client().id);
+        self.handle(Event::Command { client: id, args: args.iter().map(<[u8]>::to_vec).collect() });
+        let at = self.todo.iter().position(|action| matches!(action, Action::Answer { client, .. } if *client == id));
+        match at.and_then(|at| self.todo.remove(at)) {
+            Some(Action::Answer { reply, .. }) => {
+                if let Reply::Error(text) = &reply {
+                    engine.stats.count_error(text.split(|b| *b == b' ').next().unwrap_or_default());
+                }
+                write_reply(&mut engine.out, &reply);
             }
-            write_reply(&mut engine.out, &reply);
+            _ => {
+                self.waiting.insert(id.0, engine.current);
+                engine.block_for_answer(args);
+            }
         }
-        _ => {
-            driver.waiting.insert(id.0, engine.current);
-            engine.block_for_answer(args);
+        Ok(())
+    }
+
+    /// A thread reports.
+    pub fn report(&mut self, event: Event) {
+        if let Event::ScriptEnded { script, .. } = &event {
+            self.scripts.remove(script);
+        }
+        self.handle(event);
+    }
+
+    /// The client with this number is gone.
+    pub fn client_gone(&mut self, number: u64) {
+        if self.waiting.remove(&number).is_some() {
+            self.handle(Event::ClientGone { client: ClientId(number) });
         }
     }
-    Ok(())
+
+    /// A link is made, or could not be.
+    pub fn connected(&mut self, cx: &mut Context, id: ConnId, result: io::Result<()>) {
+        self.links.connected(cx, id, result).into_iter().for_each(|event| self.handle(event));
+    }
+
+    /// Bytes have arrived on a link.
+    pub fn received(&mut self, cx: &mut Context, id: ConnId, slot: DataSlot) {
+        let failure = self.links.received(cx, id, slot, |reply| self.machine.handle(now(), reply));
+        self.collect();
+        failure.into_iter().for_each(|event| self.handle(event));
+    }
+
+    /// The kernel has taken what was sent on a link.
+    pub fn sent(&mut self, cx: &mut Context, id: ConnId) {
+        self.links.flush(cx, id);
+    }
+
+    /// The peer has closed a link, or it broke.
+    pub fn lost(&mut self, cx: &mut Context, id: ConnId, error: Option<io::Error>) {
+        self.links.lost(cx, id, error).into_iter().for_each(|event| self.handle(event));
+    }
+
+    /// Each round: runs the timers that are due, and does everything that the state machine asks for.
+    pub fn run(&mut self, cx: &mut Context, threads: &LoopHandle<Event>) {
+        if self.wakes_in_ms() == 0 {
+            self.handle(Event::Tick);
+        }
+        while let Some(action) = self.todo.pop_front() {
+            if let Some(failure) = self.act(cx, threads, action) {
+                self.handle(failure);
+            }
+        }
+    }
+
+    /// Returns the event of a link that has failed at once.
+    fn act(&mut self, cx: &mut Context, threads: &LoopHandle<Event>, action: Action) -> Option<Event> {
+        match action {
+            Action::Connect { link, host, address, port } => {
+                return self.links.open(cx, link, &host, (address, port).into());
+            }
+            Action::Send { link, args } => return self.links.send(cx, link, &args),
+            Action::Close { link } => self.links.close(cx, link),
+            Action::Save { save, text } => {
+                let file = self.file.clone();
+                // The state machine keeps other lines as they came, but the users are the engine's.
+                let text = engine::config::rewrite_users(&text, &cx.engine.config, &cx.engine.acl.users);
+                in_background(threads, move |_| saved(save, &file, Path::new("."), &text));
+            }
+            Action::Answer { client, reply } => {
+                let key = self.waiting.remove(&client.0)?;
+                cx.engine.answer(key, |out| write_reply(out, &reply));
+            }
+            Action::Emit { level, name, text } => {
+                write_log(level, format!("{name} {text}").trim_end());
+                if level > LogLevel::Debug {
+                    cx.engine.publish(name.as_bytes(), text.as_bytes());
+                }
+            }
+            Action::Log { level, text } => write_log(level, &text),
+            Action::SetLogLevel(level) => {
+                cx.engine.config.loglevel = log_setting(level);
+                log::set_level(cx.engine.config.loglevel);
+            }
+            Action::RunScript { script: id, argv } => {
+                let script = scripts::Script::default();
+                self.scripts.insert(id, script.clone());
+                in_background(threads, move |threads| script.run(id, &argv, threads));
+            }
+            Action::KillScript { script } => self.scripts.get(&script)?.kill(),
+            Action::Resolve { name } => in_background(threads, move |_| {
+                let found = (name.as_str(), 0).to_socket_addrs();
+                let found = found.inspect_err(|error| log!(Verbose, "Failed to resolve hostname '{name}': {error}"));
+                Event::Resolved { addresses: found.into_iter().flatten().map(|addr| addr.ip()).collect(), name }
+            }),
+            Action::CheckExecutable { path } => in_background(threads, move |_| {
+                let executable = setup::is_executable(&path);
+                Event::Executable { path, executable }
+            }),
+            Action::Exit { status } => std::process::exit(status),
+        }
+        None
+    }
 }
 
 fn write_reply(out: &mut Out, reply: &Reply) {
@@ -155,110 +249,23 @@ fn write_reply(out: &mut Out, reply: &Reply) {
     }
 }
 
-impl EventLoop {
-    /// Each round: what is due by time, and everything that the machine wants done.
-    pub fn drive_sentinel(&mut self) {
-        let Some(driver) = &mut self.services.sentinel else { return };
-        if driver.wakes_in_ms() == 0 {
-            driver.handle(Event::Tick);
-        }
-        while let Some(action) = self.services.sentinel.as_mut().and_then(|driver| driver.todo.pop_front()) {
-            self.act(action);
-        }
+fn write_log(level: LogLevel, line: &str) {
+    match level {
+        LogLevel::Debug => log::write(Level::Debug, line),
+        LogLevel::Verbose => log::write(Level::Verbose, line),
+        LogLevel::Notice => log::write(Level::Notice, line),
+        LogLevel::Warning => log::write(Level::Warning, line),
+        LogLevel::Nothing => {}
     }
+}
 
-    /// A thread reports.
-    pub fn tell_sentinel(&mut self, event: Event) {
-        let Some(driver) = &mut self.services.sentinel else { return };
-        if let Event::ScriptEnded { script, .. } = &event {
-            driver.scripts.remove(script);
-        }
-        driver.handle(event);
-    }
-
-    /// A client is gone.
-    pub fn forget_sentinel_client(&mut self, id: u64) {
-        if let Some(driver) = &mut self.services.sentinel
-            && driver.waiting.remove(&id).is_some()
-        {
-            driver.handle(Event::ClientGone { client: ClientId(id) });
-        }
-    }
-
-    fn act(&mut self, action: Action) {
-        let Some(driver) = &mut self.services.sentinel else { return };
-        match action {
-            Action::Connect { link, host, address, port } => self.open_link(link, &host, address, port),
-            Action::Close { link } => self.close_link(link),
-            Action::Send { link, args } => self.send_on_link(link, &args),
-            Action::Save { save, text } => {
-                let file = driver.file.clone();
-                // The machine keeps the lines of others as they came, and users are the engine's.
-                let text = engine::config::rewrite_users(&text, &self.engine.config, &self.engine.acl.users);
-                self.in_background(move || saved(save, &file, Path::new("."), &text));
-            }
-            Action::Answer { client, reply } => {
-                if let Some(key) = driver.waiting.remove(&client.0) {
-                    self.engine.answer(key, |out| write_reply(out, &reply));
-                }
-            }
-            Action::Emit { level, name, text } => {
-                let line = format!("{name} {text}");
-                self.write_log(level, line.trim_end());
-                if level > LogLevel::Debug {
-                    self.engine.publish(name.as_bytes(), text.as_bytes());
-                }
-            }
-            Action::Log { level, text } => self.write_log(level, &text),
-            Action::SetLogLevel(level) => {
-                self.engine.config.loglevel = log_setting(level);
-                log::set_level(self.engine.config.loglevel);
-            }
-            Action::RunScript { script, argv } => self.run_script(script, argv),
-            Action::KillScript { script } => {
-                if let Some(script) = driver.scripts.get(&script) {
-                    script.kill();
-                }
-            }
-            Action::Resolve { name } => self.in_background(move || {
-                let found = (name.as_str(), 0).to_socket_addrs();
-                let found = found.inspect_err(|error| log!(Verbose, "Failed to resolve hostname '{name}': {error}"));
-                Event::Resolved { addresses: found.into_iter().flatten().map(|addr| addr.ip()).collect(), name }
-            }),
-            Action::CheckExecutable { path } => self.in_background(move || {
-                let executable = setup::is_executable(&path);
-                Event::Executable { path, executable }
-            }),
-            Action::Exit { status } => std::process::exit(status),
-        }
-    }
-
-    fn write_log(&self, level: LogLevel, line: &str) {
-        match level {
-            LogLevel::Debug => log::write(Level::Debug, line),
-            LogLevel::Verbose => log::write(Level::Verbose, line),
-            LogLevel::Notice => log::write(Level::Notice, line),
-            LogLevel::Warning => log::write(Level::Warning, line),
-            LogLevel::Nothing => {}
-        }
-    }
-
-    /// Does something that may take time, and tells the machine what came of it.
-    fn in_background(&mut self, work: impl FnOnce() -> Event + Send + 'static) {
-        let teller = self.services.teller.clone();
-        let told = move || teller.tell(Note::Sentinel(work()));
-        // It would wait for the answer for ever, and vote for nobody.
-        if let Err(error) = worker::run("rk-sentinel", told, || std::process::abort()) {
-            log!(Warning, "Can't start a thread: {error}");
-            std::process::abort();
-        }
-    }
-
-    /// Our own end of a connection.
-    fn local_ip(&self, id: ConnId) -> Option<IpAddr> {
-        let (_, local) = self.addresses(id);
-        let (ip, _) = local.rsplit_once(':')?;
-        ip.trim_start_matches('[').trim_end_matches(']').parse().ok()
+/// Does slow work on a thread, and reports its result.
+fn in_background(threads: &LoopHandle<Event>, work: impl FnOnce(&LoopHandle<Event>) -> Event + Send + 'static) {
+    let threads = threads.clone();
+    // Without the result the sentinel would wait for ever, and vote for nobody.
+    if let Err(error) = worker::run("rk-sentinel", move || threads.send(work(&threads)), || std::process::abort()) {
+        log!(Warning, "Can't start a thread: {error}");
+        std::process::abort();
     }
 }
 

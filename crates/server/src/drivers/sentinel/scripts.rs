@@ -3,9 +3,8 @@
 //! A process is killed by its number, which the system may give to another one as soon as its end has been asked for. So the thread
 //! waits without asking, and asks under the same lock that a kill takes.
 
-use crate::EventLoop;
-use crate::notes::Note;
 use crate::os::log::log;
+use crate::os::worker::LoopHandle;
 use ::sentinel::{Event, ScriptEnd, ScriptId};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use std::io;
@@ -68,31 +67,23 @@ impl Script {
             Err(_) => ScriptEnd::NotStarted,
         }
     }
-}
 
-impl EventLoop {
-    /// Starts a script; notes tell when it runs and how it ended.
-    pub(super) fn run_script(&mut self, id: ScriptId, argv: Vec<String>) {
-        let script = Script::default();
-        let Some(driver) = &mut self.services.sentinel else { return };
-        driver.scripts.insert(id, script.clone());
-        let teller = self.services.teller.clone();
-        self.in_background(move || {
-            let end = match script.start(&argv) {
-                Ok(Some(child)) => {
-                    let started = Event::ScriptStarted { script: id, pid: i64::from(child.id()) };
-                    teller.tell(Note::Sentinel(started));
-                    script.wait(child)
-                }
-                Ok(None) => ScriptEnd::Signalled(Signal::KILL.as_raw()),
-                Err(error) => {
-                    log!(Warning, "Can't start the script {}: {error}", argv[0]);
-                    let may_pass = matches!(error.kind(), io::ErrorKind::OutOfMemory | io::ErrorKind::WouldBlock);
-                    if may_pass { ScriptEnd::NotStarted } else { ScriptEnd::Exited(NOT_EXECUTABLE) }
-                }
-            };
-            Event::ScriptEnded { script: id, end }
-        });
+    /// Runs it on the calling thread, which reports its start. Returns the event of its end.
+    pub fn run(&self, id: ScriptId, argv: &[String], threads: &LoopHandle<Event>) -> Event {
+        let end = match self.start(argv) {
+            Ok(Some(child)) => {
+                let started = Event::ScriptStarted { script: id, pid: i64::from(child.id()) };
+                threads.send(started);
+                self.wait(child)
+            }
+            Ok(None) => ScriptEnd::Signalled(Signal::KILL.as_raw()),
+            Err(error) => {
+                log!(Warning, "Can't start the script {}: {error}", argv[0]);
+                let may_pass = matches!(error.kind(), io::ErrorKind::OutOfMemory | io::ErrorKind::WouldBlock);
+                if may_pass { ScriptEnd::NotStarted } else { ScriptEnd::Exited(NOT_EXECUTABLE) }
+            }
+        };
+        Event::ScriptEnded { script: id, end }
     }
 }
 

@@ -1,7 +1,7 @@
 //! What a sentinel needs before it starts: a configuration file that it may write, and sense in its lines.
 
 use super::{Driver, now};
-use crate::fill_random;
+use crate::os::fill_random;
 use ::sentinel::{IncludedLine, LogLevel, Sentinel, Setup};
 use base::config_file::{Comment, Line, Text};
 use datafiles::disk::RealDisk;

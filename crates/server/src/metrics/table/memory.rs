@@ -1,7 +1,7 @@
 //! Metrics of memory, and of the keys in it.
 
 use super::{Labels, RECORD_NAME, Snapshot, Source, Value, rows};
-use crate::commands::memory::{Figures, more, ratio};
+use crate::metrics::figures::{Figures, more, ratio};
 use engine::config::values::OptionValue;
 use engine::scripts::Kind;
 
@@ -91,7 +91,7 @@ pub(super) fn memory(source: Source, out: &mut Snapshot) {
             Gauge "redis_mem_not_counted_for_eviction_bytes": "Memory in use that does not count against the limit.";
         "mem_replication_backlog" => f.backlog,
             Gauge "redis_mem_replication_backlog_bytes": "Memory of the backlog.";
-        "mem_total_replication_buffers" => services.node.log().memory_bytes() as u64 + services.node.stored_bytes(),
+        "mem_total_replication_buffers" => services.membership.node().log().memory_bytes() as u64 + services.membership.node().stored_bytes(),
             Gauge "redis_mem_total_replication_buffers_bytes": "The backlog and what slow replicas hold back, in memory or on disk.";
         "mem_clients_slaves" => f.replicas,
             Gauge "redis_mem_clients_slaves": "Memory for replicas, in bytes.";
@@ -104,9 +104,9 @@ pub(super) fn memory(source: Source, out: &mut Snapshot) {
         "mem_allocator" => "jemalloc";
         "active_defrag_running" => services.defragmenter.percent(),
             Gauge "redis_active_defrag_running": "The percentage of the CPU that defragmentation may take now.";
-        "lazyfree_pending_objects" => services.saving.freed.as_ref().map_or(0, |c| c.pending()),
+        "lazyfree_pending_objects" => services.freer.counts.pending(),
             Gauge "redis_lazyfree_pending_objects": "Values that wait to be freed in the background.";
-        "lazyfreed_objects" => services.saving.freed.as_ref().map_or(0, |c| c.freed()),
+        "lazyfreed_objects" => services.freer.counts.freed(),
             Gauge "redis_lazyfreed_objects": "Values freed in the background.";
     );
 }

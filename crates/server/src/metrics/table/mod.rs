@@ -74,5 +74,5 @@ const OF_SENTINEL: &[Section] = &[
 
 /// The sections of this kind of process, in the order of INFO.
 pub fn sections(services: &Services) -> &'static [Section] {
-    if services.sentinel.is_some() { OF_SENTINEL } else { OF_SERVER }
+    if services.mode.sentinel().is_some() { OF_SENTINEL } else { OF_SERVER }
 }

@@ -5,15 +5,15 @@ use super::{Snapshot, Source, Value, rows};
 const OK: &[&str; 2] = &["ok", "err"];
 
 pub(super) fn persistence(Source { services, e, .. }: Source, out: &mut Snapshot) {
-    let (saving, aof) = (&services.saving, &services.appending.aof);
+    let (saving, aof) = (&services.persistence.saving, services.membership.aof());
     let now_ms = e.steady_ms;
     // A missing base counts as being written from the moment that it is wanted, unless something delays it.
-    let is_rewriting =
-        aof.is_rewriting() || aof.lacks_base() && aof.stats().failed_rewrites == 0 && !services.awaits_data();
+    let is_rewriting = aof.is_rewriting()
+        || aof.lacks_base() && aof.stats().failed_rewrites == 0 && !services.membership.loading().awaits_data();
     rows!(out,
-        "loading" => services.is_loading(),
+        "loading" => services.membership.loading().hides_data(),
             Gauge "redis_loading_dump_file": "1 while data is loading and commands are refused.";
-        "async_loading" => services.receiving() == Some(repl::OldData::Served),
+        "async_loading" => services.membership.loading() == member::Loading::FullSync(repl::OldData::Served),
             Gauge "redis_async_loading": "1 while a full sync is loading and the old data is served.";
         "current_cow_peak" => 0;
         "current_cow_size" => 0;
@@ -23,15 +23,15 @@ pub(super) fn persistence(Source { services, e, .. }: Source, out: &mut Snapshot
         "current_save_keys_total" => 0;
         "rdb_changes_since_last_save" => e.stats.dirty,
             Gauge "redis_rdb_changes_since_last_save": "Changes since the last successful save began.";
-        "rdb_bgsave_in_progress" => saving.running_since_ms.is_some() || services.node.replicas().is_writing(),
+        "rdb_bgsave_in_progress" => saving.running_since_ms().is_some() || services.membership.node().replicas().is_writing(),
             Gauge "redis_rdb_bgsave_in_progress": "1 while a snapshot is being written.";
         "rdb_last_save_time" => saving.last_save_s,
             Gauge "redis_rdb_last_save_timestamp_seconds": "Unix time of the last successful save.";
-        "rdb_last_bgsave_status" => Value::Status(!saving.last_failed, OK),
+        "rdb_last_bgsave_status" => Value::Status(!saving.last_failed(), OK),
             Gauge "redis_rdb_last_bgsave_status": "0 if the last background save failed.";
         "rdb_last_bgsave_time_sec" => saving.last_took_s,
             Gauge "redis_rdb_last_bgsave_duration_sec": "Duration of the last background save; -1 if there was none.";
-        "rdb_current_bgsave_time_sec" => saving.running_since_ms.map_or(-1, |since| (now_ms - since) / 1000),
+        "rdb_current_bgsave_time_sec" => saving.running_since_ms().map_or(-1, |since| (now_ms - since) / 1000),
             Gauge "redis_rdb_current_bgsave_duration_sec": "Duration of the running background save; -1 if there is none.";
         "rdb_saves" => saving.saves,
             Gauge "redis_rdb_saves_total": "Saves that began.";
@@ -80,8 +80,9 @@ pub(super) fn persistence(Source { services, e, .. }: Source, out: &mut Snapshot
                 Gauge "redis_aof_delayed_fsync": "Times that an fsync was overdue.";
         );
     }
-    if let Some(since_ms) = services.loading_since_ms {
-        let (loaded, total) = services.load_progress.bytes();
+    if services.membership.is_starting() {
+        let since_ms = services.persistence.loading.since_ms;
+        let (loaded, total) = services.persistence.loading.progress.bytes();
         let elapsed_s = (e.store.now_ms - since_ms) as f64 / 1000.0;
         rows!(out,
             "loading_start_time" => since_ms / 1000;
@@ -96,9 +97,9 @@ pub(super) fn persistence(Source { services, e, .. }: Source, out: &mut Snapshot
     if e.config.appendonly {
         rows!(out,
             "aof_fsyncs" => aof.stats().fsyncs;
-            "aof_last_fsync_usec" => services.appending.last_sync_ns.map_or(-1, |ns| ns as i64 / 1000);
+            "aof_last_fsync_usec" => services.persistence.appending.last_sync_ns.map_or(-1, |ns| ns as i64 / 1000);
             "aof_fsynced_offset" => aof.synced_offset().map_or(-1, |offset| offset as i64);
-            "aof_loaded_without_position" => services.facts.has_unplaced_start;
+            "aof_loaded_without_position" => services.persistence.loading.lacks_position;
         );
         if let Some(error) = aof.failure() {
             rows!(out, "aof_last_write_error" => error.to_string().replace(['\r', '\n'], " "););

@@ -8,7 +8,7 @@ const STATUS: Labels = &[PRIMARY[0], PRIMARY[1], ("master_status", "status")];
 const QUORUM: Labels = &[NAME[0], ("message", "_message")];
 
 pub(super) fn sentinel(Source { services, .. }: Source, out: &mut Snapshot) {
-    let Some(driver) = &services.sentinel else { return };
+    let Some(driver) = services.mode.sentinel() else { return };
     let s = driver.machine().status();
     rows!(out,
         "sentinel_masters" => s.primaries,

@@ -1,8 +1,8 @@
 //! Metrics of the process, its clients, options and certificates.
 
 use super::{Labels, RECORD_ID, Snapshot, Source, Value, rows};
-use crate::REDIS_VERSION;
 use crate::os::clock;
+use engine::REDIS_VERSION;
 use engine::config::values::{OptionValue, OutputLimits};
 
 const INSTANCE: Labels = &[
@@ -28,7 +28,7 @@ pub(super) fn server(Source { services, e, process, .. }: Source, out: &mut Snap
         "redis_git_sha1" => "00000000";
         "redis_git_dirty" => 0;
         "redis_build_id" => "0";
-        "redis_mode" => services.mode();
+        "redis_mode" => services.mode.name();
         "server_name" => "rekindle";
         "rekindle_version" => env!("CARGO_PKG_VERSION");
         "os" => (*process.system).clone();
@@ -56,8 +56,8 @@ pub(super) fn server(Source { services, e, process, .. }: Source, out: &mut Snap
         "io_threads_active" => 0,
             Gauge "redis_io_threads_active": "Always 0: the event loop does all network I/O.";
     );
-    if let Some(pending) = &services.shutdown {
-        rows!(out, "shutdown_in_milliseconds" => (pending.deadline_ms - e.steady_ms).max(0););
+    if let Some(deadline_ms) = services.membership.stop_deadline_ms() {
+        rows!(out, "shutdown_in_milliseconds" => (deadline_ms - e.steady_ms).max(0););
     }
     let of_port = |name, port: i64| (port > 0).then_some((name, &e.config.bind.0[..], Some(port)));
     let socket = [e.config.unixsocket.get().to_owned()];

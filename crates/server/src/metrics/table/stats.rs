@@ -63,7 +63,7 @@ pub(super) fn stats(Source { services, e, .. }: Source, out: &mut Snapshot) {
             Gauge "redis_pubsub_patterns": "Patterns with subscribers.";
         "pubsubshard_channels" => e.pubsub.shard.len(),
             Gauge "redis_pubsubshard_channels": "Shard channels with subscribers.";
-        "latest_fork_usec" => services.saving.snapshot_us,
+        "latest_fork_usec" => s.last_snapshot_pause_ns / 1000,
             Gauge "redis_latest_fork_seconds" / 1e6: "Time for which the last snapshot stopped the event loop.";
         "total_forks" => 0;
         "migrate_cached_sockets" => services.targets.len(),
@@ -140,7 +140,7 @@ pub(super) fn stats(Source { services, e, .. }: Source, out: &mut Snapshot) {
 pub(super) fn debug(Source { services, e, .. }: Source, out: &mut Snapshot) {
     let rounds = &e.stats.rounds;
     rows!(out,
-        "eventloop_duration_aof_sum" => services.appending.loop_ns / 1000;
+        "eventloop_duration_aof_sum" => services.persistence.appending.loop_ns / 1000;
         "eventloop_duration_cron_sum" => rounds.timer_ns / 1000;
         "eventloop_duration_max" => rounds.longest_ns / 1000,
             Gauge "rekindle_event_loop_longest_round_seconds" / 1e6: "The longest round of the event loop.";

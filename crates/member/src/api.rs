@@ -1,0 +1,277 @@
+//! Everything that goes into a [`Member`](crate::Member) and comes out of it.
+
+use crate::commit::Refused;
+use crate::discovery::Answer;
+use crate::sentinels::{KnownSentinels, Recalled};
+use crate::stop::{StopAction, StopEvent};
+use repl::{Level, PsyncError, ReplicaId, ReplicationId};
+use std::fmt;
+
+/// A host and a port.
+pub type HostPort = (String, u16);
+
+/// The time of a call.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Now {
+    /// A steady clock, milliseconds.
+    pub ms: i64,
+    /// A steady clock, nanoseconds. It may have another origin.
+    pub ns: u64,
+    /// The time of day, Unix seconds.
+    pub unix_s: i64,
+}
+
+/// The options that a member acts on.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Settings {
+    /// Those of replication.
+    pub replication: repl::Settings,
+    /// Those of the append-only file.
+    pub aof: aof::Settings,
+    /// `replica-read-only`.
+    pub replica_read_only: bool,
+    /// `replica-serve-stale-data`.
+    pub replica_serves_stale_data: bool,
+    /// `min-replicas-to-write`.
+    pub min_replicas: usize,
+    /// `min-replicas-max-lag`, seconds.
+    pub min_replicas_lag_s: i64,
+    /// `save` has at least one save point.
+    pub has_save_points: bool,
+    /// `stop-writes-on-bgsave-error`.
+    pub stops_writes_on_save_error: bool,
+    /// `shutdown-timeout`, milliseconds.
+    pub shutdown_timeout_ms: i64,
+}
+
+/// What a member needs to know about the engine that runs the commands.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct EngineState {
+    /// A script is suspended, so the data may hold changes that the log lacks.
+    pub script_suspended: bool,
+    /// Writes are paused, by anybody.
+    pub is_paused: bool,
+    /// A sentinel has paused writes, because it is promoting a replica.
+    pub is_paused_by_sentinel: bool,
+    /// The database that the primary's stream has selected.
+    pub stream_db: usize,
+}
+
+/// How saving snapshots is going.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SaveState {
+    /// A background save is running.
+    pub is_running: bool,
+    /// The last background save failed.
+    pub last_failed: bool,
+}
+
+/// What a server knows about its role before it has loaded its data.
+#[derive(Debug, Default)]
+pub struct Start {
+    /// `replicaof`.
+    pub follows: Option<HostPort>,
+    /// `sentinel-hint`: the sentinels' name for the primary, and their addresses.
+    pub hint: Option<(String, Vec<HostPort>)>,
+    /// What its last run stored.
+    pub recalled: Recalled,
+}
+
+/// What the files of the start say. The driver keeps the data until [`Action::InstallData`].
+#[derive(Debug, Default)]
+pub struct Loaded {
+    /// The replication position of the data, if the files prove one.
+    pub position: Option<(ReplicationId, u64)>,
+    /// The append-only file, if `appendonly` is on.
+    pub aof: Option<aof::Opened>,
+    /// The data has keys, and they came from the RDB file.
+    pub has_snapshot_keys: bool,
+}
+
+/// What happened outside.
+#[derive(Debug)]
+pub enum Event {
+    /// The process has started. This comes first.
+    Start(Box<Start>),
+    /// A sentinel has answered [`Action::AskSentinels`], or the driver has given up on it.
+    SentinelAnswered(HostPort, Answer),
+    /// The result of [`Action::MatchPrimary`].
+    PrimaryMatched {
+        /// The primary is one of the replicas.
+        was_replica: bool,
+    },
+    /// The files of the start have been read, or there are none.
+    Loaded(Box<Loaded>),
+    /// [`Action::InstallData`] is done.
+    Installed {
+        /// There are no keys and no functions.
+        is_empty: bool,
+    },
+    /// The options have changed.
+    Configure(Box<Settings>),
+
+    /// A round of the event loop begins. No input of it has been handled yet.
+    RoundBegins,
+    /// The commands of this round have run.
+    BatchDone,
+    /// A [`Timer::Tick`](base::restart_timers::Timer::Tick) has passed.
+    Tick {
+        /// A client subscribes to the sentinels' hello channel.
+        has_sentinel_subscriber: bool,
+    },
+
+    /// `REPLICAOF host port`.
+    Follow(HostPort),
+    /// Something happened on the link to the primary, or to a full sync.
+    Replication(repl::Event),
+    /// A heartbeat of the primary has been run.
+    Heartbeat {
+        /// How long ago the primary wrote it, milliseconds.
+        age_ms: i64,
+    },
+    /// A replica has applied the stream up to this offset.
+    ReplicaAcknowledged(ReplicaId, i64),
+    /// A replica has synced its append-only file up to this offset.
+    ReplicaSynced(ReplicaId, u64),
+    /// A replica that is loading has sent a sign of life.
+    ReplicaAlive(ReplicaId),
+    /// A client's connection has closed.
+    ClientGone(ReplicaId),
+    /// A client waits for replicas to acknowledge.
+    AwaitsReplicas,
+    /// The data has a change that is in no log.
+    DataDiffers,
+    /// `DEBUG CHANGE-REPL-ID`.
+    RenameHistory,
+    /// The stream has its first command that old replicas do not know.
+    NewerFeature(base::kind::Feature),
+    /// The copy that [`Reception::keeps`](crate::Reception::keeps) asked for exists.
+    StartFileKept,
+
+    /// A sentinel has introduced itself.
+    SentinelHello {
+        /// Its name for the primary.
+        name: String,
+        /// Its run ID.
+        run_id: String,
+        /// Where it listens.
+        address: HostPort,
+    },
+    /// [`Action::StoreSentinels`] is done.
+    SentinelsStored {
+        /// As in the action.
+        at_once: bool,
+        /// The file is on the disk.
+        is_stored: bool,
+    },
+
+    /// A background save has begun or ended.
+    Saving(SaveState),
+    /// Append what is due to the append-only file, and start its next job. Follows [`Member::commit`](crate::Member::commit).
+    Append,
+    /// Until [`Event::AofFlushed`], write and sync everything, whatever the policy.
+    FlushAof,
+    /// The driver has waited for all jobs of the flush.
+    AofFlushed,
+    /// A job of the append-only file has ended.
+    JobDone {
+        /// Its result.
+        outcome: aof::Outcome,
+        /// How long it took in nanoseconds, if it was a sync.
+        sync_ns: Option<u64>,
+    },
+    /// The base of the rewrite with this number has been written.
+    BaseWritten(u64, Result<(), persist::SinkError>),
+    /// `BGREWRITEAOF`.
+    Rewrite,
+    /// `CONFIG RESETSTAT`.
+    ResetStats,
+
+    /// A step of stopping.
+    Stop(StopEvent),
+}
+
+/// What the driver must do, in order, before another command runs.
+#[derive(Debug)]
+pub enum Action {
+    /// Write a line to the log.
+    Log(Level, String),
+    /// Ask these sentinels for the primary, and report [`Event::SentinelAnswered`] for each.
+    AskSentinels {
+        /// Their name for the primary.
+        name: String,
+        /// Their addresses.
+        sentinels: Vec<HostPort>,
+        /// How long to retry, milliseconds.
+        limit_ms: i64,
+    },
+    /// Find out whether `primary` is another name of one of the `replicas`, and report [`Event::PrimaryMatched`].
+    MatchPrimary {
+        /// The server that the sentinels name.
+        primary: HostPort,
+        /// The replicas of the last run.
+        replicas: Vec<HostPort>,
+    },
+    /// Give the loaded data to the engine, and report [`Event::Installed`].
+    InstallData,
+    /// The start is over.
+    Ready,
+    /// Store the known sentinels for the next start, and report [`Event::SentinelsStored`].
+    StoreSentinels {
+        /// What to store. If it is empty, remove the file.
+        known: KnownSentinels,
+        /// The file must be on the disk before the next action. Otherwise a thread may write it.
+        at_once: bool,
+    },
+    /// Work for the driver of replication.
+    Replication(repl::Action),
+    /// Work for the driver of the append-only file.
+    Aof(aof::Action),
+    /// The append-only file is synced further.
+    AofSynced,
+    /// The append-only file has begun to fail.
+    AofFailed,
+    /// More output of the client in this slot may leave.
+    Release(u32),
+    /// Output of a client must never leave.
+    Refuse(Refused),
+    /// A step of stopping.
+    Stop(StopAction),
+}
+
+/// Why a replica does not become a primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PromoteError {
+    /// It has dropped its data, and is receiving a full sync.
+    Loading,
+    /// It has dropped its data for a full sync that failed.
+    DataMissing,
+}
+
+/// Why a client is not served as a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SyncError {
+    /// Replication refuses it.
+    Refused(PsyncError),
+    /// This server just started empty, and the replica has data.
+    StartedEmpty,
+    /// This server just started with less data than the replica has.
+    StartedWithLess,
+}
+
+impl fmt::Display for SyncError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Replicas of all products retry after NOMASTERLINK.
+        match self {
+            Self::Refused(error) => error.fmt(f),
+            Self::StartedEmpty => {
+                f.write_str("NOMASTERLINK This server has just started without data and you have some: ask again")
+            }
+            Self::StartedWithLess => {
+                f.write_str("NOMASTERLINK This server has just started with less data than you have: ask again")
+            }
+        }
+    }
+}
+
+impl std::error::Error for SyncError {}

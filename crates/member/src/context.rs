@@ -1,0 +1,44 @@
+//! What the parts of a member share: the node, the options, and one ordered queue of actions.
+
+use crate::api::{Action, EngineState, SaveState, Settings};
+use repl::{Level, Node};
+use std::collections::VecDeque;
+
+/// See the module's description.
+#[derive(Debug)]
+pub(crate) struct Context {
+    pub node: Node,
+    pub settings: Settings,
+    pub engine: EngineState,
+    pub saving: SaveState,
+    /// Actions that precede those still queued in the node.
+    actions: VecDeque<Action>,
+}
+
+impl Context {
+    pub fn new(entropy: [u8; 20], settings: Settings) -> Self {
+        let node = Node::new(entropy, settings.replication);
+        Self { node, settings, engine: EngineState::default(), saving: SaveState::default(), actions: VecDeque::new() }
+    }
+
+    /// Queues an action behind everything that the node has asked for so far.
+    pub fn push(&mut self, action: Action) {
+        while let Some(earlier) = self.node.poll_action() {
+            self.actions.push_back(Action::Replication(earlier));
+        }
+        self.actions.push_back(action);
+    }
+
+    pub fn notice(&mut self, text: impl Into<String>) {
+        self.push(Action::Log(Level::Notice, text.into()));
+    }
+
+    pub fn warn(&mut self, text: impl Into<String>) {
+        self.push(Action::Log(Level::Warning, text.into()));
+    }
+
+    #[inline]
+    pub fn poll(&mut self) -> Option<Action> {
+        self.actions.pop_front().or_else(|| self.node.poll_action().map(Action::Replication))
+    }
+}

@@ -1,0 +1,220 @@
+//! Role discovery: a restarted primary asks its sentinels for the primary before it serves.
+//!
+//! They may have promoted another server meanwhile. Until they reach this one, it would take writes that are discarded when it becomes a
+//! replica.
+//!
+//! | it asks | it follows | for at most |
+//! |---|---|---|
+//! | the sentinels that `sentinel-hint` names | whom a majority of those that answer names | [`Timer::AskNamedSentinels`] |
+//! | otherwise, those that watched it before | whom a majority of *all* of them names, if that was its replica | [`Timer::AskKnownSentinels`] |
+//!
+//! Without a decision the server serves as configured, because a start must never need a sentinel. But a sentinel that refuses to answer
+//! is running and may have chosen another primary, so the role is [`Verdict::Unconfirmed`] then.
+
+use crate::api::{Action, HostPort};
+use crate::context::Context;
+use crate::sentinels::KnownSentinels;
+use base::restart_timers::Timer;
+
+/// What came of asking one sentinel.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Answer {
+    /// This server is the primary.
+    Ours,
+    /// Another server is.
+    Other(HostPort),
+    /// It names no primary, for this reason.
+    Nobody(String),
+    /// It is running, and refuses the question for this reason.
+    Refused(String),
+    /// It could not be reached.
+    Silent,
+    /// The driver could not try, for this reason.
+    Unasked(String),
+}
+
+impl Answer {
+    fn names_primary(&self) -> bool {
+        match self {
+            Self::Ours | Self::Other(_) => true,
+            Self::Nobody(_) | Self::Refused(_) | Self::Silent | Self::Unasked(_) => false,
+        }
+    }
+}
+
+/// The result of role discovery.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// The sentinels agree that this server is the primary.
+    Primary,
+    /// They have not named a primary.
+    Silent,
+    /// They could not be asked, although they may be running.
+    Unconfirmed,
+    /// They name a server that this one does not know.
+    Stranger,
+    /// They name this server's successor.
+    Follow(HostPort),
+}
+
+/// A question that is under way.
+#[derive(Debug)]
+pub(crate) struct Discovery {
+    /// The sentinels' name for the primary.
+    name: String,
+    /// How many sentinels were asked.
+    asked: usize,
+    until_ms: i64,
+    /// The only servers that may be followed. `None` under `sentinel-hint`, which is trusted with any.
+    replicas: Option<Vec<HostPort>>,
+    answers: Vec<Answer>,
+    /// The majority's primary, while the driver resolves names to compare it with `replicas`.
+    matching: Option<HostPort>,
+}
+
+/// The primary that more than half of `from` sentinels name.
+fn majority(answers: &[Answer], from: usize) -> Option<Answer> {
+    let count = |wanted: &Answer| answers.iter().filter(|answer| *answer == wanted).count();
+    answers.iter().filter(|answer| answer.names_primary()).find(|answer| count(answer) > from / 2).cloned()
+}
+
+impl Discovery {
+    /// Asks the sentinels, if there are any to ask.
+    pub fn begin(
+        now_ms: i64,
+        cx: &mut Context,
+        hint: Option<(String, Vec<HostPort>)>,
+        known: &KnownSentinels,
+    ) -> Option<Self> {
+        let (name, sentinels, replicas) = match hint {
+            Some((name, sentinels)) => (name, sentinels, None),
+            None if known.was_watched_primary() => (known.name().to_owned(), known.sentinels(), Some(known.replicas())),
+            None => return None,
+        };
+        let asked = sentinels.len();
+        let mut this = Self { name: name.clone(), asked, until_ms: 0, replicas, answers: Vec::new(), matching: None };
+        let limit_ms = this.timer().ms();
+        this.until_ms = now_ms + limit_ms;
+        cx.notice(format!("{}: asking {asked} sentinels for the primary of '{name}'", this.source()));
+        cx.push(Action::AskSentinels { name, sentinels, limit_ms });
+        Some(this)
+    }
+
+    /// When [`Discovery::decide`] stops waiting for answers.
+    pub fn deadline_ms(&self) -> Option<i64> {
+        self.matching.is_none().then_some(self.until_ms)
+    }
+
+    pub fn hear(&mut self, cx: &mut Context, (host, port): &HostPort, answer: Answer) {
+        let source = self.source();
+        match &answer {
+            Answer::Nobody(why) => cx.warn(format!("{source}: the sentinel {host}:{port} names no primary: {why}")),
+            Answer::Refused(why) => cx.warn(format!("{source}: the sentinel {host}:{port} refuses to answer: {why}")),
+            Answer::Unasked(why) => cx.warn(format!("{source}: the sentinel {host}:{port} is not asked: {why}")),
+            Answer::Ours | Answer::Other(_) | Answer::Silent => {}
+        }
+        self.answers.push(answer);
+    }
+
+    /// The verdict, once a majority agrees or no further answer can come.
+    pub fn decide(&mut self, now_ms: i64, cx: &mut Context) -> Option<Verdict> {
+        let agreed = majority(&self.answers, self.asked);
+        if self.matching.is_some() || agreed.is_none() && self.answers.len() < self.asked && now_ms < self.until_ms {
+            return None;
+        }
+        let (source, name, of, named) = (self.source(), &self.name, self.turnout(), self.named());
+        let is_unasked = self.answers.iter().any(|answer| matches!(answer, Answer::Refused(_) | Answer::Unasked(_)));
+        Some(match agreed.or_else(|| majority(&self.answers, named).filter(|_| self.replicas.is_none())) {
+            Some(Answer::Other(primary)) => match self.replicas.clone().filter(|known| !known.contains(&primary)) {
+                Some(replicas) => {
+                    self.matching = Some(primary.clone());
+                    cx.push(Action::MatchPrimary { primary, replicas });
+                    return None;
+                }
+                None => self.other_primary(cx, primary, true),
+            },
+            Some(_) => {
+                cx.notice(format!("{source}: this server is the primary of '{name}' ({of})"));
+                Verdict::Primary
+            }
+            None if is_unasked => {
+                cx.warn(format!(
+                    "{source}: the primary of '{name}' is unknown ({of}). Check sentinel-hint-user, sentinel-hint-pass and tls-replication"
+                ));
+                Verdict::Unconfirmed
+            }
+            None if named > 0 => {
+                cx.warn(format!(
+                    "{source}: the sentinels do not agree on the primary of '{name}' ({of}): serving as one"
+                ));
+                Verdict::Silent
+            }
+            None => {
+                let seconds = self.timer().ms() / 1000;
+                cx.warn(format!(
+                    "{source}: no sentinel named the primary of '{name}' within {seconds} s: serving as one"
+                ));
+                Verdict::Silent
+            }
+        })
+    }
+
+    /// The driver has compared the majority's primary with the replicas of the last run.
+    pub fn matched(&mut self, cx: &mut Context, was_replica: bool) -> Option<Verdict> {
+        let primary = self.matching.take()?;
+        Some(self.other_primary(cx, primary, was_replica))
+    }
+
+    fn other_primary(&self, cx: &mut Context, (host, port): HostPort, may_follow: bool) -> Verdict {
+        let news =
+            format!("{}: the primary of '{}' is {host}:{port} now ({})", self.source(), self.name, self.turnout());
+        if may_follow {
+            cx.warn(format!("{news}: becoming its replica"));
+            return Verdict::Follow((host, port));
+        }
+        cx.warn(format!(
+            "{news}, which was no replica of this server: serving as a primary, and taking no writes until a sentinel has had the time to say whom to follow"
+        ));
+        Verdict::Stranger
+    }
+
+    fn timer(&self) -> Timer {
+        if self.replicas.is_some() { Timer::AskKnownSentinels } else { Timer::AskNamedSentinels }
+    }
+
+    /// How the log names the sentinels that are asked.
+    fn source(&self) -> &'static str {
+        if self.replicas.is_some() { "remembered sentinels" } else { "sentinel-hint" }
+    }
+
+    fn named(&self) -> usize {
+        self.answers.iter().filter(|answer| answer.names_primary()).count()
+    }
+
+    fn turnout(&self) -> String {
+        format!("{} of {} sentinels have answered", self.named(), self.asked)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn more_than_half_decide() {
+        let (nobody, other) = (|| Answer::Nobody(String::new()), |port| Answer::Other(("192.0.2.1".into(), port)));
+        for (answers, from, expected) in [
+            (vec![], 0, None),
+            (vec![nobody()], 0, None),
+            (vec![other(1)], 1, Some(other(1))),
+            (vec![other(1)], 3, None),
+            (vec![other(1), other(1)], 3, Some(other(1))),
+            (vec![other(1), other(2)], 2, None),
+            (vec![other(1), Answer::Ours], 2, None),
+            (vec![other(1), Answer::Ours, Answer::Ours], 3, Some(Answer::Ours)),
+            (vec![nobody(), nobody(), other(1)], 1, Some(other(1))),
+        ] {
+            assert_eq!(majority(&answers, from), expected, "{answers:?} of {from}");
+        }
+    }
+}

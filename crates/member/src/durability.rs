@@ -1,0 +1,88 @@
+//! Joins the append-only file to the commit gate: each step of the file may release or refuse replies.
+
+use crate::api::{Action, Now};
+use crate::commit::{CommitGate, Gate};
+use crate::context::Context;
+use aof::{Aof, GroupCommit, Outcome};
+
+/// See the module's description.
+#[derive(Debug, Default)]
+pub(crate) struct Durability {
+    pub aof: Aof,
+    pub gate: CommitGate,
+    group_commit: GroupCommit,
+    /// The driver is waiting for everything to be synced, so no rewrite begins and no sync waits for more writers.
+    is_flushing: bool,
+    /// What the driver was last told.
+    synced_offset: Option<u64>,
+    has_failed: bool,
+}
+
+/// What the append-only file needs to know about the server.
+pub(crate) fn aof_context(now: Now, cx: &Context, can_snapshot: bool) -> aof::Context {
+    aof::Context {
+        now_ms: now.ms,
+        unix_s: now.unix_s,
+        stream_db: cx.node.is_replica().then_some(cx.engine.stream_db),
+        can_snapshot: can_snapshot && !cx.engine.script_suspended,
+        is_saving: cx.saving.is_running,
+        expects_writers: false,
+    }
+}
+
+impl Durability {
+    /// Continues the files of the start.
+    pub fn resume(&mut self, now: Now, cx: &mut Context, opened: aof::Opened) {
+        let context = aof_context(now, cx, false);
+        self.aof = Aof::resume(opened, cx.settings.aof, &mut cx.node, &context);
+        self.synced_offset = self.aof.synced_offset();
+    }
+
+    pub fn set_flushing(&mut self, is_flushing: bool) {
+        self.is_flushing = is_flushing;
+        if is_flushing {
+            self.aof.flush();
+        }
+    }
+
+    /// Takes note of this round's changes, and opens the gate if their replies must wait.
+    pub fn commit(&mut self, now: Now, cx: &mut Context, local: &mut Vec<(u64, Vec<u8>)>) -> Option<Gate<'_>> {
+        let context = aof_context(now, cx, false);
+        let latest = self.aof.observe(&mut cx.node, local, &context);
+        self.gate.open(&self.aof, latest)
+    }
+
+    pub fn job_done(&mut self, now: Now, cx: &mut Context, outcome: Outcome, sync_ns: Option<u64>) {
+        self.aof.job_done(outcome, &aof_context(now, cx, false));
+        if let Some(sync_ns) = sync_ns {
+            self.group_commit.synced(now.ns, sync_ns, self.gate.waiting());
+        }
+        self.gate.release(&self.aof, cx);
+    }
+
+    /// Appends what is due and starts the next job.
+    pub fn append(&mut self, now: Now, cx: &mut Context, can_snapshot: bool) {
+        let mut context = aof_context(now, cx, can_snapshot && !self.is_flushing);
+        context.expects_writers = self.group_commit.expects_more(now.ns, self.gate.waiting()) && !self.is_flushing;
+        // An action since `commit` may have put a heartbeat into the log.
+        self.aof.observe(&mut cx.node, &mut Vec::new(), &context);
+        self.aof.advance(&mut cx.node, &context);
+        self.gate.release(&self.aof, cx);
+        let has_failed = self.aof.failure().is_some();
+        if !std::mem::replace(&mut self.has_failed, has_failed) && has_failed {
+            cx.push(Action::AofFailed);
+        }
+        if std::mem::replace(&mut self.synced_offset, self.aof.synced_offset()) != self.synced_offset {
+            cx.push(Action::AofSynced);
+            if cx.node.is_linked() {
+                cx.push(Action::Replication(repl::Action::Acknowledge));
+            }
+        }
+    }
+
+    /// How long the next sync still waits for more writers, nanoseconds.
+    pub fn waits_ns(&self, now_ns: u64) -> Option<u64> {
+        let until_ns = self.group_commit.deadline_ns().filter(|_| !self.aof.is_idle())?;
+        Some(until_ns.saturating_sub(now_ns))
+    }
+}

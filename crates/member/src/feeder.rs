@@ -1,0 +1,68 @@
+//! The hot path from the replication log to the replicas. Nothing here changes the [`Status`](crate::Status).
+
+use crate::api::Now;
+use aof::Aof;
+use persist::Disk;
+use repl::{Feed, Log, Node, ReplicaId};
+
+/// A member as the driver sees it while it feeds replicas. The methods are those of [`Node`].
+#[derive(Debug)]
+pub struct Feeder<'a> {
+    pub(crate) node: &'a mut Node,
+    pub(crate) aof: &'a mut Aof,
+}
+
+impl Feeder<'_> {
+    /// Begins a round of feeding, and returns `lets_go` for the other calls. Poll the member before feeding: it may cut a replica off.
+    #[inline]
+    pub fn begin(&mut self, now: Now) -> bool {
+        self.node.begin_feeding(now.ms, now.ns)
+    }
+
+    /// The replica after `last` that is to be sent something.
+    #[inline]
+    pub fn next_due(&self, last: Option<ReplicaId>, lets_go: bool) -> Option<ReplicaId> {
+        self.node.next_due(last, lets_go)
+    }
+
+    /// Puts what a replica is sent next into `buf`.
+    #[inline]
+    pub fn feed(&mut self, id: ReplicaId, lets_go: bool, bytes_max: usize, buf: &mut Vec<u8>) -> Feed {
+        self.node.feed(id, lets_go, bytes_max, buf)
+    }
+
+    /// Appends the stream from `position` on to `buf`, for a [`Feed::Stored`] that lies before the log.
+    ///
+    /// # Errors
+    /// If the append-only files cannot be read. The replica needs a full sync then.
+    pub fn read_archive(
+        &mut self,
+        disk: &dyn Disk,
+        position: u64,
+        len: usize,
+        buf: &mut Vec<u8>,
+    ) -> std::io::Result<usize> {
+        self.aof.archive().read(disk, position, len, buf)
+    }
+
+    /// The driver has read this many bytes of a [`Feed::Stored`].
+    pub fn fed(&mut self, id: ReplicaId, bytes: usize) {
+        self.node.fed(id, bytes);
+    }
+
+    /// Drops what nobody needs from the log. Returns the size of the backlog, unless the log is shorter.
+    #[inline]
+    pub fn trim(&mut self) -> Option<u64> {
+        self.node.trim()
+    }
+
+    /// The driver has written the log up to `position` to a file, so it may leave the memory.
+    pub fn stored(&mut self, position: u64) {
+        self.node.stored(position);
+    }
+
+    /// The log.
+    pub fn log(&self) -> &Log {
+        self.node.log()
+    }
+}

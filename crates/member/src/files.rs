@@ -1,0 +1,138 @@
+//! Which file wins at the start, what counts as a clean stop, and when a full sync must keep the old data file.
+//!
+//! | with `appendonly yes` the directory has | the data comes from |
+//! |---|---|
+//! | no manifest | the RDB file if there is one, which becomes the first base |
+//! | a manifest | the append-only file |
+//! | a manifest from before `appendonly` was off | the RDB file if its snapshot is the later one, else the append-only file |
+
+use aof::Found;
+use base::restart_timers::Timer;
+use repl::mutants::{Mutant, breaks};
+use std::time::SystemTime;
+
+/// Where the data of a start with `appendonly yes` comes from. `T` is the loaded RDB file.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Source<T> {
+    /// Replay the append-only file.
+    Aof,
+    /// Create an append-only file with this data.
+    Snapshot(T),
+    /// Create an empty append-only file.
+    Nothing,
+}
+
+/// What the header of an RDB file says about its snapshot.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SnapshotHeader {
+    /// When it was taken, Unix seconds.
+    pub created_s: Option<i64>,
+    /// The append-only file held the same data at that moment.
+    pub was_appended: bool,
+}
+
+/// Chooses the file to start from. `rdb_modified` is the time of the RDB file, if it is a regular file. `load_rdb` is called only where
+/// that file can win, and returns `None` if there is none.
+///
+/// # Errors
+/// Those of `load_rdb`. An unreadable file is not a missing one: starting without it would lose its data.
+pub fn choose<T, E>(
+    aof: Option<Found>,
+    rdb_modified: Option<SystemTime>,
+    load_rdb: impl FnOnce() -> Result<Option<(T, SnapshotHeader)>, E>,
+) -> Result<Source<T>, E> {
+    let Some(aof) = aof.filter(|_| !breaks(Mutant::SnapshotBeatsAof) || rdb_modified.is_none()) else {
+        return Ok(load_rdb()?.map_or(Source::Nothing, |(data, _)| Source::Snapshot(data)));
+    };
+    let is_saved_later = rdb_modified.is_some() && rdb_modified >= aof.last_write;
+    if !aof.is_outdated || !is_saved_later || breaks(Mutant::OutdatedAofBeatsSnapshot) {
+        return Ok(Source::Aof);
+    }
+    Ok(match load_rdb()? {
+        Some((_, header)) if aof.last_write.is_some_and(|at| header.predates(at)) => Source::Aof,
+        Some((data, _)) => Source::Snapshot(data),
+        None => Source::Nothing,
+    })
+}
+
+impl SnapshotHeader {
+    /// A save that ended after the last append may still have taken its snapshot before.
+    fn predates(self, last_append: SystemTime) -> bool {
+        let appended_s = last_append.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
+        let is_older = self.was_appended || self.created_s.is_some_and(|created_s| created_s < appended_s);
+        is_older && !breaks(Mutant::LateSaveBeatsAof)
+    }
+}
+
+/// Whether the next start finds all data. With `appendonly yes` it does not read the final snapshot, so that does not count.
+pub(crate) fn is_clean_stop(appendonly: bool, aof_has_all: bool, has_final_snapshot: bool) -> bool {
+    aof_has_all || has_final_snapshot && !appendonly
+}
+
+/// Whether the loaded data is that of a clean stop at `stopped_at`. An operator, or another server of the folder, may have replaced the
+/// data file since.
+pub(crate) fn is_whole(stopped_at: Option<u64>, offset: u64) -> bool {
+    stopped_at.is_some_and(|stopped_at| offset >= stopped_at || breaks(Mutant::CleanStopExcusesOldFile))
+}
+
+/// The name under which a full sync keeps the data file that a primary started from.
+///
+/// Sentinels cannot tell a restore from a loss of data: they promote a replica, and the restored server copies from that one. Nor can the
+/// server always tell, so it keeps every file that it did not save itself at a clean stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Keep {
+    /// `dump.rdb.restored-N`, which is never replaced. The file has no replication position, like those of `rekindle restore`.
+    Restored,
+    /// `dump.rdb.replaced`, until the next time. The file is a backup, or the last save before a crash.
+    Replaced,
+}
+
+/// The RDB file that a server configured as a primary started from.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StartFile {
+    /// The replication offset of its data, if it has one.
+    pub offset: Option<u64>,
+    pub loaded_ms: i64,
+}
+
+impl StartFile {
+    /// How a full sync that begins now has to keep the file.
+    pub fn keep(self, now_ms: i64) -> Option<Keep> {
+        let name = if self.offset.is_some() { Keep::Replaced } else { Keep::Restored };
+        (now_ms - self.loaded_ms < Timer::KeepStartFile.ms()).then_some(name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    #[test]
+    fn a_snapshot_wins_only_over_a_missing_or_an_older_outdated_aof() {
+        let at = |seconds| Some(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds));
+        let aof = |is_outdated| Some(Found { is_outdated, last_write: at(100) });
+        let taken = |created_s, was_appended| Some(SnapshotHeader { created_s: Some(created_s), was_appended });
+        for (aof, modified, header, expected) in [
+            (None, None, None, Source::Nothing),
+            (None, at(1), taken(1, true), Source::Snapshot(())),
+            (aof(false), at(200), taken(200, false), Source::Aof),
+            (aof(true), None, None, Source::Aof),
+            (aof(true), at(99), taken(99, false), Source::Aof),
+            (aof(true), at(200), taken(99, false), Source::Aof),
+            (aof(true), at(200), taken(100, true), Source::Aof),
+            (aof(true), at(100), taken(100, false), Source::Snapshot(())),
+        ] {
+            let chosen = choose(aof, modified, || Ok::<_, ()>(header.map(|header| ((), header))));
+            assert_eq!(chosen, Ok(expected), "{aof:?} {modified:?} {header:?}");
+        }
+    }
+
+    #[test]
+    fn a_damaged_snapshot_stops_the_start_only_where_it_could_win() {
+        let (now, damaged) = (Some(SystemTime::UNIX_EPOCH), || Err::<Option<((), _)>, _>("damaged"));
+        assert_eq!(choose(Some(Found { is_outdated: false, last_write: now }), now, damaged), Ok(Source::Aof));
+        assert_eq!(choose(Some(Found { is_outdated: true, last_write: now }), now, damaged), Err("damaged"));
+        assert_eq!(choose(None, now, damaged), Err("damaged"));
+    }
+}

@@ -1,0 +1,40 @@
+//! Everything that a data server decides about its role and its writes, as one state machine.
+//!
+//! ```text
+//!                    ┌─────────────────────── Member ───────────────────────┐
+//!   handle(now, ───► │ repl::Node   role, replicas, link, handover          │ ───► poll(): Action
+//!          Event)    │ aof::Aof     when to append, sync and rewrite        │ ───► status(): Status
+//!                    │ commit       which reply may leave                   │ ───► next_deadline()
+//!   hot path:        │ restart      what a restarted or stalled primary does│
+//!   record, receive, │ sentinels    who watched it                          │
+//!   commit, feeder   │ files, stop  which file wins; what a clean stop is   │
+//!                    └──────────────────────────────────────────────────────┘
+//! ```
+//! It owns no socket, thread or clock and knows no keyspace. The server and the simulators drive the same [`Member`], whose
+//! documentation gives the order of the calls. `api.rs` lists all events and actions.
+#![forbid(unsafe_code)]
+#![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
+
+mod api;
+mod commit;
+mod context;
+mod discovery;
+mod durability;
+mod feeder;
+pub mod files;
+mod member;
+mod restart;
+mod sentinels;
+mod status;
+mod stop;
+#[cfg(test)]
+mod tests;
+
+pub use api::{Action, EngineState, Event, HostPort, Loaded, Now, PromoteError, SaveState, Settings, Start, SyncError};
+pub use commit::{Access, Gate, Output, Refused};
+pub use discovery::Answer;
+pub use feeder::Feeder;
+pub use member::{Member, Reception, SyncRequest};
+pub use sentinels::{KnownSentinels, Recalled};
+pub use status::{Loading, Reason, Role, Status, Writes};
+pub use stop::{StopAction, StopEvent, StopMode};

@@ -1,0 +1,473 @@
+//! The state machine itself: it routes each event to the part that decides it.
+
+use crate::api::{Action, EngineState, Event, Loaded, Now, PromoteError, Settings, Start, SyncError};
+use crate::commit::Gate;
+use crate::context::Context;
+use crate::discovery::{Discovery, Verdict};
+use crate::durability::{Durability, aof_context};
+use crate::feeder::Feeder;
+use crate::files::{self, Keep, StartFile};
+use crate::restart::{LastRun, Restart};
+use crate::sentinels::{Recalled, Sentinels};
+use crate::status::{Loading, Status};
+use crate::stop::{self, Stop, StopAction, StopEvent};
+use aof::Aof;
+use base::kind::Feature;
+use repl::{Contact, FailoverError, FailoverRequest, Link, Node, OldData, PsyncAnswer, ReplicaId, Transfer};
+use std::time::Duration;
+
+/// One data server's part in its group. A round of its driver is:
+///
+/// 1. [`Event::RoundBegins`], then the events of sockets and threads.
+/// 2. Commands, as far as [`Member::status`] allows them. Their changes go to [`Member::record`] or [`Member::receive`].
+/// 3. [`Event::BatchDone`].
+/// 4. [`Member::commit`] and [`Event::Append`], unless the append-only file is idle.
+/// 5. Replicas are fed through [`Member::feeder`]. Replies leave as far as [`Member::sendable`] allows.
+///
+/// Before any call that takes a [`Now`], all changes must be recorded and [`Member::set_engine_state`] must be current. After it the status
+/// may have changed. The driver does what [`Member::poll`] returns before the next step.
+#[derive(Debug)]
+pub struct Member {
+    cx: Context,
+    durability: Durability,
+    restart: Restart,
+    sentinels: Sentinels,
+    stop: Stop,
+    /// The data file of the start, while it may be one that an operator has restored.
+    start_file: Option<StartFile>,
+    /// Writes wait for a slow replica.
+    is_slowed: bool,
+    /// Replicas are to be asked for their offsets as soon as the stream may grow.
+    asks_replicas: bool,
+}
+
+/// `PSYNC` of a client.
+#[derive(Clone, Copy, Debug)]
+pub struct SyncRequest<'a> {
+    /// The client.
+    pub client: ReplicaId,
+    /// The address that it comes from.
+    pub seen_ip: &'a str,
+    /// The replication ID of its data.
+    pub id: &'a [u8],
+    /// The first byte that it lacks.
+    pub offset: i64,
+    /// The newest feature in our data, which its release may not read.
+    pub newest_feature: Option<Feature>,
+}
+
+/// A full sync from the primary that begins.
+#[derive(Debug)]
+pub struct Reception {
+    /// What has arrived, and what becomes of the old data.
+    pub sync: repl::Reception,
+    /// The data file must first be kept in this way. Report [`Event::StartFileKept`].
+    pub keeps: Option<Keep>,
+}
+
+impl Member {
+    /// A server that has not started. `entropy` is random.
+    pub fn new(entropy: [u8; 20], settings: Settings) -> Self {
+        Self {
+            cx: Context::new(entropy, settings),
+            durability: Durability::default(),
+            restart: Restart::new(),
+            sentinels: Sentinels::default(),
+            stop: Stop::default(),
+            start_file: None,
+            is_slowed: false,
+            asks_replicas: false,
+        }
+    }
+
+    /// Something happened outside.
+    pub fn handle(&mut self, now: Now, event: Event) {
+        let Self { cx, durability, restart, sentinels, .. } = self;
+        match event {
+            Event::Start(start) => self.start(now, *start),
+            Event::SentinelAnswered(sentinel, answer) => self.discover(now, |discovery, cx| {
+                discovery.hear(cx, &sentinel, answer);
+                discovery.decide(now.ms, cx)
+            }),
+            Event::PrimaryMatched { was_replica } => {
+                self.discover(now, |discovery, cx| discovery.matched(cx, was_replica));
+            }
+            Event::Loaded(loaded) => {
+                if let Some(loaded) = restart.loaded(loaded) {
+                    self.install(now, *loaded);
+                }
+            }
+            Event::Installed { is_empty } => self.serve(now, is_empty),
+            Event::Configure(settings) => {
+                cx.settings = *settings;
+                cx.node.configure(settings.replication);
+                if restart.loading().is_none() {
+                    durability.aof.configure(settings.aof);
+                }
+            }
+
+            Event::RoundBegins => restart.wake(now.ms, cx),
+            Event::BatchDone => {
+                restart.advance_check(now.ms, cx);
+                cx.node.advance_failover(now.ms);
+                self.is_slowed = cx.node.apply_backpressure(now.ms);
+                self.discover(now, |discovery, cx| discovery.decide(now.ms, cx));
+            }
+            Event::Tick { has_sentinel_subscriber } => self.tick(now, has_sentinel_subscriber),
+
+            Event::Follow((host, port)) => cx.node.follow(now.ms, host, port),
+            Event::Replication(event) => cx.node.handle(now.ms, event),
+            Event::Heartbeat { age_ms } => cx.node.heartbeat(now.ms, age_ms),
+            Event::ReplicaAcknowledged(replica, offset) => cx.node.acknowledge(now.ms, replica, offset),
+            Event::ReplicaSynced(replica, offset) => cx.node.acknowledge_fsync(replica, offset),
+            Event::ReplicaAlive(replica) => cx.node.hear_replica(now.ms, replica),
+            Event::ClientGone(client) => {
+                cx.node.forget_client(client);
+                durability.gate.forget(client.slot);
+            }
+            Event::AwaitsReplicas => {
+                self.asks_replicas = true;
+                self.ask_replicas(now);
+            }
+            Event::DataDiffers => cx.node.data_differs(now.ms),
+            Event::RenameHistory => cx.node.rename_history(),
+            Event::NewerFeature(feature) => cx.node.warn_of_old_replicas(feature),
+            Event::StartFileKept => self.start_file = None,
+
+            Event::SentinelHello { name, run_id, address } => sentinels.hear(now.ms, cx, &name, &run_id, address),
+            Event::SentinelsStored { at_once, is_stored } => sentinels.stored(at_once, is_stored),
+
+            Event::Saving(state) => cx.saving = state,
+            Event::Append => {
+                let can_snapshot = !Loading::of(cx, restart).awaits_data() && !self.stop.is_exiting();
+                durability.append(now, cx, can_snapshot);
+            }
+            Event::FlushAof => durability.set_flushing(true),
+            Event::AofFlushed => durability.set_flushing(false),
+            Event::JobDone { outcome, sync_ns } => durability.job_done(now, cx, outcome, sync_ns),
+            Event::BaseWritten(rewrite, result) => {
+                durability.aof.base_written(rewrite, result, &aof_context(now, cx, false));
+            }
+            Event::Rewrite => durability.aof.request_rewrite(),
+            Event::ResetStats => durability.aof.reset_stats(),
+
+            Event::Stop(event) => self.handle_stop(now, event),
+        }
+    }
+
+    /// The next thing to do. The actions of the append-only file come first: its snapshot must precede any further change.
+    #[inline]
+    pub fn poll(&mut self) -> Option<Action> {
+        self.durability.aof.poll_action().map(Action::Aof).or_else(|| self.cx.poll())
+    }
+
+    /// How long the driver may wait before the next round, apart from the next tick.
+    pub fn next_deadline(&self, now: Now) -> Option<Duration> {
+        let node = &self.cx.node;
+        let slowed_ms = self.is_slowed.then(|| node.backpressure_ends_ms());
+        let at_ms = slowed_ms.into_iter().chain(self.restart.discovery().and_then(Discovery::deadline_ms)).min();
+        let waits_ns = node.held_ns(now.ns).into_iter().chain(self.durability.waits_ns(now.ns)).min();
+        let wait = at_ms.map(|at_ms| Duration::from_millis((at_ms - now.ms).max(0) as u64));
+        wait.into_iter().chain(waits_ns.map(Duration::from_nanos)).min()
+    }
+
+    /// The role, the state of the data, and what happens to writes.
+    #[inline]
+    pub fn status(&self, now_ms: i64) -> Status {
+        Status::of(now_ms, &self.cx, &self.durability.aof, &self.restart, &self.stop, self.is_slowed)
+    }
+
+    // Reading, for INFO and the like.
+
+    /// The state of replication.
+    #[inline]
+    pub fn node(&self) -> &Node {
+        &self.cx.node
+    }
+
+    /// The state of the append-only file.
+    #[inline]
+    pub fn aof(&self) -> &Aof {
+        &self.durability.aof
+    }
+
+    /// Whether the data is there.
+    pub fn loading(&self) -> Loading {
+        Loading::of(&self.cx, &self.restart)
+    }
+
+    /// Whether the server has not served yet.
+    pub fn is_starting(&self) -> bool {
+        self.restart.loading().is_some()
+    }
+
+    /// Whether the sentinels may still name another primary.
+    pub fn is_asking_sentinels(&self) -> bool {
+        self.restart.discovery().is_some()
+    }
+
+    /// If a stop is under way, when it continues without the replicas.
+    pub fn stop_deadline_ms(&self) -> Option<i64> {
+        self.stop.deadline_ms()
+    }
+
+    /// How many clients have replies that wait at the commit gate.
+    pub fn waiting_clients(&self) -> usize {
+        self.durability.gate.waiting()
+    }
+
+    // The hot path.
+
+    /// Takes note of the engine's state.
+    #[inline]
+    pub fn set_engine_state(&mut self, state: EngineState) {
+        self.cx.engine = state;
+        self.cx.node.note_change(state.script_suspended);
+    }
+
+    /// Appends changes to the log, while [`Status::records`].
+    #[inline]
+    pub fn record(&mut self, bytes: &[u8]) {
+        self.cx.node.record(bytes);
+    }
+
+    /// A command of the primary has run, or waits in its transaction.
+    #[inline]
+    pub fn receive(&mut self, bytes: &[u8], in_transaction: bool) {
+        self.cx.node.receive(bytes, in_transaction);
+    }
+
+    /// Bytes of the primary's stream have arrived.
+    #[inline]
+    pub fn heard_primary(&mut self, now_ms: i64) {
+        self.cx.node.heard(now_ms);
+    }
+
+    /// Takes note of this round's changes: those in the log, and the `local` ones, which it drains. If they are not committed yet, the
+    /// driver must show the gate all new replies.
+    pub fn commit(&mut self, now: Now, local: &mut Vec<(u64, Vec<u8>)>) -> Option<Gate<'_>> {
+        self.durability.commit(now, &mut self.cx, local)
+    }
+
+    /// How many bytes of a client's output may leave, unless all may.
+    #[inline]
+    pub fn sendable(&self, client: u32) -> Option<usize> {
+        self.durability.gate.sendable(client)
+    }
+
+    /// The front of a client's output is gone: the `bytes` that [`Member::sendable`] allowed were sent. With `None` the engine has taken all
+    /// of it back, and nothing that follows may leave before the replies that were pending.
+    pub fn shift_output(&mut self, client: u32, bytes: Option<usize>) {
+        self.durability.gate.shift(client, bytes);
+    }
+
+    /// The log, for feeding replicas.
+    #[inline]
+    pub fn feeder(&mut self) -> Feeder<'_> {
+        Feeder { node: &mut self.cx.node, aof: &mut self.durability.aof }
+    }
+
+    // Commands that are answered at once.
+
+    /// `REPLICAOF NO ONE`. After a sentinel's command and a crash the server may have to follow its old primary again. After an operator's
+    /// command it has left its group.
+    ///
+    /// # Errors
+    /// If it would be a primary without data.
+    pub fn promote(&mut self, now: Now, by_sentinel: bool) -> Result<(), PromoteError> {
+        let Self { cx, sentinels, .. } = self;
+        if cx.node.link().and_then(Link::receiving) == Some(OldData::Dropped) {
+            return Err(PromoteError::Loading);
+        }
+        if cx.node.lineage().is_missing() {
+            return Err(PromoteError::DataMissing);
+        }
+        match cx.node.primary().cloned() {
+            Some(old_primary) if by_sentinel => sentinels.take_over_from(now.ms, cx, old_primary),
+            Some(_) => sentinels.forget(),
+            None => {}
+        }
+        cx.node.promote(now.ms);
+        Ok(())
+    }
+
+    /// `FAILOVER`, or without a request `FAILOVER ABORT`.
+    ///
+    /// # Errors
+    /// If no replica can take over, or there is nothing to abort.
+    pub fn failover(&mut self, now: Now, request: Option<FailoverRequest>) -> Result<(), FailoverError> {
+        match request {
+            // The sentinel may have chosen another replica.
+            Some(_) if self.cx.engine.is_paused_by_sentinel => Err(FailoverError::InProgress),
+            Some(request) => self.cx.node.request_failover(now.ms, request),
+            None => self.cx.node.request_abort(now.ms),
+        }
+    }
+
+    /// The word `FAILOVER` of a `PSYNC`: the primary with this replication ID hands its role to this server.
+    ///
+    /// # Errors
+    /// If this server is not its replica.
+    pub fn take_over(&mut self, now: Now, id: &[u8]) -> Result<(), SyncError> {
+        let old_primary = self.cx.node.primary().cloned();
+        self.cx.node.take_role_over(now.ms, id).map_err(SyncError::Refused)?;
+        self.sentinels.take_over_from(now.ms, &mut self.cx, old_primary.expect("only a replica takes over"));
+        Ok(())
+    }
+
+    /// `PSYNC`.
+    ///
+    /// # Errors
+    /// If the client cannot be served now. It stays an ordinary client.
+    pub fn psync(&mut self, now: Now, request: SyncRequest) -> Result<PsyncAnswer, SyncError> {
+        let (SyncRequest { client, seen_ip, id, offset, newest_feature }, cx) = (request, &mut self.cx);
+        if let Some(feature) = newest_feature {
+            let may_defer = self.restart.may_defer_sync(now.ms, cx, offset);
+            cx.node.check_format(now.ms, client, feature, id, offset, may_defer).map_err(SyncError::Refused)?;
+        }
+        cx.node.contact_mut(client, seen_ip);
+        self.restart.protect_replica(now.ms, cx, client, id, offset)?;
+        let answer = cx.node.psync(now.ms, client, seen_ip, id, offset).map_err(SyncError::Refused)?;
+        if matches!(answer, PsyncAnswer::Continue(_)) {
+            self.restart.review_fence(now.ms, cx);
+        }
+        self.remember_replica(now, client);
+        Ok(answer)
+    }
+
+    /// `SYNC`.
+    ///
+    /// # Errors
+    /// If the client cannot be served now. It stays an ordinary client.
+    pub fn sync(&mut self, now: Now, client: ReplicaId, seen_ip: &str) -> Result<(), SyncError> {
+        self.cx.node.sync(now.ms, client, seen_ip).map_err(SyncError::Refused)?;
+        self.remember_replica(now, client);
+        Ok(())
+    }
+
+    /// What a client says about itself with `REPLCONF`.
+    pub fn contact_mut(&mut self, client: ReplicaId, seen_ip: &str) -> &mut Contact {
+        self.cx.node.contact_mut(client, seen_ip)
+    }
+
+    // The steps of a full sync, which hand data over and so are answered at once. Each fails if the sync is no longer wanted.
+
+    /// A full sync to a waiting replica begins, with the data as it is now.
+    pub fn begin_transfer(&mut self, now: Now, replica: ReplicaId) -> Option<Transfer> {
+        self.cx.node.begin_transfer(now.ms, replica)
+    }
+
+    /// The driver begins to receive the primary's data.
+    pub fn begin_reception(&mut self, now: Now, attempt: u64, is_empty: bool) -> Option<Reception> {
+        let sync = self.cx.node.receive_data(now.ms, attempt, is_empty)?;
+        Some(Reception { sync, keeps: self.start_file.and_then(|file| file.keep(now.ms)) })
+    }
+
+    /// The primary's data is complete in a file, and the driver is about to drop the old data.
+    pub fn data_is_whole(&mut self, attempt: u64) -> bool {
+        self.cx.node.data_is_whole(attempt)
+    }
+
+    /// The primary's data is in memory, and the driver is about to install it.
+    pub fn data_is_built(&mut self, now: Now, attempt: u64) -> bool {
+        let is_wanted = self.cx.node.data_is_built(now.ms, attempt);
+        if is_wanted {
+            self.restart.data_replaced();
+        }
+        is_wanted
+    }
+
+    fn start(&mut self, now: Now, Start { follows, hint, recalled }: Start) {
+        let is_unreadable = matches!(recalled, Recalled::Unreadable);
+        if let Recalled::Known(known) = recalled {
+            self.sentinels.recall(known, follows.is_some());
+        }
+        match follows {
+            Some((host, port)) => self.cx.node.follow(now.ms, host, port),
+            None => {
+                let discovery = Discovery::begin(now.ms, &mut self.cx, hint, self.sentinels.known());
+                self.restart.begin(discovery, is_unreadable);
+            }
+        }
+    }
+
+    #[inline]
+    fn discover(&mut self, now: Now, step: impl FnOnce(&mut Discovery, &mut Context) -> Option<Verdict>) {
+        if let Some(loaded) = self.restart.discover(now.ms, &mut self.cx, step) {
+            self.install(now, *loaded);
+        }
+    }
+
+    /// The role is known and the files are read: this server, or its replicas, can resume from their position.
+    fn install(&mut self, now: Now, Loaded { position, aof, has_snapshot_keys }: Loaded) {
+        if let Some((id, offset)) = position {
+            self.cx.node.restore_with_backlog(id, offset, aof.as_ref().map_or(&[], |opened| &opened.backlog));
+        }
+        if has_snapshot_keys && self.restart.started_as_primary(&self.cx) {
+            self.start_file = Some(StartFile { offset: position.map(|(_, offset)| offset), loaded_ms: now.ms });
+        }
+        if let Some(opened) = aof {
+            self.durability.resume(now, &mut self.cx, opened);
+        }
+        self.cx.push(Action::InstallData);
+    }
+
+    fn serve(&mut self, now: Now, is_empty: bool) {
+        let Self { cx, sentinels, .. } = self;
+        self.durability.aof.configure(cx.settings.aof);
+        if let Some((host, port)) = cx.node.primary().cloned() {
+            cx.notice("Ready to accept connections in read-only mode.");
+            cx.notice(format!("Connecting to MASTER {host}:{port}"));
+        }
+        let stopped_at = sentinels.begin_to_serve(now.ms, cx);
+        cx.node.begin_to_serve(now.ms);
+        self.start_file.take_if(|file| stopped_at.is_some() && file.offset == stopped_at);
+        let last = LastRun {
+            was_watched_primary: sentinels.known().was_watched_primary(),
+            replicas: sentinels.known().replicas().len(),
+            is_whole: files::is_whole(stopped_at, cx.node.offset()),
+        };
+        self.restart.serve(now.ms, cx, is_empty, last);
+        sentinels.store_changes(cx);
+        cx.push(Action::Ready);
+    }
+
+    fn tick(&mut self, now: Now, has_sentinel_subscriber: bool) {
+        self.ask_replicas(now);
+        let Self { cx, restart, sentinels, .. } = self;
+        cx.node.watch(has_sentinel_subscriber || sentinels.are_expected(now.ms));
+        restart.advance_check(now.ms, cx);
+        cx.node.handle(now.ms, repl::Event::Tick);
+        restart.review_fence(now.ms, cx);
+        let files = stop::Files { aof: &self.durability.aof, awaits_data: Loading::of(cx, restart).awaits_data() };
+        self.stop.tick(now.ms, cx, files);
+        // A write in the background could overtake the record of a clean stop.
+        if !self.stop.is_closing() {
+            sentinels.store_changes(cx);
+        }
+    }
+
+    fn ask_replicas(&mut self, now: Now) {
+        if self.asks_replicas && !self.cx.engine.is_paused && self.status(now.ms).hold().is_none() {
+            self.asks_replicas = false;
+            self.cx.node.ask_replicas();
+        }
+    }
+
+    fn remember_replica(&mut self, now: Now, client: ReplicaId) {
+        let contact = self.cx.node.replicas().contact(client).filter(|contact| contact.port != 0);
+        if let Some(contact) = contact.filter(|_| !self.cx.node.is_replica()) {
+            self.sentinels.add_replica(now.ms, (contact.ip().to_owned(), contact.port));
+        }
+    }
+
+    fn handle_stop(&mut self, now: Now, event: StopEvent) {
+        let files = stop::Files { aof: &self.durability.aof, awaits_data: self.loading().awaits_data() };
+        let Some(exit) = self.stop.handle(now.ms, &mut self.cx, files, event) else { return };
+        if exit.is_clean {
+            let offset = self.cx.node.lineage().position().map_or(0, |(_, offset)| offset);
+            self.sentinels.note_clean_stop(&mut self.cx, offset);
+        }
+        self.cx.push(Action::Stop(StopAction::Exit { is_success: exit.is_success }));
+    }
+}

@@ -1,0 +1,328 @@
+//! What a restarted or stalled primary does. The waits are in [`base::restart_timers`].
+//!
+//! ```text
+//!   start ─┬─► AskingSentinels ─► Loading ─► Installing ─┬─► Serving ◄──────────────────┐
+//!          └──────────────────────────▲                  └─► Fenced ── replicas back, ──┤
+//!                                                              ▲       time up, demoted │
+//!   Serving or Fenced ── a stall ─► CheckingLeadership ────────┴ a replica has left     │
+//!                                          └── all replicas answer, or time up ─────────┘
+//! ```
+//! **The write fence.** A primary that did not stop cleanly may have less data than a replica, and one that stalled may have been replaced.
+//! Its writes would be lost when a sentinel demotes it, so it refuses them until the sentinels have had time to decide.
+//!
+//! **The leadership check.** A promoted replica has left its old primary. So after a stall (SIGSTOP, a paused VM, a very slow command)
+//! writes wait until every replica has acknowledged something new.
+//!
+//! Limits: the batch that a stall interrupts is still acknowledged, and so are writes until a running failover promotes a replica.
+
+use crate::api::{Action, Loaded, SyncError};
+use crate::context::Context;
+use crate::discovery::{Discovery, Verdict};
+use crate::status::Loading;
+use base::restart_timers::Timer;
+use repl::mutants::{Mutant, breaks};
+use repl::{Decision, Refusal, ReplicaId, Signal};
+
+#[derive(Debug)]
+enum State {
+    /// The sentinels have not decided. The files may have been read meanwhile.
+    AskingSentinels(Box<Discovery>, Option<Box<Loaded>>),
+    /// The files are being read. There is a verdict if the sentinels were asked, or should have been.
+    Loading(Option<Verdict>),
+    /// The driver is giving the data to the engine.
+    Installing(Option<Verdict>),
+    Serving,
+    /// Writes are refused.
+    Fenced(WriteFence),
+    /// Writes wait. A fence from before the stall still applies.
+    CheckingLeadership(LeadershipCheck, Option<WriteFence>),
+}
+
+#[derive(Clone, Copy, Debug)]
+struct WriteFence {
+    since_ms: i64,
+    until_ms: i64,
+    /// The fence ends early when this many replicas are online.
+    replicas: usize,
+}
+
+impl WriteFence {
+    fn new(since_ms: i64, timer: Timer, replicas: usize) -> Self {
+        Self { since_ms, until_ms: since_ms + timer.ms(), replicas }
+    }
+}
+
+#[derive(Debug)]
+struct LeadershipCheck {
+    replicas: Vec<ReplicaId>,
+    /// The end of the stream at the stall. Acknowledgements up to here may be old.
+    offset: u64,
+    until_ms: i64,
+}
+
+/// The server began to serve without any data.
+#[derive(Clone, Copy, Debug)]
+struct EmptyStart {
+    since_ms: i64,
+    /// A replica has shown that it has data.
+    is_behind: bool,
+}
+
+/// What the last run of a server has left for this one to go by.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LastRun {
+    /// Sentinels watched it, and it had replicas.
+    pub was_watched_primary: bool,
+    pub replicas: usize,
+    /// It stopped cleanly, and the loaded data is that of the stop.
+    pub is_whole: bool,
+}
+
+/// See the module's description.
+#[derive(Debug)]
+pub(crate) struct Restart {
+    state: State,
+    empty_start: Option<EmptyStart>,
+    /// When the last round began.
+    awake_ms: i64,
+}
+
+impl Restart {
+    pub fn new() -> Self {
+        Self { state: State::Loading(None), empty_start: None, awake_ms: 0 }
+    }
+
+    /// How far the start is, unless it is over.
+    pub fn loading(&self) -> Option<Loading> {
+        match self.state {
+            State::AskingSentinels(_, Some(_)) => Some(Loading::AwaitingSentinels),
+            State::AskingSentinels(_, None) | State::Loading(_) | State::Installing(_) => Some(Loading::Files),
+            State::Serving | State::Fenced(_) | State::CheckingLeadership(..) => None,
+        }
+    }
+
+    /// The question to the sentinels, while it is open.
+    pub fn discovery(&self) -> Option<&Discovery> {
+        if let State::AskingSentinels(discovery, _) = &self.state { Some(discovery) } else { None }
+    }
+
+    pub fn is_fenced(&self) -> bool {
+        self.fence().is_some()
+    }
+
+    pub fn checks_leadership(&self) -> bool {
+        matches!(self.state, State::CheckingLeadership(..))
+    }
+
+    fn fence(&self) -> Option<WriteFence> {
+        match self.state {
+            State::Fenced(fence) => Some(fence),
+            State::CheckingLeadership(_, fence) => fence,
+            State::AskingSentinels(..) | State::Loading(_) | State::Installing(_) | State::Serving => None,
+        }
+    }
+
+    fn set_fence(&mut self, new: Option<WriteFence>) {
+        match &mut self.state {
+            State::Serving | State::Fenced(_) => self.state = new.map_or(State::Serving, State::Fenced),
+            State::CheckingLeadership(_, fence) => *fence = new,
+            State::AskingSentinels(..) | State::Loading(_) | State::Installing(_) => {
+                assert!(new.is_none(), "a server that does not serve needs no fence");
+            }
+        }
+    }
+
+    // The start.
+
+    /// A server that is configured as a primary begins. `is_unreadable`: it was watched, and does not know by whom.
+    pub fn begin(&mut self, discovery: Option<Discovery>, is_unreadable: bool) {
+        assert!(matches!(self.state, State::Loading(None)), "a server starts once");
+        self.state = match discovery {
+            Some(discovery) => State::AskingSentinels(Box::new(discovery), None),
+            None => State::Loading(is_unreadable.then_some(Verdict::Unconfirmed)),
+        };
+    }
+
+    /// Advances the question to the sentinels, if it is open. Returns the files of the start if they waited for the verdict.
+    pub fn discover(
+        &mut self,
+        now_ms: i64,
+        cx: &mut Context,
+        step: impl FnOnce(&mut Discovery, &mut Context) -> Option<Verdict>,
+    ) -> Option<Box<Loaded>> {
+        let State::AskingSentinels(discovery, loaded) = &mut self.state else { return None };
+        let verdict =
+            step(discovery, cx).map(|found| if breaks(Mutant::IgnoresVerdict) { Verdict::Primary } else { found })?;
+        if let Verdict::Follow((host, port)) = &verdict {
+            cx.node.follow(now_ms, host.clone(), *port);
+        }
+        let loaded = loaded.take();
+        self.state = State::Loading(Some(verdict));
+        self.loaded(loaded?)
+    }
+
+    /// The files of the start have been read. Returns them if the role is known, so that they can be installed.
+    pub fn loaded(&mut self, loaded: Box<Loaded>) -> Option<Box<Loaded>> {
+        match &mut self.state {
+            State::AskingSentinels(_, waiting) => {
+                *waiting = Some(loaded);
+                None
+            }
+            State::Loading(verdict) => {
+                self.state = State::Installing(verdict.take());
+                Some(loaded)
+            }
+            State::Installing(_) | State::Serving | State::Fenced(_) | State::CheckingLeadership(..) => {
+                unreachable!("the files of the start are read once")
+            }
+        }
+    }
+
+    /// Whether the server is configured as a primary, even if it follows its sentinels' choice now.
+    pub fn started_as_primary(&self, cx: &Context) -> bool {
+        !cx.node.is_replica() || matches!(self.state, State::Installing(Some(_)))
+    }
+
+    /// The data is installed: the server serves, behind a fence unless it is sure of its data and its role.
+    pub fn serve(&mut self, now_ms: i64, cx: &mut Context, is_empty: bool, last: LastRun) {
+        let State::Installing(verdict) = std::mem::replace(&mut self.state, State::Serving) else {
+            unreachable!("the data is installed when the member asks for that")
+        };
+        self.empty_start = is_empty.then_some(EmptyStart { since_ms: now_ms, is_behind: false });
+        let fence = |timer| Some(WriteFence::new(now_ms, timer, last.replicas.max(1)));
+        self.set_fence(match verdict {
+            _ if cx.node.is_replica() || breaks(Mutant::NoFenceAfterRestart) => None,
+            Some(Verdict::Unconfirmed) => {
+                cx.warn(format!(
+                    "Writes are refused until the replicas are back or a sentinel demotes this server, for {} s at most",
+                    Timer::FenceUnconfirmed.ms() / 1000
+                ));
+                fence(Timer::FenceUnconfirmed)
+            }
+            _ if !last.was_watched_primary => None,
+            Some(Verdict::Stranger) => fence(Timer::FenceContradicted),
+            Some(Verdict::Primary | Verdict::Silent | Verdict::Follow(_)) | None if !last.is_whole => {
+                cx.notice("The server was not stopped properly: writes wait for its replicas, for a second at most");
+                fence(Timer::FenceReplicaMayBeAhead)
+            }
+            Some(Verdict::Silent) => {
+                cx.notice("No sentinel has named the primary: writes wait for the replicas, for a second at most");
+                fence(Timer::FenceReplicaMayBeAhead)
+            }
+            Some(Verdict::Primary | Verdict::Follow(_)) | None => None,
+        });
+    }
+
+    // The fence.
+
+    /// Ends the fence if its reason is gone. Called with each tick, and when a replica resumes.
+    pub fn review_fence(&mut self, now_ms: i64, cx: &Context) {
+        // A server that has lost its folder does not remember its sentinels, and learns of them when they reconnect.
+        let late_fence = self.empty_start.filter(|start| start.is_behind && cx.node.is_watched());
+        let late_fence =
+            late_fence.map(|start| WriteFence::new(start.since_ms, Timer::FenceReplicaIsAhead, usize::MAX));
+        let online = cx.node.replicas().iter().filter(|(_, replica)| replica.is_online()).count();
+        let holds = |fence: &WriteFence| !cx.node.is_replica() && now_ms < fence.until_ms && online < fence.replicas;
+        self.set_fence(self.fence().or(late_fence).filter(holds));
+    }
+
+    /// The server has its primary's data now.
+    pub fn data_replaced(&mut self) {
+        self.empty_start = None;
+    }
+
+    fn has_just_started_empty(&self, now_ms: i64, cx: &Context) -> bool {
+        let timer = if cx.node.is_watched() { Timer::StartedEmptyWatched } else { Timer::StartedEmpty };
+        !cx.node.is_replica() && self.empty_start.is_some_and(|start| now_ms - start.since_ms < timer.ms())
+    }
+
+    /// Whether [`Restart::protect_replica`] may refuse a request for this offset.
+    pub fn may_defer_sync(&self, now_ms: i64, cx: &Context, offset: i64) -> bool {
+        self.is_fenced() || offset > 0 && self.has_just_started_empty(now_ms, cx)
+    }
+
+    /// Refuses a full sync that would replace a replica's data with less, so that a sentinel can promote that replica.
+    pub fn protect_replica(
+        &mut self,
+        now_ms: i64,
+        cx: &mut Context,
+        replica: ReplicaId,
+        id: &[u8],
+        offset: i64,
+    ) -> Result<(), SyncError> {
+        let Decision::FullResync(refusal) = cx.node.decide(id, offset) else { return Ok(()) };
+        let is_unknown = refusal == Refusal::UnknownId;
+        // A replica that asks for the first byte has no data either. Offsets keep counting under a new replication ID, so they show who
+        // has more even if the data file is older than the replica's ID.
+        let (error, has) = if is_unknown && offset > 0 && self.has_just_started_empty(now_ms, cx) {
+            (SyncError::StartedEmpty, "has data and this server has started without any".to_owned())
+        } else if (is_unknown || refusal == Refusal::BeyondSecondId)
+            && self.is_fenced()
+            && offset > cx.node.history().second_offset
+            && cx.node.can_serve_replicas().is_ok()
+        {
+            (
+                SyncError::StartedWithLess,
+                format!("has data up to offset {offset} and this server has started with less"),
+            )
+        } else {
+            return Ok(());
+        };
+        let name = cx.node.replicas().name(replica);
+        cx.notice(format!("Replica {name} asks for synchronization"));
+        cx.warn(format!(
+            "Replica {name} {has}: it is to ask again, so that a sentinel has time to name a server with the data"
+        ));
+        self.set_fence(self.fence().map(|fence| WriteFence {
+            until_ms: fence.until_ms.max(fence.since_ms + Timer::FenceReplicaIsAhead.ms()),
+            ..fence
+        }));
+        if let Some(start) = &mut self.empty_start {
+            start.is_behind = true;
+        }
+        Err(error)
+    }
+
+    // Stalls.
+
+    /// A round begins. After a stall, writes wait for the leadership check.
+    #[inline]
+    pub fn wake(&mut self, now_ms: i64, cx: &mut Context) {
+        let gap_ms = now_ms - std::mem::replace(&mut self.awake_ms, now_ms);
+        if gap_ms >= Timer::Stall.ms() && !breaks(Mutant::NoLeadershipCheck) {
+            self.begin_check(now_ms, cx, gap_ms);
+        }
+    }
+
+    #[cold]
+    fn begin_check(&mut self, now_ms: i64, cx: &mut Context, gap_ms: i64) {
+        let online = cx.node.replicas().iter().filter(|(_, replica)| replica.is_online());
+        let replicas: Vec<ReplicaId> = online.map(|(id, _)| id).collect();
+        if !cx.node.is_watched() || cx.node.is_replica() || replicas.is_empty() || self.loading().is_some() {
+            return;
+        }
+        cx.notice(format!("The server has stalled for {gap_ms} ms: checking that its replicas still follow it"));
+        let check =
+            LeadershipCheck { replicas, offset: cx.node.offset(), until_ms: now_ms + Timer::LeadershipCheck.ms() };
+        self.state = State::CheckingLeadership(check, self.fence());
+        // Replicas acknowledge what precedes the question.
+        cx.push(Action::Replication(repl::Action::Append(Signal::Heartbeat)));
+        cx.node.ask_replicas();
+    }
+
+    /// Ends the leadership check if its result is known.
+    #[inline]
+    pub fn advance_check(&mut self, now_ms: i64, cx: &mut Context) {
+        let State::CheckingLeadership(check, fence) = &self.state else { return };
+        let present = || check.replicas.iter().filter_map(|id| cx.node.replicas().get(*id));
+        let is_primary = !cx.node.is_replica();
+        if is_primary && present().count() < check.replicas.len() {
+            self.state = State::Fenced(WriteFence::new(now_ms, Timer::FenceReplicaMayBeAhead, check.replicas.len()));
+            cx.warn("A replica has left during the stall and may be the primary now: refusing writes for a moment");
+            self.review_fence(now_ms, cx);
+        } else if !is_primary || now_ms >= check.until_ms || present().all(|replica| replica.has_all(check.offset + 1))
+        {
+            self.state = fence.map_or(State::Serving, State::Fenced);
+        }
+    }
+}

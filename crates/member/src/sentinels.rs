@@ -1,0 +1,311 @@
+//! The sentinels that watch this server, and its replicas, remembered for role discovery at the next start.
+//!
+//! ```text
+//!   a sentinel of ours ── REPLCONF sentinel-hello ──► KnownSentinels ── after each change ──► Action::StoreSentinels
+//! ```
+//! The hello is the message that sentinels publish, but anybody may publish. `REPLCONF sentinel-hello` is for users who may also run
+//! `REPLICAOF`, and so gain nothing by it. Other makers' sentinels do not send it, and are not remembered.
+//!
+//! The file is text, and safe to delete: the next start then asks nobody. It also records the offset of a clean stop.
+
+use crate::api::{Action, HostPort};
+use crate::context::Context;
+use base::restart_timers::Timer;
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+const KEPT_MS: i64 = Timer::ForgetPeer.ms();
+const SILENT_MS: i64 = Timer::SentinelNameChange.ms();
+/// More are not remembered.
+const SENTINELS_MAX: usize = 64;
+const REPLICAS_MAX: usize = 256;
+
+const FIRST_LINE: &str =
+    "# The sentinels that watched this server, and its replicas. Rekindle asks them at its next start. Safe to delete.";
+
+/// The line of a server that stopped cleanly.
+const STOPPED: &str = "stopped-properly";
+
+/// What the last run of a server stored.
+#[derive(Debug, Default)]
+pub enum Recalled {
+    /// Nothing: no sentinel watched it.
+    #[default]
+    Nothing,
+    /// This.
+    Known(KnownSentinels),
+    /// A file that cannot be read. So the server was watched, and does not know by whom.
+    Unreadable,
+}
+
+/// The known sentinels, and whether their file is current.
+#[derive(Debug, Default)]
+pub(crate) struct Sentinels {
+    known: KnownSentinels,
+    /// Something changed since the file was last written.
+    is_changed: bool,
+    /// A thread is writing the file.
+    is_storing: bool,
+    /// Until then a restarted replica assumes that they watch it.
+    expected_until_ms: i64,
+}
+
+impl Sentinels {
+    pub fn known(&self) -> &KnownSentinels {
+        &self.known
+    }
+
+    /// Continues with what the last run stored. A replica may be promoted before its sentinels have introduced themselves again.
+    pub fn recall(&mut self, known: KnownSentinels, is_replica: bool) {
+        self.known = known;
+        if is_replica {
+            self.known.replicas.clear();
+        }
+    }
+
+    /// The server begins to serve. Returns the offset of the last run's clean stop, which the file must not claim for this run.
+    pub fn begin_to_serve(&mut self, now_ms: i64, cx: &mut Context) -> Option<u64> {
+        // The sentinels need a moment to reconnect, and a replica's first request to its primary does not wait for them.
+        if cx.node.is_replica() && !self.known.sentinels.is_empty() {
+            self.expected_until_ms = now_ms + Timer::SentinelsReturn.ms();
+            cx.node.watch(true);
+        }
+        let stopped_at = self.known.stopped_at.take();
+        self.is_changed |= stopped_at.is_some();
+        stopped_at
+    }
+
+    pub fn are_expected(&self, now_ms: i64) -> bool {
+        now_ms < self.expected_until_ms
+    }
+
+    pub fn hear(&mut self, now_ms: i64, cx: &Context, name: &str, run_id: &str, address: HostPort) {
+        let replicas = cx.node.replicas();
+        let contacts = replicas.iter().filter(|_| !cx.node.is_replica()).filter_map(|(id, _)| replicas.contact(id));
+        let replicas = contacts.filter(|contact| contact.port != 0).map(|c| (c.ip().to_owned(), c.port)).collect();
+        self.is_changed |= self.known.hear(name, run_id, address, replicas, now_ms);
+    }
+
+    pub fn add_replica(&mut self, now_ms: i64, replica: HostPort) {
+        self.is_changed |= self.known.add_replica(replica, now_ms);
+    }
+
+    /// This server takes over from `old_primary`. The file says so before the first write is acknowledged: after a crash the server has to
+    /// ask its sentinels and wait for its replicas.
+    pub fn take_over_from(&mut self, now_ms: i64, cx: &mut Context, old_primary: HostPort) {
+        self.add_replica(now_ms, old_primary);
+        if self.is_changed && !self.known.is_empty() && !self.is_storing {
+            self.store(cx, true);
+        }
+    }
+
+    /// An operator has promoted this server, so it has left its old group.
+    pub fn forget(&mut self) {
+        (self.known, self.is_changed) = (KnownSentinels::default(), true);
+    }
+
+    /// The server stops, and its files hold everything up to `offset`.
+    pub fn note_clean_stop(&mut self, cx: &mut Context, offset: u64) {
+        if !self.known.sentinels.is_empty() {
+            self.known.stopped_at = Some(offset);
+            self.store(cx, true);
+        }
+    }
+
+    /// Has the file written in the background, if it is out of date.
+    pub fn store_changes(&mut self, cx: &mut Context) {
+        if self.is_changed && !self.is_storing {
+            self.is_storing = true;
+            self.store(cx, false);
+        }
+    }
+
+    pub fn stored(&mut self, at_once: bool, is_stored: bool) {
+        self.is_storing &= at_once;
+        // The next tick retries once, in the background.
+        self.is_changed |= at_once && !is_stored;
+    }
+
+    fn store(&mut self, cx: &mut Context, at_once: bool) {
+        self.is_changed = false;
+        cx.push(Action::StoreSentinels { known: self.known.clone(), at_once });
+    }
+}
+
+/// The sentinels that watch a server, and the replicas that have followed it.
+#[derive(Debug, Default, Clone, PartialEq, Eq)]
+pub struct KnownSentinels {
+    /// The sentinels' name for the primary.
+    name: String,
+    /// By run ID: the address of each, and when it was last heard.
+    sentinels: BTreeMap<String, (HostPort, i64)>,
+    /// When each was last connected.
+    replicas: BTreeMap<HostPort, i64>,
+    /// The server stopped cleanly, and saved its data up to this offset. Earlier releases did not record the offset: 0.
+    stopped_at: Option<u64>,
+}
+
+impl KnownSentinels {
+    /// A sentinel has introduced itself while these replicas were connected. Returns whether an address has changed.
+    fn hear(&mut self, name: &str, run_id: &str, address: HostPort, replicas: Vec<HostPort>, now_ms: i64) -> bool {
+        if self.name != name {
+            if self.sentinels.values().any(|(_, heard)| now_ms < heard + SILENT_MS) {
+                return false;
+            }
+            *self = Self { name: name.to_owned(), ..Self::default() };
+        }
+        let before = self.addresses();
+        self.sentinels.retain(|_, (_, heard)| now_ms < *heard + KEPT_MS);
+        self.replicas.retain(|_, seen| now_ms < *seen + KEPT_MS);
+        if self.sentinels.len() < SENTINELS_MAX || self.sentinels.contains_key(run_id) {
+            self.sentinels.insert(run_id.to_owned(), (address, now_ms));
+        }
+        for replica in replicas.into_iter().filter(is_plain).take(REPLICAS_MAX) {
+            self.replicas.insert(replica, now_ms);
+        }
+        before != self.addresses()
+    }
+
+    /// A replica has connected. Returns whether it is new.
+    fn add_replica(&mut self, replica: HostPort, now_ms: i64) -> bool {
+        let has_room = self.replicas.len() < REPLICAS_MAX || self.replicas.contains_key(&replica);
+        has_room && !self.name.is_empty() && is_plain(&replica) && self.replicas.insert(replica, now_ms).is_none()
+    }
+
+    fn addresses(&self) -> (Vec<HostPort>, Vec<HostPort>) {
+        (self.sentinels(), self.replicas())
+    }
+
+    /// The sentinels' name for the primary.
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Where the sentinels are.
+    pub(crate) fn sentinels(&self) -> Vec<HostPort> {
+        self.sentinels.values().map(|(address, _)| address.clone()).collect()
+    }
+
+    /// Where the replicas were.
+    pub(crate) fn replicas(&self) -> Vec<HostPort> {
+        self.replicas.keys().cloned().collect()
+    }
+
+    /// Whether there is nothing to store.
+    pub fn is_empty(&self) -> bool {
+        self.name.is_empty()
+    }
+
+    /// Whether the server had both sentinels and replicas, so that it may have been replaced.
+    pub(crate) fn was_watched_primary(&self) -> bool {
+        !self.sentinels.is_empty() && !self.replicas.is_empty()
+    }
+
+    /// The text of the file. `own` names the server, so that a copy of the file is ignored on another machine.
+    pub fn write(&self, own: &str) -> String {
+        let mut text = format!("{FIRST_LINE}\nserver {own}\nname {}\n", self.name);
+        for (run_id, ((host, port), _)) in &self.sentinels {
+            let _ = writeln!(text, "sentinel {run_id} {host} {port}");
+        }
+        for (host, port) in self.replicas.keys() {
+            let _ = writeln!(text, "replica {host} {port}");
+        }
+        if let Some(offset) = self.stopped_at {
+            let _ = writeln!(text, "{STOPPED} {offset}");
+        }
+        text
+    }
+
+    /// Reads the file of the server `own`. Returns `None` if it is another server's, or a line is damaged.
+    pub fn read(text: &str, own: &str, now_ms: i64) -> Option<Self> {
+        let mut known = Self::default();
+        let mut lines = text.lines().filter(|line| !line.starts_with('#'));
+        if lines.next()?.strip_prefix("server ") != Some(own) {
+            return None;
+        }
+        known.name = lines.next()?.strip_prefix("name ").filter(|name| !name.is_empty())?.to_owned();
+        for line in lines {
+            let address =
+                |host: &str, port: &str| Some((host.to_owned(), port.parse().ok().filter(|port| *port != 0)?));
+            match line.split(' ').collect::<Vec<_>>().as_slice() {
+                ["sentinel", run_id, host, port] => {
+                    known.sentinels.insert((*run_id).to_owned(), (address(host, port)?, now_ms));
+                }
+                ["replica", host, port] => _ = known.replicas.insert(address(host, port)?, now_ms),
+                [STOPPED] => known.stopped_at = Some(0),
+                [STOPPED, offset] => known.stopped_at = Some(offset.parse().ok()?),
+                _ => return None,
+            }
+        }
+        Some(known)
+    }
+}
+
+/// Whether a host is one word, as every real one is. A replica may announce anything.
+fn is_plain((host, _): &HostPort) -> bool {
+    !host.is_empty() && host.chars().all(|c| c.is_ascii_graphic())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hear(known: &mut KnownSentinels, sentinel: u16, name: &str, replicas: Vec<HostPort>, now_ms: i64) -> bool {
+        known.hear(name, &format!("{sentinel:040}"), (format!("10.0.0.{sentinel}"), 26379), replicas, now_ms)
+    }
+
+    fn replica(n: u16) -> HostPort {
+        ("10.0.1.1".into(), n)
+    }
+
+    #[test]
+    fn only_a_new_address_is_a_change() {
+        let mut known = KnownSentinels::default();
+        assert!(hear(&mut known, 1, "m", vec![], 0));
+        assert!(!hear(&mut known, 1, "m", vec![], 10_000));
+        assert!(hear(&mut known, 2, "m", vec![], 10_000));
+        assert!(hear(&mut known, 1, "m", vec![replica(1)], 20_000));
+        // A replica that is away for a moment has still been one.
+        assert!(!hear(&mut known, 2, "m", vec![], 30_000));
+        assert!(!known.add_replica(replica(1), 40_000) && !KnownSentinels::default().add_replica(replica(1), 0));
+        assert_eq!((known.sentinels().len(), known.replicas()), (2, vec![replica(1)]));
+    }
+
+    #[test]
+    fn silent_sentinels_and_absent_replicas_are_forgotten() {
+        let mut known = KnownSentinels::default();
+        hear(&mut known, 1, "m", vec![replica(1)], 0);
+        hear(&mut known, 2, "m", vec![replica(2)], KEPT_MS / 2);
+        assert!(hear(&mut known, 2, "m", vec![replica(2)], KEPT_MS));
+        assert_eq!((known.sentinels(), known.replicas()), (vec![("10.0.0.2".into(), 26379)], vec![replica(2)]));
+    }
+
+    #[test]
+    fn another_name_is_believed_when_the_present_one_is_silent() {
+        let mut known = KnownSentinels::default();
+        hear(&mut known, 1, "m", vec![replica(1)], 0);
+        assert!(!hear(&mut known, 2, "other", vec![], SILENT_MS - 1));
+        assert_eq!(known.name(), "m");
+        assert!(hear(&mut known, 2, "other", vec![], SILENT_MS));
+        assert_eq!((known.name(), known.sentinels().len(), known.replicas().len()), ("other", 1, 0));
+    }
+
+    #[test]
+    fn only_the_server_that_wrote_a_file_reads_it() {
+        let mut known = KnownSentinels::default();
+        for n in 1..4 {
+            hear(&mut known, n, "my master", vec![replica(n)], 7);
+        }
+        known.stopped_at = Some(500);
+        let text = known.write("a:6379");
+        assert_eq!(KnownSentinels::read(&text, "a:6379", 7), Some(known));
+        assert_eq!((KnownSentinels::read(&text, "a:6380", 7), KnownSentinels::read(&text, "b:6379", 7)), (None, None));
+        for bad in ["", "server a:6379", "name ", "name m\nreplica h", "name m\nreplica h 0"] {
+            assert_eq!(KnownSentinels::read(&format!("server a:6379\n{bad}"), "a:6379", 7), None, "{bad:?}");
+        }
+        // Whatever a crash or a hand made of it, it is read or refused.
+        for cut in 0..text.len() {
+            KnownSentinels::read(&text[..cut], "a:6379", 7);
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! What a server is at this moment, and what it does with a write. This is the only place that decides it.
+
+use crate::context::Context;
+use crate::restart::Restart;
+use crate::stop::Stop;
+use aof::Aof;
+use repl::{Link, OldData, Stage};
+
+/// The state that the engine must follow before it runs another command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Status {
+    /// Primary or replica.
+    pub role: Role,
+    /// Whether the data is there.
+    pub loading: Loading,
+    /// Changes go into the replication log.
+    pub records: bool,
+    /// Another server may read the log, so it gets Pub/Sub messages too.
+    pub is_shared: bool,
+    /// There is an append-only file, which also wants the changes that stay out of the log.
+    pub appends: bool,
+    /// The append-only file holds all data.
+    pub aof_is_complete: bool,
+    /// One bit for each [`Reason`] that applies.
+    reasons: u16,
+}
+
+/// Whose writes a server takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// Those of clients.
+    Primary,
+    /// Those of its primary.
+    Replica {
+        /// The number of the current attempt to follow. It changes with the primary, too.
+        attempt: u64,
+    },
+}
+
+/// Whether the data is there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loading {
+    /// It is.
+    No,
+    /// The files of the start are being read.
+    Files,
+    /// The files are read, and only the sentinels' answers are missing.
+    AwaitingSentinels,
+    /// A full sync is being received, and this happens to the old data meanwhile.
+    FullSync(OldData),
+    /// The data was dropped for a full sync that failed.
+    Missing,
+}
+
+impl Loading {
+    /// Whether the databases are empty because their data is still to come. They must not be saved then.
+    pub fn awaits_data(self) -> bool {
+        match self {
+            Self::Files | Self::AwaitingSentinels | Self::FullSync(OldData::Dropped) | Self::Missing => true,
+            Self::No | Self::FullSync(OldData::Hidden | OldData::Kept | OldData::Served) => false,
+        }
+    }
+
+    /// Whether clients get `LOADING`.
+    pub fn hides_data(self) -> bool {
+        self.awaits_data() || self == Self::FullSync(OldData::Hidden)
+    }
+
+    pub(crate) fn of(cx: &Context, restart: &Restart) -> Self {
+        let is_missing = cx.node.lineage().is_missing();
+        restart.loading().unwrap_or_else(|| match cx.node.link().and_then(Link::receiving) {
+            Some(old_data) => Self::FullSync(if is_missing { OldData::Dropped } else { old_data }),
+            None if is_missing => Self::Missing,
+            None => Self::No,
+        })
+    }
+}
+
+/// What happens to a client's write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Writes {
+    /// It runs.
+    Accept,
+    /// It waits.
+    Hold(Reason),
+    /// It gets an error.
+    Refuse(Reason),
+}
+
+/// Why a write does not run. Several reasons can apply at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reason {
+    /// The data is not there.
+    Loading,
+    /// The server is a read-only replica.
+    ReadOnly,
+    /// The link is down, and `replica-serve-stale-data` is off. Reads are refused too.
+    StaleData,
+    /// The append-only file cannot be written.
+    AofFailed,
+    /// The last background save failed.
+    SaveFailed,
+    /// The server has restarted or stalled, and a replica may have more data or its role.
+    Fenced,
+    /// Fewer replicas are in step than `min-replicas-to-write`.
+    TooFewReplicas,
+    /// The server is handing its role over.
+    Handover,
+    /// The server has stalled, and checks that its replicas still follow it.
+    LeadershipCheck,
+    /// The server is stopping.
+    Shutdown,
+    /// A replica is about to be cut off for being too far behind.
+    Backpressure,
+}
+
+impl Reason {
+    const REFUSING: [Self; 7] = [
+        Self::Loading,
+        Self::ReadOnly,
+        Self::StaleData,
+        Self::AofFailed,
+        Self::SaveFailed,
+        Self::Fenced,
+        Self::TooFewReplicas,
+    ];
+    const HOLDING: [Self; 4] = [Self::Handover, Self::LeadershipCheck, Self::Shutdown, Self::Backpressure];
+
+    const fn bit_if(self, applies: bool) -> u16 {
+        (applies as u16) << self as u16
+    }
+}
+
+impl Status {
+    pub(crate) fn of(now_ms: i64, cx: &Context, aof: &Aof, restart: &Restart, stop: &Stop, is_slowed: bool) -> Self {
+        let Context { node, settings, saving, .. } = cx;
+        let (is_replica, loading) = (node.is_replica(), Loading::of(cx, restart));
+        let has_too_few = || node.replicas().good(now_ms, settings.min_replicas_lag_s) < settings.min_replicas;
+        let save_blocks = saving.last_failed && settings.stops_writes_on_save_error && settings.has_save_points;
+        let reasons = Reason::Loading.bit_if(loading.hides_data())
+            | Reason::ReadOnly.bit_if(is_replica && settings.replica_read_only)
+            | Reason::StaleData.bit_if(is_replica && !node.is_linked() && !settings.replica_serves_stale_data)
+            | Reason::AofFailed.bit_if(aof.failure().is_some())
+            | Reason::SaveFailed.bit_if(save_blocks)
+            | Reason::Fenced.bit_if(!is_replica && restart.is_fenced())
+            | Reason::TooFewReplicas.bit_if(!is_replica && settings.min_replicas > 0 && has_too_few())
+            | Reason::Handover.bit_if(node.failover_stage() != Stage::None)
+            | Reason::LeadershipCheck.bit_if(restart.checks_leadership())
+            | Reason::Shutdown.bit_if(node.stop_holds_writes() || stop.holds_writes())
+            | Reason::Backpressure.bit_if(is_slowed);
+        Self {
+            role: if is_replica { Role::Replica { attempt: node.attempt() } } else { Role::Primary },
+            loading,
+            records: node.lineage().is_recording(),
+            is_shared: node.is_shared(),
+            appends: aof.is_on(),
+            aof_is_complete: aof.is_healthy(),
+            reasons,
+        }
+    }
+
+    /// Whether this reason applies.
+    pub fn has(&self, reason: Reason) -> bool {
+        self.reasons & reason.bit_if(true) != 0
+    }
+
+    /// What happens to a client's write, with the first reason.
+    pub fn writes(&self) -> Writes {
+        let refusal = Reason::REFUSING.into_iter().find(|reason| self.has(*reason));
+        refusal.map(Writes::Refuse).or(self.hold().map(Writes::Hold)).unwrap_or(Writes::Accept)
+    }
+
+    /// The first reason why the stream must not grow. It also stops expiry and `PUBLISH`, whether or not writes are refused.
+    pub fn hold(&self) -> Option<Reason> {
+        Reason::HOLDING.into_iter().find(|reason| self.has(*reason))
+    }
+}

@@ -1,0 +1,331 @@
+//! Stopping: handing over, waiting for replicas, and leaving files that hold everything.
+//!
+//! ```text
+//!   request ─► hand over ─► wait for replicas ─► CancelSave ─► FlushAof ─► Save ─► Exit
+//!              └─ both within `shutdown-timeout` ┘                └─ an error ┴─► Failed: the server serves again
+//! ```
+//! Writes wait during a handover and while replicas catch up, so none is acknowledged and then lost. [`repl::Node`] decides these two steps.
+//!
+//! The server cannot stop while the append-only file lacks its base. `SHUTDOWN` then fails, and its client can try again. Nobody sends a
+//! signal twice, so a signal waits for the base.
+
+use crate::api::Action;
+use crate::context::Context;
+use crate::files;
+use aof::Aof;
+use repl::{Progress, Stage, StopAdvice, StopPlan};
+
+/// The words of `SHUTDOWN`, or of `shutdown-on-sigterm`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StopMode {
+    /// Save even without save points.
+    pub save: bool,
+    /// Do not save.
+    pub nosave: bool,
+    /// Do not wait for replicas.
+    pub now: bool,
+    /// Exit even if the files cannot be written.
+    pub force: bool,
+    /// Hand over to a replica first.
+    pub failover: bool,
+}
+
+/// What happens to a stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StopEvent {
+    /// `SHUTDOWN`.
+    Command(StopMode),
+    /// A signal asks for a stop.
+    Signal {
+        /// Its name.
+        name: &'static str,
+        /// What the options say for it.
+        mode: StopMode,
+        /// It is SIGINT, which ends the process at once if a signal has come before.
+        is_interrupt: bool,
+        /// Ticks are suspended, and the stop begins with the next one.
+        waits_for_tick: bool,
+    },
+    /// `SHUTDOWN ABORT`.
+    Abort,
+    /// [`StopAction::CancelSave`] is done.
+    SaveCancelled,
+    /// [`StopAction::FlushAof`] is done.
+    AofFlushed,
+    /// [`StopAction::Save`] is done.
+    Saved {
+        /// The file is on the disk.
+        is_saved: bool,
+    },
+}
+
+/// What the driver does for a stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StopAction {
+    /// A stop has begun: let a script that waits in the debugger run to its end.
+    Begun,
+    /// A replica has taken over. Nothing is to be done.
+    HandedOver,
+    /// Cancel a background save. If its file is already replacing the old one, report nothing: the next tick asks again.
+    CancelSave,
+    /// Write and sync the append-only file, and wait for that.
+    FlushAof,
+    /// Save the final snapshot, and wait for that.
+    Save,
+    /// The server keeps running: answer the clients in `SHUTDOWN` with an error.
+    Failed,
+    /// End the process.
+    Exit {
+        /// The exit status is 0.
+        is_success: bool,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// The next tick begins the stop.
+    Due,
+    /// It hands over, or waits for replicas, a script or a save.
+    Begun,
+    /// Only the base of the append-only file is missing. Writes wait, so the replicas stay in sync.
+    AwaitsBase,
+    /// The base took longer than `shutdown-timeout`. The server serves, and begins the stop again when the base is complete.
+    Deferred,
+    /// The process is about to end.
+    Exiting,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Pending {
+    mode: StopMode,
+    /// When the stop continues without the replicas.
+    deadline_ms: i64,
+    phase: Phase,
+    /// A signal has asked for it, too.
+    is_signalled: bool,
+    /// The driver has been told to close the files.
+    is_closing: bool,
+}
+
+/// The stop that is under way, if any.
+#[derive(Debug, Default)]
+pub(crate) struct Stop(Option<Pending>);
+
+/// What a stop needs to know about the files.
+#[derive(Clone, Copy)]
+pub(crate) struct Files<'a> {
+    pub aof: &'a Aof,
+    /// The databases are empty because their data is still to come.
+    pub awaits_data: bool,
+}
+
+impl Files<'_> {
+    /// Whether the append-only file needs a base, and is going to get one.
+    fn is_writing_base(self, cx: &Context) -> bool {
+        self.aof.lacks_base() && self.aof.failure().is_none() && !self.awaits_data && !cx.engine.script_suspended
+    }
+}
+
+/// The process may end.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Exit {
+    pub is_success: bool,
+    /// The files hold all data.
+    pub is_clean: bool,
+}
+
+impl Stop {
+    pub fn deadline_ms(&self) -> Option<i64> {
+        self.0.map(|pending| pending.deadline_ms)
+    }
+
+    pub fn is_closing(&self) -> bool {
+        self.0.is_some_and(|pending| pending.is_closing)
+    }
+
+    pub fn is_exiting(&self) -> bool {
+        self.0.is_some_and(|pending| pending.phase == Phase::Exiting)
+    }
+
+    /// Whether writes wait for the base of the append-only file.
+    pub fn holds_writes(&self) -> bool {
+        self.0.is_some_and(|pending| pending.phase == Phase::AwaitsBase)
+    }
+
+    pub fn handle(&mut self, now_ms: i64, cx: &mut Context, files: Files, event: StopEvent) -> Option<Exit> {
+        if self.is_exiting() {
+            return None;
+        }
+        match event {
+            StopEvent::Command(mode) => self.request(now_ms, cx, files, mode, false),
+            StopEvent::Signal { is_interrupt: true, .. } if self.0.is_some_and(|pending| pending.is_signalled) => {
+                cx.warn("You insist... exiting now.");
+                return self.exit(Exit { is_success: false, is_clean: false });
+            }
+            StopEvent::Signal { name, mode, waits_for_tick, .. } => {
+                cx.warn(format!("Received {name} scheduling shutdown..."));
+                if waits_for_tick {
+                    self.0 = Some(Pending {
+                        mode,
+                        deadline_ms: i64::MAX,
+                        phase: Phase::Due,
+                        is_signalled: true,
+                        is_closing: false,
+                    });
+                } else {
+                    self.request(now_ms, cx, files, mode, true);
+                }
+            }
+            StopEvent::Abort => self.cancel(now_ms, cx),
+            StopEvent::SaveCancelled => {
+                report_replicas(now_ms, cx);
+                if !cx.settings.aof.enabled || files.awaits_data {
+                    return self.save_or_exit(cx, files);
+                }
+                cx.notice("Calling fsync() on the AOF file.");
+                cx.push(Action::Stop(StopAction::FlushAof));
+            }
+            StopEvent::AofFlushed if self.may_leave_aof(cx, files.aof) => return self.save_or_exit(cx, files),
+            StopEvent::AofFlushed => self.fail(now_ms, cx),
+            StopEvent::Saved { is_saved } if is_saved || self.0?.mode.force => return self.finish(cx, files, is_saved),
+            StopEvent::Saved { .. } => {
+                cx.warn("Error trying to save the DB, can't exit.");
+                self.fail(now_ms, cx);
+            }
+        }
+        None
+    }
+
+    /// Continues the stop if what it waits for has happened, or the time is up.
+    pub fn tick(&mut self, now_ms: i64, cx: &mut Context, files: Files) {
+        let Some(Pending { mode, phase, .. }) = self.0 else { return };
+        match phase {
+            Phase::Deferred if files.is_writing_base(cx) => {}
+            Phase::Due | Phase::Deferred => self.request(now_ms, cx, files, mode, false),
+            Phase::AwaitsBase => self.close_files(now_ms, cx, files),
+            Phase::Begun => {
+                let advice = cx.node.advance_stop(now_ms);
+                self.follow(now_ms, cx, files, advice);
+            }
+            Phase::Exiting => {}
+        }
+    }
+
+    /// A stop that is under way continues as it began. But one that waits for a script, which may never end, can be told not to save.
+    fn request(&mut self, now_ms: i64, cx: &mut Context, files: Files, mut mode: StopMode, mut is_signalled: bool) {
+        let mut deadline_ms = now_ms + cx.settings.shutdown_timeout_ms;
+        if let Some(pending) = &mut self.0 {
+            pending.is_signalled |= is_signalled;
+            is_signalled = pending.is_signalled;
+            pending.mode.force |= mode.force && pending.phase == Phase::AwaitsBase;
+            if matches!(pending.phase, Phase::Begun | Phase::AwaitsBase) {
+                let abandons_script = mode.nosave && !pending.mode.nosave && cx.engine.script_suspended;
+                if !abandons_script || cx.node.failover_stage() != Stage::None {
+                    return;
+                }
+                (mode, deadline_ms) = (StopMode { nosave: true, save: false, ..pending.mode }, pending.deadline_ms);
+                cx.node.cancel_stop(now_ms);
+            }
+        }
+        cx.notice("User requested shutdown...");
+        self.0 = Some(Pending { mode, deadline_ms, phase: Phase::Begun, is_signalled, is_closing: false });
+        cx.push(Action::Stop(StopAction::Begun));
+        let hand_over = mode.failover && !cx.engine.is_paused_by_sentinel;
+        let plan = StopPlan { deadline_ms, hand_over, wait: !mode.now, abandons_change: mode.nosave };
+        let advice = cx.node.begin_stop(now_ms, plan);
+        self.follow(now_ms, cx, files, advice);
+    }
+
+    fn follow(&mut self, now_ms: i64, cx: &mut Context, files: Files, advice: StopAdvice) {
+        match advice {
+            StopAdvice::Wait => {}
+            StopAdvice::HandedOver => cx.push(Action::Stop(StopAction::HandedOver)),
+            StopAdvice::Go => self.close_files(now_ms, cx, files),
+        }
+    }
+
+    fn close_files(&mut self, now_ms: i64, cx: &mut Context, files: Files) {
+        let Some(pending @ Pending { mode, .. }) = self.0 else { return };
+        if cx.engine.script_suspended && !mode.nosave {
+            // Half of a script's changes must not be saved. The next tick asks again.
+        } else if !pending.is_signalled || mode.force || !files.is_writing_base(cx) {
+            self.0 = Some(Pending { is_closing: true, ..pending });
+            cx.push(Action::Stop(StopAction::CancelSave));
+        } else if now_ms >= pending.deadline_ms {
+            cx.warn(
+                "Writing initial AOF, can't exit within shutdown-timeout: serving until it is complete, then shutting down. SHUTDOWN FORCE exits without it.",
+            );
+            cx.node.cancel_stop(now_ms);
+            cx.push(Action::Stop(StopAction::Failed));
+            self.0 = Some(Pending { phase: Phase::Deferred, ..pending });
+        } else if pending.phase != Phase::AwaitsBase {
+            cx.notice("Writing initial AOF, can't exit yet: waiting for it.");
+            self.0 = Some(Pending { phase: Phase::AwaitsBase, ..pending });
+        }
+    }
+
+    /// Whether the next start would load all data from the append-only file, or the mode accepts that it would not.
+    fn may_leave_aof(&self, cx: &mut Context, aof: &Aof) -> bool {
+        let mode = self.0.map(|pending| pending.mode).unwrap_or_default();
+        let (problem, may_exit) = match aof.failure() {
+            None if aof.is_healthy() => return true,
+            None => ("Writing initial AOF".into(), mode.force),
+            Some(error) => (format!("The AOF is incomplete ({error})"), mode.force || mode.nosave),
+        };
+        cx.warn(format!("{problem}{}", if may_exit { ". Exit anyway." } else { ", can't exit." }));
+        may_exit
+    }
+
+    fn save_or_exit(&mut self, cx: &mut Context, files: Files) -> Option<Exit> {
+        let mode = self.0?.mode;
+        if files.awaits_data || !(mode.save || cx.settings.has_save_points && !mode.nosave) {
+            return self.finish(cx, files, false);
+        }
+        cx.notice("Saving the final RDB snapshot before exiting.");
+        cx.push(Action::Stop(StopAction::Save));
+        None
+    }
+
+    fn finish(&mut self, cx: &Context, files: Files, has_final_snapshot: bool) -> Option<Exit> {
+        let aof_has_all = files.aof.is_healthy() && !cx.engine.script_suspended;
+        let is_clean = files::is_clean_stop(cx.settings.aof.enabled, aof_has_all, has_final_snapshot);
+        self.exit(Exit { is_success: true, is_clean })
+    }
+
+    fn exit(&mut self, exit: Exit) -> Option<Exit> {
+        self.0.as_mut()?.phase = Phase::Exiting;
+        Some(exit)
+    }
+
+    fn fail(&mut self, now_ms: i64, cx: &mut Context) {
+        cx.warn("Errors trying to shut down the server. Check the logs for more information.");
+        self.cancel(now_ms, cx);
+        cx.push(Action::Stop(StopAction::Failed));
+    }
+
+    fn cancel(&mut self, now_ms: i64, cx: &mut Context) {
+        self.0 = None;
+        cx.node.cancel_stop(now_ms);
+    }
+}
+
+/// Logs which replicas the stop leaves behind.
+fn report_replicas(now_ms: i64, cx: &mut Context) {
+    let (end, replicas) = (cx.node.offset(), cx.node.replicas());
+    let has_all = |replica: &Progress| replica.is_online() && replica.acknowledged() >= end;
+    let lagging = replicas.iter().filter(|(_, replica)| !has_all(replica)).map(|(id, replica)| {
+        format!(
+            "Lagging replica {} reported offset {} behind master, lag={}, state={}.",
+            replicas.name(id),
+            end - replica.acknowledged().min(end),
+            (now_ms - replica.acknowledged_ms()) / 1000,
+            replica.state_name()
+        )
+    });
+    let mut lines: Vec<String> = lagging.collect();
+    if !replicas.is_empty() {
+        let (in_sync, all) = (replicas.len() - lines.len(), replicas.len());
+        lines.push(format!("{in_sync} of {all} replicas are in sync when shutting down."));
+    }
+    lines.into_iter().for_each(|line| cx.notice(line));
+}

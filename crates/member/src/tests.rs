@@ -1,0 +1,188 @@
+//! The restart states, the fence and the leadership check, driven through the public calls alone.
+
+use crate::*;
+use repl::{PsyncAnswer, ReplicaId, ReplicationId};
+
+const HISTORY: &[u8] = &[b'1'; 40];
+const LATER: &[u8] = &[b'9'; 40];
+const A: ReplicaId = ReplicaId { number: 1, slot: 0 };
+const B: ReplicaId = ReplicaId { number: 2, slot: 1 };
+const FENCED: Writes = Writes::Refuse(Reason::Fenced);
+
+fn at(ms: i64) -> Now {
+    Now { ms, ..Now::default() }
+}
+
+fn host(last: u8) -> HostPort {
+    (format!("10.0.0.{last}"), 6379)
+}
+
+/// The file of a server with three sentinels and two replicas.
+fn recalled(last_line: &str) -> Recalled {
+    let sentinels: String = (1..=3).map(|n| format!("sentinel id{n} 10.0.1.{n} 26379\n")).collect();
+    let text = format!("server me\nname m\n{sentinels}replica 10.0.0.2 6379\nreplica 10.0.0.3 6379\n{last_line}");
+    Recalled::Known(KnownSentinels::read(&text, "me", 0).unwrap())
+}
+
+/// Starts a server with data up to `offset`, or without any. The sentinels give these answers.
+fn started(start: Start, offset: Option<u64>, answers: &[Answer]) -> Member {
+    let mut member = Member::new([7; 20], Settings { replica_read_only: true, ..Settings::default() });
+    member.handle(at(0), Event::Start(Box::new(start)));
+    let position = offset.map(|offset| (ReplicationId::parse(HISTORY).unwrap(), offset));
+    member.handle(at(0), Event::Loaded(Box::new(Loaded { position, aof: None, has_snapshot_keys: offset.is_some() })));
+    for answer in answers {
+        member.handle(at(0), Event::SentinelAnswered(host(100), answer.clone()));
+    }
+    while let Some(action) = member.poll() {
+        match action {
+            Action::InstallData => member.handle(at(0), Event::Installed { is_empty: offset.is_none() }),
+            Action::MatchPrimary { primary: (host, _), .. } => {
+                member.handle(at(0), Event::PrimaryMatched { was_replica: host == "replica.example" });
+            }
+            _ => {}
+        }
+    }
+    member
+}
+
+fn crashed() -> Member {
+    started(Start { recalled: recalled(""), ..Start::default() }, Some(500), &[Answer::Ours, Answer::Ours])
+}
+
+fn writes_at(member: &mut Member, now_ms: i64, is_watched: bool) -> Writes {
+    member.handle(at(now_ms), Event::Tick { has_sentinel_subscriber: is_watched });
+    member.status(now_ms).writes()
+}
+
+fn psync(
+    member: &mut Member,
+    now_ms: i64,
+    client: ReplicaId,
+    id: &[u8],
+    offset: i64,
+) -> Result<PsyncAnswer, SyncError> {
+    member.psync(at(now_ms), SyncRequest { client, seen_ip: "10.0.0.2", id, offset, newest_feature: None })
+}
+
+#[test]
+fn each_kind_of_restart_refuses_writes_for_its_own_time() {
+    let (clean, three) = ("stopped-properly 500", |answer: Answer| vec![answer; 3]);
+    for (recalled, answers, fence_ms) in [
+        (Recalled::Nothing, vec![], 0),
+        (recalled(clean), three(Answer::Ours), 0),
+        (recalled("stopped-properly 501"), three(Answer::Ours), 1000),
+        (recalled(""), three(Answer::Ours), 1000),
+        (recalled(clean), three(Answer::Silent), 1000),
+        (recalled(clean), vec![Answer::Other(host(2)), Answer::Silent, Answer::Silent], 1000),
+        (recalled(clean), three(Answer::Other(host(9))), 10_000),
+        (recalled(clean), three(Answer::Refused("NOAUTH".into())), 30_000),
+        (recalled(clean), three(Answer::Unasked("no thread".into())), 30_000),
+        (Recalled::Unreadable, vec![], 30_000),
+    ] {
+        let case = format!("{recalled:?} {answers:?}");
+        let mut member = started(Start { recalled, ..Start::default() }, Some(500), &answers);
+        if fence_ms > 0 {
+            assert_eq!(writes_at(&mut member, fence_ms - 1, true), FENCED, "{case}");
+        }
+        assert_eq!(writes_at(&mut member, fence_ms, true), Writes::Accept, "{case}");
+    }
+}
+
+#[test]
+fn only_a_former_replica_is_followed_unless_the_sentinels_were_named_by_hand() {
+    for (primary, was_replica) in [(host(2), true), (("replica.example".into(), 6379), true), (host(9), false)] {
+        let answers = [Answer::Other(primary.clone()), Answer::Other(primary.clone())];
+        let remembering = started(Start { recalled: recalled(""), ..Start::default() }, Some(500), &answers);
+        assert_eq!(remembering.node().primary(), Some(&primary).filter(|_| was_replica));
+        let hint = Some(("m".into(), vec![host(100); 3]));
+        assert_eq!(started(Start { hint, ..Start::default() }, Some(500), &answers).node().primary(), Some(&primary));
+    }
+}
+
+#[test]
+fn a_start_waits_for_silent_sentinels_only_until_its_deadline() {
+    let mut member = started(Start { recalled: recalled(""), ..Start::default() }, Some(500), &[Answer::Ours]);
+    assert_eq!(member.next_deadline(at(400)), Some(std::time::Duration::from_millis(600)));
+    member.handle(at(999), Event::BatchDone);
+    assert_eq!(member.status(999).loading, Loading::AwaitingSentinels);
+    member.handle(at(1000), Event::BatchDone);
+    assert!(std::iter::from_fn(|| member.poll()).any(|action| matches!(action, Action::InstallData)));
+}
+
+#[test]
+fn the_fence_ends_when_all_replicas_have_resumed() {
+    let mut member = crashed();
+    psync(&mut member, 10, A, HISTORY, 501).unwrap();
+    assert_eq!(member.status(10).writes(), FENCED, "the other one may have more");
+    psync(&mut member, 10, B, HISTORY, 501).unwrap();
+    assert_eq!(member.status(10).writes(), Writes::Accept);
+
+    let mut member = started(Start { recalled: Recalled::Unreadable, ..Start::default() }, Some(500), &[]);
+    psync(&mut member, 10, A, HISTORY, 501).unwrap();
+    assert_eq!(member.status(10).writes(), Writes::Accept, "one replica is enough where their number is unknown");
+}
+
+#[test]
+fn a_replica_with_more_data_extends_the_fence_and_keeps_its_data() {
+    let mut member = crashed();
+    assert_eq!(psync(&mut member, 10, A, HISTORY, 502), Err(SyncError::StartedWithLess));
+    assert_eq!([2999, 3000].map(|ms| writes_at(&mut member, ms, true)), [FENCED, Writes::Accept]);
+    assert_eq!(psync(&mut member, 3000, A, HISTORY, 502), Ok(PsyncAnswer::FullSync { refused: true }));
+    // The data file may be older than the replica's replication ID. The offsets show who has more.
+    assert_eq!(psync(&mut crashed(), 10, A, LATER, 502), Err(SyncError::StartedWithLess));
+    assert_eq!(psync(&mut crashed(), 10, A, LATER, 501), Ok(PsyncAnswer::FullSync { refused: true }));
+}
+
+#[test]
+fn a_server_that_lost_its_folder_is_fenced_once_sentinels_reconnect() {
+    let mut member = started(Start::default(), None, &[]);
+    assert_eq!(psync(&mut member, 10, A, HISTORY, 502), Err(SyncError::StartedEmpty));
+    assert_eq!(writes_at(&mut member, 100, false), Writes::Accept, "without sentinels it serves, as Redis does");
+    let writes = [200, 2999, 3000, 4000].map(|ms| writes_at(&mut member, ms, true));
+    assert_eq!(writes, [FENCED, FENCED, Writes::Accept, Writes::Accept]);
+}
+
+#[test]
+fn a_server_that_started_empty_does_not_empty_a_replica_at_once() {
+    for (is_watched, until_ms) in [(false, 3000), (true, 10_000)] {
+        let mut member = started(Start::default(), None, &[]);
+        writes_at(&mut member, 0, is_watched);
+        assert_eq!(psync(&mut member, until_ms - 1, A, HISTORY, 501), Err(SyncError::StartedEmpty));
+        for id in [&b"?"[..], HISTORY] {
+            assert!(psync(&mut member, 0, B, id, -1).is_ok(), "an empty replica is served at once");
+        }
+        assert!(psync(&mut member, until_ms, A, HISTORY, 501).is_ok());
+    }
+}
+
+fn woken(after_ms: i64, is_watched: bool) -> Member {
+    let mut member = started(Start::default(), Some(500), &[]);
+    writes_at(&mut member, 0, is_watched);
+    psync(&mut member, 0, A, HISTORY, 501).unwrap();
+    member.handle(at(after_ms), Event::RoundBegins);
+    member.record(b"heartbeat");
+    member
+}
+
+#[test]
+fn after_a_stall_writes_wait_for_a_fresh_acknowledgement_or_a_timeout() {
+    let held = Writes::Hold(Reason::LeadershipCheck);
+    assert_eq!([woken(499, true), woken(5000, false)].map(|member| member.status(5000).writes()), [Writes::Accept; 2]);
+    for (acknowledged, now_ms, expected) in
+        [(500, 5099, held), (509, 5001, Writes::Accept), (500, 5100, Writes::Accept)]
+    {
+        let mut member = woken(5000, true);
+        member.handle(at(now_ms), Event::ReplicaAcknowledged(A, acknowledged));
+        member.handle(at(now_ms), Event::BatchDone);
+        assert_eq!(member.status(now_ms).writes(), expected, "{acknowledged} {now_ms}");
+    }
+}
+
+#[test]
+fn writes_are_refused_for_a_second_when_a_replica_has_left_during_a_stall() {
+    let mut member = woken(5000, true);
+    member.handle(at(5000), Event::ClientGone(A));
+    member.handle(at(5000), Event::BatchDone);
+    assert_eq!((member.status(5000).writes(), member.status(5000).hold()), (FENCED, None));
+    assert_eq!([5999, 6000].map(|ms| writes_at(&mut member, ms, true)), [FENCED, Writes::Accept]);
+}

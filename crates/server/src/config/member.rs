@@ -1,0 +1,74 @@
+//! The options as the member knows them. A sentinel has no data, so its member never saves or appends.
+
+use aof::Fsync;
+use engine::config::Config;
+use engine::config::values::{AppendFsync, DisklessLoad, ShutdownMode};
+use member::{Settings, StopMode};
+use repl::{DataPolicy, LagLimit};
+
+/// The options that the member acts on.
+pub fn settings(config: &Config) -> Settings {
+    Settings {
+        replication: replication(config),
+        aof: aof(config),
+        replica_read_only: config.replica_read_only,
+        replica_serves_stale_data: config.replica_serve_stale_data,
+        min_replicas: config.min_replicas_to_write.get() as usize,
+        min_replicas_lag_s: config.min_replicas_max_lag.get(),
+        has_save_points: !config.save.0.is_empty() && !config.sentinel,
+        stops_writes_on_save_error: config.stop_writes_on_bgsave_error,
+        shutdown_timeout_ms: config.shutdown_timeout.get() * 1000,
+    }
+}
+
+/// The words of `SHUTDOWN`, or of an option for a signal.
+pub fn stop_mode(
+    config: &Config,
+    ShutdownMode { save, nosave, now, force, failover, safe: _ }: ShutdownMode,
+) -> StopMode {
+    StopMode { save: save && !config.sentinel, nosave, now, force, failover }
+}
+
+fn replication(config: &Config) -> repl::Settings {
+    let limit = &config.client_output_buffer_limit.0[1];
+    repl::Settings {
+        timeout_ms: config.repl_timeout.get().saturating_mul(1000),
+        heartbeat_s: config.repl_ping_replica_period.get(),
+        backlog_bytes: config.repl_backlog_size.get() as u64,
+        backlog_ttl_ms: config.repl_backlog_ttl.get().saturating_mul(1000),
+        diskless_sync: config.repl_diskless_sync,
+        sync_delay_ms: config.repl_diskless_sync_delay.get().saturating_mul(1000),
+        sync_replicas_max: config.repl_diskless_sync_max_replicas.get() as usize,
+        lag_limit: LagLimit {
+            hard_bytes: limit.hard_bytes,
+            soft_bytes: limit.soft_bytes,
+            soft_ms: limit.soft_seconds.saturating_mul(1000),
+        },
+        backpressure_percent: config.repl_backpressure.get(),
+        tcp_merges: config.repl_disable_tcp_nodelay,
+        data_policy: match config.repl_diskless_load {
+            DisklessLoad::Disabled => DataPolicy::Disabled,
+            DisklessLoad::OnEmptyDb => DataPolicy::OnEmptyDb,
+            DisklessLoad::SwapDb => DataPolicy::SwapDb,
+            DisklessLoad::FlushBeforeLoad | DisklessLoad::FlushDb => DataPolicy::FlushBeforeLoad,
+        },
+    }
+}
+
+fn aof(config: &Config) -> aof::Settings {
+    aof::Settings {
+        enabled: config.appendonly && !config.sentinel,
+        fsync: match config.appendfsync {
+            AppendFsync::Always => Fsync::Always,
+            AppendFsync::EverySec => Fsync::EverySec,
+            AppendFsync::No => Fsync::No,
+        },
+        no_fsync_on_rewrite: config.no_appendfsync_on_rewrite,
+        timestamps: config.aof_timestamp_enabled,
+        rdb_base: config.aof_use_rdb_preamble,
+        rewrite_percent: config.auto_aof_rewrite_percentage.get() as u64,
+        rewrite_min_bytes: config.auto_aof_rewrite_min_size.get() as u64,
+        keeps_history: config.aof_disable_auto_gc,
+        archive_bytes: if config.repl_backlog_disk { config.repl_backlog_disk_size.get() as u64 } else { 0 },
+    }
+}

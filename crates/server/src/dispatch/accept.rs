@@ -1,0 +1,59 @@
+//! A new connection becomes a client, unless a limit or protected mode refuses it.
+
+use super::context::Context;
+use crate::listening::is_local;
+use crate::os::log::log;
+use base::private::Private;
+use base::text::as_word;
+use engine::client::ClientFlags;
+use engine::config::values::TlsAuthClientsUser;
+use net::ConnId;
+
+const PROTECTED_MODE: &[u8] = b"-DENIED Redis is running in protected mode because protected mode is enabled and no password is set for the default user. In this mode connections are only accepted from the loopback interface. If you want to connect from external computers to Redis you may adopt one of the following solutions: 1) Just disable protected mode sending the command 'CONFIG SET protected-mode no' from the loopback interface by connecting to Redis from the same host the server is running, however MAKE SURE Redis is not publicly accessible from internet if you do so. Use CONFIG REWRITE to make this change permanent. 2) Alternatively you can just disable the protected mode by editing the Redis configuration file, and setting the protected mode option to 'no', and then restarting the server. 3) If you started the server manually just for testing, restart it with the '--protected-mode no' option. 4) Set up an authentication password for the default user. NOTE: You only need to do one of the above things in order for the server to start accepting connections from the outside.\r\n";
+
+/// A connection has come in.
+pub fn accepted(Context { engine, connections, .. }: &mut Context, id: ConnId, is_unix: bool) {
+    engine.stats.connections += 1;
+    let (mut addr, laddr) = connections.addresses(id);
+    if is_unix {
+        addr = format!("{}:0", as_word(engine.config.unixsocket.get()));
+    }
+    if connections.len() as i64 >= engine.config.maxclients.get() {
+        engine.stats.refused_connections += 1;
+        return connections.refuse(id, b"-ERR max number of clients reached\r\n");
+    }
+    if engine.config.protected_mode && engine.acl.users.default_user().is_open() && !is_unix && !is_local(&addr) {
+        engine.stats.refused_connections += 1;
+        return connections.refuse(id, PROTECTED_MODE);
+    }
+    let fd = connections.net().fd(id);
+    if let Some(fd) = fd.filter(|_| !is_unix) {
+        let keepalive = engine.config.tcp_keepalive.get();
+        let set = net::set_nodelay(fd, true)
+            .and_then(|()| if keepalive > 0 { net::set_keepalive(fd, keepalive as u64) } else { Ok(()) });
+        if let Err(error) = set {
+            log!(Verbose, "Can't set options of a client's socket: {error}");
+        }
+    }
+    log!(Verbose, "Accepted {addr}");
+    let key =
+        engine.clients.add(addr, laddr, fd.map_or(-1, |fd| std::os::fd::AsRawFd::as_raw_fd(&fd)), engine.steady_ms);
+    engine.clients[key].flags.set(ClientFlags::UNIX, is_unix);
+    engine.become_default_user(key);
+    connections.add_client(id, key.0);
+}
+
+/// An encrypted connection is ready. Its certificate may name the user.
+pub fn secured(cx: &mut Context, id: ConnId) {
+    let Some(key) = cx.key(id) else { return };
+    let names = match cx.engine.config.tls_auth_clients_user {
+        TlsAuthClientsUser::Off => None,
+        TlsAuthClientsUser::Cn => cx.connections.net_mut().peer(id).map(|peer| peer.common_name.into_iter().collect()),
+        TlsAuthClientsUser::Uri => cx.connections.net_mut().peer(id).map(|peer| peer.uris),
+    };
+    let Some(names) = names else { return };
+    match names.iter().find(|name| cx.engine.become_named_user(key, name.as_bytes())) {
+        Some(name) => log!(Verbose, "TLS: {} is the user '{}'", cx.client_text(id), Private(name)),
+        None => log!(Verbose, "TLS: no enabled user has a name of the certificate of {}", cx.client_text(id)),
+    }
+}

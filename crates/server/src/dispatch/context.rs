@@ -1,0 +1,233 @@
+//! What the dispatcher and the drivers work on, and the steps that need a connection together with its client: flushing and closing.
+
+use super::limits;
+use super::membership::{Membership, replica_id};
+use crate::io::{Conn, Connections, Departure, Peer, Wait};
+use crate::listening::encryption::Encryption;
+use crate::os::log::log;
+use base::private::Private;
+use engine::client::{Client, ClientFlags, ClientKey};
+use engine::engine::{Engine, Order};
+use engine::pause::Holder;
+use member::Event;
+use net::{ConnId, How};
+use std::io;
+
+/// The parts of the server that the event loop lends out. It has no state of its own.
+pub struct Context<'a> {
+    /// The engine.
+    pub engine: &'a mut Engine,
+    /// The member.
+    pub membership: &'a mut Membership,
+    /// The sockets.
+    pub connections: &'a mut Connections,
+    /// What encrypted connections need.
+    pub encryption: &'a Encryption,
+}
+
+/// The client of a connection.
+#[inline]
+pub fn key_of(conn: &Conn) -> Option<ClientKey> {
+    conn.client().map(ClientKey)
+}
+
+/// Why a connection's next request does not run, if it does not.
+#[inline]
+pub fn wait_of(engine: &Engine, conn: &Conn, client: &Client) -> Option<Wait> {
+    let closing = ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY;
+    if client.flags.any(ClientFlags::BLOCKED) {
+        // A script that waits in the debugger does not run on by itself.
+        let runs_script = engine.client_of_script() == key_of(conn) && !client.flags.any(ClientFlags::DEBUGGING);
+        Some(if runs_script { Wait::Script } else { Wait::Blocked })
+    } else if client.flags.any(ClientFlags::POSTPONED) {
+        let is_paused =
+            [Holder::Client, Holder::Sentinel].iter().any(|by| engine.pause.is_held_by(*by, engine.steady_ms));
+        Some(if is_paused { Wait::Pause } else { Wait::Turn })
+    } else if conn.is_output_full() {
+        Some(Wait::Output)
+    } else {
+        client.flags.any(closing).then_some(Wait::Closing)
+    }
+}
+
+impl Context<'_> {
+    /// Gives the member an event.
+    pub fn handle(&mut self, event: Event) {
+        self.membership.handle(self.engine, event);
+    }
+
+    /// The connection of a client.
+    #[inline]
+    pub fn conn_of(&self, key: ClientKey) -> Option<ConnId> {
+        self.connections.of_client(key.0)
+    }
+
+    /// The client of a connection.
+    #[inline]
+    pub fn key(&self, id: ConnId) -> Option<ClientKey> {
+        key_of(self.connections.get(id)?)
+    }
+
+    /// Why a connection's next request does not run, if it does not.
+    pub fn wait(&self, id: ConnId) -> Option<Wait> {
+        let conn = self.connections.get(id)?;
+        wait_of(self.engine, conn, self.engine.clients.get(key_of(conn)?)?)
+    }
+
+    /// A client as the log shows it.
+    pub fn client_text(&self, id: ConnId) -> String {
+        let Some(client) = self.key(id).and_then(|key| self.engine.clients.get(key)) else { return "(unknown)".into() };
+        let name = String::from_utf8_lossy(&client.name);
+        let name = if name.is_empty() { String::new() } else { Private(name).to_string() };
+        format!("id={} addr={} laddr={} name={name}", client.id, client.addr, client.laddr)
+    }
+
+    /// Sends as much of a client's output as the commit gate allows, unless a send is under way.
+    pub fn flush(&mut self, id: ConnId) {
+        loop {
+            let Some(conn) = self.connections.get_mut(id) else { return };
+            let Some(key) = key_of(conn) else { return };
+            let Some(client) = self.engine.clients.get_mut(key) else { return };
+            let len = client.out.buf.len();
+            if len > 0 {
+                (conn.old_output, conn.new_replies) = (len, 0);
+            }
+            if conn.is_sending() {
+                client.traffic.backed_up_bytes = len;
+                self.connections.net_mut().hasten();
+                return limits::check_output(self, id);
+            }
+            if len == 0 {
+                if conn.closes_when_sent() {
+                    self.close(id);
+                } else if conn.awaits_send() && !self.wait(id).is_some_and(Wait::is_unanswered) {
+                    self.connections.resume(id);
+                }
+                return;
+            }
+            // During a full sync a thread writes to the replica's socket.
+            if conn.peer == Peer::Replica && self.is_transferring(key) || limits::exceeds_hard_limit(self, id) {
+                return;
+            }
+            if !self.send_output(id, key) {
+                return;
+            }
+        }
+    }
+
+    /// Returns whether something was sent, and the kernel has taken it at once.
+    #[inline]
+    fn send_output(&mut self, id: ConnId, key: ClientKey) -> bool {
+        let sendable = self.membership.sendable(key.0);
+        let (Some(conn), Some(client)) = (self.connections.get_mut(id), self.engine.clients.get_mut(key)) else {
+            return false;
+        };
+        if sendable == Some(0) {
+            return false;
+        }
+        let mut buf = std::mem::replace(&mut client.out.buf, conn.take_spare());
+        if let Some(len) = sendable {
+            client.out.buf.extend_from_slice(&buf[len..]);
+            buf.truncate(len);
+            self.membership.shift_output(key, Some(len));
+        }
+        conn.old_output = client.out.buf.len();
+        client.traffic.backed_up_bytes = 0;
+        // The stream follows an answer to a replica, so the end of that send is waited for.
+        let quiet = conn.peer == Peer::Client && !conn.awaits_send();
+        self.engine.stats.net_out += buf.len() as u64;
+        self.engine.stats.writes += 1;
+        let is_sent = self.send(id, key, buf, How { quiet, more: false });
+        if !is_sent {
+            limits::check_output(self, id);
+        }
+        is_sent
+    }
+
+    /// Sends a buffer to a client, and counts it as the client's memory until the kernel has taken it. Returns whether it has.
+    #[inline]
+    pub fn send(&mut self, id: ConnId, key: ClientKey, buf: Vec<u8>, how: How) -> bool {
+        let traffic = &mut self.engine.clients[key].traffic;
+        traffic.sent_bytes += buf.len() as u64;
+        (traffic.sending_bytes, traffic.sending_capacity, traffic.spare_bytes) = (buf.len(), buf.capacity(), 0);
+        let is_sent = self.connections.send(id, buf, how);
+        if is_sent {
+            self.note_sent(id, key);
+        }
+        is_sent
+    }
+
+    #[inline]
+    fn note_sent(&mut self, id: ConnId, key: ClientKey) {
+        let (Some(conn), Some(client)) = (self.connections.get(id), self.engine.clients.get_mut(key)) else { return };
+        client.active_ms = self.engine.steady_ms;
+        let traffic = &mut client.traffic;
+        (traffic.sending_bytes, traffic.sending_capacity, traffic.spare_bytes) = (0, 0, conn.spare_capacity());
+    }
+
+    /// The kernel has taken a buffer of this client.
+    #[inline]
+    pub fn sent(&mut self, id: ConnId, key: ClientKey) {
+        self.note_sent(id, key);
+        self.count_memory(id);
+        let has_more = self.engine.clients.get(key).is_some_and(|client| !client.out.buf.is_empty());
+        if has_more || self.connections.get(id).is_some_and(Conn::awaits_send) {
+            self.connections.touch(id);
+        }
+    }
+
+    /// Counts the memory of a connection's client, where that is limited.
+    #[inline]
+    pub fn count_memory(&mut self, id: ConnId) {
+        if self.engine.client_memory.is_watched()
+            && let Some(key) = self.key(id)
+        {
+            self.engine.count_client_memory(key);
+        }
+    }
+
+    fn is_transferring(&self, key: ClientKey) -> bool {
+        let replica = replica_id(self.engine, key).and_then(|id| self.membership.node().replicas().get(id));
+        replica.is_some_and(repl::Progress::is_transferring)
+    }
+
+    /// The peer has closed a connection, or it broke.
+    pub fn ended(&mut self, id: ConnId, error: Option<io::Error>) {
+        let Some(conn) = self.connections.get(id) else { return };
+        match (conn.peer, error) {
+            (Peer::Primary, error) => return self.connections.report(Departure::Primary(id, error)),
+            (Peer::Watched, error) => return self.connections.report(Departure::Watched(id, error)),
+            (Peer::Replica, error) => {
+                let replica = key_of(conn).and_then(|key| replica_id(self.engine, key));
+                if let Some(contact) = replica.and_then(|id| self.membership.node().replicas().contact(id)) {
+                    let end = error.map_or(".".to_owned(), |error| format!(": {error}"));
+                    log!(Notice, "Connection with replica {contact} lost{end}");
+                }
+            }
+            (Peer::Client, Some(error)) => log!(Verbose, "Reading from client: {error}"),
+            (Peer::Client, None) => log!(Verbose, "Client closed connection {}", self.client_text(id)),
+        }
+        self.discard(id);
+    }
+
+    /// Closes a connection. The link to our primary is left to its driver, which makes a new one.
+    pub fn close(&mut self, id: ConnId) {
+        if self.connections.get(id).is_some_and(|conn| conn.peer == Peer::Primary) {
+            self.connections.report(Departure::Primary(id, None));
+        } else {
+            self.discard(id);
+        }
+    }
+
+    /// Closes any connection now, and removes its client.
+    pub fn discard(&mut self, id: ConnId) {
+        // Before `DEBUG SLEEP` the peer is to see the close.
+        let at_once = self.engine.orders.iter().any(|order| matches!(order, Order::Sleep(_)));
+        let Some(key) = self.connections.close(id, at_once).map(ClientKey) else { return };
+        if let Some(client) = replica_id(self.engine, key) {
+            self.handle(Event::ClientGone(client));
+            self.connections.report(Departure::Client(client.number, client.slot));
+        }
+        self.engine.remove_client(key);
+    }
+}

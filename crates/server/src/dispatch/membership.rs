@@ -1,0 +1,368 @@
+//! Keeps the engine and the member in step.
+//!
+//! ```text
+//!   engine ── its changes, its state ──► Member ── Status ──► engine: gates, pauses, role, propagation
+//!                                  └─ Membership::change ─┘
+//! ```
+//! Every call that can change the member's status goes through [`Membership::change`], so no caller can forget either direction.
+
+use crate::config;
+use crate::os::log::{self, log};
+use crate::os::process::OomScore;
+use engine::client::{ClientFlags, ClientKey};
+use engine::config::Config;
+use engine::engine::{Engine, Gates, Order};
+use engine::error::{self, Error};
+use engine::pause::Holder;
+use engine::rdb::Position;
+use member::{Action, EngineState, Event, Feeder, Gate, Loading, Member, Now, Reason, Role, Status};
+use repl::{OldData, ReplicaId};
+
+/// The member. It can be read through `Deref`.
+pub struct Membership {
+    member: Member,
+    /// The status that the engine follows.
+    applied: Option<Status>,
+    /// How many changes there had been when recording stopped in the middle of a transaction.
+    changes_at_stop: Option<u64>,
+    /// The client that runs the primary's stream, and the attempt that it belongs to.
+    stream_client: Option<(ClientKey, u64)>,
+    /// The database that the stream had selected when it last had a client.
+    stream_db: usize,
+    /// A client may be blocked in `WAITAOF`.
+    has_fsync_waiters: bool,
+    /// The process's rank for the kernel's OOM killer, which depends on the role.
+    oom_score: OomScore,
+}
+
+impl std::ops::Deref for Membership {
+    type Target = Member;
+
+    fn deref(&self) -> &Member {
+        &self.member
+    }
+}
+
+/// The time as the member wants it.
+#[inline]
+pub fn now(engine: &Engine) -> Now {
+    Now { ms: engine.steady_ms, ns: (engine.monotonic_ns)(), unix_s: engine.store.now_ms / 1000 }
+}
+
+/// The name by which the member knows a client.
+pub fn replica_id(engine: &Engine, key: ClientKey) -> Option<ReplicaId> {
+    engine.clients.get(key).map(|client| ReplicaId { number: client.id, slot: key.0 })
+}
+
+/// The client that the member knows by this name, if it is still there.
+pub fn client_of(engine: &Engine, id: ReplicaId) -> Option<ClientKey> {
+    let key = ClientKey(id.slot);
+    engine.clients.get(key).filter(|client| client.id == id.number).map(|_| key)
+}
+
+impl Membership {
+    /// A member that has not started. Its first event must be [`Event::Start`]. `entropy` is random.
+    pub fn new(entropy: [u8; 20], config: &Config) -> Self {
+        Self {
+            member: Member::new(entropy, config::member::settings(config)),
+            applied: None,
+            changes_at_stop: None,
+            stream_client: None,
+            stream_db: 0,
+            has_fsync_waiters: false,
+            oom_score: OomScore::default(),
+        }
+    }
+
+    /// Calls the member with all of the engine's changes in its log, and then applies its status to the engine.
+    #[inline]
+    pub fn change<T>(&mut self, engine: &mut Engine, call: impl FnOnce(&mut Member, Now) -> T) -> T {
+        let now = self.update_member(engine);
+        let result = call(&mut self.member, now);
+        self.update_engine(engine, now);
+        result
+    }
+
+    /// Gives the member an event.
+    pub fn handle(&mut self, engine: &mut Engine, event: Event) {
+        self.change(engine, |member, now| member.handle(now, event));
+    }
+
+    /// Moves the engine's changes into the log, for a caller that is about to read offsets or take a snapshot.
+    pub fn catch_up(&mut self, engine: &mut Engine) {
+        self.change(engine, |_, _| ());
+    }
+
+    /// The options have changed.
+    pub fn configure(&mut self, engine: &mut Engine) {
+        self.handle(engine, Event::Configure(Box::new(config::member::settings(&engine.config))));
+    }
+
+    fn update_member(&mut self, engine: &mut Engine) -> Now {
+        let now = now(engine);
+        if let Some(changes) = self.changes_at_stop.take_if(|_| !engine.stream.is_in_transaction())
+            && engine.stats.dirty != changes
+        {
+            // What a transaction changed after it had given up the role is in no log.
+            self.member.handle(now, Event::DataDiffers);
+        }
+        if !engine.stream.bytes.is_empty() {
+            self.member.record(&engine.stream.bytes);
+            // The log is trimmed, and measured, at the end of the round.
+            engine.uncounted_bytes += engine.stream.bytes.len();
+            debug_assert_eq!(self.node().offset(), engine.stream.end_offset);
+            engine.stream.clear_bytes();
+        }
+        let is_paused = engine.gates.any(Gates::PAUSED) && engine.pause.holds_writes(now.ms);
+        self.member.set_engine_state(EngineState {
+            script_suspended: engine.has_script_aside(),
+            is_paused,
+            is_paused_by_sentinel: is_paused && engine.pause.is_held_by(Holder::Sentinel, now.ms),
+            stream_db: self.stream_db(engine),
+        });
+        now
+    }
+
+    fn update_engine(&mut self, engine: &mut Engine, now: Now) {
+        engine.stream.end_offset = self.node().offset();
+        if self.stream_client.is_some_and(|(_, attempt)| attempt != self.node().attempt()) {
+            self.leave_stream(engine, now);
+        }
+        let status = self.member.status(now.ms);
+        // The text of the error may change while the append-only file fails.
+        if (self.applied != Some(status) || status.has(Reason::AofFailed)) && !engine.config.sentinel {
+            self.apply(engine, now, status);
+        }
+    }
+
+    /// The member has given the attempt up, so nothing more of its stream runs: it is asked for again.
+    #[cold]
+    fn leave_stream(&mut self, engine: &mut Engine, now: Now) {
+        self.stream_db = self.stream_db(engine);
+        let Some((key, _)) = self.stream_client.take() else { return };
+        if engine.client_of_script() == Some(key) {
+            // The rest of its transaction may select another database.
+            self.member.handle(now, Event::DataDiffers);
+        }
+        engine.close(key);
+    }
+
+    /// The only place where the member's decisions reach the engine.
+    #[cold]
+    fn apply(&mut self, engine: &mut Engine, now: Now, mut status: Status) {
+        let is_replica = matches!(status.role, Role::Replica { .. });
+        if status.records && !engine.stream.enabled {
+            engine.stream.forget_selected();
+            engine.stream.enabled = true;
+        } else if !status.records && engine.stream.enabled {
+            let is_cut = engine.stream.stop();
+            self.changes_at_stop = engine.stream.is_in_transaction().then_some(engine.stats.dirty);
+            // A primary whose stream nobody reads has begun another history anyway.
+            if is_cut && is_replica {
+                self.member.handle(now, Event::DataDiffers);
+                status = self.member.status(now.ms);
+            }
+        }
+        engine.stream.drops_messages = !status.is_shared;
+        engine.stream.keeps_local = status.appends;
+        engine.stream.followed_db = self.stream_db(engine);
+        engine.store.removals.set_recording(status.appends);
+        engine.aof_is_complete = status.aof_is_complete;
+
+        if engine.config.replicaof.0.as_ref() != self.node().primary() {
+            if is_replica {
+                engine.dismiss_blocked();
+            }
+            if engine.config.replicaof.0.is_some() != is_replica {
+                engine.dismiss_sentinels();
+            }
+            engine.config.replicaof.0 = self.node().primary().cloned();
+            self.apply_oom_score(&engine.config);
+        }
+        engine.stats.promotions += u64::from(engine.store.is_replica && !is_replica);
+        engine.store.is_replica = is_replica;
+        log::set_role(if is_replica { b'S' } else { b'M' });
+
+        let before = self.applied.replace(status);
+        let holders: [(Holder, &[Reason]); 3] = [
+            (Holder::Failover, &[Reason::Handover, Reason::LeadershipCheck]),
+            (Holder::Shutdown, &[Reason::Shutdown]),
+            (Holder::SlowReplica, &[Reason::Backpressure]),
+        ];
+        for (holder, reasons) in holders {
+            let holds = |status: Status| reasons.iter().any(|reason| status.has(*reason));
+            match (before.is_some_and(holds), holds(status)) {
+                (false, true) => engine.pause_begin(holder, i64::MAX, true),
+                (true, false) => engine.pause_end(holder),
+                (true, true) | (false, false) => {}
+            }
+        }
+
+        engine.disk_error = if status.has(Reason::AofFailed) { self.aof_error() } else { error::MISCONF };
+        for (gate, is_closed) in [
+            (Gates::READ_ONLY, status.has(Reason::ReadOnly)),
+            (Gates::STALE, status.has(Reason::StaleData)),
+            (Gates::MISCONF, status.has(Reason::AofFailed) || status.has(Reason::SaveFailed)),
+            (Gates::FEW_REPLICAS, status.has(Reason::Fenced) || status.has(Reason::TooFewReplicas)),
+            (Gates::LOADING, status.has(Reason::Loading)),
+            (Gates::ASKING, status.loading == Loading::AwaitingSentinels),
+            (Gates::RECEIVING, matches!(status.loading, Loading::FullSync(_) | Loading::Missing)),
+            (Gates::ASYNC_LOADING, status.loading == Loading::FullSync(OldData::Served)),
+        ] {
+            engine.gates.set(gate, is_closed);
+        }
+    }
+
+    // Calls that leave the status alone.
+
+    /// The next thing that the member wants done.
+    #[inline]
+    pub fn poll(&mut self) -> Option<Action> {
+        self.member.poll()
+    }
+
+    /// The log, for feeding replicas.
+    #[inline]
+    pub fn feeder(&mut self) -> Feeder<'_> {
+        self.member.feeder()
+    }
+
+    /// See [`Member::commit`]. The append that follows applies the status.
+    pub fn commit(&mut self, engine: &mut Engine) -> Option<Gate<'_>> {
+        let now = self.update_member(engine);
+        self.member.commit(now, &mut engine.stream.local)
+    }
+
+    /// See [`Member::shift_output`].
+    pub fn shift_output(&mut self, client: ClientKey, bytes: Option<usize>) {
+        self.member.shift_output(client.0, bytes);
+    }
+
+    /// See [`Member::contact_mut`].
+    pub fn contact_mut(&mut self, client: ReplicaId, seen_ip: &str) -> &mut repl::Contact {
+        self.member.contact_mut(client, seen_ip)
+    }
+
+    /// Bytes of the primary's stream have arrived.
+    #[inline]
+    pub fn heard_primary(&mut self, engine: &Engine) {
+        self.member.heard_primary(engine.steady_ms);
+    }
+
+    /// A command of our primary has run: its bytes go into the log as they came. Those of a transaction wait for its end, so that a
+    /// snapshot or a new link can always begin at the end of the log.
+    #[inline]
+    pub fn receive(&mut self, engine: &mut Engine, raw: &[u8]) {
+        let flags = engine.clients.get(engine.current).map(|client| client.flags).unwrap_or_default();
+        if flags.any(ClientFlags::CLOSING) {
+            // The command broke the stream. In the append-only file it would stop the next start.
+            return;
+        }
+        let in_transaction = flags.any(ClientFlags::MULTI);
+        self.member.receive(raw, in_transaction);
+        engine.uncounted_bytes += raw.len();
+        if !in_transaction {
+            engine.stream.end_offset = self.node().offset();
+            engine.stream.followed_db = engine.store.db;
+        }
+    }
+
+    // The primary's stream.
+
+    /// This client runs the stream of an attempt. The stream has selected `db`, or after a partial resync the database that it had before.
+    pub fn attach_stream(&mut self, engine: &mut Engine, key: ClientKey, attempt: u64, db: Option<usize>) {
+        let db = db.unwrap_or(self.stream_db);
+        (engine.clients[key].db, engine.stream.followed_db) = (db, db);
+        self.stream_client = Some((key, attempt));
+    }
+
+    /// The files of the start say that the stream had selected this database.
+    pub fn restore_stream_db(&mut self, db: usize) {
+        self.stream_db = db;
+    }
+
+    /// The client that runs the primary's stream.
+    pub fn stream_client(&self) -> Option<ClientKey> {
+        self.stream_client.map(|(key, _)| key)
+    }
+
+    /// The database that the stream has selected, as far as it is applied.
+    #[inline]
+    fn stream_db(&self, engine: &Engine) -> usize {
+        self.stream_client().and_then(|key| engine.clients.get(key)).map_or(self.stream_db, |client| client.db)
+    }
+
+    /// This client has sent what no primary sends. It matters only while the client runs the stream.
+    pub fn stream_broken(&mut self, engine: &mut Engine, key: ClientKey, what: String) {
+        if self.stream_client() == Some(key) {
+            self.handle(engine, Event::Replication(repl::Event::StreamBroken { what }));
+        }
+    }
+
+    /// The bytes of the stream that have arrived and are not applied yet.
+    pub fn unapplied_bytes(&self, engine: &Engine) -> u64 {
+        self.stream_client()
+            .and_then(|key| engine.clients.get(key))
+            .map_or(0, |client| client.traffic.query_bytes as u64)
+    }
+
+    // What follows from the state of both.
+
+    /// Where in the replication stream the data stands, if that is known.
+    pub fn position(&self, engine: &Engine) -> Option<Position> {
+        // The member has not heard yet that the data may hold half of a transaction.
+        if engine.orders.iter().any(|order| matches!(order, Order::StreamBroken(..))) {
+            return None;
+        }
+        let (id, offset) = self.node().lineage().position()?;
+        let db = if self.node().is_replica() { self.stream_db(engine) } else { engine.stream.selected().unwrap_or(0) };
+        Some(Position { id: id.to_string(), offset, db })
+    }
+
+    /// What writers get when the append-only file cannot take their writes.
+    pub fn aof_error(&self) -> Error {
+        let reason =
+            self.aof().failure().map_or("the file was replaced before it was synced".into(), ToString::to_string);
+        Error::new(format!("MISCONF Errors writing to the AOF file: {}", reason.replace(['\r', '\n'], " ")))
+    }
+
+    /// The offsets up to which the replicas have synced their files. A client in `WAITAOF` asks for them, and may block.
+    pub fn await_fsyncs(&mut self) -> Vec<u64> {
+        self.has_fsync_waiters = true;
+        self.node().replicas().iter().filter_map(|(_, replica)| replica.fsynced()).collect()
+    }
+
+    /// Answers the clients in `WAITAOF` whose writes have been synced.
+    pub fn answer_fsync_waiters(&mut self, engine: &mut Engine) {
+        if self.has_fsync_waiters {
+            let replicas = self.await_fsyncs();
+            self.has_fsync_waiters = engine.fsyncs_acknowledged(self.aof().synced_offset(), &replicas);
+        }
+    }
+
+    /// The bytes that the log takes beyond the backlog's size: what slow replicas have still to read.
+    pub fn log_beyond_backlog(&self, engine: &Engine) -> usize {
+        self.node().log().memory_bytes().saturating_sub(engine.config.repl_backlog_size.get() as usize)
+    }
+
+    /// The memory that `maxmemory` does not count: what slow replicas have still to read, here and in their send buffers.
+    pub fn uncounted_bytes(&self, engine: &Engine) -> usize {
+        let clients = self.node().replicas().iter().filter_map(|(id, _)| engine.clients.get(ClientKey(id.slot)));
+        self.log_beyond_backlog(engine) + clients.map(|client| client.send_buffers()).sum::<usize>()
+    }
+
+    /// Sets the process's rank for the OOM killer by its role.
+    ///
+    /// # Errors
+    /// If the kernel refuses it.
+    pub fn set_oom_score(&mut self, config: &Config) -> std::io::Result<()> {
+        self.oom_score.apply(config, self.member.node().is_replica())
+    }
+
+    /// The same, where nobody waits for the result.
+    pub fn apply_oom_score(&mut self, config: &Config) {
+        if let Err(error) = self.set_oom_score(config) {
+            log!(Warning, "Unable to write oom_score_adj: {error}");
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! The connections that `MIGRATE` keeps open for its next use.
+
+use crate::os::descriptors::Lease;
+use client::Connection;
+
+/// So many connections are kept at most.
+const TARGETS_MAX: usize = 64;
+/// How long one is kept that nobody uses, milliseconds. Both as in Redis.
+const TARGET_KEPT_MS: i64 = 10_000;
+
+/// Connections to servers that keys went to, for the next ones.
+#[derive(Debug, Default)]
+pub struct Targets(Vec<Target>);
+
+#[derive(Debug)]
+struct Target {
+    destination: Destination,
+    connection: Connection,
+    used_ms: i64,
+    _lease: Lease,
+}
+
+/// Where a connection leads, and as whom. No client may use the login of another.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Destination {
+    pub host: Box<[u8]>,
+    pub port: Box<[u8]>,
+    pub login: Vec<Box<[u8]>>,
+    pub is_encrypted: bool,
+}
+
+impl Targets {
+    /// Takes the connection to this destination out, if there is one.
+    pub fn take(&mut self, destination: &Destination) -> Option<Connection> {
+        let at = self.0.iter().position(|target| target.destination == *destination)?;
+        Some(self.0.swap_remove(at).connection)
+    }
+
+    /// Keeps a connection for the next migration.
+    pub fn keep(&mut self, destination: Destination, connection: Connection, lease: Lease, now_ms: i64) {
+        if self.0.len() == TARGETS_MAX
+            && let Some((oldest, _)) = self.0.iter().enumerate().min_by_key(|(_, target)| target.used_ms)
+        {
+            self.0.swap_remove(oldest);
+        }
+        self.0.push(Target { destination, connection, used_ms: now_ms, _lease: lease });
+    }
+
+    /// How many there are.
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Closes those that nobody has used for a while.
+    pub fn close_idle(&mut self, now_ms: i64) {
+        self.0.retain(|target| now_ms - target.used_ms <= TARGET_KEPT_MS);
+    }
+}
