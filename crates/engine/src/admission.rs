@@ -20,21 +20,21 @@ use resp::Protocol;
 
 /// What a request wants to do: the flags of its command, or those of several commands that run as one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Asks {
+pub struct RequestFlags {
     /// Flags that at least one of the commands has.
     pub any: Flags,
     /// Flags that all of them have.
     pub all: Flags,
 }
 
-impl Default for Asks {
+impl Default for RequestFlags {
     /// No command at all.
     fn default() -> Self {
         Self { any: Flags(0), all: Flags(u32::MAX) }
     }
 }
 
-impl Asks {
+impl RequestFlags {
     /// One command.
     pub fn of(flags: Flags) -> Self {
         Self { any: flags, all: flags }
@@ -48,7 +48,7 @@ impl Asks {
 
 /// What a decision depends on besides the request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Circumstances<'a> {
+pub(crate) struct Context<'a> {
     /// What writers get while [`Gates::MISCONF`] holds.
     pub disk_error: &'a Error,
     /// Conditions of the server.
@@ -89,9 +89,9 @@ pub(crate) enum Verdict {
 }
 
 /// Decides on the request that `name` names, for errors that tell it.
-pub(crate) fn decide(name: &str, own: Flags, asks: Asks, now: &Circumstances) -> Verdict {
+pub(crate) fn decide(name: &str, own: Flags, request_flags: RequestFlags, now: &Context) -> Verdict {
     use Verdict::*;
-    let Circumstances { gates, client, .. } = *now;
+    let Context { gates, client, .. } = *now;
     if client.any(ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY) {
         return Drop;
     }
@@ -107,14 +107,14 @@ pub(crate) fn decide(name: &str, own: Flags, asks: Asks, now: &Circumstances) ->
     if from_primary && !own.has(Flags::STREAMED) {
         return BreakStream;
     }
-    let writes = asks.any.has(Flags::WRITE);
-    let reads_elsewhere = asks.any.has(Flags::READONLY) && !client.any(ClientFlags::READONLY);
+    let writes = request_flags.any.has(Flags::WRITE);
+    let reads_elsewhere = request_flags.any.has(Flags::READONLY) && !client.any(ClientFlags::READONLY);
     if client.any(ClientFlags::REDIRECTED) && now.follows && !from_primary && (writes || reads_elsewhere) {
         // While the role is handed over the new primary would send the client back.
         return if now.pause.is_held_by(Holder::Failover, now.steady_ms) { Postpone } else { Redirect };
     }
     if !from_primary {
-        if let Some(error) = unable_to_write(writes, own, asks, now) {
+        if let Some(error) = unable_to_write(writes, own, request_flags, now) {
             return Refuse(error);
         }
         if client.any(ClientFlags::PUBSUB) && now.protocol == Protocol::V2 && !own.has(Flags::SUBSCRIBED) {
@@ -122,7 +122,7 @@ pub(crate) fn decide(name: &str, own: Flags, asks: Asks, now: &Circumstances) ->
                 "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
             )));
         }
-        if let Some(error) = unable_to_read(own, asks, gates) {
+        if let Some(error) = unable_to_read(own, request_flags, gates) {
             return Refuse(error);
         }
     }
@@ -130,7 +130,7 @@ pub(crate) fn decide(name: &str, own: Flags, asks: Asks, now: &Circumstances) ->
     if queues && own.has(Flags::NO_MULTI) {
         return Refuse(Error::fixed("ERR Command not allowed inside a transaction"));
     }
-    let may_replicate = writes || asks.any.has(Flags::MAY_REPLICATE);
+    let may_replicate = writes || request_flags.any.has(Flags::MAY_REPLICATE);
     if gates.any(Gates::PAUSED) && !is_replica && now.pause.holds(now.steady_ms, may_replicate) {
         return Postpone;
     }
@@ -138,10 +138,10 @@ pub(crate) fn decide(name: &str, own: Flags, asks: Asks, now: &Circumstances) ->
 }
 
 /// Why the server takes no writes, or nothing that needs memory.
-fn unable_to_write(writes: bool, own: Flags, asks: Asks, now: &Circumstances) -> Option<Error> {
+fn unable_to_write(writes: bool, own: Flags, request_flags: RequestFlags, now: &Context) -> Option<Error> {
     // A transaction that is being queued takes memory whatever it holds.
     let queues = now.client.any(ClientFlags::MULTI) && !own.has(Flags::IN_MULTI);
-    if !now.memory_fits && (queues || asks.any.has(Flags::DENYOOM)) {
+    if !now.memory_fits && (queues || request_flags.any.has(Flags::DENYOOM)) {
         return Some(error::OOM);
     }
     if (writes || own.has(Flags::HEALTH)) && now.gates.any(Gates::MISCONF) {
@@ -154,12 +154,12 @@ fn unable_to_write(writes: bool, own: Flags, asks: Asks, now: &Circumstances) ->
 }
 
 /// Why the server's data cannot be asked.
-fn unable_to_read(own: Flags, asks: Asks, gates: Gates) -> Option<Error> {
-    if gates.any(Gates::STALE) && !asks.all.has(Flags::STALE) {
+fn unable_to_read(own: Flags, request_flags: RequestFlags, gates: Gates) -> Option<Error> {
+    if gates.any(Gates::STALE) && !request_flags.all.has(Flags::STALE) {
         return Some(error::MASTER_DOWN);
     }
     let allowed = if gates.any(Gates::RECEIVING) { Flags::WHILE_RECEIVING } else { Flags::LOADING };
-    if gates.any(Gates::LOADING) && !asks.all.has(allowed) {
+    if gates.any(Gates::LOADING) && !request_flags.all.has(allowed) {
         return Some(if gates.any(Gates::ASKING) { error::ASKING } else { error::LOADING });
     }
     let refused = own.has(Flags::NO_ASYNC_LOADING) && !own.has(Flags::WHILE_RECEIVING);
@@ -174,9 +174,9 @@ mod tests {
     fn check(request: &[&str], client: ClientFlags, gates: Gates, expected: &Verdict) {
         let flags = |name: &str| CommandTable::get().find_full(name.as_bytes()).unwrap().flags;
         let own = flags(request[0]);
-        let queued = request[1..].iter().map(|name| Asks::of(flags(name)));
-        let asks = queued.fold(Asks::of(own), Asks::and);
-        let now = Circumstances {
+        let queued = request[1..].iter().map(|name| RequestFlags::of(flags(name)));
+        let request_flags = queued.fold(RequestFlags::of(own), RequestFlags::and);
+        let now = Context {
             disk_error: &error::MISCONF,
             gates,
             client,
@@ -186,7 +186,7 @@ mod tests {
             follows: gates.any(Gates::READ_ONLY),
             steady_ms: 1,
         };
-        assert_eq!(decide(request[0], own, asks, &now), *expected, "{request:?}");
+        assert_eq!(decide(request[0], own, request_flags, &now), *expected, "{request:?}");
     }
 
     fn gate(gate: Gates) -> Gates {

@@ -5,12 +5,12 @@
 //! key are served in the order in which they came.
 
 use crate::client::{ClientFlags, ClientKey, Kept};
-use crate::engine::{Engine, Order};
+use crate::engine::{Action, Engine};
 use crate::error::Error;
 use crate::frame::Origin;
 use crate::host::Host;
 use crate::request::Request;
-use crate::store::{Store, Ticket, Wake};
+use crate::store::{Store, WaiterId, Wake};
 use resp::Args;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,7 +73,7 @@ struct Wait {
     db: usize,
     keys: Vec<Box<[u8]>>,
     /// Its place in the queues of these keys.
-    ticket: Ticket,
+    waiter: WaiterId,
     deadline_ms: Option<i64>,
     /// What nothing else can end.
     ended_only_by: Option<End>,
@@ -102,7 +102,7 @@ pub struct Blocking {
     acknowledgements: BTreeMap<ClientKey, Acknowledgements>,
     deadlines: BTreeSet<(i64, ClientKey)>,
     /// The place of the next client that waits for keys.
-    next_ticket: Ticket,
+    next_waiter: WaiterId,
     /// The client whose command is being run again.
     retrying: Option<ClientKey>,
     /// It still has to wait.
@@ -181,10 +181,10 @@ impl Engine {
             self.blocking.deadlines.insert((at, key));
         }
         let mut distinct: Vec<Box<[u8]>> = Vec::with_capacity(keys.len());
-        let ticket = self.blocking.next_ticket;
-        self.blocking.next_ticket += 1;
+        let waiter = self.blocking.next_waiter;
+        self.blocking.next_waiter += 1;
         for name in keys {
-            if self.store.wait_for(name, ticket, key, wake) {
+            if self.store.wait_for(name, waiter, key, wake) {
                 distinct.push((*name).into());
             }
         }
@@ -192,7 +192,7 @@ impl Engine {
             request: Kept::new(args),
             db: self.store.db,
             keys: distinct,
-            ticket,
+            waiter,
             deadline_ms,
             ended_only_by: None,
             error: None,
@@ -205,7 +205,7 @@ impl Engine {
         match self.origin {
             Origin::Script => false,
             // Only a script that was put aside: the client itself waits for an earlier one, maybe.
-            Origin::Transaction => self.has_script_aside(),
+            Origin::Transaction => self.script_suspended(),
             Origin::Client if self.blocking.retrying == Some(self.current) => self.blocking.still_waiting,
             Origin::Client => self.clients.get(self.current).is_some_and(|c| c.flags.any(ClientFlags::BLOCKED)),
         }
@@ -231,7 +231,7 @@ impl Engine {
             request: Kept::new(args),
             db: self.store.db,
             keys: Vec::new(),
-            ticket: 0,
+            waiter: 0,
             deadline_ms,
             ended_only_by: None,
             error: None,
@@ -271,7 +271,7 @@ impl Engine {
             request: Kept::new(args),
             db: self.store.db,
             keys: Vec::new(),
-            ticket: 0,
+            waiter: 0,
             deadline_ms: None,
             ended_only_by: Some(end),
             error: None,
@@ -361,7 +361,7 @@ impl Engine {
             self.blocking.deadlines.remove(&(at, key));
         }
         for name in &wait.keys {
-            self.store.no_longer_wait_for(wait.db, name, wait.ticket);
+            self.store.no_longer_wait_for(wait.db, name, wait.waiter);
         }
         true
     }
@@ -372,7 +372,7 @@ impl Engine {
         if let Some(client) = self.clients.get_mut(key) {
             client.flags.set(ClientFlags::BLOCKED, false);
             client.traffic.commands += 1;
-            self.orders.push_back(Order::Resume(key));
+            self.actions.push_back(Action::Resume(key));
         }
     }
 
@@ -440,8 +440,8 @@ impl Engine {
         while self.store.has_ready() {
             for (db, name) in self.store.take_ready() {
                 let mut last = None;
-                while let Some((ticket, key)) = self.store.next_to_wake(db, &name, last) {
-                    last = Some(ticket);
+                while let Some((waiter, key)) = self.store.next_to_wake(db, &name, last) {
+                    last = Some(waiter);
                     self.retry(host, key);
                 }
             }

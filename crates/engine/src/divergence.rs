@@ -6,7 +6,7 @@
 use crate::client::{Class, Client, ClientFlags};
 use crate::config::Config;
 use crate::config::values::PropagationError;
-use crate::engine::{Engine, Order};
+use crate::engine::{Action, Engine};
 use crate::error::{self, Error};
 use crate::frame::Origin;
 use crate::table::Command;
@@ -73,7 +73,7 @@ impl Engine {
     pub(crate) fn break_stream(&mut self, what: String) {
         let key = self.current;
         self.client().flags.set(ClientFlags::CLOSING, true);
-        self.orders.push_back(Order::StreamBroken(key, what));
+        self.actions.push_back(Action::StreamBroken(key, what));
     }
 
     /// An error on the link between a primary and its replica reaches nobody, and may mean that their data is no longer the same.
@@ -91,10 +91,10 @@ impl Engine {
         self.stats.unexpected_errors += 1;
         let text = error.logged();
         if outcome == Outcome::SkipWrite {
-            self.stream.note_skipped_write();
+            self.propagation.note_skipped_write();
         }
         match outcome {
-            Outcome::Skip | Outcome::SkipWrite => self.orders.push_back(Order::Warn(format!(
+            Outcome::Skip | Outcome::SkipWrite => self.actions.push_back(Action::Warn(format!(
                 "== CRITICAL == This {us} is sending an error to its {them}: '-{text}' after processing the command '{command}'"
             ))),
             Outcome::BreakStream => self.break_stream(format!("the command '{command}' fails on this server: {text}")),

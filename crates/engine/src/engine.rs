@@ -13,7 +13,8 @@
 //! takes replies from the clients, effects from [`Engine::stream`] and work it must do from
 //! [`Engine::orders`].
 
-use crate::admission::{self, Asks, Circumstances, Verdict};
+pub use crate::action::Action;
+use crate::admission::{self, Context, RequestFlags, Verdict};
 use crate::blocking::Blocking;
 use crate::client::{Class, Client, ClientFlags, ClientKey, Clients, Kept, OUTPUT_LIMIT_BYTES_MIN};
 use crate::client_memory::ClientMemory;
@@ -23,11 +24,10 @@ use crate::error::{self, Error};
 use crate::frame::Origin;
 pub use crate::gates::Gates;
 use crate::host::Host;
-pub use crate::order::Order;
 use crate::pause::{Holder, Pause};
+use crate::permissions::Acl;
 use crate::pubsub::PubSub;
 use crate::request::Request;
-use crate::rights::Acl;
 use crate::scripts::Scripts;
 use crate::spec::Flags;
 use crate::stats::Stats;
@@ -71,7 +71,7 @@ pub struct Engine {
     /// What they take of the memory.
     pub client_memory: ClientMemory,
     /// Effects for replicas and disk.
-    pub stream: Stream,
+    pub propagation: Stream,
     /// Settings.
     pub config: Config,
     /// Users and their rights.
@@ -95,7 +95,7 @@ pub struct Engine {
     /// Counters, slow log, latency events.
     pub stats: Stats,
     /// Work for the server.
-    pub orders: VecDeque<Order>,
+    pub actions: VecDeque<Action>,
     /// Clients, other than the running one, whose `out` has got something.
     pub dirty_clients: Vec<ClientKey>,
     /// Clients in MONITOR mode.
@@ -150,7 +150,7 @@ impl Engine {
             current: ClientKey(u32::MAX),
             clients: Clients::default(),
             client_memory: ClientMemory::default(),
-            stream: Stream::default(),
+            propagation: Stream::default(),
             table,
             renamed: BTreeMap::new(),
             acl: Acl::new(&config),
@@ -161,7 +161,7 @@ impl Engine {
             pause: Pause::default(),
             scripts: Scripts::default(),
             stats: Stats::new(table.indices),
-            orders: VecDeque::new(),
+            actions: VecDeque::new(),
             dirty_clients: Vec::new(),
             monitors: Vec::new(),
             rng: Rng::new(seed),
@@ -364,7 +364,7 @@ impl Engine {
         if self.attack_told_ms.is_none_or(|then| self.steady_ms - then >= ATTACK_PERIOD_MS) {
             self.attack_told_ms = Some(self.steady_ms);
             let addr = self.clients.get(key).map_or("?", |client| &client.addr);
-            self.orders.push_back(Order::Warn(format!(
+            self.actions.push_back(Action::Warn(format!(
                 "Possible SECURITY ATTACK detected. The client {addr} sent POST or Host: as a command, as a browser does when a web page sends requests to this port (Cross Protocol Scripting). Its connection is closed; others like it within a minute are closed without a word."
             )));
         }
@@ -441,15 +441,15 @@ impl Engine {
             return Some(flow);
         }
         // Nothing is evicted in the middle of a script.
-        let memory_fits = obeyed || !self.gates.any(Gates::MEMORY) || self.has_script_aside() || self.make_room();
-        let asks = if command.flags.has(Flags::RUNS_QUEUED) {
-            Asks::of(command.flags).and(self.clients[self.current].queued.asks())
+        let memory_fits = obeyed || !self.gates.any(Gates::MEMORY) || self.script_suspended() || self.make_room();
+        let request_flags = if command.flags.has(Flags::RUNS_QUEUED) {
+            RequestFlags::of(command.flags).and(self.clients[self.current].queued.request_flags())
         } else if command.program.is_some() {
-            Asks::of(self.flags_of_program(command, args))
+            RequestFlags::of(self.flags_of_program(command, args))
         } else {
-            Asks::of(command.flags)
+            RequestFlags::of(command.flags)
         };
-        let now = Circumstances {
+        let now = Context {
             gates: self.gates,
             client,
             protocol: self.out.protocol,
@@ -459,7 +459,7 @@ impl Engine {
             follows: self.config.replicaof.0.is_some(),
             steady_ms: self.steady_ms,
         };
-        match admission::decide(command.spec.name, command.flags, asks, &now) {
+        match admission::decide(command.spec.name, command.flags, request_flags, &now) {
             Verdict::Run => None,
             Verdict::Refuse(error) => Some(self.refuse(Some(command), error)),
             Verdict::Postpone => Some(Flow::Postponed),
@@ -468,7 +468,7 @@ impl Engine {
                 Some(error) => self.refuse(Some(command), error),
                 None => Flow::Postponed,
             }),
-            Verdict::Queue => Some(self.queue(command, asks, args)),
+            Verdict::Queue => Some(self.queue(command, request_flags, args)),
             Verdict::Redirect => Some(self.redirect(command)),
             Verdict::Drop => Some(Flow::Dropped),
             Verdict::BreakStream => {
@@ -479,7 +479,7 @@ impl Engine {
     }
 
     /// Keeps a command of a transaction until EXEC.
-    fn queue(&mut self, command: &'static Command, asks: Asks, args: &Args) -> Flow {
+    fn queue(&mut self, command: &'static Command, request_flags: RequestFlags, args: &Args) -> Flow {
         let client = &mut self.clients[self.current];
         let request = Kept::new(args);
         let bytes = client.queued.memory_bytes() + request.memory_bytes();
@@ -487,7 +487,7 @@ impl Engine {
             let from_primary = client.flags.any(ClientFlags::PRIMARY);
             return self.refuse_endless_transaction(from_primary);
         }
-        client.queued.push(Queued { command, request }, asks);
+        client.queued.push(Queued { command, request }, request_flags);
         let reply_start = self.out.buf.len();
         self.out.simple("QUEUED");
         self.end_reply_skip(reply_start);
@@ -500,7 +500,7 @@ impl Engine {
         if from_primary {
             self.break_stream("a transaction that exceeds client-query-buffer-limit".into());
         } else {
-            self.orders.push_back(Order::CloseForInput(self.current));
+            self.actions.push_back(Action::CloseForInput(self.current));
             self.client().flags.set(ClientFlags::CLOSING, true);
         }
         Flow::Dropped
@@ -584,14 +584,14 @@ impl Engine {
             }
         }
         if !store.from_primary
-            && self.stream.record(&store.fx, db, request)
+            && self.propagation.record(&store.fx, db, request)
             && let Some(client) = self.clients.get_mut(self.current)
         {
-            client.write_offset = self.stream.end_offset;
+            client.write_offset = self.propagation.end_offset;
         }
         store.fx.clear();
         if store.news {
-            self.spread_news();
+            self.flush_notifications();
         }
     }
 
@@ -604,7 +604,7 @@ impl Engine {
 
     /// Tells watchers, subscribers of keyspace events and clients that track what has happened.
     #[cold]
-    pub fn spread_news(&mut self) {
+    pub fn flush_notifications(&mut self) {
         self.store.news = false;
         for key in std::mem::take(&mut self.store.touched_watchers) {
             if let Some(client) = self.clients.get_mut(key) {
@@ -622,7 +622,7 @@ impl Engine {
     #[inline]
     fn after_command(&mut self, host: &mut dyn Host) -> Flow {
         // Nobody sees what a script that has been put aside has done so far.
-        if self.blocking.has_ready(&self.store) && !self.has_script_aside() {
+        if self.blocking.has_ready(&self.store) && !self.script_suspended() {
             self.serve_blocked(host);
         }
         match self.clients.get(self.current) {
@@ -654,7 +654,7 @@ impl Engine {
             self.out.buf.truncate(start);
             client.flags.set(ClientFlags::CLOSING, true);
             let name = command.map_or("an unknown command", |command| command.spec.name);
-            self.orders.push_back(Order::CloseReplica(self.current, name));
+            self.actions.push_back(Action::CloseReplica(self.current, name));
             return;
         }
         let unwanted = ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP | ClientFlags::PRIMARY;
@@ -681,7 +681,7 @@ impl Engine {
     pub fn pause_changed(&mut self) {
         if self.pause.lifted(self.steady_ms) {
             // What still has to wait is postponed again.
-            self.orders.push_back(Order::ResumePostponed);
+            self.actions.push_back(Action::ResumePostponed);
         }
         self.gates.set(Gates::PAUSED, self.pause.holds_writes(self.steady_ms));
         self.freeze_while_paused();
@@ -690,7 +690,7 @@ impl Engine {
     /// Keeps expired keys only while no write can run: a write that skips such a key does something else on a replica, which still sees it.
     /// A transaction or script that began before the pause may go on writing.
     fn freeze_while_paused(&mut self) {
-        let may_still_write = !self.store.frozen && self.stream.is_in_transaction();
+        let may_still_write = !self.store.frozen && self.propagation.is_in_transaction();
         self.store.frozen = self.pause.holds_writes(self.steady_ms) && !may_still_write;
     }
 
@@ -715,7 +715,7 @@ impl Engine {
             && !client.flags.any(ClientFlags::CLOSING)
         {
             client.flags.set(ClientFlags::CLOSING, true);
-            self.orders.push_back(Order::Close(key));
+            self.actions.push_back(Action::Close(key));
             if self.may_be_unblocked(key) {
                 // What it would be served with would be lost.
                 self.forget_blocked(key);
@@ -727,7 +727,7 @@ impl Engine {
     pub fn close_after_reply(&mut self, key: ClientKey) {
         if let Some(client) = self.clients.get_mut(key) {
             client.flags.set(ClientFlags::CLOSE_AFTER_REPLY, true);
-            self.orders.push_back(Order::CloseAfterReply(key));
+            self.actions.push_back(Action::CloseAfterReply(key));
         }
     }
 
@@ -747,7 +747,7 @@ impl Engine {
         self.clients.remove(key);
         self.dirty_clients.retain(|&k| k != key);
         // The next client may have its key.
-        self.orders.retain(|order| order.client() != Some(key));
+        self.actions.retain(|order| order.client() != Some(key));
     }
 
     /// How many clients are of a class.

@@ -175,7 +175,8 @@ impl Engine {
     /// The memory of buffers that `maxmemory` does not count, bytes.
     #[inline]
     pub fn exempt_bytes(&self) -> usize {
-        let buffers = self.client_memory.transit.exempt() + self.stream.buffer_bytes() + self.store.fx.buffer_bytes();
+        let buffers =
+            self.client_memory.transit.exempt() + self.propagation.buffer_bytes() + self.store.fx.buffer_bytes();
         self.uncounted_bytes + (buffers + self.deferred.buf.capacity()).saturating_sub(BUFFERS_COUNTED)
     }
 

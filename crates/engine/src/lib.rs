@@ -6,6 +6,7 @@
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
 pub mod acl;
+pub mod action;
 mod admission;
 #[cfg(debug_assertions)]
 mod audit;
@@ -28,8 +29,8 @@ mod gates;
 pub mod host;
 pub mod nearest;
 pub mod notify;
-pub mod order;
 pub mod pause;
+pub mod permissions;
 mod prefixes;
 pub mod pubsub;
 pub mod rdb;
@@ -37,7 +38,6 @@ pub mod replay;
 pub mod request;
 mod request_keys;
 pub mod rewrite;
-pub mod rights;
 pub mod scripts;
 pub mod spec;
 pub mod stats;

@@ -74,16 +74,16 @@ pub struct SaveOptions {
     /// `rdb-key-save-delay`: microseconds of sleep after each key; negative: one microsecond after each so many keys.
     key_delay: i64,
     /// By which whoever asked for the save can end it.
-    pub ticket: Option<Arc<Ticket>>,
+    pub cancel: Option<Arc<CancelToken>>,
     /// The sources of the libraries of functions.
     pub(crate) functions: Vec<Box<[u8]>>,
 }
 
 /// A save that can be cancelled up to the moment when its file takes the old one's place.
 #[derive(Debug, Default)]
-pub struct Ticket(AtomicU8);
+pub struct CancelToken(AtomicU8);
 
-impl Ticket {
+impl CancelToken {
     const CANCELLED: u8 = 1;
     const COMMITTED: u8 = 2;
 
@@ -144,7 +144,7 @@ impl SaveOptions {
             access: access_kind(config.maxmemory_policy),
             decay_minutes: config.lfu_decay_time.get(),
             key_delay: config.rdb_key_save_delay.get(),
-            ticket: None,
+            cancel: None,
         }
     }
 }
@@ -157,7 +157,7 @@ impl SaveOptions {
 
     /// Call after each key, with the number written so far: sleeps for `rdb-key-save-delay`, and fails if the save is cancelled.
     pub(crate) fn after_key(&self, keys: u64) -> Result<(), SinkError> {
-        let is_cancelled = || self.ticket.as_ref().is_some_and(|ticket| ticket.is_cancelled());
+        let is_cancelled = || self.cancel.as_ref().is_some_and(|cancel| cancel.is_cancelled());
         delay(self.key_delay, keys, is_cancelled);
         if is_cancelled() { Err(SinkError::new("cancelled")) } else { Ok(()) }
     }

@@ -6,7 +6,7 @@
 use crate::client::{ClientFlags, ClientKey};
 use crate::config::Config;
 use crate::config::values::PropagationError;
-use crate::engine::{Engine, Order};
+use crate::engine::{Action, Engine};
 use crate::error::{Error, Result};
 use crate::host::{Host, HostCommand};
 use crate::rdb::Loaded;
@@ -125,11 +125,11 @@ impl Replayer {
         }
         engine.execute(&mut NoServer, Some(command), args);
         engine.store.clear_hint();
-        assert!(!engine.has_script_aside(), "a script runs to its end while the clock stands still");
-        while let Some(order) = engine.orders.pop_front() {
-            if let Order::StreamBroken(_, what) = order {
+        assert!(!engine.script_suspended(), "a script runs to its end while the clock stands still");
+        while let Some(order) = engine.actions.pop_front() {
+            if let Action::StreamBroken(_, what) = order {
                 return Err(ReplayError::Failed(what));
-            } else if let Order::Warn(text) = order {
+            } else if let Action::Warn(text) = order {
                 if self.is_strict {
                     return Err(ReplayError::Failed(format!("{text} (propagation-error-behavior)")));
                 }

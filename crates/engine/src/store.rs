@@ -27,7 +27,7 @@ mod strings;
 
 pub use base::kind::KeyKind;
 use observers::Queue;
-pub use observers::{Ticket, Wake};
+pub use observers::{WaiterId, Wake};
 
 /// How many keys are looked up at the same time.
 const AHEAD: usize = 16;

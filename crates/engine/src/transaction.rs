@@ -1,6 +1,6 @@
 //! What a client has queued between MULTI and EXEC: requests that are resolved already, and what they want in all.
 
-use crate::admission::Asks;
+use crate::admission::RequestFlags;
 use crate::client::Kept;
 use crate::table::Command;
 
@@ -18,20 +18,20 @@ pub struct Queued {
 pub struct Queue {
     commands: Vec<Queued>,
     memory_bytes: usize,
-    asks: Asks,
+    request_flags: RequestFlags,
 }
 
 impl Queue {
     /// Adds a command that wants what `asks` says.
-    pub fn push(&mut self, queued: Queued, asks: Asks) {
+    pub fn push(&mut self, queued: Queued, request_flags: RequestFlags) {
         self.memory_bytes += queued.request.memory_bytes();
-        self.asks = self.asks.and(asks);
+        self.request_flags = self.request_flags.and(request_flags);
         self.commands.push(queued);
     }
 
     /// What the commands want together.
-    pub fn asks(&self) -> Asks {
-        self.asks
+    pub fn request_flags(&self) -> RequestFlags {
+        self.request_flags
     }
 
     /// Bytes of memory that they take.

@@ -63,7 +63,7 @@ fn endless_writes_end_when_their_effects_reach_the_limit_of_a_transaction() {
         let script = format!("local v = ('x'):rep(1e5) for i = 1, 500 do redis.call({call}, v) end");
         let reply = show(&s.run_words(s.first, &["EVAL", &script, "0"]));
         assert!(reply.contains("exceed client-query-buffer-limit"), "{reply}");
-        assert!(std::mem::take(&mut s.engine.stream.bytes).len() < 5_200_000);
+        assert!(std::mem::take(&mut s.engine.propagation.bytes).len() < 5_200_000);
     }
 }
 

@@ -23,7 +23,7 @@ fn server() -> Server {
 fn begin(s: &mut Server, client: ClientKey, script: &str, rest: &str) {
     let line = [&words("EVAL")[..], &[script.into()], &words(rest)[..]].concat();
     assert_eq!(s.send(client, &line), Flow::Blocked, "{script}");
-    assert!(s.engine.has_script_aside());
+    assert!(s.engine.script_suspended());
 }
 
 #[test]
@@ -134,12 +134,12 @@ fn expired_keys_go_on_replicas_whatever_a_script_keeps_from_them() {
     let mut s = Server::new();
     s.run("SET k old PX 5");
     s.engine.set_time(crate::support::START_MS + 10);
-    s.engine.stream.bytes.clear();
+    s.engine.propagation.bytes.clear();
     s.run_words(
         s.first,
         &["EVAL", "redis.set_repl(redis.REPL_NONE) redis.call('get', KEYS[1]) redis.call('set', 'x', 1)", "1", "k"],
     );
-    let stream = String::from_utf8(s.engine.stream.bytes.clone()).unwrap();
+    let stream = String::from_utf8(s.engine.propagation.bytes.clone()).unwrap();
     assert!(stream.ends_with("UNLINK\r\n$1\r\nk\r\n") && !stream.contains("x"), "{stream}");
 }
 

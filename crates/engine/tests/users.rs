@@ -2,7 +2,7 @@
 
 use crate::support::{Server, show, words};
 use engine::client::{ClientFlags, ClientKey};
-use engine::engine::{Flow, Order};
+use engine::engine::{Action, Flow};
 
 /// A further client that has logged in as this user, who is made by these rules.
 fn user(s: &mut Server, name: &str, rules: &str) -> ClientKey {
@@ -72,7 +72,7 @@ fn who_waits_is_looked_at_when_served() {
 #[test]
 fn who_loses_a_channel_or_its_user_is_cut_off() {
     let mut s = Server::new();
-    let closed = |s: &mut Server| std::mem::take(&mut s.engine.orders);
+    let closed = |s: &mut Server| std::mem::take(&mut s.engine.actions);
     let news = user(&mut s, "u", "+@all &news &sport");
     let sport = user(&mut s, "u", "+@all");
     let idle = user(&mut s, "u", "+@all");
@@ -81,14 +81,14 @@ fn who_loses_a_channel_or_its_user_is_cut_off() {
     s.run("ACL SETUSER u &weather");
     assert_eq!(closed(&mut s), []);
     s.run("ACL SETUSER u resetchannels &s*");
-    assert_eq!(closed(&mut s), [Order::Close(news)]);
+    assert_eq!(closed(&mut s), [Action::Close(news)]);
     assert_eq!(show(&s.run("ACL DELUSER u nobody")), "1");
-    assert_eq!(closed(&mut s), [Order::Close(sport), Order::Close(idle)]);
+    assert_eq!(closed(&mut s), [Action::Close(sport), Action::Close(idle)]);
     // Who deletes itself still hears of it.
     let own = user(&mut s, "own", "+acl");
     assert_eq!(s.send(own, &words("ACL DELUSER own")), Flow::Close);
     assert_eq!(s.shown_replies(own), ["1"]);
-    assert_eq!(closed(&mut s), [Order::CloseAfterReply(own)]);
+    assert_eq!(closed(&mut s), [Action::CloseAfterReply(own)]);
 }
 
 #[test]

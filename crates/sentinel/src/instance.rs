@@ -1,7 +1,7 @@
 //! What a sentinel knows of each primary, replica and other sentinel.
 
 use crate::addr::Addr;
-use crate::comeback::Comeback;
+use crate::data_loss::DataLossCheck;
 use crate::failover::Failover;
 use crate::info::Role;
 use crate::links::LinkKey;
@@ -153,7 +153,7 @@ pub(crate) struct Primary {
     /// Since when it is known to have restarted, while it does not answer PONG yet.
     pub rebooted_at: Option<u64>,
     /// Whether it had its data after that.
-    pub comeback: Comeback,
+    pub data_loss: DataLossCheck,
     /// What we voted.
     pub vote: Vote,
     pub failover: Option<Failover>,
@@ -238,7 +238,7 @@ pub(crate) struct Replica {
     /// It is a former primary that came back as a replica by itself, and that has not been announced yet.
     pub has_returned: bool,
     /// It said that it is a primary both before and after a restart. If it becomes ours, its data is judged then.
-    pub comeback: Comeback,
+    pub data_loss: DataLossCheck,
     /// It was unreachable during a fail-over, and has not been seen following the new primary.
     pub missed_failover: bool,
     /// When it was last told whom to follow, outside a fail-over.

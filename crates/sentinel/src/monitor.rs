@@ -11,8 +11,8 @@
 //! says that it is a replica for that long and two INFO periods more (at once where the one it follows is a replica of its
 //! that says it is the primary: it has handed over by itself; without the two periods where that one has failed, `stranded.rs`),
 //! when it restarted and loads for longer than
-//! `master-reboot-down-after-period`, or at once when it came back with less than a replica has (`comeback.rs`). A primary is *objectively down*
-//! (odown) when `quorum` sentinels say that it is. A sentinel that stood still itself reads what has come before it judges (`standstill.rs`).
+//! `master-reboot-down-after-period`, or at once when it came back with less than a replica has (`data_loss.rs`). A primary is *objectively down*
+//! (odown) when `quorum` sentinels say that it is. A sentinel that stood still itself reads what has come before it judges (`stall.rs`).
 
 use crate::api::{LogLevel, Reply};
 use crate::failover::FailoverStep;
@@ -46,7 +46,7 @@ impl Sentinel {
             return next.min(self.shorten_tilt(id));
         }
         // Nor while we have not read what came while we stood still.
-        if let Some(until) = self.standstill.reads_until(self.now) {
+        if let Some(until) = self.stall.reads_until(self.now) {
             return next.min(until);
         }
         if matches!(self.at(id).kind, Kind::Sentinel(_)) {
@@ -134,7 +134,7 @@ impl Sentinel {
         let promoted = owner.failover.as_ref().and_then(|f| f.promoted);
         let tight = match &self.at(id).kind {
             Kind::Primary(_) if self.is_paused(id) => INFO_PAUSED_MS,
-            Kind::Primary(p) if p.comeback.is_open() => INFO_WAITING_MS,
+            Kind::Primary(p) if p.data_loss.is_open() => INFO_WAITING_MS,
             Kind::Primary(p) if p.reports.role != Role::Primary || p.replicas.is_empty() => INFO_ATTENTIVE_MS,
             Kind::Primary(_) | Kind::Sentinel(_) => NEVER,
             Kind::Replica(r) => {

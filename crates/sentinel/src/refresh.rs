@@ -1,7 +1,7 @@
 //! Taking over what `INFO` says, and what follows from it.
 
 use crate::api::{LogLevel, Reply};
-use crate::comeback::Comeback;
+use crate::data_loss::DataLossCheck;
 use crate::failover::FailoverStep;
 use crate::handover::HandOver;
 use crate::info::{InfoReport, Role};
@@ -78,18 +78,18 @@ impl Sentinel {
                 reports.restarted_at = Some(now);
             }
             if let Kind::Primary(primary) = &mut instance.kind {
-                primary.comeback.restarted(replid, gone_at, now);
+                primary.data_loss.restarted(replid, gone_at, now);
                 if primary.reboot_down_after_ms != 0 {
                     primary.rebooted_at = Some(now);
                 }
             } else if instance.replica().reports.role == Role::Primary {
-                instance.replica_mut().comeback.restarted(replid, gone_at, now);
+                instance.replica_mut().data_loss.restarted(replid, gone_at, now);
             }
             self.emit_for(LogLevel::Notice, "+reboot", id, "");
         } else if let Kind::Primary(primary) = &mut instance.kind
             && !primary.replicas.is_empty()
         {
-            primary.comeback.first_seen();
+            primary.data_loss.first_seen();
         }
     }
 
@@ -155,7 +155,7 @@ impl Sentinel {
             let was_away = deposed.has_failed || deposed.run_id.is_some_and(|run_id| report.run_id != Some(run_id));
             replica.has_returned = was_away && !deposed.is_converted;
         }
-        replica.comeback = Comeback::default();
+        replica.data_loss = DataLossCheck::default();
         self.announce_return(id);
     }
 

@@ -9,9 +9,9 @@
 
 use crate::addr::{Addr, Names};
 use crate::api::{Action, Event, LinkId, LogLevel, Millis, Setup};
-use crate::comeback::Comeback;
 use crate::commands::Pending;
 use crate::config::{self, ConfigError, File, IncludedLine};
+use crate::data_loss::DataLossCheck;
 use crate::failover::FailoverStep;
 use crate::info::Role;
 use crate::instance::{Instance, InstanceId, Kind, Peer, Primary, Reconf, Replica, Reports, Vote};
@@ -19,7 +19,7 @@ use crate::limits::{REPLICAS_MAX, SENTINELS_MAX};
 use crate::links::{Link, LinkKey};
 use crate::saving::Saving;
 use crate::scripts::Scripts;
-use crate::standstill::Standstill;
+use crate::stall::Stall;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
@@ -137,7 +137,7 @@ pub struct Sentinel {
     pub(crate) names: Names,
     /// Since when we do not act.
     pub(crate) tilt_since: Option<u64>,
-    pub(crate) standstill: Standstill,
+    pub(crate) stall: Stall,
     pub(crate) file: File,
     pub(crate) saving: Saving,
     pub(crate) scripts: Scripts,
@@ -192,7 +192,7 @@ impl Sentinel {
             connections: BTreeMap::new(),
             names: Names::default(),
             tilt_since: None,
-            standstill: Standstill::default(),
+            stall: Stall::default(),
             file,
             saving: Saving::default(),
             scripts: Scripts::default(),
@@ -305,7 +305,7 @@ impl Sentinel {
     /// time of day changes nothing; Redis, which has no other clock, enters TILT then.
     fn look_at_clock(&mut self, now: Millis) {
         let passed = now.monotonic.saturating_sub(self.now);
-        self.standstill.wake(now.monotonic, self.next_deadline());
+        self.stall.wake(now.monotonic, self.next_deadline());
         self.now = self.now.max(now.monotonic);
         self.wall = now.wall;
         if passed > self.periods.tilt_trigger {
@@ -441,7 +441,7 @@ impl Sentinel {
             o_down: false,
             o_down_since: None,
             rebooted_at: None,
-            comeback: Comeback::default(),
+            data_loss: DataLossCheck::default(),
             vote: Vote::default(),
             failover: None,
             attempt_at: None,
@@ -486,7 +486,7 @@ impl Sentinel {
             reconf: Reconf::None,
             deposed: None,
             has_returned: false,
-            comeback: Comeback::default(),
+            data_loss: DataLossCheck::default(),
             missed_failover: false,
             repaired_at: None,
         }));
@@ -580,7 +580,7 @@ impl Sentinel {
         instance.hello_at = now;
         let primary = instance.primary_mut();
         primary.reports = Reports::new(Role::Primary, now);
-        (primary.o_down, primary.rebooted_at, primary.comeback) = (false, None, Comeback::default());
+        (primary.o_down, primary.rebooted_at, primary.data_loss) = (false, None, DataLossCheck::default());
         // The vote's epoch stays: a vote is never given twice.
         primary.vote.leader = None;
         (primary.failover, primary.candidacy_at) = (None, None);
@@ -610,13 +610,13 @@ impl Sentinel {
         // Before its promotion it told the old primary's history, in which others may rightly be further.
         let successor = successor.filter(|s| s.replica().reports.role == Role::Primary);
         let known = successor
-            .map(|s| (s.run_id.clone(), s.replica().reports.history_only(self.now), s.replica().comeback.clone()));
+            .map(|s| (s.run_id.clone(), s.replica().reports.history_only(self.now), s.replica().data_loss.clone()));
         self.reset_primary(id, true);
         let instance = self.at_mut(id);
-        if let Some((run_id, reports, comeback)) = known {
+        if let Some((run_id, reports, data_loss)) = known {
             instance.run_id = run_id;
             let primary = instance.primary_mut();
-            (primary.reports, primary.comeback) = (reports, comeback);
+            (primary.reports, primary.data_loss) = (reports, data_loss);
         }
         instance.addr = to;
         instance.s_down_since = None;

@@ -18,7 +18,7 @@ use crate::os::{clock, process, signals};
 use crate::services::{Mode, Services};
 use engine::client::ClientKey;
 use engine::config::Hook;
-use engine::engine::{Engine, Gates, Order};
+use engine::engine::{Action as EngineAction, Engine, Gates};
 use engine::error::Error;
 use member::{Action, Event, Now, StopAction, StopEvent};
 use net::ConnId;
@@ -199,8 +199,8 @@ impl EventLoop {
         let commands_before = self.engine.stats.commands_total;
         self.dispatcher.run_batch(&mut self.engine, &self.connections, &mut self.services);
         self.dispatcher.end_batch(context!(self));
-        self.engine.go_on_with_script(&mut self.services);
-        if !self.held.is_empty() && !self.engine.has_script_aside() {
+        self.engine.resume_script(&mut self.services);
+        if !self.held.is_empty() && !self.engine.script_suspended() {
             self.take_reports();
         }
         housekeeping::Round::after_batch(&self.engine, commands_before)
@@ -267,7 +267,7 @@ impl EventLoop {
         }
         clock::adjust();
         let began_ns = clock::monotonic_ns();
-        if !self.engine.has_script_aside() {
+        if !self.engine.script_suspended() {
             self.tend_data();
         }
         housekeeping::sample(&mut self.engine);
@@ -345,7 +345,7 @@ impl EventLoop {
         if let Some(admin) = &self.admin {
             admin.answer(&self.services, &mut self.engine);
         }
-        let is_suspended = self.engine.has_script_aside();
+        let is_suspended = self.engine.script_suspended();
         let held = if is_suspended { Vec::new() } else { std::mem::take(&mut self.held) };
         for report in held.into_iter().chain(self.workers.try_iter().collect::<Vec<_>>()) {
             match report {
@@ -400,7 +400,7 @@ impl EventLoop {
 
     #[inline]
     fn has_unsettled_work(&self) -> bool {
-        !self.engine.orders.is_empty() || !self.engine.dirty_clients.is_empty() || self.connections.has_departures()
+        !self.engine.actions.is_empty() || !self.engine.dirty_clients.is_empty() || self.connections.has_departures()
     }
 
     /// Does what the engine and the member have asked for, and what follows from that.
@@ -409,7 +409,7 @@ impl EventLoop {
             if !self.engine.dirty_clients.is_empty() {
                 self.dispatcher.note_unprompted_output(context!(self));
             }
-            while let Some(order) = self.engine.orders.pop_front() {
+            while let Some(order) = self.engine.actions.pop_front() {
                 self.run_engine_action(order);
             }
             self.run_actions();
@@ -496,11 +496,11 @@ impl EventLoop {
         }
     }
 
-    fn run_engine_action(&mut self, order: Order) {
+    fn run_engine_action(&mut self, order: EngineAction) {
         let cx = context!(self);
         match order {
-            Order::Close(key) => cx.conn_of(key).into_iter().for_each(|id| cx.close(id)),
-            Order::CloseReplica(key, command) => {
+            EngineAction::Close(key) => cx.conn_of(key).into_iter().for_each(|id| cx.close(id)),
+            EngineAction::CloseReplica(key, command) => {
                 let Some(id) = cx.conn_of(key) else { return };
                 log!(
                     Warning,
@@ -509,40 +509,42 @@ impl EventLoop {
                 );
                 cx.close(id);
             }
-            Order::CloseForInput(key) => cx.conn_of(key).into_iter().for_each(|id| dispatch::close_for_input(cx, id)),
-            Order::CloseAfterReply(key) => {
+            EngineAction::CloseForInput(key) => {
+                cx.conn_of(key).into_iter().for_each(|id| dispatch::close_for_input(cx, id))
+            }
+            EngineAction::CloseAfterReply(key) => {
                 let Some(id) = cx.conn_of(key) else { return };
                 cx.connections.close_when_sent(id);
                 cx.connections.touch(id);
             }
-            Order::Resume(key) => cx.conn_of(key).into_iter().for_each(|id| cx.connections.resume(id)),
-            Order::ResumePostponed => self.dispatcher.resume_postponed(cx),
-            Order::Warn(text) => log!(Warning, "{text}"),
-            Order::Log(level, text) => log::write(log::Level::from_number(level), &text),
-            Order::StreamBroken(key, what) => cx.membership.stream_broken(cx.engine, key, what),
-            Order::FeedReplica(key) => replication::replica_attached(cx, key),
-            Order::Acknowledge => self.services.replication.link.acknowledge(cx),
-            Order::Heartbeat(sent_ms) => {
+            EngineAction::Resume(key) => cx.conn_of(key).into_iter().for_each(|id| cx.connections.resume(id)),
+            EngineAction::ResumePostponed => self.dispatcher.resume_postponed(cx),
+            EngineAction::Warn(text) => log!(Warning, "{text}"),
+            EngineAction::Log(level, text) => log::write(log::Level::from_number(level), &text),
+            EngineAction::StreamBroken(key, what) => cx.membership.stream_broken(cx.engine, key, what),
+            EngineAction::FeedReplica(key) => replication::replica_attached(cx, key),
+            EngineAction::Acknowledge => self.services.replication.link.acknowledge(cx),
+            EngineAction::Heartbeat(sent_ms) => {
                 let age_ms = cx.engine.store.now_ms.saturating_sub(sent_ms).max(0);
                 cx.handle(Event::Heartbeat { age_ms });
                 cx.engine.stats.data_was_late(cx.engine.store.now_ms / 1000, age_ms as u64);
             }
-            Order::AskReplicas => cx.handle(Event::AwaitsReplicas),
-            Order::WarnOfOldReplicas(feature) => cx.handle(Event::NewerFeature(feature)),
-            Order::Flushed => self.services.persistence.saving.flushed(cx.engine, cx.membership),
-            Order::Save => self.services.persistence.saving.begin(cx.engine, cx.membership),
-            Order::ReloadAof(key) => {
+            EngineAction::AskReplicas => cx.handle(Event::AwaitsReplicas),
+            EngineAction::WarnOfOldReplicas(feature) => cx.handle(Event::NewerFeature(feature)),
+            EngineAction::Flushed => self.services.persistence.saving.flushed(cx.engine, cx.membership),
+            EngineAction::Save => self.services.persistence.saving.begin(cx.engine, cx.membership),
+            EngineAction::ReloadAof(key) => {
                 self.flush_aof();
                 match persistence::loading::reload_aof(&mut self.engine) {
                     Ok(()) => self.engine.answer(key, resp::Out::ok),
                     Err::<(), Error>(error) => _ = self.engine.unblock_with(key, Some(&error)),
                 }
             }
-            Order::Stop(mode) => {
+            EngineAction::Stop(mode) => {
                 cx.handle(Event::Stop(StopEvent::Command(crate::config::member::stop_mode(&cx.engine.config, mode))));
             }
-            Order::SettingChanged(hook) => self.setting_changed(hook),
-            Order::Sleep(time) => std::thread::sleep(time),
+            EngineAction::SettingChanged(hook) => self.setting_changed(hook),
+            EngineAction::Sleep(time) => std::thread::sleep(time),
         }
     }
 

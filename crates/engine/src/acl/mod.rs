@@ -10,7 +10,7 @@
 //! A user may run a request if *one* of its selectors allows all of it: the command, each key and each channel. The first selector
 //! is the user's own, the others stand in parentheses in its rules. Words, texts and descriptions are those of Redis 7.2.
 //!
-//! This is the pure part: rules in, answers out. What follows from an answer for clients is in [`crate::rights`], the commands
+//! This is the pure part: rules in, answers out. What follows from an answer for clients is in [`crate::permissions`], the commands
 //! are in [`crate::commands`].
 
 mod channels;

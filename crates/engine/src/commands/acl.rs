@@ -6,8 +6,8 @@ use crate::acl::log::Entry;
 use crate::acl::rules::is_user_name;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
+use crate::permissions;
 use crate::request::Request;
-use crate::rights;
 use crate::spec::Categories;
 use crate::table::Run;
 use resp::{Args, Out};
@@ -141,7 +141,7 @@ fn dryrun(e: &mut Engine, a: &Args) -> Result {
     }
     match e.acl.users.get(user).check(&Request::new(command, &request)) {
         Ok(()) => e.out.ok(),
-        Err(denial) => e.out.bulk(&rights::full_text(denial, &a[2], command, &request)),
+        Err(denial) => e.out.bulk(&permissions::full_text(denial, &a[2], command, &request)),
     }
     Ok(())
 }

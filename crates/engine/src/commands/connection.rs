@@ -2,10 +2,10 @@
 
 use super::options::{int32, is};
 use crate::acl::DEFAULT_NAME;
+use crate::action::Action;
 use crate::client::{Class, ClientFlags};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
-use crate::order::Order;
 use crate::table::Run;
 use resp::{Args, Protocol};
 
@@ -28,7 +28,7 @@ fn ping(e: &mut Engine, a: &Args) -> Result {
     if flags.any(ClientFlags::PRIMARY)
         && let Some(sent_ms) = a.get(1).and_then(base::num::parse_i64)
     {
-        e.orders.push_back(Order::Heartbeat(sent_ms));
+        e.actions.push_back(Action::Heartbeat(sent_ms));
     }
     let subscribed = flags.any(ClientFlags::PUBSUB);
     if subscribed && e.out.protocol == Protocol::V2 {

@@ -2,7 +2,7 @@
 
 use super::options::{int, is};
 use crate::config::Config;
-use crate::engine::{Engine, Order};
+use crate::engine::{Action, Engine};
 use crate::error::{self, Error, Result};
 use crate::notify::Classes;
 use crate::rdb::{LoadOptions, Loader, VERSION_PLAIN, version_for, write_value};
@@ -48,7 +48,7 @@ pub(super) fn open_payload<'a>(e: &mut Engine, bytes: &'a [u8], skip_checksum: b
     if let Err(error @ PayloadError::Version(_)) = payload
         && has_right_checksum(bytes)
     {
-        e.orders.push_back(Order::Warn(format!("A payload was refused: {error}")));
+        e.actions.push_back(Action::Warn(format!("A payload was refused: {error}")));
     }
     payload.map_err(|_| error::BAD_DUMP)
 }
@@ -137,7 +137,7 @@ fn decode(e: &mut Engine, key: &[u8], payload: Payload<'_>) -> Result<Entry> {
         let what = form(payload.body);
         if let Fault::Unsupported { name, .. } = &error.fault {
             let (key, fault) = (quoted(key), &error.fault);
-            e.orders.push_back(Order::Warn(format!("RESTORE refused a payload for key {}: {fault}", Private(&key))));
+            e.actions.push_back(Action::Warn(format!("RESTORE refused a payload for key {}: {fault}", Private(&key))));
             // A number that no server uses is damage, for which Redis's error is the right one.
             return Err(if name == "unknown" {
                 bad
@@ -145,14 +145,14 @@ fn decode(e: &mut Engine, key: &[u8], payload: Payload<'_>) -> Result<Entry> {
                 Error::new(format!("ERR Bad data format for key {key}: {fault}"))
             });
         }
-        e.orders.push_back(Order::Warn(format!("RESTORE refused a payload. {what} integrity check failed: {error}")));
+        e.actions.push_back(Action::Warn(format!("RESTORE refused a payload. {what} integrity check failed: {error}")));
         return Err(bad);
     }
     let entry = loader.into_entry();
     if entry.is_none() {
         let what = form(payload.body);
-        e.orders
-            .push_back(Order::Warn(format!("RESTORE refused a payload. {what} integrity check failed: it is empty")));
+        e.actions
+            .push_back(Action::Warn(format!("RESTORE refused a payload. {what} integrity check failed: it is empty")));
     }
     entry.ok_or(bad)
 }
@@ -182,7 +182,7 @@ fn propagate_as_commands(e: &mut Engine, entry: &Entry, expire_at: Option<i64>) 
 
 /// For a request that Redis 7.0 does not know: propagates what it has stored under `key`, or that it has deleted the key.
 pub(super) fn propagate_stored(e: &mut Engine, key: &[u8]) {
-    if e.store.fx.dirty == 0 || !e.stream.is_read() {
+    if e.store.fx.dirty == 0 || !e.propagation.is_read() {
         return;
     }
     match e.store.kept(key).cloned() {
@@ -225,7 +225,7 @@ fn restore(e: &mut Engine, a: &Args) -> Result {
         propagate_as_commands(e, &entry, at);
     }
     // Newer servers label every payload with their own version, which an older replica refuses.
-    let is_relabelled = !as_commands && payload.version > VERSION_PLAIN && e.stream.is_read();
+    let is_relabelled = !as_commands && payload.version > VERSION_PLAIN && e.propagation.is_read();
     let older = is_relabelled.then(|| payload_of(&entry, &e.config)).transpose()?;
     if stream_format(&entry) != StreamFormat::Plain {
         super::streams::warn_of_old_replicas(e);

@@ -93,8 +93,8 @@ pub(super) fn propagate(e: &mut Engine, key: &[u8], change: Change, fields: &[&[
         Change::Persist => &[b"HPERSIST", key, b"FIELDS", count],
         Change::Delete => &[b"HDEL", key],
     };
-    if change != Change::Delete && e.stream.note_newer_command(Feature::FieldExpiry) {
-        e.orders.push_back(crate::order::Order::WarnOfOldReplicas(Feature::FieldExpiry));
+    if change != Change::Delete && e.propagation.note_newer_command(Feature::FieldExpiry) {
+        e.actions.push_back(crate::action::Action::WarnOfOldReplicas(Feature::FieldExpiry));
     }
     e.store.fx.rewrite(e.store.db, &[head, fields].concat());
 }
@@ -383,7 +383,7 @@ fn hsetex(e: &mut Engine, a: &Args) -> Result {
     if o.change.is_some() {
         e.store.notify(Classes::HASH, "hexpire", key);
     }
-    if e.stream.is_read() {
+    if e.propagation.is_read() {
         e.store.fx.rewrite(e.store.db, &[b"HSET", key].into_iter().chain(words(a, &o.pairs)).collect::<Vec<_>>());
         if let Some(change) = o.change {
             propagate(e, key, change, &fields().collect::<Vec<_>>());

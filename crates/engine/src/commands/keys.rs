@@ -4,7 +4,7 @@
 //! for a value of any size.
 
 use super::options::{int, int32, is};
-use crate::engine::{Engine, Order};
+use crate::engine::{Action, Engine};
 use crate::error::{self, Error, Result};
 use crate::notify::Classes;
 use crate::store::Store;
@@ -271,7 +271,7 @@ fn flushdb(e: &mut Engine, a: &Args) -> Result {
 fn flushall(e: &mut Engine, a: &Args) -> Result {
     let all = 0..e.store.keyspace.databases();
     flush(e, a, all)?;
-    e.orders.push_back(Order::Flushed);
+    e.actions.push_back(Action::Flushed);
     Ok(())
 }
 

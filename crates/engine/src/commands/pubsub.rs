@@ -71,7 +71,7 @@ fn sunsubscribe(e: &mut Engine, a: &Args) -> Result {
 
 /// Subscribers of replicas get the message too. A replica's own messages go nowhere.
 fn propagate_message(e: &mut Engine) {
-    if e.stream.enabled && !e.stream.drops_messages {
+    if e.propagation.enabled && !e.propagation.drops_messages {
         e.store.fx.always();
     }
 }

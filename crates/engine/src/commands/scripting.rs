@@ -291,7 +291,7 @@ fn function_list(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn function_stats(e: &mut Engine, _: &Args) -> Result {
-    if e.has_script_aside() && e.scripts.running_function().is_none() {
+    if e.script_suspended() && e.scripts.running_function().is_none() {
         return Err(crate::scripts::busy_with(Kind::Scripts));
     }
     let now_ns = (e.monotonic_ns)();

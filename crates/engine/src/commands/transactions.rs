@@ -63,7 +63,7 @@ fn exec(e: &mut Engine, host: &mut dyn Host, _: &Args) -> Result {
     e.out.array(queued.len());
     let db = e.store.db;
     e.propagate(db, b"");
-    e.stream.begin_transaction();
+    e.propagation.begin_transaction();
     let exec = e.running.expect("a transaction runs in a command");
     e.run_queued(host, queued.into_commands(), exec);
     Ok(())
@@ -110,7 +110,7 @@ impl Engine {
                 Some(error) => self.fail(&error),
                 None => self.call(host, &request),
             }
-            if self.has_script_aside() {
+            if self.script_suspended() {
                 self.scripts.keep_rest(queued, exec);
                 self.origin = Origin::Client;
                 return false;
@@ -121,10 +121,10 @@ impl Engine {
             }
         }
         self.origin = Origin::Client;
-        if self.stream.end_transaction()
+        if self.propagation.end_transaction()
             && let Some(client) = self.clients.get_mut(self.current)
         {
-            client.write_offset = self.stream.end_offset;
+            client.write_offset = self.propagation.end_offset;
         }
         true
     }

@@ -283,7 +283,7 @@ mod tests {
     fn a_new_requirepass_takes_the_place_of_the_line() {
         let text = format!("user default on {OLD} ~* &* +@all\n");
         let mut config = load(&text).unwrap();
-        let mut acl = crate::rights::Acl::new(&config);
+        let mut acl = crate::permissions::Acl::new(&config);
         find(b"requirepass").unwrap().parse(&mut config, &[b"new"]).unwrap();
         acl.apply_config(&config);
         assert!(acl.users.default_user().may_log_in(b"new") && !acl.users.default_user().may_log_in(b"old"));

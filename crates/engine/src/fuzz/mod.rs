@@ -14,7 +14,7 @@ pub use mutate::mutate_commands;
 
 use crate::client::{ClientFlags, ClientKey};
 use crate::config::Config;
-use crate::engine::{Engine, Flow, Order};
+use crate::engine::{Action, Engine, Flow};
 use crate::error::{Error, Result};
 use crate::host::{Host, HostCommand};
 use crate::rdb::{LoadOptions, load};
@@ -53,7 +53,7 @@ struct Side {
 impl Side {
     fn new() -> Side {
         let mut engine = Engine::new(Config::default(), 1, || 0);
-        engine.stream.enabled = true;
+        engine.propagation.enabled = true;
         engine.set_time(START_MS);
         let mut side = Side { engine, clients: Vec::new() };
         for _ in 0..CLIENTS {
@@ -91,7 +91,7 @@ impl Side {
             let plain = self.engine.find_plain(&args);
             let flow = self.engine.execute(&mut Nowhere, plain, &args);
             self.engine.end();
-            self.orders();
+            self.actions();
             bytes = &bytes[len..];
             if flow == Flow::Close {
                 self.replace(client);
@@ -129,7 +129,7 @@ impl Side {
                     let option = crate::config::find(name.as_bytes()).expect("these are options");
                     if option.parse(&mut self.engine.config, &[&value]).is_ok() {
                         self.engine.apply_config();
-                        self.orders();
+                        self.actions();
                     }
                 }
                 Step::Sync => match sync.take() {
@@ -138,7 +138,7 @@ impl Side {
                 },
                 Step::Evict => {
                     self.engine.evict_one(self.engine.config.maxmemory_policy);
-                    self.orders();
+                    self.actions();
                 }
             }
         }
@@ -161,22 +161,22 @@ impl Side {
         self.clients[client] = self.connect();
     }
 
-    fn orders(&mut self) {
-        for order in std::mem::take(&mut self.engine.orders) {
+    fn actions(&mut self) {
+        for order in std::mem::take(&mut self.engine.actions) {
             match order {
-                Order::StreamBroken(_, what) => panic!("a replica refuses what its primary sends: {what}"),
-                Order::Close(key)
-                | Order::CloseAfterReply(key)
-                | Order::CloseForInput(key)
-                | Order::CloseReplica(key, _) => {
+                Action::StreamBroken(_, what) => panic!("a replica refuses what its primary sends: {what}"),
+                Action::Close(key)
+                | Action::CloseAfterReply(key)
+                | Action::CloseForInput(key)
+                | Action::CloseReplica(key, _) => {
                     if let Some(client) = self.clients.iter().position(|&other| other == key) {
                         self.replace(client);
                     }
                 }
-                Order::Resume(_) | Order::Flushed | Order::ResumePostponed | Order::Warn(_) | Order::Log(..) => {}
-                Order::FeedReplica(_) | Order::Acknowledge | Order::Heartbeat(_) => {}
-                Order::ReloadAof(_) | Order::AskReplicas | Order::WarnOfOldReplicas(_) | Order::Save => {}
-                Order::Stop(_) | Order::SettingChanged(_) | Order::Sleep(_) => {}
+                Action::Resume(_) | Action::Flushed | Action::ResumePostponed | Action::Warn(_) | Action::Log(..) => {}
+                Action::FeedReplica(_) | Action::Acknowledge | Action::Heartbeat(_) => {}
+                Action::ReloadAof(_) | Action::AskReplicas | Action::WarnOfOldReplicas(_) | Action::Save => {}
+                Action::Stop(_) | Action::SettingChanged(_) | Action::Sleep(_) => {}
             }
         }
         for client in 0..self.clients.len() {
@@ -199,7 +199,7 @@ impl Side {
             self.engine.propagate(db, b"");
         }
         Pass::default().advance(&mut self.engine.store.keyspace, &mut Moves::default(), || true);
-        self.orders();
+        self.actions();
     }
 }
 
@@ -211,7 +211,7 @@ impl Side {
 pub fn fuzz_commands(data: &[u8]) {
     let mut primary = Side::new();
     let starts = primary.run(data);
-    let effects = std::mem::take(&mut primary.engine.stream.bytes);
+    let effects = std::mem::take(&mut primary.engine.propagation.bytes);
     if effects.is_empty() && !primary.engine.has_data() {
         return;
     }

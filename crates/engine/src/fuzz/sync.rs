@@ -28,9 +28,9 @@ pub(super) struct FullSync {
 impl FullSync {
     /// Takes the snapshot.
     pub(super) fn begin(engine: &mut Engine) -> Self {
-        engine.stream.forget_selected();
+        engine.propagation.forget_selected();
         let keyspace = &engine.store.keyspace;
-        Self { expected: contents(keyspace), snapshot: keyspace.snapshot(), offset: engine.stream.bytes.len() }
+        Self { expected: contents(keyspace), snapshot: keyspace.snapshot(), offset: engine.propagation.bytes.len() }
     }
 
     /// Reads the snapshot, as a replica with default settings does.

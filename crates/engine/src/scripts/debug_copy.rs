@@ -15,7 +15,7 @@
 
 use crate::client::{ClientFlags, ClientKey};
 use crate::config::values::MaxMemoryPolicy;
-use crate::engine::{Engine, Gates, Order};
+use crate::engine::{Action, Engine, Gates};
 use crate::error::{Error, Result};
 use crate::host::Host;
 use keyspace::Keyspace;
@@ -59,7 +59,7 @@ impl DebugCopy {
             self.engine.execute(host, plain, args);
             self.engine.end();
         }
-        self.engine.go_on_with_script(host);
+        self.engine.resume_script(host);
     }
 }
 
@@ -134,29 +134,29 @@ impl Engine {
 
     /// Passes on what a session has to say to its client and to the log.
     fn take_from_copy(&mut self, key: ClientKey, copy: &mut DebugCopy) {
-        for order in std::mem::take(&mut copy.engine.orders) {
+        for order in std::mem::take(&mut copy.engine.actions) {
             match order {
-                Order::Log(..) => self.orders.push_back(order),
+                Action::Log(..) => self.actions.push_back(order),
                 // There is no connection behind the other engine's client, and nobody else to be warned of it.
-                Order::Close(_)
-                | Order::CloseAfterReply(_)
-                | Order::Resume(_)
-                | Order::CloseReplica(..)
-                | Order::StreamBroken(..)
-                | Order::CloseForInput(_)
-                | Order::Flushed
-                | Order::ResumePostponed
-                | Order::Warn(_)
-                | Order::FeedReplica(_)
-                | Order::Acknowledge
-                | Order::Heartbeat(_)
-                | Order::AskReplicas
-                | Order::WarnOfOldReplicas(_)
-                | Order::ReloadAof(_)
-                | Order::Save
-                | Order::Stop(_)
-                | Order::SettingChanged(_)
-                | Order::Sleep(_) => {}
+                Action::Close(_)
+                | Action::CloseAfterReply(_)
+                | Action::Resume(_)
+                | Action::CloseReplica(..)
+                | Action::StreamBroken(..)
+                | Action::CloseForInput(_)
+                | Action::Flushed
+                | Action::ResumePostponed
+                | Action::Warn(_)
+                | Action::FeedReplica(_)
+                | Action::Acknowledge
+                | Action::Heartbeat(_)
+                | Action::AskReplicas
+                | Action::WarnOfOldReplicas(_)
+                | Action::ReloadAof(_)
+                | Action::Save
+                | Action::Stop(_)
+                | Action::SettingChanged(_)
+                | Action::Sleep(_) => {}
             }
         }
         copy.engine.dirty_clients.clear();

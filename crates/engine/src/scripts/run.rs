@@ -16,7 +16,7 @@ use super::declared::Declared;
 use super::{Scripts, Sha, sha_text};
 use crate::client::{ClientFlags, ClientKey};
 use crate::effects::Route;
-use crate::engine::{Engine, Gates, Order};
+use crate::engine::{Action, Engine, Gates};
 use crate::error::{self, Error, Result};
 use crate::frame::{Frame, Origin};
 use crate::host::Host;
@@ -211,7 +211,7 @@ impl Engine {
             out_of_memory,
             wrote: false,
             effects_max: self
-                .stream
+                .propagation
                 .pending_bytes()
                 .saturating_add(self.config.client_query_buffer_limit.get() as usize),
             began_ns: self.tick_ns,
@@ -219,7 +219,7 @@ impl Engine {
             debugged,
         };
         self.take_up(own);
-        self.stream.begin_transaction();
+        self.propagation.begin_transaction();
         self.frozen_us = Some(frozen_us);
         Ok(run)
     }
@@ -262,7 +262,7 @@ impl Engine {
 
     pub(super) fn log_of_script(&mut self, run: &Run, level: i32) {
         let text = String::from_utf8_lossy(&run.running.request()[0]).into_owned();
-        self.orders.push_back(Order::Log(level as u8, text));
+        self.actions.push_back(Action::Log(level as u8, text));
     }
 
     /// Runs a command that a script calls; false where it may not.
@@ -280,13 +280,13 @@ impl Engine {
                 // What the script did before is not the command's time.
                 self.tick_ns = (self.monotonic_ns)();
                 let destinations = run.running.destinations();
-                self.stream.route = match (destinations.replicas, destinations.aof) {
+                self.propagation.route = match (destinations.replicas, destinations.aof) {
                     (true, _) => Route::Stream,
                     (false, true) => Route::Local,
                     (false, false) => Route::Nowhere,
                 };
                 self.call(host, &request);
-                self.stream.route = Route::Stream;
+                self.propagation.route = Route::Stream;
                 if self.out.take_cut() {
                     self.out.buf = Vec::new();
                     self.fail(&Error::fixed("ERR not enough memory for the reply to this command"));
@@ -335,7 +335,10 @@ impl Engine {
             return refuse(Error::fixed("ERR Write commands are not allowed from read-only scripts."));
         }
         // Effects stay in memory until the script ends, however little data they leave behind. Replicas have the same limit.
-        if !obeyed && flags.any(Flags::WRITE | Flags::MAY_REPLICATE) && self.stream.pending_bytes() > run.effects_max {
+        if !obeyed
+            && flags.any(Flags::WRITE | Flags::MAY_REPLICATE)
+            && self.propagation.pending_bytes() > run.effects_max
+        {
             return refuse(Error::fixed("ERR not enough memory: the script's writes exceed client-query-buffer-limit"));
         }
         // Who has begun to write must be able to end it.
@@ -362,7 +365,7 @@ impl Engine {
     /// A run has ended: the caller's frame comes back, with the reply.
     fn end_run(&mut self, run: Run) -> Result {
         let Run { mut running, kind, name, caller, reply_start, wrote, .. } = run;
-        self.stream.end_transaction();
+        self.propagation.end_transaction();
         self.frozen_us = None;
         let failure = running.take_failure();
         let mut out = std::mem::take(running.out());
@@ -394,7 +397,7 @@ impl Engine {
         self.out = out;
         self.deferred.buf.extend_from_slice(&messages);
         if wrote && let Some(client) = self.clients.get_mut(self.current) {
-            client.write_offset = self.stream.end_offset;
+            client.write_offset = self.propagation.end_offset;
         }
         result
     }
@@ -422,7 +425,7 @@ impl Engine {
 
     /// Whether a script has been put aside: the data is in the middle of a change.
     #[inline]
-    pub fn has_script_aside(&self) -> bool {
+    pub fn script_suspended(&self) -> bool {
         self.gates.any(Gates::SCRIPT)
     }
 
@@ -465,7 +468,7 @@ impl Engine {
     }
 
     /// Goes on with the script that was put aside.
-    pub fn go_on_with_script(&mut self, host: &mut dyn Host) {
+    pub fn resume_script(&mut self, host: &mut dyn Host) {
         if !self.scripts.copies.is_empty() {
             self.go_on_with_copies(host);
         }
@@ -562,7 +565,7 @@ impl Engine {
             self.dirty_clients.push(key);
         }
         // Whoever has waited comes first: the next request of this one may be a script, too.
-        self.orders.push_back(Order::ResumePostponed);
+        self.actions.push_back(Action::ResumePostponed);
         self.unblock(key);
     }
 
@@ -584,11 +587,11 @@ impl Engine {
         };
         let text = run.name.text();
         let name = String::from_utf8_lossy(&text);
-        self.orders.push_back(Order::Warn(format!(
+        self.actions.push_back(Action::Warn(format!(
             "Slow script detected: still in execution after {ran_ms} milliseconds. You can try killing the script using the {command} command. Script name is: {name}."
         )));
         // Clients that have waited until now are told.
-        self.orders.push_back(Order::ResumePostponed);
+        self.actions.push_back(Action::ResumePostponed);
     }
 
     /// `SCRIPT KILL` and `FUNCTION KILL`.

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 /// A place in the order of those who wait: who comes later has a greater one.
-pub type Ticket = u64;
+pub type WaiterId = u64;
 
 /// When a blocked command is run again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub enum Wake {
 /// Those who wait for one key.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    clients: BTreeMap<Ticket, (ClientKey, Wake)>,
+    clients: BTreeMap<WaiterId, (ClientKey, Wake)>,
     /// How many of them wait with [`Wake::Changes`].
     for_changes: usize,
     /// The key is among those that may serve somebody.
@@ -141,10 +141,10 @@ impl Store {
 
     // Waiting.
 
-    /// A client waits for a key of the current database; false where it does so already. Those with smaller tickets are served first.
-    pub fn wait_for(&mut self, key: &[u8], ticket: Ticket, client: ClientKey, wake: Wake) -> bool {
+    /// A client waits for a key of the current database; false where it does so already. Those with smaller waiter IDs are served first.
+    pub fn wait_for(&mut self, key: &[u8], waiter: WaiterId, client: ClientKey, wake: Wake) -> bool {
         let queue = self.waiting[self.db].entry(key.into()).or_default();
-        let is_new = queue.clients.insert(ticket, (client, wake)).is_none();
+        let is_new = queue.clients.insert(waiter, (client, wake)).is_none();
         if is_new && wake == Wake::Changes {
             queue.for_changes += 1;
             self.waits_for_changes += 1;
@@ -155,9 +155,9 @@ impl Store {
     }
 
     /// A client no longer waits for a key.
-    pub fn no_longer_wait_for(&mut self, db: usize, key: &[u8], ticket: Ticket) {
+    pub fn no_longer_wait_for(&mut self, db: usize, key: &[u8], waiter: WaiterId) {
         let Some(queue) = self.waiting[db].get_mut(key) else { return };
-        let Some((_, wake)) = queue.clients.remove(&ticket) else { return };
+        let Some((_, wake)) = queue.clients.remove(&waiter) else { return };
         self.wait_count -= 1;
         if wake == Wake::Changes {
             queue.for_changes -= 1;
@@ -169,13 +169,13 @@ impl Store {
         self.update_observed();
     }
 
-    /// The next client after a ticket, or the first of all, whose command is to be run again for a signalled key.
-    pub fn next_to_wake(&self, db: usize, key: &[u8], after: Option<Ticket>) -> Option<(Ticket, ClientKey)> {
+    /// The next client after a waiter, or the first of all, whose command is to be run again for a signalled key.
+    pub fn next_to_wake(&self, db: usize, key: &[u8], after: Option<WaiterId>) -> Option<(WaiterId, ClientKey)> {
         let holds = self.kind_of(db, key).map(Wake::Holds);
         let queue = self.waiting[db].get(key).filter(|queue| holds.is_some() || queue.for_changes > 0)?;
         let mut rest = queue.clients.range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
         rest.find(|(_, (_, wake))| *wake == Wake::Changes || Some(*wake) == holds)
-            .map(|(ticket, (client, _))| (*ticket, *client))
+            .map(|(waiter, (client, _))| (*waiter, *client))
     }
 
     /// How many keys somebody waits for with [`Wake::Changes`].

@@ -99,7 +99,7 @@ pub fn take_effects(server: &mut Server) -> Vec<Words> {
         let Value::Array(words) = value else { panic!("an effect is {value:?}") };
         words.iter().map(|word| word.as_bytes().expect("a string").to_vec()).collect()
     };
-    values(&std::mem::take(&mut server.engine.stream.bytes)).into_iter().map(command).collect()
+    values(&std::mem::take(&mut server.engine.propagation.bytes)).into_iter().map(command).collect()
 }
 
 /// Compares with `oracle` in both protocols, and replays effects on `follower`.
@@ -143,7 +143,7 @@ pub fn compare(name: &str, rules: &[&'static str], oracle: Oracle, follower: Ora
                 }
                 history += &format!("\n{line}");
             }
-            replica.engine.stream.bytes.clear();
+            replica.engine.propagation.bytes.clear();
             if let Some(downstream) = &mut downstream {
                 downstream.catch_up(&mut peer);
             }

@@ -46,7 +46,7 @@ impl Follower {
             ask(&mut self.server, &command);
             assert_eq!(self.server.engine.stats.errors_total, 0, "{}", command.join(&b' ').escape_ascii());
         }
-        self.server.engine.stream.bytes.clear();
+        self.server.engine.propagation.bytes.clear();
         drop(self.server.engine.store.current_mut().take_trash());
         assert_same_digest(&self.server, primary);
     }

@@ -60,7 +60,7 @@ impl Server {
     /// The same with a monotonic clock, nanoseconds: by it the engine puts scripts aside.
     pub fn with_clock(monotonic_ns: fn() -> u64) -> Self {
         let mut engine = Engine::new(Config::default(), 1, monotonic_ns);
-        engine.stream.enabled = true;
+        engine.propagation.enabled = true;
         engine.set_time(START_MS);
         let first = engine.clients.add("127.0.0.1:1".into(), "127.0.0.1:6379".into(), -1, START_MS);
         Self { engine, first, listener: None }
@@ -102,8 +102,8 @@ impl Server {
 
     /// Lets scripts that were put aside run to their end.
     pub fn finish_scripts(&mut self) {
-        while self.engine.has_script_aside() {
-            self.engine.go_on_with_script(&mut Nowhere);
+        while self.engine.script_suspended() {
+            self.engine.resume_script(&mut Nowhere);
         }
     }
 
@@ -179,7 +179,7 @@ impl Server {
 
     /// The commands propagated since the last call, as lines; `SELECT` is left out.
     pub fn effects(&mut self) -> Vec<String> {
-        let bytes = std::mem::take(&mut self.engine.stream.bytes);
+        let bytes = std::mem::take(&mut self.engine.propagation.bytes);
         let lines = values(&bytes).into_iter().map(|command| {
             let Value::Array(words) = command else { panic!("the stream holds commands, not {command:?}") };
             let words: Vec<_> = words.iter().map(|w| w.as_bytes().expect("words are strings")).collect();

@@ -156,7 +156,7 @@ impl Run {
                 "{request:?}: the wrong kind of null"
             );
         }
-        for effect in values(&std::mem::take(&mut ours.engine.stream.bytes)) {
+        for effect in values(&std::mem::take(&mut ours.engine.propagation.bytes)) {
             let Value::Array(effect) = effect else { panic!("{effect:?} is not a command") };
             let effect: Vec<_> = effect.iter().map(|word| word.as_bytes().unwrap()).collect();
             assert_ne!(replica.run(&effect)[0], b'-', "an effect of {request:?}");

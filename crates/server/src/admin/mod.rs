@@ -107,7 +107,7 @@ impl AdminPort {
         let (sockets, asker, access) = (self.sockets.clone(), self.asker.clone(), self.access.subscribe());
         let nice = config.background_nice.get();
         let work = move |handle: &LoopHandle<_>| {
-            crate::os::process::give_way(nice);
+            crate::os::process::lower_priority(nice);
             let Err(error) = connections::serve(&sockets, pages::Pages::new(asker, access));
             handle.send(error.to_string());
         };

@@ -4,7 +4,7 @@ use crate::os::log::{self, log};
 use crate::services::Services;
 use base::glob::glob_matches;
 use engine::config::{self, Hook, Mark, OPTIONS, OptionSpec};
-use engine::engine::{Engine, Order};
+use engine::engine::{Action, Engine};
 use engine::error::{self, Error, Result};
 use resp::Args;
 use std::collections::BTreeMap;
@@ -105,7 +105,7 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     }
     for (option, _) in &chosen {
         e.config.take(option, &next);
-        e.orders.push_back(Order::SettingChanged(option.hook));
+        e.actions.push_back(Action::SettingChanged(option.hook));
     }
     e.apply_config();
     services.membership.configure(e);

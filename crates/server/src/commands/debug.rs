@@ -6,7 +6,7 @@ use crate::services::Services;
 use engine::commands::options::{float, int, is};
 use engine::config::values::Protected;
 use engine::digest::Digest;
-use engine::engine::{Engine, Order};
+use engine::engine::{Action, Engine};
 use engine::error::{self, Error, Result};
 use engine::rdb::LoadOptions;
 use engine::scripts::RestorePolicy;
@@ -32,8 +32,8 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             let seconds = float(a[2].trim_ascii()).unwrap_or(0.0);
             let time = std::time::Duration::from_secs_f64(seconds.clamp(0.0, 3600.0));
             // A connection that was ordered to be closed is seen to be closed before we sleep.
-            if e.orders.iter().any(|order| matches!(order, Order::Close(_))) {
-                e.orders.push_back(Order::Sleep(time));
+            if e.actions.iter().any(|order| matches!(order, Action::Close(_))) {
+                e.actions.push_back(Action::Sleep(time));
             } else {
                 std::thread::sleep(time);
             }
@@ -94,7 +94,7 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         () if is(word, "loadaof") && services.membership.loading().hides_data() => return Err(error::LOADING),
         () if is(word, "loadaof") => {
             e.block_for_answer(a);
-            e.orders.push_back(Order::ReloadAof(e.current));
+            e.actions.push_back(Action::ReloadAof(e.current));
         }
         () if is(word, "reload") => reload(services, e, a)?,
         () if is(word, "log") && a.len() == 3 => {
@@ -216,7 +216,7 @@ fn reload(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     }
     let mut options = LoadOptions::from_config(&e.config, e.store.now_ms);
     // Replicas and the append-only file must get a DEL for each key that expires, and a replica waits for that of its primary.
-    options.keep_expired = !flush || e.stream.is_read() || e.store.is_replica;
+    options.keep_expired = !flush || e.propagation.is_read() || e.store.is_replica;
     options.checksum &= !e.store.skip_checksums;
     let policy = match (flush, merge) {
         (true, _) => RestorePolicy::Flush,

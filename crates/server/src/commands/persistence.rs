@@ -5,7 +5,7 @@ use crate::os::worker::Reserved;
 use crate::services::Services;
 use engine::commands::options::is;
 use engine::config::values::ShutdownMode;
-use engine::engine::{Engine, Order};
+use engine::engine::{Action, Engine};
 use engine::error::{self, Error, Result};
 use member::{Event, StopEvent};
 use resp::Args;
@@ -37,8 +37,8 @@ pub fn bgsave(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         return Err(Error::fixed("ERR Background save already in progress"));
     }
     // Half of a transaction must not be in a file.
-    if e.origin.is_nested() || e.has_script_aside() || services.membership.loading().awaits_data() {
-        e.orders.push_back(Order::Save);
+    if e.origin.is_nested() || e.script_suspended() || services.membership.loading().awaits_data() {
+        e.actions.push_back(Action::Save);
         e.out.simple("Background saving scheduled");
         return Ok(());
     }
@@ -48,7 +48,7 @@ pub fn bgsave(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         Error::new(format!("ERR Can't save in background: no thread can be started: {error}"))
     })?;
     // The empty file of a FLUSHALL in this batch is due before its reply, and must not depend on a save that can be cancelled.
-    if e.orders.iter().any(|order| matches!(order, Order::Flushed)) && !e.config.save.0.is_empty() && !e.has_data() {
+    if e.actions.iter().any(|order| matches!(order, Action::Flushed)) && !e.config.save.0.is_empty() && !e.has_data() {
         // The error is logged.
         let _ = services.persistence.saving.save_now(e, &mut services.membership);
     }
@@ -59,8 +59,8 @@ pub fn bgsave(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
 
 /// BGSAVE CANCEL, from Valkey 8.1. A save that is already replacing the file counts as finished.
 fn cancel_bgsave(services: &mut Services, e: &mut Engine) -> Result {
-    if e.orders.iter().any(|order| matches!(order, Order::Save)) {
-        e.orders.retain(|order| !matches!(order, Order::Save));
+    if e.actions.iter().any(|order| matches!(order, Action::Save)) {
+        e.actions.retain(|order| !matches!(order, Action::Save));
         e.out.simple("Scheduled background saving cancelled");
         return Ok(());
     }
@@ -125,7 +125,7 @@ pub fn shutdown(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         return Err(Error::fixed("ERR Can not execute SHUTDOWN inside a transaction"));
     }
     e.block_for_shutdown(a);
-    e.orders.push_back(Order::Stop(mode));
+    e.actions.push_back(Action::Stop(mode));
     Ok(())
 }
 

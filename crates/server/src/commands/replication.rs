@@ -6,7 +6,7 @@ use crate::services::Services;
 use engine::blocking::{Acknowledgements, LocalSync};
 use engine::client::ClientFlags;
 use engine::commands::options::{int, is};
-use engine::engine::{Engine, Order};
+use engine::engine::{Action, Engine};
 use engine::error::{self, Error, Result};
 use member::{Event, PromoteError, SyncError, SyncRequest};
 use repl::{Contact, FailoverError, FailoverRequest, Parts, PsyncAnswer, ReplicaId, Stage};
@@ -152,7 +152,7 @@ pub fn sync(services: &mut Services, e: &mut Engine) -> Result {
 /// The running client is a replica now.
 fn attached(e: &mut Engine) {
     e.client().flags.set(ClientFlags::REPLICA, true);
-    e.orders.push_back(Order::FeedReplica(e.current));
+    e.actions.push_back(Action::FeedReplica(e.current));
 }
 
 /// The address that the running client comes from, without its port.
@@ -228,7 +228,7 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             }
             () if is(option, "getack") => {
                 if services.membership.node().is_replica() && e.client().flags.any(ClientFlags::PRIMARY) {
-                    e.orders.push_back(Order::Acknowledge);
+                    e.actions.push_back(Action::Acknowledge);
                 }
                 return Ok(());
             }
@@ -318,7 +318,7 @@ fn wait_for(
         return Err(Error::fixed("ERR timeout is out of range"));
     }
     // The client's last write may belong to a longer history that a full sync has replaced.
-    let offset = e.client().write_offset.min(e.stream.end_offset);
+    let offset = e.client().write_offset.min(e.propagation.end_offset);
     let mut wanted = Acknowledgements { offset, replicas, have: 0, local };
     if wanted.count(services.membership.aof().synced_offset_in(services.membership.node()), reported)
         || e.origin.is_nested()
@@ -327,8 +327,8 @@ fn wait_for(
         return Ok(());
     }
     e.block_for_replicas(a, wanted, timeout_ms);
-    if wanted.have < replicas && !e.orders.contains(&Order::AskReplicas) {
-        e.orders.push_back(Order::AskReplicas);
+    if wanted.have < replicas && !e.actions.contains(&Action::AskReplicas) {
+        e.actions.push_back(Action::AskReplicas);
     }
     Ok(())
 }

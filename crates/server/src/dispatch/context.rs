@@ -7,7 +7,7 @@ use crate::listening::encryption::Encryption;
 use crate::os::log::log;
 use base::private::Private;
 use engine::client::{Client, ClientFlags, ClientKey};
-use engine::engine::{Engine, Order};
+use engine::engine::{Action, Engine};
 use engine::pause::Holder;
 use member::Event;
 use net::{ConnId, How};
@@ -222,7 +222,7 @@ impl Context<'_> {
     /// Closes any connection now, and removes its client.
     pub fn discard(&mut self, id: ConnId) {
         // Before `DEBUG SLEEP` the peer is to see the close.
-        let at_once = self.engine.orders.iter().any(|order| matches!(order, Order::Sleep(_)));
+        let at_once = self.engine.actions.iter().any(|order| matches!(order, Action::Sleep(_)));
         let Some(key) = self.connections.close(id, at_once).map(ClientKey) else { return };
         if let Some(client) = replica_id(self.engine, key) {
             self.handle(Event::ClientGone(client));

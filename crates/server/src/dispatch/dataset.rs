@@ -31,7 +31,7 @@ pub fn drop_data(engine: &mut Engine) {
     let databases = engine.store.keyspace.databases();
     engine.store.replace_data(keyspace::Keyspace::new(databases));
     engine.flush_functions();
-    engine.spread_news();
+    engine.flush_notifications();
 }
 
 /// Replaces the data with a loaded set. `source` is where that came from, for the log.
@@ -47,5 +47,5 @@ pub fn replace_data(engine: &mut Engine, loaded: Loaded, source: &str) {
     (engine.stats.loaded_keys, engine.stats.load_expired_keys) = (keys, expired);
     engine.store.replace_data(loaded.keyspace);
     engine.replace_functions(loaded.functions);
-    engine.spread_news();
+    engine.flush_notifications();
 }

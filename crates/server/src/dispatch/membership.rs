@@ -11,7 +11,7 @@ use crate::os::log::{self, log};
 use crate::os::process::OomScore;
 use engine::client::{ClientFlags, ClientKey};
 use engine::config::Config;
-use engine::engine::{Engine, Gates, Order};
+use engine::engine::{Action as EngineAction, Engine, Gates};
 use engine::error::{self, Error};
 use engine::pause::Holder;
 use engine::rdb::Position;
@@ -100,22 +100,22 @@ impl Membership {
 
     fn update_member(&mut self, engine: &mut Engine) -> Now {
         let now = now(engine);
-        if let Some(changes) = self.changes_at_stop.take_if(|_| !engine.stream.is_in_transaction())
+        if let Some(changes) = self.changes_at_stop.take_if(|_| !engine.propagation.is_in_transaction())
             && engine.stats.dirty != changes
         {
             // What a transaction changed after it had given up the role is in no log.
             self.member.handle(now, Event::DataDiffers);
         }
-        if !engine.stream.bytes.is_empty() {
-            self.member.record(&engine.stream.bytes);
+        if !engine.propagation.bytes.is_empty() {
+            self.member.record(&engine.propagation.bytes);
             // The log is trimmed, and measured, at the end of the round.
-            engine.uncounted_bytes += engine.stream.bytes.len();
-            debug_assert_eq!(self.node().offset(), engine.stream.end_offset);
-            engine.stream.clear_bytes();
+            engine.uncounted_bytes += engine.propagation.bytes.len();
+            debug_assert_eq!(self.node().offset(), engine.propagation.end_offset);
+            engine.propagation.clear_bytes();
         }
         let is_paused = engine.gates.any(Gates::PAUSED) && engine.pause.holds_writes(now.ms);
         self.member.set_engine_state(EngineState {
-            script_suspended: engine.has_script_aside(),
+            script_suspended: engine.script_suspended(),
             is_paused,
             is_paused_by_sentinel: is_paused && engine.pause.is_held_by(Holder::Sentinel, now.ms),
             stream_db: self.stream_db(engine),
@@ -124,7 +124,7 @@ impl Membership {
     }
 
     fn update_engine(&mut self, engine: &mut Engine, now: Now) {
-        engine.stream.end_offset = self.node().offset();
+        engine.propagation.end_offset = self.node().offset();
         if self.stream_client.is_some_and(|(_, attempt)| attempt != self.node().attempt()) {
             self.leave_stream(engine, now);
         }
@@ -151,21 +151,21 @@ impl Membership {
     #[cold]
     fn apply(&mut self, engine: &mut Engine, now: Now, mut status: Status) {
         let is_replica = matches!(status.role, Role::Replica { .. });
-        if status.records && !engine.stream.enabled {
-            engine.stream.forget_selected();
-            engine.stream.enabled = true;
-        } else if !status.records && engine.stream.enabled {
-            let is_cut = engine.stream.stop();
-            self.changes_at_stop = engine.stream.is_in_transaction().then_some(engine.stats.dirty);
+        if status.records && !engine.propagation.enabled {
+            engine.propagation.forget_selected();
+            engine.propagation.enabled = true;
+        } else if !status.records && engine.propagation.enabled {
+            let is_cut = engine.propagation.stop();
+            self.changes_at_stop = engine.propagation.is_in_transaction().then_some(engine.stats.dirty);
             // A primary whose stream nobody reads has begun another history anyway.
             if is_cut && is_replica {
                 self.member.handle(now, Event::DataDiffers);
                 status = self.member.status(now.ms);
             }
         }
-        engine.stream.drops_messages = !status.is_shared;
-        engine.stream.keeps_local = status.appends;
-        engine.stream.followed_db = self.stream_db(engine);
+        engine.propagation.drops_messages = !status.is_shared;
+        engine.propagation.keeps_local = status.appends;
+        engine.propagation.followed_db = self.stream_db(engine);
         engine.store.removals.set_recording(status.appends);
         engine.aof_is_complete = status.aof_is_complete;
 
@@ -230,7 +230,7 @@ impl Membership {
     /// See [`Member::commit`]. The append that follows applies the status.
     pub fn commit(&mut self, engine: &mut Engine) -> Option<Gate<'_>> {
         let now = self.update_member(engine);
-        self.member.commit(now, &mut engine.stream.local)
+        self.member.commit(now, &mut engine.propagation.local)
     }
 
     /// See [`Member::shift_output`].
@@ -262,8 +262,8 @@ impl Membership {
         self.member.receive(raw, in_transaction);
         engine.uncounted_bytes += raw.len();
         if !in_transaction {
-            engine.stream.end_offset = self.node().offset();
-            engine.stream.followed_db = engine.store.db;
+            engine.propagation.end_offset = self.node().offset();
+            engine.propagation.followed_db = engine.store.db;
         }
     }
 
@@ -272,7 +272,7 @@ impl Membership {
     /// This client runs the stream of an attempt. The stream has selected `db`, or after a partial resync the database that it had before.
     pub fn attach_stream(&mut self, engine: &mut Engine, key: ClientKey, attempt: u64, db: Option<usize>) {
         let db = db.unwrap_or(self.stream_db);
-        (engine.clients[key].db, engine.stream.followed_db) = (db, db);
+        (engine.clients[key].db, engine.propagation.followed_db) = (db, db);
         self.stream_client = Some((key, attempt));
     }
 
@@ -311,11 +311,12 @@ impl Membership {
     /// Where in the replication stream the data stands, if that is known.
     pub fn position(&self, engine: &Engine) -> Option<Position> {
         // The member has not heard yet that the data may hold half of a transaction.
-        if engine.orders.iter().any(|order| matches!(order, Order::StreamBroken(..))) {
+        if engine.actions.iter().any(|order| matches!(order, EngineAction::StreamBroken(..))) {
             return None;
         }
         let (id, offset) = self.node().lineage().position()?;
-        let db = if self.node().is_replica() { self.stream_db(engine) } else { engine.stream.selected().unwrap_or(0) };
+        let db =
+            if self.node().is_replica() { self.stream_db(engine) } else { engine.propagation.selected().unwrap_or(0) };
         Some(Position { id: id.to_string(), offset, db })
     }
 

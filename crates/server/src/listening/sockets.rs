@@ -32,7 +32,7 @@ struct Listener {
     id: ListenerId,
     kind: Listening,
     /// Where it listens, of TCP.
-    place: Option<Place>,
+    endpoint: Option<Endpoint>,
 }
 
 /// What a listening socket is for.
@@ -45,22 +45,22 @@ enum Listening {
 
 /// Where clients come in over TCP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Place {
+struct Endpoint {
     addr: SocketAddr,
     /// Their connections are encrypted.
     is_secure: bool,
 }
 
-impl Place {
+impl Endpoint {
     fn kind(self) -> Listening {
         if self.is_secure { Listening::Tls } else { Listening::Tcp }
     }
 }
 
-/// A place that the settings ask for.
+/// A endpoint that the settings ask for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Wanted {
-    place: Place,
+    endpoint: Endpoint,
     /// It may be missing on this machine.
     optional: bool,
 }
@@ -68,9 +68,9 @@ struct Wanted {
 /// The listening sockets. Commands work on a second handle of each TCP socket, and the event loop takes their changes over.
 #[derive(Debug, Default)]
 pub struct Sockets {
-    open: Vec<(Place, OwnedFd)>,
-    opened: Vec<(Place, OwnedFd)>,
-    closed: Vec<Place>,
+    open: Vec<(Endpoint, OwnedFd)>,
+    opened: Vec<(Endpoint, OwnedFd)>,
+    closed: Vec<Endpoint>,
     /// The sockets that the event loop has.
     listeners: Vec<Listener>,
 }
@@ -80,10 +80,10 @@ impl Sockets {
     pub fn open(&mut self, config: &Config, connections: &mut Connections) -> Result<(), String> {
         let backlog = config.tcp_backlog.get() as i32;
         let port = config.any_port();
-        for Wanted { place, optional } in wanted(config)? {
-            let Place { addr, is_secure } = place;
+        for Wanted { endpoint, optional } in wanted(config)? {
+            let Endpoint { addr, is_secure } = endpoint;
             match listen_patiently(addr, backlog) {
-                Ok(fd) => self.add(place, fd).map_err(|e| e.to_string())?,
+                Ok(fd) => self.add(endpoint, fd).map_err(|e| e.to_string())?,
                 Err(error) => {
                     let (port, kind) = (addr.port(), if is_secure { "tls" } else { "tcp" });
                     log!(Warning, "Warning: Could not create server TCP listening socket {addr}: bind: {error}");
@@ -119,7 +119,7 @@ impl Sockets {
                     .map_err(|e| format!("Can't give the Unix socket {socket} to the group {group}: {e}"))?;
             }
             let id = connections.net_mut().listen(fd);
-            self.listeners.push(Listener { id, kind: Listening::Unix, place: None });
+            self.listeners.push(Listener { id, kind: Listening::Unix, endpoint: None });
         }
         if self.listeners.is_empty() {
             return Err("Configured to not listen anywhere, exiting: set `port`, `tls-port` or `unixsocket`.".into());
@@ -132,15 +132,15 @@ impl Sockets {
         let (opened, closed) = (std::mem::take(&mut self.opened), std::mem::take(&mut self.closed));
         let net = connections.net_mut();
         self.listeners.retain(|listener| {
-            let goes = listener.place.is_some_and(|place| closed.contains(&place));
+            let goes = listener.endpoint.is_some_and(|endpoint| closed.contains(&endpoint));
             if goes {
                 net.unlisten(listener.id);
             }
             !goes
         });
-        for (place, fd) in opened {
-            let id = if place.is_secure { net.listen_secure(fd) } else { net.listen(fd) };
-            self.listeners.push(Listener { id, kind: place.kind(), place: Some(place) });
+        for (endpoint, fd) in opened {
+            let id = if endpoint.is_secure { net.listen_secure(fd) } else { net.listen(fd) };
+            self.listeners.push(Listener { id, kind: endpoint.kind(), endpoint: Some(endpoint) });
         }
     }
 
@@ -166,21 +166,21 @@ impl Sockets {
         }
         let backlog = config.tcp_backlog.get() as i32;
         let mut missing: Vec<Wanted> =
-            wanted.iter().filter(|w| !self.open.iter().any(|(place, _)| *place == w.place)).cloned().collect();
+            wanted.iter().filter(|w| !self.open.iter().any(|(endpoint, _)| *endpoint == w.endpoint)).cloned().collect();
         let mut fresh = Vec::new();
         // What can be opened beside the old sockets is opened first, so that most failures change nothing.
         let mut refused = None;
         let open = &self.open;
-        let own_port = |port: u16| open.iter().any(|(place, _)| place.addr.port() == port);
-        missing.retain(|w| match net::listen_tcp(w.place.addr, backlog) {
+        let own_port = |port: u16| open.iter().any(|(endpoint, _)| endpoint.addr.port() == port);
+        missing.retain(|w| match net::listen_tcp(w.endpoint.addr, backlog) {
             Ok(fd) => {
-                fresh.push((w.place, fd));
+                fresh.push((w.endpoint, fd));
                 false
             }
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse && own_port(w.place.addr.port()) => true,
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && own_port(w.endpoint.addr.port()) => true,
             Err(error) if w.optional && is_missing(&error) => false,
             Err(error) => {
-                refused = Some(refusal(w.place.addr, &error));
+                refused = Some(refusal(w.endpoint.addr, &error));
                 false
             }
         });
@@ -188,21 +188,21 @@ impl Sockets {
             return Err(refused);
         }
         let (stay, go): (Vec<_>, Vec<_>) =
-            self.open.drain(..).partition(|(place, _)| wanted.iter().any(|w| w.place == *place));
+            self.open.drain(..).partition(|(endpoint, _)| wanted.iter().any(|w| w.endpoint == *endpoint));
         self.open = stay;
         // The backend closes a socket some time later; its address must be free now.
-        let gone: Vec<Place> = go.iter().map(|(place, _)| *place).collect();
+        let gone: Vec<Endpoint> = go.iter().map(|(endpoint, _)| *endpoint).collect();
         for (_, fd) in go {
             let _ = rustix::net::shutdown(&fd, rustix::net::Shutdown::Both);
         }
         self.closed.extend(&gone);
         for w in missing {
-            match net::listen_tcp(w.place.addr, backlog) {
-                Ok(fd) => fresh.push((w.place, fd)),
+            match net::listen_tcp(w.endpoint.addr, backlog) {
+                Ok(fd) => fresh.push((w.endpoint, fd)),
                 Err(error) => {
                     drop(fresh);
                     self.reopen(&gone, backlog);
-                    return Err(refusal(w.place.addr, &error));
+                    return Err(refusal(w.endpoint.addr, &error));
                 }
             }
         }
@@ -210,24 +210,24 @@ impl Sockets {
             self.reopen(&gone, backlog);
             return Err("none of the addresses of the option `bind` is this machine's".into());
         }
-        for (place, fd) in fresh {
-            self.add(place, fd).map_err(|e| e.to_string())?;
+        for (endpoint, fd) in fresh {
+            self.add(endpoint, fd).map_err(|e| e.to_string())?;
         }
         Ok(())
     }
 
-    fn reopen(&mut self, gone: &[Place], backlog: i32) {
-        for place in gone {
-            let opened = net::listen_tcp(place.addr, backlog).and_then(|fd| self.add(*place, fd));
+    fn reopen(&mut self, gone: &[Endpoint], backlog: i32) {
+        for endpoint in gone {
+            let opened = net::listen_tcp(endpoint.addr, backlog).and_then(|fd| self.add(*endpoint, fd));
             if let Err(error) = opened {
-                log!(Warning, "Can't listen on {} again: {error}", place.addr);
+                log!(Warning, "Can't listen on {} again: {error}", endpoint.addr);
             }
         }
     }
 
-    fn add(&mut self, place: Place, fd: OwnedFd) -> io::Result<()> {
-        self.open.push((place, fd.try_clone()?));
-        self.opened.push((place, fd));
+    fn add(&mut self, endpoint: Endpoint, fd: OwnedFd) -> io::Result<()> {
+        self.open.push((endpoint, fd.try_clone()?));
+        self.opened.push((endpoint, fd));
         Ok(())
     }
 }
@@ -276,11 +276,11 @@ fn wanted(config: &Config) -> Result<Vec<Wanted>, String> {
 pub fn listen_for_admin(config: &Config) -> Result<Vec<OwnedFd>, String> {
     let (mut wanted, mut sockets) = (Vec::new(), Vec::new());
     add_wanted(&config.admin_bind.0, config.admin_port.get() as u16, false, &mut wanted)?;
-    for Wanted { place, optional } in wanted {
-        match net::listen_tcp(place.addr, config.tcp_backlog.get() as i32) {
+    for Wanted { endpoint, optional } in wanted {
+        match net::listen_tcp(endpoint.addr, config.tcp_backlog.get() as i32) {
             Ok(socket) => sockets.push(socket),
             Err(error) if optional && is_missing(&error) => {}
-            Err(error) => return Err(format!("{}: {error}", place.addr)),
+            Err(error) => return Err(format!("{}: {error}", endpoint.addr)),
         }
     }
     if sockets.is_empty() { Err("there is no address to listen on".into()) } else { Ok(sockets) }
@@ -294,8 +294,8 @@ fn add_wanted(binds: &[String], port: u16, is_secure: bool, all: &mut Vec<Wanted
             return Err(format!("{host} has no address"));
         }
         for addr in addresses {
-            if !all.iter().any(|w: &Wanted| w.place.addr == addr) {
-                all.push(Wanted { place: Place { addr, is_secure }, optional });
+            if !all.iter().any(|w: &Wanted| w.endpoint.addr == addr) {
+                all.push(Wanted { endpoint: Endpoint { addr, is_secure }, optional });
             }
         }
     }

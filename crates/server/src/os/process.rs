@@ -171,7 +171,7 @@ impl OomScore {
 
 /// Makes the calling thread give way to the event loop where both want a processor. It never interrupts it, and takes the smaller part of
 /// the time the higher `nice` is: `background-nice`.
-pub fn give_way(nice: i64) {
+pub fn lower_priority(nice: i64) {
     if let Err(error) = sys::scheduling::never_interrupt_others() {
         log!(Verbose, "Can't keep a thread in the background from interrupting others: {error}");
     }
@@ -288,7 +288,7 @@ pub fn set_watchdog(period_ms: i64) {
             }
             std::thread::sleep(Duration::from_millis(period_ms));
             let rounds = ROUNDS.load(Ordering::Relaxed);
-            // Each standstill is reported once.
+            // Each stall is reported once.
             if rounds == seen.0 && rounds != seen.1 {
                 log!(Warning, "--- WATCHDOG TIMER EXPIRED ---");
                 log!(

@@ -104,7 +104,7 @@ fn geoadd(e: &mut Engine, a: &Args) -> Result {
     };
     let members = || a.iter_from(first + 2).step_by(3);
     let outcome = add_members(e, &a[1], scores, members, conditions)?;
-    if outcome.added + outcome.updated > 0 && e.stream.is_read() {
+    if outcome.added + outcome.updated > 0 && e.propagation.is_read() {
         let head: Vec<&[u8]> = [&b"ZADD"[..]].into_iter().chain(a.iter().take(first).skip(1)).collect();
         propagate_scores(e, &head, scores.iter().copied().zip(members()));
     }

@@ -234,7 +234,7 @@ pub fn search(e: &mut Engine, a: &Args, form: Form, writes: bool) -> Result {
     for found in &matches {
         let score = if query.store_distance { found.distance_m / query.unit_m } else { found.score };
         result.insert(found.member.as_bytes(&mut [0; 20]), score, &limits);
-        if !replayable && e.stream.is_read() {
+        if !replayable && e.propagation.is_read() {
             propagated.push((score, found.member.to_vec()));
         }
     }

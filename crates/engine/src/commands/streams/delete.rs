@@ -126,7 +126,7 @@ impl Removed {
         if !self.entries.is_empty() {
             e.store.changed(Classes::STREAM, "xdel", key, self.entries.len() as u64);
         }
-        if e.stream.is_read() {
+        if e.propagation.is_read() {
             self.propagate_acknowledgements(&mut e.store, key);
             propagate_ids(&mut e.store, &[b"XDEL", key], &self.entries);
         }

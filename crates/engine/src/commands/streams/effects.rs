@@ -19,7 +19,7 @@ pub(super) struct GroupEffects {
 impl GroupEffects {
     pub(super) fn new(e: &Engine) -> Self {
         Self {
-            is_replicated: e.stream.is_read(),
+            is_replicated: e.propagation.is_read(),
             claims: Vec::new(),
             changes: 0,
             is_new_consumer: false,

@@ -23,7 +23,7 @@ mod read;
 mod write;
 
 use super::bulk_elem;
-use crate::engine::{Engine, Order};
+use crate::engine::{Action, Engine};
 use crate::error::{Error, Result, up_to_zero};
 use crate::store::Store;
 use crate::table::Run;
@@ -65,8 +65,8 @@ pub const COMMANDS: super::Family = &[
 
 /// Call before propagating what no form of Redis 7.0 can express.
 pub(super) fn warn_of_old_replicas(e: &mut Engine) {
-    if e.stream.note_newer_command(Feature::NewerStreams) {
-        e.orders.push_back(Order::WarnOfOldReplicas(Feature::NewerStreams));
+    if e.propagation.note_newer_command(Feature::NewerStreams) {
+        e.actions.push_back(Action::WarnOfOldReplicas(Feature::NewerStreams));
     }
 }
 

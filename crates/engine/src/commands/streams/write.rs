@@ -206,7 +206,7 @@ pub(super) fn xadd(e: &mut Engine, a: &Args) -> Result {
     store.signal(store.db, key);
     // With the options of Redis 8, the trim becomes a command of its own. It comes last, because XIDMPRECORD needs the entry.
     let is_split = options.references.is_some() || token.is_some();
-    if e.stream.is_read() {
+    if e.propagation.is_read() {
         let words = (0..a.len()).map(|i| if i == at { &*text } else { &a[i] });
         match &trim {
             _ if is_split => {

@@ -70,7 +70,7 @@ pub struct Appending {
     /// The snapshot of a rewrite whose file is not ready yet.
     base: Option<Base>,
     /// Cancels the thread `rk-rewrite`.
-    cancel: Arc<engine::rdb::Ticket>,
+    cancel: Arc<engine::rdb::CancelToken>,
 }
 
 /// Where the files are, relative to the data directory, which is the working directory.
@@ -162,10 +162,10 @@ impl Appending {
             }
             Action::Run(job) => self.send_job(&engine.config, job),
             Action::Snapshot { position, rdb } => {
-                engine.stream.forget_selected();
+                engine.propagation.forget_selected();
                 let mut base = Base::new(engine, rdb, position.and(membership.position(engine)));
                 self.cancel = Arc::default();
-                base.options.ticket = Some(self.cancel.clone());
+                base.options.cancel = Some(self.cancel.clone());
                 self.base = Some(base);
             }
             Action::WriteBase { rewrite, file } => self.write_base(engine, rewrite, file),
@@ -213,7 +213,7 @@ impl Appending {
         let work = move |handle: &LoopHandle<_>| {
             process::bind_to_processors(&processors);
             let _registered = keyspace::memory::register_thread();
-            process::give_way(nice);
+            process::lower_priority(nice);
             handle.send(WorkerEvent::BaseWritten(rewrite, base.write(file)));
         };
         let failed = move |why: &str| vec![WorkerEvent::BaseWritten(rewrite, Err(SinkError::new(why.to_owned())))];

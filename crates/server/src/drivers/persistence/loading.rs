@@ -278,7 +278,7 @@ impl Loading {
         let expired = std::mem::take(&mut loaded.expired_names);
         dataset::replace_data(engine, loaded, "disk");
         // Replicas that resume from the file's position still have the keys that expired before it was loaded.
-        if engine.stream.enabled {
+        if engine.propagation.enabled {
             for (db, key) in &expired {
                 let word = engine.store.expire_word;
                 engine.store.fx.rewrite(*db, &[word, key]);
@@ -353,7 +353,7 @@ pub(super) fn explain(engine: &Engine, error: LoadError) {
 
 /// `DEBUG LOADAOF`: replaces the data with that of the files, on the event loop.
 pub fn reload_aof(engine: &mut Engine) -> Result<(), Error> {
-    if engine.has_script_aside() {
+    if engine.script_suspended() {
         return Err(Error::fixed("BUSY a script is running"));
     }
     replay_files(engine).map_err(|error| Error::new(format!("ERR Error trying to load the AOF files: {error}")))

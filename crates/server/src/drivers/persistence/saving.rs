@@ -12,8 +12,8 @@ use crate::os::worker::{self, LoopHandle};
 use crate::os::{clock, process, signals};
 use datafiles::disk::{BackgroundFile, RealDisk};
 use datafiles::files;
-use engine::engine::{Engine, Order};
-use engine::rdb::{SaveOptions, Ticket, write_snapshot};
+use engine::engine::{Action, Engine};
+use engine::rdb::{CancelToken, SaveOptions, write_snapshot};
 use keyspace::Snapshot;
 use member::{Event, SaveState};
 use persist::disk::{Appender, Disk, Mode};
@@ -52,7 +52,7 @@ pub struct Saving {
 /// A background save.
 struct Running {
     since_ms: i64,
-    cancel: Arc<Ticket>,
+    cancel: Arc<CancelToken>,
     /// The changes that its snapshot covers.
     dirty: u64,
 }
@@ -139,7 +139,7 @@ impl Saving {
 
     /// Begins a background save, or schedules one if it cannot begin now.
     pub fn begin(&mut self, engine: &mut Engine, membership: &mut Membership) {
-        if self.running.is_some() || engine.has_script_aside() || membership.loading().awaits_data() {
+        if self.running.is_some() || engine.script_suspended() || membership.loading().awaits_data() {
             self.is_scheduled = true;
         } else {
             self.start(engine, membership, None);
@@ -149,14 +149,14 @@ impl Saving {
     /// Takes a snapshot and saves it on `thread`, or on a new one. No other save may be running, and no transaction or script may be
     /// halfway through.
     pub fn start(&mut self, engine: &mut Engine, membership: &mut Membership, thread: Option<worker::Reserved>) {
-        let cancel = Arc::<Ticket>::default();
+        let cancel = Arc::<CancelToken>::default();
         let running = Running { since_ms: engine.steady_ms, cancel: cancel.clone(), dirty: engine.stats.dirty };
         self.set(engine, membership, Some(running), self.last_failed);
         (self.last_try_ms, self.is_scheduled, self.number) = (engine.steady_ms, false, self.number + 1);
         // A FLUSHALL of this batch is in the snapshot already.
-        engine.orders.retain(|order| !matches!(order, Order::Flushed));
+        engine.actions.retain(|order| !matches!(order, Action::Flushed));
         let (number, path, mut options) = (self.number, data_path(engine), dataset::save_options(engine, membership));
-        options.ticket = Some(cancel);
+        options.cancel = Some(cancel);
         let begun_ns = clock::monotonic_ns();
         let snapshot = engine.store.keyspace.snapshot();
         log!(Notice, "Background saving started by thread rk-save");
@@ -166,7 +166,7 @@ impl Saving {
         let work = move |handle: &LoopHandle<_>| {
             process::bind_to_processors(&processors);
             let _registered = keyspace::memory::register_thread();
-            process::give_way(nice);
+            process::lower_priority(nice);
             let started = Instant::now();
             let error = save_snapshot(snapshot, &options, &path, &temporary).err();
             handle.send(WorkerEvent::Saved { number, error, took_ms: started.elapsed().as_millis() as u64 });
@@ -256,7 +256,7 @@ impl Saving {
     pub fn flushed(&mut self, engine: &mut Engine, membership: &mut Membership) {
         let (has_points, is_cancelled) = (!engine.config.save.0.is_empty(), self.cancel_and_log(engine, membership));
         // Half of a script must not be in a file, and a save that cannot be cancelled is followed by another.
-        if engine.has_script_aside() || !is_cancelled {
+        if engine.script_suspended() || !is_cancelled {
             self.is_scheduled |= has_points;
             return;
         }
@@ -333,7 +333,7 @@ fn save_snapshot(snapshot: Snapshot, options: &SaveOptions, path: &Path, tempora
         options,
     )?;
     replacement.file().sync().map_err(|e| format!("{}: {e}", temporary.display()))?;
-    if options.ticket.as_ref().is_some_and(|ticket| !ticket.commit()) {
+    if options.cancel.as_ref().is_some_and(|cancel| !cancel.commit()) {
         return Err("cancelled".into());
     }
     replacement.finish().map_err(|e| {

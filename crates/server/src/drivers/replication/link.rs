@@ -339,7 +339,7 @@ impl PrimaryLink {
         if !self.is_announced {
             return false;
         }
-        if !cx.engine.has_script_aside() {
+        if !cx.engine.script_suspended() {
             self.receive(cx);
         } else if let Some(id) = self.conn {
             // The script may be working on the old data. The new data waits in the socket.
@@ -382,7 +382,7 @@ impl PrimaryLink {
         let (nice, data_path) = (config.background_nice.get(), dataset::data_path(cx.engine));
         let work = move |handle: &LoopHandle<_>| {
             let _registered = keyspace::memory::register_thread();
-            process::give_way(nice);
+            process::lower_priority(nice);
             let kept = keeps.map_or(Ok(()), |keep| {
                 start_file::keep(&data_path, keep).map(|()| handle.send(WorkerEvent::StartFileKept))
             });

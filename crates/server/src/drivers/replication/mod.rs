@@ -98,8 +98,8 @@ impl Replication {
             }
             Action::Transfer => self.transfers.begin(cx),
             // The role may have changed since.
-            Action::Append(signal) if cx.engine.stream.enabled => {
-                cx.engine.stream.append_raw(&signal.encode(cx.engine.store.now_ms));
+            Action::Append(signal) if cx.engine.propagation.enabled => {
+                cx.engine.propagation.append_raw(&signal.encode(cx.engine.store.now_ms));
                 cx.membership.catch_up(cx.engine);
             }
             Action::Append(_) => {}

@@ -16,7 +16,7 @@ use crate::os::worker::LoopHandle;
 use datafiles::disk::{BackgroundFile, RealDisk};
 use engine::config::Config;
 use engine::config::values::RdbDialect;
-use engine::rdb::{SaveOptions, Ticket, write_snapshot};
+use engine::rdb::{CancelToken, SaveOptions, write_snapshot};
 use keyspace::Snapshot;
 use net::{BlockingWriter, Stall};
 use persist::disk::{Appender, Cursor, Disk, Mode};
@@ -82,7 +82,7 @@ struct Group {
     /// How many are left.
     left: AtomicUsize,
     /// When the last has gone, nothing more needs to be written.
-    ticket: Arc<Ticket>,
+    cancel: Arc<CancelToken>,
 }
 
 impl Transfers {
@@ -95,18 +95,18 @@ impl Transfers {
         let Some(Running { cancel, group, .. }) = self.running.remove(&id) else { return };
         cancel.store(true, Ordering::Relaxed);
         if group.left.fetch_sub(1, Ordering::Relaxed) == 1 {
-            group.ticket.cancel();
+            group.cancel.cancel();
         }
     }
 
     /// Begins full syncs to the replicas that wait for one.
     pub(super) fn begin(&mut self, cx: &mut Context) {
-        if cx.engine.has_script_aside() {
+        if cx.engine.script_suspended() {
             // The data is in the middle of a change; the next tick asks again.
             return;
         }
         cx.membership.catch_up(cx.engine);
-        cx.engine.stream.forget_selected();
+        cx.engine.propagation.forget_selected();
         let replicas = cx.membership.node().replicas();
         let waiting: Vec<ReplicaId> = replicas.iter().filter(|(_, r)| r.is_waiting()).map(|(id, _)| id).collect();
         // Replicas that want the same data in the same way share a transfer.
@@ -170,7 +170,7 @@ impl Transfers {
         );
         let begun_ns = crate::os::clock::monotonic_ns();
         let mut options = dataset::save_options(cx.engine, cx.membership);
-        options.ticket = Some(group.ticket.clone());
+        options.cancel = Some(group.cancel.clone());
         options.dialect = if for_valkey { RdbDialect::Valkey } else { RdbDialect::Redis };
         if parts == Parts::Nothing {
             options.leave_functions_out();
@@ -189,7 +189,7 @@ impl Transfers {
         log!(Notice, "Background RDB transfer started by thread rk-sync");
         let work = move |handle: &LoopHandle<_>| {
             let (_registered, _lease) = (keyspace::memory::register_thread(), lease);
-            crate::os::process::give_way(nice);
+            crate::os::process::lower_priority(nice);
             let ids: Vec<_> = targets.iter().map(|target| (target.id, target.has_begun.clone())).collect();
             let mut outputs = Outputs { targets, bytes: 0 };
             let result = if by_mark {
@@ -311,7 +311,7 @@ fn read_ahead(
     let (mut writer, reader) = spool::channel(Path::new(dir), reserve);
     let read = move || {
         let _registered = keyspace::memory::register_thread();
-        crate::os::process::give_way(nice);
+        crate::os::process::lower_priority(nice);
         let result = write_snapshot(snapshot, &mut writer, &options);
         writer.end(result.map_err(TransferError::Failed));
     };

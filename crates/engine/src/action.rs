@@ -6,7 +6,7 @@ use crate::config::values::ShutdownMode;
 
 /// Work that a command leaves for the server, which does it after the batch, in this order: the one queue for what has to wait.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Order {
+pub enum Action {
     /// Close this client at once.
     Close(ClientKey),
     /// Send this client's replies, then close it.
@@ -49,7 +49,7 @@ pub enum Order {
     Sleep(std::time::Duration),
 }
 
-impl Order {
+impl Action {
     /// Whom it is about.
     pub(crate) fn client(&self) -> Option<ClientKey> {
         match self {

@@ -71,9 +71,9 @@ enum State {
 
 /// How a primary came back from its last restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Comeback(State);
+pub(crate) struct DataLossCheck(State);
 
-impl Comeback {
+impl DataLossCheck {
     /// Another process answers at the primary's address; `replid` is what the last one had.
     pub fn restarted(&mut self, replid: Option<String>, gone_at: u64, now: u64) {
         let accepted = self.lost(now).is_none();
@@ -138,7 +138,7 @@ impl Sentinel {
     /// A primary answered to INFO.
     pub(crate) fn judge_comeback(&mut self, id: InstanceId, report: &InfoReport) {
         let now = self.now;
-        if self.at_mut(id).primary_mut().comeback.judge(report, now) {
+        if self.at_mut(id).primary_mut().data_loss.judge(report, now) {
             // Whether that matters is for its replicas to say.
             for replica in self.at(id).primary().replicas.clone() {
                 self.want_info(replica);
@@ -148,7 +148,7 @@ impl Sentinel {
 
     /// Whether a replica has what its primary has lost, and may be promoted.
     fn has_kept_data(&self, id: InstanceId, replica: InstanceId) -> bool {
-        let Some((past, end)) = self.at(id).primary().comeback.lost(self.now) else { return false };
+        let Some((past, end)) = self.at(id).primary().data_loss.lost(self.now) else { return false };
         let (s_down, replica) = (self.at(replica).s_down, self.at(replica).replica());
         let reports = &replica.reports;
         // One that was restarted with the primary has no link yet, and its data from its file.
@@ -204,7 +204,7 @@ impl Sentinel {
         if !self.lost_its_data(id) {
             return (false, NEVER);
         }
-        let until = self.at(id).primary().comeback.lost(self.now).map_or(NEVER, |(past, _)| past.back_at + KEPT_MS);
+        let until = self.at(id).primary().data_loss.lost(self.now).map_or(NEVER, |(past, _)| past.back_at + KEPT_MS);
         if !self.at(id).s_down {
             let name = &self.at(id).name;
             let text =
@@ -223,15 +223,15 @@ mod tests {
     const EMPTY: &str = "role:master\r\nloading:0\r\nrdb_last_load_keys_loaded:0\r\nrdb_last_load_keys_expired:0\r\naof_enabled:0\r\n\
         master_replid2:0000000000000000000000000000000000000000\r\nsecond_repl_offset:-1\r\n";
 
-    fn after(reports: &[&str]) -> Comeback {
-        let mut comeback = Comeback::default();
-        comeback.restarted(Some(OLD.into()), 900, 1000);
-        reports.iter().for_each(|text| _ = comeback.judge(&InfoReport::parse(text.as_bytes()), 1000));
-        comeback
+    fn after(reports: &[&str]) -> DataLossCheck {
+        let mut data_loss = DataLossCheck::default();
+        data_loss.restarted(Some(OLD.into()), 900, 1000);
+        reports.iter().for_each(|text| _ = data_loss.judge(&InfoReport::parse(text.as_bytes()), 1000));
+        data_loss
     }
 
-    fn end(comeback: &Comeback, now: u64) -> Option<u64> {
-        comeback.lost(now).map(|(_, end)| end)
+    fn end(data_loss: &DataLossCheck, now: u64) -> Option<u64> {
+        data_loss.lost(now).map(|(_, end)| end)
     }
 
     #[test]
@@ -273,33 +273,33 @@ mod tests {
             (&new.replace("keys_loaded:0", "keys_loaded:9"), None),
             (&new.replace(&"0".repeat(40), OLD).replace(":-1", ":501"), Some(500)),
         ] {
-            let mut comeback = Comeback::default();
-            comeback.first_seen();
-            comeback.judge(&InfoReport::parse(report.as_bytes()), 1000);
-            assert_eq!(end(&comeback, 1100), expected, "{report}");
+            let mut data_loss = DataLossCheck::default();
+            data_loss.first_seen();
+            data_loss.judge(&InfoReport::parse(report.as_bytes()), 1000);
+            assert_eq!(end(&data_loss, 1100), expected, "{report}");
         }
     }
 
     #[test]
     fn a_server_that_loads_is_not_judged_yet() {
-        let comeback = after(&[&EMPTY.replace("loading:0", "loading:1")]);
-        assert!(comeback.is_open() && end(&comeback, 1100).is_none());
+        let data_loss = after(&[&EMPTY.replace("loading:0", "loading:1")]);
+        assert!(data_loss.is_open() && end(&data_loss, 1100).is_none());
     }
 
     #[test]
     fn a_loss_counts_for_a_while_and_over_further_restarts() {
-        let mut comeback = after(&[EMPTY]);
-        assert!(end(&comeback, 1000 + KEPT_MS - 1).is_some() && end(&comeback, 1000 + KEPT_MS).is_none());
-        comeback.restarted(Some("new".into()), 4900, 5000);
-        comeback.judge(&InfoReport::parse(EMPTY.as_bytes()), 5000);
-        let (past, _) = comeback.lost(5100).expect("a replica may have more");
+        let mut data_loss = after(&[EMPTY]);
+        assert!(end(&data_loss, 1000 + KEPT_MS - 1).is_some() && end(&data_loss, 1000 + KEPT_MS).is_none());
+        data_loss.restarted(Some("new".into()), 4900, 5000);
+        data_loss.judge(&InfoReport::parse(EMPTY.as_bytes()), 5000);
+        let (past, _) = data_loss.lost(5100).expect("a replica may have more");
         assert_eq!(
             (past.replid.as_deref(), past.last_replid.as_deref(), past.gone_at),
             (Some(OLD), Some("new"), Some(900))
         );
         // Accepted long ago: what it has now is its data.
-        comeback.restarted(Some("new".into()), 59_900, 60_000);
-        comeback.judge(&InfoReport::parse(EMPTY.as_bytes()), 60_000);
-        assert_eq!(comeback.lost(60_100).and_then(|(past, _)| past.replid.as_deref()), Some("new"));
+        data_loss.restarted(Some("new".into()), 59_900, 60_000);
+        data_loss.judge(&InfoReport::parse(EMPTY.as_bytes()), 60_000);
+        assert_eq!(data_loss.lost(60_100).and_then(|(past, _)| past.replid.as_deref()), Some("new"));
     }
 }

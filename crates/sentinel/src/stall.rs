@@ -1,4 +1,4 @@
-//! Our own standstills: a process that did not run has heard nothing, which says nothing about others.
+//! Our own stalls: a process that did not run has heard nothing, which says nothing about others.
 //!
 //! ```text
 //!   a server   ──PONG──────PONG──────PONG──────PONG──
@@ -7,28 +7,28 @@
 //!                                      └ woken later than we had asked for
 //! ```
 //! Whoever is woken late reads first what has come meanwhile, and gives those an answer's time who stood still with it: all processes of
-//! a machine do when that stalls. Nobody is found down and no step of a fail-over runs into its limit until then. Longer standstills lead to
+//! a machine do when that stalls. Nobody is found down and no step of a fail-over runs into its limit until then. Longer stalls lead to
 //! TILT.
 //!
 //! Limits: a sentinel that is woken late again and again judges after [`READING_MS_MAX`] all the same.
 
 /// Being woken so late is nothing to speak of.
 const TOLERATED_MS: u64 = 10;
-/// How long is read at most after one standstill.
+/// How long is read at most after one stall.
 const READING_MS: u64 = 100;
 /// How long after several of them, each of which has interrupted the reading.
 const READING_MS_MAX: u64 = 3000;
 
 /// See the module's description. The default has never stood still.
 #[derive(Debug, Default)]
-pub(crate) struct Standstill {
+pub(crate) struct Stall {
     /// When the first one ended that has not been read up after.
     since: u64,
     /// Until when is read.
     until: u64,
 }
 
-impl Standstill {
+impl Stall {
     /// We are woken at `now`, and had to be at `due`.
     pub fn wake(&mut self, now: u64, due: u64) {
         let late = now.saturating_sub(due);
@@ -54,21 +54,21 @@ mod tests {
     #[test]
     fn after_a_standstill_we_read_for_as_long_as_it_lasted_within_a_limit() {
         for (late, reads) in [(0, None), (10, None), (11, Some(11)), (70, Some(70)), (700, Some(100))] {
-            let mut standstill = Standstill::default();
-            standstill.wake(5000 + late, 5000);
-            let until = standstill.reads_until(5000 + late);
+            let mut stall = Stall::default();
+            stall.wake(5000 + late, 5000);
+            let until = stall.reads_until(5000 + late);
             assert_eq!(until.map(|until| until - 5000 - late), reads, "{late} ms late");
-            assert_eq!(standstill.reads_until(5100 + late), None);
+            assert_eq!(stall.reads_until(5100 + late), None);
         }
     }
 
     #[test]
     fn one_standstill_after_another_does_not_keep_us_from_judging_for_ever() {
-        let (mut standstill, mut now) = (Standstill::default(), 10_000);
+        let (mut stall, mut now) = (Stall::default(), 10_000);
         let longest = (0..100).any(|_| {
-            standstill.wake(now + 80, now);
+            stall.wake(now + 80, now);
             now += 80;
-            let reads = standstill.reads_until(now).is_some();
+            let reads = stall.reads_until(now).is_some();
             now += 1;
             !reads
         });
