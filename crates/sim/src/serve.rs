@@ -154,6 +154,9 @@ impl World {
             "# Server\r\nredis_version:7.2.4\r\nrun_id:{}\r\n\r\n# Replication\r\nrole:{role}\r\n",
             process.run_id
         );
+        if self.plan.watched {
+            text.push_str("rekindle_version:0.1.0\r\n");
+        }
         if let Some(link) = node.link() {
             let ((host, port), status) = (link.primary(), if link.is_up() { "up" } else { "down" });
             let _ = write!(
@@ -331,11 +334,10 @@ impl World {
         newest.and_then(|v| server_at(&v.host)).unwrap_or(0)
     }
 
-    /// Kills a server.
-    pub fn crash_server(&mut self, server: usize, reset: bool) {
+    /// Notes what a server has before it ends, to tell whether its next start has lost any of it.
+    pub fn remember_data(&mut self, server: usize) {
         let group = &self.group.servers[server];
         let Some(node) = group.node() else { return };
-        self.tell(|| format!("server {server} crashes"));
         let process = &mut self.servers[server];
         if group.serves() {
             // Old servers forget whose history their own began with.
@@ -344,6 +346,15 @@ impl World {
             // What it had when it had run for long enough is its data, however much was lost before.
             process.has_lost &= self.now < process.started_at + LOSS_MS;
         }
+    }
+
+    /// Kills a server.
+    pub fn crash_server(&mut self, server: usize, reset: bool) {
+        if self.group.servers[server].member.is_none() {
+            return;
+        }
+        self.tell(|| format!("server {server} crashes"));
+        self.remember_data(server);
         self.group.end(server, reset);
         for conn in 0..self.conns.len() {
             let c = &self.conns[conn];
@@ -368,7 +379,10 @@ impl World {
         let (group, process) = (&self.group.servers[server], &mut self.servers[server]);
         process.loaded = group.start_file.map_or(Data::EMPTY, |file| file.data);
         // It lacks still what it lacked when it crashed. What the stream had besides writes counts: nobody else can tell the difference.
+        // So does a promotion that never reached the disk: the file then holds a prefix of the former primary's history.
         let end = |file: DataFile| file.position.map_or(0, |(_, offset)| offset);
+        let id = |file: DataFile| file.position.map(|(id, _)| id);
+        process.has_lost |= self.plan.aof.is_some() && group.start_file.and_then(id) != id(process.had);
         process.has_lost |= !self.group.tree.includes(process.loaded, process.had.data)
             || group.start_file.map_or(0, end) < end(process.had);
         (process.run_id, process.started_at) = (Server::fresh_id(&mut self.rng), self.now);

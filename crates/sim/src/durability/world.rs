@@ -362,6 +362,10 @@ impl World<'_> {
         let (process, client) = (&mut self.process, self.rng.below(CLIENTS as u64) as usize);
         let (start, mut local) = (process.outputs[client].len(), std::mem::take(&mut process.local));
         let is_complete = process.member.aof().is_healthy();
+        if !is_complete {
+            // A write that ran before the file was complete promises nothing, so neither does a read of it.
+            process.changed = [0; 2];
+        }
         if let Some(mut gate) = process.member().commit(self.now, &mut local) {
             match batch {
                 Batch::Empty => {}

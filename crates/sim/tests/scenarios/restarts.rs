@@ -40,6 +40,7 @@ fn save(world: &mut World) {
 }
 
 fn stop(world: &mut World, mode: StopMode) {
+    world.remember_data(0);
     world.group.stop(0, mode, 1000, None);
     assert!(world.run_until_so(2000, |world| !world.server_runs(0)));
 }
