@@ -86,26 +86,7 @@ impl Target {
 
 /// Percent-decodes; what is no escape stays as it is.
 fn decoded(text: &str) -> String {
-    let bytes = text.as_bytes();
-    let mut out = Vec::with_capacity(bytes.len());
-    let mut i = 0;
-    while i < bytes.len() {
-        let code = bytes
-            .get(i + 1..i + 3)
-            .and_then(|h| std::str::from_utf8(h).ok())
-            .and_then(|h| u8::from_str_radix(h, 16).ok());
-        match code.filter(|_| bytes[i] == b'%') {
-            Some(byte) => {
-                out.push(byte);
-                i += 3;
-            }
-            None => {
-                out.push(bytes[i]);
-                i += 1;
-            }
-        }
-    }
-    String::from_utf8_lossy(&out).into_owned()
+    percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
 #[cfg(test)]
@@ -131,6 +112,8 @@ mod tests {
         let mut target = Target::default();
         target.apply_uri("valkey://secret@[::1]").unwrap();
         assert_eq!((target.shown().as_str(), target.password.as_deref()), ("[::1]:6379", Some("secret")));
+        target.apply_uri("redis://%+a%4%zz%@host").unwrap();
+        assert_eq!(target.password.as_deref(), Some("%+a%4%zz%"), "only two hexadecimal digits are an escape");
         assert!(Target::default().apply_uri("http://x").is_err());
         assert!(Target::default().apply_uri("redis://x:99999").is_err());
     }

@@ -5,7 +5,6 @@ use super::session::Session;
 use client::{Connection, reason};
 use resp::Value;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
 use std::time::{Duration, Instant};
@@ -253,13 +252,10 @@ pub fn stat(session: &mut Session) -> Result<(), String> {
                 Err(_) => std::thread::sleep(interval),
             }
         };
-        let fields: BTreeMap<&str, &str> = text.lines().filter_map(|l| l.split_once(':')).collect();
-        let number = |name: &str| fields.get(name).and_then(|v| v.trim().parse::<i64>().ok()).unwrap_or(0);
-        let keys: i64 = fields
-            .iter()
-            .filter(|(name, _)| name.strip_prefix("db").is_some_and(|n| n.bytes().all(|b| b.is_ascii_digit())))
-            .filter_map(|(_, v)| v.split(',').find_map(|f| f.strip_prefix("keys=")).and_then(|n| n.parse::<i64>().ok()))
-            .sum();
+        let info = client::Info::parse(&text);
+        let number = |name: &str| info.number(name);
+        let is_db = |name: &&str| name.strip_prefix("db").is_some_and(|n| n.bytes().all(|b| b.is_ascii_digit()));
+        let keys: i64 = info.names().filter(is_db).filter_map(|db| info.part(db, "keys").parse::<i64>().ok()).sum();
         if row % 20 == 0 {
             println!("------- data ------ --------------------- load -------------------- - child -");
             println!("keys       mem      clients blocked requests            connections          ");
