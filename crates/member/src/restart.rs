@@ -202,11 +202,11 @@ impl Restart {
             _ if !last.was_watched_primary => None,
             Some(Verdict::Stranger) => fence(Timer::FenceContradicted),
             Some(Verdict::Primary | Verdict::Silent | Verdict::Follow(_)) | None if !last.is_whole => {
-                cx.notice("The server was not stopped properly: writes wait for its replicas, for a second at most");
+                cx.notice("The server was not stopped properly: writes wait for its replicas, for a second unless one has more data");
                 fence(Timer::FenceReplicaMayBeAhead)
             }
             Some(Verdict::Silent) => {
-                cx.notice("No sentinel has named the primary: writes wait for the replicas, for a second at most");
+                cx.notice("No sentinel has named the primary: writes wait for the replicas, for a second unless one has more data");
                 fence(Timer::FenceReplicaMayBeAhead)
             }
             Some(Verdict::Primary | Verdict::Follow(_)) | None => None,
