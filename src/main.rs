@@ -71,7 +71,9 @@ fn main() -> ExitCode {
     };
     // `help COMMAND` is the command's own help.
     match (command.as_str(), args.first()) {
-        ("help", Some(about)) if about != "help" => run(&about.to_string_lossy(), &["--help".into()]),
+        ("help", Some(about)) if about != "help" => {
+            run(&about.to_string_lossy(), &[&["--help".into()], &args[1..]].concat())
+        }
         _ => run(&command, &args),
     }
 }
