@@ -161,22 +161,106 @@ fn imports(manifest: &str) -> Vec<String> {
         .collect()
 }
 
+/// The cells of each row of the table in ARCHITECTURE.md whose header begins with this.
+fn architecture_table(header: &str) -> Vec<Vec<String>> {
+    let text = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
+    let lines =
+        text.lines().skip_while(|line| !line.starts_with(header)).skip(2).take_while(|line| line.starts_with('|'));
+    let rows: Vec<Vec<_>> =
+        lines.map(|line| line.split('|').skip(1).map(|cell| cell.trim().to_owned()).collect()).collect();
+    assert!(rows.len() >= 9, "the table {header} was not found");
+    rows
+}
+
+/// The server's sources, named from `src/`.
+fn server_sources() -> Vec<(String, String)> {
+    let of_server = |(name, text): (String, String)| Some((name.strip_prefix("crates/server/src/")?.to_owned(), text));
+    sources().into_iter().filter_map(of_server).filter(|(name, _)| name != "lib.rs").collect()
+}
+
+/// What a file of the server imports against the order of `layers`.
+fn wrong_imports(layers: &[&str], name: &str, text: &str) -> Vec<String> {
+    let module: Vec<_> = name.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
+    let rank = |folder: &str| layers.iter().position(|layer| *layer == folder);
+    let own = rank(module[0]).unwrap_or_else(|| panic!("ARCHITECTURE.md does not list the folder of {name}"));
+    let is_driver = module[0] == "drivers" && module.len() > 1;
+    let mut wrong = Vec::new();
+    let mut in_tests = false;
+    for line in text.lines() {
+        in_tests |= line == "#[cfg(test)]";
+        let code = line.split("//").next().unwrap();
+        for path in code.split(|c: char| !c.is_alphanumeric() && !"_:".contains(c)) {
+            let words: Vec<_> = path.trim_start_matches("::").split("::").collect();
+            let supers = words.iter().take_while(|word| **word == "super").count();
+            // The path from the crate's root. An empty word is a group in braces, which would hide its modules.
+            let target = match words[0] {
+                "crate" if words.len() > 1 => words[1..].to_vec(),
+                "super" if words.len() > 1 && !in_tests => {
+                    [&module[..module.len() - supers], &words[supers..]].concat()
+                }
+                "engine" | "member" if words.len() > 1 && module[0] == "io" => words,
+                _ => continue,
+            };
+            let is_other_driver = is_driver && target[0] == "drivers" && target.get(1) != module.get(1);
+            if is_other_driver || rank(target[0]).is_none_or(|rank| rank > own) {
+                wrong.push(format!("{name}: {path}"));
+            }
+        }
+    }
+    wrong
+}
+
+/// The folders are in one order, so they have no cycle.
+#[test]
+fn the_servers_folders_import_only_those_before_them() {
+    let rows = architecture_table("| folder | owns");
+    let layers: Vec<_> = rows.iter().map(|cells| cells[0].as_str()).collect();
+    for (name, code, is_wrong) in [
+        ("io/conn.rs", "use crate::os::log;", false),
+        ("io/conn.rs", "use crate::dispatch::Context;", true),
+        ("io/conn.rs", "use crate::{dispatch, os};", true),
+        ("io/conn.rs", "fn f(_: &engine::Engine) {}", true),
+        ("io/mod.rs", "use member::Status;", true),
+        ("io/mod.rs", "use super::event_loop::EventLoop;", true),
+        ("drivers/replication/link.rs", "use super::spool;", false),
+        ("drivers/replication/mod.rs", "use super::persistence::saving;", true),
+        ("drivers/replication/link.rs", "crate::drivers::sentinel::run();", true),
+    ] {
+        assert_eq!(!wrong_imports(&layers, name, code).is_empty(), is_wrong, "{name}: {code}");
+    }
+    let wrong = server_sources().into_iter().flat_map(|(name, text)| wrong_imports(&layers, &name, &text));
+    complain("these imports go against the order of folders in ARCHITECTURE.md", wrong.collect());
+}
+
+#[test]
+fn the_event_loop_is_implemented_in_one_file() {
+    let files = server_sources().into_iter().filter(|(_, text)| text.contains("impl EventLoop"));
+    assert_eq!(files.map(|(name, _)| name).collect::<Vec<_>>(), ["event_loop.rs"]);
+}
+
+#[test]
+fn the_architecture_is_short_and_names_files_that_exist() {
+    let text = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
+    assert!(text.lines().count() < 150);
+    let names: Vec<_> = sources().into_iter().map(|(name, _)| format!("/{name}")).collect();
+    let paths = text.split('`').skip(1).step_by(2).filter(|word| word.ends_with(".rs") || word.ends_with('/'));
+    let exists = |path: &str| root().join(path).exists() || names.iter().any(|name| name.contains(&format!("/{path}")));
+    complain("these files are gone", paths.filter(|path| !exists(path)).map(str::to_owned).collect());
+}
+
 #[test]
 fn crates_import_only_what_the_architecture_allows() {
-    let text = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
-    let mut allowed: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for line in
-        text.lines().skip_while(|l| !l.starts_with("| crate | may import")).skip(2).take_while(|l| l.starts_with('|'))
-    {
-        let cells: Vec<&str> = line.split('|').map(str::trim).collect();
-        allowed.insert(cells[1].into(), cells[2].split(", ").map(str::to_owned).collect());
-    }
-    assert!(allowed.len() >= 9, "the table of imports was not found");
+    let rows = architecture_table("| crate | may import");
+    let allowed: BTreeMap<_, _> =
+        rows.iter().map(|cells| (cells[0].as_str(), cells[1].split(", ").collect::<Vec<_>>())).collect();
+    let mut crates: Vec<_> =
+        fs::read_dir(root().join("crates")).unwrap().flatten().map(|entry| entry.file_name()).collect();
+    crates.retain(|name| !CRATES.iter().any(|known| name == known));
+    assert!(crates.is_empty(), "add {crates:?} to CRATES");
     let mut wrong = Vec::new();
     for name in CRATES {
-        let may = allowed.get(name).cloned().unwrap_or_default();
         for import in imports(&format!("crates/{name}/Cargo.toml")) {
-            if !may.contains(&import) {
+            if !allowed[name].contains(&import.as_str()) {
                 wrong.push(format!("{name} imports {import}"));
             }
         }
