@@ -37,3 +37,16 @@ fn servers_and_sentinels_start_with_the_examples() {
     }
     assert!(seen >= 5, "the examples were not found");
 }
+
+#[test]
+fn the_readme_has_the_current_figures_and_lists_every_page() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let read = |name: &str| std::fs::read_to_string(root.join(name)).unwrap();
+    let (readme, performance) = (read("README.md"), read("docs/performance.md"));
+    let headlines = performance.split("\n\n").find(|block| block.starts_with('|')).unwrap();
+    assert!(readme.contains(headlines), "copy this table to README.md:\n{headlines}");
+    for file in std::fs::read_dir(root.join("docs")).unwrap().flatten().filter(|file| file.path().is_file()) {
+        let link = format!("(docs/{})", file.file_name().display());
+        assert!(readme.contains(&link), "README.md lacks the link {link}");
+    }
+}
