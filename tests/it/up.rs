@@ -41,7 +41,7 @@ fn process_id(port: u16) -> String {
 }
 
 #[test]
-fn d5_one_command_starts_a_primary_its_replicas_and_sentinels() {
+fn one_command_starts_a_primary_its_replicas_and_sentinels() {
     let (folder, port) = (Folder::new(), free_range(6));
     let mut command = up(port, &["--plain", "--down-after", "300", "--seconds", "60", "--dir"]);
     let child = command.arg(folder.path()).stdin(Stdio::null()).stdout(Stdio::piped());
@@ -215,7 +215,7 @@ fn without_a_load_no_server_shows_any() {
 }
 
 #[test]
-fn d5_a_key_kills_the_primary_and_the_sentinels_fail_over() {
+fn a_key_kills_the_primary_and_the_sentinels_fail_over() {
     if !have("script") {
         return;
     }
@@ -353,7 +353,7 @@ fn a_handover_goes_to_the_chosen_replica_under_sentinels() {
 }
 
 #[test]
-fn d5_a_terminal_that_is_closed_stops_all() {
+fn closing_the_terminal_stops_all_processes() {
     if !have("script") {
         return;
     }

@@ -11,7 +11,7 @@ fn products() -> Vec<Product> {
 }
 
 #[test]
-fn a15_without_good_replicas_writes_are_refused() {
+fn without_good_replicas_writes_are_refused() {
     for product in products() {
         let primary = Server::start(product, &["--min-replicas-to-write", "1", "--min-slaves-max-lag", "2"]);
         let refused = "NOREPLICAS Not enough good replicas to write.";
@@ -46,7 +46,7 @@ fn a15_without_good_replicas_writes_are_refused() {
 }
 
 #[test]
-fn a16_wait_counts_as_redis_counts() {
+fn wait_counts_as_redis_counts() {
     for product in products() {
         let primary = Server::start(product, &[]);
         let replicas = [Server::start(product, &[]), Server::start(product, &[])];
@@ -78,7 +78,7 @@ fn a16_wait_counts_as_redis_counts() {
 }
 
 #[test]
-fn a18_announced_addresses_are_shown() {
+fn announced_addresses_are_shown() {
     for product in products() {
         for (ip, port) in
             [("replica-announce-ip", "replica-announce-port"), ("slave-announce-ip", "slave-announce-port")]

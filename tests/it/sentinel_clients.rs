@@ -128,7 +128,7 @@ fn fail_over(group: &mut Group, sentinels: &[Sentinel], kill: bool) -> usize {
 }
 
 #[test]
-fn b7_clients_ride_through_fail_overs() {
+fn clients_keep_writing_across_failovers() {
     let has_redis_py = Command::new("python3").args(["-c", "import redis"]).stderr(Stdio::null()).status();
     if !has_redis_py.is_ok_and(|status| status.success()) {
         return missing("redis-py");

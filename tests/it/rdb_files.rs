@@ -23,7 +23,7 @@ fn everything(server: &Server) -> Contents {
 }
 
 #[test]
-fn c1_saving() {
+fn saved_data_survives_a_restart() {
     let mut server = ours(&["--save", "3600 1 300 100 60 10000"]);
     assert_eq!(texts(&server.call(&["CONFIG", "GET", "save"])), ["save", "3600 1 300 100 60 10000"]);
     fill(&server, 3000, 1);
@@ -62,7 +62,7 @@ fn c1_saving() {
 }
 
 #[test]
-fn c1_save_without_save_points_and_other_options() {
+fn saving_follows_the_name_compression_and_checksum_options() {
     let mut server = ours(&["--dbfilename", "other.rdb", "--rdbcompression", "no", "--rdbchecksum", "no"]);
     server.ok(&["SET", "k", &"a".repeat(5000)]);
     server.shutdown(&["SAVE"]);
@@ -79,7 +79,7 @@ fn c1_save_without_save_points_and_other_options() {
 }
 
 #[test]
-fn c1_files_exchanged_with_redis() {
+fn files_are_exchanged_with_redis() {
     if !have("redis-server") {
         return;
     }

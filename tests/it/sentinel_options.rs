@@ -39,7 +39,7 @@ fn fails_over(group: &mut Group, sentinel: &Sentinel) {
 }
 
 #[test]
-fn b8_scripts_are_told() {
+fn scripts_are_run_for_events() {
     for product in products() {
         let mut group = Group::start(product, 1, &[]);
         let folder = Folder::new();
@@ -91,7 +91,7 @@ fn b8_scripts_are_told() {
 }
 
 #[test]
-fn b8_scripts_are_tried_again_and_killed() {
+fn scripts_are_retried_and_killed() {
     for product in products() {
         let group = Group::start(product, 1, &[]);
         let folder = Folder::new();
@@ -154,7 +154,7 @@ fn b8_scripts_are_tried_again_and_killed() {
 }
 
 #[test]
-fn b8_the_password_of_the_servers() {
+fn sentinels_log_in_to_servers_with_a_password() {
     for product in products() {
         let mut group = Group(
             (0..2).map(|_| Server::start(product, &["--requirepass", "secret", "--masterauth", "secret"])).collect(),
@@ -183,7 +183,7 @@ fn b8_the_password_of_the_servers() {
 
 /// Users are Redis's, since our servers have none but the default one yet.
 #[test]
-fn b8_a_user_of_the_servers() {
+fn sentinels_log_in_to_servers_as_an_acl_user() {
     if !have("redis-server") {
         return;
     }
@@ -208,7 +208,7 @@ fn b8_a_user_of_the_servers() {
 }
 
 #[test]
-fn b8_passwords_of_the_sentinels() {
+fn sentinels_log_in_to_each_other() {
     for product in products() {
         for own in
             ["", "sentinel sentinel-pass hidden\n", "sentinel sentinel-user default\nsentinel sentinel-pass hidden\n"]
@@ -232,7 +232,7 @@ fn b8_passwords_of_the_sentinels() {
 }
 
 #[test]
-fn b8_renamed_commands() {
+fn sentinels_use_renamed_commands() {
     let renamed = "SLAVEOF obey CONFIG settings CLIENT visitor INFO news PUBLISH shout";
     let pairs: Vec<(&str, &str)> =
         renamed.split(' ').collect::<Vec<_>>().chunks(2).map(|pair| (pair[0], pair[1])).collect();
@@ -265,7 +265,7 @@ fn b8_renamed_commands() {
 }
 
 #[test]
-fn b8_names_instead_of_addresses() {
+fn host_names_work_in_place_of_addresses() {
     for product in products() {
         for announce in [false, true] {
             let mut group = Group::start(product, 1, &[]);
@@ -300,7 +300,7 @@ fn b8_names_instead_of_addresses() {
 }
 
 #[test]
-fn b8_announced_addresses_of_sentinels() {
+fn sentinels_announce_their_configured_addresses() {
     for product in products() {
         let group = Group::start(product, 1, &[]);
         let lines = group.watched(2, 30_000, "protected-mode no\n");
@@ -351,7 +351,7 @@ fn restart_slowly(product: Product, period_ms: u32) -> (Group, Sentinel, Publish
 }
 
 #[test]
-fn b8_a_primary_that_loads_for_too_long() {
+fn a_primary_that_loads_for_too_long_is_replaced() {
     for product in products() {
         let (group, sentinel, published, _) = restart_slowly(product, 600);
         let primary = format!("master {}", group.primary_text(0));
@@ -368,7 +368,7 @@ fn b8_a_primary_that_loads_for_too_long() {
 }
 
 #[test]
-fn b8_a_primary_is_added_and_removed_at_run_time() {
+fn a_primary_is_added_and_removed_at_run_time() {
     let sentinel = Sentinel::start(Product::Ours, "");
     assert!(!sentinel.file().contains("monitor"));
     let server = ours(&[]);
@@ -392,7 +392,7 @@ fn b8_a_primary_is_added_and_removed_at_run_time() {
 }
 
 #[test]
-fn b8_simulated_failures() {
+fn a_simulated_crash_ends_the_sentinel_during_a_failover() {
     for product in products() {
         for failure in ["crash-after-election", "crash-after-promotion"] {
             let mut group = Group::start(product, 1, &[]);

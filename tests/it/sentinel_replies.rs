@@ -171,7 +171,7 @@ const SHOWN: &str = "
 ";
 
 #[test]
-fn b8_what_is_shown() {
+fn queries_are_answered_as_by_redis() {
     let Some(mut sides) = both_sides() else { return };
     compare(&mut sides, SHOWN);
     compare(&mut sides, "HELLO\nHELLO 3");
@@ -206,7 +206,7 @@ fn b8_what_is_shown() {
 }
 
 #[test]
-fn b8_what_is_changed_and_refused() {
+fn changes_are_accepted_and_refused_as_by_redis() {
     let Some(mut sides) = both_sides() else { return };
     compare(
         &mut sides,
@@ -403,7 +403,7 @@ fn b8_what_is_changed_and_refused() {
 }
 
 #[test]
-fn b8_a_fail_over_by_hand() {
+fn a_manual_failover_is_answered_as_by_redis() {
     let Some(mut sides) = both_sides() else { return };
     for side in &mut sides {
         let primary = side.group.0[0].port;
@@ -432,7 +432,7 @@ fn b8_a_fail_over_by_hand() {
 
 /// Commands of data, and others that a sentinel has no use for.
 #[test]
-fn b8_the_commands_of_a_sentinel() {
+fn a_sentinel_has_the_commands_of_a_redis_sentinel() {
     let Some(mut sides) = both_sides() else { return };
     compare(
         &mut sides,

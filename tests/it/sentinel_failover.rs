@@ -27,7 +27,7 @@ fn lines(file: &str, start: &str) -> Vec<String> {
 }
 
 #[test]
-fn b1_one_sentinel_finds_the_replicas_and_keeps_its_file() {
+fn one_sentinel_finds_the_replicas_and_keeps_its_file() {
     for product in products() {
         let group = Group::start(product, 2, &[]);
         let comment = "# mine\n";
@@ -77,7 +77,7 @@ fn b1_one_sentinel_finds_the_replicas_and_keeps_its_file() {
 }
 
 #[test]
-fn b1_the_file_is_whole_at_every_moment() {
+fn the_configuration_file_is_always_complete() {
     let group = Group::start(Product::Ours, 1, &[]);
     let sentinel = Sentinel::start(Product::Ours, &group.watched(1, 30_000, ""));
     sentinel.wait_to_know(1, 0);
@@ -123,7 +123,7 @@ fn our_sentinel(words: &[&str]) -> Command {
 }
 
 #[test]
-fn b1_a_sentinel_that_cannot_keep_its_state_does_not_start() {
+fn a_sentinel_that_cannot_keep_its_state_does_not_start() {
     let (status, said) = start_in_vain(our_sentinel(&[]));
     assert!(status == 1 && said.contains("Sentinel needs a config file on disk"), "{status} {said}");
     let folder = Folder::new();
@@ -152,7 +152,7 @@ fn b1_a_sentinel_that_cannot_keep_its_state_does_not_start() {
 }
 
 #[test]
-fn b1_a_line_that_makes_no_sense_is_named_with_its_reason() {
+fn an_invalid_line_is_reported_with_its_reason() {
     let folder = Folder::new();
     let script = folder.file("script");
     std::fs::write(&script, "#!/bin/sh\n").unwrap();
@@ -191,7 +191,7 @@ fn b1_a_line_that_makes_no_sense_is_named_with_its_reason() {
 }
 
 #[test]
-fn b2_a_replica_dies_and_comes_back() {
+fn sentinels_notice_a_replica_that_dies_and_returns() {
     for product in products() {
         let mut group = Group::start(product, 2, &[]);
         let sentinel = Sentinel::start(product, &group.watched(1, DOWN_AFTER_MS, ""));
@@ -245,7 +245,7 @@ fn fail_over(product: Product) -> Failover {
 }
 
 #[test]
-fn b3_the_primary_dies() {
+fn a_replica_is_promoted_when_the_primary_dies() {
     for product in products() {
         let Failover { group, sentinel, published, promoted } = fail_over(product);
         let other = 3 - promoted;
@@ -312,7 +312,7 @@ fn b3_the_primary_dies() {
 }
 
 #[test]
-fn b4_the_old_primary_comes_back() {
+fn the_old_primary_returns_as_a_replica() {
     for product in products() {
         let Failover { mut group, sentinel, published, promoted } = fail_over(product);
         group.0[promoted].ok(&["SET", "after", "yes"]);
@@ -344,7 +344,7 @@ fn sentinels(product: Product, group: &Group, count: usize, quorum: u32) -> Vec<
 }
 
 #[test]
-fn b5_three_sentinels_agree() {
+fn three_sentinels_agree_on_a_failover() {
     for product in products() {
         let mut group = Group::start(product, 2, &[]);
         let mut sentinels = sentinels(product, &group, 3, 2);
@@ -401,7 +401,7 @@ fn b5_three_sentinels_agree() {
 }
 
 #[test]
-fn b5_without_a_majority_nothing_happens() {
+fn no_failover_happens_without_a_majority() {
     let mut group = Group::start(Product::Ours, 1, &[]);
     // Even if the quorum is so small that it alone finds the primary dead.
     let mut all = sentinels(Product::Ours, &group, 3, 1);
@@ -428,7 +428,7 @@ fn b5_without_a_majority_nothing_happens() {
 }
 
 #[test]
-fn b6_one_sentinel_watches_several_primaries() {
+fn one_sentinel_watches_several_primaries() {
     let mut pairs: Vec<(Server, Server)> = (0..3)
         .map(|_| {
             let (primary, replica) = (ours(&[]), ours(&[]));

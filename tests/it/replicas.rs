@@ -32,7 +32,7 @@ impl Drop for Daemon {
 }
 
 #[test]
-fn a1_stock_configuration_and_daemon() {
+fn daemons_start_from_the_stock_configuration() {
     let Ok(stock) = std::fs::read_to_string("/etc/redis/redis.conf") else { return missing("/etc/redis/redis.conf") };
     let folder = Folder::new();
     let mut daemons = Vec::new();
@@ -69,7 +69,7 @@ fn a1_stock_configuration_and_daemon() {
 }
 
 #[test]
-fn a1_stock_file_with_options_over_it() {
+fn command_line_options_override_the_stock_file() {
     let stock = "/etc/redis/redis.conf";
     if !std::path::Path::new(stock).exists() {
         return missing(stock);
@@ -98,7 +98,7 @@ fn a1_stock_file_with_options_over_it() {
 }
 
 #[test]
-fn a2_three_ways_to_become_a_replica() {
+fn three_ways_to_become_a_replica() {
     let primary = ours(&[]);
     primary.ok(&["SET", "k", "v"]);
     let port = primary.port.to_string();
@@ -166,7 +166,7 @@ fn check_fields(server: &Server, expected: &str) {
 }
 
 #[test]
-fn a3_info_replication() {
+fn info_replication_has_the_fields_of_redis() {
     let products = if have("redis-server") { vec![Product::Ours, Product::Redis] } else { vec![Product::Ours] };
     for product in products {
         let primary = Server::start(product, &[]);
@@ -226,7 +226,7 @@ fn a3_info_replication() {
 }
 
 #[test]
-fn a4_writes_reach_the_replicas_and_are_refused_there() {
+fn writes_reach_the_replicas_and_are_refused_there() {
     let primary = ours(&[]);
     let replicas = [ours(&[]), ours(&[])];
     replicas.iter().for_each(|r| r.follow(&primary));
@@ -251,7 +251,7 @@ fn a4_writes_reach_the_replicas_and_are_refused_there() {
 }
 
 #[test]
-fn a5_passwords_between_primary_and_replica() {
+fn a_replica_authenticates_to_its_primary() {
     let primary = ours(&["--requirepass", "root"]);
     let port = primary.port.to_string();
     let mut stranger = Client::tcp(primary.port).unwrap();
@@ -277,7 +277,7 @@ fn a5_passwords_between_primary_and_replica() {
 }
 
 #[test]
-fn a6_a_replica_that_was_away() {
+fn a_restarted_replica_resumes_only_if_it_saved() {
     let primary = ours(&[]);
     fill(&primary, 1000, 6);
     let port = primary.port.to_string();
@@ -311,7 +311,7 @@ fn with_two_replicas() -> (Server, [Server; 2]) {
 }
 
 #[test]
-fn a7_the_primary_goes() {
+fn replicas_serve_stale_data_while_the_primary_is_down() {
     let (mut primary, replicas) = with_two_replicas();
     primary.shutdown(&[]);
     for replica in &replicas {
@@ -330,7 +330,7 @@ fn a7_the_primary_goes() {
 }
 
 #[test]
-fn a8_the_primary_comes_back() {
+fn replicas_resume_only_if_the_restarted_primary_has_its_data() {
     let (mut primary, replicas) = with_two_replicas();
     let id = primary.info("master_replid");
     primary.shutdown(&[]);
@@ -358,7 +358,7 @@ fn a8_the_primary_comes_back() {
 }
 
 #[test]
-fn a9_chains_of_three_and_four() {
+fn writes_reach_the_end_of_a_replica_chain() {
     let chain = [ours(&[]), ours(&[]), ours(&[]), ours(&[])];
     fill(&chain[0], 500, 9);
     let writer = Writer::start(&chain[0], 90);
@@ -386,7 +386,7 @@ fn a9_chains_of_three_and_four() {
 }
 
 #[test]
-fn a11_a_promoted_replica_keeps_its_own_replicas() {
+fn a_promoted_replica_keeps_its_own_replicas() {
     let chain = [ours(&[]), ours(&[]), ours(&[])];
     // No expiring keys: what expires after the split is a write of the old primary's own.
     for i in 0..500 {
@@ -420,7 +420,7 @@ fn lag(primary: &Server) -> i64 {
 }
 
 #[test]
-fn a12_heartbeats_and_dead_links() {
+fn heartbeats_detect_a_frozen_primary_or_replica() {
     let primary = ours(&["--repl-timeout", "4", "--repl-ping-replica-period", "1"]);
     let replica = ours(&["--repl-timeout", "4"]);
     replica.follow(&primary);
@@ -471,7 +471,7 @@ fn replicate_under_writes(chain: &[Server], seed: u64) {
 }
 
 #[test]
-fn a19_ours_follows_ours() {
+fn syncs_under_writes_from_ours_to_ours() {
     for (i, diskless) in ["yes", "no"].into_iter().enumerate() {
         let primary = ours(&["--repl-diskless-sync", diskless]);
         replicate_under_writes(&[primary, ours(&[])], 190 + i as u64);
@@ -479,7 +479,7 @@ fn a19_ours_follows_ours() {
 }
 
 #[test]
-fn a19_ours_follows_redis() {
+fn syncs_under_writes_from_redis_to_ours() {
     for (i, diskless) in ["yes", "no"].into_iter().enumerate() {
         let Some(primary) = redis(&["--repl-diskless-sync", diskless]) else { return };
         replicate_under_writes(&[primary, ours(&[])], 200 + i as u64);
@@ -487,7 +487,7 @@ fn a19_ours_follows_redis() {
 }
 
 #[test]
-fn a19_redis_follows_ours() {
+fn syncs_under_writes_from_ours_to_redis() {
     for (i, load) in ["disabled", "swapdb"].into_iter().enumerate() {
         let Some(replica) = redis(&["--repl-diskless-load", load]) else { return };
         replicate_under_writes(&[ours(&[]), replica], 210 + i as u64);
@@ -495,13 +495,13 @@ fn a19_redis_follows_ours() {
 }
 
 #[test]
-fn a19_chain_redis_ours_redis() {
+fn syncs_under_writes_in_the_chain_redis_ours_redis() {
     let (Some(top), Some(leaf)) = (redis(&[]), redis(&[])) else { return };
     replicate_under_writes(&[top, ours(&[]), leaf], 220);
 }
 
 #[test]
-fn a19_chain_ours_redis_ours() {
+fn syncs_under_writes_in_the_chain_ours_redis_ours() {
     let Some(middle) = redis(&[]) else { return };
     replicate_under_writes(&[ours(&[]), middle, ours(&[])], 230);
 }
@@ -522,7 +522,7 @@ fn the_newest_peers_fall_back_from_their_second_channel() {
 }
 
 #[test]
-fn a20_moving_from_redis_to_ours_and_back() {
+fn data_moves_from_redis_to_ours_and_back() {
     peer_products().into_iter().for_each(move_here_and_back);
 }
 
