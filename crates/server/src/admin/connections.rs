@@ -1,8 +1,8 @@
 //! The connections of the admin port, and the limits that keep hostile ones cheap.
 //!
-//! A connection carries one request and has [`LIFETIME`] for all of it, which covers slow writers and slow readers alike. When all places
-//! are taken, a new connection evicts an old one, so idle connections cannot lock a probe out. A connection that waits for
-//! the event loop is never evicted: new ones then wait in the kernel.
+//! A connection carries one request and must finish within [`LIFETIME`], which covers both slow writers and slow
+//! readers. At the connection limit a new connection evicts an old one, so idle connections cannot lock a probe out. A
+//! connection that waits for the event loop is never evicted: new ones then wait in the kernel.
 
 use super::pages::{Pages, Visitor};
 use crate::os::descriptors::ADMIN_CONNECTIONS_MAX as CONNECTIONS_MAX;
@@ -36,7 +36,7 @@ const ROOM_RETRY: Duration = Duration::from_millis(5);
 trait Stream: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 
-/// How far a connection is, in the order in which connections are evicted.
+/// The stage of a connection. Earlier stages are evicted first.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Reading,
@@ -52,7 +52,7 @@ struct Connection {
 /// Serves until the process ends.
 ///
 /// # Errors
-/// When the system refuses what the thread needs to begin.
+/// If the system refuses a resource that the thread needs to start.
 pub fn serve(sockets: &[OwnedFd], pages: Pages) -> io::Result<Infallible> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let listen = |socket: &OwnedFd| {
@@ -90,14 +90,14 @@ fn make_room(open: &mut Vec<Connection>) -> bool {
     if open.len() < CONNECTIONS_MAX {
         return true;
     }
-    // The newer half has had too little time to be judged.
+    // Connections in the newer half have not had time to show that they are slow.
     let oldest = |stage| open[..CONNECTIONS_MAX / 2].iter().position(|connection| connection.stage.get() == stage);
     let Some(victim) = oldest(Stage::Reading).or(oldest(Stage::Writing)) else { return false };
     open.remove(victim).task.abort();
     true
 }
 
-/// The next connection of any listener. They take turns.
+/// Accepts the next connection, taking the listeners in turn.
 async fn accept(listeners: &mut [TcpListener]) -> io::Result<(TcpStream, SocketAddr)> {
     listeners.rotate_left(1);
     std::future::poll_fn(|context| {

@@ -1,7 +1,7 @@
 //! The admin port: `/metrics`, `/healthz` and `/readyz` over HTTP, on a thread of its own. This file is the event loop's side.
 //!
 //! ```text
-//!   rk-admin:    connections ─► route ─► pages ─────── Query ─────────► event loop: answer_admin
+//!   rk-admin:    connections ─► route ─► pages ─────── Query ─────────► AdminPort::answer
 //!                                          ▲────────── Snapshot, readiness ──────────┘
 //! ```
 //!
@@ -33,7 +33,7 @@ use tokio::sync::{oneshot, watch};
 /// The open port.
 pub struct AdminPort {
     threads: LoopHandle<String>,
-    /// They outlive a thread that fails.
+    /// The listening sockets, which outlive a failed thread.
     sockets: Arc<[OwnedFd]>,
     access: watch::Sender<Access>,
     asker: Asker,
@@ -75,7 +75,7 @@ impl Access {
 }
 
 impl AdminPort {
-    /// Opens the port if `admin-port` is set. Its thread reports to `threads` why it has ended.
+    /// Opens the port if `admin-port` is set. If its thread ends, it reports the reason through `threads`.
     pub fn open(config: &Config, encryption: &Encryption, threads: LoopHandle<String>) -> Result<Option<Self>, String> {
         let port = config.admin_port.get();
         if port == 0 {
@@ -120,10 +120,10 @@ impl AdminPort {
         self.has_thread = false;
     }
 
-    /// Answers the queries that have come.
+    /// Answers the pending queries.
     pub fn answer(&self, services: &Services, engine: &mut Engine) {
         keyspace::memory::unmetered(|| {
-            // They are collected first, because the rest of a scrape is for the next round.
+            // Queries are collected first, so that an unfinished scrape waits for the next round.
             let queries: Vec<_> = self.queries.try_iter().collect();
             queries
                 .into_iter()
@@ -135,7 +135,7 @@ impl AdminPort {
 }
 
 impl Query {
-    /// Returns what is left to do.
+    /// Answers the query. Returns a follow-up query if work remains.
     fn answer(self, services: &Services, engine: &mut Engine) -> Option<Self> {
         match self {
             Self::Readiness(answer) => _ = answer.send(services.readiness(engine)),

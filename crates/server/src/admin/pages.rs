@@ -1,7 +1,7 @@
 //! Answers the requests of the admin port.
 //!
-//! However many requests come, the event loop gets one query of each kind at a time, at most one per [`QUERY_INTERVAL`]. Requests that
-//! wait together share the answer, and none gets values that are older than itself.
+//! However many requests arrive, the event loop gets one query of each kind at a time, at most one per
+//! [`QUERY_INTERVAL`]. Requests that wait together share the answer, and no request gets values from before it arrived.
 
 use super::route::{Request, Route, route};
 use super::{Access, Asker, NotReady, Query};
@@ -30,12 +30,12 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 type Response = hyper::Response<Full<Bytes>>;
 
-/// Who asks.
+/// The client that sent a request.
 #[derive(Clone, Copy)]
 pub struct Visitor {
     /// The other end of the connection.
     pub address: SocketAddr,
-    /// `tls-auth-clients` demands a certificate, and the client has shown none.
+    /// `tls-auth-clients` requires a certificate, and the client presented none.
     pub lacks_certificate: bool,
 }
 
@@ -58,7 +58,7 @@ struct Scraped {
 }
 
 impl Pages {
-    /// Pages of the event loop that `asker` leads to.
+    /// Pages that query the event loop through `asker`.
     pub(super) fn new(asker: Asker, access: watch::Receiver<Access>) -> Self {
         Self {
             asker,
@@ -71,12 +71,12 @@ impl Pages {
         }
     }
 
-    /// What encrypts a new connection, if the server has TLS.
+    /// The TLS acceptor for new connections, if the server has TLS.
     pub fn acceptor(&self) -> Option<tls::Acceptor> {
         self.access.borrow().tls.clone()
     }
 
-    /// The response to a request. It repeats nothing of the request.
+    /// The response to a request. It never echoes any part of the request.
     pub async fn answer(&self, head: &Parts, visitor: Visitor) -> Response {
         let header = |name| head.headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
         let request = Request {
@@ -152,7 +152,7 @@ async fn ask<T>(asker: &Asker, query: impl FnOnce(oneshot::Sender<T>) -> Query) 
 struct Waiters<T>(RefCell<Option<Vec<oneshot::Sender<T>>>>);
 
 impl<T: Clone + 'static> Waiters<T> {
-    /// The result of the next run of `query`; nothing after [`ANSWER_TIMEOUT`].
+    /// The result of the next run of `query`, or `None` after [`ANSWER_TIMEOUT`].
     async fn wait(self: &Rc<Self>, query: impl AsyncFn() -> Option<T> + 'static) -> Option<T> {
         let (sender, answer) = oneshot::channel();
         let mut waiting = self.0.take().unwrap_or_else(|| {

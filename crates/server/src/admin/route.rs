@@ -1,14 +1,15 @@
-//! Decides what a request to the admin port gets. It is pure: hyper has parsed the request, and `pages` answers it.
+//! Routes a request to the admin port. Routing is pure: hyper has parsed the request, and `pages` answers it.
 
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-/// The hash of `admin-token`. Hashes have one length, so comparing them tells nothing of the token's.
+/// The hash of `admin-token`. All hashes have the same length, so comparing them does not reveal the token's length.
 #[derive(Clone, Copy)]
 pub struct Token([u8; 32]);
 
 impl Token {
-    /// Nothing for the empty text, which switches the check off. No header can carry the line feed at the end of a secret's file.
+    /// Returns `None` for an empty token, which turns the check off. No header can carry the line feed that ends a
+    /// secret's file.
     pub fn new(text: &str) -> Option<Self> {
         (!text.is_empty()).then(|| Self(Sha256::digest(text.trim_ascii()).into()))
     }
@@ -32,11 +33,11 @@ pub struct Request<'a> {
     pub authorization: &'a [u8],
     /// The header `Accept`.
     pub accept: &'a [u8],
-    /// `tls-auth-clients` demands a certificate, and the client has shown none.
+    /// `tls-auth-clients` requires a certificate, and the client presented none.
     pub lacks_certificate: bool,
 }
 
-/// What a request gets.
+/// How a request is answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
     /// `/metrics`.
@@ -55,7 +56,7 @@ pub enum Route {
     NoCertificate,
 }
 
-/// Probes need no credentials: a kubelet can show no certificate, and they reveal one line.
+/// Probes need no credentials: a kubelet cannot present a certificate, and a probe reveals only one line.
 pub fn route(request: Request, token: Option<Token>) -> Route {
     match request.path {
         _ if !matches!(request.method, b"GET" | b"HEAD") => Route::WrongMethod,
@@ -82,7 +83,7 @@ fn quality(accept: &str, media_type: &str) -> f32 {
     accept.split(',').filter_map(weight).fold(0.0, f32::max)
 }
 
-/// The entry of the fuzz target `admin`: method, path, `Authorization` and `Accept`, a line each.
+/// The entry of the fuzz target `admin`: method, path, `Authorization` and `Accept`, one per line.
 pub fn fuzz_route(data: &[u8]) -> Route {
     let mut lines = data.split(|byte| *byte == b'\n');
     let [method, path, authorization, accept] = [(); 4].map(|()| lines.next().unwrap_or_default());

@@ -12,7 +12,7 @@ use resp::Args;
 use std::path::Path;
 use std::{fmt, io};
 
-/// The most bits that GENPASS gives.
+/// The maximum number of bits that GENPASS generates.
 const BITS_MAX: i64 = 4096;
 
 /// ACL GENPASS.
@@ -34,7 +34,7 @@ pub fn genpass(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-/// Why the ACL file cannot be taken.
+/// Why the ACL file cannot be loaded.
 #[derive(Debug)]
 pub enum AclFileError {
     /// This file cannot be read.
@@ -43,7 +43,7 @@ pub enum AclFileError {
     Lines(FileErrors),
 }
 
-/// In Redis's words.
+/// The messages match those of Redis.
 impl fmt::Display for AclFileError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -56,7 +56,7 @@ impl fmt::Display for AclFileError {
 /// The users of the ACL file.
 ///
 /// # Errors
-/// The file cannot be read, or some of its lines cannot be taken.
+/// The file cannot be read, or some of its lines are invalid.
 pub fn read(e: &Engine) -> std::result::Result<Users, AclFileError> {
     let name = e.config.aclfile.get();
     let text = RealDisk.read(name.as_ref()).map_err(|error| AclFileError::Unreadable(name.into(), error))?;

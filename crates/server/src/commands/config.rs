@@ -22,7 +22,7 @@ pub fn get(e: &mut Engine, a: &Args) -> Result {
                     glob_matches(pattern, name.as_bytes(), true)
                 };
                 if matches && (exact || !option.mutability.is_hidden()) {
-                    // Who asks for a name finds it as he has spelt it.
+                    // An option requested by its exact name is returned in the client's spelling.
                     let spelling = if exact { pattern } else { name.as_bytes() };
                     found.entry(name).or_insert_with(|| (spelling, option.show(&e.config)));
                 }
@@ -41,7 +41,7 @@ fn refused(name: &[u8], reason: &str) -> Error {
     Error::quoting("ERR CONFIG SET failed (possibly related to argument '", name, &format!("') - {reason}"))
 }
 
-/// CONFIG SET name value … : all of them or none.
+/// CONFIG SET name value … : applies all settings or none.
 pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if !a.len().is_multiple_of(2) {
         return Err(error::SYNTAX);
@@ -83,16 +83,16 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             return Err(refused(name, &format!("{}. {}.", missing.reason(), missing.advice())));
         }
     }
-    // Sockets come last: what else is refused then leaves them alone.
+    // Sockets change last, so that they stay untouched if another setting is refused.
     let (sockets, others): (Vec<_>, Vec<_>) = chosen.iter().partition(|(option, _)| option.hook.changes_sockets());
     let mut applied: Vec<&OptionSpec> = Vec::new();
     for (option, name) in others.into_iter().chain(sockets) {
-        // What already is as asked for needs nothing done.
+        // An unchanged value needs no action.
         if option.show(&next) == option.show(&e.config) && !option.is(Mark::NamesFile) {
             continue;
         }
         if let Err(reason) = apply_outside(services, option.hook, &mut next) {
-            // All of them or none: what has been applied is taken back.
+            // The command is atomic, so the settings applied so far are rolled back.
             let mut old = e.config.clone();
             for option in applied {
                 if let Err(error) = apply_outside(services, option.hook, &mut old) {
@@ -122,7 +122,7 @@ fn protected_allowed(e: &mut Engine) -> bool {
     }
 }
 
-/// What a change does at once, and may fail at.
+/// Applies the immediate side effects of a change, which may fail.
 fn apply_outside(services: &mut Services, hook: Hook, next: &mut config::Config) -> std::result::Result<(), String> {
     match hook {
         Hook::LogLevel => log::set_level(next.loglevel),
@@ -134,7 +134,7 @@ fn apply_outside(services: &mut Services, hook: Hook, next: &mut config::Config)
             let absolute = std::env::current_dir().map_err(|e| format!("Changing directory: {e}"))?;
             next.dir.0 = absolute.display().to_string();
         }
-        // Both in one command are one change: the second finds what it wants.
+        // If one command sets both options, the first applies the whole change and the second has nothing left to do.
         Hook::OomScore => services.membership.set_oom_score(next).map_err(|e| format!("Failed to set oom_score_adj: {e}"))?,
         Hook::Port => services.sockets.change(next).map_err(|e| format!("Unable to listen on this port: {e}"))?,
         Hook::TlsPort => {
@@ -166,7 +166,7 @@ fn apply_outside(services: &mut Services, hook: Hook, next: &mut config::Config)
     Ok(())
 }
 
-/// CONFIG REWRITE. With `all`, also the options that have their defaults are written.
+/// CONFIG REWRITE. With `all`, options at their default values are written too.
 pub fn rewrite(e: &mut Engine, all: bool) -> Result {
     crate::config::rewrite_file(e, all)?;
     e.out.ok();

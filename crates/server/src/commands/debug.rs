@@ -28,10 +28,11 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let word = &a[1];
     match () {
         () if is(word, "sleep") && a.len() == 3 => {
-            // Clients ask with a line break behind the number whether this command is there, and other words count as 0.
+            // Clients probe for this command with a line break after the number. Anything that is not a number counts
+            // as 0.
             let seconds = float(a[2].trim_ascii()).unwrap_or(0.0);
             let time = std::time::Duration::from_secs_f64(seconds.clamp(0.0, 3600.0));
-            // A connection that was ordered to be closed is seen to be closed before we sleep.
+            // Pending closes run before the sleep, so that those clients see their connections close.
             if e.actions.iter().any(|order| matches!(order, Action::Close(_))) {
                 e.actions.push_back(Action::Sleep(time));
             } else {
@@ -163,7 +164,7 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
 
 fn object(e: &mut Engine, key: &[u8]) -> Result {
     let idle = |e: &Engine, access| e.store.idle_seconds(access);
-    // Also one that is past its time and waits for the primary's word is shown.
+    // An expired key that waits for the primary's DEL is shown too.
     let entry = e.store.current().get(key).ok_or(error::NO_SUCH_KEY)?;
     let (at, access, bytes) = (entry.key().as_ptr() as usize, entry.access(), entry.memory_usage());
     let encoding = encoding_of(entry);
@@ -196,7 +197,7 @@ fn populate(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-/// Saves and loads again, on this thread: what comes back must be what was there.
+/// Saves and reloads on this thread. The data must be the same afterwards.
 fn reload(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let (mut save, mut flush, mut merge) = (true, true, false);
     for word in a.iter_from(2) {
@@ -215,7 +216,8 @@ fn reload(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             .map_err(|error| Error::new(format!("ERR {error}")))?;
     }
     let mut options = LoadOptions::from_config(&e.config, e.store.now_ms);
-    // Replicas and the append-only file must get a DEL for each key that expires, and a replica waits for that of its primary.
+    // Replicas and the append-only file must get a DEL for each key that expires, and a replica waits for its primary's
+    // DEL.
     options.keep_expired = !flush || e.propagation.is_read() || e.store.is_replica;
     options.checksum &= !e.store.skip_checksums;
     let policy = match (flush, merge) {

@@ -77,7 +77,7 @@ pub fn stats(services: &mut Services, e: &mut Engine) -> Result {
     for (i, bytes) in databases {
         e.out.bulk(format!("db.{i}").as_bytes());
         e.out.map(3);
-        // Times are kept in the entries, and there are no slots: both take nothing of their own.
+        // Expiry times are stored in the entries, and there are no slots, so neither has overhead of its own.
         let tables = [
             ("overhead.hashtable.main", Bytes(bytes as u64)),
             ("overhead.hashtable.expires", Bytes(0)),
@@ -91,7 +91,7 @@ pub fn stats(services: &mut Services, e: &mut Engine) -> Result {
 
 /// MEMORY DOCTOR.
 pub fn doctor(services: &mut Services, e: &mut Engine) -> Result {
-    /// Below this nothing can be told from ratios.
+    /// Below this size the ratios are meaningless.
     const TOO_SMALL: u64 = 5 << 20;
     let f = Figures::of(services, e, &Process::on_demand(), &Census::of(e));
     let mut text = String::new();

@@ -1,8 +1,8 @@
-//! MIGRATE: keys go to another server, and are removed here when it has them.
+//! MIGRATE: sends keys to another server, and removes them here once the target has them.
 //!
-//! As in Redis nothing else is served meanwhile, and each step (connecting, sending, an answer) may take as long as the timeout says: a key
-//! is always at one of the two places, or with COPY at both.
-//! Values and expiry travel as arguments of `RESTORE`, all keys in one pipeline.
+//! As in Redis, no other client is served meanwhile, and the timeout applies to each step (connect, send, reply). A key
+//! is always on one of the two servers, or with COPY on both. Values and expiry times are sent as arguments of
+//! `RESTORE`, all keys in one pipeline.
 
 use crate::drivers::migration::Destination;
 use crate::os::descriptors::Lease;
@@ -19,14 +19,14 @@ use std::io;
 use std::time::Duration;
 use tls::Connector;
 
-/// The timeout where none, or one below a millisecond, is given.
+/// The timeout to use if the given one is missing or below a millisecond.
 const TIMEOUT_MS: i64 = 1000;
 
 /// What the request asks for.
 struct Migration<'a> {
     copy: bool,
     replace: bool,
-    /// Words of AUTH.
+    /// The arguments of AUTH.
     login: Vec<&'a [u8]>,
     keys: Vec<&'a [u8]>,
 }
@@ -113,7 +113,7 @@ pub fn migrate(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let (mut target, first) = match services.targets.take(&destination).map(ask) {
         Some(Ok(answered)) => answered,
         Some(Err((why, what))) if is_timeout(&why) => return Err(failed(&why, what)),
-        // One that was kept has been closed there meanwhile.
+        // The target may have closed a cached connection in the meantime.
         Some(Err(_)) | None => {
             let fresh = connect(a, timeout, connector.as_ref()).map_err(|why| {
                 // Redis notices a refused connection only when it writes.
@@ -144,7 +144,7 @@ pub fn migrate(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     };
     let mut moved = Vec::new();
     let mut broken = None;
-    // Where it is not let in, or the database is not there, the keys are refused or go elsewhere: they stay.
+    // If AUTH or SELECT fails, the target refuses the keys or stores them in the wrong database, so they stay here.
     let mut is_ready = true;
     for _ in 0..1 + usize::from(!login.is_empty()) {
         match answer() {
@@ -174,7 +174,7 @@ pub fn migrate(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         remove(e, &moved);
     }
     match (refusal, broken) {
-        // What is not known to have arrived stays here, too.
+        // Keys that the target has not confirmed stay here too.
         (None, Some(why)) => Err(failed(&why, "reading to target instance")),
         (None, None) => {
             e.out.ok();
@@ -200,7 +200,7 @@ fn connect(a: &Args, timeout: Duration, connector: Option<&Connector>) -> io::Re
     }
 }
 
-/// The other side has these keys.
+/// Removes the keys that the target has confirmed.
 fn remove(e: &mut Engine, keys: &[&[u8]]) {
     let mut words = vec![&b"DEL"[..]];
     for key in keys {

@@ -10,7 +10,7 @@ use engine::error::{self, Error, Result};
 use member::{Event, StopEvent};
 use resp::Args;
 
-/// SAVE: on the event loop's own thread, as asked for.
+/// SAVE: blocks the event loop, as the command requires.
 pub fn save(services: &mut Services, e: &mut Engine) -> Result {
     if services.persistence.saving.running_since_ms().is_some() {
         return Err(Error::fixed("ERR Background save already in progress"));
@@ -36,7 +36,7 @@ pub fn bgsave(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if services.persistence.saving.running_since_ms().is_some() {
         return Err(Error::fixed("ERR Background save already in progress"));
     }
-    // Half of a transaction must not be in a file.
+    // A file must not contain half of a transaction.
     if e.origin.is_nested() || e.script_suspended() || services.membership.loading().awaits_data() {
         e.actions.push_back(Action::Save);
         e.out.simple("Background saving scheduled");
@@ -47,7 +47,8 @@ pub fn bgsave(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         services.persistence.saving.could_not_start(e, &mut services.membership);
         Error::new(format!("ERR Can't save in background: no thread can be started: {error}"))
     })?;
-    // The empty file of a FLUSHALL in this batch is due before its reply, and must not depend on a save that can be cancelled.
+    // A FLUSHALL in this batch must write its empty file before its reply, so it cannot rely on a save that can be
+    // cancelled.
     if e.actions.iter().any(|order| matches!(order, Action::Flushed)) && !e.config.save.0.is_empty() && !e.has_data() {
         // The error is logged.
         let _ = services.persistence.saving.save_now(e, &mut services.membership);

@@ -1,4 +1,5 @@
-//! REPLICAOF, FAILOVER, PSYNC, SYNC, REPLCONF, WAIT, WAITAOF, ROLE: what clients ask of the member, and its answers in Redis's words.
+//! REPLICAOF, FAILOVER, PSYNC, SYNC, REPLCONF, WAIT, WAITAOF, ROLE: passes clients' requests to the member, and words
+//! its answers as Redis does.
 
 use crate::dispatch::membership::replica_id;
 use crate::os::log::log;
@@ -91,7 +92,7 @@ pub fn failover(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-/// The running client as the member knows it.
+/// The member's ID for the current client.
 fn current(e: &Engine) -> ReplicaId {
     replica_id(e, e.current).expect("the client that runs a command is there")
 }
@@ -100,13 +101,14 @@ fn refused(error: SyncError) -> Error {
     Error::new(error.to_string())
 }
 
-/// Answers that a client has not got yet would come in the middle of the data.
+/// Unsent replies would end up in the middle of the replication data.
 fn refuse_pending_output(e: &Engine) -> Result {
     let is_free = e.out.buf.is_empty();
     is_free.then_some(()).ok_or(Error::fixed("ERR SYNC and PSYNC are invalid with pending output"))
 }
 
-/// `PSYNC id offset [FAILOVER]`. With the last word our primary asks us to take its role, and becomes our replica with this request.
+/// `PSYNC id offset [FAILOVER]`. With FAILOVER, the primary asks this server to take over, and becomes its replica by
+/// the same request.
 pub fn psync(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if e.client().flags.any(ClientFlags::REPLICA) {
         return Ok(());
@@ -136,7 +138,7 @@ pub fn psync(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-/// SYNC: everything, without an answer line.
+/// SYNC: a full sync without a reply line.
 pub fn sync(services: &mut Services, e: &mut Engine) -> Result {
     if e.client().flags.any(ClientFlags::REPLICA) {
         return Ok(());
@@ -149,19 +151,19 @@ pub fn sync(services: &mut Services, e: &mut Engine) -> Result {
     Ok(())
 }
 
-/// The running client is a replica now.
+/// Marks the current client as a replica.
 fn attached(e: &mut Engine) {
     e.client().flags.set(ClientFlags::REPLICA, true);
     e.actions.push_back(Action::FeedReplica(e.current));
 }
 
-/// The address that the running client comes from, without its port.
+/// The current client's IP address.
 fn seen_ip(e: &Engine) -> String {
     let addr = &e.clients[e.current].addr;
     addr.rsplit_once(':').map_or(&**addr, |(ip, _)| ip).trim_start_matches('[').trim_end_matches(']').to_owned()
 }
 
-/// What is known of the running client as a replica.
+/// What the current client has announced about itself as a replica.
 fn contact<'a>(services: &'a mut Services, e: &Engine) -> &'a mut Contact {
     services.membership.contact_mut(current(e), &seen_ip(e))
 }
@@ -186,7 +188,7 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                         value.len()
                     )));
                 }
-                // Sentinels read it from INFO, and it goes into their files and ours.
+                // Sentinels read this value from INFO, and it ends up in their files and this server's.
                 if !value.iter().all(|byte| byte.is_ascii_graphic() && !b",=".contains(byte)) {
                     return Err(Error::fixed(
                         "ERR REPLCONF ip-address provided by replica instance is neither an address nor a host name",
@@ -214,7 +216,7 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 for at in (i + 2..a.len()).step_by(2) {
                     let number = base::num::parse_i64(&a[at + 1]);
                     if is(&a[at], "priority") {
-                        // Only our replicas send it, and only if it is not the default.
+                        // Only Rekindle replicas send this option, and only if the priority is not the default.
                         contact(services, e).priority =
                             Some(number.and_then(|number| u32::try_from(number).ok()).ok_or(error::NOT_INTEGER)?);
                     } else if is(&a[at], "fack")
@@ -246,7 +248,7 @@ fn watched(services: &mut Services, e: &mut Engine, hello: &[u8]) -> Result {
     let Ok(hello) = sentinel::Hello::parse(hello) else {
         return Err(Error::fixed("ERR REPLCONF sentinel-hello needs the message that sentinels publish"));
     };
-    // At the next start the remembered sentinels decide whom this server follows.
+    // At the next start the remembered sentinels decide which primary this server follows.
     if !e.may_replace_primary() {
         return Err(Error::fixed("NOPERM this user may not run 'replicaof', as a sentinel has to"));
     }
@@ -256,7 +258,7 @@ fn watched(services: &mut Services, e: &mut Engine, hello: &[u8]) -> Result {
     Ok(())
 }
 
-/// A replica says how far it is; it gets no reply.
+/// A replica acknowledges its offset. It gets no reply.
 fn acknowledged(services: &mut Services, e: &mut Engine, offset: i64) {
     let id = current(e);
     services.membership.handle(e, Event::ReplicaAcknowledged(id, offset));
@@ -269,7 +271,7 @@ fn acknowledged(services: &mut Services, e: &mut Engine, offset: i64) {
     }
 }
 
-/// WAIT numreplicas timeout: until so many replicas have what this client has written.
+/// WAIT numreplicas timeout: blocks until that many replicas have this client's writes.
 pub fn wait(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if services.membership.node().is_replica() {
         return Err(Error::fixed(
@@ -281,7 +283,8 @@ pub fn wait(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     wait_for(services, e, a, replicas, None, &reported)
 }
 
-/// WAITAOF numlocal numreplicas timeout: until this server, and so many replicas, have synced what this client has written.
+/// WAITAOF numlocal numreplicas timeout: blocks until this server and that many replicas have synced this client's
+/// writes to disk.
 pub fn waitaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let local = int(&a[1])?;
     if !(0..=1).contains(&local) {

@@ -1,7 +1,7 @@
-//! The settings that a start begins with: from [`DEFAULTS`], a file, the standard input and the command line, in this order.
+//! Reads the settings at startup: from [`DEFAULTS`], a file, standard input and the command line, in this order.
 //!
-//! Later ones win, whatever they come from. What they ask for and is not there ends the start, unless `unsupported-options warn`
-//! says otherwise: then [`warn`] says in the log what the server does without.
+//! A later setting overrides an earlier one, whatever its source. A setting that asks for an unsupported feature aborts
+//! startup, unless `unsupported-options warn` is set: then [`warn`] logs what the server ignores.
 
 use crate::os::log::log;
 use datafiles::disk::RealDisk;
@@ -14,10 +14,10 @@ use std::path::{Path, PathBuf};
 /// The environment variable with options that a file can override, unlike those of the command line. The image sets it.
 const DEFAULTS: &str = "REKINDLE_DEFAULTS";
 
-/// The settings that these arguments mean, on top of `config`.
+/// Applies these arguments on top of `config`.
 ///
 /// # Errors
-/// Text for the operator: which line of what cannot be taken, why, and what to do.
+/// A message for the operator: which line of which source is invalid, why, and what to do.
 pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
     read_defaults(&mut config)?;
     let mut args = args;
@@ -25,7 +25,7 @@ pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
         args = &args[1..];
         read_file(path, &mut config)?;
     }
-    // A `-` stands first or last.
+    // A `-` is the first or the last argument.
     let starts_with_dash = config.file.is_none() && args.first().is_some_and(|first| first == "-");
     let (options, ends_with_dash) = option_lines(&args[usize::from(starts_with_dash)..]);
     if starts_with_dash || ends_with_dash {
@@ -49,14 +49,15 @@ pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
     Ok(config)
 }
 
-/// A relative `dir` after another one starts from that one, as in Redis. Earlier versions started from the working directory, and
-/// may have left the data there.
+/// A relative `dir` is resolved against the previous `dir`, as in Redis. Earlier versions resolved it against the
+/// working directory, and may have left the data there.
 fn settle_dir(config: &mut Config) -> Result<(), String> {
     let Some(RelativeDir { before, last }) = config.relative_dir.clone() else { return Ok(()) };
     let Ok(old) = datafiles::disk::canonicalize(&last) else { return Ok(()) };
     let new = match datafiles::disk::canonicalize(config.dir.get()) {
         Ok(new) => new,
-        // Redis would not start. This is `--dir data` after CONFIG REWRITE has written that folder into the file.
+        // Redis would refuse to start. This happens with `--dir data` after CONFIG REWRITE has written that folder into
+        // the file.
         Err(error) if error.kind() == io::ErrorKind::NotFound && Path::new(&before).is_dir() => {
             config.dir.0 = last;
             return Ok(());
@@ -99,9 +100,9 @@ fn read_file(path: &str, config: &mut Config) -> Result<(), String> {
     Ok(())
 }
 
-/// The options of the command line as lines of a file, and whether the standard input is to be read before them. What follows an
-/// option's bare name is its value, even if it looks like an option; what begins with two dashes elsewhere begins another
-/// option; all else is a further value.
+/// Converts command-line options to configuration lines, and returns whether to read standard input before them. The
+/// word after an option's bare name is its value, even if it looks like an option. Elsewhere two dashes start a new
+/// option, and any other word is a further value.
 fn option_lines(args: &[String]) -> (String, bool) {
     let mut text = String::new();
     let mut awaits_value = false;
@@ -111,7 +112,8 @@ fn option_lines(args: &[String]) -> (String, bool) {
             return (text, true);
         }
         match arg.strip_prefix("--") {
-            // By itself it is the mode, which has been seen already; with words it is a line.
+            // A bare `--sentinel` selects the mode, which was handled earlier. With arguments it is a configuration
+            // line.
             Some("sentinel") if rest.peek().is_none_or(|next| next.starts_with("--")) => {}
             Some(option) if !awaits_value => {
                 text.push('\n');
@@ -134,7 +136,7 @@ fn option_lines(args: &[String]) -> (String, bool) {
     (text, false)
 }
 
-/// Reads included files; a name may hold wildcards, which need not fit anything.
+/// Reads included files. A name may contain wildcards, which need not match anything.
 fn include(pattern: &str) -> Result<Vec<(String, Vec<u8>)>, String> {
     let files = match pattern.contains(WILDCARDS) {
         true => matching(Path::new(pattern)).into_iter().filter(|path| !path.is_dir()).collect(),
@@ -150,7 +152,7 @@ fn include(pattern: &str) -> Result<Vec<(String, Vec<u8>)>, String> {
 
 const WILDCARDS: [char; 3] = ['*', '?', '['];
 
-/// What a shell would make of a name with wildcards: hidden names fit only a pattern that begins with a dot itself.
+/// Expands wildcards as a shell does: hidden names match only a pattern that starts with a dot.
 fn matching(pattern: &Path) -> Vec<PathBuf> {
     let mut found = vec![PathBuf::new()];
     for part in pattern.components() {
@@ -179,7 +181,7 @@ fn has_bytes(path: &Path) -> bool {
     RealDisk.stat(path).is_ok_and(|stat| stat.is_file && stat.len > 0)
 }
 
-/// Where in `dir` an append-only file with something in it lies, if one does: a folder of Redis 7, or a file of older versions.
+/// The path of a non-empty append-only file in `dir`, if any: a Redis 7 folder, or a file of older versions.
 fn append_only_data(dir: &Path, config: &Config) -> Option<PathBuf> {
     let folder = dir.join(&config.appenddirname.0);
     if RealDisk.list(&folder).is_ok_and(|names| names.iter().any(|name| has_bytes(&folder.join(name)))) {
@@ -188,7 +190,8 @@ fn append_only_data(dir: &Path, config: &Config) -> Option<PathBuf> {
     Some(dir.join(&config.appendfilename.0)).filter(|file| has_bytes(file))
 }
 
-/// Says in the log what was asked for and is not there, and what data is not loaded or cannot be saved. The present folder is the one of the option `dir`.
+/// Logs the unsupported settings, and any data that is not loaded or cannot be saved. The working directory must
+/// already be `dir`.
 pub fn warn(config: &Config) {
     for ask in &config.ignored {
         log!(Warning, "WARNING: {}", ask.to_string().replace('\n', " "));

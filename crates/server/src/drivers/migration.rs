@@ -3,12 +3,12 @@
 use crate::os::descriptors::Lease;
 use client::Connection;
 
-/// So many connections are kept at most.
+/// The maximum number of cached connections.
 const TARGETS_MAX: usize = 64;
-/// How long one is kept that nobody uses, milliseconds. Both as in Redis.
+/// How long an idle connection is kept, in milliseconds. Both limits match Redis.
 const TARGET_KEPT_MS: i64 = 10_000;
 
-/// Connections to servers that keys went to, for the next ones.
+/// Cached connections to earlier migration targets.
 #[derive(Debug, Default)]
 pub struct Targets(Vec<Target>);
 
@@ -20,7 +20,7 @@ struct Target {
     _lease: Lease,
 }
 
-/// Where a connection leads, and as whom. No client may use the login of another.
+/// A connection's target and credentials. No client may use another client's login.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Destination {
     pub host: Box<[u8]>,
@@ -30,7 +30,7 @@ pub struct Destination {
 }
 
 impl Targets {
-    /// Takes the connection to this destination out, if there is one.
+    /// Removes and returns the cached connection to this destination, if any.
     pub fn take(&mut self, destination: &Destination) -> Option<Connection> {
         let at = self.0.iter().position(|target| target.destination == *destination)?;
         Some(self.0.swap_remove(at).connection)
@@ -46,12 +46,12 @@ impl Targets {
         self.0.push(Target { destination, connection, used_ms: now_ms, _lease: lease });
     }
 
-    /// How many there are.
+    /// The number of cached connections.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Closes those that nobody has used for a while.
+    /// Closes the connections that have been idle for too long.
     pub fn close_idle(&mut self, now_ms: i64) {
         self.0.retain(|target| now_ms - target.used_ms <= TARGET_KEPT_MS);
     }

@@ -1,26 +1,28 @@
-//! Bytes that a connection has sent and that are not run yet.
+//! Bytes that a connection has sent and that have not been executed yet.
 //!
 //! ```text
 //!   |··· run ···|··· still to be run ···|
 //!   0           start                   bytes.len()
 //! ```
 //!
-//! A long argument comes in many pieces. The buffer grows in steps of four times what has come, so the announced length decides no
-//! allocation, and its last size is what the request needs: a third of the argument is copied from one buffer to the next in all.
+//! A long argument arrives in many pieces. The buffer grows to at most four times the bytes received, so a client
+//! cannot force an allocation by announcing a length. The last step is exactly the size of the request, so growing
+//! copies a third of the argument in total.
 //!
-//! A client may send a pipeline of hundreds of megabytes while its replies wait, and then it is run piece by piece. What has
-//! been run is therefore not moved out at once, but when it is the larger half: each byte is moved once at most.
+//! A client may send a pipeline of hundreds of megabytes while its replies wait, and the server then executes it piece
+//! by piece. The buffer is therefore compacted only when more than half of it is consumed: each byte moves at most
+//! once.
 
 use std::ops::Deref;
 
 /// A buffer larger than this is given back to the allocator when it is empty.
 pub const KEPT_BYTES_MAX: usize = 256 << 10;
 
-/// The sizes of the buffer of an unfinished request: what the request needs, divided by a power of this. The smallest one that holds
-/// what has come is taken, so the buffer is never larger than this many times that.
+/// The buffer of an unfinished request has the request's size divided by a power of this factor. The smallest such size
+/// that fits is used, so the buffer never exceeds the bytes received by more than this factor.
 const GROWTH: usize = 4;
 
-/// The bytes, in the order in which they came.
+/// The bytes, in order of arrival.
 #[derive(Debug, Default)]
 pub struct Input {
     bytes: Vec<u8>,
@@ -28,12 +30,12 @@ pub struct Input {
 }
 
 impl Input {
-    /// Adds what has come.
+    /// Appends received bytes.
     pub fn extend_from_slice(&mut self, more: &[u8]) {
         self.bytes.extend_from_slice(more);
     }
 
-    /// Adds what has come to an unfinished request that is known to need `wanted` bytes at least.
+    /// Appends received bytes to an unfinished request that needs at least `wanted` bytes.
     pub fn extend_towards(&mut self, wanted: usize, more: &[u8]) {
         let len = self.len() + more.len();
         if len < wanted && self.start + len > self.bytes.capacity() {
@@ -46,7 +48,7 @@ impl Input {
         self.bytes.extend_from_slice(more);
     }
 
-    /// The first `len` bytes have been run, or all where there are not so many.
+    /// Drops the first `len` bytes, or all bytes if there are fewer.
     pub fn consume(&mut self, len: usize) {
         self.start = self.start.saturating_add(len).min(self.bytes.len());
         if self.start == self.bytes.len() {
@@ -57,7 +59,7 @@ impl Input {
         }
     }
 
-    /// Forgets everything.
+    /// Drops all bytes.
     pub fn clear(&mut self) {
         self.start = 0;
         self.bytes.clear();
@@ -66,7 +68,7 @@ impl Input {
         }
     }
 
-    /// Bytes of memory that it takes.
+    /// The allocated size in bytes.
     pub fn capacity(&self) -> usize {
         self.bytes.capacity()
     }

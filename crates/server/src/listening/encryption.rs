@@ -1,11 +1,11 @@
-//! Encrypted connections: what the options `tls-*` make, and the thread that runs handshakes.
+//! TLS: the acceptor and connector built from the `tls-*` options, and the thread that runs handshakes.
 //!
 //! ```text
-//!   CONFIG SET tls-… ─► Encryption::change reads all files ─► (reply is still held back) ─► EventLoop::take_encryption
-//!   Handshake ─► rk-tls runs it ─► Note::Handshaken ─► the connection goes on
+//!   CONFIG SET tls-… ─► Encryption::change reads all files ─► (reply is still held back) ─► Encryption::apply
+//!   Handshake ─► rk-tls runs it ─► WorkerEvent::Handshaken ─► the connection resumes
 //! ```
 //!
-//! A change that cannot be used changes nothing. Connections that are there keep the certificate that they began with.
+//! An invalid change has no effect. Open connections keep the certificate that they started with.
 
 use crate::io::Connections;
 use crate::os::log::log;
@@ -21,19 +21,19 @@ use tls::{
     Acceptor, Authority, Certificate, Connector, Identity, Protocols, Resumption, Settings, SettingsError, Verify,
 };
 
-/// A certificate that is good for no longer than this is warned of, seconds.
+/// The log warns of a certificate that expires within this many seconds.
 const WARN_BEFORE_S: i64 = 14 * 86_400;
-/// How often that is looked at, seconds.
+/// Seconds between expiry checks.
 const WARN_EVERY_S: u64 = 86_400;
 
-/// The advice for a link in plain text that its peer closes without a reply, as a TLS port does.
+/// The advice to log when a peer closes a plain-text link without a reply, as a TLS port does.
 pub const FORGOTTEN: &str = "If that port speaks TLS, set `tls-replication yes`";
 
 /// What the thread that runs handshakes reports.
 pub enum WorkerEvent {
     /// A step of a handshake has run.
     Handshaken(Handshake),
-    /// The thread has failed for this reason, and its steps are lost. The next step gets a new thread.
+    /// The thread failed for this reason, and its pending steps are lost. The next step starts a new thread.
     HandshakesLost(String),
 }
 
@@ -46,11 +46,11 @@ pub struct Encryption {
     acceptor: Option<Acceptor>,
     /// The settings in use.
     settings: Option<Settings>,
-    /// Their certificates, and what each is for.
+    /// The certificates in use, each with its purpose.
     certificates: Vec<(&'static str, Certificate)>,
-    /// When their files were last changed.
+    /// When the certificate files were last modified.
     changed_at: Vec<Option<SystemTime>>,
-    /// The way to the thread that runs handshakes.
+    /// The channel to the thread that runs handshakes.
     worker: Option<Sender<Handshake>>,
 }
 
@@ -99,16 +99,16 @@ fn changed_at(settings: &Settings) -> Vec<Option<SystemTime>> {
 }
 
 impl Encryption {
-    /// Nothing is encrypted yet.
+    /// Starts without TLS settings.
     pub fn new(threads: LoopHandle<WorkerEvent>) -> Self {
         let (certificates, changed_at) = (Vec::new(), Vec::new());
         Self { threads, connector: None, acceptor: None, settings: None, certificates, changed_at, worker: None }
     }
 
-    /// Reads what the settings name, if any connection is to be encrypted.
+    /// Loads the files that the settings name, if any connection uses TLS.
     ///
     /// # Errors
-    /// The first setting that cannot be used; all is as it was.
+    /// The first invalid setting. The previous settings stay in use.
     pub fn change(&mut self, config: &Config) -> Result<(), SettingsError> {
         if !is_wanted(config) {
             return Ok(());
@@ -125,34 +125,35 @@ impl Encryption {
         Ok(())
     }
 
-    /// What accepts encrypted connections, where there is a port for them.
+    /// The acceptor for TLS connections, if there is a TLS port.
     pub fn acceptor(&self, config: &Config) -> Option<Acceptor> {
         self.acceptor.clone().filter(|_| config.tls_port.get() > 0)
     }
 
-    /// By what we connect to our primary, where this connection is encrypted.
+    /// The connector for the link to the primary, if that link uses TLS.
     pub fn connector(&self, config: &Config) -> Option<Connector> {
         self.connector.clone().filter(|_| config.tls_replication)
     }
 
-    /// By what we connect to a server that keys migrate to, where this connection is encrypted: those of a cluster do so among themselves.
+    /// The connector for `MIGRATE`. It follows `tls-cluster`, because the nodes of a cluster migrate keys among
+    /// themselves.
     pub fn migration_connector(&self, config: &Config) -> Option<Connector> {
         self.connector.clone().filter(|_| config.tls_cluster)
     }
 
-    /// The certificates in use, and what each is for; none where nothing is encrypted.
+    /// The certificates in use, each with its purpose. Empty without TLS.
     pub fn certificates(&self) -> &[(&'static str, Certificate)] {
         &self.certificates
     }
 
-    /// New connections use the settings that were read last.
+    /// Makes new connections use the settings that were loaded last.
     pub fn apply(&self, connections: &mut Connections) {
         if let Some(acceptor) = self.acceptor.clone() {
             connections.net_mut().set_acceptor(acceptor);
         }
     }
 
-    /// Has a thread run a step of a handshake.
+    /// Sends a handshake step to the handshake thread.
     pub fn run_handshake(&mut self, handshake: Handshake) {
         let handshake = match &self.worker {
             Some(worker) => match worker.send(handshake) {
@@ -174,7 +175,7 @@ impl Encryption {
         worker::start("rk-tls", self.threads.clone(), work, |why| vec![WorkerEvent::HandshakesLost(why.to_owned())]);
     }
 
-    /// Takes a report of that thread.
+    /// Handles a report from the handshake thread.
     pub fn report(&mut self, connections: &mut Connections, event: WorkerEvent) {
         match event {
             WorkerEvent::Handshaken(handshake) => connections.net_mut().handshaken(handshake),
@@ -186,8 +187,8 @@ impl Encryption {
         }
     }
 
-    /// Once a second, after this many `seconds`: reloads changed files if that is wanted, and warns of certificates that are about to expire.
-    /// Returns whether the certificates have changed.
+    /// Called once a second with the count of `seconds`. Reloads changed files if configured to, and warns of
+    /// certificates that are about to expire. Returns whether the certificates have changed.
     pub fn tend_certificates(&mut self, config: &Config, seconds: u64, now_s: i64) -> bool {
         let Some(settings) = &self.settings else { return false };
         let interval = config.tls_auto_reload_interval.get() as u64;

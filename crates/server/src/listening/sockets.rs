@@ -1,16 +1,15 @@
-//! The sockets that clients come in by: opening them at the start, and changing them while
-//! the server runs.
+//! The listening sockets: opening them at startup, and changing them while the server runs.
 //!
-//! Why a change is made in two parts: `CONFIG SET port` and `bind` must not answer OK before the new address takes
-//! connections, and must leave everything as it was where it cannot be had. So the command opens the sockets, which lets the
+//! A change has two steps, because `CONFIG SET port` and `bind` must not answer OK before the new address accepts
+//! connections, and must change nothing if the address is unavailable. So the command opens the sockets, which lets the
 //! kernel accept connections from then on, and the event loop takes them over after the batch.
 //!
 //! ```text
-//! CONFIG SET ─► Sockets::change ─► opened, closed ─► (reply is still held back) ─► EventLoop::take_sockets
+//! CONFIG SET ─► Sockets::change ─► opened, closed ─► (reply is still held back) ─► Sockets::apply
 //! ```
 //!
-//! An address that stays is left alone. One that overlaps with another on the same port (`127.0.0.1` and `*`) can only be
-//! opened when the other is closed; if it then fails, the other is opened again.
+//! The socket of an unchanged address stays open. An address that overlaps with an old one on the same port
+//! (`127.0.0.1` and `*`) can be opened only after the old one is closed. If that fails, the old one is reopened.
 
 use crate::io::Connections;
 use crate::os::log::log;
@@ -21,9 +20,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
-/// How often an address that is in use is tried again.
+/// How many times to try an address that is in use.
 const LISTEN_ATTEMPTS: u32 = 20;
-/// How long to wait in between.
+/// The pause between attempts.
 const LISTEN_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
 
 /// A listening socket of the event loop.
@@ -31,7 +30,7 @@ const LISTEN_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
 struct Listener {
     id: ListenerId,
     kind: Listening,
-    /// Where it listens, of TCP.
+    /// The address, for a TCP socket.
     endpoint: Option<Endpoint>,
 }
 
@@ -43,11 +42,11 @@ enum Listening {
     Unix,
 }
 
-/// Where clients come in over TCP.
+/// A TCP address to listen on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Endpoint {
     addr: SocketAddr,
-    /// Their connections are encrypted.
+    /// Connections to it use TLS.
     is_secure: bool,
 }
 
@@ -57,11 +56,11 @@ impl Endpoint {
     }
 }
 
-/// A endpoint that the settings ask for.
+/// An endpoint that the settings ask for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Wanted {
     endpoint: Endpoint,
-    /// It may be missing on this machine.
+    /// The address need not exist on this machine.
     optional: bool,
 }
 
@@ -127,7 +126,7 @@ impl Sockets {
         Ok(())
     }
 
-    /// Takes over the sockets that a command has opened, and gives up those that it has closed.
+    /// Registers the sockets that a command has opened, and removes those that it has closed.
     pub fn apply(&mut self, connections: &mut Connections) {
         let (opened, closed) = (std::mem::take(&mut self.opened), std::mem::take(&mut self.closed));
         let net = connections.net_mut();
@@ -158,7 +157,7 @@ impl Sockets {
         }
     }
 
-    /// Opens what `config` asks for and closes what it no longer does; where that fails all is as it was.
+    /// Opens the sockets that `config` asks for and closes the others. A failure changes nothing.
     pub fn change(&mut self, config: &Config) -> Result<(), String> {
         let wanted = wanted(config)?;
         if wanted.is_empty() && config.unixsocket.get().is_empty() {
@@ -168,7 +167,7 @@ impl Sockets {
         let mut missing: Vec<Wanted> =
             wanted.iter().filter(|w| !self.open.iter().any(|(endpoint, _)| *endpoint == w.endpoint)).cloned().collect();
         let mut fresh = Vec::new();
-        // What can be opened beside the old sockets is opened first, so that most failures change nothing.
+        // Addresses that do not overlap with the old sockets are opened first, so that most failures change nothing.
         let mut refused = None;
         let open = &self.open;
         let own_port = |port: u16| open.iter().any(|(endpoint, _)| endpoint.addr.port() == port);
@@ -190,7 +189,7 @@ impl Sockets {
         let (stay, go): (Vec<_>, Vec<_>) =
             self.open.drain(..).partition(|(endpoint, _)| wanted.iter().any(|w| w.endpoint == *endpoint));
         self.open = stay;
-        // The backend closes a socket some time later; its address must be free now.
+        // The backend closes a socket later, but its address must be free now.
         let gone: Vec<Endpoint> = go.iter().map(|(endpoint, _)| *endpoint).collect();
         for (_, fd) in go {
             let _ = rustix::net::shutdown(&fd, rustix::net::Shutdown::Both);
@@ -236,7 +235,7 @@ fn refusal(addr: SocketAddr, error: &io::Error) -> String {
     format!("{addr}: {error}. {}", advice(error))
 }
 
-/// What the operator can do where an address cannot be listened on.
+/// Advice for the operator when listening on an address fails.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the standard library may add kinds of errors")]
 fn advice(error: &io::Error) -> &'static str {
     match error.kind() {
@@ -245,7 +244,7 @@ fn advice(error: &io::Error) -> &'static str {
             "This machine has no such address: correct the option `bind`, or put a `-` before the address to do without it where it is missing."
         }
         io::ErrorKind::PermissionDenied => "Ports below 1024 are for privileged processes: choose a higher one.",
-        // What else may happen has no usual cure.
+        // Other errors have no common fix.
         _ => "Look at the options `bind` and `port`.",
     }
 }
@@ -259,7 +258,7 @@ fn names_an_address(config: &Config) -> bool {
     !config.bind.0.iter().all(String::is_empty)
 }
 
-/// The places that the settings ask for.
+/// The endpoints that the settings ask for.
 fn wanted(config: &Config) -> Result<Vec<Wanted>, String> {
     let ports = [(config.port.get() as u16, false), (config.tls_port.get() as u16, true)];
     if ports[0].0 > 0 && ports[0].0 == ports[1].0 {
@@ -302,7 +301,7 @@ fn add_wanted(binds: &[String], port: u16, is_secure: bool, all: &mut Vec<Wanted
     Ok(())
 }
 
-/// The addresses that a word of `bind` means.
+/// Resolves one word of `bind` to addresses.
 fn addresses(host: &str, port: u16) -> Vec<SocketAddr> {
     match host {
         "*" => vec![(Ipv4Addr::UNSPECIFIED, port).into()],
@@ -314,8 +313,8 @@ fn addresses(host: &str, port: u16) -> Vec<SocketAddr> {
     }
 }
 
-/// Listens on an address. The kernel closes the sockets of a killed process that used io_uring a
-/// moment after the process is gone, so an address in use is tried again before that is an error.
+/// Listens on an address, retrying while it is in use. If a killed process used io_uring, the kernel closes its sockets
+/// only a moment after the process is gone.
 fn listen_patiently(addr: SocketAddr, backlog: i32) -> io::Result<OwnedFd> {
     for _ in 0..LISTEN_ATTEMPTS {
         match net::listen_tcp(addr, backlog) {
@@ -353,7 +352,7 @@ mod tests {
         assert!(answers("127.0.0.1", first));
         sockets.change(&config(&format!("port {second}\nbind 127.0.0.1\n"))).unwrap();
         assert!(answers("127.0.0.1", second) && !answers("127.0.0.1", first));
-        // An address that overlaps with the old one takes its place.
+        // An address that overlaps with the old one replaces it.
         sockets.change(&config(&format!("port {second}\nbind *\n"))).unwrap();
         assert!(answers("127.0.0.1", second) && answers("127.0.0.2", second));
     }

@@ -3,7 +3,7 @@
 use engine::client::{Class, ClientFlags};
 use engine::engine::Engine;
 
-/// What the clients counted so far add up to.
+/// The totals of the clients counted so far.
 #[derive(Clone, Debug, Default)]
 pub struct Census {
     /// The id of the last client counted.

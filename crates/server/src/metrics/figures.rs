@@ -9,28 +9,28 @@ use keyspace::memory::Allocator;
 pub struct Figures {
     /// In use, as `maxmemory` counts it.
     pub used: u64,
-    /// The most that ever was in use.
+    /// The peak of `used`.
     pub peak: u64,
     /// Resident memory of the process.
     pub resident: u64,
-    /// In use when the server had started.
+    /// In use right after startup.
     pub startup: u64,
     /// The part of the replication log that is kept whether a replica needs it or not.
     pub backlog: u64,
-    /// What replicas take, the log that they have not read yet included.
+    /// Memory of replicas, including the log that they have not read yet.
     pub replicas: u64,
-    /// What other clients take.
+    /// Memory of other clients.
     pub clients: u64,
-    /// What the tables of keys take, and cached scripts and functions.
+    /// Memory of the key tables, and of cached scripts and functions.
     pub tables: u64,
     /// Keys in all databases.
     pub keys: u64,
-    /// What the allocator counts.
+    /// The allocator's statistics.
     pub allocator: Allocator,
 }
 
 impl Figures {
-    /// Takes them.
+    /// Collects the figures.
     pub fn of(services: &Services, e: &Engine, process: &Process, census: &Census) -> Self {
         let used = keyspace::memory::used_memory() as u64;
         let [clients, mut replicas] = [census.other_bytes, census.replica_bytes];
@@ -54,28 +54,28 @@ impl Figures {
         }
     }
 
-    /// What is not data.
+    /// Bytes in use for anything but data.
     pub fn overhead(&self) -> u64 {
         self.startup + self.backlog + self.replicas + self.clients + self.tables
     }
 
-    /// What is data.
+    /// Bytes in use for data.
     pub fn dataset(&self) -> u64 {
         self.used.saturating_sub(self.overhead())
     }
 
-    /// The data's part of what is in use since the start, in percent.
+    /// The data's share of the memory allocated since startup, in percent.
     pub fn dataset_percentage(&self) -> f64 {
         100.0 * ratio(self.dataset(), self.used.saturating_sub(self.startup))
     }
 }
 
-/// How many times as large as `b` `a` is; 0 where `b` is.
+/// `a / b`, or 0 if `b` is 0.
 pub fn ratio(a: u64, b: u64) -> f64 {
     if b == 0 { 0.0 } else { a as f64 / b as f64 }
 }
 
-/// By how much `a` is larger than `b`; negative where it is smaller.
+/// `a - b`, which may be negative.
 pub fn more(a: u64, b: u64) -> i64 {
     a.cast_signed().saturating_sub(b.cast_signed())
 }

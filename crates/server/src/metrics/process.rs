@@ -1,4 +1,4 @@
-//! What the system and the allocator say of this process. It is slow to read, but any thread can.
+//! Statistics of this process from the system and the allocator. They are slow to read, but any thread can read them.
 
 use keyspace::memory::{Allocator, allocator};
 use std::cell::LazyCell;
@@ -12,7 +12,7 @@ pub struct Process {
     pub resident: LazyCell<u64>,
     /// Memory of the machine, bytes.
     pub total_memory: LazyCell<u64>,
-    /// What the allocator counts.
+    /// The allocator's statistics.
     pub allocator: LazyCell<Allocator>,
     /// [`cpu_seconds`] of the process, and of the event loop, which is its first thread.
     pub cpu: LazyCell<[[f64; 4]; 2]>,
@@ -41,7 +41,7 @@ impl Process {
     }
 }
 
-/// The system's name, its release and the machine's kind, as `uname` prints them.
+/// The system's name, release and architecture, as `uname` prints them.
 fn operating_system() -> String {
     let of = |file: &str| datafiles::disk::read_text(format!("/proc/sys/kernel/{file}")).unwrap_or_default();
     format!("{} {} {}", of("ostype").trim(), of("osrelease").trim(), std::env::consts::ARCH)
@@ -63,11 +63,11 @@ fn total_memory() -> u64 {
     line.and_then(|l| l.trim().trim_end_matches(" kB").parse::<u64>().ok()).map_or(0, |kb| kb * 1024)
 }
 
-/// Seconds that a process or thread has spent: in user space and in the kernel, and what its ended children have spent in each.
+/// CPU seconds of a process or thread: its user and system time, then those of its terminated children.
 fn cpu_seconds(stat_file: &str) -> [f64; 4] {
     let stat = datafiles::disk::read_text(stat_file).unwrap_or_default();
-    // The fields after the command's name, which may hold spaces; the times are in hundredths of a second, as the kernel
-    // fixes them for user space.
+    // The fields follow the command's name, which may contain spaces. Times are in hundredths of a second, a unit that
+    // the kernel keeps fixed for user space.
     let mut fields = stat.rsplit(") ").next().unwrap_or("").split(' ').skip(11);
     [(); 4].map(|()| fields.next().and_then(|f| f.parse::<f64>().ok()).unwrap_or(0.0) / 100.0)
 }

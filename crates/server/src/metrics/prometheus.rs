@@ -74,13 +74,13 @@ fn escape(text: &str) -> String {
     text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n").replace(char::is_control, "\u{fffd}")
 }
 
-/// The samples of one name, which must stand together.
+/// The samples of one name, which must be contiguous.
 struct Family {
     name: String,
     text: String,
     /// The lines of `_sum` and of `_count`, where they are families of their own.
     totals: Option<[String; 2]>,
-    /// Label sets written so far. Two replicas can announce one address, and parsers reject a series that comes twice.
+    /// Label sets written so far. Two replicas can announce one address, and parsers reject a duplicate series.
     seen: HashSet<String>,
 }
 

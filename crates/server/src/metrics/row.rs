@@ -1,13 +1,14 @@
 //! A metric as a row of the table, and the snapshot that collects the rows' values.
 //!
-//! The event loop only copies numbers into a [`Snapshot`]. Whoever renders it formats them, looks up labels and computes percentiles.
+//! The event loop only copies numbers into a [`Snapshot`]. The renderer formats them, looks up labels and computes
+//! percentiles.
 
 use engine::stats::Timings;
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
-/// What stays the same of a metric.
+/// The static description of a metric.
 #[derive(Debug)]
 pub struct Metric {
     /// Its name in INFO. INFO leaves out a name that starts with `_`; labels can still refer to it.
@@ -23,7 +24,7 @@ impl Metric {
     }
 }
 
-/// Pairs of a label and the field that has its value: a field of the same record, or else of a section.
+/// Pairs of a label and the field that supplies its value. The field belongs to the same record, or else to a section.
 pub type Labels = &'static [(&'static str, &'static str)];
 /// In [`Labels`]: the id of the record, such as `get` of `cmdstat_get`.
 pub const RECORD_ID: &str = "_id";
@@ -69,7 +70,7 @@ pub enum Value {
     Percent(f64),
     /// Bytes that are shown with a unit.
     Human(u64),
-    /// 1 or 0, and the words that INFO has for them.
+    /// 1 or 0, and the words that INFO prints for them.
     Status(bool, &'static [&'static str; 2]),
     /// INFO says -1, and Prometheus gets no sample.
     Unknown,
@@ -143,7 +144,7 @@ impl fmt::Display for Value {
     }
 }
 
-/// Whom a snapshot is for.
+/// The consumer of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reader {
     /// The command INFO.
@@ -171,15 +172,15 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// An empty one with room for `capacity` items.
+    /// An empty snapshot with room for `capacity` items.
     pub fn new(reader: Reader, capacity: usize) -> Self {
-        // Writing to the room makes this thread take the page faults, rather than the one that fills it.
+        // Touching the memory makes this thread take the page faults, rather than the thread that fills the snapshot.
         let mut items: Vec<_> = std::hint::black_box((0..capacity).map(|_| Item::Section("")).collect());
         items.clear();
         Self { reader, items }
     }
 
-    /// Whether it takes the metrics that INFO leaves out.
+    /// Whether the snapshot includes the metrics that INFO leaves out.
     pub fn is_for_prometheus(&self) -> bool {
         self.reader == Reader::Prometheus
     }

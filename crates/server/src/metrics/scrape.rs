@@ -25,7 +25,7 @@ pub struct Scrape {
 }
 
 impl Scrape {
-    /// Does on the calling thread what needs no engine. The snapshot will have about `items` items.
+    /// Does the work that needs no engine, on the calling thread. The snapshot will have about `items` items.
     pub fn prepare(items: usize) -> Self {
         Self {
             process: Process::read_now(),

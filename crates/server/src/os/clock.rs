@@ -1,8 +1,8 @@
-//! The one place where time comes in.
+//! The server's only source of time.
 //!
-//! The thread that owns the data looks at the clock after each command. Where the kernel itself keeps time by the
-//! processor's counter, that thread does so too: the timers [`adjust`] it by the system's clock, ten times a second, and
-//! between them a look is one instruction, a multiplication and an addition.
+//! The thread that owns the data reads the clock after each command. If the kernel keeps time by the processor's
+//! counter, that thread does so too: the timers [`adjust`] it to the system clock ten times a second, and between
+//! adjustments a read costs one instruction, a multiplication and an addition.
 //!
 //! ```text
 //! nanoseconds ▲        ╱ rate of the last interval
@@ -11,8 +11,8 @@
 //!             └────────────► counter
 //! ```
 //!
-//! Limits: two looks that stand on either side of an adjustment may differ by some nanoseconds too much or too few, even
-//! in their order.
+//! Limits: the interval between two reads on either side of an adjustment may be off by some nanoseconds, and may even
+//! be negative.
 
 use std::cell::Cell;
 use std::sync::OnceLock;
@@ -29,7 +29,7 @@ pub fn unix_us() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_micros() as i64)
 }
 
-/// A clock for time limits, Unix milliseconds as they would be if nobody had set the clock since the first call.
+/// A clock for timeouts: Unix milliseconds, ignoring changes to the system clock since the first call.
 pub fn steady_ms() -> i64 {
     static START: OnceLock<i64> = OnceLock::new();
     let passed_ms = (monotonic_ns() / 1_000_000) as i64;
@@ -51,9 +51,9 @@ fn system_ns() -> u64 {
 }
 
 thread_local! {
-    /// How this thread makes nanoseconds of the counter, if it does.
+    /// How this thread converts the counter to nanoseconds, if it uses the counter.
     static FROM_COUNTER: Cell<Option<Line>> = const { Cell::new(None) };
-    /// When this thread adjusted it last.
+    /// The sample of this thread's last adjustment.
     static LAST: Cell<Option<Sample>> = const { Cell::new(None) };
 }
 
@@ -65,7 +65,7 @@ struct Sample {
 }
 
 impl Sample {
-    /// The closest of some tries: a thread can be stopped between its looks at the two clocks.
+    /// The tightest of several samples, because a thread can be preempted between reading the two clocks.
     fn take() -> Sample {
         let tries = (0..4).map(|_| {
             let before = counter::read();
@@ -77,7 +77,7 @@ impl Sample {
     }
 }
 
-/// Nanoseconds as a line over the counter.
+/// Nanoseconds as a linear function of the counter.
 #[derive(Clone, Copy, Debug)]
 struct Line {
     from: Sample,
@@ -89,7 +89,7 @@ struct Line {
 const INTERVAL_NS_MIN: u64 = 20_000_000;
 
 impl Line {
-    /// The line through two samples; nothing where they are too close, or the counter has gone back.
+    /// The line through two samples, or `None` if they are too close or the counter went backwards.
     fn through(first: Sample, second: Sample) -> Option<Line> {
         let counts = second.count.checked_sub(first.count).filter(|&counts| counts > 0)?;
         let nanos = second.nanos.checked_sub(first.nanos).filter(|&nanos| nanos >= INTERVAL_NS_MIN)?;
@@ -103,13 +103,13 @@ impl Line {
         self.from.nanos + ((u128::from(counts) * u128::from(self.rate)) >> 32) as u64
     }
 
-    /// Whether another line rises as fast, within a thousandth.
+    /// Whether another line has the same slope, within a thousandth.
     fn agrees(self, other: Line) -> bool {
         self.rate.abs_diff(other.rate) <= self.rate / 1000
     }
 }
 
-/// Sets this thread's clock right; to be called now and then by a thread that often looks at it.
+/// Calibrates this thread's clock. A thread that reads the clock often should call this periodically.
 pub fn adjust() {
     if !kernel_uses_counter() {
         return;
@@ -123,13 +123,13 @@ pub fn adjust() {
         return;
     }
     LAST.set(Some(now));
-    // A rate that has changed means that one of the two clocks has jumped: the system's is believed until they agree again.
+    // A changed rate means that one of the clocks has jumped. The system clock is used until they agree again.
     let line = Line::through(last, now);
     let jumped = FROM_COUNTER.get().is_some_and(|old| line.is_none_or(|new| !old.agrees(new)));
     FROM_COUNTER.set(line.filter(|_| !jumped));
 }
 
-/// Whether the counter is good enough for the kernel.
+/// Whether the kernel trusts the counter as its clock source.
 fn kernel_uses_counter() -> bool {
     static USES: OnceLock<bool> = OnceLock::new();
     *USES.get_or_init(|| {
@@ -164,7 +164,7 @@ mod tests {
             std::thread::sleep(std::time::Duration::from_millis(25));
         }
         let (before, ours, after) = (system_ns(), monotonic_ns(), system_ns());
-        // A machine's clocks may drift apart a little in 25 ms, but not by so much.
+        // A machine's clocks may drift apart a little in 25 ms, but not by this much.
         let slack = 1_000_000;
         assert!(before.saturating_sub(slack) <= ours && ours <= after + slack, "{before} {ours} {after}");
     }

@@ -1,8 +1,8 @@
-//! What the log says when the process crashes: the signal or the failed assertion, and the stacks of all threads, in
-//! the form that operators and tools know from Redis. The same stacks on SIGALRM and from the watchdog, without a crash.
+//! The crash report: the signal or the failed assertion, and the stacks of all threads, in the format that operators
+//! and tools know from Redis. SIGALRM and the watchdog log the same stacks without a crash.
 //!
-//! What Redis adds to it (INFO, the clients, registers, a test of the memory) is left out: it would be read
-//! beside the thread that owns it.
+//! The rest of Redis's report (INFO, clients, registers, a memory test) is left out, because reading that state would
+//! race with the thread that owns it.
 
 use crate::os::log::{self, log};
 use engine::REDIS_VERSION;
@@ -11,7 +11,7 @@ use sys::stacks::{self, Crash};
 const START: &str = "\n\n=== REDIS BUG REPORT START: Cut & paste starting from here ===\n";
 const END: &str = "\n=== REDIS BUG REPORT END. Make sure to include from START to END. ===\n\n";
 
-/// Prepares for crashes; to be called on the main thread.
+/// Installs the crash handlers. Call this on the main thread.
 pub fn prepare(enabled: bool) {
     if let Err(error) = stacks::install(report) {
         log!(Warning, "Crashes cannot be reported: {error}");
@@ -35,7 +35,7 @@ pub fn prepare(enabled: bool) {
     }));
 }
 
-/// The process has been hit by a signal that ends it.
+/// Logs a fatal signal.
 fn report(crash: Crash, stacks: Option<&str>) {
     let Crash { signal, code, address } = crash;
     if let Some(stacks) = stacks {
@@ -48,12 +48,12 @@ fn report(crash: Crash, stacks: Option<&str>) {
     if code > 0 {
         log!(Warning, "Accessing address: {address:#x}");
     } else {
-        // A signal that somebody has sent says who in the place of an address.
+        // A signal sent by a process carries the sender's IDs instead of an address.
         log!(Warning, "Killed by PID: {}, UID: {}", address as u32, (address >> 32) as u32);
     }
 }
 
-/// Says where all threads are.
+/// Logs the stacks of all threads.
 pub fn show_stacks(why: &str) {
     log!(Warning, "--- {why} ---");
     write_stacks(&stacks::all());

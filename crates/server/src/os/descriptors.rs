@@ -1,22 +1,23 @@
-//! How the limit of open files is shared out, so that saving the data never fails for want of a descriptor.
+//! Divides the limit of open files, so that saving the data never fails for lack of a descriptor.
 //!
 //! ```text
 //!   | maxclients | admin port | the server's own files | leases ─► more, while the system raises the limit
 //! ```
-//! Work whose amount others decide, such as full syncs, takes a [`Lease`] for each descriptor and waits if there is none.
+//! Work whose amount depends on peers, such as full syncs, takes a [`Lease`] for each descriptor and waits if none is
+//! available.
 
 use engine::config::Config;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 /// Descriptors that the server needs beside those of its clients: files, listening sockets, links to other servers.
 const OWN_FILES: i64 = 64;
-/// So many of [`OWN_FILES`] are for leases.
+/// The part of [`OWN_FILES`] that is reserved for leases.
 const LEASES_RESERVED: i64 = 16;
 
 /// How many connections the admin port serves at once.
 pub const ADMIN_CONNECTIONS_MAX: usize = 128;
 
-/// The leases that exist. The limit is the process's, so this count is too.
+/// The number of leases. It is global because the limit applies to the whole process.
 static LEASED: AtomicI64 = AtomicI64::new(0);
 
 /// Descriptors that are not for clients.
@@ -24,10 +25,10 @@ pub fn reserved_files(config: &Config) -> i64 {
     OWN_FILES + if config.admin_port.get() > 0 { ADMIN_CONNECTIONS_MAX as i64 } else { 0 }
 }
 
-/// Sees to it that so many clients can be served.
+/// Makes sure that there are enough descriptors for `maxclients`.
 ///
 /// # Errors
-/// How many can be, for want of descriptors; at least one.
+/// The number of clients that the available descriptors allow, which is at least one.
 pub fn make_room_for_clients(config: &Config) -> Result<(), i64> {
     let (clients, reserved) = (config.maxclients.get(), reserved_files(config));
     let wanted = u64::try_from(clients.saturating_add(reserved)).unwrap_or(0);

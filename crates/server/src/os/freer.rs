@@ -1,4 +1,4 @@
-//! Freeing what takes long, on a thread of its own.
+//! Frees large values on a background thread.
 
 use crate::os::log::log;
 use std::any::Any;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{SendError, Sender, channel};
 
-/// How many objects wait to be freed, and how many were.
+/// Counts of pending and freed objects.
 #[derive(Debug, Clone, Default)]
 pub struct Counts {
     pending: Arc<AtomicU64>,
@@ -16,12 +16,12 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// How many objects wait.
+    /// The number of objects that wait to be freed.
     pub fn pending(&self) -> u64 {
         self.pending.load(Ordering::Relaxed)
     }
 
-    /// About how many bytes those take that were weighed.
+    /// The approximate bytes of the pending objects whose size was measured.
     pub fn pending_bytes(&self) -> usize {
         self.pending_bytes.load(Ordering::Relaxed)
     }
@@ -31,7 +31,7 @@ impl Counts {
         self.freed.load(Ordering::Relaxed)
     }
 
-    /// Begins to count anew what has been freed.
+    /// Resets the count of freed objects.
     pub fn reset(&self) {
         self.freed.store(0, Ordering::Relaxed);
     }
@@ -53,18 +53,18 @@ impl Counts {
 pub struct Size {
     /// Keys and their values.
     pub objects: usize,
-    /// Bytes, 0 where that does not matter: `maxmemory` does not count them.
+    /// Bytes that `maxmemory` must not count, or 0 if that does not matter.
     pub bytes: usize,
 }
 
-/// A value on its way, and its size.
+/// A queued value and its size.
 type Parcel = (Box<dyn Any + Send>, Size);
 
-/// The way to the thread that frees.
+/// A handle to the thread that frees values.
 #[derive(Clone, Debug)]
 pub struct Freer {
     sender: Sender<Parcel>,
-    /// What it has done.
+    /// The thread's progress.
     pub counts: Counts,
 }
 
@@ -79,19 +79,19 @@ impl Freer {
             let _registered = keyspace::memory::register_thread();
             crate::os::process::bind_to_processors(&processors);
             for (value, size) in receiver {
-                // A value that cannot be freed is lost; all others still are to be.
+                // A value whose drop panics is leaked. The others must still be freed.
                 if catch_unwind(AssertUnwindSafe(|| drop(value))).is_err() {
                     log!(Warning, "The thread rk-free has panicked over a value and goes on with the next");
                 }
                 there.free(size);
             }
         };
-        // Without it whoever has something to be freed does it himself.
+        // If the thread dies, callers free their values themselves.
         crate::os::worker::run("rk-free", free, || {})?;
         Ok(Self { sender, counts })
     }
 
-    /// Frees a value of this size there.
+    /// Frees a value of this size on the background thread.
     pub fn free<T: Any + Send>(&self, value: T, size: Size) {
         self.counts.add(size);
         if let Err(SendError((value, size))) = self.sender.send((Box::new(value), size)) {

@@ -1,9 +1,9 @@
 //! The server's log, line for line in the form that operators and tools know from Redis:
 //! `PID:ROLE DD Mon YYYY HH:MM:SS.mmm LEVEL text`.
 //!
-//! Lines go to standard output or to a file that is opened anew for each line, so that it can
-//! be moved away while the server runs. Line breaks and other control characters in a text are escaped, so no client can forge a line.
-//! User data goes into a line only as [`base::private::Private`].
+//! Lines go to standard output or to a file. The file is reopened for each line, so that it can be rotated while the
+//! server runs. Line breaks and other control characters are escaped, so no client can forge a line. User data goes
+//! into a line only as [`base::private::Private`].
 
 use engine::config::values::LogLevel;
 use std::io::Write;
@@ -28,12 +28,12 @@ const VALKEY_WORDS: [(&str, &str); 6] = [
     ("This master", "This primary"),
 ];
 
-/// How much a line matters.
+/// The severity of a line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
     /// For developers.
     Debug,
-    /// For those who look closely.
+    /// Details for troubleshooting.
     Verbose,
     /// What an operator wants to know.
     Notice,
@@ -51,7 +51,7 @@ impl From<repl::Level> for Level {
 }
 
 impl Level {
-    /// The level with this number, as scripts give it: 0 for developers, 3 and above for what an operator must know.
+    /// The level for a script's number: 0 is `Debug`, and 3 or more is `Warning`.
     pub fn from_number(number: u8) -> Self {
         match number {
             0 => Self::Debug,
@@ -62,7 +62,7 @@ impl Level {
     }
 }
 
-/// Sets the least level that is logged.
+/// Sets the lowest level that is logged.
 pub fn set_level(level: LogLevel) {
     let minimum = match level {
         LogLevel::Debug => 0,
@@ -82,11 +82,11 @@ pub fn set_file(path: &str) {
 
 /// From now on lines go to syslog too.
 pub fn set_syslog(syslog: crate::os::process::Syslog) {
-    // It is opened once, at the start.
+    // Syslog is opened only once, at startup.
     let _ = SYSLOG.set(syslog);
 }
 
-/// Sets the letter that tells the process's role: `M` primary, `S` replica, `X` sentinel.
+/// Sets the letter for the process's role: `M` primary, `S` replica, `X` sentinel.
 pub fn set_role(role: u8) {
     ROLE.store(role, Ordering::Relaxed);
 }
@@ -96,7 +96,8 @@ pub fn enabled(level: Level) -> bool {
     level as u8 >= MINIMUM.load(Ordering::Relaxed)
 }
 
-/// Takes the name under which the server was started. Whoever runs it in Valkey's place searches the log for Valkey's words.
+/// Records the name that the server was started under. Operators who run it as Valkey search the log for Valkey's
+/// phrases.
 pub fn set_program(path: &str) {
     IS_VALKEY.store(path.rsplit('/').next().is_some_and(|name| name.starts_with("valkey-")), Ordering::Relaxed);
 }
@@ -123,7 +124,7 @@ pub fn write(level: Level, text: &str) {
     }
 }
 
-/// The process, its role and the time, with which each line begins.
+/// The start of each line: the process ID, the role and the time.
 struct Prefix(jiff::civil::DateTime);
 
 impl std::fmt::Display for Prefix {
@@ -133,13 +134,13 @@ impl std::fmt::Display for Prefix {
     }
 }
 
-/// Writes a short warning when the system has no memory left. Only syslog, which comes last, needs some.
+/// Writes a short warning when the system is out of memory. Only syslog allocates, so it comes last.
 pub fn warn_without_memory(text: std::fmt::Arguments) {
     let offset = jiff::tz::Offset::from_seconds(OFFSET_S.load(Ordering::Relaxed)).unwrap_or(jiff::tz::Offset::UTC);
     let mut line = std::io::Cursor::new([0; 512]);
     let _ = writeln!(line, "{} # {text}", Prefix(offset.to_datetime(jiff::Timestamp::now())));
     let line = str::from_utf8(&line.get_ref()[..line.position() as usize]).unwrap_or_default();
-    // This thread may hold the lock itself, so it waits for a moment only.
+    // This thread may already hold the lock, so it waits only briefly.
     for _ in 0..100 {
         if let Ok(file) = FILE.try_lock() {
             append(file.as_deref(), line);

@@ -1,7 +1,7 @@
-//! What the process tells the system that runs it, and asks of it: syslog, a supervisor, the
-//! kernel's choice of victims when memory runs out, processors, a watchdog.
+//! The process's dealings with its host: syslog, a supervisor, the OOM killer's score, CPU affinity and a watchdog.
 //!
-//! All of it is by files and sockets of the system, so that no foreign code is needed. None of it stops the server where it fails.
+//! All of these use the system's files and sockets, so no foreign code is needed. A failure in any of them does not
+//! stop the server.
 
 use crate::os::log::log;
 use engine::config::Config;
@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The way to syslog. Each line is sent to the path, because a daemon that restarts makes a new socket there.
+/// A socket for syslog. Each line is addressed to the path, because a restarted daemon creates a new socket there.
 #[derive(Debug)]
 pub struct Syslog {
     socket: UnixDatagram,
@@ -27,7 +27,7 @@ pub struct Syslog {
 }
 
 impl Syslog {
-    /// Opens it as the settings say, if they do.
+    /// Opens the socket if the settings enable syslog.
     pub fn open(config: &Config) -> Option<io::Result<Self>> {
         config.syslog_enabled.then(|| {
             let socket = UnixDatagram::unbound()?;
@@ -35,7 +35,7 @@ impl Syslog {
             if let Err(error) = UnixDatagram::unbound()?.connect(&path) {
                 log!(Warning, "Can't reach syslog at /dev/log: {error}. Lines go there as soon as it listens");
             }
-            // A log that nobody reads must not hold the server up.
+            // A syslog daemon that does not read must not block the server.
             socket.set_nonblocking(true)?;
             let facility = match config.syslog_facility {
                 SyslogFacility::User => 1,
@@ -64,7 +64,7 @@ impl Syslog {
     }
 }
 
-/// The supervisor that runs this process. One that the settings name counts only if it has set its environment variable.
+/// The supervisor that runs this process. A configured supervisor counts only if it has set its environment variable.
 pub fn supervisor(config: &Config) -> Supervised {
     let has = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     match config.supervised {
@@ -86,7 +86,7 @@ pub fn warn_of_missing_supervisor(config: &Config) {
     }
 }
 
-/// Upstart takes a process for ready when it stops itself.
+/// Upstart considers a process ready when the process stops itself.
 pub fn stop_for_upstart(config: &Config) {
     if supervisor(config) == Supervised::Upstart {
         log!(Notice, "supervised by upstart, will stop to signal readiness");
@@ -96,7 +96,7 @@ pub fn stop_for_upstart(config: &Config) {
     }
 }
 
-/// Tells systemd a state such as `READY=1`, where it wants to know.
+/// Sends systemd a state such as `READY=1`, if systemd supervises this process.
 pub fn notify_systemd(config: &Config, state: &str) {
     if supervisor(config) == Supervised::Systemd
         && let Some(path) = std::env::var_os("NOTIFY_SOCKET")
@@ -130,8 +130,8 @@ pub fn leave(config: &Config) {
     log!(Warning, "Redis is now ready to exit, bye bye...");
 }
 
-/// As a container's first process, reaps the orphans that have ended: probes and scripts leave them, and nobody else would.
-/// For the main thread, which the kernel gives them to.
+/// Reaps terminated orphans if this is a container's first process: probes and scripts leave them, and no other process
+/// would reap them. Call this on the main thread, to which the kernel reparents them.
 pub fn reap_orphans() {
     /// Linux's `__WNOTHREAD`. A sentinel's scripts are children of other threads, which want their exit status.
     const OF_THIS_THREAD: WaitOptions = WaitOptions::from_bits_retain(0x2000_0000);
@@ -142,15 +142,15 @@ pub fn reap_orphans() {
 
 const OOM_FILE: &str = "/proc/self/oom_score_adj";
 
-/// The process's place in the kernel's choice of victims.
+/// The process's score for the kernel's OOM killer.
 #[derive(Debug, Default)]
 pub struct OomScore {
-    /// What it was before we changed it, while it is changed.
+    /// The original score, while the server overrides it.
     base: Option<i64>,
 }
 
 impl OomScore {
-    /// Makes it what the settings say for this role; where they no longer say anything, what it was.
+    /// Sets the configured score for this role, or restores the original score if none is configured any more.
     pub fn apply(&mut self, config: &Config, is_replica: bool) -> io::Result<()> {
         let base = match (config.oom_score_adj, self.base) {
             (OomScoreAdj::No, None) => return Ok(()),
@@ -169,13 +169,13 @@ impl OomScore {
     }
 }
 
-/// Makes the calling thread give way to the event loop where both want a processor. It never interrupts it, and takes the smaller part of
-/// the time the higher `nice` is: `background-nice`.
+/// Lowers the calling thread's priority below the event loop's. The thread never preempts the event loop, and the
+/// higher `nice` (`background-nice`) is, the smaller is its share of a contended processor.
 pub fn lower_priority(nice: i64) {
     if let Err(error) = sys::scheduling::never_interrupt_others() {
         log!(Verbose, "Can't keep a thread in the background from interrupting others: {error}");
     }
-    // In Linux a thread has a nice value of its own, and is named by its id.
+    // On Linux each thread has its own nice value, addressed by its thread ID.
     let thread = Some(rustix::thread::gettid());
     if nice > 0
         && let Err(error) = rustix::process::setpriority_process(thread, nice as i32)
@@ -216,7 +216,7 @@ fn processors(list: &str) -> Result<Vec<usize>, String> {
     Ok(all)
 }
 
-/// Shows in `ps` what the template says, unless `set-proc-title` forbids it.
+/// Sets the title that `ps` shows from the template, unless `set-proc-title` is off.
 pub fn set_title(config: &Config, program: &str) {
     if config.set_proc_title
         && let Some(title) = config.proc_title_template.fill(|name| title_variable(config, program, name))
@@ -239,7 +239,7 @@ fn title_variable(config: &Config, program: &str, name: &str) -> String {
     }
 }
 
-/// The first address that clients come in by.
+/// The first address that the server listens on.
 fn listen_addr(config: &Config) -> String {
     let port = config.any_port();
     if port == 0 {
@@ -258,20 +258,20 @@ pub fn group_id(name: &str) -> Option<u32> {
     })
 }
 
-/// How often the event loop has come round, and how long it may take for one round, milliseconds; 0 for ever.
+/// The event loop's count of rounds, and the time limit of one round in milliseconds (0 for no limit).
 static ROUNDS: AtomicU64 = AtomicU64::new(0);
 static PERIOD_MS: AtomicU64 = AtomicU64::new(0);
 static WATCHED: AtomicBool = AtomicBool::new(false);
-/// The shortest period that makes sense, since the event loop sleeps up to its tick.
+/// The shortest useful period, since the event loop may sleep for a whole tick.
 const PERIOD_MIN_MS: u64 = 200;
 
-/// The event loop comes round.
+/// Counts a round of the event loop.
 #[inline]
 pub fn round() {
     ROUNDS.fetch_add(1, Ordering::Relaxed);
 }
 
-/// `watchdog-period`: another thread says so when the event loop does not come round for so long.
+/// `watchdog-period`: a separate thread logs a warning if the event loop stalls for this long.
 pub fn set_watchdog(period_ms: i64) {
     let period_ms = u64::try_from(period_ms).unwrap_or(0);
     PERIOD_MS.store(if period_ms > 0 { period_ms.max(PERIOD_MIN_MS) } else { 0 }, Ordering::Relaxed);
@@ -301,7 +301,7 @@ pub fn set_watchdog(period_ms: i64) {
             seen.0 = rounds;
         }
     };
-    // CONFIG SET starts another one.
+    // The next CONFIG SET starts a new watchdog thread.
     if let Err(error) = crate::os::worker::run("rk-watchdog", watch, || WATCHED.store(false, Ordering::Relaxed)) {
         WATCHED.store(false, Ordering::Relaxed);
         log!(Warning, "Can't start a thread for the watchdog: {error}");

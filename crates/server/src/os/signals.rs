@@ -1,18 +1,18 @@
-//! Signals: what each of them does. None but SIGKILL ends the server without a word and unsaved.
+//! What each signal does. Only SIGKILL ends the server silently and without saving.
 //!
 //! ```text
 //!   INT, TERM ─► stop, as `shutdown-on-sigint` and `shutdown-on-sigterm` say
 //!   QUIT, XCPU, PWR ─► stop, as SIGTERM
 //!   ALRM ─► the stacks of all threads in the log
-//!   HUP, USR1, VTALRM, PROF, IO, STKFLT, XFSZ, those of real time ─► a line in the log, nothing else
-//!   SEGV, BUS, FPE, ILL, ABRT, SYS, TRAP ─► a report in the log, and the end (`crash`)
+//!   HUP, USR1, VTALRM, PROF, IO, STKFLT, XFSZ, real-time signals ─► only a line in the log
+//!   SEGV, BUS, FPE, ILL, ABRT, SYS, TRAP ─► a report in the log, then exit (`crash`)
 //!   PIPE ─► nothing at all: Rust's runtime ignores it
-//!   USR2 ─► asks a thread for its stack (`sys::stacks`); from outside nothing
+//!   USR2 ─► asks a thread for its stack (`sys::stacks`); ignored from outside
 //! ```
 //!
-//! Redis ignores HUP, PIPE and ALRM; the others that only report here end it at once. XFSZ comes where a file grows beyond a
-//! limit: in Redis it hits the child that saves, here it would hit the server. TSTP, TTIN and TTOU stop the process until CONT, as
-//! everywhere.
+//! Redis ignores HUP, PIPE and ALRM, and exits at once on the other signals that are only logged here. XFSZ arrives
+//! when a file exceeds the size limit: in Redis it hits the child that saves, but here it would hit the server. TSTP,
+//! TTIN and TTOU stop the process until CONT, as usual.
 
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
@@ -25,17 +25,18 @@ use signal_hook::iterator::Signals;
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
-/// Not among those that signal-hook names; the same on all processors that Linux has but MIPS, SPARC and Alpha.
+/// signal-hook does not define this signal. Its number is the same on all Linux architectures except MIPS, SPARC and
+/// Alpha.
 const SIGSTKFLT: i32 = 16;
 const SIGPWR: i32 = 30;
-/// The signals of real time that the C library leaves to programs.
+/// The real-time signals that the C library leaves to programs.
 const REAL_TIME: std::ops::RangeInclusive<i32> = 34..=64;
 
-/// Those that stop the server, and their names.
+/// The signals that stop the server, and their names.
 const STOPS: [(i32, &str); 5] =
     [(SIGINT, "SIGINT"), (SIGTERM, "SIGTERM"), (SIGQUIT, "SIGQUIT"), (SIGXCPU, "SIGXCPU"), (SIGPWR, "SIGPWR")];
 
-/// Those that only leave a line in the log, and their names.
+/// The signals that are only logged, and their names.
 const IGNORED: [(i32, &str); 7] = [
     (SIGHUP, "SIGHUP"),
     (SIGUSR1, "SIGUSR1"),
@@ -46,15 +47,15 @@ const IGNORED: [(i32, &str); 7] = [
     (SIGXFSZ, "SIGXFSZ: a file has reached the limit of its size (ulimit -f)"),
 ];
 
-/// Takes the signals over. They wait until [`watch`].
+/// Installs the signal handlers. Signals stay pending until [`watch`] is called.
 ///
 /// # Errors
-/// As of the operating system.
+/// The operating system's error.
 pub fn take() -> Result<Signals, String> {
     let named = STOPS.iter().chain(&IGNORED).map(|(signal, _)| *signal);
     let signals = Signals::new(named.chain([SIGALRM])).map_err(|e| format!("Can't watch for signals: {e}"))?;
     for signal in REAL_TIME {
-        // A program that runs this one, as valgrind does, may keep some of them for itself.
+        // A host program such as valgrind may reserve some signals for itself.
         if let Err(error) = signals.add_signal(signal) {
             log!(Debug, "Can't watch for signal {signal}: {error}");
         }
@@ -67,7 +68,7 @@ pub fn name_of_stop(signal: i32) -> &'static str {
     STOPS.iter().find(|(number, _)| *number == signal).map_or("a signal", |(_, name)| name)
 }
 
-/// Acts on signals from now on, on a thread of its own. Those that stop the server go to `handle`.
+/// Starts the thread that handles signals. It sends the signals that stop the server to `handle`.
 pub fn watch(mut signals: Signals, handle: LoopHandle<i32>) -> Result<(), String> {
     let body = move || {
         for signal in signals.forever() {
@@ -96,7 +97,7 @@ pub fn watch(mut signals: Signals, handle: LoopHandle<i32>) -> Result<(), String
 /// The temporary file of the final save, while that keeps the event loop busy.
 static LAST_SAVE: Mutex<Option<PathBuf>> = Mutex::new(None);
 
-/// Runs the final save, which writes to `temporary`. Meanwhile SIGINT ends the process without it.
+/// Runs the final save, which writes to `temporary`. Meanwhile SIGINT ends the process without finishing the save.
 pub fn during_last_save<T>(temporary: PathBuf, save: impl FnOnce() -> T) -> T {
     let set = |path| *LAST_SAVE.lock().unwrap_or_else(PoisonError::into_inner) = path;
     set(Some(temporary));

@@ -1,7 +1,8 @@
 //! Every thread of the server starts here, and its end is always reported.
 //!
-//! The event loop waits for a report of each save, full sync and load. A thread that panics, or that the system refuses, would leave it
-//! waiting for ever. So the report of a failure exists before the thread does, and is sent when it is dropped.
+//! The event loop waits for a report of each save, full sync and load. A thread that panics, or that the system refuses
+//! to start, would leave it waiting forever. So the failure report is created before the thread, and dropping the
+//! report sends it.
 //!
 //! [`start`] is for one piece of work that ends with a report to the event loop, [`run`] for all others.
 
@@ -31,7 +32,7 @@ impl<T: Send + 'static> LoopHandle<T> {
         Self { send: Arc::new(move |report| _ = sender.send(report)), waker }
     }
 
-    /// A handle for one part of the server, whose reports `wrap` turns into those of this handle.
+    /// A handle for one part of the server. `wrap` converts that part's reports to this handle's type.
     pub fn map<U: 'static>(&self, wrap: fn(U) -> T) -> LoopHandle<U> {
         let send = self.send.clone();
         LoopHandle { send: Arc::new(move |report| send(wrap(report))), waker: self.waker.clone() }
@@ -86,10 +87,10 @@ impl<F: FnOnce()> Drop for Panicked<F> {
     }
 }
 
-/// Starts a thread. Where it panics it calls `panicked` last.
+/// Starts a thread. If the thread panics, it calls `panicked` before it ends.
 ///
 /// # Errors
-/// When the system does not give us a thread.
+/// If the system cannot create a thread.
 pub fn run<W, P>(name: &str, work: W, panicked: P) -> io::Result<()>
 where
     W: FnOnce() + Send + 'static,
@@ -129,7 +130,7 @@ where
         }
     };
     match run(name, body, || {}) {
-        // A thread that has panicked already drops the report, which sends the failure.
+        // If the thread has already panicked, the report is dropped, which sends the failure.
         Ok(()) => drop(sender.send(report)),
         Err(error) => {
             log!(Warning, "Can't start a thread: {error}");
@@ -151,14 +152,15 @@ fn reported<T>(
     }
 }
 
-/// A thread that waits for its work, so that a command can report at once that none is available. It ends when this is dropped.
+/// A thread that is started before its work, so that a command can report at once that no thread is available. Dropping
+/// this ends the thread.
 pub struct Reserved(Sender<Box<dyn FnOnce() + Send>>);
 
 impl Reserved {
     /// Starts the thread.
     ///
     /// # Errors
-    /// When the system does not give us a thread.
+    /// If the system cannot create a thread.
     pub fn new(name: &str) -> io::Result<Self> {
         let (sender, receiver) = channel::<Box<dyn FnOnce() + Send>>();
         run(name, move || receiver.into_iter().for_each(|work| work()), || {})?;
@@ -176,12 +178,12 @@ impl Reserved {
     }
 }
 
-/// What is to go wrong with a thread, for tests.
+/// A thread failure that tests can inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The system does not start it.
+    /// The system refuses to start the thread.
     Start,
-    /// It panics before it has done anything.
+    /// The thread panics before it does any work.
     Panic,
 }
 

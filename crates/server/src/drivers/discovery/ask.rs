@@ -17,7 +17,7 @@ const CONNECT_MAX: Duration = Duration::from_millis(500);
 const TLS_ALERT: &[u8] = b"\x15\x03";
 const NEEDS_TLS: &str =
     "it closed the connection without a reply, as a TLS port does for plain text or a missing certificate";
-/// A longer answer is given up.
+/// A longer answer is rejected.
 const ANSWER_BYTES_MAX: usize = 4096;
 
 /// What to ask, how, and until when.
@@ -41,11 +41,11 @@ pub fn is_one_of((host, port): &HostPort, servers: &[HostPort]) -> bool {
     })
 }
 
-/// Why one attempt brought no answer.
+/// Why an attempt got no answer.
 enum Failure {
     /// The sentinel may be down or still starting.
     Unreachable,
-    /// It accepted the connection, but not our TLS settings or their absence.
+    /// The sentinel accepted the connection, but its TLS settings do not match this server's.
     Handshake(String),
 }
 
@@ -70,7 +70,7 @@ impl Own {
         self.ports.contains(&port) && (same_name() || addresses(host).into_iter().any(|ip| self.has(ip)))
     }
 
-    /// Whether this server listens on it, or the announced name stands for it.
+    /// Whether this server listens on the address, or its announced name resolves to it.
     fn has(&self, ip: IpAddr) -> bool {
         let covers = |word: &String| match word.trim_start_matches('-') {
             "*" | "::*" => true,
@@ -80,10 +80,12 @@ impl Own {
     }
 }
 
-/// Whether an address belongs to this machine now. Binding to it proves nothing under `ip_nonlocal_bind`, and services may not list the
-/// interfaces, so this asks the routes. Connecting a UDP socket sends nothing.
+/// Whether an address currently belongs to this machine. Binding to it proves nothing under `ip_nonlocal_bind`, and a
+/// service may be forbidden to list the interfaces, so this checks the routing table. Connecting a UDP socket sends
+/// nothing.
 fn is_local(ip: IpAddr) -> bool {
-    // IPv4 has no route from a foreign source. IPv6 has, but chooses a destination as the source only if it is local.
+    // IPv4 refuses to route from a non-local source. IPv6 allows that, but picks the destination as the source only if
+    // it is local.
     let source = if ip.is_ipv4() { ip } else { Ipv6Addr::UNSPECIFIED.into() };
     let routed =
         UdpSocket::bind((source, 0)).and_then(|socket| socket.connect((ip, 9)).and_then(|()| socket.local_addr()));
@@ -98,7 +100,7 @@ fn addresses(host: &str) -> Vec<IpAddr> {
 }
 
 impl Question {
-    /// A question that may take `limit`, from now on.
+    /// A question that times out after `limit`, counted from now.
     pub fn new(config: &Config, connector: Option<tls::Connector>, name: &str, limit: Duration) -> Self {
         let (user, pass) = (config.sentinel_hint_user.get(), config.sentinel_hint_pass.get());
         let credentials =
@@ -109,12 +111,12 @@ impl Question {
         Self { name: name.to_owned(), limit, until: Instant::now() + limit, connector, credentials, own }
     }
 
-    /// Asks one sentinel at each of its addresses, again and again until it answers or the time is up.
+    /// Tries each address of one sentinel, and retries until the sentinel answers or the time is up.
     pub fn ask(&self, (host, port): &HostPort) -> Answer {
         let mut last = Answer::Silent;
         loop {
             let all: Vec<_> = (host.as_str(), *port).to_socket_addrs().into_iter().flatten().collect();
-            // A lost packet, or an address that drops them, must leave time for the others.
+            // A lost packet, or an address that drops packets, must leave time for the other addresses.
             let patience = (self.limit / (2 * all.len().max(1) as u32)).min(CONNECT_MAX);
             for address in all {
                 match self.ask_once(host, address, patience) {
@@ -156,7 +158,7 @@ impl Question {
         loop {
             match resp::parse_value(&input) {
                 Ok(Some((value, len))) if std::mem::take(&mut logs_in) => {
-                    // A sentinel without a password refuses `AUTH`, and answers the question all the same.
+                    // A sentinel without a password refuses `AUTH`, but still answers the question.
                     login_error = matches!(value, Value::Error(_)).then(|| read_answer(&value, &self.own));
                     input.drain(..len);
                     continue;
@@ -177,7 +179,7 @@ impl Question {
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                     return Err(error.into());
                 }
-                // It speaks our protocol, and went down in the middle of its reply.
+                // The peer speaks RESP, and went down in the middle of its reply.
                 Ok(_) | Err(_) if !input.is_empty() => return Err(Failure::Unreachable),
                 Ok(_) | Err(_) => return login_error.ok_or_else(|| Failure::Handshake(NEEDS_TLS.into())),
             }

@@ -1,5 +1,6 @@
-//! The file of the known sentinels, `dump.rdb.HOST-PORT.sentinels`. It lies beside the data, and is named for its server because several may
-//! share a folder. Earlier releases wrote `dump.rdb.sentinels`, which is read while there is no newer file.
+//! The file of the known sentinels, `dump.rdb.HOST-PORT.sentinels`. It is stored next to the data, and is named after
+//! its server because several servers may share a folder. Earlier releases wrote `dump.rdb.sentinels`, which is read if
+//! the newer file does not exist.
 
 use crate::dispatch::dataset::data_path;
 use crate::os::log::log;
@@ -12,11 +13,11 @@ use std::path::{Path, PathBuf};
 
 /// A longer file was not written by this program.
 const FILE_BYTES_MAX: u64 = 1 << 16;
-/// The longest part of a file's name that names the server.
+/// The maximum length of the part of the file name that identifies the server.
 const TAG_BYTES_MAX: usize = 100;
 
-/// The host and port by which a server knows its own file. One that was copied with the data to another machine names sentinels that have never
-/// watched the server there: it must not join their group.
+/// The host and port by which a server recognizes its own file. A file copied to another machine with the data names
+/// sentinels that never watched the server there, and that server must not join their group.
 fn identity(engine: &Engine) -> String {
     let announced = engine.config.replica_announce_ip.get();
     let host = match announced.is_empty() {
@@ -34,11 +35,11 @@ pub struct Files {
     shared: PathBuf,
 }
 
-/// The server has a file that cannot be read, so it was watched, and does not know by whom.
+/// The file exists but cannot be read: the server was watched, but does not know by which sentinels.
 struct Unreadable;
 
 impl Files {
-    /// Those of this server.
+    /// The files of this server.
     pub fn of(engine: &Engine) -> Self {
         let identity = identity(engine);
         // Servers of one machine may have the same port on different addresses.

@@ -1,5 +1,5 @@
-//! The driver of role discovery: `ask.rs` asks sentinels for the primary, and `file.rs` stores which sentinels to ask. The member decides
-//! whom to believe.
+//! The driver of role discovery: `ask.rs` asks sentinels for the primary, and `file.rs` stores which sentinels to ask.
+//! The member decides which answer to trust.
 
 mod ask;
 mod file;

@@ -37,7 +37,7 @@ const QUICK_LOAD: Duration = Duration::from_millis(200);
 /// One parser cannot keep more builders busy.
 const BUILDERS_MAX: usize = 7;
 
-/// How far loading is, for `INFO`.
+/// The progress of loading, for `INFO`.
 #[derive(Debug, Default)]
 pub struct Progress {
     total: AtomicU64,
@@ -85,7 +85,7 @@ pub enum LoadError {
 }
 
 impl LoadError {
-    /// Whether a file has a version or a type that cannot be read here, which is no damage.
+    /// Whether a file is intact, but has a version or a type that this server cannot read.
     fn is_unsupported(&self) -> bool {
         matches!(self, Self::Rdb(error) | Self::Aof(AofError::Damaged { damage: Damage::Preamble(error), .. }) if error.is_unsupported())
     }
@@ -129,7 +129,7 @@ fn is_missing(path: &Path) -> bool {
 
 fn load_rdb(path: &Path, options: &LoadOptions, progress: &Progress) -> Result<Loaded, LoadError> {
     load_file(path, options, progress).or_else(|error| {
-        // If writing the file in place was interrupted, a whole copy lies beside it.
+        // If writing the file in place was interrupted, a complete copy is next to it.
         let copy = files::copy_of(path);
         let Ok(loaded) = load_file(&copy, options, progress) else { return Err(error) };
         log!(Warning, "{error}. The data comes from the copy {}", copy.display());
@@ -207,16 +207,17 @@ fn load_aof(
     Ok(StartData { loaded, opened: Some(opened), is_replayed })
 }
 
-/// The loading at the start.
+/// The state of loading at startup.
 pub struct Loading {
     threads: LoopHandle<WorkerEvent>,
     /// The data, from the end of loading until the member has it installed.
     data: Option<Loaded>,
-    /// When the start began, Unix milliseconds.
+    /// When loading began, Unix milliseconds.
     pub since_ms: i64,
-    /// How far it is.
+    /// The progress.
     pub progress: Arc<Progress>,
-    /// The data came from an append-only file without a position, so the replication IDs do not show how much it is.
+    /// The data came from an append-only file without a position, so the replication IDs do not show how much data
+    /// there is.
     pub lacks_position: bool,
 }
 
@@ -258,7 +259,7 @@ impl Loading {
         }
     }
 
-    /// The files have been read: the member gets what they say, and the data waits for its word.
+    /// Reports the loaded files to the member, and holds the data until the member decides to install it.
     pub(super) fn loaded(&mut self, engine: &mut Engine, membership: &mut Membership, data: StartData) {
         let StartData { loaded, opened, is_replayed } = data;
         let position = loaded.replication.as_ref().and_then(|Position { id, offset, db }| {

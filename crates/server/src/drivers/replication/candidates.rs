@@ -1,7 +1,8 @@
 //! The addresses of a host name, in the order in which one attempt to connect tries them.
 //!
-//! A name often has an address on which nobody listens (`localhost` has `::1`), or one whose packets are dropped. An address that
-//! refuses is left at once. One that stays silent is left after a short wait, and gets the rest of the time when all others have failed.
+//! A name often has an address on which nothing listens (`localhost` has `::1`), or one whose packets are dropped. An
+//! address that refuses is skipped at once. A silent address is skipped after a short wait, and gets the remaining time
+//! once all others have failed.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -19,7 +20,7 @@ pub struct Candidates {
 }
 
 impl Candidates {
-    /// All of these are untried.
+    /// Starts with all addresses untried.
     pub fn new(addresses: Vec<SocketAddr>) -> Self {
         Self { untried: addresses.into(), ..Self::default() }
     }

@@ -1,5 +1,5 @@
-//! Receiving a full sync, on a thread of its own: straight from the socket into new databases, or
-//! through a file where the old data must not be given up for a transfer that may break.
+//! Receives a full sync on its own thread: straight from the socket into new databases, or through a file if the old
+//! data must survive a broken transfer.
 //!
 //! ```text
 //! from the socket   socket ─► parse and build ─► SyncLoaded
@@ -7,8 +7,8 @@
 //!                                                                                       └─ the event loop drops the old data
 //! ```
 //!
-//! The primary hears once a second that we live, whichever part is under way. What it sends is `$length` and so many
-//! bytes, or `$EOF:mark`, bytes, and the mark again; the replication stream follows.
+//! The primary gets a heartbeat once a second in every phase. It sends either `$length` and that many bytes, or
+//! `$EOF:mark`, the data, and the mark again. The replication stream follows.
 
 use datafiles::disk::RealDisk;
 use engine::rdb::{LoadOptions, Loaded};
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// A line before the data longer than this is none.
+/// The maximum length of a line before the data.
 const LINE_BYTES_MAX: usize = 4096;
 /// Bytes that are read from the socket, and from the file, at once.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -36,7 +36,7 @@ pub struct Received {
     pub rest: Vec<u8>,
 }
 
-/// How far a full sync is, as `INFO` tells it.
+/// The progress of a full sync, for `INFO`.
 #[derive(Debug)]
 pub struct Arrival {
     total_bytes: AtomicI64,
@@ -45,22 +45,22 @@ pub struct Arrival {
 }
 
 impl Arrival {
-    /// Nothing has come yet.
+    /// Starts with nothing received.
     pub fn new(now_ms: i64) -> Self {
         Self { total_bytes: AtomicI64::new(-1), bytes: AtomicU64::new(0), heard_ms: AtomicI64::new(now_ms) }
     }
 
-    /// Bytes that the primary has announced: -1 before it has, 0 where it marks the end instead.
+    /// The size that the primary announced: -1 before the announcement, 0 if it uses an end mark instead.
     pub fn total_bytes(&self) -> i64 {
         self.total_bytes.load(Ordering::Relaxed)
     }
 
-    /// Bytes of the data that have come.
+    /// Bytes of the data received so far.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// When something came last, milliseconds on the steady clock.
+    /// When bytes last arrived, in milliseconds on the steady clock.
     pub fn heard_ms(&self) -> i64 {
         self.heard_ms.load(Ordering::Relaxed)
     }
@@ -81,20 +81,20 @@ impl Arrival {
 pub struct Reception {
     /// The connection to the primary.
     pub connection: Lent,
-    /// What has been read from it beyond the handshake.
+    /// Bytes already read from the connection after the handshake.
     pub input: Vec<u8>,
     /// How long the primary may be silent.
     pub stall: Duration,
-    /// How far it is.
+    /// The progress.
     pub arrival: Arc<Arrival>,
-    /// How the data is loaded, and whether anybody still wants it.
+    /// How to load the data, and whether the sync was cancelled.
     pub options: LoadOptions,
-    /// The folder of the file, where it goes through one.
+    /// The folder for the temporary file, if the sync goes through one.
     pub folder: Option<PathBuf>,
 }
 
 impl Reception {
-    /// Receives and builds the data set. If it goes through a file, `received` is called as soon as that is complete.
+    /// Receives and builds the data set. With a temporary file, calls `received` as soon as the file is complete.
     pub fn run(self, received: &dyn Fn(PathBuf)) -> Result<Received, Failure> {
         let copy = || self.connection.try_clone().map_err(|e| e.to_string());
         let beat = Heartbeat { connection: copy()?, at: Instant::now() };
@@ -125,7 +125,7 @@ impl Reception {
 pub enum Failure {
     /// The connection, the disk or a thread failed; the next attempt may succeed.
     Broken(String),
-    /// The data is not what this version can load, or the disk has no room for it: the next attempt most likely fails alike.
+    /// This version cannot load the data, or the disk has no room for it. The next attempt will probably fail too.
     Lasting(String),
 }
 
@@ -150,8 +150,8 @@ impl From<Box<persist::RdbError>> for Failure {
     }
 }
 
-/// The data tells its own end, and that must be where the primary has said: else a part of the stream was taken for data, and writes would be
-/// lost without a word.
+/// The RDB data marks its own end, which must be where the primary announced it. Otherwise part of the stream was read
+/// as data, and writes would be lost silently.
 fn ended_early() -> Failure {
     Failure::Lasting(
         "the data ends before the place that the primary has announced, so what follows cannot be told from it".into(),
@@ -160,16 +160,16 @@ fn ended_early() -> Failure {
 
 /// How the data ends.
 enum End {
-    /// After so many bytes.
+    /// After this many bytes.
     Length(u64),
     /// With this mark.
     Mark(Vec<u8>),
 }
 
-/// A length that the disk cannot take is refused before the disk is full.
+/// Refuses a length that does not fit on the disk, before the disk fills up.
 fn fits_on_disk(end: &End, folder: &Path) -> Result<(), Failure> {
     let End::Length(length) = end else { return Ok(()) };
-    // Where the room is not known, writing tells.
+    // If the free space is unknown, a failed write will reveal a full disk.
     let Ok(room) = RealDisk.open(folder, Mode::Read).and_then(|folder| folder.space()) else { return Ok(()) };
     if *length <= room {
         return Ok(());
@@ -210,11 +210,11 @@ fn from_socket(
     Ok(Received { loaded, connection, rest })
 }
 
-/// What data files begin with.
+/// The magic strings that RDB files start with.
 const MAGICS: [&[u8]; 2] = [b"REDIS", b"VALKEY"];
 const MAGIC_MAX: usize = 6;
 
-/// Writes the data to the file; what follows it is given back.
+/// Writes the data to the file, and gives back the bytes that follow it.
 fn to_file(source: &mut SocketSource, end: &End, file: &mut TemporaryFile) -> Result<Vec<u8>, Failure> {
     let mut chunk = vec![0; CHUNK_BYTES];
     let next = |source: &mut SocketSource, chunk: &mut [u8]| match persist::Source::read(source, chunk) {
@@ -234,7 +234,7 @@ fn to_file(source: &mut SocketSource, end: &End, file: &mut TemporaryFile) -> Re
             Ok(source.input[source.at..].to_vec())
         }
         End::Mark(mark) => {
-            // The mark may come in two parts: so many bytes are held back.
+            // The mark may be split across two reads, so a mark's length of bytes is held back.
             let mut held: Vec<u8> = Vec::new();
             let mut has_begun = false;
             loop {
@@ -242,7 +242,7 @@ fn to_file(source: &mut SocketSource, end: &End, file: &mut TemporaryFile) -> Re
                 held.extend_from_slice(&chunk[..n]);
                 if !has_begun && held.len() >= MAGIC_MAX {
                     has_begun = true;
-                    // Nobody says how much will come: it is not to fill the disk for nothing.
+                    // The length is unknown, so invalid data is refused before it fills the disk.
                     if !MAGICS.iter().any(|magic| held.starts_with(magic)) {
                         return Err(Failure::Broken("what the primary sends does not begin like a data file".into()));
                     }
@@ -261,7 +261,7 @@ fn to_file(source: &mut SocketSource, end: &End, file: &mut TemporaryFile) -> Re
     }
 }
 
-/// A file that is removed with this, unless somebody else has taken over its name.
+/// A file that is removed on drop, unless it was handed over.
 struct TemporaryFile {
     file: Appender,
     path: PathBuf,
@@ -286,13 +286,13 @@ impl TemporaryFile {
         })
     }
 
-    /// The file from its beginning.
+    /// A source that reads the file from its start.
     fn source<'a>(&self, beat: &'a mut Heartbeat, cancel: &'a AtomicBool) -> Result<FileSource<'a>, String> {
         self.file.file().sync().map_err(|e| e.to_string())?;
         Ok(FileSource { file: Cursor::new(self.file.file().clone()), beat, cancel })
     }
 
-    /// From now on its name is somebody else's business.
+    /// Makes the caller responsible for the file.
     fn hand_over(&mut self) -> PathBuf {
         self.handed_over = true;
         self.path.clone()
@@ -307,7 +307,7 @@ impl Drop for TemporaryFile {
     }
 }
 
-/// The received file as a source of bytes. The primary still hears of us.
+/// The received file as a source of bytes. Reading it keeps sending heartbeats to the primary.
 struct FileSource<'a> {
     file: Cursor,
     beat: &'a mut Heartbeat,
@@ -324,7 +324,7 @@ impl persist::Source for FileSource<'_> {
     }
 }
 
-/// Tells the primary once a second that we live.
+/// Sends the primary a heartbeat once a second.
 struct Heartbeat {
     connection: Lent,
     at: Instant,
@@ -336,7 +336,7 @@ impl Heartbeat {
         sys::scheduling::preemption_point();
         if self.at.elapsed() >= Duration::from_secs(1) {
             self.at = Instant::now();
-            // A full send buffer means that the primary has our earlier signs of life to read.
+            // If the send buffer is full, the primary still has earlier heartbeats to read.
             self.connection.send_if_room(b"\n");
         }
     }
@@ -346,7 +346,7 @@ impl Heartbeat {
 struct SocketSource {
     input: Vec<u8>,
     at: usize,
-    /// Bytes of the data that are still to come, where its length is known.
+    /// Bytes of the data that remain, if its length is known.
     left: u64,
     reader: BlockingReader,
     beat: Heartbeat,
@@ -354,7 +354,7 @@ struct SocketSource {
 }
 
 impl SocketSource {
-    /// A line; empty ones are the primary's heartbeats.
+    /// Reads a line. Empty lines are the primary's heartbeats.
     fn line(&mut self) -> Result<Vec<u8>, String> {
         let mut line = Vec::new();
         loop {
@@ -373,7 +373,7 @@ impl SocketSource {
         }
     }
 
-    /// What is said before the data: how it ends.
+    /// Reads the header, which says how the data ends.
     fn header(&mut self) -> Result<End, String> {
         let header = self.line()?;
         if let Some(mark) = header.strip_prefix(b"$EOF:").filter(|mark| !mark.is_empty()) {

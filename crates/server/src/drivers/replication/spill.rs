@@ -1,7 +1,8 @@
 //! The part of the replication log that is kept on the disk.
 //!
-//! Why: during a full sync the log is kept from the snapshot on, since the replica gets it afterwards. When much is written that
-//! soon is more than all the data. What lies further back than the backlog is then moved to a file, and costs no memory.
+//! During a full sync the log is kept from the snapshot on, since the replica gets it afterwards. Under heavy writes
+//! the log soon outgrows the data set. The part that is older than the backlog then moves to a file, and costs no
+//! memory.
 //!
 //! ```text
 //!   first                      held                      end
@@ -10,11 +11,12 @@
 //!           a thread writes full blocks ─►│   the backlog, and SLACK_BYTES
 //! ```
 //!
-//! The file has no name: it is unlinked as soon as it is open, and gone when nobody needs it. Writing is the thread's
-//! work; what is read back was written a moment ago and comes from the page cache.
+//! The file is unlinked as soon as it is open, so it disappears when it is closed. A thread does the writing. Reads are
+//! for recently written data, so they come from the page cache.
 //!
-//! Limits: what the last replica has passed is given back to the disk at once where the file system can do that, and else when that replica
-//! has passed the end. If the file cannot be written, or would take the room that saving the data needs, the log stays in memory.
+//! Limits: disk space that the slowest replica has passed is freed at once if the file system supports that, and
+//! otherwise when that replica reaches the end of the file. If the file cannot be written, or would take the room that
+//! saving the data needs, the log stays in memory.
 
 use crate::os::log::log;
 use datafiles::files;
@@ -32,7 +34,7 @@ const SLACK_BYTES: u64 = 512 << 10;
 /// Blocks handed to the thread and not written yet.
 const QUEUE_BLOCKS: usize = 256;
 
-/// How far the thread has come.
+/// The thread's progress.
 #[derive(Debug)]
 struct Progress {
     /// The log's position up to which the file is written.
@@ -43,31 +45,31 @@ struct Progress {
 #[derive(Debug)]
 struct Open {
     file: Handle,
-    /// How often the log had been restarted when the file was made: it holds nothing of a later one.
+    /// The log's restart count when the file was created. The file holds nothing from after a later restart.
     restarts: u64,
     /// The log's position at the file's start.
     base: u64,
     /// The position of the next block for the thread.
     next: u64,
-    /// So much of its beginning is given back.
+    /// Bytes at the start of the file whose disk space has been freed.
     freed: u64,
     progress: Arc<Progress>,
     blocks: SyncSender<(u64, Arc<Vec<u8>>)>,
 }
 
-/// What readers have passed is given back to the disk in pieces of this size.
+/// Disk space that all readers have passed is freed in pieces of this size.
 const FREED_BYTES: u64 = 64 << 20;
 
-/// The file, where there is one.
+/// The spill file, if there is one.
 #[derive(Debug, Default)]
 pub struct Spill {
     open: Option<Open>,
-    /// It has failed; it is tried again when the log was short once.
+    /// Spilling has failed. It is retried only after the log has become short again.
     refused: bool,
 }
 
 impl Open {
-    /// `reserve`: bytes of the disk that are left alone.
+    /// `reserve` is the number of bytes to leave free on the disk.
     fn new(dir: &Path, log: &Log, reserve: u64) -> io::Result<Open> {
         let base = log.held();
         let file = files::create_nameless(dir, "temp-log")?;
@@ -126,7 +128,7 @@ impl Spill {
             feeder.stored(written);
         }
         let log = feeder.log();
-        // What was trimmed before it was handed over is not needed in the file.
+        // Bytes that were trimmed before the thread got them are not needed in the file.
         open.next = open.next.max(log.held());
         while open.next + keep < log.end()
             && let Some(block) = log.lend(open.next)
@@ -146,7 +148,7 @@ impl Spill {
         }
     }
 
-    /// Gives the file back if nothing of the log is in it. Called now and then.
+    /// Closes the file if it holds no part of the log. Called periodically.
     pub fn close_unused(&mut self, log: &Log) {
         self.follow_log(log);
         if let Some(open) = &self.open
@@ -159,7 +161,7 @@ impl Spill {
         if let Some(open) = &mut self.open {
             let passed = log.first().saturating_sub(open.base);
             if passed >= open.freed + FREED_BYTES {
-                // Where the file system cannot do that, the file goes on growing until nobody needs it.
+                // If the file system cannot punch holes, the file keeps growing until it is closed.
                 let _ = open.file.discard(passed);
                 open.freed = passed;
             }
@@ -169,7 +171,7 @@ impl Spill {
     /// Appends `len` bytes of the log from `position` on to `buf`; all of them are on the disk.
     ///
     /// # Errors
-    /// When the file cannot be read: the reader has to begin anew.
+    /// If the file cannot be read. The replica then has to start over.
     pub fn read(&self, position: u64, len: usize, buf: &mut Vec<u8>) -> io::Result<()> {
         let open = self.open.as_ref().ok_or_else(|| io::Error::other("the log's file is gone"))?;
         let start = buf.len();

@@ -1,7 +1,8 @@
-//! Reading a snapshot ahead of the replicas that are sent it.
+//! The snapshot spool: reads a snapshot ahead of the replicas that receive it.
 //!
-//! Why: as long as a snapshot is read, every write copies what it changes. Over a slow link, or to a busy replica, sending takes long, and
-//! in the end all data would be there twice. So one thread reads as fast as it can, and another sends.
+//! While a snapshot is being read, every write copies the data that it changes. Sending over a slow link, or to a busy
+//! replica, takes long enough that all data could end up in memory twice. So one thread reads as fast as it can, and
+//! another sends.
 //!
 //! ```text
 //!                       ┌─► [ blocks in memory, 1 MB ] ─┐
@@ -9,11 +10,11 @@
 //!                       └─► [ a file without a name    ]─┘
 //!                             takes what does not fit
 //! ```
-//! Bytes come out in the order in which they went in: nothing goes to memory while there is something in the file. Strings are compressed
-//! only when much is waiting to be sent, or when they are very repetitive.
+//! Bytes keep their order: nothing is queued in memory while the file has unread bytes. Strings are compressed only
+//! when much data is waiting to be sent, or when they are very repetitive.
 //!
-//! Limits: the file may grow as long as the whole data file. Where there can be none, or the disk has no more room than saving the data
-//! needs, the writer waits for the reader.
+//! Limits: the file may grow as large as the whole data file. If it cannot be created, or the disk has only the room
+//! that saving the data needs, the writer waits for the reader.
 
 use crate::os::log::log;
 use datafiles::files;
@@ -27,7 +28,7 @@ use std::time::{Duration, Instant};
 
 /// Bytes that may wait in memory.
 const MEMORY_MAX: usize = 1 << 20;
-/// Bytes that may wait before what follows them is compressed.
+/// Compression starts only when more bytes than this are waiting.
 const FAR: u64 = 64 << 20;
 /// Bytes that are read from the file at once.
 const PORTION: u64 = 256 << 10;
@@ -37,12 +38,12 @@ struct State {
     blocks: VecDeque<Vec<u8>>,
     block_bytes: usize,
     file: Option<Handle>,
-    /// What of the file is still to be read.
+    /// The range of the file that is still unread.
     read: u64,
     written: u64,
-    /// The writer has come to its end, or given up.
+    /// Set when the writer has finished or failed.
     end: Option<Result<(), TransferError>>,
-    /// Nobody reads any more.
+    /// The reader is gone.
     abandoned: bool,
 }
 
@@ -68,26 +69,26 @@ impl Shared {
     }
 }
 
-/// The end where the snapshot goes in.
+/// The writing end of the spool.
 #[derive(Debug)]
 pub struct Writer {
     shared: Arc<Shared>,
     dir: PathBuf,
-    /// Bytes of the disk that are left alone.
+    /// Bytes of the disk to leave free.
     reserve: u64,
-    /// There is no file, or there can be no more of it.
+    /// The file cannot be created, or cannot grow.
     refused: bool,
-    /// Much has still to be sent.
+    /// The writer is far ahead of the reader.
     far_ahead: bool,
     /// When the first byte that is now in the file was written.
     file_began: Instant,
 }
 
-/// The end where it comes out.
+/// The reading end of the spool.
 #[derive(Debug)]
 pub struct Reader(Arc<Shared>);
 
-/// Both ends. A file is made in `dir` if it is needed, and leaves `reserve` bytes of the disk free.
+/// Creates both ends. The file is created in `dir` on demand, and leaves `reserve` bytes of the disk free.
 pub fn channel(dir: &Path, reserve: u64) -> (Writer, Reader) {
     let shared = Arc::<Shared>::default();
     (
@@ -103,19 +104,19 @@ pub fn channel(dir: &Path, reserve: u64) -> (Writer, Reader) {
     )
 }
 
-/// Whether the `waiting` bytes are many, and need more than a second at the pace at which `sent` bytes have left in `elapsed`.
-/// Compressing slows the reading of the snapshot tenfold, and writes copy what they change for that much longer.
+/// Whether `waiting` is large, and would take more than a second to send at the rate of `sent` bytes per `elapsed`.
+/// Compression makes reading the snapshot ten times slower, and writes copy what they change for that much longer.
 fn is_far_ahead(waiting: u64, sent: u64, elapsed: Duration) -> bool {
     waiting > FAR && waiting as f64 * elapsed.as_secs_f64() > sent as f64
 }
 
 impl Writer {
-    /// All has been written, or that failed.
+    /// Ends the stream with the writer's result.
     pub fn end(self, result: Result<(), TransferError>) {
         self.shared.change(|state| state.end = Some(result));
     }
 
-    /// Writes a block to the file at this place.
+    /// Writes a block to the file at this offset.
     fn write_to_file(&mut self, file: Option<Handle>, bytes: &[u8], at: u64) -> std::io::Result<Handle> {
         let file = match file {
             Some(file) => file,
@@ -176,7 +177,7 @@ impl persist::Sink for Writer {
         Ok(())
     }
 
-    /// Where replicas take the data about as fast as it is read, compressing would only make it slower.
+    /// If replicas receive the data about as fast as it is read, compression would only slow the transfer.
     fn saves_bytes(&self) -> bool {
         self.far_ahead || self.refused
     }
@@ -193,10 +194,10 @@ impl Drop for Writer {
 }
 
 impl Reader {
-    /// Puts the next bytes into `buf`, in place of what it has; false at the end.
+    /// Replaces the contents of `buf` with the next bytes. Returns false at the end.
     ///
     /// # Errors
-    /// What has kept the writer from going on, or why the file cannot be read.
+    /// The writer's error, or the error from reading the file.
     pub fn next(&mut self, buf: &mut Vec<u8>) -> Result<bool, TransferError> {
         let mut state = self.0.lock();
         loop {
@@ -238,7 +239,7 @@ mod tests {
     use super::*;
     use persist::Sink;
 
-    /// Blocks of many sizes, together some 20 MB, each byte by its place.
+    /// Writes about 20 MB in blocks of many sizes. Each byte's value depends on its offset.
     fn write(mut writer: Writer) -> Result<u64, SinkError> {
         let mut at = 0u64;
         for round in 0..2_000u64 {

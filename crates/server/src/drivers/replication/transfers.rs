@@ -4,8 +4,8 @@
 //!   snapshot ─► thread ─► thread ─┬─► socket of A      by mark: as it is read; the first thread may be far ahead (`spool.rs`)
 //!                                 └─► socket of B      by length: into a file first, which is then sent, by one thread
 //! ```
-//! The member decides which replica gets one, and when. Each socket and each file takes a descriptor; a replica for which
-//! there is none waits until another transfer ends.
+//! The member decides which replica gets a full sync, and when. Each socket and each file takes a descriptor. If none
+//! is available, the replica waits until another transfer ends.
 
 use super::{WorkerEvent, spool};
 use crate::dispatch::membership::client_of;
@@ -32,9 +32,9 @@ use std::time::Duration;
 pub struct Transfers {
     threads: LoopHandle<WorkerEvent>,
     running: BTreeMap<ReplicaId, Running>,
-    /// How long a replica may take nothing of its transfer: `repl-timeout`.
+    /// How long a replica may stall its transfer: `repl-timeout`.
     stall: Stall,
-    /// Replicas wait for descriptors, and the log has said so.
+    /// Replicas are waiting for descriptors, and that has been logged.
     is_short: bool,
 }
 
@@ -42,34 +42,34 @@ pub struct Transfers {
 struct Planned {
     group: Arc<Group>,
     targets: Vec<Target>,
-    /// For its temporary file.
+    /// The lease for the temporary file.
     lease: Lease,
 }
 
 /// Why a replica's full sync does not begin now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Delay {
-    /// The replica is gone, or replies to it are still on their way.
+    /// The replica is gone, or replies to it are still being sent.
     NotReady,
-    /// The limit of open files has no room for it.
+    /// The limit of open files is reached.
     NoDescriptor,
 }
 
 /// The thread's work for one replica.
 #[derive(Debug)]
 struct Running {
-    /// The thread has begun to send. Until then the event loop sends the replica signs of life; a byte from it within the data would
-    /// spoil it, so the event loop holds the lock while it sends.
+    /// The thread has started to send. Until then the event loop sends the replica heartbeats. A heartbeat inside the
+    /// data would corrupt it, so the event loop holds the lock while it sends one.
     has_begun: Arc<Mutex<bool>>,
-    /// Tells the thread to leave this replica out.
+    /// Makes the thread drop this replica from the transfer.
     cancel: Arc<AtomicBool>,
     group: Arc<Group>,
 }
 
-/// What a transfer is like.
+/// The format of a transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Kind {
-    /// A mark tells the end, and not a length: no file is made.
+    /// The data ends with a mark instead of starting with a length, so no file is needed.
     by_mark: bool,
     parts: Parts,
     /// The data has hash fields with an expiry, which are written in Valkey's format.
@@ -79,9 +79,9 @@ struct Kind {
 /// The replicas of one transfer.
 #[derive(Debug, Default)]
 struct Group {
-    /// How many are left.
+    /// The number of replicas that remain.
     left: AtomicUsize,
-    /// When the last has gone, nothing more needs to be written.
+    /// Cancels the snapshot when the last replica is gone.
     cancel: Arc<CancelToken>,
 }
 
@@ -90,7 +90,7 @@ impl Transfers {
         Self { threads, running: BTreeMap::new(), stall: Stall::default(), is_short: false }
     }
 
-    /// Nobody needs what this replica is sent any more.
+    /// Cancels the transfer to this replica.
     pub fn cancel(&mut self, id: ReplicaId) {
         let Some(Running { cancel, group, .. }) = self.running.remove(&id) else { return };
         cancel.store(true, Ordering::Relaxed);
@@ -109,7 +109,7 @@ impl Transfers {
         cx.engine.propagation.forget_selected();
         let replicas = cx.membership.node().replicas();
         let waiting: Vec<ReplicaId> = replicas.iter().filter(|(_, r)| r.is_waiting()).map(|(id, _)| id).collect();
-        // Replicas that want the same data in the same way share a transfer.
+        // Replicas that need the same data in the same format share a transfer.
         let mut planned = BTreeMap::new();
         let is_short = waiting.into_iter().any(|id| self.plan(cx, id, &mut planned) == Err(Delay::NoDescriptor));
         if !std::mem::replace(&mut self.is_short, is_short) && is_short {
@@ -228,7 +228,7 @@ impl Transfers {
             let has_begun = running.has_begun.lock().unwrap_or_else(PoisonError::into_inner);
             let conn = client_of(cx.engine, *id).and_then(|key| cx.conn_of(key));
             if !*has_begun && let Some(conn) = conn {
-                // A full send buffer means that it has earlier signs of life to read.
+                // If the send buffer is full, the replica still has earlier heartbeats to read.
                 cx.connections.net_mut().send_if_room(conn, b"\n");
             }
         }
@@ -261,7 +261,8 @@ struct Target {
     id: ReplicaId,
     has_begun: Arc<Mutex<bool>>,
     line: String,
-    /// Its socket, or why it was left out: then its descriptor is free at once, however long the others take.
+    /// The replica's socket, or why the replica was dropped. Dropping it frees its descriptor at once, however long the
+    /// others take.
     socket: Result<(BlockingWriter, Lease), TransferError>,
 }
 
@@ -275,7 +276,8 @@ impl Target {
     }
 }
 
-/// All replicas of a transfer, written to alike. One that fails is left out; when all have, the transfer ends.
+/// Writes the same bytes to all replicas of a transfer. A replica that fails is dropped, and the transfer ends when all
+/// have failed.
 struct Outputs {
     targets: Vec<Target>,
     bytes: u64,
@@ -300,7 +302,7 @@ impl Outputs {
     }
 }
 
-/// Lets another thread read a snapshot; gives what it reads.
+/// Reads a snapshot on another thread, and returns the spool's reading end.
 fn read_ahead(
     snapshot: Snapshot,
     options: SaveOptions,
@@ -315,7 +317,7 @@ fn read_ahead(
         let result = write_snapshot(snapshot, &mut writer, &options);
         writer.end(result.map_err(TransferError::Failed));
     };
-    // Whoever waits for the data hears of a panic by the loss of the writer.
+    // A panic drops the writer, which is how the reader learns of it.
     let started = crate::os::worker::run("rk-read", read, || {});
     started.map_err(|error| TransferError::Failed(format!("no thread can read the data: {error}")))?;
     Ok(reader)
@@ -370,7 +372,7 @@ fn send_file(
     }
 }
 
-/// Writes a snapshot to a new file that only we may read.
+/// Writes a snapshot to a new file that only its owner may read.
 fn write_file(snapshot: Snapshot, options: &SaveOptions, path: &Path) -> Result<(), String> {
     let file = RealDisk.open(path, Mode::CreatePrivate).map_err(|e| format!("{}: {e}", path.display()))?;
     write_snapshot(snapshot, &mut BackgroundFile(Appender::new(file, options.syncs_incrementally)), options)

@@ -11,18 +11,18 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 
-/// A sentinel asks for no reply that is longer, so the link is closed.
+/// No reply that a sentinel asks for is longer than this, so a longer one closes the link.
 const REPLY_BYTES_MAX: usize = 2 << 20;
-/// A link whose peer does not read is closed when more than this waits to be sent to it.
+/// A link is closed when more bytes than this are queued for a peer that does not read.
 const OUTPUT_BYTES_MAX: usize = 1 << 20;
 
 /// One connection.
 #[derive(Debug)]
 struct Link {
     conn: ConnId,
-    /// Received, and not a whole reply yet.
+    /// Received bytes that do not form a complete reply yet.
     input: Vec<u8>,
-    /// To be sent when the kernel has taken what came before.
+    /// Bytes to send once the previous send has completed.
     output: Vec<u8>,
 }
 
@@ -34,7 +34,7 @@ pub struct Links {
 }
 
 impl Links {
-    /// Begins to connect.
+    /// Starts to connect.
     pub fn open(&mut self, cx: &mut Context, link: LinkId, host: &str, address: SocketAddr) -> Option<Event> {
         let connector = cx.encryption.connector(&cx.engine.config).map(|connector| connector.for_host(host));
         match cx.connections.connect(Peer::Watched, address, None, connector.as_ref()) {
@@ -47,7 +47,7 @@ impl Links {
         }
     }
 
-    /// A connection is made, or could not be.
+    /// Handles the result of connecting.
     pub fn connected(&mut self, cx: &mut Context, id: ConnId, result: io::Result<()>) -> Option<Event> {
         let (link, (_, own)) = (*self.by_conn.get(&id)?, cx.connections.addresses(id));
         let ip = own.rsplit_once(':').and_then(|(ip, _)| ip.trim_start_matches('[').trim_end_matches(']').parse().ok());
@@ -62,7 +62,7 @@ impl Links {
         }
     }
 
-    /// Bytes have arrived. Gives each whole reply to `take`.
+    /// Handles received bytes, and passes each complete reply to `take`.
     pub fn received(
         &mut self,
         cx: &mut Context,
@@ -114,7 +114,7 @@ impl Links {
         None
     }
 
-    /// Sends what waits for a connection, unless a send is under way.
+    /// Sends a connection's queued output, unless a send is in progress.
     pub fn flush(&mut self, cx: &mut Context, id: ConnId) {
         let Some(link) = self.by_conn.get(&id).and_then(|link| self.by_id.get_mut(link)) else { return };
         let Some(conn) = cx.connections.get_mut(id).filter(|conn| !conn.is_sending() && !link.output.is_empty()) else {
@@ -139,7 +139,7 @@ impl Links {
     }
 }
 
-/// A reply as the sentinel knows it.
+/// Converts a RESP value to the state machine's reply type.
 fn reply(value: Value) -> Reply {
     match value {
         Value::Null => Reply::Null,

@@ -7,9 +7,9 @@
 //!   the clock ────────────────────┘
 //! ```
 //!
-//! It is the same event loop, the same connections and the same engine as a server's, with the command table of a sentinel
-//! and nothing in its databases: clients, Pub/Sub, AUTH, INFO and so on come from there. Actions are carried out in the order in
-//! which they come; whatever may take time is done by a thread, which reports to the event loop.
+//! A sentinel uses the same event loop, connections and engine as a server, with its own command table and empty
+//! databases. They provide clients, Pub/Sub, AUTH, INFO and so on. Actions run in order. Slow work runs on a thread,
+//! which reports to the event loop.
 
 mod links;
 mod scripts;
@@ -33,30 +33,30 @@ use std::io;
 use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
 
-/// The clock begins here, so that "long ago" can be told from "never".
+/// The clock starts here, so that "long ago" is distinct from "never".
 const CLOCK_START_MS: u64 = 1_000_000;
 
-/// The state machine and what connects it to the world.
+/// The state machine and its I/O.
 #[derive(Debug)]
 pub struct Driver {
     machine: Sentinel,
-    /// What it wants done and is not done yet.
+    /// Actions that the state machine has requested and that have not run yet.
     todo: VecDeque<Action>,
     links: links::Links,
-    /// Clients that wait for an answer, by the ids that the machine knows them by.
+    /// Clients that wait for an answer, by their IDs in the state machine.
     waiting: BTreeMap<u64, ClientKey>,
     scripts: BTreeMap<ScriptId, scripts::Script>,
     /// The configuration file.
     file: PathBuf,
 }
 
-/// Writes the configuration file, and returns how that went.
+/// Writes the configuration file, and returns the result as an event.
 fn saved(save: SaveId, file: &Path, dir: &Path, text: &[u8]) -> Event {
     let error = datafiles::files::replace_or_overwrite(file, text, dir).err();
     Event::Saved { save, error: error.map(|e| format!("{}: {e}", file.display())) }
 }
 
-/// What time it is.
+/// The current time on the state machine's clock.
 fn now() -> Millis {
     Millis { monotonic: CLOCK_START_MS + clock::monotonic_ns() / 1_000_000, wall: clock::unix_ms() }
 }
@@ -77,7 +77,7 @@ impl Driver {
         driver
     }
 
-    /// A new sentinel writes its id into its file before anybody can ask for it.
+    /// A new sentinel saves its ID before any client can ask for it.
     fn save_first(&mut self, dir: &Path) {
         let is_save = |action: &Action| matches!(action, Action::Save { .. });
         let at = self.todo.iter().position(is_save);
@@ -92,13 +92,13 @@ impl Driver {
         }
     }
 
-    /// Something happened.
+    /// Passes an event to the state machine.
     fn handle(&mut self, event: Event) {
         self.machine.handle(now(), event);
         self.collect();
     }
 
-    /// In how many milliseconds it wants to be woken.
+    /// Milliseconds until the state machine's next deadline.
     pub fn wakes_in_ms(&self) -> i64 {
         self.machine.next_deadline().saturating_sub(now().monotonic).min(1000) as i64
     }
@@ -128,7 +128,7 @@ impl Driver {
         Ok(())
     }
 
-    /// A thread reports.
+    /// Handles a thread's report.
     pub fn report(&mut self, event: Event) {
         if let Event::ScriptEnded { script, .. } = &event {
             self.scripts.remove(script);
@@ -143,7 +143,7 @@ impl Driver {
         }
     }
 
-    /// A link is made, or could not be.
+    /// Handles the result of connecting a link.
     pub fn connected(&mut self, cx: &mut Context, id: ConnId, result: io::Result<()>) {
         self.links.connected(cx, id, result).into_iter().for_each(|event| self.handle(event));
     }
@@ -155,7 +155,7 @@ impl Driver {
         failure.into_iter().for_each(|event| self.handle(event));
     }
 
-    /// The kernel has taken what was sent on a link.
+    /// A send on a link has completed.
     pub fn sent(&mut self, cx: &mut Context, id: ConnId) {
         self.links.flush(cx, id);
     }
@@ -177,7 +177,7 @@ impl Driver {
         }
     }
 
-    /// Returns the event of a link that has failed at once.
+    /// Runs one action. Returns an event if a link fails immediately.
     fn act(&mut self, cx: &mut Context, threads: &LoopHandle<Event>, action: Action) -> Option<Event> {
         match action {
             Action::Connect { link, host, address, port } => {
@@ -187,7 +187,7 @@ impl Driver {
             Action::Close { link } => self.links.close(cx, link),
             Action::Save { save, text } => {
                 let file = self.file.clone();
-                // The state machine keeps other lines as they came, but the users are the engine's.
+                // The state machine preserves other lines as they are, but the user lines come from the engine.
                 let text = engine::config::rewrite_users(&text, &cx.engine.config, &cx.engine.acl.users);
                 in_background(threads, move |_| saved(save, &file, Path::new("."), &text));
             }
@@ -262,14 +262,14 @@ fn write_log(level: LogLevel, line: &str) {
 /// Does slow work on a thread, and reports its result.
 fn in_background(threads: &LoopHandle<Event>, work: impl FnOnce(&LoopHandle<Event>) -> Event + Send + 'static) {
     let threads = threads.clone();
-    // Without the result the sentinel would wait for ever, and vote for nobody.
+    // Without the result the sentinel would wait forever, and never vote.
     if let Err(error) = worker::run("rk-sentinel", move || threads.send(work(&threads)), || std::process::abort()) {
         log!(Warning, "Can't start a thread: {error}");
         std::process::abort();
     }
 }
 
-/// The setting that means this level.
+/// The `loglevel` value for this level.
 fn log_setting(level: LogLevel) -> values::LogLevel {
     match level {
         LogLevel::Debug => values::LogLevel::Debug,

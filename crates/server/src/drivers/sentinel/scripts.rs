@@ -1,7 +1,7 @@
 //! The scripts that a sentinel runs for its events: each in a process of its own, watched by a thread.
 //!
-//! A process is killed by its number, which the system may give to another one as soon as its end has been asked for. So the thread
-//! waits without asking, and asks under the same lock that a kill takes.
+//! A process is killed by its PID, which the system may reuse as soon as the process is reaped. So the thread waits
+//! without reaping, and then reaps under the lock that a kill takes too.
 
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
@@ -12,23 +12,23 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The exit status of a shell for what it cannot execute; with it a script is not tried again.
+/// The exit status for a script that cannot be executed. A script with this status is not retried.
 const NOT_EXECUTABLE: i32 = 2;
 
-/// A script on its way.
+/// A script that is starting or running.
 #[derive(Debug, Clone, Default)]
 pub struct Script(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// The process, from its start to its end.
+    /// The process, while it runs.
     process: Option<Pid>,
-    /// It was to be killed before it had begun.
+    /// The script was killed before it started.
     killed: bool,
 }
 
 impl Script {
-    /// Ends it, in whatever state it is.
+    /// Kills the script, whether it has started or not.
     pub fn kill(&self) {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         state.killed = true;
@@ -38,7 +38,7 @@ impl Script {
         }
     }
 
-    /// Starts it; nothing where it was to be killed already.
+    /// Starts the script, or returns `None` if it was already killed.
     fn start(&self, argv: &[String]) -> io::Result<Option<Child>> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if state.killed {
@@ -50,7 +50,7 @@ impl Script {
         Ok(Some(child))
     }
 
-    /// Waits for its end.
+    /// Waits for the script to exit.
     fn wait(&self, mut child: Child) -> ScriptEnd {
         if let Some(pid) = i32::try_from(child.id()).ok().and_then(Pid::from_raw) {
             while waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT)
@@ -68,7 +68,7 @@ impl Script {
         }
     }
 
-    /// Runs it on the calling thread, which reports its start. Returns the event of its end.
+    /// Runs the script on the calling thread and reports its start. Returns the event for its exit.
     pub fn run(&self, id: ScriptId, argv: &[String], threads: &LoopHandle<Event>) -> Event {
         let end = match self.start(argv) {
             Ok(Some(child)) => {
@@ -112,7 +112,7 @@ mod tests {
         let child = late.start(&["/bin/sleep".into(), "600".into()]).unwrap().unwrap();
         late.kill();
         assert_eq!(late.wait(child), ScriptEnd::Signalled(9));
-        // Nothing is left to be killed.
+        // No process is left to kill.
         late.kill();
     }
 }

@@ -1,4 +1,4 @@
-//! What a sentinel needs before it starts: a configuration file that it may write, and sense in its lines.
+//! What a sentinel needs before it starts: a configuration file that is writable and valid.
 
 use super::{Driver, now};
 use crate::os::fill_random;
@@ -13,7 +13,7 @@ use std::path::Path;
 /// Reads the `sentinel` lines of the file that the settings came from.
 ///
 /// # Errors
-/// Text for the operator: no file, a file that cannot be rewritten, a line that makes no sense.
+/// A message for the operator: the file is missing, cannot be rewritten, or has an invalid line.
 pub fn read(config: &Config) -> Result<Box<Driver>, String> {
     let Some(file) = config.file.as_deref().map(Path::new) else {
         return Err("Sentinel needs a config file on disk, since it keeps what it learns there: \
@@ -26,7 +26,7 @@ pub fn read(config: &Config) -> Result<Box<Driver>, String> {
         let cure = files::cure(file, &e);
         format!("Sentinel config file {shown} is not writable: {e}. Sentinel keeps its state there.{cure}")
     })?;
-    // Without it there are no votes, so whether it can be saved is tried, and not concluded from permissions.
+    // A sentinel cannot vote without saving its file, so this tries a save instead of trusting the permissions.
     let dir = std::path::Path::new(config.dir.get());
     files::replace_or_overwrite(file, &text, dir).map_err(|e| {
         let cure = files::cure(dir, &e);
@@ -61,8 +61,9 @@ fn included_line(SentinelLine { place, bytes, included_by }: &SentinelLine) -> O
     Some(IncludedLine { file: file.clone(), line: place.line, bytes: bytes.clone(), included_at })
 }
 
-/// The file with the lines of the command line and the standard input. An earlier start may have saved them to the file, so a
-/// line is left out if the file names its primary, replica, sentinel or renamed command, which must not be named twice.
+/// The file, plus the lines from the command line and standard input. An earlier start may have saved those lines to
+/// the file. A primary, replica, sentinel or renamed command must not appear twice, so its line is left out if the file
+/// already has it.
 fn with_lines<'a>(file: &[u8], given: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let subject = |bytes: &[u8]| {
         let line = Line::new(bytes);
@@ -88,11 +89,11 @@ fn with_lines<'a>(file: &[u8], given: impl Iterator<Item = &'a [u8]>) -> Vec<u8>
 }
 
 impl Driver {
-    /// Whether the scripts that the file names can be executed. Their paths are meant from the folder of the option `dir`, so this is
-    /// for when we are there.
+    /// Checks that the configured scripts are executable. Their paths are relative to `dir`, so call this after
+    /// changing to that folder.
     ///
     /// # Errors
-    /// Says which one cannot.
+    /// Names the script that is not executable.
     pub fn check_scripts(&self) -> Result<(), String> {
         let all = self.machine.configured_scripts();
         match all.iter().find(|(path, _)| !is_executable(path)) {
@@ -130,7 +131,7 @@ mod tests {
         let file = "port 5\nsentinel monitor m h 1 2";
         let first = with_lines(file);
         assert_eq!(first, format!("{file}\n{}\n{}\n", lines[1], lines[2]));
-        // As it is after the file has been saved.
+        // The same lines again, after the file has been saved.
         assert_eq!(with_lines(&first), format!("{first}{}\n", lines[2]));
     }
 }

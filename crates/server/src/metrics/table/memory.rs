@@ -6,7 +6,7 @@ use engine::config::values::OptionValue;
 use engine::scripts::Kind;
 
 const DB: Labels = &[("db", RECORD_NAME)];
-/// Prometheus gets zeros for the empty ones of so many databases.
+/// Prometheus gets zeros for the empty databases whose index is below this.
 const EMPTY_DATABASES_MAX: usize = 256;
 
 pub(super) fn memory(source: Source, out: &mut Snapshot) {

@@ -19,7 +19,7 @@ pub(super) fn replication(Source { services, e, .. }: Source, out: &mut Snapshot
     rows!(out, "role" => if services.membership.node().is_replica() { "slave" } else { "master" };);
     if let Some(link) = services.membership.node().link() {
         let (host, port) = link.primary();
-        // Sentinels promote who has most: an offset counts only with the data that it stands for.
+        // Sentinels promote the replica with the highest offset, so an offset is reported only if its data is present.
         let has_data = services.membership.node().lineage().position().is_some();
         let end = if has_data { services.membership.node().offset() } else { 0 };
         rows!(out,
@@ -69,7 +69,7 @@ pub(super) fn replication(Source { services, e, .. }: Source, out: &mut Snapshot
     }
     let mut listed: Vec<_> = replicas.iter().collect();
     if out.is_for_prometheus() {
-        // Of two replicas that announce one address Prometheus gets only the first, which must be the one that lags.
+        // If two replicas announce one address, Prometheus gets only the first, which must be the one that lags.
         listed.sort_by_key(|(_, replica)| replica.acknowledged());
     }
     for (i, (id, replica)) in listed.into_iter().enumerate() {
@@ -108,7 +108,8 @@ pub(super) fn replication(Source { services, e, .. }: Source, out: &mut Snapshot
             Gauge "redis_repl_backlog_first_byte_offset": "The offset at which the backlog begins.";
         "repl_backlog_histlen" => if backlog { services.membership.node().log().len() } else { 0 },
             Gauge "redis_repl_backlog_history_bytes": "Bytes in the backlog.";
-        // Valkey counts those between the two connections of its own way of syncing here; nobody takes that way.
+        // Valkey counts replicas between the two connections of a dual-channel sync here. No replica syncs that way
+        // with this server.
         "replicas_waiting_psync" => 0;
         "repl_log_spilled_bytes" => Spill::bytes(services.membership.node().log()),
             Gauge "rekindle_log_spilled_bytes": "Replication log kept on disk for slow replicas.";
