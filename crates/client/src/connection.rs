@@ -8,7 +8,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
-/// After so many bytes [`Connection::write_while_it_moves`] begins to count the time anew.
+/// [`Connection::write_while_it_moves`] restarts its idle timer after this many bytes.
 const WATCHED_BYTES: usize = 64 << 10;
 
 /// The first bytes of a TLS alert.
@@ -49,15 +49,15 @@ impl<T: Read + Write> Stream for T {}
 /// Which addresses of a name are tried first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Prefer {
-    /// Those of IPv4.
+    /// IPv4 addresses.
     #[default]
     V4,
-    /// Those of IPv6.
+    /// IPv6 addresses.
     V6,
 }
 
 impl Prefer {
-    /// Brings addresses into order; those of one kind keep theirs.
+    /// Moves the preferred addresses to the front, keeping the order within each family.
     fn sort(self, addresses: &mut [SocketAddr]) {
         addresses.sort_by_key(|address| match self {
             Self::V4 => address.is_ipv6(),
@@ -82,7 +82,8 @@ impl Connection {
         Self::tcp_with(host, port, Some(timeout), Prefer::default())
     }
 
-    /// Connects over TCP, to one address of the host after another. Without a timeout the system decides how long to try.
+    /// Connects over TCP, trying each address of the host in turn. Without a timeout the system decides how long to
+    /// try.
     pub fn tcp_with(host: &str, port: u16, timeout: Option<Duration>, prefer: Prefer) -> io::Result<Self> {
         let mut last = io::Error::new(io::ErrorKind::NotFound, format!("{host} has no address"));
         let mut addresses: Vec<SocketAddr> = (host, port).to_socket_addrs()?.collect();
@@ -146,7 +147,7 @@ impl Connection {
         }
     }
 
-    /// Lets reads and writes return at once where they would wait.
+    /// Makes reads and writes return at once instead of blocking.
     pub fn set_nonblocking(&self, on: bool) -> io::Result<()> {
         match &self.socket {
             Socket::Tcp(s) => s.set_nonblocking(on),
@@ -155,13 +156,13 @@ impl Connection {
         }
     }
 
-    /// Whether bytes have been read that were not asked for yet.
+    /// Whether the buffer holds bytes that the caller has not read yet.
     pub fn has_buffered(&self) -> bool {
         let in_session = matches!(&self.socket, Socket::Tls(s) if s.has_buffered());
         self.at < self.input.len() || in_session
     }
 
-    /// Sends some bytes; how many.
+    /// Sends some bytes, and returns how many.
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.socket.stream().write(bytes)
     }
@@ -176,14 +177,14 @@ impl Connection {
         self.set_read_timeout(Some(timeout))
     }
 
-    /// The same connection, encrypted, if it is one over TCP.
+    /// Upgrades the connection to TLS, if it is a TCP connection.
     pub fn secure(self, connector: &tls::Connector) -> io::Result<Self> {
         let Socket::Tcp(stream) = self.socket else { return Ok(self) };
         let stream = connector.open(stream).map_err(io::Error::other)?;
         Ok(Self { socket: Socket::Tls(Box::new(stream)), ..self })
     }
 
-    /// Bounds waiting for a reply; nothing waits for ever.
+    /// Bounds the wait for a reply. `None` waits forever.
     pub fn set_read_timeout(&self, timeout: Option<Duration>) -> io::Result<()> {
         match &self.socket {
             Socket::Tcp(s) => s.set_read_timeout(timeout),
@@ -197,8 +198,8 @@ impl Connection {
         self.socket.stream().write_all(bytes)
     }
 
-    /// Sends bytes as they are, unless the other side takes nothing for so long. The limit that [`Connection::set_timeout`] sets holds for
-    /// each call of the system, and one that was cut short after it is followed by the next.
+    /// Sends raw bytes, and fails if the peer accepts nothing for `idle`. [`Connection::set_timeout`] is not enough:
+    /// its limit applies to each system call, and a partial write is followed by another call.
     pub fn write_while_it_moves(&mut self, bytes: &[u8], idle: Duration) -> io::Result<()> {
         for mut chunk in bytes.chunks(WATCHED_BYTES) {
             let began = Instant::now();
@@ -212,7 +213,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Reads some bytes, those already buffered first; 0 at the end.
+    /// Reads some bytes, buffered ones first. Returns 0 at the end of the stream.
     pub fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         if self.at < self.input.len() {
             let n = buf.len().min(self.input.len() - self.at);
@@ -242,13 +243,13 @@ impl Connection {
         Err(io::Error::new(error.kind(), format!("{} (if this port speaks TLS, add --tls)", reason(&error))))
     }
 
-    /// Gives back bytes that were read too far; they are the next to be read.
+    /// Puts back bytes that were read too early. The next read returns them first.
     pub fn put_back(&mut self, bytes: &[u8]) {
         self.input.splice(..self.at, bytes.iter().copied());
         self.at = 0;
     }
 
-    /// Reads bytes into the buffer; an error at the end of the stream.
+    /// Reads bytes into the buffer. The end of the stream is an error.
     fn fill(&mut self) -> io::Result<()> {
         if self.at > 0 {
             self.input.drain(..self.at);
@@ -267,7 +268,7 @@ impl Connection {
     pub fn reply(&mut self) -> io::Result<Value> {
         let mut arrival = resp::Arrival::default();
         loop {
-            // A large reply is parsed once, when it is there.
+            // A large reply is parsed only once, when it is complete.
             while !arrival.is_whole(&self.input[self.at..]) {
                 self.fill()?;
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-/// Its fields.
+/// The fields of an INFO reply.
 #[derive(Debug, Clone, Default)]
 pub struct Info(BTreeMap<String, String>);
 
@@ -12,12 +12,12 @@ impl Info {
         Self(text.lines().filter_map(|l| l.split_once(':')).map(|(k, v)| (k.to_owned(), v.to_owned())).collect())
     }
 
-    /// A field, empty where there is none.
+    /// A field's value, or an empty string if it is missing.
     pub fn get(&self, field: &str) -> &str {
         self.0.get(field).map_or("", String::as_str)
     }
 
-    /// A number among the fields, 0 where there is none.
+    /// A numeric field's value, or 0 if it is missing.
     pub fn number(&self, field: &str) -> i64 {
         self.get(field).parse().unwrap_or(0)
     }

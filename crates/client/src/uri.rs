@@ -1,13 +1,13 @@
-//! Server addresses: `redis://user:password@host:port/db`, and the options that say the same one by one.
+//! Server addresses: `redis://user:password@host:port/db`, and the equivalent separate options.
 
-/// Where a server is, and who asks.
+/// A server's address, and the credentials for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     /// Name or address.
     pub host: String,
     /// TCP port.
     pub port: u16,
-    /// A Unix socket's path, which goes before host and port.
+    /// A Unix socket's path, which takes precedence over host and port.
     pub socket: Option<String>,
     /// ACL user name.
     pub user: Option<String>,
@@ -17,7 +17,7 @@ pub struct Target {
     pub db: i64,
     /// The connection is encrypted.
     pub is_secure: bool,
-    /// How, where it is.
+    /// The TLS settings, used if `is_secure` is set.
     pub tls: tls::ClientSettings,
 }
 
@@ -37,10 +37,10 @@ impl Default for Target {
 }
 
 impl Target {
-    /// Takes over what a URI says.
+    /// Applies the parts of a URI.
     ///
     /// # Errors
-    /// The scheme is not one of ours, or the port is no port; in words.
+    /// A message if the scheme is unknown or the port is invalid.
     pub fn apply_uri(&mut self, uri: &str) -> Result<(), String> {
         let schemes = [("redis://", false), ("valkey://", false), ("rediss://", true), ("valkeys://", true)];
         let found = schemes.iter().find_map(|(scheme, is_secure)| Some((uri.strip_prefix(scheme)?, *is_secure)));
@@ -84,7 +84,7 @@ impl Target {
     }
 }
 
-/// Percent-decodes; what is no escape stays as it is.
+/// Percent-decodes text. Anything that is not an escape is kept as it is.
 fn decoded(text: &str) -> String {
     percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
 }

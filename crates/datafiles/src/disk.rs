@@ -95,7 +95,7 @@ impl Disk for RealDisk {
     }
 
     fn replace(&self, new: &Path, old: &Path) -> io::Result<()> {
-        // Only root can give a file away, and some file systems keep no permissions. Neither may keep a file from being saved.
+        // Only root can change a file's owner, and some file systems have no permissions. Neither may prevent a save.
         let _ = inherit_rights(new, old, 0o644);
         fs::rename(new, old)
     }
@@ -154,7 +154,7 @@ pub fn inherit_rights(new: &Path, replaced: &Path, default_mode: u32) -> io::Res
     file.set_permissions(old.permissions()).and(owned)
 }
 
-/// Makes `copy` a second name of a file, or a copy where it is mounted by itself or its file system has no links.
+/// Makes `copy` a hard link to a file. Copies the file instead if it is a mount point or its file system has no links.
 ///
 /// # Errors
 /// If neither works. An earlier `copy` is gone then.
@@ -188,7 +188,8 @@ fn process_status(label: &str, radix: u32) -> Option<u64> {
     u64::from_str_radix(status.lines().find_map(|line| line.strip_prefix(label))?.trim(), radix).ok()
 }
 
-/// A file that a background thread fills. After each block the event loop gets its core back, if it is waiting for it.
+/// A file that a background thread fills. The thread yields after each block, in case the event loop is waiting for its
+/// core.
 pub struct BackgroundFile(pub persist::disk::Appender);
 
 impl persist::Sink for BackgroundFile {

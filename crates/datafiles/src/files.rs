@@ -1,13 +1,13 @@
-//! Files that are written whole or not at all: the configuration of a server and of a sentinel, and the data file.
+//! Atomic replacement of files: the configuration of a server or a sentinel, and the data file.
 //!
 //! ```text
 //!   temporary file, 0600 ─► written, forced to disk ─► renamed over the file ─► the folder forced to disk
 //!                                                └ refused: the temporary file stays as a copy while the file is written in place
 //! ```
 //!
-//! A rename is refused where the file is mounted by itself, as containers do it (EBUSY). Then the file is written in place: until
-//! that is on disk, a whole copy lies beside it. A file of text is written by one call, padded to its old length, so that
-//! no reader and no crash of the process finds half of it.
+//! A rename fails (EBUSY) if the file is itself a mount point, as is common in containers. The file is then written in
+//! place, and a complete copy stays next to it until the write is on disk. A text file is written with one call, padded
+//! to its old length, so that neither a reader nor a process crash sees half of it.
 
 use crate::disk::{self, RealDisk};
 use persist::disk::{Cursor, Disk, Handle, Mode, parent};
@@ -25,10 +25,10 @@ pub fn on_rights_not_kept(report: fn(&Path, &io::Error)) {
     RIGHTS_NOT_KEPT.get_or_init(|| report);
 }
 
-/// Makes a file that only its owner may read and write, and that is gone when nobody has it open.
+/// Creates a file that only its owner may read and write, and that disappears when it is closed.
 ///
 /// # Errors
-/// As of the operating system.
+/// The operating system's error.
 pub fn create_nameless(dir: &Path, purpose: &str) -> io::Result<Handle> {
     let path = dir.join(format!("{purpose}-{}-{:?}", std::process::id(), std::thread::current().id()));
     let file = RealDisk.open(&path, Mode::CreatePrivate)?;
@@ -36,10 +36,10 @@ pub fn create_nameless(dir: &Path, purpose: &str) -> io::Result<Handle> {
     Ok(file)
 }
 
-/// Whether a file's disk would have `reserve` bytes left after so many more.
+/// Checks that a file's disk would still have `reserve` bytes free after `len` more are written.
 ///
 /// # Errors
-/// If it would not, or cannot be asked.
+/// If it would not, or the free space cannot be determined.
 pub fn check_room(file: &Handle, len: usize, reserve: u64) -> io::Result<()> {
     let left = file.space()?;
     if left < reserve.saturating_add(len as u64) {
@@ -49,7 +49,7 @@ pub fn check_room(file: &Handle, len: usize, reserve: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// A temporary file that takes the place of another one. It is removed unless it has.
+/// A temporary file that will replace another file. It is removed on drop unless it has done so.
 #[derive(Debug)]
 pub struct Replacement {
     path: PathBuf,
@@ -59,11 +59,11 @@ pub struct Replacement {
 }
 
 impl Replacement {
-    /// Begins to replace `path`, by way of `temporary` in the same folder.
+    /// Starts to replace `path`, through `temporary` in the same folder.
     ///
     /// # Errors
-    /// There is something else than a file under `path`, which keeps nothing and must not be lost: `/dev/null` is a device for
-    /// all processes. Or the temporary file cannot be created.
+    /// If `path` is not a regular file, or the temporary file cannot be created. A device such as `/dev/null` stores
+    /// nothing, and must not be replaced because all processes share it.
     pub fn begin(path: &Path, temporary: PathBuf) -> io::Result<Self> {
         if RealDisk.stat(path).is_ok_and(|old| !old.is_file) {
             return Err(io::Error::new(
@@ -80,10 +80,10 @@ impl Replacement {
         &self.file
     }
 
-    /// Puts it in its place; it is on disk when this returns.
+    /// Moves the temporary file into place. It is on disk when this returns.
     ///
     /// # Errors
-    /// The file is as it was, unless it had to be written in place and that broke off: then the error names the copy.
+    /// The old file is unchanged, unless writing it in place failed halfway: then the error names the copy.
     pub fn finish(mut self) -> io::Result<()> {
         self.file.sync()?;
         // Servers in containers have the same process ID, and so the same temporary names in a folder that they share.
@@ -103,7 +103,7 @@ impl Replacement {
     }
 
     fn write_in_place(mut self) -> io::Result<()> {
-        // Where it can't be written at all there is nothing that a copy could mend.
+        // If the file cannot even be opened for writing, it is undamaged and needs no copy.
         let target = RealDisk.open(&self.path, Mode::Write)?;
         let copy = copy_of(&self.temporary.with_file_name(self.path.file_name().unwrap_or_default()));
         RealDisk.rename(&self.temporary, &copy)?;
@@ -124,7 +124,7 @@ impl Replacement {
         let mut buffer = Vec::new();
         (&mut source).take(COPY_BYTES as u64).read_to_end(&mut buffer)?;
         if new_len == buffer.len() as u64 && buffer.ends_with(b"\n") && old_len <= COPY_BYTES as u64 {
-            // Text, and short: empty lines cover what was there.
+            // A short text file: empty lines overwrite the rest of the old contents.
             buffer.resize(buffer.len().max(old_len as usize), b'\n');
         }
         while !buffer.is_empty() {
@@ -146,10 +146,10 @@ impl Drop for Replacement {
     }
 }
 
-/// Puts a file that was received whole in the place of another one.
+/// Replaces a file with one that was received completely.
 ///
 /// # Errors
-/// As of the operating system; the old file is as it was.
+/// The operating system's error. The old file is unchanged.
 pub fn put_in_place(new: &Path, old: &Path) -> io::Result<()> {
     if let (Err(error), Some(report)) = (disk::inherit_rights(new, old, 0o666), RIGHTS_NOT_KEPT.get()) {
         report(old, &error);
@@ -157,18 +157,19 @@ pub fn put_in_place(new: &Path, old: &Path) -> io::Result<()> {
     RealDisk.rename(new, old)
 }
 
-/// Writes a file whole or not at all; it is on disk when this returns.
+/// Writes a file atomically. It is on disk when this returns.
 ///
 /// # Errors
-/// As of [`Replacement::finish`].
+/// See [`Replacement::finish`].
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     prepare(path, bytes, parent(path))?.finish()
 }
 
-/// As [`replace`]. Where the file can be written but its folder cannot, it is written in place, with its copy in `spare_folder`.
+/// Like [`replace`]. If the file is writable but its folder is not, the file is written in place, with its copy in
+/// `spare_folder`.
 ///
 /// # Errors
-/// As of [`Replacement::finish`].
+/// See [`Replacement::finish`].
 pub fn replace_or_overwrite(path: &Path, bytes: &[u8], spare_folder: &Path) -> io::Result<()> {
     match prepare(path, bytes, parent(path)) {
         Err(error) if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem) => {
@@ -188,14 +189,15 @@ fn prepare(path: &Path, bytes: &[u8], folder: &Path) -> io::Result<Replacement> 
     Ok(replacement)
 }
 
-/// The copy that lies beside a file while it is written in place. It stays if that breaks off.
+/// The path of the copy that is kept next to a file while the file is written in place. The copy stays if the write
+/// fails.
 pub fn copy_of(path: &Path) -> PathBuf {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(".rekindle-copy");
     path.with_file_name(name)
 }
 
-/// What to do where `path` cannot be written for want of rights; nothing for other errors.
+/// Advice for a permission error on writing `path`. Empty for other errors.
 pub fn cure(path: &Path, error: &io::Error) -> String {
     let (uid, gid) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
@@ -210,7 +212,7 @@ pub fn cure(path: &Path, error: &io::Error) -> String {
     format!(" This process runs as uid {uid}. {cure}")
 }
 
-/// What to say of the copy of a file that cannot be read, if there is one.
+/// A hint that points to the copy of an unreadable file, if a copy exists.
 pub fn hint_at_copy(path: &Path) -> String {
     let copy = copy_of(path);
     if RealDisk.stat(&copy).is_ok() {

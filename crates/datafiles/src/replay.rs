@@ -27,7 +27,7 @@ pub fn load_rdb(file: &Cursor, options: &LoadOptions, progress: &dyn Fn(u64)) ->
         Ok((loaded, source.0.position() - rest.len() as u64))
     };
     load(options).or_else(|error: Box<RdbError>| {
-        // Only a single thread knows the exact place of a value that the keyspace refuses.
+        // Only a single-threaded load knows the exact offset of a value that the keyspace refuses.
         let mut options = options.clone();
         if options.threads.take().is_some() && matches!(error.fault, Fault::Refused(_)) {
             load(&options)
@@ -51,14 +51,14 @@ pub struct Rebuild<'a> {
     pub last_s: Option<i64>,
     /// How to load the RDB base.
     pub options: LoadOptions,
-    /// A replication stream in the files may hold commands that their writer skipped without saying so: no RDB base tells
-    /// which release it was.
+    /// A replication stream in the files may hold commands that their writer skipped silently, because no RDB base
+    /// shows which release wrote them.
     stream_may_fail: bool,
     progress: &'a dyn Fn(u64),
 }
 
 impl<'a> Rebuild<'a> {
-    /// Starts empty. `progress` is told the bytes of each read.
+    /// Starts empty. `progress` is called with the size of each read.
     pub fn new(config: &Config, now_ms: i64, progress: &'a dyn Fn(u64)) -> Self {
         let mut options = LoadOptions::from_config(config, now_ms);
         // A later command may extend the life of a key that has expired by now.
@@ -125,7 +125,7 @@ impl aof::Replay for Rebuild<'_> {
     }
 }
 
-/// A snapshot on its way into a base file.
+/// A snapshot to be written to a base file.
 pub struct Base {
     snapshot: Snapshot,
     /// How to write it.

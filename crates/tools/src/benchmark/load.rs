@@ -1,8 +1,8 @@
 //! The load: connections that send a prepared batch, wait for its replies, and send the next, on one epoll per thread.
 //!
-//! Replies are counted without being kept: a scanner walks over them as they arrive, so the tool spends less on a reply
-//! than the server that made it. Batches are claimed from one shared counter, so that exactly the number of requests
-//! asked for is sent, whatever the threads do.
+//! A scanner counts replies as they arrive without storing them, so the tool spends less on a reply than the server
+//! that made it. Batches are claimed from one shared counter, so that exactly the requested number of requests is sent,
+//! however the threads are scheduled.
 
 use base::rng::Rng;
 use client::uri::Target;
@@ -13,15 +13,15 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// The longest latency that is told apart, in microseconds.
+/// The highest latency that the histogram resolves, in microseconds.
 pub const LATENCY_MAX_US: u64 = 3_000_000;
 const PLACEHOLDER: &[u8] = b"__rand_int__";
 
 /// What all threads of one test share.
 pub struct Shared {
-    /// Requests that a connection has taken on.
+    /// Requests that connections have claimed.
     pub issued: AtomicU64,
-    /// Replies that have come.
+    /// Replies received.
     pub finished: AtomicU64,
     /// The sum of all latencies, in microseconds.
     pub latency_us: AtomicU64,
@@ -29,7 +29,7 @@ pub struct Shared {
 
 /// What is to be sent, and how.
 pub struct Plan {
-    /// Where to.
+    /// The server.
     pub target: Target,
     /// Commands that each new connection sends first.
     pub prefix: Vec<Vec<Vec<u8>>>,
@@ -41,7 +41,7 @@ pub struct Plan {
     pub pipeline: usize,
     /// The range of random numbers, if there is one.
     pub random: Option<u64>,
-    /// Whether connections are used again.
+    /// Whether connections are reused.
     pub keep_alive: bool,
     /// Significant figures of the latencies.
     pub figures: u8,
@@ -55,15 +55,15 @@ pub struct Scanner {
     pending: u64,
 }
 
-/// The server answered with an error; its text.
+/// The text of an error reply from the server.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ErrorReply(pub String);
 
 impl Scanner {
-    /// Takes bytes in and returns how many replies ended in them.
+    /// Scans bytes, and returns how many replies ended in them.
     ///
     /// # Errors
-    /// A reply is an error, or not a reply at all.
+    /// If a reply is an error or is malformed.
     pub fn feed(&mut self, mut bytes: &[u8]) -> Result<u64, ErrorReply> {
         let mut done = 0;
         while !bytes.is_empty() {
@@ -94,7 +94,7 @@ impl Scanner {
         Ok(done)
     }
 
-    /// Takes in the first line of a value; whether it may be the end of a reply.
+    /// Scans the first line of a value. Returns whether it may end a reply.
     fn value(&mut self, line: &[u8]) -> Result<bool, ErrorReply> {
         let number = || {
             let digits = line[1..].trim_ascii();
@@ -129,7 +129,7 @@ struct Client {
 /// Opens a connection and sends the prefix on it.
 ///
 /// # Errors
-/// It can't be opened, or the server refuses; in words.
+/// A message if connecting fails or the server refuses a command.
 pub fn open(target: &Target, prefix: &[Vec<Vec<u8>>]) -> Result<Connection, String> {
     let mut connection = Connection::target(target, Duration::from_secs(10))?;
     for command in prefix {
@@ -150,10 +150,10 @@ fn placeholders(batch: &[u8]) -> Vec<usize> {
     memchr::memmem::find_iter(batch, PLACEHOLDER).collect()
 }
 
-/// Runs `clients` connections until all requests have been claimed and answered; the latencies in microseconds.
+/// Runs `clients` connections until all requests have been claimed and answered. Returns the latencies in microseconds.
 ///
 /// # Errors
-/// A connection failed or the server answered with an error; in words.
+/// A message if a connection fails or the server answers with an error.
 pub fn run(plan: &Plan, shared: &Shared, clients: Vec<Connection>, seed: u64) -> Result<Histogram<u64>, String> {
     let mut histogram = Histogram::new_with_bounds(10, LATENCY_MAX_US, plan.figures).expect("the bounds are in order");
     let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).map_err(|e| format!("Error: {e}"))?;
@@ -243,7 +243,7 @@ pub fn run(plan: &Plan, shared: &Shared, clients: Vec<Connection>, seed: u64) ->
     Ok(histogram)
 }
 
-/// Claims the next batch and fills in its random numbers; nothing is left if it returns false.
+/// Claims the next batch and fills in its random numbers. Returns false if no requests are left.
 fn next_batch(plan: &Plan, shared: &Shared, client: &mut Client, spots: &[usize], rng: &mut Rng) -> bool {
     let claimed = shared.issued.fetch_add(plan.pipeline as u64, Ordering::Relaxed);
     let n = plan.requests.saturating_sub(claimed).min(plan.pipeline as u64);
@@ -266,7 +266,7 @@ fn next_batch(plan: &Plan, shared: &Shared, client: &mut Client, spots: &[usize]
     true
 }
 
-/// Sends what can be sent, and watches for room if something is left.
+/// Sends as much as possible, and waits for the socket to become writable if bytes remain.
 fn push_out(epoll: &impl std::os::fd::AsFd, client: &mut Client, i: usize) -> io::Result<()> {
     while client.written < client.out_len {
         match client.connection.write(&client.out[client.written..client.out_len]) {

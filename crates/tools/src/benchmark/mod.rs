@@ -19,7 +19,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// How often the progress line is renewed.
+/// How often the progress line is updated.
 const PROGRESS_PERIOD: Duration = Duration::from_millis(250);
 
 /// Measures a server's throughput and latency.
@@ -214,7 +214,7 @@ struct Bench {
     options: Options,
     target: Target,
     prefix: Vec<Vec<Vec<u8>>>,
-    /// The server's `save` and `appendonly`, where it tells.
+    /// The server's `save` and `appendonly`, if it reports them.
     config: Option<(String, String)>,
 }
 
@@ -374,7 +374,7 @@ impl Bench {
                             .expect("same bounds"),
                         Err(error) => {
                             failure.lock().expect("no thread panics with the lock").get_or_insert(error);
-                            // The others would wait for ever for a share of the work that is lost.
+                            // Otherwise the other threads would wait forever for this thread's share of the work.
                             shared.issued.store(plan.requests, Ordering::Relaxed);
                         }
                     }
@@ -443,7 +443,7 @@ fn fetch_config(connection: &mut Connection) -> Option<(String, String)> {
     Some((get("save")?, get("appendonly")?))
 }
 
-/// The line that is renewed while a test runs.
+/// The progress line that is updated while a test runs.
 struct Progress<'a> {
     title: &'a str,
     started: Instant,
@@ -453,7 +453,7 @@ struct Progress<'a> {
 }
 
 impl Progress<'_> {
-    /// Prints it over the `before` characters there; how many it has now.
+    /// Prints the line over the previous one of `before` characters, and returns its new length.
     fn show(&mut self, shared: &Shared, before: usize) -> usize {
         let (finished, latency_us) =
             (shared.finished.load(Ordering::Relaxed), shared.latency_us.load(Ordering::Relaxed));

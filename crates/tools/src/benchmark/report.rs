@@ -68,7 +68,7 @@ impl Outcome<'_> {
         let mut row = |percent: f64, us: u64, count: u64| {
             out += &format!("{percent:.3}% <= {:.3} milliseconds (cumulative count {count})\n", us as f64 / 1000.0);
         };
-        // Steps of 0.1 ms, and beyond 2 ms, where more would be noise, of 1 ms.
+        // Steps are 0.1 ms up to 2 ms, and 1 ms beyond that, where finer steps would be noise.
         let (mut level, mut next, mut step) = (99, 199, 100);
         let mut before = None;
         loop {

@@ -1,7 +1,7 @@
 //! Debugging a script: `--ldb`, and `SCRIPT DEBUG` in an interactive session.
 //!
-//! A debugged EVAL is answered with lines for people, and so is all that is said until the script has ended. Its own reply
-//! follows the last of these lines, and then the server closes the connection.
+//! The server answers a debugged EVAL, and every command until the script ends, with human-readable lines. The script's
+//! own reply follows the last of these lines, and then the server closes the connection.
 
 use super::format::Style;
 use super::options::Options;
@@ -27,7 +27,7 @@ pub enum On {
 }
 
 impl On {
-    /// The word of `SCRIPT DEBUG`.
+    /// The argument of `SCRIPT DEBUG`.
     fn word(self) -> &'static [u8] {
         match self {
             Self::Copy => b"YES",
@@ -35,21 +35,21 @@ impl On {
         }
     }
 
-    /// What a word of `SCRIPT DEBUG` asks for; nothing where it ends debugging.
+    /// Parses the argument of `SCRIPT DEBUG`. Returns `None` if it ends debugging.
     fn of_word(word: &[u8]) -> Option<Self> {
         [Self::Copy, Self::Data].into_iter().find(|on| on.word().eq_ignore_ascii_case(word))
     }
 }
 
-/// Whether the server's debugger listens.
+/// The state of the server's debugger.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Debugger {
-    /// It does not.
+    /// Debugging is off.
     #[default]
     Off,
-    /// It will, from the next EVAL on.
+    /// Debugging starts with the next EVAL.
     Next(On),
-    /// It does: all that is said is for it.
+    /// A script is being debugged, and all commands go to the debugger.
     Listens(On),
 }
 
@@ -68,17 +68,17 @@ impl Debugger {
         }
     }
 
-    /// The words of a line, where it is one whose words are not told apart: code is passed on as it was typed.
+    /// The arguments of a line that must not be split into words: code is passed on as it was typed.
     pub fn words(self, line: &[u8]) -> Option<Vec<Vec<u8>>> {
         let end = ["e ", "eval "].into_iter().find(|word| line.starts_with(word.as_bytes()))?.len();
         matches!(self, Self::Listens(_)).then(|| vec![line[..end - 1].to_vec(), line[end..].to_vec()])
     }
 }
 
-/// Says something to the debugger, and prints its answer; at the end of the script its reply, too.
+/// Sends a command to the debugger and prints its answer. If the script ends, prints the script's reply too.
 ///
 /// # Errors
-/// The connection failed; in words.
+/// A message if the connection fails.
 pub fn say(session: &mut Session, words: &[Vec<u8>]) -> Result<(), String> {
     let (Debugger::Next(on) | Debugger::Listens(on)) = session.debugger else { return Ok(()) };
     if has_ended(session, words)? {
@@ -92,12 +92,12 @@ pub fn say(session: &mut Session, words: &[Vec<u8>]) -> Result<(), String> {
     Ok(())
 }
 
-/// Says something to the debugger, and prints its lines; whether they are the last ones.
+/// Sends a command to the debugger and prints its lines. Returns whether the debugging session has ended.
 fn has_ended(session: &mut Session, words: &[Vec<u8>]) -> Result<bool, String> {
     let before = std::mem::take(&mut session.debugger);
     let reply = session.call(&words.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
     let Value::Array(lines) = &reply else {
-        // It was no request for the debugger after all.
+        // The request was not for the debugger after all.
         session.debugger = before;
         session.print(&reply, false);
         return Ok(false);
@@ -105,7 +105,7 @@ fn has_ended(session: &mut Session, words: &[Vec<u8>]) -> Result<bool, String> {
     let lines: Vec<&[u8]> = lines.iter().map(|line| line.as_bytes().unwrap_or_default()).collect();
     let has_ended = lines.last().is_some_and(|line| *line == b"<endsession>");
     if has_ended {
-        // Whoever debugs is a person, whatever reads the output.
+        // Debugging is interactive, so the output is formatted for people even in a pipe.
         session.options.style = Style::People;
     } else if let Debugger::Next(on) | Debugger::Listens(on) = before {
         session.debugger = Debugger::Listens(on);
@@ -150,10 +150,10 @@ fn colour(line: &[u8]) -> &'static str {
     tags.into_iter().find(|(tag, _)| line.starts_with(tag.as_bytes())).map_or("0;37", |(_, colour)| colour)
 }
 
-/// `--ldb`: debugs a script, again each time that `restart` is said, with an interactive session after each end.
+/// `--ldb`: debugs a script, and starts over on each `restart`. An interactive session follows each run.
 ///
 /// # Errors
-/// The script cannot be read, or not be debugged; in words.
+/// A message if the script cannot be read or debugged.
 pub fn run(options: Options, on: On) -> Result<bool, String> {
     let mut session = Session::new(options);
     session.connect()?;

@@ -8,8 +8,8 @@
 use base::text::quote;
 use resp::Value;
 
-/// How many levels of names that are maps themselves are written as JSON. Each one doubles the bars before its quotes, so that a few bytes
-/// from a server would fill all memory.
+/// How many levels of map keys that are maps themselves are written as JSON. Each level doubles the backslashes before
+/// its quotes, so without a limit a few bytes from a server could fill all memory.
 const NAMES_DEEP: u32 = 3;
 
 /// The ways to print a reply.
@@ -27,7 +27,7 @@ pub enum Style {
     QuotedJson,
 }
 
-/// What stands between values and after a reply in the raw style.
+/// The separators of the raw style.
 #[derive(Clone, Debug)]
 pub struct Delimiters {
     /// Between the elements of a reply.
@@ -218,7 +218,7 @@ fn json_string(text: &[u8], ascii: bool, out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-/// Writes a value as JSON. `names` is how deep the names of maps may go on being made of maps.
+/// Writes a value as JSON. `names` is how many more levels of map keys may be maps themselves.
 fn json(value: &Value, ascii: bool, names: u32, out: &mut Vec<u8>) {
     match value {
         Value::Null => out.extend_from_slice(b"null"),

@@ -1,4 +1,4 @@
-//! Any bytes as what the command line reads: a line that is typed, a server's replies, its documentation, the files in a home folder.
+//! Fuzzes what the CLI reads: typed lines, a server's replies and documentation, and the files in the home folder.
 
 use super::format::{self, Delimiters, Style};
 use super::hints::Docs;
@@ -8,13 +8,13 @@ use client::uri::Target;
 use resp::Value;
 use std::sync::OnceLock;
 
-/// A hint or a help text may be so many times longer than the server's documentation.
+/// A hint or a help text may be at most this many times as long as the server's documentation.
 const GROWTH_MAX: usize = 2000;
 
 /// The entry of the fuzz target `cli`: a byte that says how long the line is, the line, and what the server answers, or the bytes of a file.
 ///
 /// # Panics
-/// If what is printed does not keep the form of its style, or what is read is not bounded by what was sent.
+/// If the output breaks the format of its style, or more is read than the input can account for.
 pub fn fuzz_cli(data: &[u8]) {
     let Some((&len, rest)) = data.split_first() else { return };
     let (line, told) = rest.split_at(usize::from(len).min(rest.len()));

@@ -1,14 +1,14 @@
-//! What the command line knows of commands: their arguments, for hints and help.
+//! The arguments of commands, for hints and help.
 //!
-//! The server is asked for it (`COMMAND DOCS`), since it may know commands that we do not; what it leaves out comes from our own
-//! table. Hints follow the words typed so far through the tree of arguments:
+//! They come from the server (`COMMAND DOCS`), since it may know commands that this program does not. The built-in
+//! table supplies what the server leaves out. Hints follow the words typed so far through the tree of arguments:
 //!
 //! ```text
 //! SCAN 0 COUNT ▏            arguments: cursor [MATCH pattern] [COUNT count] [TYPE type]
 //!              count [MATCH pattern] [TYPE type]
 //! ```
 //!
-//! Optional arguments that stand together may come in any order; a word that fits nowhere ends the hints.
+//! Adjacent optional arguments may come in any order. A word that matches nothing ends the hints.
 
 use engine::spec::{Arg, SPECS, Spec};
 use resp::Value;
@@ -66,7 +66,7 @@ fn text(value: &Value) -> String {
     value.as_bytes().map_or_else(String::new, |bytes| String::from_utf8_lossy(bytes).into_owned())
 }
 
-/// Groups within groups are read so deep. What may be repeated is shown twice, so that each level can double the length of a hint.
+/// The maximum nesting of groups. A repeatable argument is shown twice, so each level can double the length of a hint.
 const GROUPS_DEPTH_MAX: usize = 8;
 
 fn told_arguments(value: &Value, depth: usize) -> Vec<Argument> {
@@ -106,13 +106,13 @@ fn told_argument(value: &Value, depth: usize) -> Argument {
 }
 
 impl Docs {
-    /// What our own table says.
+    /// The documentation from the built-in table.
     pub fn own() -> Self {
         let commands = SPECS.iter().map(|spec| (spec.name.replace('|', " "), own_command(spec))).collect();
         Self { commands }
     }
 
-    /// Takes over what a server has answered to `COMMAND DOCS`; an error changes nothing.
+    /// Merges a server's reply to `COMMAND DOCS`. An error reply changes nothing.
     pub fn learn(&mut self, reply: &Value) {
         for (name, doc) in reply.pairs() {
             self.learn_command(&text(name), doc);
@@ -142,7 +142,7 @@ impl Docs {
         }
     }
 
-    /// Names of commands that begin so, in upper case.
+    /// The names of commands that start with `typed`, in upper case.
     pub fn completions(&self, typed: &str) -> Vec<String> {
         let typed = typed.to_ascii_lowercase();
         self.commands.keys().filter(|name| name.starts_with(&typed)).map(|name| name.to_ascii_uppercase()).collect()
@@ -164,7 +164,7 @@ impl Docs {
         let Ok(words) = resp::split_args(line.as_bytes()) else { return String::new() };
         let mut words: Vec<String> = words.iter().map(|w| String::from_utf8_lossy(w).into_owned()).collect();
         let Some((_, used)) = self.find(&words) else { return String::new() };
-        // A word that is still being typed may become any.
+        // A word that is still being typed could become any argument.
         if !line.ends_with(char::is_whitespace) && words.len() > used {
             words.pop();
         }
@@ -200,7 +200,7 @@ impl Docs {
     }
 }
 
-/// An argument without what says that it is optional or may be repeated.
+/// An argument's syntax without the marks for optional or repeated.
 fn once(arg: &Argument) -> String {
     let join = |separator: &str| arg.inner.iter().map(syntax).collect::<Vec<_>>().join(separator);
     let inner = match arg.kind.as_str() {
@@ -211,13 +211,13 @@ fn once(arg: &Argument) -> String {
     };
     match (arg.token.is_empty(), inner.is_empty()) {
         (true, _) => inner,
-        // Words are written large, whatever form the facts have: `M|KM`.
+        // Tokens are shown in upper case, however the documentation spells them: `M|KM`.
         (false, true) => arg.token.to_ascii_uppercase(),
         (false, false) => format!("{} {inner}", arg.token.to_ascii_uppercase()),
     }
 }
 
-/// What an argument that may be repeated looks like the next time.
+/// The syntax of a further repetition of an argument.
 fn again(arg: &Argument) -> String {
     let whole = once(arg);
     let bare = arg.token.is_empty() || arg.multiple_token;
@@ -234,10 +234,10 @@ fn syntax(arg: &Argument) -> String {
     if arg.optional { format!("[{text}]") } else { text }
 }
 
-/// Follows the words through a row of arguments: how many were taken, and what is still to come.
+/// Matches the words against a list of arguments. Returns how many words matched, and what may follow.
 fn follow(args: &[Argument], words: &[String]) -> Option<(usize, String)> {
     let (mut taken, mut index) = (0, 0);
-    // What the argument that took the last word still wants.
+    // What the argument that matched the last word still needs.
     let mut open = String::new();
     let mut used = vec![false; args.len()];
     while taken < words.len() && index < args.len() {
@@ -258,7 +258,7 @@ fn follow(args: &[Argument], words: &[String]) -> Option<(usize, String)> {
                 (taken, open) = (taken + n, more);
                 used[i] = true;
             }
-            // None of them is meant: what follows them comes next.
+            // None of them matches, so matching continues with the arguments after them.
             None => {
                 open.clear();
                 index = end;
@@ -270,7 +270,7 @@ fn follow(args: &[Argument], words: &[String]) -> Option<(usize, String)> {
     Some((taken, parts.join(" ")))
 }
 
-/// One argument as often as it may come; at least one word is taken.
+/// Matches one argument as many times as it may repeat. Consumes at least one word.
 fn follow_repeated(arg: &Argument, words: &[String]) -> Option<(usize, String)> {
     let (mut taken, mut open) = follow_once(arg, words, true)?;
     if !arg.multiple {
@@ -314,7 +314,7 @@ fn follow_once(arg: &Argument, words: &[String], with_token: bool) -> Option<(us
     Some((taken + n, more))
 }
 
-/// The quoted string that a text begins with, and what follows it; what follows may touch it.
+/// Splits a text into its leading quoted string and the rest. No space is needed between them.
 fn quoted_string(text: &str) -> Option<(String, &str)> {
     let inner = text.trim_start().strip_prefix('"')?;
     let mut escaped = false;
@@ -327,7 +327,8 @@ fn quoted_string(text: &str) -> Option<(String, &str)> {
     Some((String::from_utf8_lossy(words.first()?).into_owned(), &inner[end + 1..]))
 }
 
-/// `--test_hint_file`: each line of a file holds what is typed and the hint for it, both quoted. Whether all are right.
+/// `--test_hint_file`: each line of the file holds an input and its expected hint, both quoted. Returns whether all
+/// hints match.
 pub fn test_file(docs: &Docs, path: &str) -> Result<bool, String> {
     let file = std::fs::read_to_string(path).map_err(|e| format!("Can't open file '{path}': {e}"))?;
     let (mut right, mut all) = (0, 0);

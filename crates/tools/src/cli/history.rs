@@ -1,7 +1,7 @@
 //! The history of the interactive session, in the file and the form that `redis-cli` reads and writes: one entry a line, as typed.
 //!
-//! Each entry is appended on its own, so that sessions beside each other keep each other's. Commands with a password in them
-//! stay out of the file.
+//! Each entry is appended separately, so that concurrent sessions do not overwrite each other's entries. Commands that
+//! contain a password stay out of the file.
 
 use std::fs::{OpenOptions, Permissions};
 use std::io::{self, Write};
@@ -15,7 +15,7 @@ const ENTRIES_MAX_IN_FILE: usize = 2 * ENTRIES_MAX;
 /// The first line of a file in rustyline's form, where `\\` stands for a backslash.
 const ESCAPED_MARK: &str = "#V2";
 
-/// The file, if there is to be one.
+/// The history file, if there is one.
 #[derive(Debug)]
 pub struct History {
     path: Option<PathBuf>,
@@ -32,10 +32,10 @@ impl History {
         Self { path, last: String::new() }
     }
 
-    /// The entries of the file, the oldest first. A long file is shortened, one in another form is brought into this one.
+    /// The entries of the file, oldest first. Shortens a long file, and converts a file in another format.
     pub fn load(&mut self) -> Vec<String> {
         let Some(path) = &self.path else { return Vec::new() };
-        // A missing file is an empty one; one that cannot be read must not keep anybody from working.
+        // A missing file counts as empty, and an unreadable one must not prevent the session.
         let Ok(bytes) = std::fs::read(path) else { return Vec::new() };
         let (mut entries, escaped) = entries(&bytes);
         let count = entries.len();
@@ -47,7 +47,8 @@ impl History {
         entries
     }
 
-    /// Appends an entry, unless it repeats the last one. One with a line break in it would be several to a reader, and stays out.
+    /// Appends an entry, unless it repeats the last one. An entry with a line break is skipped, because it would be
+    /// read back as several.
     pub fn append(&mut self, entry: &str) {
         let Some(path) = &self.path else { return };
         if entry == self.last || entry.contains(['\n', '\r']) {
@@ -76,7 +77,7 @@ pub fn entries(bytes: &[u8]) -> (Vec<String>, bool) {
     (entries, escaped)
 }
 
-/// Replaces a file's entries; at every moment there is a whole file at the path.
+/// Replaces a file's entries atomically.
 fn rewrite(path: &Path, entries: &[String]) -> io::Result<()> {
     // Where the path is a link, the file that it leads to is replaced, not the link.
     let path = path.canonicalize()?;
@@ -111,7 +112,7 @@ pub fn is_secret(words: &[Vec<u8>]) -> bool {
     }
 }
 
-/// Whether an option, in lower case, has a password or a user's name for its value.
+/// Whether an option, in lower case, takes a password or a user name as its value.
 fn is_secret_option(name: &[u8]) -> bool {
     let of_sentinels = [&b"auth-pass"[..], b"auth-user", b"sentinel-pass", b"sentinel-user"];
     of_sentinels.contains(&name) || engine::config::find(name).is_some_and(|option| option.mutability.is_secret())

@@ -1,7 +1,7 @@
-//! `--lru-test KEYS`: how well a server under `maxmemory` keeps what is often asked for.
+//! `--lru-test KEYS`: measures how well a server under `maxmemory` keeps frequently used keys.
 //!
-//! Keys are written and read at random, a few of them much more often than the others. Each second a line says how many reads found their
-//! key. The better the server chooses what it evicts, the more do.
+//! Keys are written and read at random, a few of them much more often than the others. Each second a line reports the
+//! hit rate. The better the server's eviction, the higher the rate.
 
 use super::session::Session;
 use client::reason;
@@ -20,7 +20,7 @@ fn chosen(random: f64, keys: f64) -> u64 {
     (keys - value) as u64 + 1
 }
 
-/// Writes and reads until somebody has seen enough.
+/// Writes and reads until interrupted.
 ///
 /// # Errors
 /// The connection is lost, or the server refuses a write.

@@ -1,7 +1,7 @@
-//! Messages of subscriptions in the interactive session, until somebody wants to type.
+//! Prints Pub/Sub messages in the interactive session until the user starts typing.
 //!
-//! On a terminal, keys are not echoed meanwhile: the first one stays unread for the prompt, which draws it where it belongs.
-//! That holds for Ctrl-C, too.
+//! Meanwhile a terminal does not echo keys. The first key stays unread for the prompt, which draws it in the right
+//! place. The same applies to Ctrl-C.
 
 use super::format::Style;
 use super::session::Session;
@@ -18,14 +18,14 @@ const ERASE: &str = "\x1b[K";
 pub enum Keys {
     /// A person.
     Terminal,
-    /// A program; whether a line of it has been read already.
+    /// A program.
     Pipe {
-        /// Whether one has.
+        /// Whether one of its lines is already buffered.
         has_line: bool,
     },
 }
 
-/// A terminal that gives each key at once and shows none, until this is dropped.
+/// Makes the terminal deliver each key at once without echo, until this is dropped.
 struct Quiet;
 
 impl Quiet {
@@ -52,7 +52,7 @@ fn with_returns(text: &[u8]) -> Vec<u8> {
     out
 }
 
-/// What is shown while no message comes; the next text is written over it.
+/// The status line shown between messages. The next output overwrites it.
 fn status(keys: Keys) -> String {
     let coloured = keys == Keys::Terminal && std::env::var("TERM").is_ok_and(|term| term.contains("xterm"));
     if coloured { format!("\x1b[1;90m{READING}\r\x1b[0m") } else { format!("{READING}\r") }
@@ -61,7 +61,7 @@ fn status(keys: Keys) -> String {
 /// Prints messages until a command can be read or typed.
 ///
 /// # Errors
-/// The connection failed; in words.
+/// A message if the connection fails.
 pub fn follow(session: &mut Session, keys: Keys) -> Result<(), String> {
     let quiet = Quiet::new(keys);
     let people = session.options.style == Style::People;
@@ -88,7 +88,8 @@ pub fn follow(session: &mut Session, keys: Keys) -> Result<(), String> {
                 continue;
             }
             let [typed, came] = [0, 1].map(|i: usize| !fds[i].revents().is_empty());
-            // A person is heard in a flood of messages as well; a program has all of them before its next line.
+            // Typing interrupts even a flood of messages. A program gets all pending messages before its next line
+            // runs.
             if typed && (person || !came) {
                 break;
             }

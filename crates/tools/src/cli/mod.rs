@@ -148,7 +148,7 @@ fn run(options: Options) -> Result<bool, String> {
     if let Mode::TestHints(file) = &mode {
         let mut docs = hints::Docs::own();
         let mut session = Session::new(options);
-        // Without a server our own table has to do.
+        // Without a server the built-in table is used.
         if session.connect().is_ok()
             && let Ok(reply) = session.call(&[b"COMMAND", b"DOCS"])
         {
@@ -208,13 +208,13 @@ fn script_call(text: Vec<u8>, mut words: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     words
 }
 
-/// The request that the options ask for, as far as it does not come from the standard input.
+/// The request that the options describe, except for any part that comes from standard input.
 fn command(options: &Options) -> Result<Vec<Vec<u8>>, String> {
     let mut words = Vec::new();
     for word in &options.command {
         let word = if options.quoted_input {
             options::unquoted(word).map_err(|_| {
-                // On the standard output, as scripts expect it from the stock client.
+                // This goes to standard output, where scripts expect it from `redis-cli`.
                 println!("Invalid quoted string");
                 String::new()
             })?

@@ -1,4 +1,4 @@
-//! The other special modes: `--pipe`, `--rdb`, `--stat`, `--latency` and its kin, `--intrinsic-latency`.
+//! The other special modes: `--pipe`, `--rdb`, `--stat`, `--latency` and its variants, `--intrinsic-latency`.
 
 use super::format::Style;
 use super::session::Session;
@@ -16,7 +16,7 @@ fn timespec(time: Duration) -> Timespec {
     Timespec::try_from(time).unwrap_or(Timespec { tv_sec: 1, tv_nsec: 0 })
 }
 
-/// `--pipe`: sends the standard input as it is, and counts replies until that of a last ECHO comes.
+/// `--pipe`: sends standard input unchanged, and counts replies until the reply to a final ECHO arrives.
 pub fn pipe(session: &mut Session) -> Result<(), String> {
     let fail = |e: io::Error| format!("Error: {}", reason(&e));
     let timeout = session.options.pipe_timeout;
@@ -107,13 +107,13 @@ pub fn pipe(session: &mut Session) -> Result<(), String> {
 /// `--rdb` and `--functions-rdb`: fetches a snapshot like a replica does, and writes it to a file (`-`: the standard
 /// output).
 pub fn rdb(session: &mut Session, path: &str, functions_only: bool) -> Result<(), String> {
-    // Both are optional for a server: the first asks for a snapshot only, the second for the marked form.
+    // A server may refuse either option. They ask for the format with an end mark, and for a snapshot only.
     for words in [[&b"REPLCONF"[..], b"capa", b"eof"], [b"REPLCONF", b"rdb-only", b"1"]] {
         if let Value::Error(text) = session.call(&words)? {
             eprintln!("REPLCONF {} error: {}", String::from_utf8_lossy(words[1]), String::from_utf8_lossy(&text));
         }
     }
-    // Here a refusal counts: the whole data set is not what was asked for.
+    // A refusal matters here, because the server would send the whole data set instead.
     if functions_only && let Value::Error(text) = session.call(&[b"REPLCONF", b"rdb-filter-only", b"functions"])? {
         return Err(format!("REPLCONF rdb-filter-only error: {}", String::from_utf8_lossy(&text)));
     }
@@ -136,10 +136,10 @@ pub fn rdb(session: &mut Session, path: &str, functions_only: bool) -> Result<()
     Ok(())
 }
 
-/// `--replica`: asks for the replication stream like a replica, passes over the snapshot, and prints the commands.
+/// `--replica`: asks for the replication stream like a replica, skips the snapshot, and prints the commands.
 pub fn replica(session: &mut Session) -> Result<(), String> {
     session.call(&[b"REPLCONF", b"capa", b"eof"])?;
-    // Nobody wants the data: where the server knows this, it sends none.
+    // The data is not needed, and a server that supports this option sends none.
     session.call(&[b"REPLCONF", b"rdb-filter-only", b""])?;
     let connection = session.connection.as_mut().ok_or("Error: not connected")?;
     let (mark, length) = begin_sync(connection)?;
@@ -147,8 +147,8 @@ pub fn replica(session: &mut Session) -> Result<(), String> {
     copy_snapshot(connection, mark.as_deref(), length, &mut io::sink())?;
     eprintln!("SYNC done. Logging commands from master.");
     if mark.is_some() {
-        // A primary that sent the snapshot as it was made begins with the stream when it hears that all has come. Redis hears that only
-        // after it has seen the end of the process that sent it.
+        // After a diskless transfer the primary starts the stream when the replica acknowledges the snapshot. Redis
+        // accepts that only after it has seen the exit of the child process that sent it.
         std::thread::sleep(Duration::from_secs(1));
         let mut ack = Vec::new();
         resp::encode_command(&mut ack, [&b"REPLCONF"[..], b"ACK", b"0"].into_iter());
@@ -160,7 +160,7 @@ pub fn replica(session: &mut Session) -> Result<(), String> {
     }
 }
 
-/// Sends SYNC; the mark at the snapshot's end, if it has one, and else its length in bytes.
+/// Sends SYNC. Returns the snapshot's end mark if it has one, and otherwise its length in bytes.
 pub fn begin_sync(connection: &mut Connection) -> Result<(Option<Vec<u8>>, u64), String> {
     let fail = |e: io::Error| format!("Error: {}", reason(&e));
     connection.write_all(b"SYNC\r\n").map_err(fail)?;
@@ -213,7 +213,8 @@ pub fn copy_snapshot(
                 file.write_all(&buf[..n]).map_err(written)?;
                 left -= n as u64;
             }
-            // The last bytes may be the mark's beginning, so they are held back. Commands may follow it at once.
+            // The last bytes may be the start of the mark, so they are held back. Commands may follow the mark
+            // immediately.
             Some(mark) => {
                 held.extend_from_slice(&buf[..n]);
                 if let Some(at) = memchr::memmem::find(&held, mark) {
@@ -292,7 +293,7 @@ fn ping(session: &mut Session) -> Result<f64, String> {
     Ok(start.elapsed().as_secs_f64() * 1000.0)
 }
 
-/// `--latency` and `--latency-history`: the time of PINGs, shown live or, where the output is no terminal, once.
+/// `--latency` and `--latency-history`: the round-trip time of PINGs, shown live on a terminal and otherwise once.
 pub fn latency(session: &mut Session, history: bool) -> Result<(), String> {
     let live = io::stdout().is_terminal() && session.options.style == Style::People;
     let default = Duration::from_secs(if history { 15 } else { 1 });
@@ -353,7 +354,7 @@ pub fn latency_dist(session: &mut Session) -> Result<(), String> {
     }
 }
 
-/// `--intrinsic-latency`: the longest time that the machine itself takes away from a busy process.
+/// `--intrinsic-latency`: the longest pause that the machine itself imposes on a busy process.
 pub fn intrinsic(seconds: u64) -> Result<(), String> {
     let end = Instant::now() + Duration::from_secs(seconds);
     let (mut longest, mut runs, mut work) = (Duration::ZERO, 0u64, 1u64);

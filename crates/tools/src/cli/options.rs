@@ -1,4 +1,4 @@
-//! The options of `cli`, parsed as `redis-cli` does: up to the first word that is none, which begins the command.
+//! The options of `cli`, parsed as `redis-cli` does: the first word that is not an option starts the command.
 
 use super::debugger::On;
 use super::format::{Delimiters, Style};

@@ -1,6 +1,6 @@
-//! What a person has set for the interactive session, by `:set …` or in `~/.redisclirc`, and where such files are.
+//! The user's preferences for the interactive session, from `:set …` or `~/.redisclirc`, and the paths of such files.
 //!
-//! The file has a command a line, as they are typed: `:set hints`, `:set nohints`.
+//! The file has one command per line, as typed: `:set hints`, `:set nohints`.
 
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ impl Preferences {
     /// Runs one command for the client itself, which begins with a colon.
     ///
     /// # Errors
-    /// There is no such command or preference; in the words of `redis-cli`.
+    /// The message of `redis-cli` for an unknown command or preference.
     pub fn run(&self, words: &[Vec<u8>]) -> Result<(), String> {
         let shown = |i: usize| String::from_utf8_lossy(words.get(i).map_or(&[], Vec::as_slice)).into_owned();
         if words.len() < 2 || !words[0].eq_ignore_ascii_case(b":set") {
@@ -36,8 +36,8 @@ impl Preferences {
         Ok(())
     }
 
-    /// Runs the commands of the file that the environment names: `REDISCLI_RCFILE`, or `.redisclirc` in the home folder. What is
-    /// wrong there is said, and the rest counts.
+    /// Runs the commands of the file that the environment names: `REDISCLI_RCFILE`, or `.redisclirc` in the home
+    /// folder. Invalid lines are reported, and the others still apply.
     pub fn load(&self) {
         let Some(text) = dot_file("REDISCLI_RCFILE", ".redisclirc").and_then(|path| std::fs::read(path).ok()) else {
             return;
@@ -47,7 +47,7 @@ impl Preferences {
         }
     }
 
-    /// Runs a command a line; what is wrong with them.
+    /// Runs each line as a command, and returns the error messages.
     pub fn run_all(&self, text: &[u8]) -> Vec<String> {
         let mut errors = Vec::new();
         for line in text.split(|b| *b == b'\n') {
@@ -74,7 +74,7 @@ pub fn dot_file(variable: &str, name: &str) -> Option<PathBuf> {
 mod tests {
     use super::*;
 
-    /// The words of redis-cli 7.0, but for the open quote, which it passes over.
+    /// The messages are those of redis-cli 7.0, except for the unclosed quote, which redis-cli ignores.
     #[test]
     fn what_is_wrong_is_said_and_the_rest_counts() {
         let preferences = Preferences::default();

@@ -35,7 +35,7 @@ Preferences:
 They can stand in ~/.redisclirc, too.
 ";
 
-/// The standard input, line by line, with the rest of what was read kept where it can be asked for.
+/// Reads standard input line by line, with a buffer that the caller can inspect.
 #[derive(Default)]
 struct Lines {
     buffer: Vec<u8>,
@@ -105,7 +105,7 @@ impl Highlighter for Masked {
     }
 }
 
-/// Asks for the password of the key that we show a server, where it has one and that is not known.
+/// Asks for the password of the client certificate's key, if the key needs one and none was given.
 ///
 /// # Errors
 /// As [`ask_password`].
@@ -119,7 +119,7 @@ pub fn unlock(settings: &mut tls::ClientSettings) -> rustyline::Result<()> {
 /// Asks for a password, which is not shown.
 ///
 /// # Errors
-/// There is none, or somebody does not want to give it.
+/// If no password can be read, or the user cancels.
 pub fn ask_password(prompt: &str) -> rustyline::Result<String> {
     let config = Config::builder().color_mode(ColorMode::Forced).auto_add_history(false).build();
     let mut editor = Editor::<Masked, MemHistory>::with_history(config, MemHistory::new())?;
@@ -154,7 +154,7 @@ enum Input {
     Pipe(Lines),
 }
 
-/// What there is to know of the input while messages are read.
+/// The state of the input, for use while messages are printed.
 fn keys(input: &Input) -> Keys {
     match input {
         Input::Terminal(_) => Keys::Terminal,
@@ -182,10 +182,10 @@ fn prompt(session: &Session) -> String {
     prompt + "> "
 }
 
-/// Why a session is left.
+/// Why a session ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leave {
-    /// For good.
+    /// The user quits.
     Quit,
     /// The script is to be debugged again.
     Restart,
@@ -199,13 +199,13 @@ pub fn run(session: &mut Session) {
     Console::new(session).run(session);
 }
 
-/// Where commands are typed, and what helps with that.
+/// The prompt, with its history, hints and completion.
 pub struct Console {
     input: Input,
     docs: Rc<Docs>,
     preferences: Rc<Preferences>,
     history: History,
-    /// What was pasted with the last line, and follows it.
+    /// Lines that were pasted together with the last one and have not run yet.
     pasted: VecDeque<String>,
 }
 
@@ -213,7 +213,7 @@ impl Console {
     /// Asks the server, if there is a connection, which commands it has.
     pub fn new(session: &mut Session) -> Self {
         let mut docs = Docs::own();
-        // Only a terminal shows hints, so only there they are worth a question.
+        // Only a terminal shows hints, so only then is the server asked for them.
         if io::stdin().is_terminal()
             && session.connection.is_some()
             && let Ok(reply) = session.call(&[b"COMMAND", b"DOCS"])
@@ -238,7 +238,7 @@ impl Console {
         Self { input, docs, preferences, history, pasted: VecDeque::new() }
     }
 
-    /// The next line; nothing where there will be none.
+    /// The next line, or `None` at the end of the input.
     fn read(&mut self, session: &mut Session) -> Option<Vec<u8>> {
         loop {
             let editor = match &mut self.input {
@@ -250,14 +250,14 @@ impl Console {
                 return Some(line.into_bytes());
             }
             match editor.readline(&prompt(session)) {
-                // Each line is a command, also where many were pasted at once.
+                // Each line is a command, even if many were pasted at once.
                 Ok(text) => {
                     let mut lines = text.split('\n');
                     let first = lines.next().unwrap_or_default().as_bytes().to_vec();
                     self.pasted.extend(lines.map(str::to_owned));
                     return Some(first);
                 }
-                // Who is subscribed leaves that first, on a new connection.
+                // A subscribed session first leaves its subscriptions, by reconnecting.
                 Err(ReadlineError::Interrupted | ReadlineError::Eof) if session.subscribed > 0 => {
                     if let Err(error) = session.connect() {
                         eprintln!("{error}");
@@ -275,7 +275,7 @@ impl Console {
         }
     }
 
-    /// Runs commands until somebody has enough.
+    /// Runs commands until the user leaves.
     pub fn run(&mut self, session: &mut Session) -> Leave {
         loop {
             if session.subscribed > 0
@@ -286,7 +286,8 @@ impl Console {
             let Some(line) = self.read(session) else { return Leave::Quit };
             let words = session.debugger.words(&line).map_or_else(|| resp::split_args(&line), Ok);
             let Ok(mut words) = words else {
-                // It can be called back and mended, but nobody knows whether it has a password in it.
+                // The user can recall the line and fix it, but it stays out of the file because it may contain a
+                // password.
                 if let Input::Terminal(editor) = &mut self.input {
                     let _ = editor.add_history_entry(String::from_utf8_lossy(&line).as_ref());
                 }
@@ -343,7 +344,7 @@ impl Console {
     }
 }
 
-/// Runs a command so many times; once more after connecting anew where the connection was lost.
+/// Runs a command `times` times. If the connection was lost, reconnects and retries once.
 fn execute(session: &mut Session, words: &[Vec<u8>], times: i64) {
     let started = Instant::now();
     for i in 0..times {

@@ -60,7 +60,7 @@ pub fn scan(session: &mut Session) -> Result<(), String> {
     })
 }
 
-/// Sends one command for each key at once; the replies in order.
+/// Sends one command per key in a pipeline, and returns the replies in order.
 fn ask_all(session: &mut Session, commands: &[Vec<Vec<u8>>]) -> Result<Vec<Value>, String> {
     let mut out = Vec::new();
     for words in commands {
@@ -71,7 +71,7 @@ fn ask_all(session: &mut Session, commands: &[Vec<Vec<u8>>]) -> Result<Vec<Value
     commands.iter().map(|_| connection.reply().map_err(|e| format!("Error: {e}"))).collect()
 }
 
-/// The command that tells how big a value of a type is, and what it counts.
+/// The command that returns the size of a value of this type, and its unit.
 fn sizer(kind: &str) -> Option<(&'static str, &'static str)> {
     Some(match kind {
         "string" => ("STRLEN", "bytes"),
@@ -127,7 +127,7 @@ pub fn big_keys(session: &mut Session, memory: bool, samples: Option<u64>) -> Re
             if let (Value::Error(text), true) = (&size, memory) {
                 return Err(format!("MEMORY USAGE error: {}", String::from_utf8_lossy(text)));
             }
-            // Where there is no number the key has gone or changed its type since.
+            // A reply that is not a number means that the key was deleted or changed its type.
             let size = size.as_int().map_or(0, |n| n.max(0) as u64);
             key_bytes += key.len() as u64;
             let tally = tallies.entry(kind.clone()).or_default();

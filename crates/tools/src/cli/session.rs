@@ -1,4 +1,5 @@
-//! A connection that is made anew when it breaks, with what the prompt shows of it: the database, an open MULTI, subscriptions.
+//! A connection that reconnects when it breaks, and the state that the prompt shows: the database, an open MULTI,
+//! subscriptions.
 
 use super::debugger::Debugger;
 use super::format::{self, Style};
@@ -7,7 +8,7 @@ use client::{Connection, reason};
 use resp::Value;
 use std::io::{self, Write};
 
-/// After so many redirections of one command the last answer counts: nodes may disagree for ever.
+/// After this many redirections of one command the last reply is final, because nodes may disagree forever.
 const REDIRECTIONS_MAX: usize = 16;
 
 /// The session.
@@ -16,7 +17,7 @@ pub struct Session {
     pub options: Options,
     /// The connection, while there is one.
     pub connection: Option<Connection>,
-    /// Whether MULTI was said.
+    /// Whether a MULTI is open.
     pub in_multi: bool,
     /// How many channels and patterns are subscribed.
     pub subscribed: i64,
@@ -25,7 +26,7 @@ pub struct Session {
     /// The database selected now; `options.target.db` is the one to go back to.
     pub db: i64,
     db_before_multi: i64,
-    /// How often the running command has been sent on to another node.
+    /// How often the current command has been redirected.
     redirections: usize,
 }
 
@@ -56,7 +57,7 @@ impl Session {
     /// Connects, logs in, selects the database and the protocol.
     ///
     /// # Errors
-    /// In words, as `redis-cli` says them.
+    /// The message that `redis-cli` prints.
     pub fn connect(&mut self) -> Result<(), String> {
         self.connection = None;
         (self.in_multi, self.subscribed, self.debugger) = (false, 0, Debugger::Off);
@@ -96,7 +97,7 @@ impl Session {
     /// Sends a command and returns the reply, connecting first where that is needed.
     ///
     /// # Errors
-    /// The connection failed; in words.
+    /// A message if the connection fails.
     pub fn call(&mut self, words: &[&[u8]]) -> Result<Value, String> {
         if self.connection.is_none() {
             self.connect()?;
@@ -111,7 +112,7 @@ impl Session {
     /// Reads one message or reply.
     ///
     /// # Errors
-    /// The connection failed; in words.
+    /// A message if the connection fails.
     pub fn read_next(&mut self) -> Result<Value, String> {
         self.connection.as_mut().ok_or("Error: not connected")?.reply().map_err(|error| {
             self.connection = None;
@@ -122,7 +123,7 @@ impl Session {
     /// Reads one message or reply and prints it.
     ///
     /// # Errors
-    /// The connection failed; in words.
+    /// A message if the connection fails.
     pub fn print_next(&mut self, verbatim: bool) -> Result<Value, String> {
         let value = self.read_next()?;
         self.print(&value, verbatim);
@@ -146,7 +147,7 @@ impl Session {
     /// Runs one command: sends it, prints what comes back, keeps track of the state.
     ///
     /// # Errors
-    /// The connection failed; in words.
+    /// A message if the connection fails.
     pub fn run(&mut self, words: &[Vec<u8>]) -> Result<Ended, String> {
         if self.connection.is_none() {
             self.connect()?;
@@ -204,7 +205,7 @@ impl Session {
             }
             let failed = matches!(value, Value::Error(_));
             if let (Value::Error(text), true) = (&value, self.options.error_status) {
-                // With -e an error goes where errors go, whatever the style.
+                // With -e an error goes to standard error, whatever the style.
                 eprintln!("{}", String::from_utf8_lossy(text));
             } else {
                 self.print(&value, is_verbatim(&lower));
@@ -217,7 +218,7 @@ impl Session {
         }
     }
 
-    /// Where a reply sends us, if we follow.
+    /// The redirection in a reply, if redirections are followed.
     fn redirection(&self, value: &Value) -> Option<Redirection> {
         let Value::Error(text) = value else { return None };
         if !self.options.cluster || self.redirections >= REDIRECTIONS_MAX {
@@ -243,7 +244,7 @@ impl Session {
         Ok(())
     }
 
-    /// Takes in a subscription message; whether it was one.
+    /// Tracks a subscription message. Returns whether the value was one.
     pub fn note(&mut self, value: &Value) -> bool {
         let (Value::Array(items) | Value::Push(items)) = value else { return false };
         let kind = items.first().and_then(|v| v.as_bytes()).unwrap_or(b"");
@@ -254,7 +255,7 @@ impl Session {
         false
     }
 
-    /// What a command that has succeeded changes for the prompt.
+    /// Updates the prompt's state after a command has succeeded.
     fn follow(&mut self, name: &str, words: &[Vec<u8>], failed: bool) {
         if failed {
             if name == "exec" {
@@ -302,7 +303,7 @@ struct Redirection {
 }
 
 impl Redirection {
-    /// An empty host means the one that said so, `here`.
+    /// An empty host means the node that replied, `here`.
     fn parse(text: &[u8], here: &str) -> Option<Self> {
         let mut words = std::str::from_utf8(text).ok()?.split(' ');
         let asking = match words.next()? {

@@ -1,8 +1,9 @@
-//! `rekindle check-rdb`: reads a whole RDB file and says whether it is good, and if not, where and what was being read.
+//! `rekindle check-rdb`: reads a whole RDB file and reports whether it is valid, and if not, where it failed and what
+//! was being read.
 //!
-//! The reading and judging is `persist::check`, and then the server's own loader, so that no file is called good that a server refuses; this is its command line, with the report in the lines that
-//! `redis-check-rdb` prints, so that scripts which look for them keep working. Limit: the file's auxiliary fields
-//! are reported without their offsets.
+//! `persist::check` checks the file, and then the server's own loader does, so that no file passes that a server would
+//! refuse. The report has the lines of `redis-check-rdb`, so that scripts which look for them keep working. Limit: the
+//! file's auxiliary fields are reported without their offsets.
 
 use super::{ServerOptions, ToolError, open, progress_of};
 use base::text::quoted;
@@ -40,7 +41,7 @@ fn check(options: Options) -> Result<bool, ToolError> {
     let progress = |bytes| bar.inc(bytes);
     let source = || Counted(Cursor::new(file.clone()), &progress);
     let report = check_rdb(source(), Default::default(), now_ms);
-    // What can be read need not be what a server can hold: it is asked, too.
+    // A server may refuse a file that parses, so the server's loader checks it too.
     let load = LoadOptions::from_config(&options.server.config(), now_ms);
     let loaded = match (report.is_good(), options.stats) {
         (false, _) => Ok(None),

@@ -123,7 +123,7 @@ fn progress_of<'a>(files: impl IntoIterator<Item = &'a Handle>) -> ProgressBar {
     progress_bar(files.into_iter().map(|file| Some(file.stat().ok()?.len)).sum())
 }
 
-/// The append-only file that `path` is the manifest of, if it has the name of one.
+/// The location of the append-only file, if `path` is named like a manifest.
 fn location_of(path: &Path) -> Option<Location> {
     Some(Location {
         dir: parent(path).to_owned(),
@@ -161,7 +161,7 @@ fn remove_when_stopped(temporary: PathBuf) -> io::Result<()> {
     std::thread::Builder::new().name("rk-signals".into()).spawn(body).map(drop)
 }
 
-/// Creates the file `path` with what `fill` writes, whole or not at all.
+/// Atomically creates the file `path` with what `fill` writes.
 fn write_whole<T>(path: &Path, fill: impl FnOnce(Handle) -> Result<T, ToolError>) -> Result<T, ToolError> {
     let temporary = path.with_file_name(format!("temp-{}.rdb", std::process::id()));
     remove_when_stopped(temporary.clone()).map_err(file_error(&temporary))?;

@@ -1,4 +1,4 @@
-//! `--tls`: certificates of an authority of their own, in the folder `tls` beside the processes' folders.
+//! `--tls`: certificates from a private authority, in the folder `tls` next to the processes' folders.
 
 use super::error::Error;
 use std::fs;
@@ -7,7 +7,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use tls::trial::Trial;
 
-/// How long the certificate is good, days.
+/// How long the certificate is valid, in days.
 const DAYS: u32 = 365;
 
 /// Files that all processes share.
@@ -17,7 +17,7 @@ pub struct Certificates {
 }
 
 impl Certificates {
-    /// Those of an earlier run, or new ones.
+    /// Reuses the certificates of an earlier run, or creates new ones.
     pub fn in_folder(base: &Path) -> Result<Self, Error> {
         let found = Self { folder: base.join("tls") };
         if found.path("ca.crt").exists() {
@@ -34,7 +34,7 @@ impl Certificates {
             .and_then(|()| private.open(found.path("server.key")))
             .and_then(|mut file| file.write_all(&issued.key))
             .map_err(|error| Error::Folder { path: found.folder.clone(), error })?;
-        // The last one tells that all are there.
+        // The file that is written last shows that all files exist.
         let authority = trial.authority().map_err(internal)?;
         write("ca.crt", &authority).map_err(|error| Error::Folder { path: found.folder.clone(), error })?;
         Ok(found)
@@ -44,7 +44,7 @@ impl Certificates {
         self.folder.join(name)
     }
 
-    /// The options of a process that takes encrypted connections alone on this port.
+    /// The options for a process that accepts only TLS connections on this port.
     pub fn options(&self, port: u16) -> Vec<String> {
         let file = |name: &str| self.path(name).display().to_string();
         let pairs = [
@@ -59,7 +59,7 @@ impl Certificates {
         pairs.into_iter().flat_map(|(name, value)| [name.to_owned(), value]).collect()
     }
 
-    /// How to connect to them.
+    /// The settings for connecting to those processes.
     pub fn client(&self) -> tls::ClientSettings {
         let file = self.path("ca.crt").display().to_string();
         tls::ClientSettings {

@@ -1,10 +1,11 @@
-//! What can go wrong in `rekindle up`, as whoever runs it reads it.
+//! The errors of `rekindle up`, as the user reads them.
 
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
-/// Why something could not be done. The first ones end the program, what an [`Action`](super::state::Action) meets is shown on the screen.
+/// Why something failed. The first variants end the program. Errors of an [`Action`](super::state::Action) are shown on
+/// the screen.
 #[derive(Debug)]
 pub enum Error {
     /// The ports do not fit below 65536.
@@ -13,27 +14,27 @@ pub enum Error {
     TooManyReplicas,
     /// The sentinels' ports, which follow from the primary's, do not fit below 65536.
     SentinelPortsTooHigh,
-    /// A port can't be listened on, as where somebody else does.
+    /// Listening on a port failed, for example because it is in use.
     Port { port: u16, option: &'static str, error: io::Error },
-    /// The folder is of an earlier run with processes on other ports.
+    /// The folder belongs to an earlier run that used other ports.
     OtherPorts { path: PathBuf, servers: Vec<u16>, sentinels: Vec<u16> },
     /// A folder or a file in it can't be written.
     Folder { path: PathBuf, error: io::Error },
-    /// Certificates can't be made; why, in OpenSSL's words.
+    /// Certificates can't be created, with OpenSSL's message.
     Certificates(String),
-    /// Signals can't be watched for.
+    /// Signal handlers can't be installed.
     Signals(io::Error),
     /// A thread can't be started; `what` says what it does.
     Thread { what: String, error: io::Error },
-    /// The terminal can't be used, or no longer.
+    /// The terminal is unusable or gone.
     Terminal(io::Error),
-    /// Plain lines can't be written, as where their reader is gone.
+    /// Plain lines can't be written, for example because their reader is gone.
     Output(io::Error),
-    /// A process has ended, or does not answer, while all are being started. `log` is the end of what it has logged.
+    /// A process exited, or did not answer, during startup. `log` is the end of its log.
     NotStarted { port: u16, log: String },
     /// A process can't be started.
     Spawn(io::Error),
-    /// A process can't be asked.
+    /// A process can't be reached.
     Unreachable(io::Error),
     /// A process answers with an error.
     Refused(String),
@@ -41,7 +42,7 @@ pub enum Error {
     Signal(io::Error),
     /// The process has ended.
     HasEnded,
-    /// No sentinel runs that could be asked.
+    /// No sentinel is running.
     NoSentinel,
     /// There is no primary.
     NoPrimary,

@@ -1,18 +1,18 @@
-//! How long a fail-over took, and where the time went, from what is seen of it.
+//! Measures how long a failover took, and where the time went, from the observed events.
 //!
 //! ```text
 //!   primary lost ──► +odown ──► +elected-leader ──► +switch-master
 //!        │ found dead   │   elected    │    promoted      │
 //!        └──────────────┴──────────────┴──────────────────┘ total
 //! ```
-//! All times are those at which this program heard of an event. The loss is the moment at which the primary was killed, frozen or cut
-//! off here, or seen to have ended; where none of that is known it is the last time that the primary answered. A hand-over on
-//! request begins with the request and has no parts.
+//! All times are when this program learned of an event. The loss is when this program killed, froze or cut off the
+//! primary, or saw it exit. Otherwise it is the primary's last answer. A requested handover starts at the request and
+//! has no phases.
 
 use std::fmt;
 use std::time::Duration;
 
-/// What happens, as far as it matters here.
+/// An event that matters for timing a failover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step<'a> {
     /// The primary on this port cannot be reached from now on.
@@ -21,19 +21,19 @@ pub enum Step<'a> {
     Back(u16),
     /// The primary on this port has answered.
     Answered(u16),
-    /// A hand-over was asked for.
+    /// A handover was requested.
     Asked,
     /// Sentinels agree that the primary is down.
     Odown,
-    /// A sentinel may fail over.
+    /// A sentinel was elected to run the failover.
     Elected,
-    /// A fail-over was given up.
+    /// A failover was aborted.
     Aborted,
     /// The primary has moved from one port to another one.
     Switched(u16, u16),
     /// The number of acknowledged writes that are missing on the new primary, on this port.
     Counted(u16, u64),
-    /// An event that says nothing here.
+    /// An event that does not matter here.
     Other(&'a str),
 }
 
@@ -53,7 +53,7 @@ impl<'a> Step<'a> {
     }
 }
 
-/// A fail-over that has ended.
+/// A completed failover.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
     /// The port of the old primary.
@@ -62,13 +62,13 @@ pub struct Report {
     pub to: u16,
     /// From the loss, or the request, to the new primary.
     pub total: Duration,
-    /// What it consists of; none where it was asked for.
+    /// The phases, or `None` for a requested handover.
     pub parts: Option<Parts>,
-    /// Acknowledged writes that are lost, where some were made and have been counted.
+    /// Acknowledged writes that were lost, if there were writes and they have been counted.
     pub lost: Option<u64>,
 }
 
-/// Where the time went. They add up to the total.
+/// The phases of a failover, which add up to the total.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Parts {
     /// Until sentinels agreed that the primary is down.
@@ -86,7 +86,7 @@ impl fmt::Display for Report {
         write!(f, "{} → {} in {} s", self.from, self.to, shown(hundredths(self.total)))?;
         match self.parts {
             Some(Parts { found_dead, elected, promoted: _ }) => {
-                // The moments are rounded, not the parts, so that the parts as shown add up to the total as shown.
+                // The timestamps are rounded, not the phases, so that the phases shown add up to the total shown.
                 let (found_at, elected_at) = (hundredths(found_dead), hundredths(found_dead + elected));
                 let [found, elected, promoted] =
                     [found_at, elected_at - found_at, hundredths(self.total) - elected_at].map(shown);
@@ -102,10 +102,10 @@ impl fmt::Display for Report {
     }
 }
 
-/// Follows fail-overs. At most one is under way.
+/// Tracks failovers. At most one is in progress.
 #[derive(Debug, Default)]
 pub struct Tracker {
-    /// When a server was lost; it is a loss of the primary if the primary then moves away from it.
+    /// When each server was lost. A loss counts as the primary's if a failover then moves away from that server.
     losses: Vec<(u16, Duration)>,
     answered: Option<(u16, Duration)>,
     asked: Option<Duration>,
@@ -115,7 +115,7 @@ pub struct Tracker {
 }
 
 impl Tracker {
-    /// The last one that has ended.
+    /// The last completed failover.
     pub fn last(&self) -> Option<&Report> {
         self.last.as_ref()
     }
@@ -125,7 +125,7 @@ impl Tracker {
         self.asked.is_some()
     }
 
-    /// Takes a step at a time since the start of the program; whether there is a new report, or one that has become fuller.
+    /// Applies a step at `now`, the time since the program started. Returns whether a report was added or extended.
     pub fn apply(&mut self, now: Duration, step: Step<'_>) -> bool {
         match step {
             Step::Lost(port) => {
@@ -137,7 +137,7 @@ impl Tracker {
             Step::Back(port) => self.losses.retain(|(lost, _)| *lost != port),
             Step::Answered(port) => self.answered = Some((port, now)),
             Step::Asked => self.asked = Some(now),
-            // Each sentinel tells it; the first one counts.
+            // Every sentinel reports this, and the first report counts.
             Step::Odown => self.odown = self.odown.or(Some(now)),
             Step::Elected => self.elected = self.elected.or(Some(now)),
             // The next attempt has its own election.
@@ -158,7 +158,7 @@ impl Tracker {
         let repeated = self.last.as_ref().is_some_and(|last| (last.from, last.to) == (from, to));
         let (asked, odown, elected) = (self.asked.take(), self.odown.take(), self.elected.take());
         if repeated && asked.is_none() && elected.is_none() {
-            // Another sentinel tells the same.
+            // Another sentinel reports the same switch.
             return false;
         }
         let lost = self.losses.iter().find(|(port, _)| *port == from).map(|(_, at)| *at);
@@ -218,7 +218,7 @@ mod tests {
         let full = format!("{line}; 0 acknowledged writes lost");
         let mut tracker = Tracker::default();
         assert_eq!(run(&mut tracker, &steps), [line.to_owned(), full]);
-        // Back again, and once more back: each has its line.
+        // Two more failovers follow, and each gets its own line.
         let again = [
             (9000, Step::Back(6379)),
             (10_000, Step::Lost(6380)),

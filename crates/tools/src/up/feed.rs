@@ -14,7 +14,7 @@ const SAME_EVENT: Duration = Duration::from_secs(3);
 /// Where a line comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Source {
-    /// Something that was done or seen here.
+    /// Something that this program did or saw.
     Here,
     /// How long a failover took.
     Report,
@@ -32,7 +32,7 @@ pub struct Line {
 }
 
 impl Line {
-    /// As it is shown, with its time to the millisecond or, where there is little room, to the second.
+    /// The line as shown. Its time has milliseconds only if there is room.
     pub fn shown(&self, with_milliseconds: bool) -> String {
         let Self { clock, source, text } = self;
         let clock = if with_milliseconds { clock.as_str() } else { &clock[..8] };
@@ -74,12 +74,12 @@ impl Feed {
         self.lines.push(Line { clock, source, text });
     }
 
-    /// Something has happened here.
+    /// Adds a line for something that this program did or saw.
     pub fn add(&mut self, text: String) {
         self.push(Source::Here, text);
     }
 
-    /// How long a failover took; a fuller report takes the place of the one before and is the latest line again.
+    /// Adds the report of a failover. An extended report replaces the earlier one, and becomes the latest line.
     pub fn report(&mut self, text: String) {
         if let Some(last) = self.lines.iter().rposition(Line::is_report)
             && text.starts_with(&self.lines[last].text)
@@ -138,7 +138,7 @@ mod tests {
         feed.add("you kill 127.0.0.1:7001".into());
         hear(&mut feed, Duration::ZERO, 2);
         hear(&mut feed, Duration::ZERO, 3);
-        // The same sentinel sees it once more: that is another event.
+        // A repeat from the same sentinel is a new event.
         hear(&mut feed, Duration::ZERO, 3);
         let shown: Vec<String> = feed.lines().iter().map(|line| line.shown(true)[13..].to_owned()).collect();
         assert_eq!(

@@ -1,13 +1,13 @@
-//! A load of writes, and how many of those that were acknowledged a fail-over has lost.
+//! A write load that counts how many acknowledged writes a failover lost.
 //!
-//! One connection sets a few keys to ever higher numbers, asks the sentinels who the primary is when it fails, as any client does,
-//! and first reads there what has arrived:
+//! One connection sets a few keys to increasing numbers. When it fails, it asks the sentinels for the primary, as any
+//! client does, and first reads which writes reached the new primary:
 //!
 //! ```text
 //!   SET up:load:7 1207 ─► OK        acknowledged for up:load:7:  1007 1107 1207
 //!   GET up:load:7      ─► 1107      found on the new primary: all above it are lost, here one
 //! ```
-//! A write whose answer did not come may be there or not: it counts as neither.
+//! A write that got no reply may or may not have been applied, so it counts as neither acknowledged nor lost.
 
 use super::NAME;
 use super::nodes::Endpoint;
@@ -22,17 +22,17 @@ use std::time::{Duration, Instant};
 
 /// How many keys are written.
 const KEYS: usize = 100;
-/// Numbers that are remembered for each key; the latest ones, since what is lost is at the end.
+/// How many numbers are remembered for each key. The latest are kept, since a failover loses the latest writes.
 const REMEMBERED: usize = 10_000;
 /// How often a batch of writes is sent.
 const BATCH_PERIOD: Duration = Duration::from_millis(10);
-/// After this long a silence of the primary the sentinels are asked again.
+/// If the primary is silent for this long, the sentinels are asked again.
 const SILENCE_MAX: Duration = Duration::from_millis(300);
 /// How long a sentinel may take to answer.
 const SENTINEL_TIMEOUT: Duration = Duration::from_millis(200);
 /// How long the writer waits before it asks for the primary again.
 const RETRY_PERIOD: Duration = Duration::from_millis(20);
-/// How often a load that is off looks whether it is on.
+/// How often a paused load checks whether it was switched on.
 const OFF_PERIOD: Duration = Duration::from_millis(50);
 
 /// What the rest of the program shares with the load.
@@ -40,7 +40,7 @@ const OFF_PERIOD: Duration = Duration::from_millis(50);
 pub struct Shared {
     /// Whether it is switched on.
     pub is_on: AtomicBool,
-    /// The primary's port as it is known here, for where there are no sentinels; 0 where there is none.
+    /// The primary's port as this program knows it, for runs without sentinels. 0 if there is no primary.
     pub primary: AtomicU16,
     /// How connections are encrypted, if they are.
     pub tls: Option<tls::ClientSettings>,
@@ -71,7 +71,7 @@ impl Ledger {
         numbers.push_back(number);
     }
 
-    /// Forgets the acknowledged writes of a key that are above `found`, which is what it holds, and returns how many they are.
+    /// Forgets a key's acknowledged writes above `found`, its current value, and returns their count.
     fn forget_above(&mut self, key: usize, found: u64) -> u64 {
         let numbers = &mut self.keys[key];
         let before = numbers.len();
@@ -112,8 +112,8 @@ struct Load {
 }
 
 impl Load {
-    /// Writes to the primary on this port until the load is switched off or the connection fails. Where another primary was written
-    /// to before, what it has lost is counted first.
+    /// Writes to the primary on this port until the load is switched off or the connection fails. If the primary has
+    /// changed, first counts the lost writes.
     fn write_to(&mut self, port: u16, shared: &Shared, events: &Sender) -> io::Result<()> {
         let mut connection = shared.endpoint(port).connect(Some(SILENCE_MAX))?;
         if port != self.port && !self.ledger.is_empty() {
@@ -126,7 +126,7 @@ impl Load {
         while shared.is_on.load(Ordering::Relaxed) {
             std::thread::sleep(BATCH_PERIOD);
             due = due.max((start.elapsed().as_secs_f64() * f64::from(self.rate)) as u64);
-            // What a pause has left undone is not made up for all at once.
+            // Writes missed during a pause are not sent all at once.
             let count = (due - sent).min(u64::from(self.rate).div_ceil(10));
             sent = due;
             self.write_batch(&mut connection, count)?;
@@ -170,7 +170,7 @@ impl Load {
     }
 }
 
-/// The primary's port, as the first sentinel says that answers.
+/// The primary's port, according to the first sentinel that answers.
 fn ask_for_primary(sentinels: &[u16], shared: &Shared) -> Option<u16> {
     if sentinels.is_empty() {
         return Some(shared.primary.load(Ordering::Relaxed)).filter(|port| *port != 0);
@@ -203,7 +203,7 @@ mod tests {
             ledger.acknowledge(7, number);
         }
         ledger.acknowledge(8, 8);
-        // 207 was not acknowledged and is there: it hides nothing.
+        // 207 was applied without being acknowledged, which must not hide a loss.
         assert_eq!(ledger.forget_above(7, 207), 2);
         assert_eq!(ledger.forget_above(7, 207), 0);
         assert_eq!(ledger.forget_above(8, 8), 0);

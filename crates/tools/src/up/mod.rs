@@ -1,12 +1,12 @@
 //! `rekindle up`: one primary, its replicas and three sentinels on this machine, shown live, stopped together.
 //!
-//! Servers and sentinels are ordinary processes of this very program. Threads ask and hear them; what they tell goes with its time into
-//! one state, which says what is to be done, and from which the screen is drawn:
+//! Servers and sentinels are ordinary processes of this program. Threads poll and subscribe to them, and send
+//! timestamped events to one state. The state decides the actions, and the screen is drawn from it:
 //!
 //! ```text
 //!   threads.rs ──Event──► state.rs ──Action──► nodes.rs      processes: start, kill, freeze, cut off, restart, stop (error.rs: what fails)
 //!   load.rs               │ feed.rs      what has happened, in the words of words.rs
-//!   (writes, and counts   │ failover.rs  how long a fail-over took, and where the time went
+//!   (writes, and counts   │ failover.rs  how long a failover took, and where the time went
 //!   what is lost)         │
 //!                         ▼
 //!                view.rs on a terminal, else plain.rs
@@ -41,17 +41,17 @@ use std::time::{Duration, Instant};
 
 /// The name that the sentinels know the primary by.
 const NAME: &str = "mymaster";
-/// Sentinels' ports are the servers' ports and this, as with Redis's defaults.
+/// The offset from the servers' ports to the sentinels' ports, as with Redis's defaults.
 const SENTINEL_PORTS: u16 = 20_000;
-/// Writes a second of the load that a key switches on.
+/// Writes per second of the load that a key switches on.
 const LOAD_RATE: u32 = 1000;
 /// How often plain lines of the processes are printed.
 const PERIOD: Duration = Duration::from_secs(1);
-/// How often the screen is drawn and processes are looked at where nothing else happens.
+/// How often the screen is drawn and the processes are checked while no events arrive.
 const TICK: Duration = Duration::from_millis(100);
 /// How often the screen is drawn at most.
 const DRAW_PERIOD: Duration = Duration::from_millis(50);
-/// How many events are taken in at most before the screen is drawn.
+/// The maximum number of events handled before the screen is drawn.
 const EVENTS_AT_ONCE: usize = 100;
 
 /// Starts a primary, its replicas and sentinels on this machine and shows them; Ctrl-C stops them all.
@@ -94,7 +94,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// What is to be started, and its port.
+    /// The processes to start, and their ports.
     fn planned(&self) -> Result<Vec<(Service, u16)>, Error> {
         let range = |first: u16, n: u16| first.checked_add(n).map(|end| first..end);
         let count = self.replicas.checked_add(1).ok_or(Error::TooManyReplicas)?;
@@ -129,7 +129,7 @@ pub fn main(args: &[String]) -> ExitCode {
     match run(&options) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // Where there is no terminal any more, nobody reads it.
+            // If the terminal is gone, the message has no reader anyway.
             let _ = writeln!(io::stderr(), "rekindle up: {error}");
             ExitCode::FAILURE
         }
@@ -138,7 +138,7 @@ pub fn main(args: &[String]) -> ExitCode {
 
 fn run(options: &Options) -> Result<(), Error> {
     let planned = options.planned()?;
-    // All at the same time: two may have been given the same port.
+    // All ports are held at once, to detect two processes that were given the same port.
     let listeners = planned.iter().map(|(service, port)| {
         TcpListener::bind(("127.0.0.1", *port)).map_err(|error| {
             let option = if *service == Service::Server { "--port" } else { "--sentinel-port" };
@@ -146,14 +146,14 @@ fn run(options: &Options) -> Result<(), Error> {
         })
     });
     drop(listeners.collect::<Result<Vec<_>, Error>>()?);
-    // Sockets have short paths, so they are not in the folder that was asked for.
+    // Socket paths must be short, so the sockets are not in the requested folder.
     let scratch = std::env::temp_dir().join(format!("rekindle-up-{}", std::process::id()));
     fs::create_dir_all(&scratch).map_err(|error| Error::Folder { path: scratch.clone(), error })?;
     let base = options.dir.clone().unwrap_or_else(|| scratch.clone());
     // The servers have working folders of their own.
     let base = std::path::absolute(&base).map_err(|error| Error::Folder { path: base, error })?;
     let stop = Arc::new(AtomicBool::new(false));
-    // Of Ctrl-C and Ctrl-\, of `kill`, and of a terminal that is closed.
+    // The signals of Ctrl-C and Ctrl-\, of `kill`, and of a closed terminal.
     use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
     for signal in [SIGINT, SIGQUIT, SIGTERM, SIGHUP] {
         signal_hook::flag::register(signal, stop.clone()).map_err(Error::Signals)?;
@@ -183,7 +183,7 @@ fn run_all(
     watch(options, nodes, state, base, shared, stop)
 }
 
-/// Shows all until it is to end.
+/// Shows the state until the program has to end.
 fn watch(
     options: &Options,
     nodes: &mut [Node],
@@ -216,7 +216,8 @@ fn watch(
     result.map(drop)
 }
 
-/// Takes in the events that have come, after a wait for the first one, and does what they ask for. Says whether the program goes on.
+/// Waits for an event, then applies all pending events and performs their actions. Returns whether the program
+/// continues.
 fn take_events(
     events: &mpsc::Receiver<Event>,
     start: Instant,
@@ -276,7 +277,7 @@ impl Display {
     }
 }
 
-/// Does what was asked for.
+/// Performs an action.
 fn perform(action: Action, nodes: &mut [Node], state: &State, shared: &Shared) -> Result<(), Error> {
     match action {
         Action::Kill(node) => {
@@ -342,7 +343,7 @@ impl Screen {
 
     fn close(self, has_failed: bool) {
         if ratatui::try_restore().is_err() || has_failed {
-            // The terminal is gone. Its end would complain of that to the same terminal, and panic.
+            // The terminal is gone. Dropping it would print an error to the same terminal, and panic.
             std::mem::forget(self.terminal);
         }
     }

@@ -35,7 +35,7 @@ const NOWHERE: &[u8] = b"192.0.2.1";
 /// What a process is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Service {
-    /// A primary or a replica, as it happens.
+    /// A primary or a replica; the role can change.
     Server,
     /// A sentinel.
     Sentinel,
@@ -90,7 +90,7 @@ impl Endpoint {
     }
 }
 
-/// Writes the files of all processes. What an earlier run has learnt is kept: roles may have changed.
+/// Writes the files of all processes. The state of an earlier run is kept, because roles may have changed.
 pub fn prepare(options: &Options, planned: &[(Service, u16)], base: &Path) -> Result<(), Error> {
     check_earlier(planned, base)?;
     for (service, port) in planned {
@@ -113,7 +113,8 @@ pub fn prepare(options: &Options, planned: &[(Service, u16)], base: &Path) -> Re
     Ok(())
 }
 
-/// Refuses a folder of processes on other ports: these know each other by their ports, and would look for those that are missing.
+/// Refuses a folder from a run on other ports. Its processes know each other by port, and would look for peers that are
+/// missing.
 fn check_earlier(planned: &[(Service, u16)], base: &Path) -> Result<(), Error> {
     let Ok(folders) = fs::read_dir(base) else { return Ok(()) };
     let earlier = folders.flatten().filter_map(|folder| {
@@ -135,14 +136,15 @@ fn check_earlier(planned: &[(Service, u16)], base: &Path) -> Result<(), Error> {
     Err(Error::OtherPorts { path: base.to_owned(), servers, sentinels })
 }
 
-/// A sentinel's file with this time instead of the one that it has.
+/// A sentinel's file with its down-after time replaced.
 fn with_down_after(file: &str, down_after_ms: u64) -> String {
     let setting = format!("sentinel down-after-milliseconds {NAME} ");
     let others = file.lines().filter(|line| !line.starts_with(&setting));
     others.map(|line| format!("{line}\n")).collect::<String>() + &format!("{setting}{down_after_ms}\n")
 }
 
-/// Starts all and waits until they answer: servers, then sentinels, which then find all replicas at once.
+/// Starts all processes and waits until they answer. Sentinels start after the servers, so that they find all replicas
+/// at once.
 pub fn start_all(
     planned: &[(Service, u16)],
     base: &Path,
@@ -207,20 +209,20 @@ fn spawn(
         Service::Server => command.arg("server").arg(file).arg("--unixsocket").arg(socket),
         Service::Sentinel => command.arg("sentinel").arg(file),
     };
-    // The file may be of a run that was encrypted, or was not.
+    // The file may come from a run with a different TLS setting.
     match certificates {
         Some(certificates) => command.args(certificates.options(port)),
         None => command.args(["--port", &port.to_string(), "--tls-port", "0", "--tls-replication", "no"]),
     };
     // A process group of its own: Ctrl-C reaches this program, which then stops the others in order.
     std::os::unix::process::CommandExt::process_group(&mut command, 0);
-    // All are started by the main thread, which lives as long as the program.
+    // The main thread starts all processes, and it lives as long as the program.
     sys::child::end_with_this_thread(&mut command);
     command.stdin(Stdio::null()).stdout(Stdio::null()).spawn().map_err(Error::Spawn)
 }
 
 impl Node {
-    /// Where it is asked.
+    /// Where the process takes commands.
     pub fn endpoint(&self) -> Endpoint {
         match self.service {
             Service::Server => Endpoint::Socket(self.socket.clone()),
@@ -243,7 +245,7 @@ impl Node {
                 return Err(Error::NotStarted { port: self.port, log: self.last_words() });
             }
             if late {
-                // It answers, and what keeps it from its primary can be seen.
+                // The server answers, so the user can see why it is not linked to its primary.
                 return Ok(());
             }
             std::thread::sleep(Duration::from_millis(20));
@@ -257,7 +259,7 @@ impl Node {
 
     /// Kills it as a power cut would.
     pub fn kill(&mut self) {
-        // One that has ended by itself needs no killing.
+        // A process that has already exited needs no killing.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
@@ -270,12 +272,12 @@ impl Node {
         kill_process(pid, signal).map_err(|error| Error::Signal(error.into()))
     }
 
-    /// Stops the process where it is.
+    /// Suspends the process.
     pub fn freeze(&mut self) -> Result<(), Error> {
         self.signal(Signal::STOP)
     }
 
-    /// Lets it go on.
+    /// Resumes the process.
     pub fn thaw(&mut self) -> Result<(), Error> {
         self.signal(Signal::CONT)
     }
@@ -315,7 +317,7 @@ impl Node {
         if self.has_ended() {
             return;
         }
-        // A frozen process would not hear that it is to stop. One that has just ended needs neither.
+        // A frozen process would not act on the signal to stop. A process that has just exited needs neither signal.
         let _ = self.thaw();
         let _ = self.endpoint().call(&[b"SHUTDOWN", b"NOW"]);
         let deadline = Instant::now() + TIMEOUT;
@@ -330,7 +332,7 @@ impl Node {
 }
 
 impl Drop for Node {
-    /// No process is left behind where something fails. Where this program is killed, the kernel sees to it.
+    /// Leaves no process behind after a failure. If this program is killed, the kernel ends its children.
     fn drop(&mut self) {
         if !self.has_ended() {
             self.kill();
@@ -338,7 +340,8 @@ impl Drop for Node {
     }
 }
 
-/// Stops all in order: sentinels first, that they start no fail-over; then replicas, that they do not see their primary vanish.
+/// Stops all processes in order: sentinels first, so that they start no failover, then replicas, so that they do not
+/// see their primary vanish.
 pub fn stop_all(nodes: &mut [Node], primary: Option<u16>) {
     let order = |node: &Node| match node.service {
         Service::Sentinel => 0,

@@ -9,7 +9,7 @@ use std::time::Duration;
 /// Prints one line.
 ///
 /// # Errors
-/// Whoever read the lines may be gone: that ends the watching, and is no panic that would leave the processes behind.
+/// If the reader of the lines is gone. That ends the run cleanly, whereas a panic would leave the processes behind.
 pub fn print(line: &str) -> Result<(), Error> {
     writeln!(io::stdout(), "{line}").map_err(Error::Output)
 }

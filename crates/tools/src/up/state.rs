@@ -1,4 +1,4 @@
-//! All that is known and chosen: it takes events with their time, and says what is to be done. The screen is drawn from it alone.
+//! The state of `rekindle up`: it takes timestamped events and returns actions. The screen is drawn from it alone.
 
 use super::error::Error;
 use super::failover::{Step, Tracker};
@@ -15,12 +15,12 @@ use std::time::Duration;
 const SAMPLES: usize = 120;
 /// How often the primary publishes a heartbeat. One that has not come when the next one is due is late.
 pub const BEAT_PERIOD: Duration = Duration::from_millis(100);
-/// How long after a fail-over some answers of sentinels may be from before it.
+/// For this long after a failover, sentinels' answers may still predate it.
 const SWITCH_TIME: Duration = Duration::from_secs(2);
 /// How long a message stays.
 const MESSAGE_TIME: Duration = Duration::from_secs(6);
 
-/// What the threads tell.
+/// What the threads report.
 #[derive(Debug)]
 pub enum Event {
     /// A process has answered INFO, or did not.
@@ -61,7 +61,7 @@ pub enum Action {
     Quit,
 }
 
-/// What was done to a process here.
+/// What this program has done to a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Condition {
     Running,
@@ -76,7 +76,7 @@ pub struct Seen {
     pub service: Service,
     pub port: u16,
     pub condition: Condition,
-    /// What it answered last; nothing while it does not answer.
+    /// The last INFO reply, or `None` while the process does not answer.
     pub info: Option<Info>,
     /// Commands on data each second.
     pub ops: VecDeque<u64>,
@@ -154,7 +154,7 @@ pub struct State {
 }
 
 impl State {
-    /// Of these processes; the load writes `rate` times a second once it is on.
+    /// The state for these processes. The load writes `rate` times a second once it is on.
     pub fn new(planned: &[(Service, u16)], rate: u32, load_is_on: bool) -> Self {
         Self {
             nodes: planned.iter().map(|(service, port)| Seen::new(*service, *port)).collect(),
@@ -182,20 +182,20 @@ impl State {
         self.nodes.iter().position(|node| node.service == Service::Server && Some(node.port) == self.primary)
     }
 
-    /// The process that keys act upon. Until one is chosen it is the primary; one that a key has frozen or cut off stays it, though
-    /// another one becomes the primary, so that the same key undoes it.
+    /// The process that keys act on. It is the primary until the user selects another. A process that a key has frozen
+    /// or cut off stays selected even after a failover, so that the same key undoes the action.
     pub fn chosen(&self) -> usize {
         let is_held = |node: &Seen| matches!(node.condition, Condition::Frozen | Condition::CutOff);
         let held = || self.nodes.iter().position(is_held);
         self.chosen.or_else(held).or_else(|| self.primary_position()).unwrap_or(0)
     }
 
-    /// What is to be said at the moment.
+    /// The message to show now, if any.
     pub fn message(&self, now: Duration) -> Option<&str> {
         self.message.as_ref().filter(|(at, _)| now < *at + MESSAGE_TIME).map(|(_, text)| text.as_str())
     }
 
-    /// How far a replica is behind: the age of what it has heard last, which grows while nothing comes.
+    /// A replica's lag: the age of the last heartbeat that it received, which grows while none arrives.
     pub fn lag(&self, node: usize, now: Duration) -> Option<Duration> {
         let seen = &self.nodes[node];
         let (sent, delay) = seen.beat.filter(|_| Some(seen.port) != self.primary)?;
@@ -203,7 +203,7 @@ impl State {
         Some(if is_late { now - sent - BEAT_PERIOD } else { delay })
     }
 
-    /// Takes an event in at a time since the start; what it asks for.
+    /// Applies an event at `now`, the time since the start. Returns the action that it calls for, if any.
     pub fn apply(&mut self, now: Duration, event: Event) -> Option<Action> {
         match event {
             Event::Info { node, info } => self.informed(now, node, info),
@@ -262,7 +262,7 @@ impl State {
             Some(opinion) if is_settled => self.primary = Some(opinion),
             // The sentinels' answers to INFO are older than what they have published.
             Some(_) => {}
-            // Where no sentinels watch it is who says so.
+            // Without sentinels, the primary is the server that reports that role.
             None => {
                 let known = self.primary_position().is_some_and(|known| self.nodes[known].says_primary());
                 if says_primary && !known {
@@ -295,7 +295,7 @@ impl State {
         }
     }
 
-    /// What was asked for is done, or could not be.
+    /// Records the result of an action.
     pub fn done(&mut self, now: Duration, action: Action, result: Result<(), Error>) {
         let address = |node: usize| self.nodes[node].address();
         let (what, node) = match action {
@@ -538,7 +538,7 @@ mod tests {
         inform(&mut state, 1000, 0, &info(10, 100));
         inform(&mut state, 1500, 0, &info(10, 900));
         inform(&mut state, 2000, 0, &info(60, 1000));
-        // It was restarted: the counters begin anew.
+        // The server was restarted, so its counters start over.
         inform(&mut state, 2500, 0, &info(1, 1));
         inform(&mut state, 3000, 0, &info(2, 2));
         assert_eq!(state.nodes[0].ops, [10, 0, 100, 2]);
@@ -571,10 +571,10 @@ mod tests {
         let text = "mymaster 127.0.0.1 7001 127.0.0.1 7002".to_owned();
         state.apply(Duration::ZERO, Event::Sentinel { by: 27001, name: "+switch-master".into(), text });
         inform(&mut state, 1, 1, "role:master\r\n");
-        // The old one is cut off and still takes itself for the primary.
+        // The old primary is cut off and still reports itself as the primary.
         inform(&mut state, 2, 0, "role:master\r\n");
         assert_eq!(state.primary(), Some(7002));
-        // So do sentinels that have not heard of it, for a while.
+        // Sentinels that have not heard of the failover also name it for a while.
         let named =
             |port: u16| format!("master0:name=mymaster,status=ok,address=127.0.0.1:{port},slaves=2,sentinels=1\r\n");
         inform(&mut state, 3, 3, &named(7001));

@@ -1,4 +1,4 @@
-//! The threads that watch, and what each of them sends to the main one.
+//! The watcher threads, and the events that each sends to the main thread.
 //!
 //! ```text
 //!   for each process    asks INFO twice a second                              ─► Info
@@ -8,7 +8,8 @@
 //!                       replication stream, so their age is the lag           ─► Beat
 //!   one                 reads the keys, one writes the load                   ─► Key, Wrote, Counted
 //! ```
-//! A frozen process keeps only its own threads waiting. All threads end with the program; that one panics is an event (`ThreadFailed`).
+//! A frozen process blocks only its own threads. All threads end with the program. A panic in one of them becomes an
+//! event (`ThreadFailed`).
 
 use super::error::Error;
 use super::load::{self, Shared};
@@ -34,7 +35,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The channel of the heartbeats.
 const CHANNEL: &[u8] = b"rekindle:up:heartbeat";
 
-/// Where the threads send to. What is sent when nobody listens any more is dropped: the program ends.
+/// The threads' channel. Events sent after the receiver is gone are dropped, because the program is ending.
 #[derive(Debug, Clone)]
 pub struct Sender(mpsc::Sender<Event>);
 
@@ -60,7 +61,7 @@ impl Sender {
     }
 }
 
-/// Starts all of them. Times are counted from `start`.
+/// Starts all threads. Times are counted from `start`.
 pub fn start(
     nodes: &[Node],
     start: Instant,
@@ -115,7 +116,7 @@ pub fn start(
 fn ask(node: usize, endpoint: &Endpoint, events: &Sender) {
     let mut connection: Option<Connection> = None;
     loop {
-        // A fail-over closes the connections of clients, so one that is lost tells nothing yet.
+        // A failover closes client connections, so a lost connection alone does not mean that the process is down.
         let mut info = None;
         for _ in 0..2 {
             if connection.is_none() {
@@ -134,7 +135,7 @@ fn ask(node: usize, endpoint: &Endpoint, events: &Sender) {
     }
 }
 
-/// Subscribes, gives the parts of each message as texts, and reconnects for ever.
+/// Subscribes, passes on the parts of each message as text, and reconnects forever.
 fn listen(endpoint: &Endpoint, command: &[u8], channel: &[u8], mut take: impl FnMut(Vec<String>)) {
     loop {
         // An error means that the process is gone or has closed the connection: the next round retries.
@@ -161,7 +162,7 @@ fn listen_once(
     }
 }
 
-/// Publishes the time on the primary, whichever that is.
+/// Publishes the time on the current primary.
 fn publish(servers: &[(u16, Endpoint)], start: Instant, shared: &Shared, events: &Sender) {
     let mut connection: Option<(u16, Connection)> = None;
     loop {
@@ -181,7 +182,7 @@ fn publish(servers: &[(u16, Endpoint)], start: Instant, shared: &Shared, events:
     }
 }
 
-/// The keys that are pressed; reading from a terminal that has been closed may never come back.
+/// Reads key presses. A read from a closed terminal may never return.
 fn read_keys(events: &Sender) {
     while let Ok(event) = event::read() {
         if let TerminalEvent::Key(key) = event {

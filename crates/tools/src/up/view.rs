@@ -26,9 +26,9 @@ use std::time::Duration;
 
 /// The narrowest screen.
 const WIDTH_MIN: u16 = 50;
-/// The lowest screen.
+/// The minimum height of the screen.
 const HEIGHT_MIN: u16 = 10;
-/// From so many columns on there is room for all columns of the table.
+/// From this width on, all columns of the table fit.
 const WIDE: u16 = 80;
 /// Lines for events that are kept free before sentinels get a line each.
 const EVENTS_MIN: u16 = 6;
@@ -49,7 +49,7 @@ const HELP: &[&str] = &[
     "lag: how long the primary's stream takes to come; it grows while nothing comes",
 ];
 
-/// Draws all of it.
+/// Draws the whole screen.
 pub fn draw(frame: &mut Frame, state: &State, folder: &str, now: Duration) {
     let area = frame.area();
     if area.width < WIDTH_MIN || area.height < HEIGHT_MIN {
@@ -116,7 +116,7 @@ fn of_service(state: &State, service: Service) -> Vec<usize> {
     (0..state.nodes.len()).filter(|node| state.nodes[*node].service == service).collect()
 }
 
-/// A word for how a process is, and whether all is well with it.
+/// A word for a process's condition, and its colour.
 fn condition(state: &State, seen: &Seen) -> (&'static str, Color) {
     match seen.condition {
         Condition::Frozen => return ("frozen", Color::Yellow),
@@ -129,7 +129,7 @@ fn condition(state: &State, seen: &Seen) -> (&'static str, Color) {
     }
     match (seen.field("role"), Some(seen.port) == state.primary()) {
         ("master", true) => ("primary", Color::Green),
-        // It takes itself for the primary and has not been told yet.
+        // The server still reports itself as the primary, and has not been reconfigured yet.
         ("master", false) => ("stale", Color::Yellow),
         _ if seen.field("master_link_status") == "up" => ("replica", Color::Reset),
         _ => ("no link", Color::Yellow),
@@ -223,7 +223,7 @@ fn opinion(seen: &Seen) -> (String, Color) {
 
 fn draw_sentinels(frame: &mut Frame, state: &State, sentinels: &[usize], area: Rect) {
     if usize::from(area.height) < sentinels.len() {
-        // One line for all: how many of them see what.
+        // One line summarizes all sentinels, with a count for each opinion.
         let mut opinions: Vec<(String, usize)> = Vec::new();
         for node in sentinels {
             let (text, _) = opinion(&state.nodes[*node]);

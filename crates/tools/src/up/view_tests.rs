@@ -9,7 +9,7 @@ use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
 const PRIMARY: u16 = 6379;
 
-/// A primary with so many replicas and three sentinels, after a fail-over from a dead primary.
+/// A primary with so many replicas and three sentinels, after a failover from a dead primary.
 fn state(replicas: u16) -> State {
     let servers = (0..=replicas).map(|n| (Service::Server, PRIMARY + n));
     let sentinels = (0..3).map(|n| (Service::Sentinel, 26379 + n));

@@ -1,4 +1,4 @@
-//! What the sentinels publish, in words with whole addresses.
+//! Turns the sentinels' events into sentences with full addresses.
 //!
 //! ```text
 //!   +sdown   "slave 127.0.0.1:6380 127.0.0.1 6380 @ mymaster 127.0.0.1 6379"
@@ -100,7 +100,7 @@ struct Subject<'a> {
     more: &'a str,
 }
 
-/// Takes a text apart that begins with a type, a name, an address and a port.
+/// Parses a text that starts with a type, a name, an address and a port.
 fn subject(text: &str) -> Option<Subject<'_>> {
     let mut words = text.splitn(5, ' ');
     let role = match words.next()? {
