@@ -47,7 +47,6 @@ fn write(sentinels: &mut Sentinel, key: &str) -> RedisResult<usize> {
     Ok(primary.get_connection_info().addr.to_string().rsplit(':').next().unwrap().parse().unwrap())
 }
 
-// D2, D3, A18, B7
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn a_client_on_another_machine_follows_a_fail_over_through_mapped_ports() {
@@ -72,7 +71,6 @@ fn a_client_on_another_machine_follows_a_fail_over_through_mapped_ports() {
     }
 }
 
-// D2, B4, B11, B14
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn a_paused_or_disconnected_primary_is_replaced_and_roles_outlive_the_containers() {

@@ -13,27 +13,23 @@ fn follow_readme(folder: &str) {
     engine.replay(&format!("{folder}/README.md"));
 }
 
-// D1
 #[test]
 fn replicas_follow_with_options_in_the_command() {
     follow_readme("compose/replicas");
 }
 
-// D1
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn replicas_follow_with_passwords_in_mounted_files() {
     follow_readme("compose/files");
 }
 
-// D2
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn sentinels_fail_over_by_host_names() {
     follow_readme("compose/sentinel");
 }
 
-// D3
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn announced_ports_lead_to_fixed_addresses() {
@@ -46,7 +42,6 @@ fn replicas_and_clients_speak_tls() {
     follow_readme("compose/tls");
 }
 
-// D4
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn prometheus_scrapes_a_group_and_alerts_on_its_failover() {
@@ -91,7 +86,6 @@ fn a_confined_container_works_or_says_what_it_lacks() {
     replay("tests/containers/sessions/confined.md");
 }
 
-// D1, D3, A2, A6 to A9, A11, B13
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn lines_written_for_redis_need_only_another_image() {

@@ -90,7 +90,7 @@ fn tools_of_all_makers_connect() {
     }
 }
 
-/// A16: a full sync, the stream, a partial resync and the acknowledgements, between servers of any two makers.
+/// A full sync, the stream, a partial resync and the acknowledgements, between servers of any two makers.
 #[test]
 fn replication_is_encrypted_between_all_makers() {
     let certificates = Certificates::new();

@@ -79,7 +79,7 @@ fn a_replica_that_has_dropped_its_data_is_of_no_use_until_it_has_other_data() {
     assert_eq!(sibling.call(&["GET", "k"]), bulk("1"));
 }
 
-/// B12: the primary's process is started again without its data file. Somebody has time to name a server that still has the data.
+/// The primary's process is started again without its data file. Somebody has time to name a server that still has the data.
 #[test]
 fn the_emptiness_of_a_restarted_primary_is_not_copied_at_once() {
     let mut primary = ours(&["--save", ""]);

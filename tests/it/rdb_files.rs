@@ -1,4 +1,4 @@
-//! Walkthroughs of durability and of the ways people run it, each named after its id.
+//! Saving RDB files, and exchanging them with Redis.
 
 use crate::support::client::{bulk, texts};
 use crate::support::data::{Contents, fill, lasting};

@@ -1,4 +1,5 @@
-//! Scenarios A15, A16 and A18, and what sentinels read and do on a server. A17 is in `failover.rs`.
+//! The minimum of good replicas, WAIT, announced addresses, and what sentinels read and do on a server. The command
+//! FAILOVER is tested in `failover.rs`.
 
 use crate::support::client::{bulk, text, texts};
 use crate::support::{Client, PATIENCE, Product, Server, have, holds_within, wait_until};

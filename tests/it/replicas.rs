@@ -1,4 +1,4 @@
-//! Walkthroughs of one primary and its replicas, each named after its id.
+//! Walkthroughs of one primary and its replicas.
 
 use crate::support::client::{bulk, text, texts};
 use crate::support::data::{Writer, assert_same, fill};
@@ -506,7 +506,6 @@ fn syncs_under_writes_in_the_chain_ours_redis_ours() {
     replicate_under_writes(&[ours(&[]), middle, ours(&[])], 230);
 }
 
-// Scenario A19.
 #[test]
 fn the_newest_peers_fall_back_from_their_second_channel() {
     for peer in newest_products() {

@@ -181,7 +181,7 @@ fn only_those_who_may_name_another_primary_are_remembered() {
     assert!(!server.log().contains("remembered sentinels"), "{}", server.log());
 }
 
-/// B12: its machine has lost its disk, and it is back at the same address before anybody has found it down.
+/// The primary's machine has lost its disk, and it is back at the same address before anybody has found it down.
 #[test]
 fn a_primary_that_comes_back_without_its_data_is_replaced_by_a_replica_that_has_it() {
     lose_the_disk(servers());

@@ -1,4 +1,4 @@
-//! Scenario B7: client libraries that find the primary through sentinels ride through many fail-overs in a row.
+//! Client libraries that find the primary through sentinels keep writing across many failovers in a row.
 //!
 //! Each client is one process (or thread, redis-rs's) that writes all the time and is never started again. Primaries are
 //! killed with `kill -9` and fail-overs are asked for by hand, in turn; after each one every client must have written to

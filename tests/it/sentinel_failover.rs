@@ -1,5 +1,5 @@
-//! Walkthroughs with sentinels, each named after its id. Those that a real Redis can walk, it walks too: what is
-//! expected here is what it does.
+//! Walkthroughs with sentinels. They also run against a real Redis where possible, so the expected behaviour is
+//! Redis's.
 
 use crate::support::client::{bulk, text};
 use crate::support::data::fill;

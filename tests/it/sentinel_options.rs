@@ -1,5 +1,5 @@
-//! Scenario B8, the options: scripts, passwords, renamed commands, names instead of addresses, restarts of the primary.
-//! Where nothing else is said, real sentinels walk the same way over their own servers.
+//! The options of a sentinel: scripts, passwords, renamed commands, host names, restarts of the primary. Unless a test
+//! says otherwise, it also runs with real sentinels and their own servers.
 
 use crate::support::client::{text, texts};
 use crate::support::sentinel::{Group, NAME, Published, Sentinel};

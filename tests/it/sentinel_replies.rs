@@ -1,4 +1,4 @@
-//! Scenario B8, the replies: what our sentinel says and what Debian's says, word by word.
+//! Compares the replies of our sentinel with those of Debian's, word by word.
 //!
 //! Two pairs of sentinels, one of each maker, watch a primary and a replica each. The same commands go to one of each
 //! pair; ports and ids are replaced by names, times by `<n>`, and then the replies must be equal. Where they are not on

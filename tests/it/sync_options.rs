@@ -10,7 +10,6 @@ fn pairs() -> impl Iterator<Item = [Product; 2]> {
     mixed.chain([[Product::Ours; 2]])
 }
 
-// Scenarios A10 and A13.
 #[test]
 fn every_way_of_sending_and_loading_replaces_unrelated_data() {
     for products in pairs() {
@@ -27,7 +26,6 @@ fn every_way_of_sending_and_loading_replaces_unrelated_data() {
     }
 }
 
-// Scenario A13.
 #[test]
 fn enough_replicas_end_the_delay_and_share_one_transfer() {
     let primary = ours(&["--repl-diskless-sync-delay", "1000", "--repl-diskless-sync-max-replicas", "2"]);
@@ -38,7 +36,6 @@ fn enough_replicas_end_the_delay_and_share_one_transfer() {
     assert_eq!(primary.log().matches("Starting BGSAVE for SYNC").count(), 1, "{}", primary.log());
 }
 
-// Scenario A14.
 #[test]
 fn the_backlog_decides_between_a_partial_and_a_full_resync() {
     for products in pairs() {
@@ -62,7 +59,6 @@ fn the_backlog_decides_between_a_partial_and_a_full_resync() {
     }
 }
 
-// Scenario A14.
 #[test]
 fn the_backlog_is_freed_after_its_ttl() {
     let (primary, replica) = (ours(&["--repl-backlog-ttl", "1"]), ours(&[]));

@@ -1,4 +1,4 @@
-//! `rekindle up`: a primary, its replicas and sentinels with one command (scenario D5).
+//! `rekindle up`: a primary, its replicas and sentinels with one command.
 
 use crate::support::client::{bulk, text};
 use crate::support::{Client, Folder, PATIENCE, free_range, have, holds_within, program, wait_until};

@@ -1,4 +1,4 @@
-//! Scenario C3: `kill -9` and power loss under load. `KILL_ROUNDS` sets how many each policy gets.
+//! `kill -9` and power loss under load. `KILL_ROUNDS` sets how many each policy gets.
 
 use super::*;
 use resp::Value;

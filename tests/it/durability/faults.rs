@@ -1,4 +1,4 @@
-//! Scenario C4: disks that are slow, full or broken.
+//! Disks that are slow, full or broken.
 
 use super::*;
 use crate::support::Client;

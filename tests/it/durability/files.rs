@@ -1,4 +1,4 @@
-//! Scenarios C2, C5 and C8: what the files hold, and that they move between us, Redis and Valkey.
+//! What the files hold, and that they move between us, Redis and Valkey.
 
 use super::*;
 use crate::support::client::{bulk, texts};

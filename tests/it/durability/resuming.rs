@@ -9,7 +9,6 @@ fn syncs(primary: &Server) -> (i64, i64) {
     (primary.number("sync_full"), primary.number("sync_partial_ok"))
 }
 
-// Scenarios A6 and A8.
 #[test]
 fn both_sides_resume_after_a_stop_or_a_kill_in_the_database_that_was_selected() {
     let mut primary = appending(&[]);
@@ -81,7 +80,6 @@ fn a_replica_that_was_away_for_long_resumes_out_of_files() {
     }
 }
 
-// Scenario A16.
 #[test]
 fn waitaof_counts_the_servers_that_have_synced() {
     let counts = |local, replicas| Value::Array(vec![Value::Int(local), Value::Int(replicas)]);

@@ -26,7 +26,6 @@ fn says(server: &Server, args: &[&str], succeeds: bool, expected: &str) {
     assert!(succeeded == succeeds && said.contains(expected), "{args:?}: {said}");
 }
 
-// Scenario C6.
 #[test]
 fn restore_goes_back_to_a_second_and_leaves_the_files_alone() {
     let mut server = appending(&["--aof-timestamp-enabled", "yes", "--aof-disable-auto-gc", "yes"]);
@@ -62,7 +61,6 @@ fn restore_goes_back_to_a_second_and_leaves_the_files_alone() {
     assert_eq!(server.text(&["GET", "n"]), "2");
 }
 
-// Scenario C7.
 #[test]
 fn a_backup_under_load_holds_the_data_of_its_moment() {
     for peer in peers("server").into_iter().map(Some).chain([None]) {

@@ -45,7 +45,6 @@ fn has_result(port: u16, query: &str) -> bool {
     !serde_json::from_str::<Value>(&body).unwrap()["data"]["result"].as_array().unwrap().is_empty()
 }
 
-// D4
 #[test]
 fn dashboards_show_data_and_alerts_fire_at_a_failover() {
     if !have("prometheus") {
