@@ -76,7 +76,7 @@ fn scheduling(server: &Server) -> Vec<(String, i32, i32)> {
 }
 
 #[test]
-fn threads_in_the_background_give_way_to_the_event_loop() {
+fn background_threads_yield_to_the_event_loop() {
     let server = server();
     server.ok(&["CONFIG", "SET", "rdb-key-save-delay", "1000000"]);
     server.ok(&["MSET", "a", "1", "b", "1", "c", "1"]);

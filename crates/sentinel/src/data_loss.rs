@@ -136,7 +136,7 @@ impl DataLossCheck {
 
 impl Sentinel {
     /// A primary answered to INFO.
-    pub(crate) fn judge_comeback(&mut self, id: InstanceId, report: &InfoReport) {
+    pub(crate) fn note_restart_report(&mut self, id: InstanceId, report: &InfoReport) {
         let now = self.now;
         if self.at_mut(id).primary_mut().data_loss.judge(report, now) {
             // Whether that matters is for its replicas to say.
@@ -200,7 +200,7 @@ impl Sentinel {
     }
 
     /// Whether a primary has lost its data, and when to look again. Logs the loss once.
-    pub(crate) fn check_comeback(&mut self, id: InstanceId) -> (bool, u64) {
+    pub(crate) fn check_data_loss(&mut self, id: InstanceId) -> (bool, u64) {
         if !self.lost_its_data(id) {
             return (false, NEVER);
         }

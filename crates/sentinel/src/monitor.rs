@@ -247,7 +247,7 @@ impl Sentinel {
             }
         }
         if self.at(id).is_primary() {
-            (emptied, again) = self.check_comeback(id);
+            (emptied, again) = self.check_data_loss(id);
         }
         let down_at = moments.into_iter().min().unwrap_or(NEVER);
         let down = emptied || self.now > down_at;

@@ -45,7 +45,7 @@ impl Sentinel {
         }
         self.note_run_id(id, &report, replid);
         if self.at(id).is_primary() {
-            self.judge_comeback(id, &report);
+            self.note_restart_report(id, &report);
             self.learn_replicas(id, &report);
             self.note_offset(id);
             self.note_whom_it_follows(id, &report);

@@ -409,8 +409,8 @@ impl EventLoop {
             if !self.engine.dirty_clients.is_empty() {
                 self.dispatcher.note_unprompted_output(context!(self));
             }
-            while let Some(order) = self.engine.actions.pop_front() {
-                self.run_engine_action(order);
+            while let Some(action) = self.engine.actions.pop_front() {
+                self.run_engine_action(action);
             }
             self.run_actions();
             if !self.has_unsettled_work() {
@@ -496,9 +496,9 @@ impl EventLoop {
         }
     }
 
-    fn run_engine_action(&mut self, order: EngineAction) {
+    fn run_engine_action(&mut self, action: EngineAction) {
         let cx = context!(self);
-        match order {
+        match action {
             EngineAction::Close(key) => cx.conn_of(key).into_iter().for_each(|id| cx.close(id)),
             EngineAction::CloseReplica(key, command) => {
                 let Some(id) = cx.conn_of(key) else { return };

@@ -36,16 +36,16 @@ pub struct AdminPort {
     /// The listening sockets, which outlive a failed thread.
     sockets: Arc<[OwnedFd]>,
     access: watch::Sender<Access>,
-    asker: Asker,
+    query_sender: QuerySender,
     queries: Receiver<Query>,
     has_thread: bool,
 }
 
 /// Sends queries to the event loop.
 #[derive(Clone)]
-struct Asker(Sender<Query>, net::Waker);
+struct QuerySender(Sender<Query>, net::Waker);
 
-impl Asker {
+impl QuerySender {
     fn send(&self, query: Query) {
         let _ = self.0.send(query);
         self.1.wake();
@@ -88,8 +88,8 @@ impl AdminPort {
         let scheme = if access.tls.is_some() { "HTTPS" } else { "HTTP" };
         log!(Notice, "Serving /metrics, /healthz and /readyz over {scheme} on port {port}");
         let (sender, queries) = channel();
-        let (asker, access) = (Asker(sender, threads.waker()), watch::Sender::new(access));
-        let mut admin = Self { threads, asker, queries, sockets: sockets.into(), access, has_thread: false };
+        let (query_sender, access) = (QuerySender(sender, threads.waker()), watch::Sender::new(access));
+        let mut admin = Self { threads, query_sender, queries, sockets: sockets.into(), access, has_thread: false };
         admin.run_thread(config);
         Ok(Some(admin))
     }
@@ -104,11 +104,12 @@ impl AdminPort {
         if std::mem::replace(&mut self.has_thread, true) {
             return;
         }
-        let (sockets, asker, access) = (self.sockets.clone(), self.asker.clone(), self.access.subscribe());
+        let (sockets, query_sender, access) =
+            (self.sockets.clone(), self.query_sender.clone(), self.access.subscribe());
         let nice = config.background_nice.get();
         let work = move |handle: &LoopHandle<_>| {
             crate::os::process::lower_priority(nice);
-            let Err(error) = connections::serve(&sockets, pages::Pages::new(asker, access));
+            let Err(error) = connections::serve(&sockets, pages::Pages::new(query_sender, access));
             handle.send(error.to_string());
         };
         worker::start("rk-admin", self.threads.clone(), work, |why| vec![why.to_owned()]);
@@ -128,7 +129,7 @@ impl AdminPort {
             queries
                 .into_iter()
                 .filter_map(|query| query.answer(services, engine))
-                .for_each(|rest| self.asker.send(rest));
+                .for_each(|rest| self.query_sender.send(rest));
         });
         engine.store.meter.refresh();
     }

@@ -4,7 +4,7 @@
 //! [`QUERY_INTERVAL`]. Requests that wait together share the answer, and no request gets values from before it arrived.
 
 use super::route::{Request, Route, route};
-use super::{Access, Asker, NotReady, Query};
+use super::{Access, NotReady, Query, QuerySender};
 use crate::metrics::Scrape;
 use crate::metrics::prometheus::{Format, render};
 use crate::metrics::row::Snapshot;
@@ -41,7 +41,7 @@ pub struct Visitor {
 
 /// What all connections share.
 pub struct Pages {
-    asker: Asker,
+    query_sender: QuerySender,
     access: watch::Receiver<Access>,
     probes: Rc<Waiters<Result<(), NotReady>>>,
     scrapes: Rc<Waiters<Rc<Scraped>>>,
@@ -58,10 +58,10 @@ struct Scraped {
 }
 
 impl Pages {
-    /// Pages that query the event loop through `asker`.
-    pub(super) fn new(asker: Asker, access: watch::Receiver<Access>) -> Self {
+    /// Pages that query the event loop through `query_sender`.
+    pub(super) fn new(query_sender: QuerySender, access: watch::Receiver<Access>) -> Self {
         Self {
-            asker,
+            query_sender,
             access,
             probes: Rc::new(Waiters(RefCell::new(None))),
             scrapes: Rc::new(Waiters(RefCell::new(None))),
@@ -115,15 +115,15 @@ impl Pages {
     }
 
     async fn readiness(&self) -> Option<Result<(), NotReady>> {
-        let asker = self.asker.clone();
-        self.probes.wait(async move || ask(&asker, Query::Readiness).await).await
+        let query_sender = self.query_sender.clone();
+        self.probes.wait(async move || ask(&query_sender, Query::Readiness).await).await
     }
 
     async fn metrics(&self, format: Format) -> Option<Bytes> {
-        let (asker, items) = (self.asker.clone(), self.items.get());
+        let (query_sender, items) = (self.query_sender.clone(), self.items.get());
         let query = async move || {
             let scrape = Box::new(Scrape::prepare(items + items / 8));
-            let scrape = ask(&asker, |done| Query::Scrape { scrape, longest_ns: 0, done }).await?;
+            let scrape = ask(&query_sender, |done| Query::Scrape { scrape, longest_ns: 0, done }).await?;
             Some(Rc::new(Scraped { snapshot: scrape.into_snapshot(), pages: Default::default() }))
         };
         let scraped = self.scrapes.wait(query).await?;
@@ -142,9 +142,9 @@ impl Pages {
     }
 }
 
-async fn ask<T>(asker: &Asker, query: impl FnOnce(oneshot::Sender<T>) -> Query) -> Option<T> {
+async fn ask<T>(query_sender: &QuerySender, query: impl FnOnce(oneshot::Sender<T>) -> Query) -> Option<T> {
     let (sender, answer) = oneshot::channel();
-    asker.send(query(sender));
+    query_sender.send(query(sender));
     answer.await.ok()
 }
 

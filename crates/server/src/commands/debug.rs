@@ -33,7 +33,7 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             let seconds = float(a[2].trim_ascii()).unwrap_or(0.0);
             let time = std::time::Duration::from_secs_f64(seconds.clamp(0.0, 3600.0));
             // Pending closes run before the sleep, so that those clients see their connections close.
-            if e.actions.iter().any(|order| matches!(order, Action::Close(_))) {
+            if e.actions.iter().any(|action| matches!(action, Action::Close(_))) {
                 e.actions.push_back(Action::Sleep(time));
             } else {
                 std::thread::sleep(time);

@@ -49,7 +49,8 @@ pub fn bgsave(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     })?;
     // A FLUSHALL in this batch must write its empty file before its reply, so it cannot rely on a save that can be
     // cancelled.
-    if e.actions.iter().any(|order| matches!(order, Action::Flushed)) && !e.config.save.0.is_empty() && !e.has_data() {
+    if e.actions.iter().any(|action| matches!(action, Action::Flushed)) && !e.config.save.0.is_empty() && !e.has_data()
+    {
         // The error is logged.
         let _ = services.persistence.saving.save_now(e, &mut services.membership);
     }
@@ -60,8 +61,8 @@ pub fn bgsave(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
 
 /// BGSAVE CANCEL, from Valkey 8.1. A save that is already replacing the file counts as finished.
 fn cancel_bgsave(services: &mut Services, e: &mut Engine) -> Result {
-    if e.actions.iter().any(|order| matches!(order, Action::Save)) {
-        e.actions.retain(|order| !matches!(order, Action::Save));
+    if e.actions.iter().any(|action| matches!(action, Action::Save)) {
+        e.actions.retain(|action| !matches!(action, Action::Save));
         e.out.simple("Scheduled background saving cancelled");
         return Ok(());
     }

@@ -68,7 +68,7 @@ fn ask(world: &mut World, sentinel: usize, words: &[&str]) -> Reply {
 }
 
 #[test]
-fn b1_one_sentinel_finds_both_replicas_and_saves_them() {
+fn one_sentinel_finds_both_replicas_and_saves_them() {
     let mut world = settled(Plan::quiet(1, 3));
     world.run_for(1000);
     let file = &world.nodes[0].durable;
@@ -86,7 +86,7 @@ fn b1_one_sentinel_finds_both_replicas_and_saves_them() {
 }
 
 #[test]
-fn b2_a_replica_dies_and_comes_back() {
+fn a_replica_dies_and_comes_back() {
     let mut world = settled(Plan::quiet(1, 3));
     let died = world.now;
     world.crash_server(1, true);
@@ -105,7 +105,7 @@ fn b2_a_replica_dies_and_comes_back() {
 }
 
 #[test]
-fn b3_the_events_of_a_fail_over_come_in_order() {
+fn the_events_of_a_fail_over_come_in_order() {
     let mut world = settled(Plan::quiet(1, 3));
     let died = world.now;
     world.crash_server(0, true);
@@ -160,7 +160,7 @@ fn b3_the_events_of_a_fail_over_come_in_order() {
 }
 
 #[test]
-fn b4_the_old_primary_comes_back_as_a_replica() {
+fn the_old_primary_comes_back_as_a_replica() {
     let mut world = settled(Plan::quiet(3, 3));
     world.crash_server(0, true);
     agreed(&mut world, 10_000);
@@ -177,7 +177,7 @@ fn b4_the_old_primary_comes_back_as_a_replica() {
 }
 
 #[test]
-fn b5_a_majority_fails_over_once_and_a_minority_does_not() {
+fn a_majority_fails_over_once_and_a_minority_does_not() {
     let mut world = settled(Plan::quiet(3, 3));
     world.crash_server(0, true);
     world.crash_sentinel(0, true);
@@ -197,7 +197,7 @@ fn b5_a_majority_fails_over_once_and_a_minority_does_not() {
 }
 
 #[test]
-fn b6_several_primaries_are_handled_each_by_itself() {
+fn several_primaries_are_handled_each_by_itself() {
     let mut world = settled(Plan::quiet(3, 3));
     for node in 0..3 {
         // The second server is watched as a primary of its own kind: it says that it is a replica, and that stays its matter.
@@ -223,7 +223,7 @@ fn b6_several_primaries_are_handled_each_by_itself() {
 }
 
 #[test]
-fn b10_a_primary_in_the_minority_stops_and_follows_after_healing() {
+fn a_primary_in_the_minority_stops_and_follows_after_healing() {
     let mut plan = Plan::quiet(3, 3);
     (plan.write_ms, plan.min_replicas) = (20, (1, 2));
     let mut world = settled(plan);
@@ -495,7 +495,7 @@ fn written(sentinels: usize) -> World {
 }
 
 #[test]
-fn b11_primaries_that_are_back_in_time_stay_and_lose_nothing() {
+fn primaries_that_are_back_in_time_stay_and_lose_nothing() {
     // Whenever it stops and however long it is away.
     for (n, away) in (0..900).step_by(50).enumerate() {
         let mut world = written(3);
@@ -541,7 +541,7 @@ fn a_primary_that_answers_before_another_was_promoted_stays() {
 }
 
 #[test]
-fn b12_a_primary_that_comes_back_empty_is_replaced_by_one_with_the_data() {
+fn a_primary_that_comes_back_empty_is_replaced_by_one_with_the_data() {
     // Before it is found down, while votes are asked for, and after it was replaced.
     for away in [50, 300, 700, 1000, 1080, 1100, 1120, 1200, 3000] {
         let mut world = written(3);
