@@ -127,6 +127,8 @@ enum Run {
         /// Only the requests that start with one of these, for example H,ZADD
         #[arg(long, value_delimiter = ',')]
         only: Vec<String>,
+        #[command(flatten)]
+        copies: runs::instructions::Copies,
     },
     /// All of them but growth and instructions
     All(Common),
@@ -200,7 +202,9 @@ fn measure(run: Run) -> Result<Vec<Figure>> {
         Run::Connections(common) => runs::connections::run(&plan(common)?).map(no_figures),
         Run::Failover(common) => runs::failover::run(&plan(common)?),
         Run::Growth { common, only } => runs::growth::run(&plan(common)?, &only).map(no_figures),
-        Run::Instructions { common, only } => runs::instructions::run(&plan(common)?, &only).map(no_figures),
+        Run::Instructions { common, only, copies } => {
+            runs::instructions::run(&plan(common)?, &only, &copies).map(no_figures)
+        }
         Run::Tls(common) => runs::tls::run(&plan(common)?),
         Run::Watching { common, down_after } => runs::failover::watching(&plan(common)?, down_after),
         Run::Report(options) => report::run(&options, measure_by_arguments).map(no_figures),

@@ -49,9 +49,9 @@ impl Product {
     }
 
     /// Starts the program as a server under a tool that takes its options first and the command line after them.
-    pub fn start_under(&self, tool: &str, tool_options: &[&str]) -> Result<Server> {
+    pub fn start_under(&self, tool: &str, tool_options: &[&str], options: &[&str]) -> Result<Server> {
         let folder = folder()?;
-        let (own, port) = self.arguments(&folder, "server", &[], &[])?;
+        let (own, port) = self.arguments(&folder, "server", &[], options)?;
         let args = tool_options.iter().map(OsString::from).chain([self.path.clone().into()]).chain(own).collect();
         self.launch(tool.into(), args, folder, port)
     }

@@ -99,19 +99,38 @@ fn work(words: &str, number: Number) -> Work {
     )
 }
 
+/// Where the writes go besides the keyspace.
+#[derive(clap::Args, Debug)]
+pub struct Copies {
+    /// Give the server a replica
+    #[arg(long)]
+    replica: bool,
+    /// Turn the append-only file on, with this policy
+    #[arg(long, value_parser = ["always", "everysec", "no"])]
+    appendfsync: Option<String>,
+}
+
 /// A server that runs under callgrind.
 struct Counted {
     server: Server,
+    /// It ends when this is dropped.
+    _replica: Option<Server>,
     /// How many files of counts callgrind has written.
     dumps: usize,
 }
 
 impl Counted {
-    fn start(product: &Product) -> Result<Counted> {
+    fn start(product: &Product, copies: &Copies) -> Result<Counted> {
         // Valgrind's pipes go into the server's folder. `--vgdb-prefix` would not last: the process title overwrites the arguments.
-        let options =
+        let valgrind =
             ["TMPDIR=.", "valgrind", "--tool=callgrind", "--separate-threads=yes", "--callgrind-out-file=counts"];
-        Ok(Counted { server: product.start_under("env", &options)?, dumps: 0 })
+        // A rewrite would fall into one case of one product.
+        let aof = |policy| ["--appendonly", "yes", "--appendfsync", policy, "--auto-aof-rewrite-percentage", "0"];
+        let options: Vec<&str> = copies.appendfsync.as_deref().into_iter().flat_map(aof).collect();
+        let server = product.start_under("env", &valgrind, &options)?;
+        let replica = copies.replica.then(|| product.start(&[])).transpose()?;
+        replica.iter().try_for_each(|replica| replica.follow(&server))?;
+        Ok(Counted { server, _replica: replica, dumps: 0 })
     }
 
     /// The instructions of the main thread since the last call. Another thread may still be freeing the data of the case before.
@@ -142,7 +161,7 @@ impl Counted {
 }
 
 /// Measures and prints the requests that start with one of `only`, or all.
-pub fn run(plan: &Plan, only: &[String]) -> Result<()> {
+pub fn run(plan: &Plan, only: &[String], copies: &Copies) -> Result<()> {
     let all = CASES.iter().flat_map(|&(data, requests)| requests.iter().map(move |&words| (data, words)));
     let cases: Vec<_> =
         all.filter(|(_, words)| only.is_empty() || only.iter().any(|start| words.starts_with(start))).collect();
@@ -150,7 +169,7 @@ pub fn run(plan: &Plan, only: &[String]) -> Result<()> {
     for round in 1..=plan.rounds {
         for (i, product) in plan.products.iter().enumerate() {
             note(&format!("round {round}: {}", product.name));
-            let mut server = Counted::start(product)?;
+            let mut server = Counted::start(product, copies)?;
             for (&(data, words), counts) in cases.iter().zip(&mut counts) {
                 counts[i].push(server.per_request(data, words).with_context(|| words.to_owned())?);
             }
