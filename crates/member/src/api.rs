@@ -95,6 +95,9 @@ pub enum Event {
     Start(Box<Start>),
     /// A sentinel has answered [`Action::AskSentinels`], or the driver has given up on it.
     SentinelAnswered(HostPort, Answer),
+    /// The time of [`Action::AskSentinels`] is up. The driver times it, and queues this behind the answers that came in time: the member's
+    /// own clock would discard them whenever the driver is late.
+    SentinelsTimedOut,
     /// The result of [`Action::MatchPrimary`].
     PrimaryMatched {
         /// The primary is one of the replicas.
@@ -119,6 +122,8 @@ pub enum Event {
         /// A client subscribes to the sentinels' hello channel.
         has_sentinel_subscriber: bool,
     },
+    /// The actions of the tick are done, so its heartbeat is in the stream and a stop waits for that too.
+    TickDone,
 
     /// `REPLICAOF host port`.
     Follow(HostPort),
@@ -196,7 +201,7 @@ pub enum Event {
 pub enum Action {
     /// Write a line to the log.
     Log(Level, String),
-    /// Ask these sentinels for the primary, and report [`Event::SentinelAnswered`] for each.
+    /// Ask these sentinels for the primary, and report [`Event::SentinelAnswered`] for each, then [`Event::SentinelsTimedOut`].
     AskSentinels {
         /// Their name for the primary.
         name: String,

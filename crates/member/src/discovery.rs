@@ -64,7 +64,7 @@ pub(crate) struct Discovery {
     name: String,
     /// How many sentinels were asked.
     asked: usize,
-    until_ms: i64,
+    is_timed_out: bool,
     /// The only servers that may be followed. `None` under `sentinel-hint`, which is trusted with any.
     replicas: Option<Vec<HostPort>>,
     answers: Vec<Answer>,
@@ -80,29 +80,24 @@ fn majority(answers: &[Answer], from: usize) -> Option<Answer> {
 
 impl Discovery {
     /// Asks the sentinels, if there are any to ask.
-    pub fn begin(
-        now_ms: i64,
-        cx: &mut Context,
-        hint: Option<(String, Vec<HostPort>)>,
-        known: &KnownSentinels,
-    ) -> Option<Self> {
+    pub fn begin(cx: &mut Context, hint: Option<(String, Vec<HostPort>)>, known: &KnownSentinels) -> Option<Self> {
         let (name, sentinels, replicas) = match hint {
             Some((name, sentinels)) => (name, sentinels, None),
             None if known.was_watched_primary() => (known.name().to_owned(), known.sentinels(), Some(known.replicas())),
             None => return None,
         };
         let asked = sentinels.len();
-        let mut this = Self { name: name.clone(), asked, until_ms: 0, replicas, answers: Vec::new(), matching: None };
+        let this =
+            Self { name: name.clone(), asked, is_timed_out: false, replicas, answers: Vec::new(), matching: None };
         let limit_ms = this.timer().ms();
-        this.until_ms = now_ms + limit_ms;
         cx.notice(format!("{}: asking {asked} sentinels for the primary of '{name}'", this.source()));
         cx.push(Action::AskSentinels { name, sentinels, limit_ms });
         Some(this)
     }
 
-    /// When [`Discovery::decide`] stops waiting for answers.
-    pub fn deadline_ms(&self) -> Option<i64> {
-        self.matching.is_none().then_some(self.until_ms)
+    /// No further answer counts.
+    pub fn time_out(&mut self) {
+        self.is_timed_out = true;
     }
 
     pub fn hear(&mut self, cx: &mut Context, (host, port): &HostPort, answer: Answer) {
@@ -117,9 +112,9 @@ impl Discovery {
     }
 
     /// The verdict, once a majority agrees or no further answer can come.
-    pub fn decide(&mut self, now_ms: i64, cx: &mut Context) -> Option<Verdict> {
+    pub fn decide(&mut self, cx: &mut Context) -> Option<Verdict> {
         let agreed = majority(&self.answers, self.asked);
-        if self.matching.is_some() || agreed.is_none() && self.answers.len() < self.asked && now_ms < self.until_ms {
+        if self.matching.is_some() || agreed.is_none() && self.answers.len() < self.asked && !self.is_timed_out {
             return None;
         }
         let (source, name, of, named) = (self.source(), &self.name, self.turnout(), self.named());

@@ -87,7 +87,11 @@ impl Member {
             Event::Start(start) => self.start(now, *start),
             Event::SentinelAnswered(sentinel, answer) => self.discover(now, |discovery, cx| {
                 discovery.hear(cx, &sentinel, answer);
-                discovery.decide(now.ms, cx)
+                discovery.decide(cx)
+            }),
+            Event::SentinelsTimedOut => self.discover(now, |discovery, cx| {
+                discovery.time_out();
+                discovery.decide(cx)
             }),
             Event::PrimaryMatched { was_replica } => {
                 self.discover(now, |discovery, cx| discovery.matched(cx, was_replica));
@@ -111,9 +115,9 @@ impl Member {
                 restart.advance_check(now.ms, cx);
                 cx.node.advance_failover(now.ms);
                 self.is_slowed = cx.node.apply_backpressure(now.ms);
-                self.discover(now, |discovery, cx| discovery.decide(now.ms, cx));
             }
             Event::Tick { has_sentinel_subscriber } => self.tick(now, has_sentinel_subscriber),
+            Event::TickDone => self.end_tick(now),
 
             Event::Follow((host, port)) => cx.node.follow(now.ms, host, port),
             Event::Replication(event) => cx.node.handle(now.ms, event),
@@ -164,8 +168,7 @@ impl Member {
     /// How long the driver may wait before the next round, apart from the next tick.
     pub fn next_deadline(&self, now: Now) -> Option<Duration> {
         let node = &self.cx.node;
-        let slowed_ms = self.is_slowed.then(|| node.backpressure_ends_ms());
-        let at_ms = slowed_ms.into_iter().chain(self.restart.discovery().and_then(Discovery::deadline_ms)).min();
+        let at_ms = self.is_slowed.then(|| node.backpressure_ends_ms());
         let waits_ns = node.held_ns(now.ns).into_iter().chain(self.durability.waits_ns(now.ns)).min();
         let wait = at_ms.map(|at_ms| Duration::from_millis((at_ms - now.ms).max(0) as u64));
         wait.into_iter().chain(waits_ns.map(Duration::from_nanos)).min()
@@ -385,7 +388,7 @@ impl Member {
         match follows {
             Some((host, port)) => self.cx.node.follow(now.ms, host, port),
             None => {
-                let discovery = Discovery::begin(now.ms, &mut self.cx, hint, self.sentinels.known());
+                let discovery = Discovery::begin(&mut self.cx, hint, self.sentinels.known());
                 self.restart.begin(discovery, is_unreadable);
             }
         }
@@ -439,6 +442,10 @@ impl Member {
         restart.advance_check(now.ms, cx);
         cx.node.handle(now.ms, repl::Event::Tick);
         restart.review_fence(now.ms, cx);
+    }
+
+    fn end_tick(&mut self, now: Now) {
+        let Self { cx, restart, sentinels, .. } = self;
         let files = stop::Files { aof: &self.durability.aof, awaits_data: Loading::of(cx, restart).awaits_data() };
         self.stop.tick(now.ms, cx, files);
         // A write in the background could overtake the record of a clean stop.

@@ -100,13 +100,26 @@ fn only_a_former_replica_is_followed_unless_the_sentinels_were_named_by_hand() {
 }
 
 #[test]
-fn a_start_waits_for_silent_sentinels_only_until_its_deadline() {
+fn a_start_waits_for_silent_sentinels_until_the_driver_reports_the_time_out() {
     let mut member = started(Start { recalled: recalled(""), ..Start::default() }, Some(500), &[Answer::Ours]);
-    assert_eq!(member.next_deadline(at(400)), Some(std::time::Duration::from_millis(600)));
-    member.handle(at(999), Event::BatchDone);
     assert_eq!(member.status(999).loading, Loading::AwaitingSentinels);
-    member.handle(at(1000), Event::BatchDone);
+    member.handle(at(1000), Event::SentinelsTimedOut);
     assert!(std::iter::from_fn(|| member.poll()).any(|action| matches!(action, Action::InstallData)));
+}
+
+#[test]
+fn answers_that_came_in_time_count_however_late_the_driver_passes_them_on() {
+    for hint in [None, Some(("m".into(), vec![host(100); 3]))] {
+        let mut member = started(Start { hint, recalled: recalled(""), ..Start::default() }, Some(500), &[]);
+        let answers = [Answer::Ours, Answer::Other(host(2)), Answer::Other(host(2))];
+        let late =
+            [Event::RoundBegins, Event::BatchDone, Event::Tick { has_sentinel_subscriber: false }, Event::TickDone];
+        let answers = answers.map(|answer| Event::SentinelAnswered(host(100), answer));
+        for event in late.into_iter().chain(answers).chain([Event::SentinelsTimedOut]) {
+            member.handle(at(60_000), event);
+        }
+        assert_eq!(member.node().primary(), Some(&host(2)));
+    }
 }
 
 #[test]

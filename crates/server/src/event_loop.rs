@@ -277,6 +277,8 @@ impl EventLoop {
         self.handle(Event::Tick { has_sentinel_subscriber: self.engine.pubsub.channels.contains_key(HELLO_CHANNEL) });
         self.run_actions();
         self.services.replication.tick(context!(self));
+        self.handle(Event::TickDone);
+        self.run_actions();
         if let Some(seconds) = self.timers.begin_second(self.engine.steady_ms) {
             self.each_second(seconds);
         }
@@ -542,6 +544,8 @@ impl EventLoop {
             }
             EngineAction::Stop(mode) => {
                 cx.handle(Event::Stop(StopEvent::Command(crate::config::member::stop_mode(&cx.engine.config, mode))));
+                // If this stop fails, a later `SHUTDOWN` of the same batch gets its own try.
+                self.run_actions();
             }
             EngineAction::SettingChanged(hook) => self.setting_changed(hook),
             EngineAction::Sleep(time) => std::thread::sleep(time),

@@ -1,7 +1,7 @@
 //! The start: settings from file and command line, sockets, the first lines of the log.
 
 use crate::admin::AdminPort;
-use crate::dispatch::Membership;
+use crate::dispatch::{Membership, dataset};
 use crate::drivers::discovery::Discovery;
 use crate::drivers::migration::Targets;
 use crate::drivers::persistence::Persistence;
@@ -235,7 +235,11 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
     let mut services = Services {
         mode: sentinel.map_or(Mode::Standalone, |driver| Mode::Sentinel(driver, threads.map(WorkerEvent::Sentinel))),
         membership: Membership::new(entropy, &engine.config),
-        replication: Replication::new(threads.map(WorkerEvent::Replication), freer.clone()),
+        replication: Replication::new(
+            threads.map(WorkerEvent::Replication),
+            freer.clone(),
+            dataset::data_path(&engine),
+        ),
         persistence: Persistence::new(&engine, &threads.map(WorkerEvent::Persistence), &freer),
         sockets: Sockets::default(),
         encryption: Encryption::new(threads.map(WorkerEvent::Tls)),

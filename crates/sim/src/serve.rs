@@ -263,8 +263,12 @@ impl World {
     /// A starting server asks a sentinel for the primary, until it gets an answer or the time is up.
     pub(crate) fn ask_sentinel(&mut self, question: Question) {
         let (server, at) = (question.server, self.nodes.len() + question.server);
-        if self.now >= question.until || self.group.servers[server].run != question.run {
+        if self.group.servers[server].member.is_none() || self.group.servers[server].run != question.run {
             return;
+        }
+        if self.now >= question.until && self.server_runs(server) {
+            self.group.handle(server, Event::SentinelsTimedOut);
+            return self.look_at_servers(None);
         }
         let node = question.sentinel.0.parse().ok().and_then(|ip| self.node_at(ip)).expect("it has said hello");
         let is_reached = self.nodes[node].runs(self.now) && self.net.reaches(at, node) && self.net.reaches(node, at);

@@ -239,6 +239,7 @@ impl World {
                 self.plan_inside(server, 100, Inside::Tick);
                 self.watch_reception(server);
                 self.handle(server, Event::Tick { has_sentinel_subscriber: self.plan.watched });
+                self.handle(server, Event::TickDone);
             }
             Inside::Job => {
                 self.run_job(server);

@@ -48,6 +48,12 @@ impl Discovery {
             let failed = |why: &str| vec![Event::SentinelAnswered(unasked, Answer::Unasked(why.to_owned()))];
             worker::start("rk-hint", self.threads.clone(), work, failed);
         }
+        // Each of those threads keeps to the limit by itself, unless it hangs in resolving a name. So this one may fail.
+        let time_out = move |handle: &LoopHandle<_>| {
+            std::thread::sleep(limit);
+            handle.send(Event::SentinelsTimedOut);
+        };
+        worker::start("rk-hint", self.threads.clone(), time_out, |_| Vec::new());
     }
 
     /// Resolves names to find out whether `primary` is one of the `replicas`.

@@ -31,6 +31,8 @@ use std::time::Duration;
 pub struct PrimaryLink {
     threads: LoopHandle<WorkerEvent>,
     freer: Freer,
+    /// The data file of the start. `CONFIG SET` may name another one later.
+    start_file: PathBuf,
     attempt: u64,
     conn: Option<ConnId>,
     /// The primary's addresses, while the attempt is connecting.
@@ -108,10 +110,11 @@ fn report(cx: &mut Context, event: Event) {
 }
 
 impl PrimaryLink {
-    pub(super) fn new(threads: LoopHandle<WorkerEvent>, freer: Freer) -> Self {
+    pub(super) fn new(threads: LoopHandle<WorkerEvent>, freer: Freer, start_file: PathBuf) -> Self {
         Self {
             threads,
             freer,
+            start_file,
             attempt: 0,
             conn: None,
             candidates: Candidates::default(),
@@ -379,7 +382,7 @@ impl PrimaryLink {
         options.cancelled = incoming.cancel.clone();
         let (stall, arrival) = (Duration::from_secs(config.repl_timeout.get().max(1) as u64), incoming.arrival.clone());
         let reception = Reception { connection: detached.connection, input, stall, arrival, options, folder };
-        let (nice, data_path) = (config.background_nice.get(), dataset::data_path(cx.engine));
+        let (nice, data_path) = (config.background_nice.get(), self.start_file.clone());
         let work = move |handle: &LoopHandle<_>| {
             let _registered = keyspace::memory::register_thread();
             process::lower_priority(nice);

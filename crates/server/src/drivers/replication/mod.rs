@@ -74,9 +74,9 @@ pub struct Replication {
 
 impl Replication {
     /// No link and no replicas yet.
-    pub fn new(threads: LoopHandle<WorkerEvent>, freer: Freer) -> Self {
+    pub fn new(threads: LoopHandle<WorkerEvent>, freer: Freer, start_file: PathBuf) -> Self {
         Self {
-            link: PrimaryLink::new(threads.clone(), freer),
+            link: PrimaryLink::new(threads.clone(), freer, start_file),
             transfers: Transfers::new(threads),
             spill: Spill::default(),
         }
