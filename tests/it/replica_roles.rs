@@ -175,3 +175,17 @@ fn the_fields_that_sentinels_read_are_there() {
         assert_ne!(primary.info("run_id"), run_id);
     }
 }
+
+/// Test suites of Redis and Valkey simulate an outage in this way.
+#[test]
+fn a_killed_link_is_closed_before_the_replica_sleeps() {
+    for product in products() {
+        let (primary, replica) =
+            (Server::start(product, &[]), Server::start(product, &["--enable-debug-command", "yes"]));
+        replica.follow(&primary);
+        replica.wait_for_link();
+        let (mut client, port) = (replica.client(), primary.port);
+        client.raw(format!("MULTI\r\nCLIENT KILL 127.0.0.1:{port}\r\nDEBUG SLEEP 600\r\nEXEC\r\n").as_bytes()).unwrap();
+        wait_until(PATIENCE, || primary.info("connected_slaves") == "0");
+    }
+}

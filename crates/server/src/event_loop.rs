@@ -413,6 +413,10 @@ impl EventLoop {
             }
             while let Some(action) = self.engine.actions.pop_front() {
                 self.run_engine_action(action);
+                // The next action may be `DEBUG SLEEP`, before which a killed link must be gone.
+                if self.connections.has_departures() {
+                    self.run_actions();
+                }
             }
             self.run_actions();
             if !self.has_unsettled_work() {

@@ -214,3 +214,28 @@ fn big_files_are_synced_in_steps_on_request() {
         assert!(with >= without + 3, "{option}: {without} and {with} syncs");
     }
 }
+
+#[test]
+fn a_client_whose_several_replies_are_refused_is_closed() {
+    for (request, is_closed) in [("SET a 1\r\n", false), ("SET a 1\r\nGET a\r\n", true), ("UNSUBSCRIBE a b\r\n", true)]
+    {
+        let (disk, server) = FaultyDisk::start(&["--appendfsync", "always"]);
+        let [mut client, mut subscriber, mut writer] = [(); 3].map(|()| server.client());
+        subscriber.call(&["SUBSCRIBE", "news"]);
+        assert!(client.answers() && writer.answers());
+        if request.starts_with("UNSUBSCRIBE") {
+            client.call(&["SUBSCRIBE", "a"]);
+        }
+        disk.set("io-error", true);
+        // All of this lands in one round, in which a delivered message makes every reply wait for the write.
+        server.signal("STOP");
+        wait_until(PATIENCE, || {
+            fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap().contains("(stopped)")
+        });
+        client.raw(request.as_bytes()).unwrap();
+        writer.raw(b"SET b 1\r\nPUBLISH news hello\r\n").unwrap();
+        server.signal("CONT");
+        assert!(text(&client.reply()).starts_with("MISCONF"), "{request}");
+        assert_eq!(client.try_call(&["ECHO", "x"]).is_err(), is_closed, "{request}");
+    }
+}

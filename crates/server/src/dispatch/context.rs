@@ -89,8 +89,9 @@ impl Context<'_> {
             let Some(key) = key_of(conn) else { return };
             let Some(client) = self.engine.clients.get_mut(key) else { return };
             let len = client.out.buf.len();
+            conn.new_replies = 0;
             if len > 0 {
-                (conn.old_output, conn.new_replies) = (len, 0);
+                conn.old_output = len;
             }
             if conn.is_sending() {
                 client.traffic.backed_up_bytes = len;
@@ -222,7 +223,7 @@ impl Context<'_> {
     /// Closes any connection now, and removes its client.
     pub fn discard(&mut self, id: ConnId) {
         // Before `DEBUG SLEEP` the peer is to see the close.
-        let at_once = self.engine.actions.iter().any(|order| matches!(order, Action::Sleep(_)));
+        let at_once = self.engine.actions.iter().any(|action| matches!(action, Action::Sleep(_)));
         let Some(key) = self.connections.close(id, at_once).map(ClientKey) else { return };
         if let Some(client) = replica_id(self.engine, key) {
             self.handle(Event::ClientGone(client));

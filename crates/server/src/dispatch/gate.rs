@@ -2,7 +2,7 @@
 
 use super::Command;
 use super::context::{Context, key_of};
-use crate::io::{Batch, Connections, Peer};
+use crate::io::{Batch, Connections, Part, Peer};
 use aof::CommitSeq;
 use engine::client::{ClientFlags, ClientKey};
 use engine::engine::Engine;
@@ -22,6 +22,15 @@ fn access(command: Command, hash: u64) -> Access {
     }
 }
 
+/// How many replies the requests of a part may have got. Only one or more than one matters.
+fn replies(batch: &Batch<Command>, part: &Part) -> usize {
+    // It confirms each channel, and afterwards nothing shows that the client was a subscriber.
+    let unsubscribes = || {
+        batch.requests[part.requests.start].command.is_some_and(|command| command.spec.name.ends_with("unsubscribe"))
+    };
+    part.answered() + usize::from(part.answered() == 1 && unsubscribes())
+}
+
 /// Holds the new replies that depend on uncommitted changes. `batch` is the one that has run since the last call, if any.
 ///
 /// Output that does not answer a request of the batch (a served `BLMOVE`, a slow script, a message) is `unprompted`. Nothing shows what it
@@ -35,7 +44,7 @@ pub fn hold_replies(cx: &mut Context, batch: Option<&Batch<Command>>, has_unprom
             // A replica serves what its primary has accepted, whatever its own disk has.
             match connections.get_mut(part.conn) {
                 Some(conn) if conn.peer != Peer::Client => continue,
-                Some(conn) => conn.new_replies += part.answered(),
+                Some(conn) => conn.new_replies += replies(batch, part),
                 None => {}
             }
             if !has_unprompted {

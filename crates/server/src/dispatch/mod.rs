@@ -105,6 +105,9 @@ impl Dispatcher {
         }
         let Some(client) = engine.clients.get(key) else { return };
         if let Some(wait) = wait_of(engine, conn, client) {
+            // No request of a closing client will run, so its full output is no reason to read far ahead.
+            let is_closing = client.flags.any(ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY);
+            let wait = if is_closing && wait == Wait::Output { Wait::Closing } else { wait };
             cx.connections.keep_input(id, slot, wait, client.authenticated);
         } else {
             // What our primary has accepted we accept too, up to the length of a whole request.
