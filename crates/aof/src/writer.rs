@@ -226,6 +226,12 @@ impl Aof {
         self.actions.pop_front()
     }
 
+    /// Whether there is anything to poll.
+    #[inline]
+    pub fn has_actions(&self) -> bool {
+        !self.actions.is_empty()
+    }
+
     /// What to do with a reply that depends on the changes up to `seq`.
     pub fn verdict(&self, seq: CommitSeq) -> Verdict {
         if self.refused.contains(&seq) {

@@ -38,6 +38,10 @@ impl Context {
     }
 
     #[inline]
+    pub fn has_actions(&self) -> bool {
+        !self.actions.is_empty() || self.node.has_actions()
+    }
+
     pub fn poll(&mut self) -> Option<Action> {
         self.actions.pop_front().or_else(|| self.node.poll_action().map(Action::Replication))
     }

@@ -165,6 +165,12 @@ impl Member {
         self.durability.aof.poll_action().map(Action::Aof).or_else(|| self.cx.poll())
     }
 
+    /// Whether [`Member::poll`] has anything. Most rounds have nothing, and this is cheaper to ask.
+    #[inline]
+    pub fn has_actions(&self) -> bool {
+        self.durability.aof.has_actions() || self.cx.has_actions()
+    }
+
     /// How long the driver may wait before the next round, apart from the next tick.
     pub fn next_deadline(&self, now: Now) -> Option<Duration> {
         let node = &self.cx.node;

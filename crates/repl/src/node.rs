@@ -278,6 +278,12 @@ impl Node {
         self.actions.pop_front()
     }
 
+    /// Whether there is anything to poll.
+    #[inline]
+    pub fn has_actions(&self) -> bool {
+        !self.actions.is_empty()
+    }
+
     pub(crate) fn notice(&mut self, text: String) {
         self.actions.push_back(Action::Log { level: Level::Notice, text });
     }

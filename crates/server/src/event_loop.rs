@@ -407,7 +407,7 @@ impl EventLoop {
 
     /// Does what the engine and the member have asked for, and what follows from that.
     fn settle(&mut self) {
-        loop {
+        while self.has_unsettled_work() || self.services.membership.has_actions() {
             if !self.engine.dirty_clients.is_empty() {
                 self.dispatcher.note_unprompted_output(context!(self));
             }
@@ -419,14 +419,18 @@ impl EventLoop {
                 }
             }
             self.run_actions();
-            if !self.has_unsettled_work() {
-                return;
-            }
         }
     }
 
     /// Does what the member has asked for, and reports closed connections to the drivers.
+    #[inline]
     fn run_actions(&mut self) {
+        if self.services.membership.has_actions() || self.connections.has_departures() {
+            self.drain_actions();
+        }
+    }
+
+    fn drain_actions(&mut self) {
         loop {
             while let Some(action) = self.services.membership.poll() {
                 self.run_member_action(action);

@@ -1,8 +1,10 @@
 //! The requests of all ready connections, parsed together, so that the keys of many can be prefetched before the first one runs.
 
 use net::{ConnId, DataSlot};
-use resp::{Args, Span};
+use resp::{Args, Limits, RequestParser, Span, Status};
 
+/// Requests that one connection brings to a batch. What it has sent beyond them is left for the next round.
+const PART_REQUESTS_MAX: usize = 4096;
 /// Room for arguments that is kept from one batch to the next; one request may need much more.
 const SPANS_KEPT: usize = 1 << 18;
 
@@ -12,13 +14,13 @@ pub struct Request<C> {
     /// Its part of the batch.
     pub part: usize,
     /// Its index in `Batch::owned` if it is an inline request, which is rewritten in multibulk form.
-    pub(super) owned: Option<u32>,
+    owned: Option<u32>,
     /// Its range in the connection's bytes, or in the owned ones.
-    pub(super) start: usize,
-    pub(super) end: usize,
+    start: usize,
+    end: usize,
     /// Where the next request begins in the connection's bytes.
     pub next: usize,
-    pub(super) spans: (u32, u32),
+    spans: (u32, u32),
     /// Its command.
     pub command: C,
 }
@@ -87,6 +89,62 @@ impl<C> Batch<C> {
         self.parts.clear();
         self.owned.clear();
         self.hashes.clear();
+    }
+
+    /// Parses a connection's bytes into a new part, and returns whether there was an empty line.
+    // As a function of its own, the compiler knows that its arguments do not overlap, and keeps them in registers.
+    #[inline(never)]
+    pub(super) fn add_part(
+        &mut self,
+        conn: ConnId,
+        slot: Option<DataSlot>,
+        bytes: &[u8],
+        parser: &mut RequestParser,
+        limits: Limits,
+        resolve: impl Fn(&Args) -> (C, u64),
+    ) -> bool {
+        let (first, part) = (self.requests.len(), self.parts.len());
+        let (mut at, mut error, mut more, mut has_empty_line) = (0, None, false, false);
+        while at < bytes.len() {
+            if self.requests.len() - first == PART_REQUESTS_MAX {
+                more = true;
+                break;
+            }
+            let (rest, spans_start) = (&bytes[at..], self.spans.len());
+            let (owned, start, words, len) = match parser.parse(rest, limits, &mut self.spans) {
+                Ok(Status::Complete { len }) => (None, at, &rest[..len], len),
+                Ok(Status::Inline { len, request }) => {
+                    let index = self.owned.len();
+                    self.owned.push(request);
+                    (Some(index as u32), 0, &*self.owned[index], len)
+                }
+                Ok(Status::Empty { len }) => {
+                    has_empty_line = true;
+                    at += len;
+                    continue;
+                }
+                Ok(Status::Incomplete) => break,
+                Err(found) => {
+                    error = Some(found);
+                    break;
+                }
+            };
+            at += len;
+            let (command, hash) = resolve(&Args::new(words, &self.spans[spans_start..]));
+            let (end, spans) = (start + words.len(), (spans_start as u32, self.spans.len() as u32));
+            self.requests.push(Request { part, owned, start, end, next: at, spans, command });
+            self.hashes.push(hash);
+        }
+        self.parts.push(Part {
+            conn,
+            slot,
+            consumed: at,
+            cut: None,
+            more,
+            requests: first..self.requests.len(),
+            error,
+        });
+        has_empty_line
     }
 
     /// The size of each of its allocations in bytes.

@@ -14,17 +14,14 @@ pub use batch::{Batch, Part};
 pub use conn::{Conn, Peer, Wait};
 
 use base::text::as_word;
-use batch::Request;
 use conn::{Backlog, Table};
 use input::KEPT_BYTES_MAX;
 use net::{ConnId, DataSlot, Detached, Event, How, Lent, Net};
-use resp::{Args, Limits, Status};
+use resp::{Args, Limits};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-/// Requests that one connection brings to a batch. What it has sent beyond them is left for the next round.
-const PART_REQUESTS_MAX: usize = 4096;
 /// Input above which a connection is no longer read while it waits, or while whole requests are left for the next round.
 const INPUT_PAUSE_BYTES: usize = 1 << 20;
 /// Input above which the requests of a client whose output is full no longer wait. Many clients send a whole pipeline before they read the
@@ -270,7 +267,7 @@ impl Connections {
     /// Parses a received buffer, or without one the kept input, into the batch. `resolve` gives each request's command and the hash of its
     /// first key. Returns whether there was an empty line, which is a replica's sign of life.
     #[inline]
-    pub fn parse<C: Default>(
+    pub fn parse<C>(
         &mut self,
         id: ConnId,
         slot: Option<DataSlot>,
@@ -283,45 +280,8 @@ impl Connections {
             Some(slot) => self.net.data(slot),
             None => &conn.input,
         };
-        let (first, part) = (batch.requests.len(), batch.parts.len());
-        let (mut at, mut error) = (0, None);
-        let (mut more, mut has_empty_line) = (false, false);
-        while at < bytes.len() {
-            if batch.requests.len() - first == PART_REQUESTS_MAX {
-                more = true;
-                break;
-            }
-            let spans_start = batch.spans.len();
-            let (owned, start, end, len) = match conn.parser.parse(&bytes[at..], limits, &mut batch.spans) {
-                Ok(Status::Complete { len }) => (None, at, at + len, len),
-                Ok(Status::Inline { len, request }) => {
-                    let end = request.len();
-                    batch.owned.push(request);
-                    (Some(batch.owned.len() as u32 - 1), 0, end, len)
-                }
-                Ok(Status::Empty { len }) => {
-                    has_empty_line = true;
-                    at += len;
-                    continue;
-                }
-                Ok(Status::Incomplete) => break,
-                Err(e) => {
-                    error = Some(e);
-                    break;
-                }
-            };
-            at += len;
-            let spans = (spans_start as u32, batch.spans.len() as u32);
-            let mut request = Request { part, owned, start, end, next: at, spans, command: C::default() };
-            let hash;
-            (request.command, hash) = resolve(&batch.args(bytes, &request));
-            batch.requests.push(request);
-            batch.hashes.push(hash);
-        }
         conn.in_batch = true;
-        let requests = first..batch.requests.len();
-        batch.parts.push(Part { conn: id, slot, consumed: at, cut: None, more, requests, error });
-        has_empty_line
+        batch.add_part(id, slot, bytes, &mut conn.parser, limits, resolve)
     }
 
     /// The bytes of a part while its batch runs.
