@@ -41,6 +41,11 @@ pub struct Product {
 }
 
 impl Product {
+    /// Whether it is a build of Rekindle.
+    pub fn is_ours(&self) -> bool {
+        self.path.file_name().is_some_and(|name| name == "rekindle")
+    }
+
     /// Starts the program on a free port of the loopback, without saving unless `options` ask for it.
     pub fn start(&self, options: &[&str]) -> Result<Server> {
         let folder = folder()?;
@@ -70,7 +75,7 @@ impl Product {
     fn arguments(&self, folder: &Path, role: &str, first: &[&str], options: &[&str]) -> Result<(Vec<OsString>, u16)> {
         let port = TcpListener::bind(("127.0.0.1", 0))?.local_addr()?.port();
         let mut args: Vec<OsString> = Vec::new();
-        if self.path.file_name().is_some_and(|n| n == "rekindle") {
+        if self.is_ours() {
             args.push(role.into());
         }
         args.extend(first.iter().map(OsString::from));

@@ -126,7 +126,11 @@ impl Counted {
             ["TMPDIR=.", "valgrind", "--tool=callgrind", "--separate-threads=yes", "--callgrind-out-file=counts"];
         // A rewrite would fall into one case of one product.
         let aof = |policy| ["--appendonly", "yes", "--appendfsync", policy, "--auto-aof-rewrite-percentage", "0"];
-        let options: Vec<&str> = copies.appendfsync.as_deref().into_iter().flat_map(aof).collect();
+        let mut options: Vec<&str> = copies.appendfsync.as_deref().into_iter().flat_map(aof).collect();
+        if copies.appendfsync.is_some() && product.is_ours() {
+            // Valgrind runs no other thread while one waits in io_uring, so no sync would ever end.
+            options.extend(["--io-backend", "epoll"]);
+        }
         let server = product.start_under("env", &valgrind, &options)?;
         let replica = copies.replica.then(|| product.start(&[])).transpose()?;
         replica.iter().try_for_each(|replica| replica.follow(&server))?;
