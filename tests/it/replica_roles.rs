@@ -189,3 +189,16 @@ fn a_killed_link_is_closed_before_the_replica_sleeps() {
         wait_until(PATIENCE, || primary.info("connected_slaves") == "0");
     }
 }
+
+#[test]
+fn either_option_at_zero_turns_the_minimum_of_replicas_off() {
+    for product in products() {
+        let primary = Server::start(product, &[]);
+        for (count, lag, is_checked) in [("1", "10", true), ("1", "0", false), ("0", "10", false)] {
+            primary.ok(&["CONFIG", "SET", "min-replicas-to-write", count, "min-replicas-max-lag", lag]);
+            let is_shown = primary.text(&["INFO", "replication"]).contains("min_slaves_good_slaves");
+            let is_refused = primary.text(&["SET", "k", "v"]).starts_with("NOREPLICAS");
+            assert_eq!((is_refused, is_shown), (is_checked, is_checked), "{product:?} {count} {lag}");
+        }
+    }
+}

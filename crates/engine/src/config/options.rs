@@ -400,7 +400,7 @@ options! {
     /// How many replicas must be within `min-replicas-max-lag` for a primary to take writes; otherwise they get `NOREPLICAS`. It bounds what a
     /// cut-off primary can lose, and 0 turns it off.
     min_replicas_to_write: Natural = Int(0), "min-replicas-to-write" | "min-slaves-to-write", Live, Works(Failover), unit "replicas";
-    /// How old a replica's last acknowledgement may be for it to count towards `min-replicas-to-write`.
+    /// How old a replica's last acknowledgement may be for it to count towards `min-replicas-to-write`. 0 turns that check off.
     min_replicas_max_lag: Natural = Int(10), "min-replicas-max-lag" | "min-slaves-max-lag", Live, Works(Failover), unit "seconds";
     /// How long the event loop may stall before the stacks of all threads are logged, once for each stall; 0 for never.
     watchdog_period: Natural = Int(0), "watchdog-period", Hidden, Works(Logging), unit "milliseconds", hook Watchdog;

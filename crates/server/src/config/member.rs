@@ -13,12 +13,17 @@ pub fn settings(config: &Config) -> Settings {
         aof: aof(config),
         replica_read_only: config.replica_read_only,
         replica_serves_stale_data: config.replica_serve_stale_data,
-        min_replicas: config.min_replicas_to_write.get() as usize,
+        min_replicas: min_replicas(config),
         min_replicas_lag_s: config.min_replicas_max_lag.get(),
         has_save_points: !config.save.0.is_empty() && !config.sentinel,
         stops_writes_on_save_error: config.stop_writes_on_bgsave_error,
         shutdown_timeout_ms: config.shutdown_timeout.get() * 1000,
     }
+}
+
+/// How many good replicas a write needs. As in Redis, either option at 0 turns the check off.
+pub fn min_replicas(config: &Config) -> usize {
+    if config.min_replicas_max_lag.get() == 0 { 0 } else { config.min_replicas_to_write.get() as usize }
 }
 
 /// The words of `SHUTDOWN`, or of an option for a signal.

@@ -64,7 +64,7 @@ pub(super) fn replication(Source { services, e, .. }: Source, out: &mut Snapshot
         "connected_slaves" => replicas.len(),
             Gauge "redis_connected_slaves": "Connected replicas.";
     );
-    if e.config.min_replicas_to_write.get() > 0 {
+    if crate::config::member::min_replicas(&e.config) > 0 {
         rows!(out, "min_slaves_good_slaves" => replicas.good(now_ms, e.config.min_replicas_max_lag.get()););
     }
     let mut listed: Vec<_> = replicas.iter().collect();
