@@ -120,9 +120,9 @@ impl Tracker {
         self.last.as_ref()
     }
 
-    /// Whether a handover was asked for and has not ended.
-    pub fn is_handing_over(&self) -> bool {
-        self.asked.is_some()
+    /// Whether a handover is under way, or the primary at this port has left by the last one. Some sentinels learn of that late.
+    pub fn hands_over(&self, port: u16) -> bool {
+        self.asked.is_some() || self.last.as_ref().is_some_and(|last| last.from == port && last.parts.is_none())
     }
 
     /// Applies a step at `now`, the time since the program started. Returns whether a report was added or extended.
@@ -247,6 +247,14 @@ mod tests {
             run(&mut Tracker::default(), &steps),
             ["1 → 2 in 1.30 s: found dead 1.10, elected 0.10, promoted 0.10"]
         );
+    }
+
+    #[test]
+    fn only_the_primary_that_handed_over_is_excused_afterwards() {
+        let mut tracker = Tracker::default();
+        tracker.apply(Duration::ZERO, Step::Asked);
+        tracker.apply(Duration::ZERO, Step::Switched(6379, 6380));
+        assert_eq!((tracker.hands_over(6379), tracker.hands_over(6380)), (true, false));
     }
 
     #[test]

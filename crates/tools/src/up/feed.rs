@@ -40,7 +40,7 @@ impl Line {
             Source::Here | Source::Report => format!("{clock} {text}"),
             Source::Sentinels { ports, .. } if ports.len() == 1 => format!("{clock} 127.0.0.1:{} {text}", ports[0]),
             Source::Sentinels { ports, .. } => {
-                format!("{clock} 127.0.0.1:{} and {} more: {text}", ports[0], ports.len() - 1)
+                format!("{clock} 127.0.0.1:{} (and {} more) {text}", ports[0], ports.len() - 1)
             }
         }
     }
@@ -144,7 +144,7 @@ mod tests {
         assert_eq!(
             shown,
             [
-                format!("127.0.0.1:1 and 2 more: {words}"),
+                format!("127.0.0.1:1 (and 2 more) {words}"),
                 "you kill 127.0.0.1:7001".to_owned(),
                 format!("127.0.0.1:3 {words}"),
             ]

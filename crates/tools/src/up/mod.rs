@@ -67,7 +67,7 @@ pub struct Options {
     /// How many sentinels; they need a majority of them to fail over.
     #[arg(long, default_value_t = 3)]
     sentinels: u16,
-    /// The first sentinel's port; the others take the ones after it. Without it: the primary's and 20000.
+    /// The first sentinel's port; the others take the ones after it. The default is the primary's port plus 20000.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     sentinel_port: Option<u16>,
     /// How long the primary does not answer before the sentinels take it for dead.

@@ -219,7 +219,8 @@ impl State {
                     (self.primary, self.switched) = (Some(to), Some(now));
                 }
                 // Sentinels follow a handover by treating the old primary as down, which would read like a failure.
-                let is_formality = step == Step::Odown && self.tracker.is_handing_over();
+                let port = text.split(' ').nth(3).and_then(|port| port.parse().ok());
+                let is_formality = step == Step::Odown && port.is_some_and(|port| self.tracker.hands_over(port));
                 let importance = if is_formality { Importance::Detail } else { words::importance(&name) };
                 self.feed.hear(now, by, words::sentence(&name, &text), importance);
                 self.track(now, step);

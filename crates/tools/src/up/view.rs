@@ -8,7 +8,7 @@
 //!    127.0.0.1:6381  frozen
 //!  3 sentinels see 127.0.0.1:6379 ok
 //!  6379 → 6380 in 1.13 s: found dead 1.00, elected 0.02, promoted 0.11; 0 acknowledged writes lost
-//!  12:00:01.234 127.0.0.1:26379 and 2 more: …              the latest events
+//!  12:00:01.234 127.0.0.1:26379 (and 2 more) …             the latest events
 //!  ↑↓ k kill f freeze c cut off h hand over r restart w load v events ? help q quit
 //! ```
 //! Where there is room sentinels have a line each, and servers more columns. Limits: with fewer than [`WIDTH_MIN`] columns or [`HEIGHT_MIN`]
