@@ -106,7 +106,7 @@ fn with_settings(role: Role) -> Command {
 /// An entry as a man page has it: a line of facts, then the description.
 fn paragraph(entry: &Entry) -> String {
     let facts = entry.facts().into_iter().map(|(label, fact)| format!("{label}: {}.", fact.replace('`', "")));
-    format!("{}\n\n{}", facts.collect::<Vec<_>>().join(" "), entry.text())
+    format!("{}\n\n{}", facts.collect::<Vec<_>>().join(" "), entry.text().replace('`', ""))
 }
 
 /// A command that takes the long options which a help text names.

@@ -38,10 +38,17 @@ fn find<'a>(entries: &'a [Entry], given: &str) -> Option<&'a Entry> {
 
 fn unknown(role: Role, entries: &[Entry], name: &str) -> String {
     let other = if role == Role::Server { Role::Sentinel } else { Role::Server };
+    let word = name.to_ascii_lowercase();
+    let mentions = |entry: &&Entry| !word.is_empty() && entry.usage.to_ascii_lowercase().contains(&word);
+    let related: Vec<&str> = entries.iter().filter(mentions).map(|entry| entry.name).collect();
     let advice = if let Some(entry) = find(&other.entries(), name) {
         format!("Try: rekindle {} --help {}", other.command(), entry.name)
+    } else if name.eq_ignore_ascii_case("loadmodule") {
+        "Rekindle has no modules: take the line out.".to_owned()
     } else if let Some(near) = nearest(name, entries.iter().flat_map(Entry::names)) {
         format!("Did you mean '{near}'?")
+    } else if !related.is_empty() {
+        format!("These mention it: {}.", related.join(", "))
     } else {
         format!("`man rekindle-{}` and docs/configuration.md list them.", role.command())
     };

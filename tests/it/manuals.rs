@@ -200,6 +200,10 @@ fn help_for_an_unknown_option_fails_and_says_where_to_look() {
         ("sentinel", "failover-timout", "Did you mean 'failover-timeout'?"),
         ("server", "parallel-syncs", "rekindle sentinel --help parallel-syncs"),
         ("sentinel", "appendonly", "rekindle server --help appendonly"),
+        ("server", "loadmodule", "no modules"),
+        ("server", "tls", "tls-cert-file"),
+        ("sentinel", "quorum", "monitor"),
+        ("sentinel", "down-after", "down-after-milliseconds"),
         ("server", "frobnicate", "man rekindle-server"),
     ] {
         let (good, text) = help(role, typed);

@@ -554,7 +554,7 @@ options! {
     tls_ciphers: Text = "".into(), "tls-ciphers", Live, Works(Tls), hook Tls, marks [Sentinel];
     /// The cipher suites for TLS 1.3, separated by colons; empty for OpenSSL's defaults.
     tls_ciphersuites: Text = "".into(), "tls-ciphersuites", Live, Works(Tls), hook Tls, marks [Sentinel];
-    /// The working directory, where data files lie and relative paths start. It cannot change while `appendonly` is on.
+    /// The working directory, where data files lie and relative paths start. A server cannot change it while it has an append-only file.
     dir: Text = ".".into(), "dir", Live, Works(Process), hook Dir, marks [Protected, NotWhileLoading, Sentinel];
     /// Save points: a background save starts when, for any pair, that many seconds have passed and that many changes were made since the last save.
     /// `""` turns them off, and with them the save at shutdown.
