@@ -127,8 +127,8 @@ impl Counted {
         // A rewrite would fall into one case of one product.
         let aof = |policy| ["--appendonly", "yes", "--appendfsync", policy, "--auto-aof-rewrite-percentage", "0"];
         let mut options: Vec<&str> = copies.appendfsync.as_deref().into_iter().flat_map(aof).collect();
-        if copies.appendfsync.is_some() && product.is_ours() {
-            // Valgrind runs no other thread while one waits in io_uring, so no sync would ever end.
+        if (copies.replica || copies.appendfsync.is_some()) && product.is_ours() {
+            // Valgrind runs no other thread while one waits in io_uring, so syncs would hardly ever end.
             options.extend(["--io-backend", "epoll"]);
         }
         let server = product.start_under("env", &valgrind, &options)?;
