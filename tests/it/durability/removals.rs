@@ -6,15 +6,16 @@ use resp::Value;
 
 #[test]
 fn a_read_waits_for_the_sync_of_its_keys_expiry_or_eviction() {
-    let (short, long) = ("SET k v PX 1", "SET k v EX 1000");
+    let short = "SET k v PX 1";
     for (write, cause, read) in [
         (short, "DEBUG SET-ACTIVE-EXPIRE 1", "GET k"),
         (short, "", "GET k"),
         ("HSETEX k PX 1 FIELDS 1 f v", "DEBUG SET-ACTIVE-EXPIRE 1", "HGET k f"),
-        (long, "CONFIG SET maxmemory 1", "GET k"),
+        ("EVAL redis.call('set','k',('v'):rep(12e6),'ex',1000) 0", "SETRANGE filler 12000000 x", "GET k"),
     ] {
         let case = format!("{write}, {cause}");
-        let (disk, server) = FaultyDisk::start(&["--appendfsync", "always", "--maxmemory-policy", "volatile-random"]);
+        let options = ["--appendfsync", "always", "--maxmemory", "20mb", "--maxmemory-policy", "volatile-random"];
+        let (disk, server) = FaultyDisk::start(&options);
         let send = |request: &str| {
             let mut client = server.client();
             client.send(&request.split(' ').collect::<Vec<_>>());
