@@ -17,9 +17,11 @@
 
 use crate::api::Action;
 use crate::context::Context;
+use ahash::AHasher;
 use aof::{Aof, CommitSeq, Verdict};
 use repl::mutants::{Mutant, breaks};
 use std::collections::{HashMap, VecDeque};
+use std::hash::BuildHasherDefault;
 
 /// What a request does with the data. A key is named by its hash; `None` stands for any key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,8 +57,8 @@ pub struct Refused {
 /// The uncommitted changes, and the output that waits for them.
 #[derive(Debug, Default)]
 pub(crate) struct CommitGate {
-    /// The last change to each key, by the key's hash.
-    keys: HashMap<u64, CommitSeq>,
+    /// The last change to each key, by the key's hash. That hash is seeded, so the map needs no seed of its own.
+    keys: HashMap<u64, CommitSeq, BuildHasherDefault<AHasher>>,
     /// The oldest number in `keys`, or an older one.
     oldest_key: CommitSeq,
     /// The last change that may have touched any key.

@@ -165,6 +165,12 @@ impl Member {
         self.durability.aof.poll_action().map(Action::Aof).or_else(|| self.cx.poll())
     }
 
+    /// The hot path of [`Event::RoundBegins`], which leaves the status alone. After a stall it returns false, and the event is needed.
+    #[inline]
+    pub fn begin_round(&mut self, now_ms: i64) -> bool {
+        self.restart.wake_on_time(now_ms)
+    }
+
     /// Whether [`Member::poll`] has anything. Most rounds have nothing, and this is cheaper to ask.
     #[inline]
     pub fn has_actions(&self) -> bool {

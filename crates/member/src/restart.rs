@@ -294,6 +294,16 @@ impl Restart {
         }
     }
 
+    /// Does all that [`Restart::wake`] would and returns true, unless there was a stall.
+    #[inline]
+    pub fn wake_on_time(&mut self, now_ms: i64) -> bool {
+        let is_on_time = now_ms - self.awake_ms < Timer::Stall.ms();
+        if is_on_time {
+            self.awake_ms = now_ms;
+        }
+        is_on_time
+    }
+
     #[cold]
     fn begin_check(&mut self, now_ms: i64, cx: &mut Context, gap_ms: i64) {
         let online = cx.node.replicas().iter().filter(|(_, replica)| replica.is_online());

@@ -112,7 +112,7 @@ impl EventLoop {
                 return ExitCode::FAILURE;
             }
             self.engine.set_clocks(clock::unix_us(), clock::steady_ms());
-            self.handle(Event::RoundBegins);
+            self.services.membership.begin_round(&mut self.engine);
             self.read(&mut events);
             let round = self.execute();
             self.end_round();

@@ -88,6 +88,14 @@ impl Membership {
         self.change(engine, |member, now| member.handle(now, event));
     }
 
+    /// A round of the event loop begins.
+    #[inline]
+    pub fn begin_round(&mut self, engine: &mut Engine) {
+        if !self.member.begin_round(engine.steady_ms) {
+            self.handle(engine, Event::RoundBegins);
+        }
+    }
+
     /// Moves the engine's changes into the log, for a caller that is about to read offsets or take a snapshot.
     pub fn catch_up(&mut self, engine: &mut Engine) {
         self.change(engine, |_, _| ());

@@ -278,7 +278,8 @@ impl World {
 
     /// A round of a server's event loop begins, unless the server hangs.
     pub(crate) fn wake(&mut self, server: usize) {
-        if self.servers[server].hung_until <= self.now {
+        let (now, process) = (self.now, &mut self.servers[server]);
+        if process.hung_until <= now && process.member.as_mut().is_some_and(|member| !member.begin_round(now as i64)) {
             self.report(server, Event::RoundBegins);
             self.run_actions(server);
         }
