@@ -11,13 +11,14 @@ fn a_read_waits_for_the_sync_of_its_keys_expiry_or_eviction() {
         (short, "DEBUG SET-ACTIVE-EXPIRE 1", "GET k"),
         (short, "", "GET k"),
         ("HSETEX k PX 1 FIELDS 1 f v", "DEBUG SET-ACTIVE-EXPIRE 1", "HGET k f"),
-        ("EVAL redis.call('set','k',('v'):rep(12e6),'ex',1000) 0", "SETRANGE filler 12000000 x", "GET k"),
+        ("SET k 12MB EX 1000", "SET filler 12MB", "GET k"),
     ] {
         let case = format!("{write}, {cause}");
         let options = ["--appendfsync", "always", "--maxmemory", "20mb", "--maxmemory-policy", "volatile-random"];
         let (disk, server) = FaultyDisk::start(&options);
         let send = |request: &str| {
             let mut client = server.client();
+            let request = request.replace("12MB", &"x".repeat(12 << 20));
             client.send(&request.split(' ').collect::<Vec<_>>());
             client
         };
