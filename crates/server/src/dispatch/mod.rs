@@ -202,11 +202,11 @@ impl Dispatcher {
         let (Some(bytes), Some(conn)) = (connections.bytes(part), connections.get(part.conn)) else { return };
         let from_primary = conn.peer == Peer::Primary;
         let output_pause = if conn.ignores_output() { usize::MAX } else { limits::output_pause(engine) };
-        for i in requests {
-            let request = &batch.requests[i];
+        let hashes = &batch.hashes[requests.clone()];
+        for (offset, (request, hash)) in batch.requests[requests.clone()].iter().zip(hashes).enumerate() {
             let args = batch.args(bytes, request);
             if let Some(name) = first_key(request.command, &args) {
-                engine.store.hint(name, batch.hashes[i]);
+                engine.store.hint(name, *hash);
             }
             let flow = engine.execute(host, request.command, &args);
             engine.store.clear_hint();
@@ -214,6 +214,7 @@ impl Dispatcher {
             if from_primary && !matches!(flow, Flow::Dropped | Flow::Postponed) {
                 host.as_mut().receive(engine, args.raw());
             }
+            let i = requests.start + offset;
             let (consumed, is_answered) = match flow {
                 Flow::Done if engine.out.buf.len() < output_pause => continue,
                 Flow::Done => (request.next, true),
