@@ -213,9 +213,9 @@ mod tests {
 
     #[test]
     fn items_are_read_only_when_they_are_whole() {
-        let mut stream = vec![b'm'];
+        let mut stream = MULTI.to_vec();
         encode_write(&mut stream, 7, 20);
-        stream.push(b'x');
+        stream.extend_from_slice(EXEC);
         stream.extend_from_slice(&repl::Signal::Heartbeat.encode(UNIX_MS));
         stream.extend_from_slice(&repl::Signal::AskAcknowledgement.encode(UNIX_MS));
         let (mut at, mut items) = (0, vec![]);
