@@ -498,10 +498,15 @@ impl Server {
     /// Waits until it has all that its primary has written.
     #[track_caller]
     pub fn wait_for_offset_of(&self, primary: &Server) {
-        let same = holds_within(PATIENCE, || {
-            self.info("master_link_status") == "up"
-                && self.number("master_repl_offset") == primary.number("master_repl_offset")
-        });
+        let gap = || primary.number("master_repl_offset") - self.number("master_repl_offset");
+        // A busy machine may need longer for a long backlog, so the wait lasts while the replica comes closer.
+        let same = loop {
+            let gap_before = gap();
+            let same = holds_within(PATIENCE, || self.info("master_link_status") == "up" && gap() == 0);
+            if same || !(0..gap_before).contains(&gap()) {
+                break same;
+            }
+        };
         assert!(
             same,
             "the offsets differ: {:?} {:?}",
