@@ -10,8 +10,8 @@
 //! ```
 //!
 //! The engine owns no socket, file or clock: the server sets the time before each batch,
-//! takes replies from the clients, effects from [`Engine::stream`] and work it must do from
-//! [`Engine::orders`].
+//! takes replies from the clients, effects from [`Engine::propagation`] and work it must do from
+//! [`Engine::actions`].
 
 pub use crate::action::Action;
 use crate::admission::{self, Context, RequestFlags, Verdict};
