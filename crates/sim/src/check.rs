@@ -237,6 +237,13 @@ impl Checker {
             if choice.data_lost && (other.replid != chosen.replid || other.at < chosen.at) {
                 continue;
             }
+            // Only a replica with more than the primary's file can replace it. One that still follows a deposed primary cannot prove
+            // that, and is not missed if that server is chosen with the same data.
+            let has_no_more = primary.is_some_and(|primary| i128::from(other.offset) < i128::from(primary.before.1));
+            let is_below_chosen = chosen.link_down_ms.is_none() && other.offset == chosen.offset;
+            if choice.data_lost && (has_no_more || is_below_chosen) {
+                continue;
+            }
             let key = |t: &Told| {
                 let as_in_redis = (t.priority, std::cmp::Reverse(t.offset), t.run_id.clone());
                 (t.distance(primary), t.link_down_ms.is_none(), as_in_redis)
