@@ -371,7 +371,7 @@ impl Node {
         self.replicas.backpressure.press(now_ms, strain, self.settings.backpressure_percent)
     }
 
-    /// When the writes that [`Node::apply_backpressure`] holds back may go on, milliseconds on the steady clock.
+    /// When the writes that [`Node::apply_backpressure`] holds back may resume, milliseconds on the steady clock.
     pub fn backpressure_ends_ms(&self) -> i64 {
         self.replicas.backpressure.until_ms()
     }

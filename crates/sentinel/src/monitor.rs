@@ -12,7 +12,7 @@
 //! that says it is the primary: it has handed over by itself; without the two periods where that one has failed, `stranded.rs`),
 //! when it restarted and loads for longer than
 //! `master-reboot-down-after-period`, or at once when it came back with less than a replica has (`data_loss.rs`). A primary is *objectively down*
-//! (odown) when `quorum` sentinels say that it is. A sentinel that stood still itself reads what has come before it judges (`stall.rs`).
+//! (odown) when `quorum` sentinels say that it is. After a stall of its own, a sentinel reads its input before it judges (`stall.rs`).
 
 use crate::api::{LogLevel, Reply};
 use crate::failover::FailoverStep;

@@ -7,7 +7,7 @@
 //!                                      └ woken later than we had asked for
 //! ```
 //! Whoever is woken late reads first what has come meanwhile, and gives those an answer's time who stood still with it: all processes of
-//! a machine do when that stalls. Nobody is found down and no step of a fail-over runs into its limit until then. Longer stalls lead to
+//! a machine do when that stalls. Nobody is found down and no step of a failover times out until then. Longer stalls lead to
 //! TILT.
 //!
 //! Limits: a sentinel that is woken late again and again judges after [`READING_MS_MAX`] all the same.
