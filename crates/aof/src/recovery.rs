@@ -23,6 +23,8 @@ use std::path::{Path, PathBuf};
 pub struct RecoverOptions {
     /// `aof-load-truncated`.
     pub cuts_torn_end: bool,
+    /// Cut off what follows the last position mark, so that the data keeps a position. A voter has acknowledged none of it.
+    pub cuts_to_mark: bool,
     /// `repl-backlog-size`, bytes.
     pub backlog_bytes: u64,
     /// `repl-backlog-disk`: index the history files too.

@@ -30,7 +30,7 @@ pub struct RequestFlags {
 impl Default for RequestFlags {
     /// No command at all.
     fn default() -> Self {
-        Self { any: Flags(0), all: Flags(u32::MAX) }
+        Self { any: Flags(0), all: Flags(u64::MAX) }
     }
 }
 
@@ -106,6 +106,9 @@ pub(crate) fn decide(name: &str, own: Flags, request_flags: RequestFlags, now: &
     let from_primary = client.any(ClientFlags::PRIMARY);
     if from_primary && !own.has(Flags::STREAMED) {
         return BreakStream;
+    }
+    if gates.any(Gates::NO_QUORUM) && !from_primary && request_flags.any.has(Flags::USES_DATA) {
+        return Refuse(error::NO_QUORUM);
     }
     let writes = request_flags.any.has(Flags::WRITE);
     let reads_elsewhere = request_flags.any.has(Flags::READONLY) && !client.any(ClientFlags::READONLY);

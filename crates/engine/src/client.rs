@@ -76,6 +76,8 @@ client_flags! {
     DEBUGGING = 23;
     /// CLIENT CAPA REDIRECT: where we are a replica it wants to hear of the primary.
     REDIRECTED = 24;
+    /// It belongs to another member of our commit quorum.
+    VOTER = 25;
 }
 
 impl ClientFlags {

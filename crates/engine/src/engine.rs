@@ -84,6 +84,10 @@ pub struct Engine {
     pub gates: Gates,
     /// What writers get while [`Gates::MISCONF`] holds.
     pub disk_error: Error,
+    /// Connections named `sentinel-…` get an error for PING, so that sentinels replace a primary that cannot commit.
+    pub fails_sentinel_pings: bool,
+    /// The last record of a commit quorum that the primary's stream has brought, until the server takes it.
+    pub arrived_record: Option<String>,
     /// Subscriptions.
     pub pubsub: PubSub,
     /// Clients that wait.
@@ -156,6 +160,8 @@ impl Engine {
             acl: Acl::new(&config),
             gates: Gates::default(),
             disk_error: error::MISCONF,
+            fails_sentinel_pings: false,
+            arrived_record: None,
             pubsub: PubSub::default(),
             blocking: Blocking::default(),
             pause: Pause::default(),

@@ -180,6 +180,10 @@ texts! {
     READ_ONLY = "READONLY You can't write against a read only replica.";
     /// A replica without its primary that may not serve old data.
     MASTER_DOWN = "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.";
+    /// A member of a commit quorum cannot commit.
+    NO_QUORUM = "MASTERDOWN This server has no commit quorum: the command did not run";
+    /// The same, for a sentinel's PING. Sentinels take MASTERDOWN for a sign of life.
+    CANNOT_COMMIT = "NOQUORUM This server cannot commit";
     /// The data set is being loaded.
     LOADING = "LOADING Redis is loading the dataset in memory";
     /// The server does not know yet whether it is a primary. The code is one that clients wait out.

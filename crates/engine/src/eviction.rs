@@ -70,6 +70,11 @@ pub enum Room {
 }
 
 impl Engine {
+    /// Whether the server may remove keys and hash fields unasked, by eviction or active expiry. Both are writes.
+    pub fn may_remove_keys(&self) -> bool {
+        !self.pause.holds_writes(self.steady_ms) && !self.gates.any(crate::gates::Gates::NO_QUORUM)
+    }
+
     /// Evicts until memory in use is below `maxmemory`; whether what needs memory may run.
     #[inline]
     pub fn make_room(&mut self) -> bool {
@@ -107,7 +112,7 @@ impl Engine {
         // The loop decides: noting its latency takes memory, which must not turn success into an OOM error.
         let room = loop {
             // While writes wait nothing is evicted; what needs memory waits, too.
-            if self.memory_to_come().saturating_sub(told) <= limit || self.pause.holds_writes(self.steady_ms) {
+            if self.memory_to_come().saturating_sub(told) <= limit || !self.may_remove_keys() {
                 break Room::Enough;
             }
             if is_late {

@@ -37,6 +37,8 @@ gates! {
     RECEIVING = 10;
     /// A script has been put aside: the data is in the middle of a change.
     SCRIPT = 11;
+    /// We belong to a commit quorum and cannot commit: clients get no data, and nothing expires or is evicted.
+    NO_QUORUM = 12;
 }
 
 impl Gates {

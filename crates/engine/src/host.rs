@@ -31,6 +31,7 @@ pub enum HostCommand {
     MemoryStats,
     Migrate,
     Psync,
+    Quorum,
     ReplConf,
     ReplicaOf,
     Role,

@@ -33,6 +33,7 @@ pub mod pause;
 pub mod permissions;
 mod prefixes;
 pub mod pubsub;
+pub mod quorum;
 pub mod rdb;
 pub mod replay;
 pub mod request;

@@ -10,6 +10,7 @@ pub use builders::Threads;
 use crate::config::Config;
 use crate::config::values::{MaxMemoryPolicy, RdbDialect};
 use crate::engine::Engine;
+use crate::quorum::{AUX_RECORD, record_of};
 use crate::scripts::LoadedLibraries;
 use crate::types::{DataType, with_type};
 use base::intset::Intset;
@@ -44,6 +45,8 @@ pub struct Position {
     pub offset: u64,
     /// The database that the stream has selected there.
     pub db: usize,
+    /// The last record of a commit quorum in the stream up to there.
+    pub quorum: Option<String>,
 }
 
 /// How data is written.
@@ -210,10 +213,11 @@ fn write_all(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> 
     }
     writer.aux(b"ctime", (options.now_ms / 1000).to_string().as_bytes())?;
     writer.aux(b"used-mem", options.used_memory.to_string().as_bytes())?;
-    if let Some(Position { id, offset, db }) = &options.replication {
+    if let Some(Position { id, offset, db, quorum }) = &options.replication {
         writer.aux(b"repl-stream-db", db.to_string().as_bytes())?;
         writer.aux(b"repl-id", id.as_bytes())?;
         writer.aux(b"repl-offset", offset.to_string().as_bytes())?;
+        quorum.iter().try_for_each(|record| writer.aux(AUX_RECORD, record.as_bytes()))?;
     }
     if options.is_aof_base {
         writer.aux(AUX_CHECKED.as_bytes(), b"1")?;
@@ -454,6 +458,7 @@ pub struct Loader {
     expired_names: Vec<(usize, Box<[u8]>)>,
     empty_names: Vec<Box<[u8]>>,
     replication: (Option<String>, Option<u64>),
+    record: Option<String>,
     stream_db: usize,
     aux: Vec<(String, String)>,
     functions: LoadedLibraries,
@@ -475,6 +480,7 @@ impl Loader {
             expired_names: Vec::new(),
             empty_names: Vec::new(),
             replication: (None, None),
+            record: None,
             stream_db: 0,
             aux: Vec::new(),
             functions: LoadedLibraries::default(),
@@ -489,7 +495,7 @@ impl Loader {
     fn finish(self) -> Loaded {
         let (keys, expired, empty) = self.loaded;
         let replication = match self.replication {
-            (Some(id), Some(offset)) => Some(Position { id, offset, db: self.stream_db }),
+            (Some(id), Some(offset)) => Some(Position { id, offset, db: self.stream_db, quorum: self.record }),
             _ => None,
         };
         let stream_db = self.stream_db;
@@ -587,6 +593,11 @@ impl Visitor for Loader {
                     .unwrap_or(0);
             }
             b"repl-offset" => self.replication.1 = base::num::parse_i64(value).and_then(|n| u64::try_from(n).ok()),
+            AUX_RECORD => {
+                self.record = record_of(value);
+                // A voter's data must be exactly the stream, so only its primary removes keys.
+                self.options.keep_expired = true;
+            }
             _ => {}
         }
         if self.aux.len() < 64 {

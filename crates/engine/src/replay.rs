@@ -80,8 +80,14 @@ impl Replayer {
         &self.engine
     }
 
+    /// The last record of a commit quorum so far.
+    pub fn record(&self) -> Option<&str> {
+        self.engine.arrived_record.as_deref()
+    }
+
     /// Starts from the data of an RDB file.
     pub fn start_from(&mut self, loaded: Loaded) {
+        self.engine.arrived_record = loaded.replication.and_then(|position| position.quorum);
         self.engine.store.replace_data(loaded.keyspace);
         self.engine.replace_functions(loaded.functions);
     }

@@ -1,7 +1,7 @@
 //! Writes a snapshot as the commands that create it: the base of an AOF without an RDB preamble.
 //!
 //! ```text
-//! FUNCTION LOAD source …   ( SELECT db   ( the value's commands   [PEXPIREAT key ms] ) … ) …
+//! [PING record]   FUNCTION LOAD source …   ( SELECT db   ( the value's commands   [PEXPIREAT key ms] ) … ) …
 //! ```
 //!
 //! Each type lists its commands in [`crate::types`]; here its items are joined, 64 to a command as in Redis.
@@ -25,6 +25,9 @@ const BUFFER_LEN: usize = 64 << 10;
 /// The sink failed, or the save was cancelled through the ticket in `options`.
 pub fn write_commands(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> Result<(), SinkError> {
     let mut out = Encoder { sink, buffer: Out::default(), open: None, open_words: Out::default() };
+    if let Some(record) = options.replication.as_ref().and_then(|position| position.quorum.as_ref()) {
+        out.command(&[b"PING", record.as_bytes()])?;
+    }
     options.functions.iter().try_for_each(|source| out.command(&[b"FUNCTION", b"LOAD", source]))?;
     let mut entries = snapshot.into_entries();
     let (mut keys, mut digits) = (0, itoa::Buffer::new());

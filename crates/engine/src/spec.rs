@@ -8,7 +8,7 @@ use resp::Args;
 
 /// What a command may do and when it may run; names as in Redis's command JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Flags(pub u32);
+pub struct Flags(pub u64);
 
 macro_rules! bits {
     ($type:ident { $($name:ident = $wire:literal),* $(,)? }) => {
@@ -90,6 +90,8 @@ impl Flags {
     pub const RUNS_QUEUED: Self = Self(1 << 30);
     /// Its answer is the replication stream.
     pub const BEGINS_STREAM: Self = Self(1 << 31);
+    /// Its reply or its effect depends on keys or functions.
+    pub const USES_DATA: Self = Self(1 << 32);
 
     /// All but these.
     pub fn without(self, others: Self) -> Self {

@@ -141,7 +141,7 @@ const AT_THE_BACK: &[&str] = &[
 ];
 
 /// Commands that dispatch treats in ways which their facts do not tell.
-const TREATMENT: [(Flags, &[&str]); 8] = [
+const TREATMENT: [(Flags, &[&str]); 9] = [
     (Flags::IN_MULTI, &["exec", "discard", "multi", "watch", "quit", "reset"]),
     (
         Flags::SUBSCRIBED,
@@ -166,6 +166,8 @@ const TREATMENT: [(Flags, &[&str]); 8] = [
     (Flags::HEALTH, &["ping"]),
     (Flags::RUNS_QUEUED, &["exec"]),
     (Flags::BEGINS_STREAM, &["psync", "sync"]),
+    // Beside all commands that write, read or run a program.
+    (Flags::USES_DATA, &["watch", "function|dump", "function|list"]),
 ];
 
 /// Commands that write and are in no stream: what they did is there as another command.
@@ -178,6 +180,9 @@ fn flags_of(spec: &Spec) -> Flags {
     // Reads are streamed as well: they harm nothing.
     if flags.any(Flags::WRITE | Flags::READONLY | Flags::MAY_REPLICATE) && !NEVER_STREAMED.contains(&spec.name) {
         flags = flags | Flags::STREAMED;
+    }
+    if flags.any(Flags::WRITE | Flags::READONLY) || PROGRAMS.iter().any(|(name, _)| *name == spec.name) {
+        flags = flags | Flags::USES_DATA;
     }
     if flags.has(Flags::LOADING) {
         flags = flags | Flags::WHILE_RECEIVING;
@@ -382,10 +387,15 @@ fn fits<'a>(command: &'a Command, args: &Args) -> std::result::Result<&'a Comman
     } else {
         command
     };
-    if !command.arity_fits(args.len()) {
+    if !command.arity_fits(args.len()) && !is_forced_replicaof(command, args) {
         return Err((Some(command), Error::arity(command.spec.name)));
     }
     Ok(command)
+}
+
+/// `FORCE` is Rekindle's own fourth word. The facts keep Redis's arity, so any other fourth word gets Redis's error.
+fn is_forced_replicaof(command: &Command, args: &Args) -> bool {
+    matches!(command.spec.name, "replicaof" | "slaveof") && args.len() == 4 && args[3].eq_ignore_ascii_case(b"force")
 }
 
 #[cold]

@@ -319,6 +319,9 @@ callbacks! {
         if flags & !(REPL_AOF | REPL_REPLICA) != 0 {
             refuse(lua, "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.");
         }
+        if flags != REPL_AOF | REPL_REPLICA && lua.shared().must_propagate {
+            refuse(lua, "redis.set_repl() cannot withhold writes in a commit quorum (quorum-voters). Use REPL_ALL.");
+        }
         lua.shared().destinations = Destinations { aof: flags & REPL_AOF != 0, replicas: flags & REPL_REPLICA != 0 };
         0
     }

@@ -132,6 +132,8 @@ pub(crate) struct Shared {
     pub protocol: Protocol,
     /// `redis.set_repl`.
     pub destinations: Destinations,
+    /// `redis.set_repl` may not withhold writes.
+    pub must_propagate: bool,
     /// The script's reply, behind what its client had to be sent already.
     pub out: Out,
     /// Codes of the errors within the reply that nobody has counted, each followed by a zero byte.

@@ -146,6 +146,7 @@ impl Vm {
             reply_is_out: false,
             protocol: Protocol::V2,
             destinations: Destinations::ALL,
+            must_propagate: false,
             out: Out::default(),
             uncounted: Vec::new(),
             failure: None,
@@ -231,6 +232,12 @@ impl Vm {
         // SAFETY: the state lives, and nothing that is done here raises an error.
         act(unsafe { Lua::of(self.lua) });
         self.owner.memory.max = max;
+    }
+
+    /// Sets whether `redis.set_repl` fails for anything but `REPL_ALL`, as it must in a commit quorum.
+    pub fn set_must_propagate(&mut self, must: bool) {
+        // SAFETY: nothing runs, so nobody else uses it.
+        unsafe { &mut *self.shared }.must_propagate = must;
     }
 
     /// Begins to run something. The reply will be put behind what `out` holds, in the protocol of `out`.

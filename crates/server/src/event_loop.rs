@@ -591,6 +591,7 @@ impl EventLoop {
             | Hook::Dir
             | Hook::MaxClients
             | Hook::OomScore
+            | Hook::Voters
             | Hook::LogLevel
             | Hook::UserData => {}
         }

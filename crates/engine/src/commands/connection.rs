@@ -25,10 +25,14 @@ fn ping(e: &mut Engine, a: &Args) -> Result {
         return Err(Error::arity("ping"));
     }
     let flags = e.clients.get(e.current).map_or(ClientFlags::default(), |c| c.flags);
-    if flags.any(ClientFlags::PRIMARY)
-        && let Some(sent_ms) = a.get(1).and_then(base::num::parse_i64)
-    {
-        e.actions.push_back(Action::Heartbeat(sent_ms));
+    if flags.any(ClientFlags::PRIMARY) {
+        if let Some(sent_ms) = a.get(1).and_then(base::num::parse_i64) {
+            e.actions.push_back(Action::Heartbeat(sent_ms));
+        } else if let Some(record) = a.get(1).and_then(crate::quorum::record_of) {
+            e.arrived_record = Some(record);
+        }
+    } else if e.fails_sentinel_pings && e.clients.get(e.current).is_some_and(|c| c.name.starts_with(b"sentinel-")) {
+        return Err(error::CANNOT_COMMIT);
     }
     let subscribed = flags.any(ClientFlags::PUBSUB);
     if subscribed && e.out.protocol == Protocol::V2 {

@@ -38,6 +38,7 @@ outside! {
     "memory|stats" => MemoryStats,
     "migrate" => Migrate,
     "psync" => Psync,
+    "quorum" => Quorum,
     "replconf" => ReplConf,
     "replicaof" => ReplicaOf,
     "role" => Role,

@@ -47,6 +47,7 @@ with_texts! {
         AppendOnly = "Append-only file",
         Replication = "Replication",
         Failover = "Failover",
+        Quorum = "Commit quorum",
         Process = "Process",
         Logging = "Logging",
         Monitoring = "Monitoring",
@@ -115,6 +116,8 @@ pub enum Hook {
     PrimaryLink,
     /// Give running full syncs the new timeout.
     ReplTimeout,
+    /// Found, resize or close the commit quorum.
+    Voters,
     /// Evict down to the limit.
     MaxMemory,
     /// Start or stop the allocator's threads.

@@ -11,6 +11,7 @@ mod file;
 mod flags;
 pub mod missing;
 mod options;
+mod quorum;
 mod renames;
 mod row;
 pub mod values;
@@ -18,6 +19,7 @@ pub mod values;
 pub use facts::{Form, Hook, Mark, NoEffect, Support, Topic};
 pub use file::{FileError, Include, Place, RelativeDir, SentinelLine, Source, rewrite, rewrite_users};
 pub use options::{OPTIONS, Options};
+pub use quorum::QuorumConflict;
 pub use renames::Renames;
 
 use indexmap::IndexMap;

@@ -589,6 +589,19 @@ options! {
     sentinel_hint_user: Text = "".into(), "sentinel-hint-user", Secret, Works(Failover), marks [Own];
     /// The password for the sentinels that a starting primary asks, those of `sentinel-hint` and those that it remembers.
     sentinel_hint_pass: Text = "".into(), "sentinel-hint-pass", Secret, Works(Failover), marks [Own];
+    /// How many servers vote in a commit quorum, where the primary replies only once a majority of them has the data; 0 replicates
+    /// asynchronously. Once a group exists, only `CONFIG SET` on its primary changes the number.
+    quorum_voters: Voters = Voters(0), "quorum-voters", Live, Works(Quorum), hook Voters, marks [Own];
+    /// How long a reply may wait for a majority of the voters. Then its connection is closed, and the write may still commit.
+    quorum_timeout: Int<100, 3_600_000> = Int(5000), "quorum-timeout", Live, Works(Quorum), unit "milliseconds", marks [Own];
+    /// How a primary knows that no other has replaced it when it answers a read. `lease` trusts the rates of clocks for half a second;
+    /// `confirm` trusts no clock and costs a round trip to the voters.
+    quorum_reads: QuorumReads = QuorumReads::Lease, "quorum-reads", Live, Works(Quorum), marks [Own];
+    /// Whether this server offers to be a voter. Use `no` for a distant replica, which would slow commits down.
+    replica_votes: bool = true, "replica-votes", Live, Works(Quorum), marks [Own];
+    /// How long the primary may be silent before the voters replace it themselves; 0 leaves that to sentinels. Do not combine it with
+    /// Redis's sentinels, which would undo the result.
+    quorum_failover_after: FailoverAfter = FailoverAfter(0), "quorum-failover-after", Live, Works(Quorum), marks [Own];
     /// The percentiles that `INFO latencystats` shows for each command.
     latency_tracking_info_percentiles: Percentiles = Percentiles(vec![50.0, 99.0, 99.9]), "latency-tracking-info-percentiles", Live, Works(Monitoring);
 }

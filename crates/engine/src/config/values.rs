@@ -2,6 +2,7 @@
 
 use super::Form;
 pub use super::flags::{SHUTDOWN_WORDS, ShutdownMode, SlotStats};
+pub use super::quorum::{FailoverAfter, Voters};
 
 /// A value of an option.
 pub trait OptionValue: Clone {
@@ -782,6 +783,8 @@ choices! {
     TlsAuthClients { No = "no", Yes = "yes", Optional = "optional" }
     /// Which field of a client's certificate names its user.
     TlsAuthClientsUser { Cn = "CN", Uri = "URI", Off = "off" }
+    /// How the primary of a commit quorum knows that it is still the primary when it answers a read.
+    QuorumReads { Lease = "lease", Confirm = "confirm" }
     /// The I/O backend.
     IoBackend { Auto = "auto", IoUring = "io_uring", Epoll = "epoll" }
 }

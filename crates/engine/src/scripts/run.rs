@@ -194,7 +194,8 @@ impl Engine {
         let (keys, words) = words.split_at(keys);
 
         let frozen_us = self.time_us();
-        let vm = self.take_vm(kind);
+        let mut vm = self.take_vm(kind);
+        vm.set_must_propagate(self.config.quorum_voters.get() > 0 && !self.store.from_primary);
         let (mut caller, own) = self.begin_script();
         let out = caller.take_out();
         let reply_start = out.buf.len();

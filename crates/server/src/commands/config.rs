@@ -82,6 +82,9 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         if let Some(missing) = next.lacking(option.name) {
             return Err(refused(name, &format!("{}. {}.", missing.reason(), missing.advice())));
         }
+        if let Some(conflict) = next.quorum_conflict_of(option.name) {
+            return Err(refused(name, &conflict.to_string()));
+        }
     }
     // Sockets change last, so that they stay untouched if another setting is refused.
     let (sockets, others): (Vec<_>, Vec<_>) = chosen.iter().partition(|(option, _)| option.hook.changes_sockets());
@@ -157,6 +160,7 @@ fn apply_outside(services: &mut Services, hook: Hook, next: &mut config::Config)
         | Hook::AofHistory
         | Hook::PrimaryLink
         | Hook::ReplTimeout
+        | Hook::Voters
         | Hook::MaxMemory
         | Hook::Allocator
         | Hook::Title

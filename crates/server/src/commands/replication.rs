@@ -15,6 +15,9 @@ use resp::Args;
 
 /// REPLICAOF host port | NO ONE.
 pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
+    if a.len() > 3 {
+        return Err(Error::arity(e.running.map_or("replicaof", |command| command.spec.name)));
+    }
     if e.client().flags.any(ClientFlags::REPLICA) {
         return Err(Error::fixed("ERR Command is not valid when client is a replica."));
     }

@@ -45,6 +45,10 @@ pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
     }
     settle_dir(&mut config)?;
     config.reject_unsupported().map_err(|refusal| refusal.to_string())?;
+    if let Some(conflict) = config.quorum_conflicts().next() {
+        let place = config.given.get(conflict.option()).map_or(String::new(), |place| format!("{place}\n"));
+        return Err(format!("{place}{conflict}"));
+    }
     config.users().map_err(|e| e.to_string())?;
     Ok(config)
 }

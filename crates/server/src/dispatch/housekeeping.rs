@@ -162,11 +162,7 @@ fn expire_keys(engine: &mut Engine, is_starting: bool) -> bool {
         while engine.store.expire_own(EXPIRE_PORTION) == EXPIRE_PORTION && monotonic_ns() - started < EXPIRE_NS {}
         engine.propagate(0, b"");
     }
-    if engine.store.is_replica
-        || !engine.store.active_expire
-        || engine.pause.holds_writes(engine.steady_ms)
-        || is_starting
-    {
+    if engine.store.is_replica || !engine.store.active_expire || !engine.may_remove_keys() || is_starting {
         return true;
     }
     let effort = engine.config.active_expire_effort.get() as u64;

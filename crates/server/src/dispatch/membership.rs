@@ -325,7 +325,7 @@ impl Membership {
         let (id, offset) = self.node().lineage().position()?;
         let db =
             if self.node().is_replica() { self.stream_db(engine) } else { engine.propagation.selected().unwrap_or(0) };
-        Some(Position { id: id.to_string(), offset, db })
+        Some(Position { id: id.to_string(), offset, db, quorum: None })
     }
 
     /// What writers get when the append-only file cannot take their writes.

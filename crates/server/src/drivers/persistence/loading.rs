@@ -165,6 +165,7 @@ fn load_aof(
         let backlog_bytes = config.repl_backlog_size.get() as u64;
         let options = RecoverOptions {
             cuts_torn_end: config.aof_load_truncated,
+            cuts_to_mark: false,
             backlog_bytes,
             reads_history: config.repl_backlog_disk,
         };
@@ -176,7 +177,9 @@ fn load_aof(
             rebuild.replayer.start_from(loaded);
         }
         log!(Notice, "Creating AOF base file on server start");
-        let base = Base::new(rebuild.replayer.engine(), config.aof_use_rdb_preamble, None);
+        // The stream that follows the base does not repeat the record.
+        let recorded = position.clone().filter(|position| position.quorum.is_some());
+        let base = Base::new(rebuild.replayer.engine(), config.aof_use_rdb_preamble, recorded);
         aof::create(&mut directory, config.aof_use_rdb_preamble, |file| base.write(file))
     };
     rebuild.replayer.warnings.iter().for_each(|text| log!(Warning, "While loading the append only file: {text}"));
@@ -197,9 +200,10 @@ fn load_aof(
         );
         log!(Warning, "AOF {} loaded anyway because aof-load-truncated is enabled", path.display());
     }
+    let quorum = rebuild.replayer.record().map(str::to_owned);
     let mut loaded = rebuild.replayer.finish();
     loaded.replication =
-        opened.position.map(|(at, db)| Position { id: at.id.to_string(), offset: at.offset, db }).or(position);
+        opened.position.map(|(at, db)| Position { id: at.id.to_string(), offset: at.offset, db, quorum }).or(position);
     loaded.took_ms = began.elapsed().as_millis() as u64;
     if is_replayed {
         log!(Notice, "DB loaded from append only file: {:.3} seconds", began.elapsed().as_secs_f64());
@@ -262,7 +266,7 @@ impl Loading {
     /// Reports the loaded files to the member, and holds the data until the member decides to install it.
     pub(super) fn loaded(&mut self, engine: &mut Engine, membership: &mut Membership, data: StartData) {
         let StartData { loaded, opened, is_replayed } = data;
-        let position = loaded.replication.as_ref().and_then(|Position { id, offset, db }| {
+        let position = loaded.replication.as_ref().and_then(|Position { id, offset, db, .. }| {
             let id = repl::ReplicationId::parse(id.as_bytes())?;
             membership.restore_stream_db(*db);
             Some((id, *offset))

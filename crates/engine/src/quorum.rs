@@ -1,0 +1,15 @@
+//! What the engine knows of a commit quorum: how a group's record travels. The rules are in the crate `member`.
+//!
+//! A record is the argument of a `PING` in the replication stream, and an aux field of RDB files. The engine passes its text on unread.
+
+/// The longest record, bytes.
+pub const RECORD_BYTES_MAX: usize = 4096;
+
+/// The aux field of an RDB file that holds the record.
+pub(crate) const AUX_RECORD: &[u8] = b"quorum";
+
+/// The text of a record, if these bytes can be one.
+pub(crate) fn record_of(bytes: &[u8]) -> Option<String> {
+    let is_record = bytes.starts_with(b"quorum ") && bytes.len() <= RECORD_BYTES_MAX;
+    is_record.then(|| String::from_utf8_lossy(bytes).into_owned()).filter(|text| text.len() <= RECORD_BYTES_MAX)
+}
