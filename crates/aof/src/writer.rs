@@ -279,6 +279,11 @@ impl Aof {
         self.synced_offset().filter(|_| self.gaps == node.gaps())
     }
 
+    /// The replication offset up to which the data survives the end of the process.
+    pub fn written_offset_in(&self, node: &Node) -> Option<u64> {
+        self.synced_offset_in(node).map(|_| self.written.offset)
+    }
+
     /// The bytes of the log that wait to be written.
     pub fn unwritten_bytes(&self) -> u64 {
         self.seen.offset.saturating_sub(self.written.offset)

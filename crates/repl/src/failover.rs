@@ -96,6 +96,8 @@ pub enum FailoverError {
     UnknownTarget,
     /// The target has not all data yet.
     TargetNotOnline,
+    /// The target is not a member of our commit quorum.
+    TargetNotMember,
 }
 
 impl fmt::Display for FailoverError {
@@ -111,6 +113,7 @@ impl fmt::Display for FailoverError {
             Self::ForceAlone => "FAILOVER with force option requires both a timeout and target HOST and IP.",
             Self::UnknownTarget => "FAILOVER target HOST and PORT is not a replica.",
             Self::TargetNotOnline => "FAILOVER target replica is not online.",
+            Self::TargetNotMember => "FAILOVER target replica is not a member of the commit quorum.",
         })
     }
 }

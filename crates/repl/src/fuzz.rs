@@ -21,6 +21,7 @@ pub fn fuzz_handshake(data: &[u8]) {
         user: text(how & 2 != 0, "someone"),
         password: text(how & 4 != 0, "secret"),
         version: String::from("7.2.4"),
+        introduction: String::new(),
     };
     let id = ReplicationId::parse(b"0123456789abcdef0123456789abcdef01234567").expect("it has forty digits");
     let have = (how & 8 != 0).then_some((id, 1000));

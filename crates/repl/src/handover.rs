@@ -1,6 +1,6 @@
 //! Giving the role of primary away, and stopping: [`crate::failover`] has the picture.
 
-use crate::api::Action;
+use crate::api::{Action, ReplicaId};
 use crate::failover::{Failover, FailoverError, FailoverRequest, Stage, Stop, StopAdvice, StopPlan, StopStep};
 use crate::link::Link;
 use crate::mutants::{Mutant, breaks};
@@ -36,13 +36,16 @@ impl Node {
             return Err(FailoverError::ForceAlone);
         }
         let target = match request.target {
-            None if self.replicas.candidates().next().is_none() => return Err(FailoverError::NoCandidates),
+            None if self.candidates().next().is_none() => return Err(FailoverError::NoCandidates),
             None => None,
             Some((host, port)) => {
                 let port = u16::try_from(port).map_err(|_| FailoverError::UnknownTarget)?;
                 let id = self.replicas.find(&host, port).ok_or(FailoverError::UnknownTarget)?;
                 if !self.replicas.table[&id].is_online() {
                     return Err(FailoverError::TargetNotOnline);
+                }
+                if self.is_elective && !self.replicas.contacts[&id].is_member {
+                    return Err(FailoverError::TargetNotMember);
                 }
                 Some((host, port))
             }
@@ -82,7 +85,7 @@ impl Node {
     }
 
     /// Ends a fail-over that cannot or shall not go on; a server that has already given its role away takes it back.
-    pub(crate) fn abort_failover(&mut self, now_ms: i64, why: &str) {
+    pub fn abort_failover(&mut self, now_ms: i64, why: &str) {
         let stage = self.failover.stage;
         if stage == Stage::None {
             return;
@@ -91,7 +94,7 @@ impl Node {
             Some((host, port)) => format!("Aborting failover to {host}:{port} while {}: {why}", stage.name()),
             None => format!("Aborting failover while {}: {why}", stage.name()),
         });
-        if stage == Stage::InProgress {
+        if stage == Stage::InProgress && !self.is_elective {
             self.promote(now_ms);
         }
         self.failover = Failover::default();
@@ -100,12 +103,23 @@ impl Node {
 
     /// Whether a replica has caught up, or the time for that is over. All that was written before is in the log.
     pub fn advance_failover(&mut self, now_ms: i64) {
+        if self.failover.stage == Stage::WaitForSync
+            && !self.is_elective
+            && let Some((host, port)) = self.choose_successor(now_ms, true)
+        {
+            self.give_role_to(now_ms, host, port);
+        }
+    }
+
+    /// The replica that is to take over now. Unless the caller `is_ready`, only the end of the time counts. Without a successor in time
+    /// the fail-over is aborted.
+    pub fn choose_successor(&mut self, now_ms: i64, is_ready: bool) -> Option<(String, u16)> {
         if self.failover.stage != Stage::WaitForSync {
-            return;
+            return None;
         }
         let is_late =
             now_ms >= self.failover.prefer_until_ms || self.failover.deadline_ms.is_some_and(|at| now_ms >= at);
-        if let Some((host, port)) = self.ready_target(is_late) {
+        if let Some((host, port)) = self.ready_target(is_late).filter(|_| is_ready) {
             self.notice(format!("Failover target {host}:{port} is synced, failing over."));
             let priority = |of: &str, at: u16| {
                 self.online_candidates().find(|(_, c)| (c.ip(), c.port) == (of, at)).map(|(_, c)| c.priority())
@@ -114,17 +128,24 @@ impl Node {
             if !self.failover.is_named && priority(&host, port) > best {
                 self.notice("A replica with a better priority is late and was not waited for.".into());
             }
-            return self.give_role_to(now_ms, host, port);
+            return Some((host, port));
         }
         if self.failover.deadline_ms.is_some_and(|at| now_ms >= at) {
             match self.failover.target.clone() {
                 Some((host, port)) if self.failover.force => {
                     self.notice(format!("FAILOVER to {host}:{port} time out exceeded, failing over."));
-                    self.give_role_to(now_ms, host, port);
+                    return Some((host, port));
                 }
                 Some(_) | None => self.abort_failover(now_ms, "Replica never caught up before timeout"),
             }
         }
+        None
+    }
+
+    /// Those that may take over without being named, online or not.
+    fn candidates(&self) -> impl Iterator<Item = (ReplicaId, &Progress, &Contact)> {
+        let known = self.replicas.iter().filter_map(|(id, progress)| Some((id, progress, self.replicas.contact(id)?)));
+        known.filter(|(_, _, contact)| contact.priority() != 0 && (contact.is_member || !self.is_elective))
     }
 
     /// The replica that can take over now: the one that was named, or the one with the best priority of those that have everything. Before
@@ -151,7 +172,7 @@ impl Node {
         let failed = |contact: &Contact| {
             self.failover.passed_over.iter().any(|(host, port)| (host.as_str(), *port) == (contact.ip(), contact.port))
         };
-        let candidates = self.replicas.candidates().map(|(_, replica, contact)| (replica, contact));
+        let candidates = self.candidates().map(|(_, replica, contact)| (replica, contact));
         candidates.filter(move |(replica, contact)| replica.is_online() && !failed(contact))
     }
 
@@ -195,6 +216,9 @@ impl Node {
         self.notice(format!("Failover request received for replid {}.", String::from_utf8_lossy(id)));
         if !self.is_replica() {
             return Err(PsyncError::FailoverToPrimary);
+        }
+        if self.is_elective {
+            return Err(PsyncError::FailoverInQuorum);
         }
         // Data that was given up is of no history, whatever the name says that it had a part in.
         let ours = self.lineage.position().map(|(ours, _)| ours);
@@ -252,7 +276,7 @@ impl Node {
         if deadline_ms <= now_ms {
             return Err("shutdown-timeout leaves no time for it");
         }
-        if !self.replicas.candidates().any(|(_, replica, _)| replica.is_online()) {
+        if !self.candidates().any(|(_, replica, _)| replica.is_online()) {
             return Err("no replica is online that may take over");
         }
         self.notice("Handing over to a replica before shutting down.".into());

@@ -7,6 +7,7 @@
 //!   AUTH [user] password   ───►  +OK                      only with masterauth
 //!   REPLCONF listening-port, ip-address, capa eof psync2, version
 //!                          ───►  +OK each                 an old primary's error is no obstacle
+//!   REPLCONF quorum state  ───►  +state                   the caller judges it: see `SourceVerdict`
 //!   PSYNC id offset | ? -1 ───►
 //!                          ◄───  +FULLRESYNC id offset | +CONTINUE [id] | -NOMASTERLINK … | -ERR
 //!   SYNC                   ───►                           only if PSYNC is unknown or forbidden
@@ -36,6 +37,8 @@ pub struct Identity {
     pub password: String,
     /// The version to report.
     pub version: String,
+    /// Its state in a commit quorum; empty: none is sent.
+    pub introduction: String,
 }
 
 /// What a replica can handle, as `REPLCONF capa` tells.
@@ -137,6 +140,7 @@ enum Await {
     Pong,
     Auth,
     ReplConf { left: u8 },
+    Verdict,
     Psync,
     Sync,
 }
@@ -150,6 +154,8 @@ pub struct Handshake {
     /// The other side is our replica and is to become the primary.
     failover: bool,
     awaiting: Await,
+    /// The answer to the introduction, until it is judged.
+    source: Vec<u8>,
 }
 
 fn command(out: &mut Vec<u8>, words: &[&[u8]]) {
@@ -162,7 +168,7 @@ impl Handshake {
     pub fn begin(identity: Identity, have: Option<(ReplicationId, u64)>, failover: bool) -> (Self, Vec<u8>) {
         let mut first = Vec::new();
         command(&mut first, &[b"PING"]);
-        (Self { identity, have, failover, awaiting: Await::Pong }, first)
+        (Self { identity, have, failover, awaiting: Await::Pong, source: Vec::new() }, first)
     }
 
     /// Whether the other side was asked to become a primary, and not only for its stream.
@@ -180,7 +186,7 @@ impl Handshake {
         match self.awaiting {
             Await::Pong => "receive_ping_reply",
             Await::Auth => "receive_auth_reply",
-            Await::ReplConf { .. } => "receive_replconf_reply",
+            Await::ReplConf { .. } | Await::Verdict => "receive_replconf_reply",
             Await::Psync => "receive_psync_reply",
             Await::Sync => "receive_sync_reply",
         }
@@ -220,19 +226,12 @@ impl Handshake {
                 self.awaiting = Await::ReplConf { left: left - 1 };
                 Ok(Step::Wait)
             }
+            Await::ReplConf { .. } if self.identity.introduction.is_empty() => Ok(Step::Send(self.psync(true))),
             Await::ReplConf { .. } => {
-                self.awaiting = Await::Psync;
-                let mut out = Vec::new();
-                match &self.have {
-                    Some((id, next)) => {
-                        let next = next.to_string();
-                        let words = [b"PSYNC", id.as_str().as_bytes(), next.as_bytes(), b"FAILOVER"];
-                        command(&mut out, if self.failover { &words } else { &words[..3] });
-                    }
-                    None => command(&mut out, &[b"PSYNC", b"?", b"-1"]),
-                }
-                Ok(Step::Send(out))
+                (self.awaiting, self.source) = (Await::Verdict, line.to_vec());
+                Ok(Step::Wait)
             }
+            Await::Verdict => unreachable!("no line is read before the verdict"),
             // SYNC cannot ask for a role, so a failover has no fallback.
             Await::Psync if !self.failover && (is_unknown(line) || line.starts_with(b"-NOPERM")) => {
                 self.awaiting = Await::Sync;
@@ -259,6 +258,26 @@ impl Handshake {
         }
     }
 
+    /// The primary's answer to the introduction, while the handshake waits for a verdict on it.
+    pub(crate) fn source(&self) -> Option<&[u8]> {
+        (self.awaiting == Await::Verdict).then_some(&self.source)
+    }
+
+    /// The request for the stream. Unless it `may_resume`, it asks for everything.
+    pub(crate) fn psync(&mut self, may_resume: bool) -> Vec<u8> {
+        (self.awaiting, self.have) = (Await::Psync, self.have.filter(|_| may_resume));
+        let mut out = Vec::new();
+        match &self.have {
+            Some((id, next)) => {
+                let next = next.to_string();
+                let words = [b"PSYNC", id.as_str().as_bytes(), next.as_bytes(), b"FAILOVER"];
+                command(&mut out, if self.failover { &words } else { &words[..3] });
+            }
+            None => command(&mut out, &[b"PSYNC", b"?", b"-1"]),
+        }
+        out
+    }
+
     /// Whether this can be the answer to what was asked.
     fn may_follow(&self, step: &Step) -> bool {
         match step {
@@ -277,6 +296,10 @@ impl Handshake {
         }
         command(&mut out, &[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"]);
         command(&mut out, &[b"REPLCONF", b"version", self.identity.version.as_bytes()]);
+        if !self.identity.introduction.is_empty() {
+            left += 1;
+            command(&mut out, &[b"REPLCONF", b"quorum", self.identity.introduction.as_bytes()]);
+        }
         self.awaiting = Await::ReplConf { left };
         out
     }

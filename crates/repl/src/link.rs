@@ -38,7 +38,7 @@ pub(crate) const REFUSED_MS_MAX: i64 = 5000;
 /// How far the link is.
 #[derive(Debug)]
 pub enum LinkState {
-    /// The server has not begun to serve.
+    /// No attempt is due: the server has not begun to serve, follows nobody, or stands for election.
     Idle,
     /// The next attempt begins at this time.
     Waiting {
@@ -112,6 +112,8 @@ impl OldData {
 #[derive(Debug)]
 pub struct Link {
     pub(crate) primary: (String, u16),
+    /// A former primary of a commit quorum has a link to nobody.
+    pub(crate) is_named: bool,
     pub(crate) state: LinkState,
     /// When anything was last heard.
     pub(crate) heard_ms: i64,
@@ -139,6 +141,7 @@ impl Link {
     pub(crate) fn new(primary: (String, u16), down_since_ms: Option<i64>) -> Self {
         Self {
             primary,
+            is_named: true,
             from_start: false,
             state: LinkState::Idle,
             heard_ms: 0,
@@ -153,7 +156,7 @@ impl Link {
         }
     }
 
-    /// The primary's address as it was named.
+    /// The primary's address as it was named, or `?` and 0.
     pub fn primary(&self) -> &(String, u16) {
         &self.primary
     }

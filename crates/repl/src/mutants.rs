@@ -126,6 +126,60 @@ pub enum Mutant {
     OutdatedAofBeatsSnapshot,
     /// An RDB file wins because its save ended after the last append, although its snapshot is older.
     LateSaveBeatsAof,
+    /// A candidate compares positions by their offsets alone.
+    QuorumOffsetOnly,
+    /// A member takes data from an earlier position.
+    QuorumCopiesOlderData,
+    /// A member reports the epoch of the primary that it has reached, before it has that one's record.
+    QuorumEpochFromHandshake,
+    /// A server keeps its id although the claim of its voter file does not hold.
+    QuorumAmnesiacKeepsId,
+    /// A voter acknowledges, and answers probes, for an epoch before the one that it has promised.
+    QuorumAcksOldEpoch,
+    /// An offset is committed when the primary alone has it.
+    QuorumReplyBeforeMajority,
+    /// A primary commits what it has inherited before its own record.
+    QuorumCommitsInheritedTail,
+    /// A candidate wins although it has fetched a record of its own epoch.
+    QuorumWinsTakenEpoch,
+    /// A voter promises one epoch to two candidates.
+    QuorumPromisesTwice,
+    /// A restarted voter forgets its promise.
+    QuorumForgetsPromise,
+    /// A candidate wins with the promises of voters that are ahead of it.
+    QuorumWinsWithoutCatchUp,
+    /// A candidate counts the list that it had before it caught up.
+    QuorumCountsOldList,
+    /// One record removes a voter and adds another.
+    QuorumSwapsVoter,
+    /// The list changes before its last change is committed.
+    QuorumChangesOverlap,
+    /// A new primary changes the list before its first record is committed.
+    QuorumChangesBeforeOwnRecord,
+    /// A reply waits for no probe.
+    QuorumReadsWithoutProbe,
+    /// A voter acknowledges more than its voter file's claim covers.
+    QuorumClaimWeakenedLate,
+    /// The claim `boot` is believed after the kernel has restarted.
+    QuorumBootBelieved,
+    /// A voter acknowledges what its append-only file lacks.
+    QuorumAcksBeforeAppend,
+    /// A voter promises while its data is unknown or missing.
+    QuorumPromisesWithoutData,
+    /// The first record of a group commits with a majority.
+    QuorumFoundsByMajority,
+    /// A primary founds a group although it has met one.
+    QuorumFoundsBesideGroup,
+    /// A winner commits while its predecessor may hold a lease.
+    QuorumLeaseNotWaitedOut,
+    /// A lease is judged by the time before the batch.
+    QuorumClockBeforeBatch,
+    /// Output that answers no request waits for nothing.
+    QuorumMessageNotHeld,
+    /// A reply whose outcome is unknown becomes an error.
+    QuorumErrorInsteadOfClose,
+    /// A primary that steps down sends the replies that it held.
+    QuorumReleasesAtStepDown,
 }
 
 /// Whether this rule is broken now.

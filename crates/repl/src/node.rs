@@ -62,6 +62,8 @@ pub struct Node {
     pub(crate) unlogged_changes: u64,
     /// Another server may know this history.
     pub(crate) is_shared: bool,
+    /// The server is in a commit quorum: see `elective.rs`.
+    pub(crate) is_elective: bool,
     pub(crate) actions: VecDeque<Action>,
 }
 
@@ -88,6 +90,7 @@ impl Node {
             aof: None,
             unlogged_changes: 0,
             is_shared: false,
+            is_elective: false,
             actions: VecDeque::new(),
         }
     }
@@ -137,7 +140,7 @@ impl Node {
 
     /// The primary that we follow, as it was named.
     pub fn primary(&self) -> Option<&(String, u16)> {
-        self.link.as_ref().map(Link::primary)
+        self.link.as_ref().filter(|link| link.is_named).map(Link::primary)
     }
 
     /// Whether we are a replica.
@@ -166,7 +169,7 @@ impl Node {
         self.serves = true;
         self.primary_from_start_ms = self.link.is_none().then_some(now_ms);
         self.second_ms = now_ms;
-        if self.link.is_some() {
+        if self.primary().is_some() {
             self.connect(now_ms);
         }
         self.check();

@@ -45,6 +45,8 @@ pub enum PsyncError {
     FailoverToPrimary,
     /// It asks us to take its role, and our data is not of its history.
     FailoverOfAnotherHistory,
+    /// It asks us to take its role, and we become a primary only by election.
+    FailoverInQuorum,
 }
 
 impl core::fmt::Display for PsyncError {
@@ -59,6 +61,7 @@ impl core::fmt::Display for PsyncError {
             }
             Self::FailoverToPrimary => "ERR PSYNC FAILOVER can't be sent to a master.",
             Self::FailoverOfAnotherHistory => "ERR PSYNC FAILOVER replid must match my replid.",
+            Self::FailoverInQuorum => "ERR PSYNC FAILOVER can't be sent to a member of a commit quorum.",
         })
     }
 }
@@ -119,8 +122,9 @@ impl Node {
         id: &[u8],
         offset: i64,
     ) -> Result<PsyncAnswer, PsyncError> {
-        self.contact_mut(client, seen_ip);
-        self.can_serve_replicas()?;
+        if !self.contact_mut(client, seen_ip).may_fetch || !self.lineage.has_backlog() {
+            self.can_serve_replicas()?;
+        }
         let name = self.replicas.name(client);
         self.notice(format!("Replica {name} asks for synchronization"));
         match self.decide(id, offset) {
@@ -344,6 +348,11 @@ impl Node {
                 self.actions.push_back(Action::CutOff(*id));
             }
         }
+        if self.is_elective {
+            // Replies wait for these bytes.
+            self.replicas.pace.rest();
+            return true;
+        }
         let released = self.released();
         self.replicas.pace.lets_go(now_ns, released)
     }
@@ -478,7 +487,7 @@ impl Node {
     }
 
     fn free_backlog_if_unused(&mut self, now_ms: i64) {
-        if !self.replicas.is_empty() || self.aof.is_some() || !self.lineage.is_recording() {
+        if !self.replicas.is_empty() || self.aof.is_some() || self.is_elective || !self.lineage.is_recording() {
             self.replicas.none_since_ms = None;
             return;
         }

@@ -7,6 +7,7 @@ use crate::history::ReplicationId;
 use crate::link::{EARLY_BYTES_MAX, LINE_BYTES_MAX, Link, LinkState, OldData, REFUSED_MS_MAX, RETRY_MS, RETRY_MS_MAX};
 use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
+use crate::settings::DataPolicy;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
@@ -30,6 +31,14 @@ impl Node {
     /// Follows another primary, or begins to follow one. All that was written before is in the log. Where the server does not serve yet,
     /// the link is made when it does.
     pub fn follow(&mut self, now_ms: i64, host: String, port: u16) {
+        self.become_replica(now_ms, (host, port));
+        if self.serves {
+            self.connect(now_ms);
+        }
+        self.check();
+    }
+
+    pub(crate) fn become_replica(&mut self, now_ms: i64, primary: (String, u16)) {
         self.leave_link(now_ms);
         let is_private = !core::mem::replace(&mut self.is_shared, true) && self.lineage.is_recording();
         self.lineage.follow();
@@ -40,11 +49,7 @@ impl Node {
         }
         // Sentinels ask for how long the data has been without a primary: a new one that never answers does not change that.
         let down_since_ms = self.link.as_ref().and_then(Link::down_since_ms);
-        self.link = Some(Link::new((host, port), down_since_ms));
-        if self.serves {
-            self.connect(now_ms);
-        }
-        self.check();
+        self.link = Some(Link::new(primary, down_since_ms));
     }
 
     /// Stops following: this server is a primary with the data that it has.
@@ -115,7 +120,7 @@ impl Node {
     }
 
     /// Gives the present attempt up. What comes from it is of no interest any more.
-    fn leave_link(&mut self, now_ms: i64) {
+    pub(crate) fn leave_link(&mut self, now_ms: i64) {
         self.attempt += 1;
         let Some(link) = &mut self.link else { return };
         if !matches!(link.state, LinkState::Idle | LinkState::Waiting { .. }) {
@@ -142,7 +147,7 @@ impl Node {
     }
 
     /// The present attempt has failed for a reason that most likely stays.
-    fn retry_link_later(&mut self, now_ms: i64, max_ms: i64) {
+    pub(crate) fn retry_link_later(&mut self, now_ms: i64, max_ms: i64) {
         let wait_ms = self.link.as_mut().map_or(RETRY_MS, |link| link.refused(max_ms));
         self.announce_retry(now_ms, wait_ms);
     }
@@ -181,9 +186,14 @@ impl Node {
         }
     }
 
+    /// Whether the handshake asks the other side to become the primary. In a commit quorum only an election does that.
+    fn hands_role_over(&self) -> bool {
+        self.failover.stage == Stage::InProgress && !self.is_elective
+    }
+
     /// Whether the primary is the target of a fail-over that we have chosen, and was never asked to take over.
     fn is_unasked_target(&self) -> bool {
-        self.failover.stage == Stage::InProgress && !self.failover.is_named && self.failover.asked_in.is_none()
+        self.hands_role_over() && !self.failover.is_named && self.failover.asked_in.is_none()
     }
 
     /// The primary cannot be reached.
@@ -202,8 +212,8 @@ impl Node {
             Some((history, next)) => format!("Trying a partial resynchronization (request {history}:{next})."),
             None => "Partial resynchronization not possible (no cached master)".into(),
         });
+        let (exchange, first) = Handshake::begin(identity, have, self.hands_role_over());
         let Some(link) = &mut self.link else { return };
-        let (exchange, first) = Handshake::begin(identity, have, self.failover.stage == Stage::InProgress);
         link.heard_ms = now_ms;
         link.state = LinkState::Handshake { exchange: Box::new(exchange), input: Vec::new(), sending: true };
         self.actions.push_back(Action::Send { attempt: self.attempt, bytes: first });
@@ -243,7 +253,7 @@ impl Node {
         while let Some(LinkState::Handshake { exchange, input, sending }) =
             self.link.as_mut().map(|link| &mut link.state)
         {
-            if *sending {
+            if *sending || exchange.source().is_some() {
                 if input.len() > EARLY_BYTES_MAX {
                     self.warn("The primary sends without reading what it is asked: it is no Redis server".into());
                     self.retry_link(now_ms, RETRY_MS);
@@ -291,7 +301,7 @@ impl Node {
         }
     }
 
-    fn handshake_failed(&mut self, now_ms: i64, error: &HandshakeError) {
+    pub(crate) fn handshake_failed(&mut self, now_ms: i64, error: &HandshakeError) {
         self.warn_of_primary(error);
         let refused = match error {
             // It has taken over when it was asked first, and its answer was lost.
@@ -310,7 +320,7 @@ impl Node {
             | HandshakeError::NotYet(_) => true,
             HandshakeError::Ping(_) | HandshakeError::Auth(_) => false,
         };
-        if refused && self.failover.stage == Stage::InProgress {
+        if refused && self.hands_role_over() {
             self.target_failed(now_ms, "Failover target rejected psync request");
         } else if error.is_lasting() {
             self.retry_link_later(now_ms, REFUSED_MS_MAX);
@@ -328,7 +338,7 @@ impl Node {
     /// in milliseconds: less and less often, since each time the primary begins to send everything.
     fn keeps_data(&mut self, now_ms: i64, offset: u64) -> Option<i64> {
         let (_, own) = self.lineage.position()?;
-        let link = self.link.as_mut().filter(|_| self.is_watched)?;
+        let link = self.link.as_mut().filter(|_| self.is_watched && !self.is_elective)?;
         let since_ms = link.offers_history(now_ms, offset < own)?;
         if since_ms == now_ms {
             self.warn(format!(
@@ -376,7 +386,16 @@ impl Node {
         let LinkState::Announced { id, offset, input } = &mut link.state else { return None };
         let (id, offset, input) = (*id, *offset, core::mem::take(input));
         let was_refused = self.lineage.position().is_some();
-        let old_data = OldData::choose(self.settings.data_policy, self.lineage.is_of(id), is_empty);
+        // A voter without its position can neither promise nor stand, so it keeps that for as long as it can, even without keys.
+        let keeps_position = self.is_elective && was_refused;
+        let policy = match self.settings.data_policy {
+            DataPolicy::FlushBeforeLoad if keeps_position => DataPolicy::Disabled,
+            policy @ (DataPolicy::FlushBeforeLoad
+            | DataPolicy::Disabled
+            | DataPolicy::OnEmptyDb
+            | DataPolicy::SwapDb) => policy,
+        };
+        let old_data = OldData::choose(policy, self.lineage.is_of(id), is_empty && !keeps_position);
         link.state = LinkState::Receiving { id, offset, old_data, since_ms: now_ms };
         if old_data == OldData::Dropped {
             // An empty server that never had any has lost nothing, whatever becomes of this.
@@ -431,7 +450,7 @@ impl Node {
         }
     }
 
-    fn warn_of_primary(&mut self, what: impl core::fmt::Display) {
+    pub(crate) fn warn_of_primary(&mut self, what: impl core::fmt::Display) {
         if let Some((host, port)) = self.primary() {
             self.warn(format!("{what} (primary {host}:{port})"));
         }

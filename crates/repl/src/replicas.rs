@@ -43,6 +43,10 @@ pub struct Contact {
     pub parts: Parts,
     /// Its `replica-priority`, where it tells it.
     pub priority: Option<u32>,
+    /// It has acknowledged as a member of our commit quorum, so it can stand for election.
+    pub is_member: bool,
+    /// It is the candidate that we have promised an epoch, and may fetch our data although we have no primary.
+    pub may_fetch: bool,
 }
 
 /// The priority of a replica that tells none: the default of `replica-priority`, which replicas do not tell.
@@ -133,12 +137,6 @@ impl Replicas {
     /// Those that follow the stream and lack a part of its first `end` bytes.
     pub(crate) fn lagging(&self, end: u64) -> usize {
         self.table.values().filter(|r| r.is_online() && !r.has_all(end)).count()
-    }
-
-    /// Those that may take over without being named, online or not.
-    pub(crate) fn candidates(&self) -> impl Iterator<Item = (ReplicaId, &Progress, &Contact)> {
-        let known = self.table.iter().filter_map(|(id, progress)| Some((*id, progress, self.contacts.get(id)?)));
-        known.filter(|(_, _, contact)| contact.priority() != 0)
     }
 
     /// The replica that is known by this address.

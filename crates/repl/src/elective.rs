@@ -1,0 +1,84 @@
+//! What a commit quorum needs of a node. The quorum's rules are the caller's; the node only stops deciding roles by itself.
+//!
+//! An elective node becomes a primary only by [`Node::promote`], also after a fail-over that was aborted. It never stops recording, holds
+//! nothing back from its replicas, and keeps its position for as long as a full sync allows.
+
+use crate::api::Action;
+use crate::failover::{Failover, Stage};
+use crate::handshake::HandshakeError;
+use crate::link::{LinkState, REFUSED_MS_MAX};
+use crate::node::Node;
+use alloc::string::String;
+
+/// What a replica does with the server that has answered its introduction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SourceVerdict {
+    /// It asks for the stream, from where its data stands.
+    Resume,
+    /// It asks for a full sync.
+    Copy,
+    /// It asks again soon, for this reason.
+    NotYet(String),
+    /// It asks again, less and less often, for this reason.
+    Refuse(String),
+}
+
+impl Node {
+    /// The server has joined or left a commit quorum.
+    pub fn set_elective(&mut self, is_elective: bool) {
+        self.is_elective = is_elective;
+    }
+
+    /// The server is a replica of nobody from now on. A fail-over ends, unless it has a `successor`: then it lasts until the server
+    /// follows again.
+    pub fn resign(&mut self, now_ms: i64, successor: Option<(String, u16)>) {
+        if successor.is_none() && self.failover.stage == Stage::WaitForSync {
+            self.abort_failover(now_ms, "this server is no longer the primary");
+        }
+        self.become_replica(now_ms, ("?".into(), 0));
+        self.link.as_mut().expect("it is a replica").is_named = false;
+        self.close_replicas();
+        if successor.is_some() {
+            self.failover = Failover { stage: Stage::InProgress, target: successor, ..Failover::default() };
+        }
+        self.check();
+    }
+
+    /// Closes the link to the primary. The next attempt begins after `wait_ms`, or without it only after another call.
+    pub fn drop_link(&mut self, now_ms: i64, wait_ms: Option<i64>) {
+        match wait_ms.filter(|_| self.primary().is_some()) {
+            Some(wait_ms) => self.retry_link(now_ms, wait_ms),
+            None => self.leave_link(now_ms),
+        }
+        self.check();
+    }
+
+    /// The primary's answer to [`Identity::introduction`](crate::Identity::introduction), while the handshake waits for a verdict.
+    pub fn source(&self) -> Option<&[u8]> {
+        if let LinkState::Handshake { exchange, .. } = &self.link.as_ref()?.state { exchange.source() } else { None }
+    }
+
+    /// Continues or ends the handshake that has a [`Node::source`].
+    pub fn judge_source(&mut self, now_ms: i64, verdict: SourceVerdict) {
+        let Some(LinkState::Handshake { exchange, sending, .. }) = self.link.as_mut().map(|link| &mut link.state)
+        else {
+            unreachable!("only a handshake has a source")
+        };
+        match verdict {
+            SourceVerdict::Resume | SourceVerdict::Copy => {
+                let bytes = exchange.psync(verdict == SourceVerdict::Resume);
+                *sending = true;
+                if exchange.asks_for_role() {
+                    self.failover.asked_in.get_or_insert(self.attempt);
+                }
+                self.actions.push_back(Action::Send { attempt: self.attempt, bytes });
+            }
+            SourceVerdict::NotYet(why) => self.handshake_failed(now_ms, &HandshakeError::NotYet(why)),
+            SourceVerdict::Refuse(why) => {
+                self.warn_of_primary(why);
+                self.retry_link_later(now_ms, REFUSED_MS_MAX);
+            }
+        }
+        self.check();
+    }
+}
