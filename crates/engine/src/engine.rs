@@ -320,10 +320,7 @@ impl Engine {
     }
 
     /// The command that a request names, by the names that `rename-command` gives.
-    pub(crate) fn resolve(
-        &self,
-        args: &Args,
-    ) -> std::result::Result<&'static Command, (Option<&'static Command>, Error)> {
+    pub fn resolve(&self, args: &Args) -> std::result::Result<&'static Command, (Option<&'static Command>, Error)> {
         if self.renamed.is_empty() {
             return self.table.resolve(args);
         }

@@ -45,6 +45,11 @@ impl Kind {
 }
 
 impl Subscriptions {
+    /// Whether this channel is all that there is.
+    pub fn is_only_channel(&self, name: &[u8]) -> bool {
+        self.channels.len() == 1 && self.channels.contains(name) && self.patterns.is_empty() && self.shard.is_empty()
+    }
+
     fn of(&mut self, kind: Kind) -> &mut Names {
         match kind {
             Kind::Channel => &mut self.channels,

@@ -223,6 +223,8 @@ pub struct Stats {
     pub lag: Timings,
     /// How long the syncs of the append-only file took.
     pub fsyncs: Timings,
+    /// For each round that released replies which had waited for a commit quorum, the longest of those waits.
+    pub commit_waits: Timings,
     /// How long the starts of saves, rewrites and full syncs stopped the event loop.
     pub snapshot_pauses: Timings,
     /// The last of these pauses, nanoseconds.

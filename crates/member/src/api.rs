@@ -2,6 +2,7 @@
 
 use crate::commit::Refused;
 use crate::discovery::Answer;
+use crate::quorum;
 use crate::sentinels::{KnownSentinels, Recalled};
 use crate::stop::{StopAction, StopEvent};
 use repl::{Level, PsyncError, ReplicaId, ReplicationId};
@@ -28,6 +29,8 @@ pub struct Settings {
     pub replication: repl::Settings,
     /// Those of the append-only file.
     pub aof: aof::Settings,
+    /// Those of the commit quorum.
+    pub quorum: quorum::Settings,
     /// `replica-read-only`.
     pub replica_read_only: bool,
     /// `replica-serve-stale-data`.
@@ -75,6 +78,8 @@ pub struct Start {
     pub hint: Option<(String, Vec<HostPort>)>,
     /// What its last run stored.
     pub recalled: Recalled,
+    /// What it knows about its commit quorum.
+    pub quorum: quorum::Start,
 }
 
 /// What the files of the start say. The driver keeps the data until [`Action::InstallData`].
@@ -86,6 +91,10 @@ pub struct Loaded {
     pub aof: Option<aof::Opened>,
     /// The data has keys, and they came from the RDB file.
     pub has_snapshot_keys: bool,
+    /// The data came from the append-only file.
+    pub is_replayed: bool,
+    /// The last record of a commit quorum in the data.
+    pub record: Option<String>,
 }
 
 /// What happened outside.
@@ -153,6 +162,9 @@ pub enum Event {
     /// The copy that [`Reception::keeps`](crate::Reception::keeps) asked for exists.
     StartFileKept,
 
+    /// Something happened in the commit quorum.
+    Quorum(quorum::Event),
+
     /// A sentinel has introduced itself.
     SentinelHello {
         /// Its name for the primary.
@@ -172,7 +184,8 @@ pub enum Event {
 
     /// A background save has begun or ended.
     Saving(SaveState),
-    /// Append what is due to the append-only file, and start its next job. Follows [`Member::commit`](crate::Member::commit).
+    /// Append what is due to the append-only file, start its next job, and do what is due in the commit quorum.
+    /// Follows [`Member::commit`](crate::Member::commit).
     Append,
     /// Until [`Event::AofFlushed`], write and sync everything, whatever the policy.
     FlushAof,
@@ -230,6 +243,8 @@ pub enum Action {
     },
     /// Work for the driver of replication.
     Replication(repl::Action),
+    /// Work for the driver of the commit quorum.
+    Quorum(quorum::Action),
     /// Work for the driver of the append-only file.
     Aof(aof::Action),
     /// The append-only file is synced further.
@@ -251,6 +266,8 @@ pub enum PromoteError {
     Loading,
     /// It has dropped its data for a full sync that failed.
     DataMissing,
+    /// It is in a commit quorum, and cannot stand.
+    Quorum(quorum::CommandError),
 }
 
 /// Why a client is not served as a replica.

@@ -13,7 +13,8 @@
 //!   output   │ may leave │ segment, seq 7 │ free │ segment, seq 9 │ free │
 //!                        ▲ everything from the first segment on stays
 //! ```
-//! The gate knows output only by its boundaries, and never reads it. The append-only file says what is committed.
+//! The gate knows output only by its boundaries, and never reads it. The append-only file says what is synced, and the commit
+//! quorum what a majority has. In a quorum each reply in the first three rows also waits for a probe, and is never replaced by an error.
 
 use crate::api::Action;
 use crate::context::Context;
@@ -52,36 +53,121 @@ pub struct Refused {
     pub client: u32,
     /// The first refused range.
     pub output: Output,
+    /// The changes may still commit, so no error is true: close the connection after the output before this range.
+    pub closes: bool,
+}
+
+/// A point in a commit quorum's progress: an offset that a majority has, and a probe that it has answered.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Horizon {
+    pub offset: u64,
+    /// Probes count from 1, so a ticket with 0 does not wait for the quorum.
+    pub probe: u64,
+}
+
+impl Horizon {
+    pub const NOTHING: Self = Self { offset: 0, probe: 0 };
+    pub const ALL: Self = Self { offset: u64::MAX, probe: u64::MAX };
+
+    #[inline]
+    pub fn covers(self, needed: Self) -> bool {
+        needed.offset <= self.offset && needed.probe <= self.probe
+    }
+}
+
+/// The changes up to some moment, as the append-only file and the commit quorum count them. Both counts grow together.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Change {
+    seq: CommitSeq,
+    offset: u64,
+}
+
+/// What a reply waits for. Of two tickets of one round, the greater covers both.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Ticket {
+    change: Change,
+    probe: u64,
+}
+
+impl Ticket {
+    pub(crate) fn new(seq: CommitSeq, Horizon { offset, probe }: Horizon) -> Self {
+        Self { change: Change { seq, offset }, probe }
+    }
+
+    #[inline]
+    fn verdict(self, aof: &Aof, horizon: Horizon) -> Verdict {
+        match aof.verdict(self.change.seq) {
+            Verdict::Send if !horizon.covers(Horizon { offset: self.change.offset, probe: self.probe }) => {
+                Verdict::Wait
+            }
+            verdict @ (Verdict::Send | Verdict::Wait | Verdict::Refuse) => verdict,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Pending {
+    ticket: Ticket,
+    output: Output,
+    since_ns: u64,
+}
+
+/// The output that waits for a commit quorum.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Held {
+    pub bytes: usize,
+    /// Since when the oldest waits, by [`Now::ns`](crate::Now::ns) in milliseconds.
+    pub since_ms: Option<i64>,
+    /// The latest probe that any of it waits for.
+    pub probe: u64,
 }
 
 /// The uncommitted changes, and the output that waits for them.
 #[derive(Debug, Default)]
 pub(crate) struct CommitGate {
     /// The last change to each key, by the key's hash. That hash is seeded, so the map needs no seed of its own.
-    keys: HashMap<u64, CommitSeq, BuildHasherDefault<AHasher>>,
+    keys: HashMap<u64, Change, BuildHasherDefault<AHasher>>,
     /// The oldest number in `keys`, or an older one.
-    oldest_key: CommitSeq,
+    oldest_key: Change,
     /// The last change that may have touched any key.
-    any_key: CommitSeq,
-    last_change: CommitSeq,
+    any_key: Change,
+    last_change: Change,
     /// The pending replies of each client, by its slot, oldest first. The queues keep their memory.
-    pending: Vec<VecDeque<(CommitSeq, Output)>>,
+    pending: Vec<VecDeque<Pending>>,
     /// The slots whose queues are not empty.
     waiting: Vec<u32>,
+    /// As of the last release.
+    held: Held,
+    /// The longest wait for a commit quorum among the replies that were released since the driver asked, nanoseconds.
+    longest_wait_ns: Option<u64>,
 }
 
 impl CommitGate {
     /// The gate for a round whose changes end at `latest`, unless those are committed already.
-    pub fn open<'a>(&'a mut self, aof: &'a Aof, latest: CommitSeq) -> Option<Gate<'a>> {
-        if aof.verdict(latest) != Verdict::Wait {
+    pub fn open<'a>(&'a mut self, now_ns: u64, aof: &'a Aof, horizon: Horizon, latest: Ticket) -> Option<Gate<'a>> {
+        // A refusal of the file has reached its replies already, but those of a commit quorum still need their majority.
+        let waits = |ticket: Ticket| {
+            aof.verdict(ticket.change.seq) == Verdict::Wait
+                || !horizon.covers(Horizon { offset: ticket.change.offset, probe: ticket.probe })
+        };
+        if !waits(latest) {
             return None;
         }
-        if aof.verdict(self.oldest_key) != Verdict::Wait {
-            self.keys.retain(|_, seq| aof.verdict(*seq) == Verdict::Wait);
+        let is_open = |change: Change| waits(Ticket { change, probe: 0 });
+        if !is_open(self.oldest_key) {
+            self.keys.retain(|_, change| is_open(*change));
             self.keys.shrink_to(self.keys.len() * 4 + 1024);
-            self.oldest_key = self.keys.values().copied().min().unwrap_or(latest);
+            self.oldest_key = self.keys.values().copied().min().unwrap_or(latest.change);
         }
-        Some(Gate { state: self, aof, latest })
+        Some(Gate { state: self, aof, horizon, latest, now_ns })
+    }
+
+    pub fn held(&self) -> Held {
+        self.held
+    }
+
+    pub fn take_longest_wait_ns(&mut self) -> Option<u64> {
+        self.longest_wait_ns.take()
     }
 
     /// How many clients have pending replies.
@@ -94,11 +180,11 @@ impl CommitGate {
         if self.waiting.is_empty() {
             return None;
         }
-        self.pending.get(client as usize)?.front().map(|(_, output)| output.start)
+        self.pending.get(client as usize)?.front().map(|pending| pending.output.start)
     }
 
     pub fn shift(&mut self, client: u32, bytes: Option<usize>) {
-        for (_, output) in self.pending.get_mut(client as usize).into_iter().flatten() {
+        for Pending { output, .. } in self.pending.get_mut(client as usize).into_iter().flatten() {
             *output = match bytes {
                 Some(bytes) => {
                     assert!(bytes <= output.start, "pending output has left");
@@ -117,21 +203,60 @@ impl CommitGate {
     }
 
     /// Releases the output whose changes are committed, and refuses that whose sync has failed.
-    pub fn release(&mut self, aof: &Aof, cx: &mut Context) {
+    pub fn release(&mut self, now_ns: u64, aof: &Aof, horizon: Horizon, cx: &mut Context) {
+        self.held = Held::default();
         self.waiting.retain(|&client| {
             let pending = &mut self.pending[client as usize];
-            let committed = pending.iter().take_while(|(seq, _)| aof.verdict(*seq) == Verdict::Send).count();
+            let committed = pending.iter().take_while(|at| at.ticket.verdict(aof, horizon) == Verdict::Send).count();
             if committed > 0 {
+                if pending[0].ticket.probe > 0 {
+                    self.longest_wait_ns = self.longest_wait_ns.max(Some(now_ns.saturating_sub(pending[0].since_ns)));
+                }
                 pending.drain(..if breaks(Mutant::GateReleasesLaterReplies) { pending.len() } else { committed });
                 cx.push(Action::Release(client));
             }
-            if let Some(&(_, output)) = pending.front().filter(|(seq, _)| aof.verdict(*seq) == Verdict::Refuse) {
+            let (Some(&first), Some(&last)) = (pending.front(), pending.back()) else { return false };
+            if first.ticket.verdict(aof, horizon) == Verdict::Refuse {
                 pending.clear();
-                cx.push(Action::Refuse(Refused { client, output }));
+                cx.push(Action::Refuse(Refused { client, output: first.output, closes: closes(last) }));
+                return false;
             }
-            !pending.is_empty()
+            if last.ticket.probe > 0 {
+                let since_ms = (first.since_ns / 1_000_000) as i64;
+                self.held.since_ms = Some(self.held.since_ms.map_or(since_ms, |oldest_ms| oldest_ms.min(since_ms)));
+                self.held.bytes += last.output.end - first.output.start;
+                self.held.probe = self.held.probe.max(last.ticket.probe);
+            }
+            true
         });
     }
+
+    /// Refuses all output that waits for a commit quorum.
+    pub fn give_up(&mut self, cx: &mut Context) {
+        self.held = Held::default();
+        self.waiting.retain(|&client| {
+            let pending = &mut self.pending[client as usize];
+            let Some(&for_quorum) = pending.iter().find(|at| at.ticket.probe > 0) else { return true };
+            let refused = Refused { client, output: pending[0].output, closes: closes(for_quorum) };
+            cx.push(if breaks(Mutant::QuorumReleasesAtStepDown) {
+                Action::Release(client)
+            } else {
+                Action::Refuse(refused)
+            });
+            pending.clear();
+            false
+        });
+    }
+
+    /// The server no longer leads a commit quorum. The next time that it does, offsets may count another history.
+    pub fn forget_offsets(&mut self) {
+        let others = [&mut self.oldest_key, &mut self.any_key, &mut self.last_change];
+        self.keys.values_mut().chain(others).for_each(|change| change.offset = 0);
+    }
+}
+
+fn closes(pending: Pending) -> bool {
+    pending.ticket.probe > 0 && !breaks(Mutant::QuorumErrorInsteadOfClose)
 }
 
 /// The gate during one round whose changes are not committed yet. Report removals first, then the requests in their order.
@@ -139,8 +264,10 @@ impl CommitGate {
 pub struct Gate<'a> {
     state: &'a mut CommitGate,
     aof: &'a Aof,
+    horizon: Horizon,
     /// Covers all changes so far.
-    latest: CommitSeq,
+    latest: Ticket,
+    now_ns: u64,
 }
 
 impl Gate<'_> {
@@ -151,26 +278,39 @@ impl Gate<'_> {
         }
     }
 
-    /// Takes note of a request, and returns what its reply waits for.
-    #[inline]
-    pub fn request(&mut self, access: Access) -> CommitSeq {
-        let state = &mut *self.state;
-        match access {
-            Access::Write(key) => {
-                *key.map_or(&mut state.any_key, |key| state.keys.entry(key).or_default()) = self.latest;
-                state.last_change = self.latest;
-                self.latest
-            }
-            Access::Read(_) if breaks(Mutant::GateLetsReadsPass) => CommitSeq::default(),
-            Access::Read(Some(key)) => state.keys.get(&key).map_or(state.any_key, |seq| state.any_key.max(*seq)),
-            Access::Read(None) => state.last_change,
-            Access::Nothing => CommitSeq::default(),
-        }
+    /// There is output that answers no request of the batch: a message, or the reply to a command that had to wait. Nothing shows what
+    /// it has changed or depends on. Returns what it waits for.
+    pub fn unprompted(&mut self) -> Ticket {
+        let ticket = self.request(Access::Write(None));
+        if breaks(Mutant::QuorumMessageNotHeld) { Ticket::default() } else { ticket }
     }
 
-    /// The client in this slot has new output, which waits for `seq`.
-    pub fn hold(&mut self, client: u32, seq: CommitSeq, output: Output) {
-        if output.start >= output.end || self.aof.verdict(seq) != Verdict::Wait {
+    /// Takes note of a request, and returns what its reply waits for.
+    #[inline]
+    pub fn request(&mut self, access: Access) -> Ticket {
+        let (state, latest) = (&mut *self.state, self.latest.change);
+        let change = match access {
+            Access::Write(key) => {
+                *key.map_or(&mut state.any_key, |key| state.keys.entry(key).or_default()) = latest;
+                state.last_change = latest;
+                latest
+            }
+            Access::Read(_) if breaks(Mutant::GateLetsReadsPass) => Change::default(),
+            Access::Read(Some(key)) => state.keys.get(&key).map_or(state.any_key, |change| state.any_key.max(*change)),
+            Access::Read(None) => state.last_change,
+            Access::Nothing => return Ticket::default(),
+        };
+        Ticket { change, probe: self.latest.probe }
+    }
+
+    /// The client in this slot has new output, which waits for `ticket`.
+    pub fn hold(&mut self, client: u32, ticket: Ticket, output: Output) {
+        let passes = match ticket.verdict(self.aof, self.horizon) {
+            Verdict::Send => true,
+            Verdict::Refuse => self.horizon.covers(Horizon { offset: ticket.change.offset, probe: ticket.probe }),
+            Verdict::Wait => false,
+        };
+        if output.start >= output.end || passes {
             return;
         }
         let CommitGate { pending, waiting, .. } = self.state;
@@ -179,9 +319,9 @@ impl Gate<'_> {
         }
         let pending = &mut pending[client as usize];
         match pending.back() {
-            Some((_, last)) => assert!(last.end <= output.start, "output is held once, in order"),
+            Some(last) => assert!(last.output.end <= output.start, "output is held once, in order"),
             None => waiting.push(client),
         }
-        pending.push_back((seq, output));
+        pending.push_back(Pending { ticket, output, since_ns: self.now_ns });
     }
 }

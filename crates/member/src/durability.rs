@@ -1,9 +1,10 @@
-//! Joins the append-only file to the commit gate: each step of the file may release or refuse replies.
+//! Joins the append-only file and the commit quorum to the commit gate: each step of either may release or refuse replies.
 
 use crate::api::{Action, Now};
-use crate::commit::{CommitGate, Gate};
+use crate::commit::{CommitGate, Gate, Horizon, Ticket};
 use crate::context::Context;
-use aof::{Aof, GroupCommit, Outcome};
+use crate::quorum::{Process, Quorum};
+use aof::{Aof, CommitSeq, GroupCommit, Outcome};
 
 /// See the module's description.
 #[derive(Debug, Default)]
@@ -16,6 +17,10 @@ pub(crate) struct Durability {
     /// What the driver was last told.
     synced_offset: Option<u64>,
     has_failed: bool,
+    /// The last change that the file has seen.
+    latest: CommitSeq,
+    /// The gate has changes with offsets.
+    has_led: bool,
 }
 
 /// What the append-only file needs to know about the server.
@@ -46,28 +51,64 @@ impl Durability {
     }
 
     /// Takes note of this round's changes, and opens the gate if their replies must wait.
-    pub fn commit(&mut self, now: Now, cx: &mut Context, local: &mut Vec<(u64, Vec<u8>)>) -> Option<Gate<'_>> {
-        let context = aof_context(now, cx, false);
-        let latest = self.aof.observe(&mut cx.node, local, &context);
-        self.gate.open(&self.aof, latest)
+    #[inline]
+    pub fn commit(
+        &mut self,
+        now: Now,
+        boot_ms: i64,
+        quorum: &mut Quorum,
+        cx: &mut Context,
+        local: &mut Vec<(u64, Vec<u8>)>,
+    ) -> Option<Gate<'_>> {
+        if !self.aof.is_idle() || !quorum.is_active() {
+            let context = aof_context(now, cx, false);
+            self.latest = self.aof.observe(&mut cx.node, local, &context);
+        }
+        let needed = if quorum.is_active() { quorum.ticket(boot_ms, cx) } else { None };
+        if std::mem::replace(&mut self.has_led, needed.is_some()) && needed.is_none() {
+            self.gate.forget_offsets();
+        }
+        let latest = Ticket::new(self.latest, needed.unwrap_or(Horizon::NOTHING));
+        self.gate.open(now.ns, &self.aof, quorum.seat.horizon(), latest)
     }
 
-    pub fn job_done(&mut self, now: Now, cx: &mut Context, outcome: Outcome, sync_ns: Option<u64>) {
+    /// The commit quorum's part of a round, after the file's.
+    pub fn settle(&mut self, now: Now, quorum: &mut Quorum, is_stopping: bool, cx: &mut Context) {
+        self.give_up_if_due(quorum, cx);
+        quorum.count(now, &self.aof, cx);
+        self.gate.release(now.ns, &self.aof, quorum.seat.horizon(), cx);
+        quorum.advance(now, Process { aof: &self.aof, held: self.gate.held(), is_stopping }, cx);
+        self.give_up_if_due(quorum, cx);
+        if !quorum.seat.leads() {
+            self.gate.release(now.ns, &self.aof, quorum.seat.horizon(), cx);
+        }
+    }
+
+    fn give_up_if_due(&mut self, quorum: &mut Quorum, cx: &mut Context) {
+        if quorum.seat.take_giving_up() {
+            self.gate.give_up(cx);
+            if !quorum.seat.leads() {
+                self.gate.forget_offsets();
+            }
+        }
+    }
+
+    pub fn job_done(&mut self, now: Now, horizon: Horizon, cx: &mut Context, outcome: Outcome, sync_ns: Option<u64>) {
         self.aof.job_done(outcome, &aof_context(now, cx, false));
         if let Some(sync_ns) = sync_ns {
             self.group_commit.synced(now.ns, sync_ns, self.gate.waiting());
         }
-        self.gate.release(&self.aof, cx);
+        self.gate.release(now.ns, &self.aof, horizon, cx);
     }
 
     /// Appends what is due and starts the next job.
-    pub fn append(&mut self, now: Now, cx: &mut Context, can_snapshot: bool) {
+    pub fn append(&mut self, now: Now, horizon: Horizon, cx: &mut Context, can_snapshot: bool) {
         let mut context = aof_context(now, cx, can_snapshot && !self.is_flushing);
         context.expects_writers = self.group_commit.expects_more(now.ns, self.gate.waiting()) && !self.is_flushing;
         // An action since `commit` may have put a heartbeat into the log.
         self.aof.observe(&mut cx.node, &mut Vec::new(), &context);
         self.aof.advance(&mut cx.node, &context);
-        self.gate.release(&self.aof, cx);
+        self.gate.release(now.ns, &self.aof, horizon, cx);
         let has_failed = self.aof.failure().is_some();
         if !std::mem::replace(&mut self.has_failed, has_failed) && has_failed {
             cx.push(Action::AofFailed);

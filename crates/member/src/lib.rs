@@ -5,6 +5,7 @@
 //!   handle(now, ───► │ repl::Node   role, replicas, link, handover          │ ───► poll(): Action
 //!          Event)    │ aof::Aof     when to append, sync and rewrite        │ ───► status(): Status
 //!                    │ commit       which reply may leave                   │ ───► next_deadline()
+//!                    │ quorum       elections, voters, what is committed    │
 //!   hot path:        │ restart      what a restarted or stalled primary does│
 //!   record, receive, │ sentinels    who watched it                          │
 //!   commit, feeder   │ files, stop  which file wins; what a clean stop is   │
@@ -23,6 +24,7 @@ mod durability;
 mod feeder;
 pub mod files;
 mod member;
+pub mod quorum;
 mod restart;
 mod sentinels;
 mod status;
@@ -31,7 +33,7 @@ mod stop;
 mod tests;
 
 pub use api::{Action, EngineState, Event, HostPort, Loaded, Now, PromoteError, SaveState, Settings, Start, SyncError};
-pub use commit::{Access, Gate, Output, Refused};
+pub use commit::{Access, Gate, Output, Refused, Ticket};
 pub use discovery::Answer;
 pub use feeder::Feeder;
 pub use member::{Member, Reception, SyncRequest};

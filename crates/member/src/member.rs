@@ -1,12 +1,13 @@
 //! The state machine itself: it routes each event to the part that decides it.
 
-use crate::api::{Action, EngineState, Event, Loaded, Now, PromoteError, Settings, Start, SyncError};
+use crate::api::{Action, EngineState, Event, HostPort, Loaded, Now, PromoteError, Settings, Start, SyncError};
 use crate::commit::Gate;
 use crate::context::Context;
 use crate::discovery::{Discovery, Verdict};
 use crate::durability::{Durability, aof_context};
 use crate::feeder::Feeder;
 use crate::files::{self, Keep, StartFile};
+use crate::quorum::{self, CommandError, Introduction, PeerAnswer, PeerError, PeerRequest, Quorum};
 use crate::restart::{LastRun, Restart};
 use crate::sentinels::{Recalled, Sentinels};
 use crate::status::{Loading, Status};
@@ -21,7 +22,7 @@ use std::time::Duration;
 /// 1. [`Event::RoundBegins`], then the events of sockets and threads.
 /// 2. Commands, as far as [`Member::status`] allows them. Their changes go to [`Member::record`] or [`Member::receive`].
 /// 3. [`Event::BatchDone`].
-/// 4. [`Member::commit`] and [`Event::Append`], unless the append-only file is idle.
+/// 4. [`Member::commit`] and [`Event::Append`], unless [`Member::is_idle`].
 /// 5. Replicas are fed through [`Member::feeder`]. Replies leave as far as [`Member::sendable`] allows.
 ///
 /// Before any call that takes a [`Now`], all changes must be recorded and [`Member::set_engine_state`] must be current. After it the status
@@ -30,6 +31,7 @@ use std::time::Duration;
 pub struct Member {
     cx: Context,
     durability: Durability,
+    quorum: Quorum,
     restart: Restart,
     sentinels: Sentinels,
     stop: Stop,
@@ -71,6 +73,7 @@ impl Member {
         Self {
             cx: Context::new(entropy, settings),
             durability: Durability::default(),
+            quorum: Quorum::new(entropy),
             restart: Restart::new(),
             sentinels: Sentinels::default(),
             stop: Stop::default(),
@@ -82,7 +85,7 @@ impl Member {
 
     /// Something happened outside.
     pub fn handle(&mut self, now: Now, event: Event) {
-        let Self { cx, durability, restart, sentinels, .. } = self;
+        let Self { cx, durability, quorum, restart, sentinels, .. } = self;
         match event {
             Event::Start(start) => self.start(now, *start),
             Event::SentinelAnswered(sentinel, answer) => self.discover(now, |discovery, cx| {
@@ -110,7 +113,7 @@ impl Member {
                 }
             }
 
-            Event::RoundBegins => restart.wake(now.ms, cx),
+            Event::RoundBegins => restart.wake(now.ms, quorum.seat.is_bound(), cx),
             Event::BatchDone => {
                 restart.advance_check(now.ms, cx);
                 cx.node.advance_failover(now.ms);
@@ -119,21 +122,37 @@ impl Member {
             Event::Tick { has_sentinel_subscriber } => self.tick(now, has_sentinel_subscriber),
             Event::TickDone => self.end_tick(now),
 
-            Event::Follow((host, port)) => cx.node.follow(now.ms, host, port),
-            Event::Replication(event) => cx.node.handle(now.ms, event),
+            Event::Follow((host, port)) => {
+                quorum.seat.obey(now, cx);
+                cx.node.follow(now.ms, host, port);
+            }
+            Event::Replication(mut event) => {
+                if let repl::Event::LinkOpened { attempt, identity } = &mut event
+                    && *attempt == cx.node.attempt()
+                {
+                    identity.introduction = quorum.introduction(now, cx);
+                }
+                cx.node.handle(now.ms, event);
+                quorum.judge_source(now, cx);
+            }
+            Event::Quorum(event) => quorum.handle(now, event, cx),
             Event::Heartbeat { age_ms } => cx.node.heartbeat(now.ms, age_ms),
             Event::ReplicaAcknowledged(replica, offset) => cx.node.acknowledge(now.ms, replica, offset),
             Event::ReplicaSynced(replica, offset) => cx.node.acknowledge_fsync(replica, offset),
             Event::ReplicaAlive(replica) => cx.node.hear_replica(now.ms, replica),
             Event::ClientGone(client) => {
                 cx.node.forget_client(client);
+                quorum.forget_client(client);
                 durability.gate.forget(client.slot);
             }
             Event::AwaitsReplicas => {
                 self.asks_replicas = true;
                 self.ask_replicas(now);
             }
-            Event::DataDiffers => cx.node.data_differs(now.ms),
+            Event::DataDiffers => {
+                quorum.seat.data_differs(now, cx);
+                cx.node.data_differs(now.ms);
+            }
             Event::RenameHistory => cx.node.rename_history(),
             Event::NewerFeature(feature) => cx.node.warn_of_old_replicas(feature),
             Event::StartFileKept => self.start_file = None,
@@ -143,17 +162,27 @@ impl Member {
 
             Event::Saving(state) => cx.saving = state,
             Event::Append => {
-                let can_snapshot = !Loading::of(cx, restart).awaits_data() && !self.stop.is_exiting();
-                durability.append(now, cx, can_snapshot);
+                if !durability.aof.is_idle() || !quorum.is_active() {
+                    let can_snapshot = !Loading::of(cx, restart).awaits_data() && !self.stop.is_exiting();
+                    durability.append(now, quorum.seat.horizon(), cx, can_snapshot);
+                }
+                if quorum.is_active() {
+                    durability.settle(now, quorum, self.stop.deadline_ms().is_some(), cx);
+                }
             }
             Event::FlushAof => durability.set_flushing(true),
             Event::AofFlushed => durability.set_flushing(false),
-            Event::JobDone { outcome, sync_ns } => durability.job_done(now, cx, outcome, sync_ns),
+            Event::JobDone { outcome, sync_ns } => {
+                durability.job_done(now, quorum.seat.horizon(), cx, outcome, sync_ns)
+            }
             Event::BaseWritten(rewrite, result) => {
                 durability.aof.base_written(rewrite, result, &aof_context(now, cx, false));
             }
             Event::Rewrite => durability.aof.request_rewrite(),
-            Event::ResetStats => durability.aof.reset_stats(),
+            Event::ResetStats => {
+                durability.aof.reset_stats();
+                quorum.reset_stats();
+            }
 
             Event::Stop(event) => self.handle_stop(now, event),
         }
@@ -183,13 +212,17 @@ impl Member {
         let at_ms = self.is_slowed.then(|| node.backpressure_ends_ms());
         let waits_ns = node.held_ns(now.ns).into_iter().chain(self.durability.waits_ns(now.ns)).min();
         let wait = at_ms.map(|at_ms| Duration::from_millis((at_ms - now.ms).max(0) as u64));
-        wait.into_iter().chain(waits_ns.map(Duration::from_nanos)).min()
+        let wait = wait.into_iter().chain(waits_ns.map(Duration::from_nanos)).min();
+        if !self.quorum.is_active() {
+            return wait;
+        }
+        wait.into_iter().chain(self.quorum.waits_ms(now, &self.cx).map(|ms| Duration::from_millis(ms as u64))).min()
     }
 
     /// The role, the state of the data, and what happens to writes.
     #[inline]
     pub fn status(&self, now_ms: i64) -> Status {
-        Status::of(now_ms, &self.cx, &self.durability.aof, &self.restart, &self.stop, self.is_slowed)
+        Status::of(now_ms, &self.cx, &self.durability.aof, &self.quorum, &self.restart, &self.stop, self.is_slowed)
     }
 
     // Reading, for INFO and the like.
@@ -231,7 +264,48 @@ impl Member {
         self.durability.gate.waiting()
     }
 
+    /// The state of the commit quorum.
+    pub fn quorum_report(&self, now: Now) -> quorum::Report {
+        self.quorum.seat.report(now, self.durability.gate.held().bytes, &self.cx)
+    }
+
+    /// The last record of a commit quorum, which a snapshot with a position must carry.
+    pub fn record_text(&self) -> Option<String> {
+        self.quorum.seat.record_text()
+    }
+
+    /// Whether the server is to stand for election, or does. It may have left the primary that it names.
+    pub fn is_candidate(&self) -> bool {
+        self.quorum.seat.is_candidate()
+    }
+
+    /// The offset that [`repl::Action::Acknowledge`] reports, and the epoch if it counts for a commit quorum.
+    pub fn acknowledgement(&self) -> (u64, Option<u64>) {
+        self.quorum
+            .seat
+            .acknowledgement(&self.cx)
+            .map_or((self.cx.node.offset(), None), |(offset, epoch)| (offset, Some(epoch)))
+    }
+
     // The hot path.
+
+    /// Whether a round needs neither [`Member::commit`] nor [`Event::Append`].
+    #[inline]
+    pub fn is_idle(&self) -> bool {
+        self.durability.aof.is_idle() && !self.quorum.is_active()
+    }
+
+    /// Whether [`Member::commit`] reads its `boot_ms`.
+    #[inline]
+    pub fn needs_boot_clock(&self) -> bool {
+        self.quorum.is_active()
+    }
+
+    /// The longest wait for a commit quorum among the replies that were released since the last call, nanoseconds.
+    #[inline]
+    pub fn take_commit_wait_ns(&mut self) -> Option<u64> {
+        self.durability.gate.take_longest_wait_ns()
+    }
 
     /// Takes note of the engine's state.
     #[inline]
@@ -259,9 +333,9 @@ impl Member {
     }
 
     /// Takes note of this round's changes: those in the log, and the `local` ones, which it drains. If they are not committed yet, the
-    /// driver must show the gate all new replies.
-    pub fn commit(&mut self, now: Now, local: &mut Vec<(u64, Vec<u8>)>) -> Option<Gate<'_>> {
-        self.durability.commit(now, &mut self.cx, local)
+    /// driver must show the gate all new replies. `boot_ms` is a clock that also counts a suspension, read after the batch.
+    pub fn commit(&mut self, now: Now, boot_ms: i64, local: &mut Vec<(u64, Vec<u8>)>) -> Option<Gate<'_>> {
+        self.durability.commit(now, boot_ms, &mut self.quorum, &mut self.cx, local)
     }
 
     /// How many bytes of a client's output may leave, unless all may.
@@ -285,12 +359,15 @@ impl Member {
     // Commands that are answered at once.
 
     /// `REPLICAOF NO ONE`. After a sentinel's command and a crash the server may have to follow its old primary again. After an operator's
-    /// command it has left its group.
+    /// command it has left its group. In a commit quorum it only becomes a candidate.
     ///
     /// # Errors
     /// If it would be a primary without data.
     pub fn promote(&mut self, now: Now, by_sentinel: bool) -> Result<(), PromoteError> {
-        let Self { cx, sentinels, .. } = self;
+        let Self { cx, quorum, sentinels, .. } = self;
+        if quorum.seat.is_bound() {
+            return quorum.seat.stand(now, false, cx).map_err(PromoteError::Quorum);
+        }
         if cx.node.link().and_then(Link::receiving) == Some(OldData::Dropped) {
             return Err(PromoteError::Loading);
         }
@@ -304,6 +381,50 @@ impl Member {
         }
         cx.node.promote(now.ms);
         Ok(())
+    }
+
+    /// `REPLICAOF NO ONE FORCE`: the server founds its commit quorum again, with the furthest data that it can reach.
+    ///
+    /// # Errors
+    /// If it knows of no group, or has dropped its data.
+    pub fn force(&mut self, now: Now) -> Result<(), CommandError> {
+        self.quorum.seat.stand(now, true, &mut self.cx)
+    }
+
+    /// `REPLICAOF host port FORCE`: the server leaves its commit quorum, and takes whatever data that primary has.
+    pub fn leave(&mut self, now: Now, (host, port): HostPort) {
+        let was_bound = self.quorum.seat.is_bound();
+        self.quorum.seat.force_out(now, &mut self.cx);
+        self.cx.node.follow(now.ms, host, port);
+        if was_bound {
+            self.cx.node.data_differs(now.ms);
+        }
+    }
+
+    /// Whether `quorum-voters` may be set to this.
+    ///
+    /// # Errors
+    /// If the group's record decides it.
+    pub fn may_set_voters(&self, voters: u8) -> Result<(), CommandError> {
+        self.quorum.seat.may_set_size(voters)
+    }
+
+    /// `CONFIG SET quorum-voters`.
+    pub fn set_voters(&mut self, now: Now, voters: u8) {
+        self.quorum.seat.set_size(now, voters, &mut self.cx);
+    }
+
+    /// `REPLCONF quorum`. Returns this server's state.
+    ///
+    /// # Errors
+    /// If the client's state is malformed.
+    pub fn introduce(&mut self, now: Now, client: ReplicaId, from: Introduction) -> Result<String, PeerError> {
+        self.quorum.introduce(now, client, from, &mut self.cx)
+    }
+
+    /// `QUORUM`.
+    pub fn answer_peer(&mut self, now: Now, request: PeerRequest) -> PeerAnswer {
+        self.quorum.answer(now, request, &mut self.cx)
     }
 
     /// `FAILOVER`, or without a request `FAILOVER ABORT`.
@@ -340,7 +461,7 @@ impl Member {
             let may_defer = self.restart.may_defer_sync(now.ms, cx, offset);
             cx.node.check_format(now.ms, client, feature, id, offset, may_defer).map_err(SyncError::Refused)?;
         }
-        cx.node.contact_mut(client, seen_ip);
+        cx.node.contact_mut(client, seen_ip).may_fetch = self.quorum.may_fetch(client);
         self.restart.protect_replica(now.ms, cx, client, id, offset)?;
         let answer = cx.node.psync(now.ms, client, seen_ip, id, offset).map_err(SyncError::Refused)?;
         if matches!(answer, PsyncAnswer::Continue(_)) {
@@ -383,16 +504,21 @@ impl Member {
         self.cx.node.data_is_whole(attempt)
     }
 
-    /// The primary's data is in memory, and the driver is about to install it.
-    pub fn data_is_built(&mut self, now: Now, attempt: u64) -> bool {
+    /// The primary's data is in memory, and the driver is about to install it. It has this record of a commit quorum.
+    pub fn data_is_built(&mut self, now: Now, attempt: u64, record: Option<&str>) -> bool {
         let is_wanted = self.cx.node.data_is_built(now.ms, attempt);
         if is_wanted {
             self.restart.data_replaced();
+            self.quorum.data_replaced(now, record, &mut self.cx);
         }
         is_wanted
     }
 
-    fn start(&mut self, now: Now, Start { follows, hint, recalled }: Start) {
+    fn start(&mut self, now: Now, Start { follows, mut hint, mut recalled, quorum }: Start) {
+        if self.quorum.start(now, quorum) {
+            // The voters know who leads.
+            (hint, recalled) = (None, Recalled::Nothing);
+        }
         let is_unreadable = matches!(recalled, Recalled::Unreadable);
         if let Recalled::Known(known) = recalled {
             self.sentinels.recall(known, follows.is_some());
@@ -414,11 +540,14 @@ impl Member {
     }
 
     /// The role is known and the files are read: this server, or its replicas, can resume from their position.
-    fn install(&mut self, now: Now, Loaded { position, aof, has_snapshot_keys }: Loaded) {
+    fn install(&mut self, now: Now, Loaded { position, aof, has_snapshot_keys, is_replayed, record }: Loaded) {
+        let started_as_primary = self.restart.started_as_primary(&self.cx);
+        let offset = position.map(|(_, offset)| offset).filter(|offset| *offset <= repl::OFFSET_MAX);
+        self.quorum.loaded(now, record.as_deref(), offset, is_replayed, &mut self.cx);
         if let Some((id, offset)) = position {
             self.cx.node.restore_with_backlog(id, offset, aof.as_ref().map_or(&[], |opened| &opened.backlog));
         }
-        if has_snapshot_keys && self.restart.started_as_primary(&self.cx) {
+        if has_snapshot_keys && started_as_primary {
             self.start_file = Some(StartFile { offset: position.map(|(_, offset)| offset), loaded_ms: now.ms });
         }
         if let Some(opened) = aof {
@@ -443,13 +572,21 @@ impl Member {
             is_whole: files::is_whole(stopped_at, cx.node.offset()),
         };
         self.restart.serve(now.ms, cx, is_empty, last);
+        if self.quorum.seat.is_bound() {
+            self.restart.stand_aside();
+        }
+        self.quorum.serve(now);
         sentinels.store_changes(cx);
         cx.push(Action::Ready);
     }
 
     fn tick(&mut self, now: Now, has_sentinel_subscriber: bool) {
         self.ask_replicas(now);
-        let Self { cx, restart, sentinels, .. } = self;
+        let Self { cx, quorum, restart, sentinels, .. } = self;
+        quorum.tick(now, &self.durability.aof, cx);
+        if quorum.seat.is_bound() {
+            restart.stand_aside();
+        }
         cx.node.watch(has_sentinel_subscriber || sentinels.are_expected(now.ms));
         restart.advance_check(now.ms, cx);
         cx.node.handle(now.ms, repl::Event::Tick);
@@ -487,6 +624,7 @@ impl Member {
             let offset = self.cx.node.lineage().position().map_or(0, |(_, offset)| offset);
             self.sentinels.note_clean_stop(&mut self.cx, offset);
         }
+        self.quorum.stop(exit.is_clean, &mut self.cx);
         self.cx.push(Action::Stop(StopAction::Exit { is_success: exit.is_success }));
     }
 }

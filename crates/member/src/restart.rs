@@ -213,6 +213,14 @@ impl Restart {
         });
     }
 
+    /// A commit quorum protects the server, so no guard here applies.
+    pub fn stand_aside(&mut self) {
+        self.empty_start = None;
+        if self.loading().is_none() {
+            self.state = State::Serving;
+        }
+    }
+
     // The fence.
 
     /// Ends the fence if its reason is gone. Called with each tick, and when a replica resumes.
@@ -287,9 +295,9 @@ impl Restart {
 
     /// A round begins. After a stall, writes wait for the leadership check.
     #[inline]
-    pub fn wake(&mut self, now_ms: i64, cx: &mut Context) {
+    pub fn wake(&mut self, now_ms: i64, is_in_quorum: bool, cx: &mut Context) {
         let gap_ms = now_ms - std::mem::replace(&mut self.awake_ms, now_ms);
-        if gap_ms >= Timer::Stall.ms() && !breaks(Mutant::NoLeadershipCheck) {
+        if gap_ms >= Timer::Stall.ms() && !is_in_quorum && !breaks(Mutant::NoLeadershipCheck) {
             self.begin_check(now_ms, cx, gap_ms);
         }
     }

@@ -1,6 +1,7 @@
 //! What a server is at this moment, and what it does with a write. This is the only place that decides it.
 
 use crate::context::Context;
+use crate::quorum::Quorum;
 use crate::restart::Restart;
 use crate::stop::Stop;
 use aof::Aof;
@@ -21,6 +22,12 @@ pub struct Status {
     pub appends: bool,
     /// The append-only file holds all data.
     pub aof_is_complete: bool,
+    /// Replies wait for a commit quorum, so the gate wants to know of expiry and eviction.
+    pub leads_quorum: bool,
+    /// Sentinels may take this server for the primary, and are to count it as down.
+    pub fails_sentinel_pings: bool,
+    /// `quorum-voters`, which follows the group's record.
+    pub quorum_voters: u8,
     /// One bit for each [`Reason`] that applies.
     reasons: u16,
 }
@@ -92,6 +99,8 @@ pub enum Writes {
 pub enum Reason {
     /// The data is not there.
     Loading,
+    /// The server is or was the primary of a commit quorum, and cannot commit. Reads are refused too, and nothing expires.
+    NoQuorum,
     /// The server is a read-only replica.
     ReadOnly,
     /// The link is down, and `replica-serve-stale-data` is off. Reads are refused too.
@@ -115,8 +124,9 @@ pub enum Reason {
 }
 
 impl Reason {
-    const REFUSING: [Self; 7] = [
+    const REFUSING: [Self; 8] = [
         Self::Loading,
+        Self::NoQuorum,
         Self::ReadOnly,
         Self::StaleData,
         Self::AofFailed,
@@ -132,12 +142,22 @@ impl Reason {
 }
 
 impl Status {
-    pub(crate) fn of(now_ms: i64, cx: &Context, aof: &Aof, restart: &Restart, stop: &Stop, is_slowed: bool) -> Self {
+    pub(crate) fn of(
+        now_ms: i64,
+        cx: &Context,
+        aof: &Aof,
+        quorum: &Quorum,
+        restart: &Restart,
+        stop: &Stop,
+        is_slowed: bool,
+    ) -> Self {
         let Context { node, settings, saving, .. } = cx;
         let (is_replica, loading) = (node.is_replica(), Loading::of(cx, restart));
         let has_too_few = || node.replicas().good(now_ms, settings.min_replicas_lag_s) < settings.min_replicas;
         let save_blocks = saving.last_failed && settings.stops_writes_on_save_error && settings.has_save_points;
+        let lacks_quorum = quorum.seat.lacks_quorum(cx) && !loading.hides_data();
         let reasons = Reason::Loading.bit_if(loading.hides_data())
+            | Reason::NoQuorum.bit_if(lacks_quorum || quorum.seat.is_congested())
             | Reason::ReadOnly.bit_if(is_replica && settings.replica_read_only)
             | Reason::StaleData.bit_if(is_replica && !node.is_linked() && !settings.replica_serves_stale_data)
             | Reason::AofFailed.bit_if(aof.failure().is_some())
@@ -155,6 +175,9 @@ impl Status {
             is_shared: node.is_shared(),
             appends: aof.is_on(),
             aof_is_complete: aof.is_healthy(),
+            leads_quorum: quorum.seat.leads(),
+            fails_sentinel_pings: lacks_quorum && node.primary().is_none(),
+            quorum_voters: quorum.seat.size(),
             reasons,
         }
     }

@@ -29,7 +29,10 @@ fn started(start: Start, offset: Option<u64>, answers: &[Answer]) -> Member {
     let mut member = Member::new([7; 20], Settings { replica_read_only: true, ..Settings::default() });
     member.handle(at(0), Event::Start(Box::new(start)));
     let position = offset.map(|offset| (ReplicationId::parse(HISTORY).unwrap(), offset));
-    member.handle(at(0), Event::Loaded(Box::new(Loaded { position, aof: None, has_snapshot_keys: offset.is_some() })));
+    member.handle(
+        at(0),
+        Event::Loaded(Box::new(Loaded { position, has_snapshot_keys: offset.is_some(), ..Loaded::default() })),
+    );
     for answer in answers {
         member.handle(at(0), Event::SentinelAnswered(host(100), answer.clone()));
     }

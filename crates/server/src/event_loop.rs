@@ -10,7 +10,7 @@ use crate::dispatch::housekeeping::{self, Timers};
 use crate::dispatch::{self, Context, Dispatcher, accept, gate};
 use crate::drivers::discovery::{self, Discovery};
 use crate::drivers::replication::Received;
-use crate::drivers::{persistence, replication};
+use crate::drivers::{persistence, quorum, replication};
 use crate::io::{Connections, Departure, Peer};
 use crate::listening::encryption;
 use crate::os::log::{self, log};
@@ -26,9 +26,6 @@ use std::process::ExitCode;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
-/// Each sentinel that watches a server subscribes to this channel.
-const HELLO_CHANNEL: &[u8] = b"__sentinel__:hello";
-
 /// Everything that another thread can report.
 pub enum WorkerEvent {
     /// A signal to stop.
@@ -39,6 +36,8 @@ pub enum WorkerEvent {
     Replication(replication::WorkerEvent),
     /// Of a save, a rewrite, or the loading at the start.
     Persistence(persistence::WorkerEvent),
+    /// Of finding another member.
+    Quorum(quorum::Resolved),
     /// Of something that a sentinel asked for.
     Sentinel(sentinel::Event),
     /// Of TLS handshakes.
@@ -127,10 +126,13 @@ impl EventLoop {
 
     fn start(&mut self) {
         self.engine.set_clocks(clock::unix_us(), clock::steady_ms());
-        self.handle(Event::Start(Box::new(discovery::recall(&self.engine))));
+        let quorum = self.services.quorum.file.recall(&self.engine.config);
+        let may_be_voter = quorum.voter_file.is_some();
+        self.handle(Event::Start(Box::new(member::Start { quorum, ..discovery::recall(&self.engine) })));
+        self.services.membership.announce(&mut self.engine);
         self.run_actions();
         self.drive_sentinel();
-        self.services.persistence.begin_load(&mut self.engine, &mut self.services.membership);
+        self.services.persistence.begin_load(&mut self.engine, &mut self.services.membership, may_be_voter);
         self.run_actions();
     }
 
@@ -214,7 +216,7 @@ impl EventLoop {
         self.drive_sentinel();
         self.handle(Event::BatchDone);
         self.settle();
-        if !self.services.membership.aof().is_idle() {
+        if !self.services.membership.is_idle() {
             self.commit(false);
             self.settle();
         }
@@ -232,6 +234,11 @@ impl EventLoop {
 
     /// Shows the commit gate the new replies, and appends to the file. With `waits`, until no job is left.
     fn commit(&mut self, waits: bool) {
+        if self.services.membership.aof().is_idle() {
+            self.dispatcher.hold_replies(context!(self));
+            self.handle(Event::Append);
+            return self.note_commit_wait();
+        }
         let began_ns = clock::monotonic_ns();
         self.dispatcher.hold_replies(context!(self));
         self.services.persistence.appending.begin_commit(&self.services.membership);
@@ -243,6 +250,14 @@ impl EventLoop {
             }
         }
         self.services.persistence.appending.loop_ns += clock::monotonic_ns().saturating_sub(began_ns);
+        self.note_commit_wait();
+    }
+
+    #[inline]
+    fn note_commit_wait(&mut self) {
+        if let Some(wait_ns) = self.services.membership.take_commit_wait_ns() {
+            self.engine.stats.commit_waits.add(wait_ns);
+        }
     }
 
     /// Writes and syncs everything, and waits for it.
@@ -274,7 +289,9 @@ impl EventLoop {
         if self.engine.gates.any(Gates::PAUSED) {
             self.engine.pause_changed();
         }
-        self.handle(Event::Tick { has_sentinel_subscriber: self.engine.pubsub.channels.contains_key(HELLO_CHANNEL) });
+        self.handle(Event::Tick {
+            has_sentinel_subscriber: self.engine.pubsub.channels.contains_key(gate::HELLO_CHANNEL),
+        });
         self.run_actions();
         self.services.replication.tick(context!(self));
         self.handle(Event::TickDone);
@@ -328,6 +345,9 @@ impl EventLoop {
             }
             (Some(Peer::Primary), _, Link::Received(slot)) => self.services.replication.link.received(cx, conn, slot),
             (Some(Peer::Primary), _, Link::Sent) => self.services.replication.link.sent(cx, conn),
+            (Some(Peer::Voter), _, Link::Connected(result)) => self.services.quorum.links.connected(cx, conn, result),
+            (Some(Peer::Voter), _, Link::Received(slot)) => self.services.quorum.links.received(cx, conn, slot),
+            (Some(Peer::Voter), _, Link::Sent) => self.services.quorum.links.flush(cx, conn),
             (Some(Peer::Watched), Some(driver), Link::Connected(result)) => driver.connected(cx, conn, result),
             (Some(Peer::Watched), Some(driver), Link::Received(slot)) => driver.received(cx, conn, slot),
             (Some(Peer::Watched), Some(driver), Link::Sent) => driver.sent(cx, conn),
@@ -376,6 +396,7 @@ impl EventLoop {
                         self.exit = Some(ExitCode::FAILURE);
                     }
                 }
+                WorkerEvent::Quorum(event) => self.services.quorum.links.resolved(context!(self), event),
                 WorkerEvent::Sentinel(event) => {
                     self.services.mode.sentinel_mut().expect("only a sentinel asks").report(event)
                 }
@@ -442,6 +463,7 @@ impl EventLoop {
                 let (cx, sentinel) = (context!(self), self.services.mode.sentinel_mut());
                 match (departure, sentinel) {
                     (Departure::Primary(conn, error), _) => self.services.replication.link.lost(cx, conn, error),
+                    (Departure::Voter(conn, error), _) => self.services.quorum.links.lost(cx, conn, error),
                     (Departure::Watched(conn, error), Some(driver)) => driver.lost(cx, conn, error),
                     (Departure::Watched(conn, _), None) => cx.discard(conn),
                     (Departure::Client(number, _), Some(driver)) => driver.client_gone(number),
@@ -466,6 +488,7 @@ impl EventLoop {
                 self.services.sockets.announce();
             }
             Action::Replication(action) => self.services.replication.run(cx, action),
+            Action::Quorum(action) => self.services.quorum.run(cx, action),
             Action::Aof(action) => {
                 self.services.persistence.appending.run(cx.engine, cx.membership, action, cx.connections.len());
             }

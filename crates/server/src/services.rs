@@ -1,7 +1,8 @@
 //! What commands and metrics reach besides the engine: the member, the drivers, and facts about the process. It has no client's socket.
 
-use crate::dispatch::Membership;
+use crate::dispatch::{Membership, membership};
 use crate::drivers::persistence::Persistence;
+use crate::drivers::quorum::Quorum;
 use crate::drivers::replication::Replication;
 use crate::drivers::sentinel;
 use crate::listening::encryption::Encryption;
@@ -19,6 +20,8 @@ pub struct Services {
     pub membership: Membership,
     /// The driver of replication.
     pub replication: Replication,
+    /// The driver of the commit quorum.
+    pub quorum: Quorum,
     /// The driver of the data files.
     pub persistence: Persistence,
     /// Where clients come in.
@@ -103,6 +106,10 @@ pub enum NotReady {
     BrokenStream,
     /// It is a replica without a link to its primary.
     StaleLink,
+    /// It is or was the primary of a commit quorum, and cannot commit.
+    NoQuorum,
+    /// The committed list of its commit quorum does not have it yet, so restarting another voter could destroy the majority.
+    NotListed,
     /// A script has run for longer than `busy-reply-threshold`.
     Busy,
 }
@@ -115,6 +122,8 @@ impl NotReady {
             Self::AskingSentinels => "not ready: waiting for the sentinels to confirm this primary\n",
             Self::FullSync => "not ready: receiving a full sync\n",
             Self::Loading => "not ready: loading data\n",
+            Self::NoQuorum => "not ready: no commit quorum\n",
+            Self::NotListed => "not ready: not in the committed list of voters\n",
             Self::Busy => "not ready: a script keeps the server busy\n",
             // The reason may quote keys, and this route needs no token.
             Self::BrokenStream => {
@@ -136,7 +145,9 @@ impl Services {
             (node.link().is_some_and(|link| link.breakage().reason().is_some()), NotReady::BrokenStream),
             (matches!(status.loading, Loading::FullSync(_)), NotReady::FullSync),
             (status.has(Reason::Loading), NotReady::Loading),
+            (status.has(Reason::NoQuorum), NotReady::NoQuorum),
             (node.is_replica() && !node.is_linked(), NotReady::StaleLink),
+            (!member.quorum_report(membership::now(engine)).is_settled, NotReady::NotListed),
             (engine.busy().is_some(), NotReady::Busy),
         ];
         reasons.into_iter().find(|(holds, _)| *holds).map_or(Ok(()), |(_, reason)| Err(reason))

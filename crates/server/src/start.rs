@@ -5,6 +5,7 @@ use crate::dispatch::{Membership, dataset};
 use crate::drivers::discovery::Discovery;
 use crate::drivers::migration::Targets;
 use crate::drivers::persistence::Persistence;
+use crate::drivers::quorum::Quorum;
 use crate::drivers::replication::Replication;
 use crate::event_loop::{EventLoop, WorkerEvent};
 use crate::io::Connections;
@@ -240,6 +241,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
             freer.clone(),
             dataset::data_path(&engine),
         ),
+        quorum: Quorum::new(&engine.config, threads.map(WorkerEvent::Quorum)),
         persistence: Persistence::new(&engine, &threads.map(WorkerEvent::Persistence), &freer),
         sockets: Sockets::default(),
         encryption: Encryption::new(threads.map(WorkerEvent::Tls)),

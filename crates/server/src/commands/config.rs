@@ -111,6 +111,10 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         e.actions.push_back(Action::SettingChanged(option.hook));
     }
     e.apply_config();
+    if chosen.iter().any(|(option, _)| option.hook == Hook::Voters) {
+        let voters = next.quorum_voters.get() as u8;
+        services.membership.change(e, |member, now| member.set_voters(now, voters));
+    }
     services.membership.configure(e);
     e.out.ok();
     Ok(())
@@ -148,6 +152,7 @@ fn apply_outside(services: &mut Services, hook: Hook, next: &mut config::Config)
             services.encryption.change(next).map_err(|e| format!("Unable to update TLS configuration: {e}"))?;
         }
         Hook::Bind => services.sockets.change(next).map_err(|e| format!("Failed to bind to specified addresses: {e}"))?,
+        Hook::Voters => services.membership.may_set_voters(next.quorum_voters.get() as u8).map_err(|error| error.to_string())?,
         Hook::MaxClients => crate::os::descriptors::make_room_for_clients(next).map_err(|clients| {
             format!(
                 "The operating system is not able to handle the specified number of clients, try with {clients}. Raise the limit of open files (ulimit -n) to serve more."
@@ -160,7 +165,6 @@ fn apply_outside(services: &mut Services, hook: Hook, next: &mut config::Config)
         | Hook::AofHistory
         | Hook::PrimaryLink
         | Hook::ReplTimeout
-        | Hook::Voters
         | Hook::MaxMemory
         | Hook::Allocator
         | Hook::Title

@@ -7,6 +7,7 @@ pub mod info;
 pub mod memory;
 pub mod migrate;
 pub mod persistence;
+pub mod quorum;
 pub mod replication;
 
 use crate::services::Services;
@@ -38,7 +39,7 @@ impl Host for Services {
             HostCommand::MemoryStats => memory::stats(self, engine),
             HostCommand::Migrate => migrate::migrate(self, engine, args),
             HostCommand::Psync => replication::psync(self, engine, args),
-            HostCommand::Quorum => Err(engine::error::Error::fixed("ERR This server is in no commit quorum")),
+            HostCommand::Quorum => quorum::quorum(self, engine, args),
             HostCommand::ReplConf => replication::replconf(self, engine, args),
             HostCommand::ReplicaOf => replication::replicaof(self, engine, args),
             HostCommand::Role => replication::role(self, engine),

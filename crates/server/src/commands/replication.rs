@@ -13,11 +13,9 @@ use member::{Event, PromoteError, SyncError, SyncRequest};
 use repl::{Contact, FailoverError, FailoverRequest, Parts, PsyncAnswer, ReplicaId, Stage};
 use resp::Args;
 
-/// REPLICAOF host port | NO ONE.
+/// `REPLICAOF host port | NO ONE [FORCE]`.
 pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
-    if a.len() > 3 {
-        return Err(Error::arity(e.running.map_or("replicaof", |command| command.spec.name)));
-    }
+    let is_forced = a.len() == 4;
     if e.client().flags.any(ClientFlags::REPLICA) {
         return Err(Error::fixed("ERR Command is not valid when client is a replica."));
     }
@@ -25,15 +23,27 @@ pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         return Err(Error::fixed("ERR REPLICAOF not allowed while failing over."));
     }
     if is(&a[1], "NO") && is(&a[2], "ONE") {
+        if is_forced {
+            services
+                .membership
+                .change(e, |member, now| member.force(now))
+                .map_err(|error| Error::new(format!("ERR {error}")))?;
+            log!(Warning, "REPLICAOF NO ONE FORCE (user request from '{}')", e.client().addr);
+            e.out.ok();
+            return Ok(());
+        }
         let (was_replica, by_sentinel) =
             (services.membership.node().is_replica(), e.client().flags.any(ClientFlags::SENTINEL));
         services.membership.change(e, |member, now| member.promote(now, by_sentinel)).map_err(|error| match error {
             PromoteError::Loading => error::LOADING,
+            PromoteError::Quorum(error) => Error::new(format!("ERR {error}")),
             PromoteError::DataMissing => Error::fixed(
                 "ERR This replica dropped its data for a full sync that has not succeeded yet, and would be an empty master. Let it follow a master, or restart it to load its data file",
             ),
         })?;
-        if was_replica {
+        if services.membership.is_candidate() {
+            log!(Notice, "Commit quorum: a candidate now (user request from '{}')", e.client().addr);
+        } else if was_replica {
             log!(Notice, "MASTER MODE enabled (user request from '{}')", e.client().addr);
         }
         e.out.ok();
@@ -47,7 +57,10 @@ pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if !engine::config::values::ReplicaOf::can_hold(&host) {
         return Err(Error::fixed("ERR Invalid master host: it is empty, or begins or ends with a space"));
     }
-    if services.membership.node().primary() == Some(&(host.clone(), port)) {
+    if services.membership.node().primary() == Some(&(host.clone(), port))
+        && !is_forced
+        && !services.membership.is_candidate()
+    {
         log!(
             Notice,
             "REPLICAOF would result into synchronization with the master we are already connected with. No operation performed."
@@ -57,7 +70,11 @@ pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     }
     log!(Notice, "REPLICAOF {host}:{port} enabled (user request from '{}')", e.client().addr);
     log!(Notice, "Connecting to MASTER {host}:{port}");
-    services.membership.handle(e, Event::Follow((host, port)));
+    if is_forced {
+        services.membership.change(e, |member, now| member.leave(now, (host, port)));
+    } else {
+        services.membership.handle(e, Event::Follow((host, port)));
+    }
     e.out.ok();
     Ok(())
 }
@@ -96,7 +113,7 @@ pub fn failover(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
 }
 
 /// The member's ID for the current client.
-fn current(e: &Engine) -> ReplicaId {
+pub(super) fn current(e: &Engine) -> ReplicaId {
     replica_id(e, e.current).expect("the client that runs a command is there")
 }
 
@@ -161,9 +178,13 @@ fn attached(e: &mut Engine) {
 }
 
 /// The current client's IP address.
-fn seen_ip(e: &Engine) -> String {
-    let addr = &e.clients[e.current].addr;
-    addr.rsplit_once(':').map_or(&**addr, |(ip, _)| ip).trim_start_matches('[').trim_end_matches(']').to_owned()
+pub(super) fn seen_ip(e: &Engine) -> String {
+    ip_of(&e.clients[e.current].addr)
+}
+
+/// The IP address of `ip:port`.
+pub(super) fn ip_of(addr: &str) -> String {
+    addr.rsplit_once(':').map_or(addr, |(ip, _)| ip).trim_start_matches('[').trim_end_matches(']').to_owned()
 }
 
 /// What the current client has announced about itself as a replica.
@@ -205,6 +226,7 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 capabilities.psync2 |= is(value, "psync2");
             }
             () if is(option, "version") => contact(services, e).field_format = repl::FieldFormat::of_version(value),
+            () if is(option, "quorum") => return super::quorum::introduce(services, e, value),
             () if is(option, "sentinel-hello") => watched(services, e, value)?,
             () if is(option, "rdb-only") => contact(services, e).data_only = number()? != 0,
             () if is(option, "rdb-filter-only") => {
@@ -215,13 +237,19 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 contact(services, e).parts = if names.is_empty() { Parts::Nothing } else { Parts::Functions };
             }
             () if is(option, "ack") => {
-                acknowledged(services, e, number()?);
+                let offset = number()?;
+                acknowledged(services, e, offset);
                 for at in (i + 2..a.len()).step_by(2) {
                     let number = base::num::parse_i64(&a[at + 1]);
                     if is(&a[at], "priority") {
                         // Only Rekindle replicas send this option, and only if the priority is not the default.
                         contact(services, e).priority =
                             Some(number.and_then(|number| u32::try_from(number).ok()).ok_or(error::NOT_INTEGER)?);
+                    } else if is(&a[at], "epoch")
+                        && let (Ok(offset), Some(Ok(epoch))) = (u64::try_from(offset), number.map(u64::try_from))
+                    {
+                        let event = member::quorum::Event::Acknowledged { replica: current(e), offset, epoch };
+                        services.membership.handle(e, Event::Quorum(event));
                     } else if is(&a[at], "fack")
                         && let Some(offset) = number.and_then(|number| u64::try_from(number).ok())
                     {

@@ -2,8 +2,8 @@
 
 use aof::Fsync;
 use engine::config::Config;
-use engine::config::values::{AppendFsync, DisklessLoad, ShutdownMode};
-use member::{Settings, StopMode};
+use engine::config::values::{AppendFsync, DisklessLoad, QuorumReads, ShutdownMode};
+use member::{Settings, StopMode, quorum};
 use repl::{DataPolicy, LagLimit};
 
 /// The options that the member acts on.
@@ -11,6 +11,7 @@ pub fn settings(config: &Config) -> Settings {
     Settings {
         replication: replication(config),
         aof: aof(config),
+        quorum: quorum(config),
         replica_read_only: config.replica_read_only,
         replica_serves_stale_data: config.replica_serve_stale_data,
         min_replicas: min_replicas(config),
@@ -32,6 +33,26 @@ pub fn stop_mode(
     ShutdownMode { save, nosave, now, force, failover, safe: _ }: ShutdownMode,
 ) -> StopMode {
     StopMode { save: save && !config.sentinel, nosave, now, force, failover }
+}
+
+/// The port at which other servers reach this one.
+pub fn announced_port(config: &Config) -> u16 {
+    let announced = config.replica_announce_port.get();
+    if announced > 0 { announced as u16 } else { config.servers_port() }
+}
+
+fn quorum(config: &Config) -> quorum::Settings {
+    quorum::Settings {
+        timeout_ms: config.quorum_timeout.get(),
+        reads: match config.quorum_reads {
+            QuorumReads::Lease => quorum::Reads::Lease,
+            QuorumReads::Confirm => quorum::Reads::Confirm,
+        },
+        votes: config.replica_votes,
+        failover_after_ms: config.quorum_failover_after.get(),
+        priority: u32::try_from(config.replica_priority.get()).unwrap_or(u32::MAX),
+        is_exact: config.applies_stream_exactly(),
+    }
 }
 
 fn replication(config: &Config) -> repl::Settings {

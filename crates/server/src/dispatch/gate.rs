@@ -3,15 +3,27 @@
 use super::Command;
 use super::context::{Context, key_of};
 use crate::io::{Batch, Connections, Part, Peer};
-use aof::CommitSeq;
 use engine::client::{ClientFlags, ClientKey};
 use engine::engine::Engine;
 use engine::spec::Flags;
-use member::{Access, Gate, Output, Refused};
+use member::{Access, Gate, Output, Refused, Ticket};
 use net::ConnId;
+use resp::Args;
+
+/// In place of the key's hash of a request that the engine has to resolve: it uses no data.
+const NO_DATA: u64 = 1;
+/// Each sentinel that watches a server subscribes to this channel.
+pub const HELLO_CHANNEL: &[u8] = b"__sentinel__:hello";
+
+/// What the batch keeps as the hash of a request that the engine has to resolve, such as `CONFIG GET`.
+#[cold]
+pub fn hash_of_unresolved(engine: &Engine, args: &Args) -> u64 {
+    let uses_data = |command: &engine::table::Command| command.flags.any(Flags::USES_DATA | Flags::RUNS_QUEUED);
+    if engine.resolve(args).is_ok_and(|command| !uses_data(command)) { NO_DATA } else { 0 }
+}
 
 fn access(command: Command, hash: u64) -> Access {
-    let Some(command) = command else { return Access::Write(None) };
+    let Some(command) = command else { return if hash == NO_DATA { Access::Nothing } else { Access::Write(None) } };
     let key = command.spec.has_single_key().then_some(hash);
     if command.flags.any(Flags::WRITE | Flags::RUNS_QUEUED) || command.program.is_some() {
         Access::Write(key)
@@ -20,6 +32,14 @@ fn access(command: Command, hash: u64) -> Access {
     } else {
         Access::Nothing
     }
+}
+
+/// Whether a client can get nothing unasked but the hellos of sentinels. They must flow while nothing commits.
+pub fn hears_only_hellos(engine: &Engine, key: ClientKey) -> bool {
+    engine.clients.get(key).is_some_and(|client| {
+        let is_plain = client.out.protocol == resp::Protocol::V2 && !client.flags.any(ClientFlags::MONITOR);
+        is_plain && client.subscriptions.is_only_channel(HELLO_CHANNEL)
+    })
 }
 
 /// How many replies the requests of a part may have got. Only one or more than one matters.
@@ -33,48 +53,47 @@ fn replies(batch: &Batch<Command>, part: &Part) -> usize {
 
 /// Holds the new replies that depend on uncommitted changes. `batch` is the one that has run since the last call, if any.
 ///
-/// Output that does not answer a request of the batch (a served `BLMOVE`, a slow script, a message) is `unprompted`. Nothing shows what it
-/// depends on, so all new output waits for everything then.
-pub fn hold_replies(cx: &mut Context, batch: Option<&Batch<Command>>, has_unprompted: bool) {
+/// The connections in `unprompted` have output that answers no request of the batch: a served `BLMOVE`, a slow script, a message.
+pub fn hold_replies(cx: &mut Context, batch: Option<&Batch<Command>>, unprompted: &[ConnId]) {
     let Context { engine, membership, connections, .. } = cx;
     let Some(mut gate) = membership.commit(engine) else { return engine.store.removals.clear() };
     engine.store.removals.drain(|key| gate.removed(key));
-    if let Some(batch) = batch {
-        for part in &batch.parts {
-            // A replica serves what its primary has accepted, whatever its own disk has.
-            match connections.get_mut(part.conn) {
-                Some(conn) if conn.peer != Peer::Client => continue,
-                Some(conn) => conn.new_replies += replies(batch, part),
-                None => {}
+    let everything = (!unprompted.is_empty()).then(|| gate.unprompted());
+    for (batch, part) in batch.iter().flat_map(|batch| batch.parts.iter().map(move |part| (batch, part))) {
+        // A replica serves what its primary has accepted, whatever its own disk has.
+        let is_unprompted = match connections.get_mut(part.conn) {
+            Some(conn) if conn.peer != Peer::Client => continue,
+            Some(conn) => {
+                conn.new_replies += replies(batch, part);
+                conn.has_unprompted_output
             }
-            if !has_unprompted {
-                let seqs =
-                    part.requests.clone().map(|at| gate.request(access(batch.requests[at].command, batch.hashes[at])));
-                let seq = seqs.max().unwrap_or_default();
-                hold(&mut gate, engine, connections, part.conn, seq);
-            }
+            None => false,
+        };
+        let tickets =
+            part.requests.clone().map(|at| gate.request(access(batch.requests[at].command, batch.hashes[at])));
+        let ticket = tickets.max().unwrap_or_default();
+        if !is_unprompted {
+            hold(&mut gate, engine, connections, part.conn, ticket);
         }
     }
-    if has_unprompted {
-        let seq = gate.request(Access::Write(None));
-        for index in 0..connections.touched().len() {
-            hold(&mut gate, engine, connections, connections.touched()[index], seq);
-        }
+    for (id, ticket) in unprompted.iter().zip(everything.into_iter().cycle()) {
+        hold(&mut gate, engine, connections, *id, ticket);
     }
 }
 
-fn hold(gate: &mut Gate, engine: &Engine, connections: &mut Connections, id: ConnId, seq: CommitSeq) {
+fn hold(gate: &mut Gate, engine: &Engine, connections: &mut Connections, id: ConnId, ticket: Ticket) {
     let Some(conn) = connections.get_mut(id).filter(|conn| conn.peer == Peer::Client) else { return };
     let Some(key) = key_of(conn) else { return };
     let end = engine.clients.get(key).map_or(0, |client| client.out.buf.len());
     if end > conn.old_output {
         let start = std::mem::replace(&mut conn.old_output, end);
-        gate.hold(key.0, seq, Output { start, end, is_one_reply: std::mem::take(&mut conn.new_replies) == 1 });
+        gate.hold(key.0, ticket, Output { start, end, is_one_reply: std::mem::take(&mut conn.new_replies) == 1 });
     }
 }
 
-/// Replaces refused output with one error. Unless it was one reply, the client is out of step and is closed.
-pub fn refuse(cx: &mut Context, Refused { client, output }: Refused) {
+/// Replaces refused output with one error. Unless it was one reply, the client is out of step and is closed. In a commit quorum it is only
+/// closed.
+pub fn refuse(cx: &mut Context, Refused { client, output, closes }: Refused) {
     let (key, error) = (ClientKey(client), cx.membership.aof_error());
     let (Some(id), Some(client)) = (cx.conn_of(key), cx.engine.clients.get_mut(key)) else { return };
     // An invalidation may stand beside the reply of a tracking client, and must not be dropped silently.
@@ -82,13 +101,25 @@ pub fn refuse(cx: &mut Context, Refused { client, output }: Refused) {
         || client.tracking.is_some() && client.out.protocol == resp::Protocol::V3;
     let stays_in_step = output.is_one_reply && output.end == client.out.buf.len() && !may_have_pushes;
     client.out.buf.truncate(output.start);
-    client.out.error(error.text());
+    if !closes {
+        client.out.error(error.text());
+        cx.engine.stats.count_error(error.code());
+    }
     if let Some(conn) = cx.connections.get_mut(id) {
         conn.old_output = client.out.buf.len();
     }
     cx.connections.touch(id);
-    cx.engine.stats.count_error(error.code());
+    if closes {
+        return close_in_doubt(cx, id, key);
+    }
     if !stays_in_step {
         cx.engine.close_after_reply(key);
     }
+}
+
+/// Closes a client whose last request has an unknown outcome. Nothing may follow its released output, or the client would take it for
+/// the reply: not the end of a blocking command, nor a message.
+fn close_in_doubt(cx: &mut Context, id: ConnId, key: ClientKey) {
+    cx.flush(id);
+    cx.engine.close(key);
 }

@@ -7,6 +7,7 @@
 //! Every call that can change the member's status goes through [`Membership::change`], so no caller can forget either direction.
 
 use crate::config;
+use crate::os::clock;
 use crate::os::log::{self, log};
 use crate::os::process::OomScore;
 use engine::client::{ClientFlags, ClientKey};
@@ -15,7 +16,7 @@ use engine::engine::{Action as EngineAction, Engine, Gates};
 use engine::error::{self, Error};
 use engine::pause::Holder;
 use engine::rdb::Position;
-use member::{Action, EngineState, Event, Feeder, Gate, Loading, Member, Now, Reason, Role, Status};
+use member::{Action, EngineState, Event, Feeder, Gate, Loading, Member, Now, Reason, Role, Status, quorum};
 use repl::{OldData, ReplicaId};
 
 /// The member. It can be read through `Deref`.
@@ -104,6 +105,14 @@ impl Membership {
     /// The options have changed.
     pub fn configure(&mut self, engine: &mut Engine) {
         self.handle(engine, Event::Configure(Box::new(config::member::settings(&engine.config))));
+        self.announce(engine);
+    }
+
+    /// Tells the member where other servers reach it.
+    pub fn announce(&mut self, engine: &mut Engine) {
+        let (host, port) =
+            (engine.config.replica_announce_ip.get().to_owned(), config::member::announced_port(&engine.config));
+        self.handle(engine, Event::Quorum(quorum::Event::Address { host, port }));
     }
 
     fn update_member(&mut self, engine: &mut Engine) -> Now {
@@ -121,6 +130,9 @@ impl Membership {
             debug_assert_eq!(self.node().offset(), engine.propagation.end_offset);
             engine.propagation.clear_bytes();
         }
+        if engine.arrived_record.is_some() {
+            self.take_record(engine, now);
+        }
         let is_paused = engine.gates.any(Gates::PAUSED) && engine.pause.holds_writes(now.ms);
         self.member.set_engine_state(EngineState {
             script_suspended: engine.script_suspended(),
@@ -129,6 +141,15 @@ impl Membership {
             stream_db: self.stream_db(engine),
         });
         now
+    }
+
+    #[cold]
+    fn take_record(&mut self, engine: &mut Engine, now: Now) {
+        engine
+            .arrived_record
+            .take()
+            .into_iter()
+            .for_each(|text| self.member.handle(now, Event::Quorum(quorum::Event::Record(text))));
     }
 
     fn update_engine(&mut self, engine: &mut Engine, now: Now) {
@@ -174,14 +195,16 @@ impl Membership {
         engine.propagation.drops_messages = !status.is_shared;
         engine.propagation.keeps_local = status.appends;
         engine.propagation.followed_db = self.stream_db(engine);
-        engine.store.removals.set_recording(status.appends);
+        engine.store.removals.set_recording(status.appends || status.leads_quorum);
+        engine.fails_sentinel_pings = status.fails_sentinel_pings;
+        engine.config.quorum_voters.0 = status.quorum_voters.into();
         engine.aof_is_complete = status.aof_is_complete;
 
-        if engine.config.replicaof.0.as_ref() != self.node().primary() {
+        if engine.config.replicaof.0.as_ref() != self.node().primary() || engine.store.is_replica != is_replica {
             if is_replica {
                 engine.dismiss_blocked();
             }
-            if engine.config.replicaof.0.is_some() != is_replica {
+            if engine.store.is_replica != is_replica {
                 engine.dismiss_sentinels();
             }
             engine.config.replicaof.0 = self.node().primary().cloned();
@@ -209,6 +232,7 @@ impl Membership {
         engine.disk_error = if status.has(Reason::AofFailed) { self.aof_error() } else { error::MISCONF };
         for (gate, is_closed) in [
             (Gates::READ_ONLY, status.has(Reason::ReadOnly)),
+            (Gates::NO_QUORUM, status.has(Reason::NoQuorum)),
             (Gates::STALE, status.has(Reason::StaleData)),
             (Gates::MISCONF, status.has(Reason::AofFailed) || status.has(Reason::SaveFailed)),
             (Gates::FEW_REPLICAS, status.has(Reason::Fenced) || status.has(Reason::TooFewReplicas)),
@@ -238,7 +262,14 @@ impl Membership {
     /// See [`Member::commit`]. The append that follows applies the status.
     pub fn commit(&mut self, engine: &mut Engine) -> Option<Gate<'_>> {
         let now = self.update_member(engine);
-        self.member.commit(now, &mut engine.propagation.local)
+        let boot_ms = if self.member.needs_boot_clock() { clock::boot_ms() } else { 0 };
+        self.member.commit(now, boot_ms, &mut engine.propagation.local)
+    }
+
+    /// See [`Member::take_commit_wait_ns`].
+    #[inline]
+    pub fn take_commit_wait_ns(&mut self) -> Option<u64> {
+        self.member.take_commit_wait_ns()
     }
 
     /// See [`Member::shift_output`].
@@ -325,7 +356,7 @@ impl Membership {
         let (id, offset) = self.node().lineage().position()?;
         let db =
             if self.node().is_replica() { self.stream_db(engine) } else { engine.propagation.selected().unwrap_or(0) };
-        Some(Position { id: id.to_string(), offset, db, quorum: None })
+        Some(Position { id: id.to_string(), offset, db, quorum: self.record_text() })
     }
 
     /// What writers get when the append-only file cannot take their writes.

@@ -51,8 +51,8 @@ pub struct Dispatcher {
     exempt_bytes: usize,
     /// The batch has run, and the commit gate has not seen its replies.
     has_new_replies: bool,
-    /// Since the commit gate last looked, a client got output outside its own requests.
-    has_unprompted_output: bool,
+    /// The connections that got output outside their own requests since the commit gate last looked.
+    unprompted: Vec<ConnId>,
     /// Connections in [`Wait::Turn`] or [`Wait::Pause`], in the order in which they began to wait.
     postponed: Vec<ConnId>,
     /// Connections that ended while requests of theirs were still to run.
@@ -114,10 +114,11 @@ impl Dispatcher {
             let bulk_bytes_max =
                 if peer == Peer::Primary { i64::from(u32::MAX) } else { engine.config.proto_max_bulk_len.get() };
             let limits = Limits { bulk_bytes_max, authenticated: client.authenticated };
-            let has_empty_line = cx.connections.parse(id, slot, limits, &mut self.batch, |args| {
-                let command = engine.find_plain(args);
-                (command, first_key(command, args).map_or(0, keyspace::hash))
-            });
+            let has_empty_line =
+                cx.connections.parse(id, slot, limits, &mut self.batch, |args| match engine.find_plain(args) {
+                    None => (None, gate::hash_of_unresolved(engine, args)),
+                    command => (command, first_key(command, args).map_or(0, keyspace::hash)),
+                });
             if has_empty_line && peer == Peer::Replica {
                 cx.handle(Event::ReplicaAlive(repl::ReplicaId { number: client.id, slot: key.0 }));
             }
@@ -254,12 +255,17 @@ impl Dispatcher {
     /// Marks the clients that got output outside their own requests.
     pub fn note_unprompted_output(&mut self, cx: &mut Context) {
         for key in std::mem::take(&mut cx.engine.dirty_clients) {
-            self.has_unprompted_output = true;
             if let Some(client) = cx.engine.clients.get_mut(key) {
                 client.in_dirty_list = false;
             }
             let Some(id) = cx.conn_of(key) else { continue };
-            cx.connections.get_mut(id).into_iter().for_each(|conn| conn.new_replies += 1);
+            if let Some(conn) = cx.connections.get_mut(id) {
+                conn.new_replies += 1;
+                if !conn.has_unprompted_output && !cx.membership.is_idle() && !gate::hears_only_hellos(cx.engine, key) {
+                    conn.has_unprompted_output = true;
+                    self.unprompted.push(id);
+                }
+            }
             cx.connections.touch(id);
         }
     }
@@ -267,7 +273,10 @@ impl Dispatcher {
     /// Shows the commit gate all new output.
     pub fn hold_replies(&mut self, cx: &mut Context) {
         let batch = std::mem::take(&mut self.has_new_replies).then_some(&self.batch);
-        gate::hold_replies(cx, batch, std::mem::take(&mut self.has_unprompted_output));
+        gate::hold_replies(cx, batch, &self.unprompted);
+        for id in self.unprompted.drain(..) {
+            cx.connections.get_mut(id).into_iter().for_each(|conn| conn.has_unprompted_output = false);
+        }
     }
 
     /// Sends the output of all marked connections.

@@ -5,5 +5,6 @@
 pub mod discovery;
 pub mod migration;
 pub mod persistence;
+pub mod quorum;
 pub mod replication;
 pub mod sentinel;

@@ -15,6 +15,8 @@ pub enum Peer {
     Primary,
     /// A server or sentinel that this sentinel watches.
     Watched,
+    /// Another member of our commit quorum, which we have connected to.
+    Voter,
 }
 
 /// Why the next request of a connection does not run.
@@ -96,6 +98,8 @@ pub struct Conn {
     pub old_output: usize,
     /// At least how many replies and messages follow the old output, as far as they were counted.
     pub new_replies: usize,
+    /// Some of its new output answers no request of the batch.
+    pub has_unprompted_output: bool,
 }
 
 impl Conn {
@@ -203,6 +207,7 @@ impl Table {
             in_batch: false,
             old_output: 0,
             new_replies: 0,
+            has_unprompted_output: false,
         }));
     }
 

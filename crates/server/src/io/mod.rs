@@ -39,6 +39,8 @@ pub enum Departure {
     Primary(ConnId, Option<io::Error>),
     /// The same for a link of a sentinel.
     Watched(ConnId, Option<io::Error>),
+    /// The same for a link to another member.
+    Voter(ConnId, Option<io::Error>),
 }
 
 /// See the module's description.
@@ -368,11 +370,6 @@ impl Connections {
         {
             self.touched.push(id);
         }
-    }
-
-    /// The connections to flush.
-    pub fn touched(&self) -> &[ConnId] {
-        &self.touched
     }
 
     /// Empties that list into `into`, which keeps its memory.

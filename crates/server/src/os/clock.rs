@@ -36,6 +36,13 @@ pub fn steady_ms() -> i64 {
     START.get_or_init(|| unix_ms() - passed_ms) + passed_ms
 }
 
+/// A clock for leases, milliseconds. Unlike the others it also counts the time for which the machine was suspended.
+#[inline]
+pub fn boot_ms() -> i64 {
+    let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    now.tv_sec * 1000 + now.tv_nsec / 1_000_000
+}
+
 /// A clock for durations, nanoseconds since the first call.
 #[inline]
 pub fn monotonic_ns() -> u64 {

@@ -180,7 +180,7 @@ impl Process {
         let follows = is_replica.then(|| ("primary".into(), 1));
         process.handle(now, Event::Start(Box::new(Start { follows, ..Start::default() })));
         let position = opened.position.map(|(position, _)| (position.id, position.offset));
-        process.handle(now, Event::Loaded(Box::new(Loaded { position, aof: Some(opened), has_snapshot_keys: false })));
+        process.handle(now, Event::Loaded(Box::new(Loaded { position, aof: Some(opened), ..Loaded::default() })));
         process.handle(now, Event::Installed { is_empty: false });
         process
     }
@@ -207,6 +207,7 @@ impl Process {
                 }
                 Action::Aof(aof::Action::WriteBase { rewrite, file }) => self.base = Some((rewrite, file)),
                 Action::Aof(aof::Action::CancelBase) => self.base = None,
+                Action::Quorum(_) => unreachable!("no server of this world is in a commit quorum"),
                 Action::Refuse(refused) => {
                     self.outputs[refused.client as usize].truncate(refused.output.start);
                     counts.refusals += 1;
@@ -367,7 +368,7 @@ impl World<'_> {
             // A write that ran before the file was complete promises nothing, so neither does a read of it.
             process.changed = [0; 2];
         }
-        if let Some(mut gate) = process.member().commit(self.now, &mut local) {
+        if let Some(mut gate) = process.member().commit(self.now, 0, &mut local) {
             match batch {
                 Batch::Empty => {}
                 Batch::Eviction(key) => gate.removed(Some(key)),
@@ -556,7 +557,7 @@ impl World<'_> {
             }
         } else {
             process.member.begin_reception(now, attempt, false);
-            process.member.data_is_built(now, attempt);
+            process.member.data_is_built(now, attempt, None);
             (process.data, process.offsets) = (data, Vec::new());
             self.model.versions.push(process.data.clone());
         }

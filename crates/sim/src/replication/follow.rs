@@ -196,7 +196,7 @@ impl World {
     pub(super) fn built(&mut self, s: usize, attempt: u64) {
         let (now, data_bytes) = (self.clock(), self.plan.data_bytes);
         let server = &mut self.servers[s];
-        if !server.member.as_mut().is_some_and(|member| member.data_is_built(now, attempt)) {
+        if !server.member.as_mut().is_some_and(|member| member.data_is_built(now, attempt, None)) {
             return;
         }
         let link = server.link.as_mut().expect("an attempt that is wanted has a connection");

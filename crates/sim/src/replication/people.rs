@@ -44,7 +44,7 @@ impl World {
         server.member = Some(Member::new(entropy, settings));
         let known = server.sentinels_file.as_ref().and_then(|text| KnownSentinels::read(text, &address(s), now_ms));
         let follows = server.follows.map(|primary| (address(primary), PORT));
-        let start = Start { follows, hint: None, recalled: known.map_or(Recalled::Nothing, Recalled::Known) };
+        let start = Start { follows, recalled: known.map_or(Recalled::Nothing, Recalled::Known), ..Start::default() };
         self.read_files(s);
         let load_ms = if self.servers[s].start_file.is_some() { self.plan.load_ms } else { 0 };
         let first_tick = self.rng.below(100);
@@ -65,7 +65,7 @@ impl World {
         let (data, position) = server.start_file.map_or((Data::EMPTY, None), |file| (file.data, file.position));
         self.checker.has_all(self.now, &self.tree, "appendfsync always", s, (s, data), server.promised);
         self.checker.judged.recoveries += u64::from(server.promised != Data::EMPTY);
-        server.loaded = Some(Box::new(Loaded { position, aof, has_snapshot_keys: false }));
+        server.loaded = Some(Box::new(Loaded { position, aof, ..Loaded::default() }));
     }
 
     pub(super) fn install_data(&mut self, s: usize) {

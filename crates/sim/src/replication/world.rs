@@ -321,7 +321,7 @@ impl World {
         let (now, Server { member, replies, replies_seen, .. }) = (self.clock(), &mut self.servers[s]);
         let Some(member) = member.as_mut().filter(|member| !member.aof().is_idle()) else { return };
         let start = std::mem::replace(replies_seen, replies.len());
-        if let Some(mut gate) = member.commit(now, &mut Vec::new()) {
+        if let Some(mut gate) = member.commit(now, 0, &mut Vec::new()) {
             let seq = gate.request(Access::Write(None));
             gate.hold(WRITER, seq, Output { start, end: replies.len(), is_one_reply: false });
         }
@@ -390,6 +390,7 @@ impl World {
                     self.servers[server].replies.truncate(refused.output.start);
                     self.servers[server].replies_seen = refused.output.start;
                 }
+                Action::Quorum(_) => unreachable!("no server of this world is in a commit quorum"),
                 Action::Stop(action) => self.continue_stop(server, action),
             }
         }

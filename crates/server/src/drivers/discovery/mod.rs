@@ -10,7 +10,7 @@ use crate::os::worker::{self, LoopHandle};
 use ask::Question;
 use engine::engine::Engine;
 use file::Files;
-use member::{Answer, Event, HostPort, KnownSentinels, Recalled, Start};
+use member::{Answer, Event, HostPort, KnownSentinels, Start};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,10 +23,10 @@ pub struct Discovery {
 pub fn recall(engine: &Engine) -> Start {
     let config = &engine.config;
     if config.sentinel {
-        return Start { follows: None, hint: None, recalled: Recalled::Nothing };
+        return Start::default();
     }
     let recalled = Files::of(engine).recall(engine.steady_ms);
-    Start { follows: config.replicaof.0.clone(), hint: config.sentinel_hint.0.clone(), recalled }
+    Start { follows: config.replicaof.0.clone(), hint: config.sentinel_hint.0.clone(), recalled, ..Start::default() }
 }
 
 impl Discovery {

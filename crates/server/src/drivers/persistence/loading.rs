@@ -143,6 +143,7 @@ fn load_aof(
     rdb: &Path,
     options: &LoadOptions,
     progress: &Progress,
+    cuts_to_mark: bool,
 ) -> Result<StartData, LoadError> {
     let (began, mut directory, add) = (Instant::now(), directory.lock(), |bytes| progress.add(bytes));
     let mut rebuild = Rebuild::new(config, options.now_ms, &add);
@@ -165,7 +166,7 @@ fn load_aof(
         let backlog_bytes = config.repl_backlog_size.get() as u64;
         let options = RecoverOptions {
             cuts_torn_end: config.aof_load_truncated,
-            cuts_to_mark: false,
+            cuts_to_mark,
             backlog_bytes,
             reads_history: config.repl_backlog_disk,
         };
@@ -230,7 +231,13 @@ impl Loading {
         Self { threads, data: None, since_ms: engine.store.now_ms, progress: Arc::default(), lacks_position: false }
     }
 
-    pub(super) fn begin(&mut self, engine: &mut Engine, membership: &mut Membership, directory: &SharedDirectory) {
+    pub(super) fn begin(
+        &mut self,
+        engine: &mut Engine,
+        membership: &mut Membership,
+        directory: &SharedDirectory,
+        may_be_voter: bool,
+    ) {
         let (path, appends) = (data_path(engine), engine.config.appendonly);
         if engine.config.sentinel || !appends && is_missing(&path) {
             return membership.handle(engine, Event::Loaded(Box::default()));
@@ -246,7 +253,7 @@ impl Loading {
         let work = move |handle: &LoopHandle<_>| {
             let (_registered, _running) = (keyspace::memory::register_thread(), running);
             let data = if appends {
-                load_aof(&directory, &config, &path, &options, &progress)
+                load_aof(&directory, &config, &path, &options, &progress, may_be_voter)
             } else {
                 load_rdb(&path, &options, &progress).map(|loaded| StartData {
                     loaded,
@@ -273,8 +280,12 @@ impl Loading {
         });
         self.lacks_position = is_replayed && loaded.replication.is_none();
         let has_snapshot_keys = !is_replayed && loaded.keys > 0;
+        let record = loaded.replication.as_ref().and_then(|position| position.quorum.clone());
         self.data = Some(loaded);
-        membership.handle(engine, Event::Loaded(Box::new(member::Loaded { position, aof: opened, has_snapshot_keys })));
+        membership.handle(
+            engine,
+            Event::Loaded(Box::new(member::Loaded { position, aof: opened, has_snapshot_keys, is_replayed, record })),
+        );
     }
 
     /// Gives the data to the engine, and returns whether there was any.

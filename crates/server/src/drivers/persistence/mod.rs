@@ -52,9 +52,9 @@ impl Persistence {
         }
     }
 
-    /// Begins to read the files of the start, if there are any.
-    pub fn begin_load(&mut self, engine: &mut Engine, membership: &mut Membership) {
-        self.loading.begin(engine, membership, &self.appending.directory);
+    /// Begins to read the files of the start, if there are any. A server that `may_be_voter` needs their position more than their last commands.
+    pub fn begin_load(&mut self, engine: &mut Engine, membership: &mut Membership, may_be_voter: bool) {
+        self.loading.begin(engine, membership, &self.appending.directory, may_be_voter);
     }
 
     /// Gives the data of the start to the engine.

@@ -210,13 +210,13 @@ impl PrimaryLink {
         self.candidates = Candidates::default();
         log!(Notice, "Non blocking connect for SYNC fired the event.");
         let config = &cx.engine.config;
-        let announced = config.replica_announce_port.get();
         let identity = Identity {
-            port: if announced > 0 { announced as u16 } else { config.servers_port() },
+            port: crate::config::member::announced_port(config),
             announce_ip: config.replica_announce_ip.get().to_owned(),
             user: config.primaryuser.get().to_owned(),
             password: config.primaryauth.get().to_owned(),
             version: repl::FieldFormat::ANNOUNCED.to_owned(),
+            introduction: String::new(),
         };
         if let Err(error) = cx.connections.connected(id) {
             log!(Verbose, "Can't set TCP_NODELAY on the link to the primary: {error}");
@@ -274,17 +274,24 @@ impl PrimaryLink {
         let (Some(id), Some(key), node) = (self.conn, cx.membership.stream_client(), cx.membership.node()) else {
             return;
         };
-        let (offset, priority) = (node.offset().to_string(), cx.engine.config.replica_priority.get());
-        let (shown, synced) =
-            (priority.to_string(), cx.membership.aof().synced_offset_in(node).map(|at| at.to_string()));
-        let mut words = vec![&b"REPLCONF"[..], b"ACK", offset.as_bytes()];
-        words.extend(synced.iter().flat_map(|offset| [b"FACK", offset.as_bytes()]));
-        // Primaries of other products read no further than this.
-        if priority != i64::from(repl::PRIORITY) {
-            words.extend([b"PRIORITY", shown.as_bytes()]);
+        let ((offset, epoch), priority) = (cx.membership.acknowledgement(), cx.engine.config.replica_priority.get());
+        // Primaries of other products read no further than FACK.
+        let options = [
+            ("ACK", Some(offset as i64)),
+            ("FACK", cx.membership.aof().synced_offset_in(node).map(|offset| offset as i64)),
+            ("PRIORITY", (priority != i64::from(repl::PRIORITY)).then_some(priority)),
+            ("EPOCH", epoch.map(|epoch| epoch as i64)),
+        ];
+        // A voter acknowledges each batch, so this allocates nothing.
+        let (mut digits, mut words, mut len) = ([[0; 20]; 4], [&b"REPLCONF"[..]; 9], 1);
+        for ((name, value), digits) in options.into_iter().zip(&mut digits) {
+            if let Some(value) = value {
+                (words[len], words[len + 1]) = (name.as_bytes(), base::num::format_i64(value, digits));
+                len += 2;
+            }
         }
         if let Some(client) = cx.engine.clients.get_mut(key) {
-            resp::encode_command(&mut client.out.buf, words.into_iter());
+            resp::encode_command(&mut client.out.buf, words[..len].iter().copied());
         }
         cx.connections.touch(id);
     }
@@ -417,7 +424,8 @@ impl PrimaryLink {
                 return None;
             }
         };
-        if !cx.membership.change(cx.engine, |member, now| member.data_is_built(now, attempt)) {
+        let record = loaded.replication.as_ref().and_then(|position| position.quorum.as_deref());
+        if !cx.membership.change(cx.engine, |member, now| member.data_is_built(now, attempt, record)) {
             self.freer.free(loaded.keyspace, Size::default());
             return None;
         }

@@ -1,0 +1,142 @@
+//! Which group a server belongs to, and whose data it may take (rule 2).
+//!
+//! ```text
+//!   Outside ── meets a group ─► Met ── gets its data ─► Member ── a closing record ─► Closed
+//!      │                                                  ▲ │                           │
+//!      └──────────────── a first record ──────────────────┘ └── FORCE ─► Outside        └─ as Outside
+//! ```
+
+use super::record::{Id, Position, Record, VOTERS_MAX};
+use super::wire::PeerState;
+use crate::api::HostPort;
+use repl::mutants::{Mutant, breaks};
+use repl::{Node, SourceVerdict};
+
+const LEAVE: &str = "To leave the group and give up its data here, run REPLICAOF <host> <port> FORCE";
+
+/// See the module's description.
+#[derive(Debug, Default)]
+pub enum Affiliation {
+    #[default]
+    Outside,
+    /// The server knows of a group, and has none of its data.
+    Met { group: Id, peers: Vec<HostPort> },
+    Member {
+        record: Record,
+        /// The record ends at this offset or before.
+        record_end: u64,
+        /// The latest position that the data has had. It outlasts the data, which a failed full sync may have taken.
+        floor: Position,
+    },
+    /// The group has ended with this record.
+    Closed(Record),
+}
+
+impl Affiliation {
+    /// The server has this record, in data that ends at `offset`.
+    pub fn member(record: Record, offset: u64) -> Self {
+        Self::Member { floor: Position { epoch: record.epoch, offset }, record, record_end: offset }
+    }
+
+    /// Whether the rules of a group apply.
+    #[inline]
+    pub fn is_bound(&self) -> bool {
+        matches!(self, Self::Met { .. } | Self::Member { .. })
+    }
+
+    /// The group whose rules apply.
+    pub fn group(&self) -> Option<Id> {
+        match self {
+            Self::Met { group, .. } | Self::Member { record: Record { group, .. }, .. } => Some(*group),
+            Self::Outside | Self::Closed(_) => None,
+        }
+    }
+
+    /// The record of a member.
+    pub fn record(&self) -> Option<&Record> {
+        if let Self::Member { record, .. } = self { Some(record) } else { None }
+    }
+
+    /// The last record in the data.
+    pub fn last_record(&self) -> Option<&Record> {
+        if let Self::Closed(record) = self { Some(record) } else { self.record() }
+    }
+
+    /// Where the data stands in its group, if that is known.
+    pub fn position(&self, node: &Node) -> Option<Position> {
+        let is_known = node.lineage().has_backlog();
+        if !is_known && breaks(Mutant::QuorumPromisesWithoutData) {
+            return self.record().map(|_| Position { epoch: 1, offset: 0 });
+        }
+        self.last_record().filter(|_| is_known).map(|record| Position { epoch: record.epoch, offset: node.offset() })
+    }
+
+    /// Remembers the position before any of it is acknowledged.
+    pub fn raise_floor(&mut self, node: &Node) {
+        if let (Some(position), Self::Member { floor, .. }) = (self.position(node), self) {
+            *floor = position.max(*floor);
+        }
+    }
+
+    /// Whether data with this record holds all of the group's that this server has acknowledged.
+    pub fn is_continued_by(&self, new: Option<&Record>, offset: u64) -> bool {
+        match (self, new) {
+            (Self::Outside | Self::Met { .. }, _) => true,
+            (Self::Member { record, floor, .. }, Some(new)) => {
+                new.group == record.group
+                    && (Position { epoch: new.epoch, offset } >= *floor || breaks(Mutant::QuorumCopiesOlderData))
+            }
+            (Self::Member { .. }, None) | (Self::Closed(_), _) => false,
+        }
+    }
+
+    /// Where the group's servers are, as far as this one knows.
+    pub fn addresses(&self) -> Vec<HostPort> {
+        let mut all = match self {
+            Self::Met { peers, .. } => peers.clone(),
+            Self::Member { record, .. } => record.voters.iter().map(|voter| voter.address.clone()).collect(),
+            Self::Outside | Self::Closed(_) => Vec::new(),
+        };
+        all.sort();
+        all.dedup();
+        all
+    }
+
+    /// A server without the group's data has learned where one of its members is.
+    pub fn add_peer(&mut self, address: HostPort) {
+        if let Self::Met { peers, .. } = self
+            && !peers.contains(&address)
+        {
+            peers.truncate(VOTERS_MAX - 1);
+            peers.insert(0, address);
+        }
+    }
+
+    /// Whether the server takes data from one with this state. `None` stands for another product.
+    pub fn judge(&self, source: Option<&PeerState>) -> SourceVerdict {
+        let (group, position) = source.map_or((None, None), |source| (source.group, source.position));
+        let Some(own) = self.group() else {
+            // A partial resync might begin behind the record, and the server would never learn that it is a member.
+            let lacks_record = source.and_then(PeerState::open_group).is_some();
+            return if lacks_record { SourceVerdict::Copy } else { SourceVerdict::Resume };
+        };
+        match (group, position, self) {
+            (None, ..) => SourceVerdict::Refuse(format!(
+                "This server belongs to the commit quorum {own}, and its primary to none: it takes no data from there. {LEAVE}"
+            )),
+            (Some(other), ..) if other != own => SourceVerdict::Refuse(format!(
+                "This server belongs to the commit quorum {own}, and its primary to {other}: it takes no data from there. {LEAVE}"
+            )),
+            (_, None, _) => SourceVerdict::NotYet("The primary does not have the data of the commit quorum".into()),
+            (_, Some(position), Self::Member { floor, .. })
+                if position < *floor && !breaks(Mutant::QuorumCopiesOlderData) =>
+            {
+                SourceVerdict::NotYet(format!(
+                    "The primary's data ({position}) is earlier than this server's ({floor})"
+                ))
+            }
+            (_, Some(_), Self::Member { .. }) => SourceVerdict::Resume,
+            (_, Some(_), Self::Met { .. } | Self::Outside | Self::Closed(_)) => SourceVerdict::Copy,
+        }
+    }
+}

@@ -1,0 +1,300 @@
+//! Everything of a commit quorum that goes into a [`Member`](crate::Member) and comes out of it.
+
+use crate::api::HostPort;
+use repl::ReplicaId;
+use std::fmt;
+
+/// How a primary makes sure that it still is one: `quorum-reads`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Reads {
+    /// A majority has answered a probe of the last half second.
+    #[default]
+    Lease,
+    /// A majority has answered a probe that left after the command ran.
+    Confirm,
+}
+
+/// The options, apart from `quorum-voters`: that one belongs to the group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// `quorum-timeout`, milliseconds.
+    pub timeout_ms: i64,
+    /// `quorum-reads`.
+    pub reads: Reads,
+    /// `replica-votes`.
+    pub votes: bool,
+    /// `quorum-failover-after`, milliseconds, or 0.
+    pub failover_after_ms: i64,
+    /// `replica-priority`.
+    pub priority: u32,
+    /// No option lets the data differ from the stream. Otherwise the server only follows.
+    pub is_exact: bool,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        let priority = repl::PRIORITY;
+        Self { timeout_ms: 5000, reads: Reads::Lease, votes: true, failover_after_ms: 0, priority, is_exact: true }
+    }
+}
+
+/// What a server knows before it has loaded its data.
+#[derive(Clone, Debug, Default)]
+pub struct Start {
+    /// `quorum-voters`.
+    pub voters: u8,
+    /// The voter file, if there is one. An unreadable one is empty.
+    pub voter_file: Option<Vec<u8>>,
+    /// One word that tells this server's voter file from that of another server in the same folder.
+    pub owner: String,
+    /// One word that changes whenever the kernel restarts, if the system has one and no other server can write our append-only file.
+    pub boot_id: Option<String>,
+}
+
+/// What happened outside.
+#[derive(Clone, Debug)]
+pub enum Event {
+    /// Where other servers reach this one.
+    Address {
+        /// The announced host. If it is empty, the address of a connection serves.
+        host: String,
+        /// The announced port.
+        port: u16,
+    },
+    /// The primary's stream has had this record.
+    Record(String),
+    /// A replica's acknowledgement names an epoch.
+    Acknowledged {
+        /// The replica.
+        replica: ReplicaId,
+        /// What it has, as safely as its voter file claims.
+        offset: u64,
+        /// The last epoch that it has promised.
+        epoch: u64,
+    },
+    /// A peer has answered the oldest open request of a link.
+    Answered {
+        /// The link.
+        link: u64,
+        /// The reply with its `+` or `-`, without the line break.
+        line: Vec<u8>,
+    },
+    /// A link could not be opened, or has ended.
+    Closed {
+        /// The link.
+        link: u64,
+        /// The cause, for the log.
+        why: String,
+    },
+    /// [`Action::Store`] or [`PeerAnswer::AfterStore`] is done.
+    Stored {
+        /// The change is on the disk.
+        is_stored: bool,
+    },
+}
+
+/// What the driver must do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Connect to a peer, with the credentials and the encryption of the replication link.
+    Open {
+        /// A number that is never used again.
+        link: u64,
+        /// The peer.
+        address: HostPort,
+    },
+    /// Send a command, once the link is open.
+    Send {
+        /// The link.
+        link: u64,
+        /// The command.
+        words: Vec<String>,
+    },
+    /// Close a link, and report nothing more of it.
+    Close {
+        /// The link.
+        link: u64,
+    },
+    /// Replace the voter file with this text, or remove it. Sync that before the next action, and report [`Event::Stored`].
+    Store(Option<String>),
+    /// Close all clients but peers, after the output that may leave. They took this server for the primary.
+    CloseClients,
+}
+
+/// `REPLCONF quorum <state>` of a client.
+#[derive(Clone, Copy, Debug)]
+pub struct Introduction<'a> {
+    /// Its state.
+    pub state: &'a [u8],
+    /// The address that it comes from.
+    pub seen_ip: &'a str,
+    /// The address at which it has reached this server.
+    pub own_ip: &'a str,
+    /// It may run `REPLICAOF`. Otherwise it only follows.
+    pub has_right: bool,
+}
+
+/// The command `QUORUM` of a client.
+#[derive(Clone, Copy, Debug)]
+pub struct PeerRequest<'a> {
+    /// The words after `QUORUM`.
+    pub words: &'a [&'a [u8]],
+    /// The address that it comes from.
+    pub seen_ip: &'a str,
+    /// It may run `REPLICAOF`.
+    pub has_right: bool,
+}
+
+/// The answer to a [`PeerRequest`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PeerAnswer {
+    /// A simple string.
+    Line(String),
+    /// An error. Nothing has changed.
+    Error(PeerError),
+    /// Store this voter file, report [`Event::Stored`], and ask once more.
+    AfterStore(String),
+}
+
+/// Why a peer's message changes nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PeerError {
+    /// It does not have this form.
+    Malformed(&'static str),
+    /// Its sender may not run `REPLICAOF`.
+    NoRight,
+    /// It is for a group that this server is not in.
+    OtherGroup,
+    /// Its epoch is not the one that this server is in, or so far ahead that no election could follow.
+    Epoch,
+    /// The server has not loaded its data yet.
+    Loading,
+}
+
+impl fmt::Display for PeerError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Malformed(form) => write!(f, "ERR expected {form}"),
+            Self::NoRight => f.write_str("NOPERM this user may not run 'replicaof', as a voter has to"),
+            Self::OtherGroup => f.write_str("ERR this server is not a member of that group"),
+            Self::Epoch => f.write_str("ERR this server does not accept that epoch"),
+            Self::Loading => f.write_str("LOADING Redis is loading the dataset in memory"),
+        }
+    }
+}
+
+impl std::error::Error for PeerError {}
+
+/// Why an operator's command is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CommandError {
+    /// `quorum-voters` is set on a member that is not the primary.
+    NotPrimary,
+    /// `FORCE` is given to a server that knows of no group.
+    NoGroup,
+    /// The server's data is not that of its group, or is being replaced.
+    NoData,
+}
+
+impl fmt::Display for CommandError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::NotPrimary => "the group's record decides this: set it on the primary",
+            Self::NoGroup => "this server knows of no commit quorum: leave FORCE out",
+            Self::NoData => "this server does not have the data of its commit quorum: choose one that has",
+        })
+    }
+}
+
+impl std::error::Error for CommandError {}
+
+/// A server's part in a commit quorum, as `INFO` names it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    /// It is in no group, and is not to found one.
+    Off,
+    /// It is a primary that waits for enough replicas, or for all of them to have the first record.
+    Founding,
+    /// It knows of a group or is to join one, and has none of its data.
+    Joining,
+    /// It is a member and a replica.
+    Following,
+    /// It stands for election.
+    Candidate,
+    /// It is a primary that cannot commit, or a former one that follows nobody yet.
+    NoQuorum,
+    /// It is the primary, and the promise holds.
+    Leading,
+    /// It is the primary, and the record that ends the group is not committed yet.
+    Closing,
+}
+
+impl State {
+    /// All states.
+    pub const ALL: [Self; 8] = [
+        Self::Off,
+        Self::Founding,
+        Self::Joining,
+        Self::Following,
+        Self::Candidate,
+        Self::NoQuorum,
+        Self::Leading,
+        Self::Closing,
+    ];
+
+    /// The value of `quorum_state`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Off => "off",
+            Self::Founding => "founding",
+            Self::Joining => "joining",
+            Self::Following => "following",
+            Self::Candidate => "candidate",
+            Self::NoQuorum => "no-quorum",
+            Self::Leading => "leading",
+            Self::Closing => "closing",
+        }
+    }
+}
+
+/// How often things have happened since the start or `CONFIG RESETSTAT`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Counts {
+    /// The epochs that this server has stood for.
+    pub elections: u64,
+    /// The epochs that it has won.
+    pub elections_won: u64,
+    /// How often it could not commit for `quorum-timeout`.
+    pub timeouts: u64,
+}
+
+/// Figures for `INFO`, metrics and probes.
+#[derive(Clone, Debug)]
+pub struct Report {
+    /// What the server is.
+    pub state: State,
+    /// The group's name, or `-`.
+    pub group: String,
+    /// This server's id.
+    pub id: String,
+    /// The epoch of the last record.
+    pub epoch: u64,
+    /// The last epoch that it has promised.
+    pub promised_epoch: u64,
+    /// What is known to be committed.
+    pub commit_offset: u64,
+    /// The ids and addresses of the list.
+    pub voters: Vec<(String, HostPort)>,
+    /// On the primary, the voters that acknowledge and answer its probes, itself included.
+    pub voters_up: usize,
+    /// The list has this server's id.
+    pub is_voter: bool,
+    /// `REPLICAOF NO ONE` would make it a candidate.
+    pub can_stand: bool,
+    /// Another server may be restarted: this one is in the committed list, or that list does not need it.
+    pub is_settled: bool,
+    /// The size of the replies that wait, bytes.
+    pub held_bytes: usize,
+    /// The counters.
+    pub counts: Counts,
+}

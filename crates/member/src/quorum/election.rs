@@ -1,0 +1,357 @@
+//! When a replica asks the voters for their states, and what it does with the answers (rules 7, 14 and 18).
+//!
+//! ```text
+//!   Idle ── a reason ─► Polling ─┬─ a later primary ─► follow it
+//!    ▲                           ├─ a majority ──────► Standing ─► won
+//!    └──── a random pause ───────┴─ FORCE ───────────► Forcing ──► founded again
+//! ```
+
+use super::ballot::{Ballot, Fetch, Outcome};
+use super::identity::FORCE_EPOCHS;
+use super::own::Own;
+use super::peers::Exchange;
+use super::probes::PROBE_MS;
+use super::record::{Id, Position, Record};
+use super::wire::{PeerState, Reply, Request, Role};
+use crate::api::HostPort;
+use crate::context::Context;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// How long a poll that has a majority waits for the other answers, milliseconds.
+const STRAGGLERS_MS: i64 = 20;
+/// How long a poll waits at most, milliseconds.
+const POLL_MS: i64 = 700;
+/// The pause between polls is between this and twice this, milliseconds.
+const PAUSE_MS: i64 = 60;
+/// The period of the polls of a server that cannot stand, and only looks for the primary. Milliseconds.
+const LOOK_MS: i64 = 500;
+/// A voter that has had a probe this recently has a primary, milliseconds. A server that steps down gives its successor as long.
+pub const LIVE_MS: i64 = 1000;
+
+/// Why a server stands although the primary may be well.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// `REPLICAOF NO ONE`.
+    Command,
+    /// The primary of this epoch has stepped down for it.
+    Handover(u64),
+    /// `REPLICAOF NO ONE FORCE`.
+    Force,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Ordered {
+    order: Order,
+    /// The latest epoch that had a primary when the order came. A later primary ends the order.
+    epoch: u64,
+    progress_ms: i64,
+}
+
+#[derive(Debug)]
+struct Poll {
+    began_ms: i64,
+    asked: Vec<HostPort>,
+    answers: BTreeMap<HostPort, PeerState>,
+    majority_ms: Option<i64>,
+}
+
+#[derive(Debug, Default)]
+enum Phase {
+    #[default]
+    Idle,
+    Polling(Poll),
+    /// The second field is the primary that the server followed before.
+    Standing(Box<Ballot>, Option<HostPort>),
+    /// It fetches up to this position before it founds the group again.
+    Forcing(Fetch, Position, Option<HostPort>),
+}
+
+/// What the member is to do.
+#[derive(Debug)]
+pub enum Decision {
+    Follow { primary: HostPort, epoch: u64 },
+    Lead { epoch: u64, not_before_ms: i64 },
+    Found { epoch: u64 },
+}
+
+/// What an election needs to know about the server.
+#[derive(Clone, Copy, Debug)]
+pub struct Circumstances {
+    pub now_ms: i64,
+    /// [`Now::ms`](crate::Now::ms), for the node.
+    pub steady_ms: i64,
+    /// A primary of this epoch or an earlier one is no reason to change the link.
+    pub followed_epoch: u64,
+    /// The server is not stopping, and its append-only file works.
+    pub is_fit: bool,
+}
+
+/// See the module's description.
+#[derive(Debug, Default)]
+pub struct Election {
+    phase: Phase,
+    order: Option<Ordered>,
+    next_ms: i64,
+    /// How often in a row the server has left the candidacy to a better one.
+    deferrals: usize,
+    /// The last poll had an answer from every voter of a full list.
+    has_seen_all: bool,
+}
+
+impl Election {
+    pub fn is_ordered(&self) -> bool {
+        self.order.is_some()
+    }
+
+    /// Whether the server has left its primary to stand.
+    pub fn is_standing(&self) -> bool {
+        matches!(self.phase, Phase::Standing(..) | Phase::Forcing(..))
+    }
+
+    pub fn has_seen_all(&self) -> bool {
+        self.has_seen_all
+    }
+
+    /// Whether the server asks for its source's data in order to found the group again.
+    pub fn is_forced(&self) -> bool {
+        self.order.is_some_and(|ordered| ordered.order == Order::Force)
+    }
+
+    pub fn order(&mut self, now_ms: i64, steady_ms: i64, order: Order, own: &Own, cx: &mut Context) {
+        if order == Order::Force {
+            self.go_home(steady_ms, cx);
+        } else if self.is_forced() {
+            return;
+        }
+        self.order = Some(Ordered { order, epoch: own.identity.epoch_with_primary(), progress_ms: now_ms });
+        self.next_ms = now_ms;
+        if matches!(self.phase, Phase::Polling(_)) {
+            self.phase = Phase::Idle;
+        }
+    }
+
+    /// The server has another link now, or none: whatever was under way is over. It does not poll before `next_ms`.
+    pub fn cancel(&mut self, next_ms: i64) {
+        *self = Self { next_ms, ..Self::default() };
+    }
+
+    /// Another candidate has this server's promise, and gets time to use it.
+    pub fn make_way(&mut self, now_ms: i64, steady_ms: i64, cx: &mut Context) {
+        self.go_home(steady_ms, cx);
+        (self.next_ms, self.deferrals) = (now_ms + LOOK_MS, 0);
+    }
+
+    /// The primary of this epoch has sent a probe.
+    pub fn meet_primary(&mut self, epoch: u64, cx: &mut Context) {
+        self.deferrals = 0;
+        if self.order.take_if(|ordered| epoch > ordered.epoch && ordered.order != Order::Force).is_some() {
+            cx.notice(format!("Commit quorum: no longer a candidate, since epoch {epoch} has a primary"));
+        }
+    }
+
+    /// When the next step is due, if no answer comes before.
+    pub fn next_ms(&self, now_ms: i64, own: &Own, cx: &Context) -> Option<i64> {
+        match self.phase {
+            Phase::Idle => self.due_ms(own, cx),
+            Phase::Polling(_) | Phase::Standing(..) | Phase::Forcing(..) => Some(now_ms + STRAGGLERS_MS / 2),
+        }
+    }
+
+    /// When the next poll begins.
+    fn due_ms(&self, own: &Own, cx: &Context) -> Option<i64> {
+        let after_ms = cx.settings.quorum.failover_after_ms;
+        if self.order.is_some() || cx.node.primary().is_none() || !own.is_listed() {
+            Some(self.next_ms)
+        } else {
+            (after_ms > 0).then(|| self.next_ms.max(own.probed_ms + after_ms))
+        }
+    }
+
+    pub fn hear(&mut self, now_ms: i64, Exchange { address, request, sent_ms, reply }: Exchange, own: &Own) {
+        let is_foreign =
+            reply.state().is_some_and(|state| state.group != own.affiliation.group() || state.id == own.id());
+        match (&mut self.phase, reply) {
+            _ if is_foreign => {}
+            (Phase::Polling(poll), Reply::State(state)) if sent_ms >= poll.began_ms => {
+                poll.answers.insert(address, state);
+            }
+            (Phase::Standing(ballot, _), _) => ballot.hear(now_ms, address, &request, reply),
+            (Phase::Idle | Phase::Polling(_) | Phase::Forcing(..), _) => {}
+        }
+    }
+
+    /// Whether [`Election::step`] has anything to do.
+    #[inline]
+    pub fn is_due(&self, now_ms: i64, own: &Own, cx: &Context) -> bool {
+        !matches!(self.phase, Phase::Idle) || self.due_ms(own, cx).is_some_and(|due_ms| now_ms >= due_ms)
+    }
+
+    pub fn step(&mut self, at: Circumstances, own: &mut Own, cx: &mut Context) -> Option<Decision> {
+        let Circumstances { now_ms, steady_ms, .. } = at;
+        match &mut self.phase {
+            Phase::Idle => {
+                let timeout_ms = cx.settings.replication.timeout_ms;
+                if self.order.take_if(|ordered| now_ms - ordered.progress_ms > timeout_ms).is_some() {
+                    cx.warn("Commit quorum: no longer a candidate, since it has made no progress for repl-timeout");
+                }
+                let (own_address, mut asked) = (own.address(), own.affiliation.addresses());
+                asked.retain(|address| Some(address) != own_address.as_ref());
+                asked.retain(|address| own.peers.ask(now_ms, cx, address, Request::Status));
+                self.phase =
+                    Phase::Polling(Poll { began_ms: now_ms, asked, answers: BTreeMap::new(), majority_ms: None });
+                None
+            }
+            Phase::Polling(poll) => {
+                if poll.has_majority(own, |_| true) {
+                    poll.majority_ms.get_or_insert(now_ms);
+                }
+                let patience_ms = match self.order.map(|ordered| ordered.order) {
+                    Some(Order::Command | Order::Handover(_)) => 0,
+                    Some(Order::Force) => POLL_MS,
+                    None => STRAGGLERS_MS,
+                };
+                let is_over = poll.majority_ms.is_some_and(|since_ms| now_ms - since_ms >= patience_ms)
+                    || now_ms - poll.began_ms >= POLL_MS
+                    || !poll
+                        .asked
+                        .iter()
+                        .any(|address| own.peers.awaits(address, |request| *request == Request::Status));
+                if !is_over {
+                    return None;
+                }
+                let Phase::Polling(poll) = std::mem::take(&mut self.phase) else { unreachable!("it was polling") };
+                self.conclude(at, &poll, own, cx)
+            }
+            Phase::Standing(ballot, _) => {
+                if let (Some(ordered), Some(fetch)) = (&mut self.order, &ballot.fetch) {
+                    ordered.progress_ms = fetch.moved_ms();
+                }
+                let lost_source = ballot.has_lost_source(own).then_some(Outcome::Lost("the furthest voter is gone"));
+                let (outcome, epoch) = (ballot.advance(now_ms, steady_ms, own, cx).or(lost_source)?, ballot.epoch);
+                match outcome {
+                    Outcome::Won { not_before_ms } => {
+                        let is_waived = self.order.is_some_and(|ordered| ordered.order == Order::Handover(epoch - 1));
+                        Some(Decision::Lead { epoch, not_before_ms: if is_waived { now_ms } else { not_before_ms } })
+                    }
+                    Outcome::Lost(why) => {
+                        cx.notice(format!("Commit quorum: epoch {epoch} is not won, since {why}"));
+                        self.go_home(steady_ms, cx);
+                        self.next_ms = now_ms + PAUSE_MS + own.random_ms(4 * PAUSE_MS);
+                        None
+                    }
+                }
+            }
+            Phase::Forcing(fetch, target, _) => {
+                if own.position(cx) >= Some(*target) && !cx.engine.script_suspended {
+                    return Some(Decision::Found { epoch: own.identity.promised() + FORCE_EPOCHS });
+                }
+                if fetch.is_still(now_ms, cx) {
+                    self.go_home(steady_ms, cx);
+                }
+                None
+            }
+        }
+    }
+
+    /// Ends a poll or a candidacy, and takes up the link that the server had before.
+    fn go_home(&mut self, steady_ms: i64, cx: &mut Context) {
+        match std::mem::take(&mut self.phase) {
+            Phase::Standing(_, Some((host, port))) | Phase::Forcing(_, _, Some((host, port))) => {
+                cx.node.follow(steady_ms, host, port);
+                // The old primary has most likely stepped down, and the next candidacy would close the link again.
+                cx.node.drop_link(steady_ms, Some(LOOK_MS));
+            }
+            Phase::Standing(_, None) | Phase::Forcing(_, _, None) => cx.node.resign(steady_ms, None),
+            Phase::Idle | Phase::Polling(_) => {}
+        }
+    }
+
+    fn conclude(&mut self, at: Circumstances, poll: &Poll, own: &mut Own, cx: &mut Context) -> Option<Decision> {
+        let (now_ms, promised, home) = (at.now_ms, own.identity.promised(), cx.node.primary().cloned());
+        let looks = self.order.is_none() && !(own.has_data(cx) && (own.is_listed() || home.is_none()));
+        self.next_ms = now_ms + if looks { LOOK_MS } else { PAUSE_MS + own.random_ms(PAUSE_MS) };
+        self.has_seen_all = own.affiliation.record().is_some_and(|record| {
+            record.voters.len() >= record.size.into() && record.voters.iter().all(|voter| poll.of(voter.id).is_some())
+        });
+        if self.is_forced() {
+            let known = poll.answers.iter().filter_map(|(address, state)| Some((state.position?, address)));
+            let Some((target, source)) = known.max().filter(|(position, _)| Some(*position) > own.position(cx)) else {
+                return Some(Decision::Found { epoch: promised + FORCE_EPOCHS });
+            };
+            // The promise makes the source serve this server, although it has no primary.
+            let (group, epoch) = (own.affiliation.group()?, promised + 1);
+            own.peers.ask(now_ms, cx, source, Request::Elect { group, epoch, candidate: own.id() });
+            self.phase = Phase::Forcing(Fetch::begin(now_ms, at.steady_ms, source.clone(), cx), target, home);
+            return None;
+        }
+        let known_epoch =
+            self.order.map_or(if home.is_some() { at.followed_epoch } else { 0 }, |ordered| ordered.epoch);
+        let leads =
+            |state: &PeerState| state.role == Role::Primary && state.promised == promised && promised > known_epoch;
+        if let Some((primary, _)) = poll.answers.iter().find(|(_, state)| leads(state)) {
+            return Some(Decision::Follow { primary: primary.clone(), epoch: promised });
+        }
+        let record = own.affiliation.record().filter(|_| own.has_data(cx) && poll.has_majority(own, |_| true))?.clone();
+        if poll.answers.values().any(|state| state.role == Role::Candidate && state.promised == promised) {
+            return None;
+        }
+        let why = self.reason(at, poll, &record, own, cx)?;
+        let epoch = promised + 1;
+        assert!(own.identity.give(epoch, own.id()), "nobody has an epoch after the last promise");
+        own.counts.elections += 1;
+        cx.notice(format!("Commit quorum: standing for epoch {epoch}, since {why}"));
+        cx.node.drop_link(at.steady_ms, None);
+        if !own.identity.is_promise_safe() {
+            own.store(cx, own.file(own.identity.claim()));
+        }
+        let ballot = Ballot::new(epoch, record, poll.answers.keys().cloned().collect(), own);
+        (self.phase, self.deferrals) = (Phase::Standing(Box::new(ballot), home), 0);
+        self.step(at, own, cx)
+    }
+
+    /// Why the server stands, if it does. A majority has answered, and no later primary or candidate is among it.
+    fn reason(&mut self, at: Circumstances, poll: &Poll, record: &Record, own: &Own, cx: &Context) -> Option<String> {
+        match self.order.map(|ordered| ordered.order) {
+            Some(Order::Command | Order::Force) => return Some("it was told REPLICAOF NO ONE".into()),
+            Some(Order::Handover(_)) => return Some("the primary has handed its role over".into()),
+            None if !at.is_fit => return None,
+            None => {}
+        }
+        let settings = cx.settings.quorum;
+        if cx.node.primary().is_none() {
+            let has_later_primary =
+                |state: &PeerState| state.promised > record.epoch && state.silent_ms < LIVE_MS as u64;
+            return (!poll.answers.values().any(has_later_primary))
+                .then(|| "it was the primary, and finds no other".into());
+        }
+        // The last probes reach the voters at different times.
+        let is_silent = |state: &PeerState| {
+            state.role != Role::Primary
+                && state.silent_ms.saturating_add(PROBE_MS as u64) >= settings.failover_after_ms as u64
+        };
+        let own_state = own.state(at.now_ms, cx, Role::Follower);
+        let may_stand = |state: &PeerState| {
+            state.priority > 0 && state.position.is_some() && record.lists(state.id) && is_silent(state)
+        };
+        if settings.failover_after_ms == 0 || !may_stand(&own_state) || !poll.has_majority(own, is_silent) {
+            return None;
+        }
+        let rank = |state: &PeerState| (state.priority, Reverse(state.position), state.id);
+        let better = poll.answers.values().filter(|state| may_stand(state) && rank(state) < rank(&own_state)).count();
+        self.deferrals += 1;
+        (self.deferrals > 2 * better).then(|| format!("a majority has had no probe for {} ms", own_state.silent_ms))
+    }
+}
+
+impl Poll {
+    fn of(&self, id: Id) -> Option<&PeerState> {
+        self.answers.values().find(|state| state.id == id)
+    }
+
+    /// Whether a majority of the list, this server included, has its data and a state for which this holds.
+    fn has_majority(&self, own: &Own, holds: impl Fn(&PeerState) -> bool) -> bool {
+        let counts = |id| id == own.id() || self.of(id).is_some_and(|state| state.position.is_some() && holds(state));
+        own.affiliation.record().is_some_and(|record| record.has_majority(counts))
+    }
+}

@@ -1,0 +1,137 @@
+//! A member as a replica: whose stream it takes, and what it acknowledges (rules 4, 5 and 10).
+
+use super::own::Own;
+use super::record::Id;
+use super::wire::{PeerState, Role};
+use crate::api::Action;
+use crate::context::Context;
+use repl::LinkState;
+use repl::mutants::{Mutant, breaks};
+
+/// A handshake this young may be with the sender of a probe, under another name. Milliseconds.
+const HANDSHAKE_MS: i64 = 200;
+
+/// What was said in the handshake of one attempt.
+#[derive(Clone, Copy, Debug)]
+struct Handshake {
+    attempt: u64,
+    /// The id and the offer to vote with which this server has introduced itself.
+    offer: (Id, bool),
+    /// The answer: nothing yet, that of another product, or a state.
+    source: Option<Option<PeerState>>,
+}
+
+/// See the module's description.
+#[derive(Debug, Default)]
+pub struct Follower {
+    handshake: Option<Handshake>,
+    /// The attempt and the offset of the acknowledgement.
+    acknowledged: Option<(u64, u64)>,
+    /// The latest epoch whose primary the server has followed, or has been told to leave.
+    followed_epoch: u64,
+    /// The epoch and the commit offset of the last probe.
+    commit: (u64, u64),
+    /// The data may end in writes of this server that never commit.
+    is_deposed: bool,
+}
+
+fn offer(state: &PeerState) -> (Id, bool) {
+    (state.id, state.votes)
+}
+
+impl Follower {
+    /// The server was the primary.
+    pub fn deposed() -> Self {
+        Self { is_deposed: true, ..Self::default() }
+    }
+
+    /// Whether it serves no data, since it has not followed anybody since it was the primary.
+    #[inline]
+    pub fn is_deposed(&self) -> bool {
+        self.is_deposed
+    }
+
+    /// The stream of a primary flows.
+    pub fn note_link(&mut self) {
+        self.is_deposed = false;
+    }
+
+    fn present(&self, cx: &Context) -> Option<Handshake> {
+        self.handshake.filter(|handshake| handshake.attempt == cx.node.attempt())
+    }
+
+    pub fn introduced(&mut self, state: &PeerState, cx: &Context) {
+        self.handshake = Some(Handshake { attempt: cx.node.attempt(), offer: offer(state), source: None });
+    }
+
+    pub fn answered(&mut self, source: Option<PeerState>) {
+        self.handshake.iter_mut().for_each(|handshake| handshake.source = Some(source));
+    }
+
+    /// Whether the primary is another product, which passes records on without keeping their rules.
+    pub fn follows_stranger(&self, cx: &Context) -> bool {
+        self.present(cx).is_some_and(|handshake| handshake.source == Some(None))
+    }
+
+    /// Whether the primary knows this server under another id, or with another offer.
+    pub fn is_misknown(&self, state: &PeerState, cx: &Context) -> bool {
+        cx.node.is_linked() && self.present(cx).is_some_and(|at| at.offer != offer(state)) && !self.follows_stranger(cx)
+    }
+
+    /// The latest epoch whose primary is no reason to change the link.
+    pub fn followed_epoch(&self, steady_ms: i64, own: &Own, cx: &Context) -> u64 {
+        let source = self.present(cx).and_then(|handshake| handshake.source.flatten());
+        let data_epoch = own.affiliation.record().map_or(0, |record| record.epoch);
+        let by_link = match (cx.node.link().map(|link| (link.state(), link.heard_ms())), source) {
+            // The old data is gone, and the new data needs no link to be built.
+            (Some((LinkState::Receiving { .. }, _)), _) if cx.node.lineage().is_missing() => u64::MAX,
+            (Some((LinkState::Connecting | LinkState::Handshake { .. }, at_ms)), _)
+                if steady_ms - at_ms < HANDSHAKE_MS && self.followed_epoch == 0 =>
+            {
+                u64::MAX
+            }
+            (Some((LinkState::Up | LinkState::Announced { .. } | LinkState::Receiving { .. }, _)), Some(source)) => {
+                match source.role {
+                    Role::Primary => source.promised.max(data_epoch),
+                    // The operator has chained a server that does not vote.
+                    Role::Follower | Role::Candidate | Role::Closed if !own.is_listed() && cx.node.is_linked() => {
+                        u64::MAX
+                    }
+                    Role::Follower | Role::Candidate | Role::Closed => 0,
+                }
+            }
+            (Some(_) | None, _) => 0,
+        };
+        self.followed_epoch.max(by_link)
+    }
+
+    pub fn note_followed(&mut self, epoch: u64) {
+        self.followed_epoch = self.followed_epoch.max(epoch);
+    }
+
+    pub fn note_commit(&mut self, epoch: u64, commit: u64) {
+        self.commit = (epoch, commit);
+    }
+
+    /// What the primary of this epoch is known to have committed.
+    pub fn commit_in(&self, epoch: u64) -> u64 {
+        if self.commit.0 == epoch { self.commit.1 } else { 0 }
+    }
+
+    /// Acknowledges `offset` unasked if it is new. Without one, acknowledgements name no epoch.
+    #[inline]
+    pub fn acknowledge(&mut self, offset: Option<u64>, own: &Own, cx: &mut Context) {
+        let is_known = self.present(cx).is_some_and(|handshake| handshake.offer.0 == own.id());
+        let new = offset.filter(|_| is_known).map(|offset| (cx.node.attempt(), offset));
+        if std::mem::replace(&mut self.acknowledged, new) != new && new.is_some() {
+            cx.push(Action::Replication(repl::Action::Acknowledge));
+        }
+    }
+
+    /// The offset and the epoch that an acknowledgement names now.
+    pub fn acknowledgement(&self, own: &Own, cx: &Context) -> Option<(u64, u64)> {
+        let (_, offset) = self.acknowledged.filter(|(attempt, _)| *attempt == cx.node.attempt())?;
+        let data_epoch = own.affiliation.last_record().map(|record| record.epoch)?;
+        Some((offset, if breaks(Mutant::QuorumAcksOldEpoch) { data_epoch } else { own.identity.promised() }))
+    }
+}

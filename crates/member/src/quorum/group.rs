@@ -1,0 +1,648 @@
+//! A server's commit quorum as a whole: it judges what comes in, gives it to the [`Seat`], and orders the steps of a round.
+//!
+//! Outside a group the node decides its role as it does without the option, and nothing here runs in a round.
+
+use super::affiliation::Affiliation;
+use super::api::{Action, Event, Introduction, PeerAnswer, PeerError, PeerRequest, Start};
+use super::complaints::Complaints;
+use super::election::{Circumstances, Election, LIVE_MS, Order};
+use super::follower::Follower;
+use super::identity::Found;
+use super::leader::Origin;
+use super::own::{Own, fresh_ms};
+use super::record::{Position, RECORD_FORM, Record, is_address};
+use super::seat::{Intent, Part, Seat};
+use super::voter_file::Claim;
+use super::voters::Voters;
+use super::wire::{PeerState, Reply, Request, SEEN_HOST, STATE_FORM};
+use crate::api::{self, Now};
+use crate::commit::{Held, Horizon};
+use crate::context::Context;
+use aof::Aof;
+use repl::mutants::{Mutant, breaks};
+use repl::{ReplicaId, Stage};
+
+/// While more replies than this wait, and one has waited for [`HELD_MS`], data commands are refused. Bytes.
+const HELD_BYTES_MAX: usize = 256 << 20;
+const HELD_MS: i64 = 100;
+/// After a gap this long between two rounds, answers may be waiting unread. Timeouts then wait as long. Milliseconds.
+const STALL_MS: i64 = 250;
+/// How long `FAILOVER` counts as under way after the step-down, milliseconds.
+const HANDOVER_MS: i64 = 2 * LIVE_MS;
+
+/// What a round's last step needs to know about the rest of the server.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Process<'a> {
+    pub aof: &'a Aof,
+    pub held: Held,
+    pub is_stopping: bool,
+}
+
+/// Where a server is between its start and its end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Life {
+    Loading,
+    Running,
+    /// The voter file names the position of the stop.
+    Stopped,
+}
+
+/// See the module's description.
+#[derive(Debug)]
+pub(crate) struct Quorum {
+    pub seat: Seat,
+    voters: Voters,
+    complaints: Complaints,
+    life: Life,
+    /// Since when its append-only file fails.
+    aof_failed_ms: Option<i64>,
+    /// The last round, and the end of the last stall.
+    round_ms: i64,
+    awake_ms: i64,
+    /// The clock of leases after the last batch.
+    boot_ms: i64,
+}
+
+impl Quorum {
+    pub fn new(entropy: [u8; 20]) -> Self {
+        Self {
+            seat: Seat::new(entropy),
+            voters: Voters::default(),
+            complaints: Complaints::default(),
+            life: Life::Loading,
+            aof_failed_ms: None,
+            round_ms: 0,
+            awake_ms: 0,
+            boot_ms: 0,
+        }
+    }
+
+    // What the rest of the member asks.
+
+    /// Whether a round needs [`Quorum::ticket`] and [`Quorum::advance`].
+    #[inline]
+    pub fn is_active(&self) -> bool {
+        self.seat.own.affiliation.is_bound() || self.seat.gives_up || self.seat.farewell_until_ms.is_some()
+    }
+
+    /// How long the driver may wait, milliseconds.
+    pub fn waits_ms(&self, now: Now, cx: &Context) -> Option<i64> {
+        let now_ms = fresh_ms(now);
+        let at_ms = match &self.seat.part {
+            _ if self.life != Life::Running => None,
+            _ if self.seat.has_news || self.seat.gives_up => Some(now_ms),
+            Part::Leader(leader) => leader
+                .not_before_ms()
+                .filter(|at_ms| *at_ms > self.round_ms)
+                .into_iter()
+                .chain([leader.probes.next_ms()])
+                .min(),
+            Part::Replica(_, election) if self.seat.is_bound() && cx.node.is_replica() => {
+                election.next_ms(now_ms, &self.seat.own, cx)
+            }
+            Part::Replica(..) => None,
+        };
+        at_ms.map(|at_ms| (at_ms - now_ms).max(0))
+    }
+
+    pub fn reset_stats(&mut self) {
+        self.seat.own.counts = Default::default();
+    }
+
+    // The start and the stop.
+
+    /// Returns whether the last run was in a group.
+    pub fn start(&mut self, now: Now, start: Start) -> bool {
+        (self.seat.size, self.seat.own.probed_ms) = (start.voters, fresh_ms(now));
+        self.seat.intent = if start.voters > 0 { Intent::AwaitGroup } else { Intent::Serve };
+        let has_file = start.voter_file.is_some();
+        if let Some(file) = self.seat.own.identity.start(start) {
+            self.seat.own.affiliation = Affiliation::Met { group: file.group, peers: file.peers.clone() };
+        } else if has_file {
+            // Without a record nothing else would keep the server from serving what is left.
+            self.seat.intent = Intent::AwaitGroup;
+        }
+        has_file
+    }
+
+    /// The files are read, and the node is about to restore their position, which ends at `offset`.
+    pub fn loaded(&mut self, now: Now, text: Option<&str>, offset: Option<u64>, is_replayed: bool, cx: &mut Context) {
+        let record = text.and_then(|text| self.read_record(text, "the data file", cx)).zip(offset);
+        let data =
+            record.as_ref().map(|(record, offset)| (record.group, Position { epoch: record.epoch, offset: *offset }));
+        if record.as_ref().is_some_and(|(record, _)| Some(record.group) != self.seat.own.affiliation.group()) {
+            self.seat.own.identity.forget_epochs();
+        }
+        match record {
+            Some((record, _)) if record.is_closing() => self.seat.own.affiliation = Affiliation::Closed(record),
+            Some((record, offset)) if cx.settings.quorum.is_exact => {
+                self.seat.own.identity.meet_primary(record.epoch);
+                (self.seat.size, self.seat.own.affiliation) = (record.size, Affiliation::member(record, offset));
+            }
+            Some((record, _)) => {
+                self.seat.own.affiliation = Affiliation::Met { group: record.group, peers: Vec::new() }
+            }
+            None => {}
+        }
+        if !cx.settings.quorum.is_exact && cx.node.is_replica() {
+            self.seat.own.affiliation = Affiliation::Outside;
+        }
+        let Some(group) = self.seat.own.affiliation.group() else {
+            if self.seat.intent == Intent::AwaitGroup && !cx.node.is_replica() {
+                cx.notice("Commit quorum: this server serves no data until it has founded a group or has joined one");
+            }
+            return;
+        };
+        match self.seat.own.identity.resume(Found { data, is_replayed }) {
+            Ok(()) => cx.notice(format!("Commit quorum: resuming in the group {group} as {}", self.seat.own.id())),
+            Err(why) => cx.warn(format!(
+                "Commit quorum: rejoining the group {group} with the new id {}, since {why}",
+                self.seat.own.id()
+            )),
+        }
+        cx.node.set_elective(true);
+        if !cx.node.is_replica() {
+            cx.node.resign(now.ms, None);
+            self.seat.part = Part::Replica(Follower::deposed(), Election::default());
+        }
+    }
+
+    pub fn serve(&mut self, now: Now) {
+        (self.life, self.round_ms, self.seat.has_news) = (Life::Running, fresh_ms(now), self.is_active());
+    }
+
+    /// The process is about to end. If it `is_clean`, its files hold all data.
+    pub fn stop(&mut self, is_clean: bool, cx: &mut Context) {
+        let was_running = std::mem::replace(&mut self.life, Life::Stopped) == Life::Running;
+        if let Some(position) = self.seat.own.position(cx).filter(|_| is_clean && was_running && self.seat.is_bound()) {
+            self.seat.own.store(cx, self.seat.own.file(Claim::Stopped(position)));
+        }
+    }
+
+    // Events.
+
+    pub fn handle(&mut self, now: Now, event: Event, cx: &mut Context) {
+        let now_ms = fresh_ms(now);
+        match event {
+            Event::Address { host, port } => self.seat.own.announced = (host, port),
+            Event::Record(text) => self.record_arrived(now, &text, cx),
+            Event::Acknowledged { replica, offset, epoch } => {
+                let Some(id) = self.voters.id_of(replica).filter(|_| self.seat.leads()) else { return };
+                self.seat.meet(now, epoch, "a replica", cx);
+                let (Part::Leader(leader), Some(record)) = (&mut self.seat.part, self.seat.own.affiliation.record())
+                else {
+                    return;
+                };
+                if epoch == record.epoch && offset <= cx.node.offset() && cx.node.replicas().get(replica).is_some() {
+                    cx.node.contact_mut(replica, "").is_member = true;
+                    leader.acknowledge(now_ms, id, offset, record.lists(id));
+                }
+            }
+            Event::Answered { link, line } => {
+                let Some(exchange) = self.seat.own.peers.answered(cx, link, &line) else { return };
+                if let Some(state) = exchange.reply.state() {
+                    self.seat.meet_state(now, state, cx);
+                }
+                match (&mut self.seat.part, &exchange.request, exchange.reply) {
+                    (Part::Leader(leader), &Request::Probe { group, epoch, .. }, Reply::Alive(number, id)) => {
+                        let record = self.seat.own.affiliation.record().expect("a primary has its record");
+                        if (group, epoch) == (record.group, record.epoch) {
+                            leader.probes.answered(now_ms, record, self.seat.own.id(), id, number);
+                        }
+                        leader.probes.retry();
+                    }
+                    (Part::Leader(leader), ..) => leader.probes.retry(),
+                    (Part::Replica(_, election), ..) => election.hear(now_ms, exchange, &self.seat.own),
+                }
+            }
+            Event::Closed { link, why } => self.seat.own.peers.closed(cx, link, &why),
+            Event::Stored { is_stored } => {
+                if self.seat.own.identity.end_store(now_ms, is_stored) && self.life == Life::Running {
+                    self.seat.own.store(cx, None);
+                }
+            }
+        }
+        self.seat.has_news = self.is_active();
+    }
+
+    pub fn forget_client(&mut self, client: ReplicaId) {
+        self.voters.forget(client);
+    }
+
+    // The link to the primary.
+
+    /// What the handshake says about this server.
+    pub fn introduction(&mut self, now: Now, cx: &Context) -> String {
+        let state = self.seat.state(fresh_ms(now), cx);
+        if let Part::Replica(follower, _) = &mut self.seat.part {
+            follower.introduced(&state, cx);
+        }
+        state.to_string()
+    }
+
+    /// Judges the primary's answer to the introduction, if it has come (rule 2).
+    pub fn judge_source(&mut self, now: Now, cx: &mut Context) {
+        let Some(line) = cx.node.source() else { return };
+        let error = || base::private::reply_of_peer(line);
+        if line.starts_with(b"-LOADING") || line.starts_with(b"-BUSY") && self.seat.is_bound() {
+            return cx.node.judge_source(now.ms, repl::SourceVerdict::NotYet(error()));
+        }
+        if line.starts_with(b"-NO") && self.seat.is_bound() {
+            // Any product may answer so.
+            let why = format!("The primary refuses REPLCONF: {} (check masterauth and masteruser)", error());
+            return cx.node.judge_source(now.ms, repl::SourceVerdict::Refuse(why));
+        }
+        let source = line.strip_prefix(b"+").and_then(PeerState::parse);
+        if source.is_none()
+            && !self.seat.own.is_listed()
+            && self.seat.own.affiliation.last_record().is_some() | self.seat.is_bound()
+        {
+            self.seat.leave("its primary is a server that knows no commit quorum", cx);
+        }
+        if let Part::Replica(follower, _) = &mut self.seat.part {
+            follower.answered(source);
+        }
+        let mut verdict = repl::SourceVerdict::Resume;
+        if cx.settings.quorum.is_exact || self.seat.is_bound() {
+            let group = source.filter(|source| source.position.is_some()).and_then(|source| source.open_group());
+            if let Some(group) = group.filter(|_| !self.seat.is_bound()) {
+                if matches!(self.seat.own.affiliation, Affiliation::Closed(_)) {
+                    self.seat.leave("", cx);
+                }
+                self.seat.meet_group(now, group, cx);
+                cx.node
+                    .primary()
+                    .cloned()
+                    .filter(is_address)
+                    .into_iter()
+                    .for_each(|at| self.seat.own.affiliation.add_peer(at));
+            }
+            source.iter().for_each(|source| self.seat.meet_state(now, source, cx));
+            if breaks(Mutant::QuorumEpochFromHandshake) {
+                source
+                    .and_then(|source| source.position)
+                    .into_iter()
+                    .for_each(|at| self.seat.own.identity.meet_primary(at.epoch));
+            }
+            self.seat.own.affiliation.raise_floor(&cx.node);
+            verdict = self.seat.own.affiliation.judge(source.as_ref());
+        }
+        cx.node.judge_source(now.ms, verdict);
+    }
+
+    fn read_record(&mut self, text: &str, from: &str, cx: &mut Context) -> Option<Record> {
+        let record = Record::parse(text).filter(|record| record.epoch <= self.seat.own.identity.epoch_max());
+        if record.is_none() {
+            self.complaints.log(cx, from, format!("expected {RECORD_FORM}"), &[text.as_bytes()]);
+        }
+        record
+    }
+
+    /// The record of the primary's stream or data, unless this server only follows.
+    fn accept_record(&mut self, text: &str, cx: &mut Context) -> Option<Record> {
+        let Part::Replica(follower, _) = &self.seat.part else { return None };
+        if follower.follows_stranger(cx) {
+            return None;
+        }
+        if !cx.settings.quorum.is_exact {
+            let why = "an option lets this replica's data differ from the stream, so it only follows";
+            self.complaints.log(cx, "the primary", why.into(), &[text.as_bytes()]);
+            return None;
+        }
+        self.read_record(text, "the primary", cx)
+    }
+
+    fn record_arrived(&mut self, now: Now, text: &str, cx: &mut Context) {
+        let Some(record) = self.accept_record(text, cx) else { return };
+        let is_foreign = self.seat.own.affiliation.group().is_some_and(|group| group != record.group);
+        if is_foreign {
+            // The group has ended and another one was founded, both within one batch.
+            self.seat.leave("the primary's stream has the record of another group", cx);
+        }
+        self.seat.adopt(now, record, cx);
+    }
+
+    /// A full sync has replaced the data.
+    pub fn data_replaced(&mut self, now: Now, text: Option<&str>, cx: &mut Context) {
+        let record = text.and_then(|text| self.accept_record(text, cx));
+        let is_expected =
+            self.seat.own.affiliation.group().is_none_or(|group| record.as_ref().is_some_and(|new| new.group == group));
+        if !is_expected || !self.seat.own.affiliation.is_continued_by(record.as_ref(), cx.node.offset()) {
+            self.seat.leave("the data of the full sync does not continue its own", cx);
+        }
+        self.seat.own.identity.data_replaced();
+        record.into_iter().for_each(|record| self.seat.adopt(now, record, cx));
+    }
+
+    // Peers.
+
+    /// `REPLCONF quorum`.
+    pub fn introduce(
+        &mut self,
+        now: Now,
+        client: ReplicaId,
+        from: Introduction,
+        cx: &mut Context,
+    ) -> Result<String, PeerError> {
+        let Some(state) = PeerState::parse(from.state) else {
+            let error = PeerError::Malformed(STATE_FORM);
+            self.complaints.log(cx, from.seen_ip, error.to_string(), &[b"REPLCONF quorum", from.state]);
+            return Err(error);
+        };
+        let (ours, theirs) = (self.seat.own.affiliation.group(), state.open_group());
+        let founds =
+            ours.is_none() && self.seat.size > 0 && !cx.node.is_replica() && !breaks(Mutant::QuorumFoundsBesideGroup);
+        if self.life != Life::Running {
+            return Err(PeerError::Loading);
+        } else if !from.has_right || ours.is_some() && theirs.is_some() && ours != theirs {
+            let error = if from.has_right { PeerError::OtherGroup } else { PeerError::NoRight };
+            if self.seat.size > 0 {
+                self.complaints.log(cx, from.seen_ip, error.to_string(), &[b"REPLCONF quorum", from.state]);
+            }
+            self.voters.forget(client);
+            return Ok(self.seat.state(fresh_ms(now), cx).to_string());
+        } else if let Some(group) = theirs.filter(|_| {
+            self.seat.intent == Intent::AwaitGroup
+                && ours.is_none()
+                && !cx.node.is_replica()
+                && !breaks(Mutant::QuorumFoundsBesideGroup)
+        }) {
+            self.seat.meet_group(now, group, cx);
+        } else if let Some(group) = theirs.filter(|_| founds && self.seat.intent == Intent::Serve) {
+            cx.warn(format!(
+                "Commit quorum: no group is founded, since a replica at {} belongs to the group {group}",
+                from.seen_ip
+            ));
+            self.seat.intent = Intent::Refrain;
+        }
+        if let Some(contact) = cx.node.replicas().contact(client).filter(|_| theirs.is_some()) {
+            let address = Some((contact.ip().to_owned(), contact.port)).filter(is_address);
+            address.into_iter().for_each(|address| self.seat.own.affiliation.add_peer(address));
+        }
+        self.seat.meet_state(now, &state, cx);
+        self.voters.introduce(client, state, from.own_ip);
+        Ok(self.seat.state(fresh_ms(now), cx).to_string())
+    }
+
+    /// Whether this client is the candidate that has our promise (rule 9).
+    pub fn may_fetch(&self, client: ReplicaId) -> bool {
+        self.seat.is_bound()
+            && self.voters.id_of(client).is_some_and(|id| self.seat.own.identity.candidate() == Some(id))
+    }
+
+    /// `QUORUM`.
+    pub fn answer(&mut self, now: Now, request: PeerRequest, cx: &mut Context) -> PeerAnswer {
+        let parsed = match () {
+            () if !request.has_right => Err(PeerError::NoRight),
+            () if self.life != Life::Running => return PeerAnswer::Error(PeerError::Loading),
+            () => Request::parse(request.words),
+        };
+        let complain = |this: &mut Self, error: PeerError, cx: &mut Context| {
+            let words: Vec<&[u8]> = [&b"QUORUM"[..]].into_iter().chain(request.words.iter().copied().take(8)).collect();
+            this.complaints.log(cx, request.seen_ip, error.to_string(), &words);
+        };
+        let is_stand = matches!(parsed, Ok(Request::Stand { .. }));
+        match parsed.and_then(|parsed| self.serve_peer(now, parsed, request.seen_ip, cx)) {
+            Ok(Some(answer)) => answer,
+            Err(PeerError::OtherGroup) if !is_stand => {
+                // A first probe may overtake the first record, and a last one the closing record.
+                if self.seat.is_bound() || !cx.node.is_linked() {
+                    complain(self, PeerError::OtherGroup, cx);
+                }
+                PeerAnswer::Line(Reply::Refused(self.seat.state(fresh_ms(now), cx)).to_string())
+            }
+            Ok(None) => PeerAnswer::Line(Reply::Refused(self.seat.state(fresh_ms(now), cx)).to_string()),
+            Err(error) => {
+                complain(self, error, cx);
+                PeerAnswer::Error(error)
+            }
+        }
+    }
+
+    /// Returns no answer for a refusal.
+    fn serve_peer(
+        &mut self,
+        now: Now,
+        request: Request,
+        seen_ip: &str,
+        cx: &mut Context,
+    ) -> Result<Option<PeerAnswer>, PeerError> {
+        let (now_ms, line) = (fresh_ms(now), |reply: Reply| Ok(Some(PeerAnswer::Line(reply.to_string()))));
+        let (group, epoch) = match request {
+            Request::Status => return line(Reply::State(self.seat.state(now_ms, cx))),
+            Request::Elect { group, epoch, .. }
+            | Request::Probe { group, epoch, .. }
+            | Request::Stand { group, epoch } => (group, epoch),
+        };
+        if epoch > self.seat.own.identity.epoch_max() {
+            return Err(PeerError::Epoch);
+        }
+        if matches!(request, Request::Probe { .. })
+            && !self.seat.is_bound()
+            && !cx.node.is_linked()
+            && cx.settings.quorum.is_exact
+        {
+            // The closing record of a deposed primary may never have committed.
+            let was_reopened =
+                self.seat.own.affiliation.last_record().is_some_and(|last| last.group == group && last.epoch < epoch);
+            if was_reopened && cx.node.is_replica()
+                || self.seat.intent == Intent::AwaitGroup && cx.node.link().and_then(repl::Link::receiving).is_none()
+            {
+                self.seat.leave("", cx);
+                self.seat.meet_group(now, group, cx);
+            }
+        }
+        if self.seat.own.affiliation.group() != Some(group) {
+            return Err(PeerError::OtherGroup);
+        }
+        match request {
+            Request::Status => unreachable!("it was answered"),
+            Request::Elect { candidate, .. } => Ok(self.seat.promise(now, epoch, candidate, cx)),
+            Request::Probe { number, primary: (host, port), commit, .. } => {
+                let primary = (if host == SEEN_HOST { seen_ip.to_owned() } else { host }, port);
+                if self.seat.hear_probe(now, epoch, primary, commit, cx) {
+                    line(Reply::Alive(number, self.seat.own.id()))
+                } else {
+                    Ok(None)
+                }
+            }
+            Request::Stand { .. } => {
+                let Part::Replica(_, election) = &mut self.seat.part else { return Err(PeerError::Epoch) };
+                if epoch != self.seat.own.identity.promised() || !self.seat.own.has_data(cx) {
+                    return Err(PeerError::Epoch);
+                }
+                self.seat.own.identity.meet_primary(epoch);
+                election.order(now_ms, now.ms, Order::Handover(epoch), &self.seat.own, cx);
+                line(Reply::Ok)
+            }
+        }
+    }
+
+    // A round.
+
+    /// The offset and the probe that this round's replies wait for, if any. `boot_ms` was read after the batch.
+    #[inline]
+    pub fn ticket(&mut self, boot_ms: i64, cx: &Context) -> Option<Horizon> {
+        let before_ms = std::mem::replace(&mut self.boot_ms, boot_ms);
+        let boot_ms = if breaks(Mutant::QuorumClockBeforeBatch) { before_ms } else { boot_ms };
+        match &mut self.seat.part {
+            _ if self.seat.gives_up => Some(Horizon::ALL),
+            Part::Leader(leader) => Some(Horizon {
+                offset: cx.node.offset(),
+                probe: leader.probes.needed(cx.settings.quorum.reads, boot_ms),
+            }),
+            Part::Replica(..) => None,
+        }
+    }
+
+    /// Acknowledges or commits what the files allow.
+    #[inline]
+    pub fn count(&mut self, now: Now, aof: &Aof, cx: &mut Context) {
+        if self.life != Life::Running {
+            return;
+        }
+        let (own, now_ms) = (&mut self.seat.own, fresh_ms(now));
+        self.seat.has_news = false;
+        if now_ms - std::mem::replace(&mut self.round_ms, now_ms) > STALL_MS {
+            self.awake_ms = now_ms;
+        }
+        own.affiliation.raise_floor(&cx.node);
+        let has_position = own.position(cx).is_some();
+        if has_position && own.identity.is_claim_stale(aof, &cx.settings.aof) && own.affiliation.is_bound() {
+            store_changes(now_ms, aof, own, cx);
+        }
+        let is_counted = has_position && (cx.node.is_linked() || matches!(self.seat.part, Part::Leader(_)));
+        let offset = is_counted.then(|| own.identity.acknowledge(aof, &cx.settings.aof, &cx.node)).flatten();
+        match &mut self.seat.part {
+            Part::Leader(leader) => leader.count(now_ms, offset, own, cx),
+            Part::Replica(follower, _) => follower.acknowledge(offset, own, cx),
+        }
+    }
+
+    /// Everything else that is due at the end of a round.
+    #[inline]
+    pub fn advance(&mut self, now: Now, process: Process, cx: &mut Context) {
+        if self.life != Life::Running {
+            return;
+        }
+        let (own, now_ms) = (&mut self.seat.own, fresh_ms(now));
+        match &mut self.seat.part {
+            Part::Leader(leader) => {
+                let held = process.held;
+                leader.probe(now_ms, self.boot_ms, held, own, cx);
+                self.seat.is_congested =
+                    held.bytes > HELD_BYTES_MAX && held.since_ms.is_some_and(|at_ms| now_ms - at_ms >= HELD_MS);
+                self.seat.gives_up = now_ms - self.awake_ms >= STALL_MS && leader.time_out(now_ms, held, own, cx);
+                let (is_settled, has_all) = (leader.is_settled(), leader.commit() == Some(cx.node.offset()));
+                if let Some(record) =
+                    own.affiliation.record().filter(|record| record.is_closing() && is_settled).cloned()
+                {
+                    self.seat.close(record, cx);
+                } else if cx.node.failover_stage() == Stage::WaitForSync {
+                    self.seat.hand_over(now, has_all, cx);
+                }
+            }
+            Part::Replica(..) if !own.affiliation.is_bound() => {}
+            Part::Replica(..) if !cx.node.is_replica() => {
+                if !cx.engine.script_suspended {
+                    cx.node.resign(now.ms, None);
+                    // The script's reply may have come after the others were given up.
+                    cx.push(api::Action::Quorum(Action::CloseClients));
+                }
+            }
+            Part::Replica(follower, election) => {
+                if cx.node.is_linked() && !election.is_standing() {
+                    follower.note_link();
+                }
+                if election.is_due(now_ms, own, cx) {
+                    let is_fit = !process.is_stopping && process.aof.failure().is_none();
+                    let followed_epoch = follower.followed_epoch(now.ms, own, cx);
+                    let at = Circumstances { now_ms, steady_ms: now.ms, followed_epoch, is_fit };
+                    election.step(at, own, cx).into_iter().for_each(|decision| self.seat.decide(now, decision, cx));
+                }
+            }
+        }
+    }
+
+    /// The work of a tick, also outside a group.
+    pub fn tick(&mut self, now: Now, aof: &Aof, cx: &mut Context) {
+        if self.life != Life::Running {
+            return;
+        }
+        let (now_ms, state) = (fresh_ms(now), self.seat.state(fresh_ms(now), cx));
+        let is_awake = now_ms - self.awake_ms >= STALL_MS && now_ms - self.round_ms <= STALL_MS;
+        store_changes(now_ms, aof, &mut self.seat.own, cx);
+        if is_awake {
+            self.seat.own.peers.tick(now_ms, cx);
+        }
+        self.aof_failed_ms = aof.failure().map(|_| self.aof_failed_ms.unwrap_or(now_ms));
+        match &mut self.seat.part {
+            Part::Leader(_) => self.review(now, is_awake, cx),
+            Part::Replica(follower, _) => {
+                if self.seat.farewell_until_ms.take_if(|until_ms| now_ms >= *until_ms).is_some() {
+                    follower.acknowledge(None, &self.seat.own, cx);
+                }
+                let is_outside = !self.seat.own.affiliation.is_bound();
+                if is_outside && (cx.node.is_linked() || !cx.node.is_replica()) {
+                    follower.note_link();
+                }
+                if follower.is_misknown(&state, cx) {
+                    cx.node.drop_link(now.ms, Some(0));
+                }
+                if !is_outside
+                    && cx.node.failover_stage() == Stage::InProgress
+                    && now_ms - self.seat.stepped_down_ms > HANDOVER_MS
+                {
+                    cx.node.abort_failover(now.ms, "the target has not won in time");
+                }
+                let is_settled =
+                    !cx.node.is_replica() && cx.node.failover_stage() == Stage::None && !self.seat.gives_up;
+                if is_outside && self.seat.size > 0 && self.seat.intent != Intent::Refrain && is_settled {
+                    self.found(now_ms, cx);
+                }
+            }
+        }
+    }
+
+    /// Rule 13.
+    fn found(&mut self, now_ms: i64, cx: &mut Context) {
+        let Ok(voters) = self.voters.first_list(now_ms, self.seat.size, &self.seat.own, &cx.node) else { return };
+        let record = Record { group: self.seat.own.random_id(), epoch: 1, size: self.seat.size, voters };
+        cx.notice(format!("Commit quorum: founding a group, since enough replicas have caught up: {record}"));
+        self.seat.own.identity.forget_epochs();
+        self.seat.lead(now_ms, Origin::Founded { was_serving: self.seat.intent == Intent::Serve }, record, cx);
+    }
+
+    /// A primary changes the list (rule 12), or makes way if it cannot commit (rule 18).
+    fn review(&mut self, now: Now, is_awake: bool, cx: &mut Context) {
+        let (Part::Leader(leader), Some(record)) = (&mut self.seat.part, self.seat.own.affiliation.record()) else {
+            return;
+        };
+        let (now_ms, after_ms) = (fresh_ms(now), cx.settings.quorum.failover_after_ms);
+        leader.retain(|id| record.lists(id) || self.voters.is_connected(id));
+        if self.voters.is_copying(record, &cx.node) {
+            leader.note_progress(now_ms);
+        }
+        let failed = self.aof_failed_ms.map(|since_ms| (since_ms, "its append-only file fails"));
+        let stuck =
+            leader.stuck().into_iter().chain(failed).min().filter(|(since_ms, _)| now_ms - since_ms >= after_ms);
+        if let Some((_, why)) = stuck.filter(|_| after_ms > 0 && is_awake && !leader.is_founding()) {
+            return self.seat.step_down(now, &format!("for quorum-failover-after {why}"), None, cx);
+        }
+        if cx.node.failover_stage() == Stage::None
+            && let Some((record, why)) = self.voters.next_record(now_ms, self.seat.size, leader, &self.seat.own, cx)
+        {
+            cx.notice(format!("Commit quorum: {why}: {record}"));
+            leader.append(now_ms, record, &mut self.seat.own, cx);
+        }
+    }
+}
+
+/// Brings the voter file up to date.
+fn store_changes(now_ms: i64, aof: &Aof, own: &mut Own, cx: &mut Context) {
+    let claim = if own.has_data(cx) { own.identity.due_claim(aof, &cx.settings.aof, &cx.node) } else { Claim::Nothing };
+    let file = own.file(claim);
+    if own.identity.must_store(now_ms, &file) {
+        own.store(cx, file);
+    }
+}

@@ -1,0 +1,277 @@
+//! Who a server is in its group, what it has promised, and how much of that a restart would find (rules 3 to 5 and 8).
+//!
+//! A server that could come back with the same id and less than it has acknowledged or promised breaks every majority that counted it.
+//! So it acknowledges only what the claim *on the disk* covers, and a promise leaves only when the file has it or has no claim.
+
+use super::api::Start;
+use super::record::{Id, Position};
+use super::voter_file::{self, Claim, VoterFile};
+use crate::api::HostPort;
+use aof::{Aof, Fsync};
+use repl::Node;
+use repl::mutants::{Mutant, breaks};
+
+/// How far `FORCE` goes beyond all epochs that it knows.
+pub const FORCE_EPOCHS: u64 = 1 << 20;
+/// Any epoch up to here is believed. Beyond it only small steps are, so that no message can use the numbers up.
+const FREE_EPOCHS: u64 = 1 << 61;
+/// The pause after the voter file could not be changed, milliseconds.
+const RETRY_MS: i64 = 1000;
+
+/// What the files of the start hold.
+#[derive(Clone, Copy, Debug)]
+pub struct Found {
+    /// The group and the position of the data.
+    pub data: Option<(Id, Position)>,
+    /// The data came from the append-only file.
+    pub is_replayed: bool,
+}
+
+/// What a restart could find.
+#[derive(Debug)]
+struct OnDisk {
+    /// The file, unless it is unknown: unreadable, another server's, or in doubt after a failure.
+    known: Option<Option<VoterFile>>,
+    /// The strongest claim that it may make for our id.
+    claim: Claim,
+    /// The least that it has promised, if it makes a claim.
+    promised: u64,
+    /// The change that the driver is making.
+    storing: Option<Option<VoterFile>>,
+    retry_ms: i64,
+}
+
+/// See the module's description.
+#[derive(Debug)]
+pub struct Identity {
+    id: Id,
+    owner: String,
+    boot_id: Option<Id>,
+    /// The latest epoch that the server has met. It acknowledges nothing for an earlier one.
+    promised: u64,
+    /// The latest epoch that it can no longer give to a candidate, and the candidate that got it.
+    given: (u64, Option<Id>),
+    /// The latest epoch that it knows to have had a primary.
+    with_primary: u64,
+    /// The most that it has acknowledged of its present data.
+    acknowledged: u64,
+    disk: OnDisk,
+}
+
+impl Identity {
+    pub fn new(id: Id) -> Self {
+        let disk = OnDisk { known: Some(None), claim: Claim::Nothing, promised: 0, storing: None, retry_ms: i64::MIN };
+        Self {
+            id,
+            owner: String::new(),
+            boot_id: None,
+            promised: 0,
+            given: (0, None),
+            with_primary: 0,
+            acknowledged: 0,
+            disk,
+        }
+    }
+
+    /// Reads the voter file, and returns it if it is this server's and whole.
+    pub fn start(&mut self, Start { voter_file, owner, boot_id, .. }: Start) -> Option<&VoterFile> {
+        let own = |bytes: Vec<u8>| VoterFile::parse(&bytes).filter(|file| file.owner == owner).map(Some);
+        self.disk.known = voter_file.map_or(Some(None), own);
+        (self.owner, self.boot_id) = (owner, boot_id.as_deref().map(voter_file::boot_id));
+        let file = self.disk.known.as_ref()?.as_ref()?;
+        if !breaks(Mutant::QuorumForgetsPromise) {
+            (self.promised, self.given) = (file.promised, (file.promised, None));
+        }
+        Some(file)
+    }
+
+    /// Takes the id of the voter file if its claim holds. Otherwise returns why the server has a new one.
+    pub fn resume(&mut self, Found { data, is_replayed }: Found) -> Result<(), &'static str> {
+        let file = self.disk.known.as_ref().ok_or("the voter file is damaged or another server's")?;
+        let file = file.as_ref().ok_or("there is no voter file")?;
+        let position = data.filter(|(group, _)| *group == file.group).map(|(_, position)| position);
+        let doubt = match &file.claim {
+            Claim::Nothing => Some("the last run had no complete append-only file, and did not save when it stopped"),
+            Claim::Boot(_) | Claim::Synced | Claim::Stopped(_) if position.is_none() => {
+                Some("the data files do not hold the group's data")
+            }
+            Claim::Stopped(at) => (position != Some(*at)).then_some("the data files are not those of the last stop"),
+            Claim::Boot(_) | Claim::Synced if !is_replayed => Some("the data is not from the append-only file"),
+            Claim::Boot(id) => (self.boot_id != Some(*id) && !breaks(Mutant::QuorumBootBelieved))
+                .then_some("the machine has restarted, and appendfsync was not always"),
+            Claim::Synced => None,
+        };
+        doubt.filter(|_| !breaks(Mutant::QuorumAmnesiacKeepsId)).map_or(Ok(()), Err)?;
+        (self.id, self.acknowledged) = (file.id, position.map_or(0, |at| at.offset));
+        (self.disk.claim, self.disk.promised) = (file.claim, file.promised);
+        Ok(())
+    }
+
+    /// The server no longer has what it has acknowledged, so it is somebody else. In another group, epochs begin again.
+    pub fn renew(&mut self, id: Id, keeps_group: bool) {
+        (self.id, self.acknowledged, self.disk.claim) = (id, 0, Claim::Nothing);
+        if !keeps_group {
+            self.forget_epochs();
+        }
+    }
+
+    pub fn forget_epochs(&mut self) {
+        (self.promised, self.given, self.with_primary) = (0, (0, None), 0);
+    }
+
+    pub fn id(&self) -> Id {
+        self.id
+    }
+
+    // Epochs.
+
+    pub fn promised(&self) -> u64 {
+        self.promised
+    }
+
+    /// The latest epoch that a message can name.
+    pub fn epoch_max(&self) -> u64 {
+        FREE_EPOCHS.max(self.promised + 2 * FORCE_EPOCHS)
+    }
+
+    /// Somebody has promised this epoch. The server may still give it to the candidate.
+    pub fn meet(&mut self, epoch: u64) {
+        self.promised = self.promised.max(epoch.min(self.epoch_max()));
+    }
+
+    /// This epoch has a primary.
+    pub fn meet_primary(&mut self, epoch: u64) {
+        self.meet(epoch);
+        if epoch >= self.given.0 && epoch <= self.promised {
+            self.given = (epoch, None);
+        }
+        self.with_primary = self.with_primary.max(epoch.min(self.promised));
+    }
+
+    pub fn epoch_with_primary(&self) -> u64 {
+        self.with_primary
+    }
+
+    /// Promises an epoch to a candidate, unless another one has it. Asking twice is harmless.
+    pub fn give(&mut self, epoch: u64, candidate: Id) -> bool {
+        let is_again = self.given == (epoch, Some(candidate))
+            || breaks(Mutant::QuorumPromisesTwice) && self.given.1.is_some_and(|other| other != self.id);
+        let gives = epoch >= self.promised && (epoch > self.given.0 || is_again);
+        if gives {
+            (self.promised, self.given) = (epoch, (epoch, Some(candidate)));
+        }
+        gives
+    }
+
+    /// The candidate that has the latest epoch from this server.
+    pub fn candidate(&self) -> Option<Id> {
+        self.given.1.filter(|_| self.given.0 == self.promised)
+    }
+
+    /// Whether the server would come back with its last promise, or as somebody else.
+    pub fn is_promise_safe(&self) -> bool {
+        self.disk.claim == Claim::Nothing || self.given.1.is_none() || self.disk.promised >= self.given.0
+    }
+
+    // Claims.
+
+    /// The strongest claim that the append-only file supports.
+    fn possible_claim(&self, aof: &Aof, settings: &aof::Settings) -> Claim {
+        match self.boot_id {
+            Some(_) if !aof.is_healthy() || !settings.enabled => Claim::Nothing,
+            Some(_) if settings.fsync == Fsync::Always && !settings.no_fsync_on_rewrite => Claim::Synced,
+            Some(boot_id) => Claim::Boot(boot_id),
+            None => Claim::Nothing,
+        }
+    }
+
+    /// How much of the data the server may acknowledge now, which it takes as done.
+    pub fn acknowledge(&mut self, aof: &Aof, settings: &aof::Settings, node: &Node) -> Option<u64> {
+        // Keeping within the possible claim lets the files catch up with it.
+        let possible = covered(self.possible_claim(aof, settings), aof, node);
+        let claimed = if breaks(Mutant::QuorumClaimWeakenedLate) { Claim::Nothing } else { self.disk.claim };
+        let offset = possible.unwrap_or(node.offset()).min(covered(claimed, aof, node)?);
+        let offset = if breaks(Mutant::QuorumAcksBeforeAppend) { node.offset() } else { offset };
+        self.acknowledged = self.acknowledged.max(offset);
+        Some(offset)
+    }
+
+    /// A full sync has replaced the data with later data of the same group.
+    pub fn data_replaced(&mut self) {
+        self.acknowledged = 0;
+    }
+
+    /// The claim that the file is to make while the server runs. It grows only when it covers all that was acknowledged.
+    pub fn due_claim(&self, aof: &Aof, settings: &aof::Settings, node: &Node) -> Claim {
+        let possible = self.possible_claim(aof, settings);
+        match covered(possible, aof, node) {
+            Some(offset) if offset >= self.acknowledged || possible <= self.disk.claim => possible,
+            Some(_) => self.disk.claim,
+            None => Claim::Nothing,
+        }
+    }
+
+    /// Whether the file's claim differs from what the append-only file supports. This is cheap enough for each round.
+    pub fn is_claim_stale(&self, aof: &Aof, settings: &aof::Settings) -> bool {
+        self.possible_claim(aof, settings) != self.disk.claim
+    }
+
+    // The file.
+
+    /// The file for a server of this group.
+    pub fn file(&self, claim: Claim, group: Id, peers: Vec<HostPort>) -> VoterFile {
+        VoterFile { owner: self.owner.clone(), id: self.id, promised: self.promised, claim, group, peers }
+    }
+
+    pub fn is_storing(&self) -> bool {
+        self.disk.storing.is_some()
+    }
+
+    pub fn claim(&self) -> Claim {
+        self.disk.claim
+    }
+
+    /// Whether the disk is to be changed to this. Epochs that were only met need no write: the data holds those that matter.
+    pub fn must_store(&self, now_ms: i64, wanted: &Option<VoterFile>) -> bool {
+        let is_same = |known: &Option<VoterFile>| match (known, wanted) {
+            (Some(known), Some(wanted)) => *known == VoterFile { promised: known.promised, ..wanted.clone() },
+            (known, wanted) => known.is_none() && wanted.is_none(),
+        };
+        let is_current = self.disk.known.as_ref().is_some_and(is_same) && self.is_promise_safe();
+        !is_current && self.disk.storing.is_none() && now_ms >= self.disk.retry_ms
+    }
+
+    /// The driver is about to store this. Returns its text.
+    pub fn begin_store(&mut self, file: Option<VoterFile>) -> Option<String> {
+        if let Some(file) = file.as_ref().filter(|file| file.claim > self.disk.claim) {
+            if self.disk.claim == Claim::Nothing {
+                self.disk.promised = file.promised;
+            }
+            self.disk.claim = file.claim;
+        }
+        self.disk.storing.insert(file).as_ref().map(VoterFile::write)
+    }
+
+    /// The store has ended. Returns whether the file is now to be removed: a full disk allows that, and no file claims nothing.
+    pub fn end_store(&mut self, now_ms: i64, is_stored: bool) -> bool {
+        let Some(file) = self.disk.storing.take() else { return false };
+        if !is_stored {
+            (self.disk.known, self.disk.retry_ms) = (None, now_ms + RETRY_MS);
+            return file.is_some() && self.disk.claim != Claim::Nothing;
+        }
+        let own = file.as_ref().filter(|file| file.id == self.id);
+        (self.disk.claim, self.disk.promised) = own.map_or((Claim::Nothing, 0), |file| (file.claim, file.promised));
+        self.disk.known = Some(file);
+        false
+    }
+}
+
+/// How much of the data a claim covers.
+fn covered(claim: Claim, aof: &Aof, node: &Node) -> Option<u64> {
+    match claim {
+        Claim::Nothing => Some(node.offset()),
+        Claim::Boot(_) => aof.written_offset_in(node),
+        Claim::Synced => aof.synced_offset_in(node),
+        Claim::Stopped(_) => None,
+    }
+}

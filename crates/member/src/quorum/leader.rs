@@ -1,0 +1,222 @@
+//! A primary of one epoch: what is committed (rule 6), and whether it can commit at all (rules 17 and 18).
+
+use super::affiliation::Affiliation;
+use super::own::Own;
+use super::probes::{Probe, Probes};
+use super::record::{Id, Record};
+use crate::api::HostPort;
+use crate::commit::{Held, Horizon};
+use crate::context::Context;
+use repl::mutants::{Mutant, breaks};
+use std::collections::BTreeMap;
+
+/// A voter that has neither acknowledged nor answered for this long is not up, milliseconds. It acknowledges at least each second.
+const UP_MS: i64 = 2500;
+
+/// How a server has become the primary.
+#[derive(Clone, Debug)]
+pub enum Origin {
+    /// It has won an election. An earlier primary may hold a lease until this time.
+    Elected { not_before_ms: i64 },
+    /// It has founded the group. If it was serving clients, their replies wait for the first record.
+    Founded { was_serving: bool },
+    /// `FORCE`. The servers at these addresses are to follow it.
+    Forced { peers: Vec<HostPort> },
+}
+
+/// What a server has acknowledged in this epoch.
+#[derive(Clone, Copy, Debug)]
+pub struct Acknowledged {
+    pub offset: u64,
+    pub at_ms: i64,
+}
+
+/// See the module's description.
+#[derive(Debug)]
+pub struct Leader {
+    origin: Origin,
+    since_ms: i64,
+    /// The end of the last record. Nothing before it is committed without it: only a voter that has the record knows that it counts.
+    record_end: u64,
+    /// Nothing, until the first record is committed.
+    commit: Option<u64>,
+    acknowledged: BTreeMap<Id, Acknowledged>,
+    pub probes: Probes,
+    /// An offset that is not committed yet, and when a voter last came closer to it.
+    behind: Option<(u64, i64)>,
+    /// The primary has timed out, and serves again when this offset and this probe are through.
+    stall: Option<Horizon>,
+    /// What [`Leader::count`] has last seen, unless an acknowledgement has come since.
+    counted: Option<(u64, Option<u64>)>,
+}
+
+impl Leader {
+    /// Appends the first record of an epoch. The node is a primary.
+    pub fn new(now_ms: i64, origin: Origin, record: Record, own: &mut Own, cx: &mut Context) -> Self {
+        let mut leader = Self {
+            origin,
+            since_ms: now_ms,
+            record_end: 0,
+            commit: None,
+            acknowledged: BTreeMap::new(),
+            probes: Probes::default(),
+            behind: None,
+            stall: None,
+            counted: None,
+        };
+        own.identity.meet_primary(record.epoch);
+        leader.append(now_ms, record, own, cx);
+        leader
+    }
+
+    /// Appends a record, which applies at once.
+    pub fn append(&mut self, now_ms: i64, record: Record, own: &mut Own, cx: &mut Context) {
+        cx.node.record(&record.encode());
+        (self.record_end, self.counted) = (cx.node.offset(), None);
+        self.probes.count(now_ms, &record, own.id());
+        self.probes.retry();
+        own.affiliation = Affiliation::member(record, self.record_end);
+    }
+
+    pub fn commit(&self) -> Option<u64> {
+        self.commit
+    }
+
+    /// Whether the last record is committed.
+    pub fn is_settled(&self) -> bool {
+        self.commit >= Some(self.record_end)
+    }
+
+    /// Whether the first record of the group waits for all voters.
+    pub fn is_founding(&self) -> bool {
+        self.commit.is_none() && !matches!(self.origin, Origin::Elected { .. })
+    }
+
+    /// Whether data commands run.
+    #[inline]
+    pub fn serves(&self) -> bool {
+        self.stall.is_none() && (self.commit.is_some() || matches!(self.origin, Origin::Founded { was_serving: true }))
+    }
+
+    /// The replies that may leave.
+    #[inline]
+    pub fn horizon(&self) -> Horizon {
+        let probe = if breaks(Mutant::QuorumReadsWithoutProbe) { u64::MAX - 1 } else { self.probes.confirmed() };
+        self.commit.map_or(Horizon::NOTHING, |offset| Horizon { offset, probe })
+    }
+
+    pub fn since_ms(&self) -> i64 {
+        self.since_ms
+    }
+
+    pub fn acknowledged(&self, id: Id) -> Option<Acknowledged> {
+        self.acknowledged.get(&id).copied()
+    }
+
+    /// Whether another server acknowledges and answers probes.
+    pub fn is_up(&self, now_ms: i64, id: Id) -> bool {
+        let times = [self.acknowledged(id).map(|last| last.at_ms), self.probes.answered_ms(id)];
+        times.iter().all(|at_ms| at_ms.is_some_and(|at_ms| now_ms - at_ms < UP_MS))
+    }
+
+    /// A server has acknowledged an offset in this epoch.
+    pub fn acknowledge(&mut self, now_ms: i64, id: Id, offset: u64, is_listed: bool) {
+        let last = self.acknowledged.entry(id).or_insert(Acknowledged { offset: 0, at_ms: now_ms });
+        if let Some((target, since_ms)) = &mut self.behind
+            && is_listed
+            && last.offset < offset.min(*target)
+        {
+            *since_ms = now_ms.max(*since_ms);
+        }
+        (*last, self.counted) = (Acknowledged { offset: offset.max(last.offset), at_ms: now_ms }, None);
+    }
+
+    /// A voter is getting a full sync, which the commit may have to wait for.
+    pub fn note_progress(&mut self, now_ms: i64) {
+        if let Some((_, since_ms)) = &mut self.behind {
+            *since_ms = now_ms.max(*since_ms);
+        }
+    }
+
+    /// Forgets the servers that no longer matter.
+    pub fn retain(&mut self, matters: impl Fn(Id) -> bool) {
+        self.acknowledged.retain(|id, _| matters(*id));
+    }
+
+    /// Until when a lease of an earlier primary holds the first commit back.
+    pub fn not_before_ms(&self) -> Option<i64> {
+        let Origin::Elected { not_before_ms } = self.origin else { return None };
+        (self.commit.is_none() && !breaks(Mutant::QuorumLeaseNotWaitedOut)).then_some(not_before_ms)
+    }
+
+    /// Commits what a majority has. This server has the data up to `own_offset`.
+    #[inline]
+    pub fn count(&mut self, now_ms: i64, own_offset: Option<u64>, own: &Own, cx: &mut Context) {
+        let (end, is_unchanged) = (cx.node.offset(), self.counted == Some((cx.node.offset(), own_offset)));
+        if is_unchanged && self.stall.is_none() || self.not_before_ms().is_some_and(|at_ms| now_ms < at_ms) {
+            return;
+        }
+        self.counted = Some((end, own_offset));
+        let record = own.affiliation.record().expect("a primary has its record");
+        let needed = match () {
+            () if breaks(Mutant::QuorumReplyBeforeMajority) && !self.is_founding() => 1,
+            () if self.is_founding() && !breaks(Mutant::QuorumFoundsByMajority) => record.voters.len(),
+            () => record.majority(),
+        };
+        let offset_of = |id| if id == own.id() { own_offset } else { self.acknowledged(id).map(|last| last.offset) };
+        let reached = record.reached_by(needed, |id| offset_of(id).unwrap_or(0));
+        if breaks(Mutant::QuorumCommitsInheritedTail) && self.commit.is_none() && !self.is_founding() && reached > 0 {
+            self.commit = Some(reached);
+        }
+        if reached >= self.record_end {
+            if self.commit.is_none() {
+                cx.notice(format!(
+                    "Commit quorum: leading epoch {}, since its first record is committed",
+                    record.epoch
+                ));
+            }
+            self.commit = self.commit.max(Some(reached));
+        }
+        let commit = self.commit.unwrap_or(0);
+        self.behind = self.behind.filter(|(target, _)| commit < *target).or((commit < end).then_some((end, now_ms)));
+        let horizon = self.horizon();
+        if self.stall.take_if(|needed| horizon.covers(*needed)).is_some() {
+            cx.notice("Commit quorum: leading again, since a majority has caught up");
+        }
+    }
+
+    /// Sends probes.
+    #[inline]
+    pub fn probe(&mut self, now_ms: i64, boot_ms: i64, held: Held, own: &mut Own, cx: &mut Context) {
+        let also = match &self.origin {
+            Origin::Forced { peers } if self.commit.is_none() => &peers[..],
+            Origin::Forced { .. } | Origin::Elected { .. } | Origin::Founded { .. } => &[],
+        };
+        self.probes.advance(now_ms, boot_ms, held.probe, Probe { commit: self.commit.unwrap_or(0), also }, own, cx);
+    }
+
+    /// Since when the primary has made no progress, and why.
+    pub fn stuck(&self) -> Option<(i64, &'static str)> {
+        let probes = self.probes.overdue_since_ms().map(|since_ms| (since_ms, "no majority answers its probes"));
+        probes
+            .into_iter()
+            .chain(self.behind.map(|(_, since_ms)| (since_ms, "no majority acknowledges its stream")))
+            .min()
+    }
+
+    /// Stops serving if the primary or a reply has waited for `quorum-timeout`. Returns whether the held replies are to be given up.
+    pub fn time_out(&mut self, now_ms: i64, held: Held, own: &mut Own, cx: &mut Context) -> bool {
+        let timeout_ms = cx.settings.quorum.timeout_ms;
+        let reply = held.since_ms.map(|since_ms| (since_ms, "a reply has waited for its commit"));
+        let late = self.stuck().filter(|_| self.serves()).into_iter().chain(reply);
+        let Some((_, why)) = late.filter(|(since_ms, _)| now_ms - since_ms >= timeout_ms).min() else { return false };
+        if self.serves() {
+            own.counts.timeouts += 1;
+            self.stall = Some(Horizon { offset: cx.node.offset(), probe: self.probes.next_number() });
+            cx.warn(format!(
+                "Commit quorum: no quorum after {timeout_ms} ms, since {why}. Clients that wait are closed, and data commands are refused"
+            ));
+        }
+        true
+    }
+}

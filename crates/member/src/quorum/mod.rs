@@ -1,0 +1,38 @@
+//! The commit quorum: the primary answers once a majority of the voters has what the answer depends on.
+//!
+//! The protocol is Raft's, except that a candidate fetches what it lacks. Its rules are numbered in `docs/quorum-protocol.md`, and
+//! `model/quorum/` has a model of them. Change the model first.
+//!
+//! | file | has |
+//! |---|---|
+//! | `record.rs`, `wire.rs`, `voter_file.rs` | the formats |
+//! | `affiliation.rs`, `identity.rs` | the group and whose data is taken; the id, its promises and its claim |
+//! | `leader.rs`, `probes.rs`, `voters.rs` | a primary: the commit offset, leases, the list |
+//! | `follower.rs`, `election.rs`, `ballot.rs` | a replica: its link and acknowledgements; when it stands; one candidacy |
+//! | `seat.rs` | the changes between these roles |
+//! | `group.rs`, `peers.rs` | what comes in, and the steps of a round; the connections to other members |
+
+mod affiliation;
+mod api;
+mod ballot;
+mod complaints;
+mod election;
+mod follower;
+pub mod fuzz;
+mod group;
+mod identity;
+mod leader;
+mod own;
+mod peers;
+mod probes;
+mod record;
+mod seat;
+mod voter_file;
+mod voters;
+mod wire;
+
+pub use api::{
+    Action, CommandError, Counts, Event, Introduction, PeerAnswer, PeerError, PeerRequest, Reads, Report, Settings,
+    Start, State,
+};
+pub(crate) use group::{Process, Quorum};

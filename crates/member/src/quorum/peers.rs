@@ -1,0 +1,160 @@
+//! A member's own connections to other members: which are open, and which requests wait for an answer.
+
+use super::api::Action;
+use super::record::Id;
+use super::wire::{Reply, Request};
+use crate::api::{self, HostPort};
+use crate::context::Context;
+use std::collections::{BTreeMap, VecDeque};
+
+/// A link without an answer for this long is opened anew: after a partition TCP would wait far longer. Milliseconds.
+pub const ANSWER_MS: i64 = 2000;
+/// A link is not opened more often than this, milliseconds.
+const REOPEN_MS: i64 = 40;
+/// A link without a request for this long is closed, milliseconds.
+const UNUSED_MS: i64 = 10_000;
+const OPEN_REQUESTS_MAX: usize = 16;
+
+#[derive(Debug, Default)]
+struct Peer {
+    link: Option<u64>,
+    /// The unanswered requests, each with the time at which it was sent.
+    open: VecDeque<(Request, i64)>,
+    opened_ms: Option<i64>,
+    used_ms: i64,
+    /// Who has answered here last.
+    id: Option<Id>,
+    /// Its trouble is in the log, and it has not answered since.
+    is_reported: bool,
+}
+
+/// A request that has ended.
+#[derive(Debug)]
+pub struct Exchange {
+    pub address: HostPort,
+    pub request: Request,
+    pub sent_ms: i64,
+    pub reply: Reply,
+}
+
+/// See the module's description.
+#[derive(Debug, Default)]
+pub struct Peers {
+    all: BTreeMap<HostPort, Peer>,
+    links: u64,
+}
+
+fn push(cx: &mut Context, action: Action) {
+    cx.push(api::Action::Quorum(action));
+}
+
+impl Peer {
+    fn report(&mut self, cx: &mut Context, (host, port): &HostPort, what: &str) {
+        if !std::mem::replace(&mut self.is_reported, true) {
+            cx.warn(format!("Commit quorum: {host}:{port} {what}"));
+        }
+    }
+
+    fn close(&mut self, cx: &mut Context) {
+        self.open.clear();
+        if let Some(link) = self.link.take() {
+            push(cx, Action::Close { link });
+        }
+    }
+}
+
+impl Peers {
+    /// Sends a request, and returns whether it could.
+    pub fn ask(&mut self, now_ms: i64, cx: &mut Context, address: &HostPort, request: Request) -> bool {
+        if !self.all.contains_key(address) {
+            self.all.insert(address.clone(), Peer::default());
+        }
+        let peer = self.all.get_mut(address).expect("it was just added");
+        let rests = peer.link.is_none() && peer.opened_ms.is_some_and(|at_ms| now_ms - at_ms < REOPEN_MS);
+        if rests || peer.open.len() >= OPEN_REQUESTS_MAX {
+            return false;
+        }
+        let link = *peer.link.get_or_insert_with(|| {
+            (self.links, peer.opened_ms) = (self.links + 1, Some(now_ms));
+            push(cx, Action::Open { link: self.links, address: address.clone() });
+            self.links
+        });
+        push(cx, Action::Send { link, words: request.words() });
+        peer.open.push_back((request, now_ms));
+        peer.used_ms = now_ms;
+        true
+    }
+
+    /// Whether this peer owes an answer to such a request.
+    pub fn awaits(&self, address: &HostPort, is: impl Fn(&Request) -> bool) -> bool {
+        self.all.get(address).is_some_and(|peer| peer.open.iter().any(|(request, _)| is(request)))
+    }
+
+    /// Whether the last request to this peer has failed.
+    pub fn is_failing(&self, address: &HostPort) -> bool {
+        self.all.get(address).is_some_and(|peer| peer.is_reported)
+    }
+
+    /// The id that has answered at this address last.
+    pub fn id_at(&self, address: &HostPort) -> Option<Id> {
+        self.all.get(address)?.id
+    }
+
+    /// The address at which this id has answered.
+    pub fn address_of(&self, id: Id) -> Option<&HostPort> {
+        self.all.iter().find(|(_, peer)| peer.id == Some(id)).map(|(address, _)| address)
+    }
+
+    /// A line has arrived. Returns what it says, unless it is an error or malformed.
+    pub fn answered(&mut self, cx: &mut Context, link: u64, line: &[u8]) -> Option<Exchange> {
+        let (address, peer) = self.all.iter_mut().find(|(_, peer)| peer.link == Some(link))?;
+        let shown = || base::private::reply_of_peer(&line[..line.len().min(200)]).escape_debug().to_string();
+        let Some((request, sent_ms)) = peer.open.pop_front() else {
+            peer.report(cx, address, &format!("sends '{}' without being asked", shown()));
+            peer.close(cx);
+            return None;
+        };
+        let Some(reply) = request.parse_reply(line) else {
+            if !line.starts_with(b"-LOADING") {
+                peer.report(
+                    cx,
+                    address,
+                    &format!("was to answer QUORUM {}, and said '{}'", request.words()[1], shown()),
+                );
+            }
+            return None;
+        };
+        if std::mem::take(&mut peer.is_reported) {
+            cx.notice(format!("Commit quorum: {}:{} answers again", address.0, address.1));
+        }
+        peer.id =
+            if let Reply::Alive(_, id) = reply { Some(id) } else { reply.state().map(|state| state.id).or(peer.id) };
+        Some(Exchange { address: address.clone(), request, sent_ms, reply })
+    }
+
+    pub fn closed(&mut self, cx: &mut Context, link: u64, why: &str) {
+        let Some((address, peer)) = self.all.iter_mut().find(|(_, peer)| peer.link == Some(link)) else { return };
+        peer.link = None;
+        if !std::mem::take(&mut peer.open).is_empty() {
+            peer.report(cx, address, &format!("cannot be reached: {why}"));
+        }
+    }
+
+    /// Closes the links that are silent or unused.
+    pub fn tick(&mut self, now_ms: i64, cx: &mut Context) {
+        self.all.retain(|address, peer| {
+            let is_unused = now_ms - peer.used_ms > UNUSED_MS;
+            if peer.open.front().is_some_and(|(_, sent_ms)| now_ms - sent_ms > ANSWER_MS) {
+                peer.report(cx, address, &format!("has not answered for {ANSWER_MS} ms"));
+                peer.close(cx);
+            } else if is_unused {
+                peer.close(cx);
+            }
+            !is_unused
+        });
+    }
+
+    pub fn close_all(&mut self, cx: &mut Context) {
+        std::mem::take(&mut self.all).values_mut().for_each(|peer| peer.close(cx));
+    }
+}

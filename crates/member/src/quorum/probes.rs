@@ -1,0 +1,134 @@
+//! The probes by which a primary makes sure that no later one has answered a client (rule 16).
+//!
+//! Probes have numbers. A reply waits for a number: under `confirm` the next one, under `lease` the first that left at most
+//! [`LEASE_MS`] before the reply's command ended. A voter has one probe in flight, and its answer stands for all earlier ones.
+
+use super::api::Reads;
+use super::own::Own;
+use super::record::{Id, Record};
+use super::wire::{Request, SEEN_HOST};
+use crate::api::HostPort;
+use crate::context::Context;
+use std::collections::{BTreeMap, VecDeque};
+
+/// How long a probe confirms replies after it has left, milliseconds.
+const LEASE_MS: i64 = 500;
+/// How long a winner waits for that lease to end, milliseconds: a tenth more for the clocks' rates, and their rounding.
+pub const LEASE_WAIT_MS: i64 = LEASE_MS + LEASE_MS / 10 + 2;
+/// A probe leaves at least this often, milliseconds.
+pub const PROBE_MS: i64 = 90;
+
+/// See the module's description.
+#[derive(Debug, Default)]
+pub struct Probes {
+    number: u64,
+    /// The probes that may still hold a lease, each with the time before it left, by the clock that counts a suspension.
+    recent: VecDeque<(u64, i64)>,
+    next_ms: i64,
+    /// The last number that each address was sent.
+    sent: BTreeMap<HostPort, u64>,
+    /// The last number that each voter has answered, and when.
+    answers: BTreeMap<Id, (u64, i64)>,
+    /// The last number that a majority has answered.
+    confirmed: u64,
+    /// A probe that no majority has answered, and when it left.
+    overdue: Option<(u64, i64)>,
+    /// Every address has been sent the last number.
+    is_sent: bool,
+}
+
+impl Probes {
+    /// The number that the replies of a batch wait for. `boot_ms` was read after the batch.
+    #[inline]
+    pub fn needed(&mut self, reads: Reads, boot_ms: i64) -> u64 {
+        while self.recent.front().is_some_and(|(_, sent_ms)| boot_ms - sent_ms >= LEASE_MS) {
+            self.recent.pop_front();
+        }
+        self.recent.front().filter(|_| reads == Reads::Lease).map_or(self.number + 1, |(number, _)| *number)
+    }
+
+    pub fn confirmed(&self) -> u64 {
+        self.confirmed
+    }
+
+    pub fn next_number(&self) -> u64 {
+        self.number + 1
+    }
+
+    pub fn next_ms(&self) -> i64 {
+        self.next_ms
+    }
+
+    /// Since when no majority answers.
+    pub fn overdue_since_ms(&self) -> Option<i64> {
+        self.overdue.map(|(_, since_ms)| since_ms)
+    }
+
+    pub fn answered_ms(&self, id: Id) -> Option<i64> {
+        self.answers.get(&id).map(|(_, at_ms)| *at_ms)
+    }
+
+    pub fn answered(&mut self, now_ms: i64, record: &Record, own: Id, id: Id, number: u64) {
+        if record.lists(id) {
+            let answer = self.answers.entry(id).or_default();
+            *answer = (answer.0.max(number), now_ms);
+            self.count(now_ms, record, own);
+        }
+    }
+
+    /// Counts the answers of the present list.
+    pub fn count(&mut self, now_ms: i64, record: &Record, own: Id) {
+        self.answers.retain(|id, _| record.lists(*id));
+        let answer = |id| if id == own { self.number } else { self.answers.get(&id).map_or(0, |answer| answer.0) };
+        self.confirmed = record.reached_by(record.majority(), answer);
+        if self.overdue.is_some_and(|(number, _)| number <= self.confirmed) {
+            self.overdue = (self.confirmed < self.number).then_some((self.number, now_ms));
+        }
+    }
+
+    /// Sends the next probe if it is time, or a reply waits for it (`wanted`).
+    #[inline]
+    pub fn advance(&mut self, now_ms: i64, boot_ms: i64, wanted: u64, probe: Probe, own: &mut Own, cx: &mut Context) {
+        if now_ms >= self.next_ms || wanted > self.number && self.confirmed == self.number {
+            (self.number, self.next_ms, self.is_sent) = (self.number + 1, now_ms + PROBE_MS, false);
+            self.overdue.get_or_insert((self.number, now_ms));
+            if cx.settings.quorum.reads == Reads::Lease {
+                self.recent.push_back((self.number, boot_ms));
+            }
+        }
+        if !self.is_sent {
+            self.send(now_ms, probe, own, cx);
+        }
+    }
+
+    /// A peer has answered or a link has ended, so an address that was passed over may be free.
+    pub fn retry(&mut self) {
+        self.is_sent = false;
+    }
+
+    fn send(&mut self, now_ms: i64, probe: Probe, own: &mut Own, cx: &mut Context) {
+        self.is_sent = true;
+        let Some(&Record { group, epoch, .. }) = own.affiliation.record() else { return };
+        let (own_address, mut addresses) = (own.address(), own.affiliation.addresses());
+        addresses.extend_from_slice(probe.also);
+        addresses.retain(|address| Some(address) != own_address.as_ref());
+        self.sent.retain(|address, _| addresses.contains(address));
+        let primary = own_address.unwrap_or_else(|| (SEEN_HOST.into(), own.announced.1));
+        for address in addresses {
+            let is_due = self.sent.get(&address).is_none_or(|number| *number < self.number)
+                && !own.peers.awaits(&address, |request| matches!(request, Request::Probe { .. }));
+            let request =
+                || Request::Probe { group, epoch, number: self.number, primary: primary.clone(), commit: probe.commit };
+            if is_due && own.peers.ask(now_ms, cx, &address, request()) {
+                self.sent.insert(address, self.number);
+            }
+        }
+    }
+}
+
+/// What a probe tells, and who gets it besides the list.
+#[derive(Clone, Copy, Debug)]
+pub struct Probe<'a> {
+    pub commit: u64,
+    pub also: &'a [HostPort],
+}

@@ -1,0 +1,146 @@
+//! The record, which says in the stream who the voters are (rule 1), and positions in a group's data (rule 2).
+//!
+//! ```text
+//!   quorum <group> <epoch> <size> <id>@<host>:<port> …
+//! ```
+//! The size is `quorum-voters`. A size of 0 ends the group. An empty list, which `FORCE` writes, can neither commit nor elect.
+
+use crate::api::HostPort;
+use std::fmt;
+
+/// The form of a record, for the log.
+pub const RECORD_FORM: &str = "quorum <group> <epoch> <0|3|5> <id>@<host>:<port> ...";
+/// The most voters of a group.
+pub const VOTERS_MAX: usize = 5;
+const HOST_BYTES_MAX: usize = 255;
+
+/// The random name of a group, or the random id of a voter: sixteen hexadecimal digits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Id(pub u64);
+
+impl Id {
+    pub fn parse(word: &str) -> Option<Self> {
+        let is_hex = word.len() == 16 && word.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+        u64::from_str_radix(word, 16).ok().filter(|_| is_hex).map(Self)
+    }
+}
+
+impl fmt::Display for Id {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+/// A decimal number that fits an `i64`, so that sums of two cannot overflow.
+pub fn parse_number(word: &str) -> Option<u64> {
+    u64::try_from(base::num::parse_i64(word.as_bytes())?).ok()
+}
+
+/// A host that fits into a line of words, and a port that can be connected to.
+pub fn parse_host_port(host: &str, port: &str) -> Option<HostPort> {
+    let port = u16::try_from(parse_number(port)?).ok()?;
+    let address = (host.to_owned(), port);
+    is_address(&address).then_some(address)
+}
+
+/// Whether a record can hold this address.
+pub fn is_address((host, port): &HostPort) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && !b",=".contains(&byte);
+    *port != 0 && (1..=HOST_BYTES_MAX).contains(&host.len()) && host.bytes().all(is_plain)
+}
+
+/// `host:port`.
+pub fn parse_address(word: &str) -> Option<HostPort> {
+    word.rsplit_once(':').and_then(|(host, port)| parse_host_port(host, port))
+}
+
+/// The epoch of the last record and the replication offset, compared in that order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position {
+    pub epoch: u64,
+    pub offset: u64,
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "epoch {}, offset {}", self.epoch, self.offset)
+    }
+}
+
+/// An entry of the list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Voter {
+    pub id: Id,
+    pub address: HostPort,
+}
+
+impl fmt::Display for Voter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}@{}:{}", self.id, self.address.0, self.address.1)
+    }
+}
+
+/// See the module's description.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Record {
+    pub group: Id,
+    pub epoch: u64,
+    pub size: u8,
+    pub voters: Vec<Voter>,
+}
+
+impl Record {
+    pub fn parse(text: &str) -> Option<Self> {
+        let mut words = text.strip_prefix("quorum ")?.split(' ');
+        let group = Id::parse(words.next()?)?;
+        let epoch = parse_number(words.next()?).filter(|epoch| *epoch > 0)?;
+        let size = parse_number(words.next()?).filter(|size| [0, 3, 5].contains(size))? as u8;
+        let mut record = Self { group, epoch, size, voters: Vec::new() };
+        for word in words {
+            let (id, address) = word.split_once('@')?;
+            let id = Id::parse(id).filter(|id| !record.lists(*id) && record.voters.len() < VOTERS_MAX)?;
+            record.voters.push(Voter { id, address: parse_address(address)? });
+        }
+        // A lone voter would be its own majority.
+        (record.voters.len() != 1).then_some(record)
+    }
+
+    /// As the stream has it: a plain `PING` to other products.
+    pub fn encode(&self) -> Vec<u8> {
+        let text = self.to_string();
+        format!("*2\r\n$4\r\nPING\r\n${}\r\n{text}\r\n", text.len()).into_bytes()
+    }
+
+    pub fn is_closing(&self) -> bool {
+        self.size == 0
+    }
+
+    pub fn lists(&self, id: Id) -> bool {
+        self.voters.iter().any(|voter| voter.id == id)
+    }
+
+    /// How many voters are a majority of the list.
+    pub fn majority(&self) -> usize {
+        self.voters.len() / 2 + 1
+    }
+
+    /// Whether this holds for a majority of the list.
+    pub fn has_majority(&self, holds: impl Fn(Id) -> bool) -> bool {
+        self.voters.iter().filter(|voter| holds(voter.id)).count() >= self.majority()
+    }
+
+    /// The highest value that `count` voters have reached, or 0 if the list is shorter.
+    pub fn reached_by(&self, count: usize, value: impl Fn(Id) -> u64) -> u64 {
+        let mut values = [0; VOTERS_MAX];
+        values.iter_mut().zip(&self.voters).for_each(|(slot, voter)| *slot = value(voter.id));
+        values.sort_unstable();
+        values[VOTERS_MAX - count.max(1)]
+    }
+}
+
+impl fmt::Display for Record {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "quorum {} {} {}", self.group, self.epoch, self.size)?;
+        self.voters.iter().try_for_each(|voter| write!(f, " {voter}"))
+    }
+}

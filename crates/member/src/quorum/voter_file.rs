@@ -1,0 +1,98 @@
+//! The voter file: who a server is in its group, and what its data files are good for (rule 3).
+//!
+//! ```text
+//!   rekindle-voter 1
+//!   owner 127.0.0.1:6379
+//!   id 5f0c…e1
+//!   promised 7
+//!   claim synced | boot <id> | stopped <epoch> <offset> | nothing
+//!   group 3a9d…c4 <host>:<port> …        where to ask for the primary if the data is gone
+//!   checksum <CRC-64 of all before this line>
+//! ```
+
+use super::record::{Id, Position, VOTERS_MAX, parse_address, parse_number};
+use crate::api::HostPort;
+use crc_fast::{CrcAlgorithm, checksum};
+use std::fmt::Write;
+
+const HEADER: &str = "rekindle-voter 1";
+
+/// When the data files hold all that the server has acknowledged. The later a claim stands here, the less may be acknowledged under it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Claim {
+    /// Never.
+    Nothing,
+    /// Until the kernel with this boot id restarts: the append-only file is complete.
+    Boot(Id),
+    /// Always: the append-only file is complete, and synced before each acknowledgement.
+    Synced,
+    /// If they load to this position, at which the server has stopped.
+    Stopped(Position),
+}
+
+/// The kernel's boot id, shortened.
+pub fn boot_id(text: &str) -> Id {
+    Id(checksum(CrcAlgorithm::Crc64Redis, text.as_bytes()))
+}
+
+/// See the module's description.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VoterFile {
+    pub owner: String,
+    pub id: Id,
+    pub promised: u64,
+    pub claim: Claim,
+    pub group: Id,
+    pub peers: Vec<HostPort>,
+}
+
+fn checksum_line(body: &str) -> String {
+    format!("checksum {:016x}\n", checksum(CrcAlgorithm::Crc64Redis, body.as_bytes()))
+}
+
+impl VoterFile {
+    pub fn write(&self) -> String {
+        let Self { owner, id, promised, group, .. } = self;
+        let claim = match self.claim {
+            Claim::Nothing => "nothing".into(),
+            Claim::Boot(boot_id) => format!("boot {boot_id}"),
+            Claim::Synced => "synced".into(),
+            Claim::Stopped(Position { epoch, offset }) => format!("stopped {epoch} {offset}"),
+        };
+        let mut body = format!("{HEADER}\nowner {owner}\nid {id}\npromised {promised}\nclaim {claim}\ngroup {group}");
+        for (host, port) in &self.peers {
+            let _ = write!(body, " {host}:{port}");
+        }
+        body.push('\n');
+        let checksum = checksum_line(&body);
+        body + &checksum
+    }
+
+    /// Reads a file that is exactly as it was written.
+    pub fn parse(bytes: &[u8]) -> Option<Self> {
+        let text = str::from_utf8(bytes).ok()?;
+        let (body, checksum) = text.split_at(text.rfind("checksum ")?);
+        Self::parse_body(body).filter(|_| checksum == checksum_line(body))
+    }
+
+    /// Reads the lines before the checksum.
+    pub fn parse_body(body: &str) -> Option<Self> {
+        let mut lines = body.strip_prefix(HEADER)?.strip_prefix('\n')?.split_terminator('\n');
+        let mut field = |name: &str| lines.next()?.strip_prefix(name)?.strip_prefix(' ');
+        let (owner, id) = (field("owner")?.to_owned(), Id::parse(field("id")?)?);
+        let promised = parse_number(field("promised")?)?;
+        let claim = match field("claim")?.splitn(4, ' ').collect::<Vec<_>>()[..] {
+            ["nothing"] => Claim::Nothing,
+            ["boot", boot_id] => Claim::Boot(Id::parse(boot_id)?),
+            ["synced"] => Claim::Synced,
+            ["stopped", epoch, offset] => {
+                Claim::Stopped(Position { epoch: parse_number(epoch)?, offset: parse_number(offset)? })
+            }
+            _ => return None,
+        };
+        let mut words = field("group")?.split(' ');
+        let group = Id::parse(words.next()?)?;
+        let peers = words.by_ref().take(VOTERS_MAX).map(parse_address).collect::<Option<_>>()?;
+        (words.next().is_none() && lines.next().is_none()).then_some(Self { owner, id, promised, claim, group, peers })
+    }
+}

@@ -1,0 +1,186 @@
+//! The messages between members.
+//!
+//! ```text
+//!   REPLCONF quorum <state>                                        +<state>
+//!   QUORUM STATUS                                                  +<state>
+//!   QUORUM ELECT <group> <epoch> <id>                              +PROMISE <ms since last probe> <state> | +REFUSED <state>
+//!   QUORUM PROBE <group> <epoch> <number> <host> <port> [<commit>] +ALIVE <number> <id> | +REFUSED <state>
+//!   QUORUM STAND <group> <epoch>                                   +OK
+//!
+//!   <state>  <group|-> <id> <promised> <epoch> <offset> <role> <votes> <priority> <ms since last probe>
+//! ```
+//! A server whose data has no position names the epoch 0. A probe's host `-` stands for the address that it comes from.
+
+use super::api::PeerError;
+use super::record::{Id, Position, parse_host_port, parse_number};
+use crate::api::HostPort;
+use std::fmt;
+
+/// The form of a state, for errors.
+pub const STATE_FORM: &str =
+    "<group|-> <id> <promised> <epoch> <offset> <follower|candidate|primary|closed> <0|1> <priority> <ms>";
+/// The host of a probe whose sender does not know its own.
+pub const SEEN_HOST: &str = "-";
+
+/// What a server is to its peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Follower,
+    Candidate,
+    Primary,
+    /// Its last record has ended the group. A member that missed that record may still fetch it here.
+    Closed,
+}
+
+const ROLES: [(Role, &str); 4] = [
+    (Role::Follower, "follower"),
+    (Role::Candidate, "candidate"),
+    (Role::Primary, "primary"),
+    (Role::Closed, "closed"),
+];
+
+/// What a server says about itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PeerState {
+    pub group: Option<Id>,
+    pub id: Id,
+    pub promised: u64,
+    pub position: Option<Position>,
+    pub role: Role,
+    pub votes: bool,
+    pub priority: u32,
+    /// Since it last answered a probe, or started.
+    pub silent_ms: u64,
+}
+
+impl PeerState {
+    pub fn parse(text: &[u8]) -> Option<Self> {
+        let words: Vec<&str> = str::from_utf8(text).ok()?.splitn(10, ' ').collect();
+        let [group, id, promised, epoch, offset, role, votes, priority, silent_ms] = words[..] else { return None };
+        let position = Position { epoch: parse_number(epoch)?, offset: parse_number(offset)? };
+        Some(Self {
+            group: if group == "-" { None } else { Some(Id::parse(group)?) },
+            id: Id::parse(id)?,
+            promised: parse_number(promised).filter(|promised| *promised >= position.epoch)?,
+            position: (position.epoch > 0).then_some(position),
+            role: ROLES.iter().find(|(_, name)| *name == role)?.0,
+            votes: parse_number(votes).filter(|votes| *votes <= 1)? == 1,
+            priority: u32::try_from(parse_number(priority)?).ok()?,
+            silent_ms: parse_number(silent_ms)?,
+        })
+    }
+
+    /// Its group, unless that has ended.
+    pub fn open_group(&self) -> Option<Id> {
+        self.group.filter(|_| self.role != Role::Closed)
+    }
+}
+
+impl fmt::Display for PeerState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { id, promised, priority, silent_ms, .. } = self;
+        let Position { epoch, offset } = self.position.unwrap_or_default();
+        let (group, votes) = (self.group.map_or("-".into(), |group| group.to_string()), u8::from(self.votes));
+        let role = ROLES.iter().find(|(role, _)| *role == self.role).expect("each role has a name").1;
+        write!(f, "{group} {id} {promised} {epoch} {offset} {role} {votes} {priority} {silent_ms}")
+    }
+}
+
+/// The subcommands of `QUORUM`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Request {
+    Status,
+    Elect { group: Id, epoch: u64, candidate: Id },
+    Probe { group: Id, epoch: u64, number: u64, primary: HostPort, commit: u64 },
+    Stand { group: Id, epoch: u64 },
+}
+
+impl Request {
+    pub fn parse(words: &[&[u8]]) -> Result<Self, PeerError> {
+        let text = |at: usize| str::from_utf8(words.get(at)?).ok();
+        let (id, number) = (|at| Id::parse(text(at)?), |at| parse_number(text(at)?));
+        let is = |name: &str| text(0).is_some_and(|word| word.eq_ignore_ascii_case(name));
+        let has = |lengths: &[usize]| lengths.contains(&words.len()).then_some(());
+        let elect = || has(&[4]).and(Some(Self::Elect { group: id(1)?, epoch: number(2)?, candidate: id(3)? }));
+        let stand = || has(&[3]).and(Some(Self::Stand { group: id(1)?, epoch: number(2)? }));
+        let probe = || {
+            let (group, epoch, primary) = (id(1)?, number(2)?, parse_host_port(text(4)?, text(5)?)?);
+            let commit = if words.len() == 7 { number(6)? } else { 0 };
+            has(&[6, 7]).and(Some(Self::Probe { group, epoch, number: number(3)?, primary, commit }))
+        };
+        let (request, form) = match () {
+            () if is("status") => (has(&[1]).map(|()| Self::Status), "QUORUM STATUS"),
+            () if is("elect") => (elect(), "QUORUM ELECT <group> <epoch> <id>"),
+            () if is("probe") => (probe(), "QUORUM PROBE <group> <epoch> <number> <host> <port> [<commit offset>]"),
+            () if is("stand") => (stand(), "QUORUM STAND <group> <epoch>"),
+            () => (None, "QUORUM STATUS, ELECT, PROBE or STAND"),
+        };
+        request.ok_or(PeerError::Malformed(form))
+    }
+
+    /// The whole command.
+    pub fn words(&self) -> Vec<String> {
+        let text = match self {
+            Self::Status => "QUORUM STATUS".into(),
+            Self::Elect { group, epoch, candidate } => format!("QUORUM ELECT {group} {epoch} {candidate}"),
+            Self::Probe { group, epoch, number, primary: (host, port), commit } => {
+                format!("QUORUM PROBE {group} {epoch} {number} {host} {port} {commit}")
+            }
+            Self::Stand { group, epoch } => format!("QUORUM STAND {group} {epoch}"),
+        };
+        text.split(' ').map(str::to_owned).collect()
+    }
+
+    /// Reads the line that answers this request, unless it cannot be its answer.
+    pub fn parse_reply(&self, line: &[u8]) -> Option<Reply> {
+        let text = str::from_utf8(line.strip_prefix(b"+")?).ok()?;
+        let state = |text: &str| PeerState::parse(text.as_bytes());
+        match (self, text.split_once(' ')) {
+            (Self::Status, _) => state(text).map(Reply::State),
+            (Self::Stand { .. }, _) => (text == "OK").then_some(Reply::Ok),
+            (Self::Elect { .. } | Self::Probe { .. }, Some(("REFUSED", rest))) => state(rest).map(Reply::Refused),
+            (Self::Elect { group, epoch, .. }, Some(("PROMISE", rest))) => {
+                let (silent_ms, rest) = rest.split_once(' ')?;
+                let state = state(rest).filter(|state| state.group == Some(*group) && state.promised == *epoch)?;
+                Some(Reply::Promise(PeerState { silent_ms: parse_number(silent_ms)?, ..state }))
+            }
+            (Self::Probe { number, .. }, Some(("ALIVE", rest))) => {
+                let (_, id) = rest.split_once(' ').filter(|(answered, _)| parse_number(answered) == Some(*number))?;
+                Some(Reply::Alive(*number, Id::parse(id)?))
+            }
+            (Self::Elect { .. } | Self::Probe { .. }, _) => None,
+        }
+    }
+}
+
+/// The answer to a [`Request`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reply {
+    State(PeerState),
+    Promise(PeerState),
+    Refused(PeerState),
+    /// The probe's number, and who answers.
+    Alive(u64, Id),
+    Ok,
+}
+
+impl Reply {
+    pub fn state(&self) -> Option<&PeerState> {
+        match self {
+            Self::State(state) | Self::Promise(state) | Self::Refused(state) => Some(state),
+            Self::Alive(..) | Self::Ok => None,
+        }
+    }
+}
+
+impl fmt::Display for Reply {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::State(state) => state.fmt(f),
+            Self::Promise(state) => write!(f, "PROMISE {} {state}", state.silent_ms),
+            Self::Refused(state) => write!(f, "REFUSED {state}"),
+            Self::Alive(number, id) => write!(f, "ALIVE {number} {id}"),
+            Self::Ok => f.write_str("OK"),
+        }
+    }
+}

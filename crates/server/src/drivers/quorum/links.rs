@@ -1,0 +1,168 @@
+//! The connections that a member makes to other members. They use the credentials, the source address and the encryption of the
+//! replication link. Every reply is one line.
+
+use crate::dispatch::Context;
+use crate::io::Peer;
+use crate::os::log::log;
+use crate::os::worker::{self, LoopHandle};
+use member::HostPort;
+use member::quorum::Event;
+use net::{ConnId, DataSlot, How};
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+
+/// No reply of a member is longer, so a longer one closes the link.
+const LINE_BYTES_MAX: usize = 4096;
+/// The names whose working address is remembered.
+const NAMES_MAX: usize = 64;
+
+/// A peer's name has been resolved for this link.
+pub struct Resolved(u64, io::Result<Vec<SocketAddr>>);
+
+#[derive(Debug)]
+struct Link {
+    address: HostPort,
+    conn: Option<ConnId>,
+    is_open: bool,
+    /// The next line answers `AUTH`.
+    logs_in: bool,
+    input: Vec<u8>,
+    output: Vec<u8>,
+}
+
+/// See the module's description.
+pub struct Links {
+    threads: LoopHandle<Resolved>,
+    all: BTreeMap<u64, Link>,
+    /// For each name, how many of its addresses to skip. A link that never opens moves on to the next.
+    skips: BTreeMap<String, usize>,
+}
+
+fn report(cx: &mut Context, event: Event) {
+    cx.handle(member::Event::Quorum(event));
+}
+
+impl Links {
+    pub(super) fn new(threads: LoopHandle<Resolved>) -> Self {
+        Self { threads, all: BTreeMap::new(), skips: BTreeMap::new() }
+    }
+
+    pub(super) fn open(&mut self, cx: &mut Context, link: u64, (host, port): HostPort) {
+        let (user, password) = (cx.engine.config.primaryuser.get(), cx.engine.config.primaryauth.get());
+        let (logs_in, mut output) = (!password.is_empty(), Vec::new());
+        if logs_in {
+            let words: Vec<&str> = ["AUTH", user, password].into_iter().filter(|word| !word.is_empty()).collect();
+            resp::encode_command(&mut output, words.into_iter().map(str::as_bytes));
+        }
+        let address = (host.clone(), port);
+        self.all.insert(link, Link { address, conn: None, is_open: false, logs_in, input: Vec::new(), output });
+        if let Ok(ip) = host.parse::<IpAddr>() {
+            return self.resolved(cx, Resolved(link, Ok(vec![(ip, port).into()])));
+        }
+        let work = move |handle: &LoopHandle<_>| {
+            handle.send(Resolved(link, (host.as_str(), port).to_socket_addrs().map(Iterator::collect)));
+        };
+        worker::start("rk-resolve", self.threads.clone(), work, move |why| {
+            vec![Resolved(link, Err(io::Error::other(why)))]
+        });
+    }
+
+    /// Connects to one of the addresses that a name has.
+    pub fn resolved(&mut self, cx: &mut Context, Resolved(number, addresses): Resolved) {
+        let Some(link) = self.all.get_mut(&number) else { return };
+        let (host, config) = (&link.address.0, &cx.engine.config);
+        let connector = cx.encryption.connector(config).map(|all| all.for_host(host));
+        let skip = self.skips.get(host).copied().unwrap_or(0);
+        let connected = addresses.and_then(|mut addresses| {
+            addresses.sort();
+            let address =
+                addresses.get(skip % addresses.len().max(1)).ok_or(io::Error::other("the name has no address"))?;
+            cx.connections.connect(Peer::Voter, *address, config.bind_source_addr.0, connector.as_ref())
+        });
+        match connected {
+            Ok(conn) => link.conn = Some(conn),
+            Err(error) => self.fail(cx, number, error.to_string()),
+        }
+    }
+
+    fn number_of(&self, conn: ConnId) -> Option<u64> {
+        self.all.iter().find(|(_, link)| link.conn == Some(conn)).map(|(number, _)| *number)
+    }
+
+    /// The connection is made, or could not be.
+    pub fn connected(&mut self, cx: &mut Context, conn: ConnId, result: io::Result<()>) {
+        let Some(number) = self.number_of(conn) else { return };
+        if let Err(error) = result {
+            return self.fail(cx, number, error.to_string());
+        }
+        if let Err(error) = cx.connections.connected(conn) {
+            log!(Verbose, "Can't set TCP_NODELAY on a link to a voter: {error}");
+        }
+        self.all.get_mut(&number).expect("it was just found").is_open = true;
+        self.flush(cx, conn);
+    }
+
+    /// The member has few requests open on a link, so the output is small.
+    pub(super) fn send(&mut self, cx: &mut Context, number: u64, words: &[String]) {
+        let Some(link) = self.all.get_mut(&number) else { return };
+        resp::encode_command(&mut link.output, words.iter().map(String::as_bytes));
+        link.conn.into_iter().for_each(|conn| self.flush(cx, conn));
+    }
+
+    /// Sends what is queued, unless a send is under way.
+    pub fn flush(&mut self, cx: &mut Context, id: ConnId) {
+        let link = self.all.values_mut().find(|link| link.conn == Some(id) && link.is_open && !link.output.is_empty());
+        if let (Some(link), Some(conn)) = (link, cx.connections.get_mut(id).filter(|conn| !conn.is_sending())) {
+            let output = std::mem::replace(&mut link.output, conn.take_spare());
+            cx.connections.send(id, output, How::default());
+        }
+    }
+
+    /// Reports each line that has arrived.
+    pub fn received(&mut self, cx: &mut Context, conn: ConnId, slot: DataSlot) {
+        let Some(number) = self.number_of(conn) else { return };
+        let link = self.all.get_mut(&number).expect("it was just found");
+        link.input.extend_from_slice(cx.connections.net().data(slot));
+        let mut at = 0;
+        while let Some(len) = link.input[at..].iter().position(|byte| *byte == b'\n') {
+            let line = link.input[at..at + len].trim_ascii_end().to_vec();
+            at += len + 1;
+            if !std::mem::take(&mut link.logs_in) {
+                report(cx, Event::Answered { link: number, line });
+            } else if line.starts_with(b"-") {
+                let reply = base::private::reply_of_peer(&line[..line.len().min(200)]);
+                let why = format!("AUTH gets {} (check masterauth and masteruser)", reply.escape_debug());
+                return self.fail(cx, number, why);
+            }
+        }
+        link.input.drain(..at);
+        if link.input.len() > LINE_BYTES_MAX {
+            self.fail(cx, number, "its reply does not end".into());
+        }
+    }
+
+    /// The peer has closed a connection, or it broke.
+    pub fn lost(&mut self, cx: &mut Context, conn: ConnId, error: Option<io::Error>) {
+        match self.number_of(conn) {
+            Some(number) => self.fail(cx, number, error.map_or("Connection closed".into(), |error| error.to_string())),
+            None => cx.discard(conn),
+        }
+    }
+
+    pub(super) fn close(&mut self, cx: &mut Context, number: u64) {
+        let Some(Link { address: (host, _), conn, is_open, .. }) = self.all.remove(&number) else { return };
+        if !is_open && host.parse::<IpAddr>().is_err() {
+            if self.skips.len() >= NAMES_MAX {
+                self.skips.clear();
+            }
+            *self.skips.entry(host).or_default() += 1;
+        }
+        conn.into_iter().for_each(|conn| cx.discard(conn));
+    }
+
+    fn fail(&mut self, cx: &mut Context, link: u64, why: String) {
+        self.close(cx, link);
+        report(cx, Event::Closed { link, why });
+    }
+}
