@@ -5,6 +5,7 @@
 mod commands;
 mod memory;
 mod persistence;
+mod quorum;
 mod replication;
 mod sentinel;
 mod server;

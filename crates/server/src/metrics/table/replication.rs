@@ -3,9 +3,10 @@
 //! Charts search this section with `grep role` and `grep master_link_status`, so no other field may contain these words. Operators take
 //! the fields of `slaveN` by position.
 
-use super::{Labels, RECORD_ID, Snapshot, Source, Value, rows};
+use super::{Labels, RECORD_ID, Snapshot, Source, Value, quorum, rows};
 use crate::drivers::replication::link::SyncReason;
 use crate::drivers::replication::spill::Spill;
+use member::quorum::State;
 
 const PRIMARY: Labels = &[("master_host", "master_host"), ("master_port", "master_port")];
 const LINK: Labels = &[PRIMARY[0], PRIMARY[1], ("read_only", "slave_read_only")];
@@ -14,8 +15,8 @@ const REPLICA_STATE: Labels = &[REPLICA[0], REPLICA[1], ("slave_state", "state")
 const SYNC: Labels = &[("reason", "master_sync_last_reason"), ("way", "master_sync_last_way")];
 const REASON: Labels = &[("reason", RECORD_ID)];
 
-pub(super) fn replication(Source { services, e, .. }: Source, out: &mut Snapshot) {
-    let now_ms = e.steady_ms;
+pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut Snapshot) {
+    let (now_ms, group) = (e.steady_ms, quorum::report(source));
     rows!(out, "role" => if services.membership.node().is_replica() { "slave" } else { "master" };);
     if let Some(link) = services.membership.node().link() {
         let (host, port) = link.primary();
@@ -50,8 +51,10 @@ pub(super) fn replication(Source { services, e, .. }: Source, out: &mut Snapshot
             let down_s = link.down_since_ms().map_or(-1, |since_ms| (now_ms - since_ms) / 1000);
             rows!(out, "master_link_down_since_seconds" => down_s;);
         }
+        // Redis's sentinels know of no other way to pass over a member that cannot stand.
+        let may_lead = group.can_stand || group.state == State::Off;
         rows!(out,
-            "slave_priority" => e.config.replica_priority.get(),
+            "slave_priority" => if may_lead { e.config.replica_priority.get() } else { 0 },
                 Gauge "redis_slave_priority": "The priority for promotion: lowest first, 0 never.";
             "slave_read_only" => e.config.replica_read_only;
             "replica_announced" => e.config.replica_announced;
@@ -163,4 +166,5 @@ pub(super) fn replication(Source { services, e, .. }: Source, out: &mut Snapshot
         "_" => e.stats.promotions,
             Counter "rekindle_promotions_total": "Times that this server changed from replica to primary.";
     );
+    quorum::quorum(source, group, out);
 }

@@ -1,0 +1,65 @@
+//! Metrics of the commit quorum, at the end of the section on replication. Outside a group only `quorum_state` appears.
+
+use super::{Labels, RECORD_ID, Snapshot, Source, rows};
+use crate::dispatch::membership::now;
+use member::quorum::{Report, State};
+
+const STATE: Labels = &[("state", RECORD_ID)];
+
+pub(super) fn report(Source { services, e, .. }: Source) -> Report {
+    services.membership.quorum_report(now(e))
+}
+
+pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapshot) {
+    rows!(out, "quorum_state" => report.state.name(););
+    if report.state == State::Off {
+        return;
+    }
+    for state in State::ALL.into_iter().filter(|state| *state != State::Off) {
+        out.record("", state.name(), |out| {
+            rows!(out,
+                "_" => state == report.state,
+                    Gauge "rekindle_quorum_state" by STATE: "1 for the state that this server has in its commit quorum.";
+            );
+        });
+    }
+    let is_primary = report.voters_up > 0;
+    rows!(out,
+        "quorum_group" => report.group;
+        "quorum_id" => report.id;
+        "quorum_epoch" => report.epoch,
+            Gauge "rekindle_quorum_epoch": "The epoch of the last record in this server's data.";
+        "quorum_promised_epoch" => report.promised_epoch;
+        "quorum_commit_offset" => report.commit_offset,
+            Gauge "rekindle_quorum_commit_offset": "The replication offset that is known to be committed.";
+        "quorum_voters" => report.voters.len(),
+            Gauge "rekindle_quorum_voters": "Voters in the list.";
+        "quorum_voters_up" => report.voters_up;
+        "_" => e.config.quorum_voters.get(),
+            Gauge "rekindle_quorum_voters_wanted": "The option quorum-voters.";
+        "quorum_is_voter" => report.is_voter,
+            Gauge "rekindle_quorum_is_voter": "1 if the list has this server's id.";
+        "quorum_can_stand" => report.can_stand;
+        "quorum_elections" => report.counts.elections,
+            Counter "rekindle_quorum_elections_total": "Epochs that this server has stood for.";
+        "quorum_elections_won" => report.counts.elections_won,
+            Counter "rekindle_quorum_elections_won_total": "Epochs that this server has won.";
+        "quorum_timeouts" => report.counts.timeouts,
+            Counter "rekindle_quorum_timeouts_total": "Times that this primary could not commit for quorum-timeout.";
+        "quorum_held_bytes" => report.held_bytes,
+            Gauge "rekindle_quorum_held_bytes": "Replies that wait for their commit.";
+        "_" => &e.stats.commit_waits,
+            Histogram "rekindle_quorum_commit_wait_seconds": "For each release of replies that waited for their commit, the longest wait.";
+    );
+    if is_primary {
+        rows!(out,
+            "_" => report.voters_up,
+                Gauge "rekindle_quorum_voters_up": "On the primary, the voters that acknowledge and answer its probes, itself included.";
+        );
+    }
+    for (i, (id, (host, port))) in report.voters.into_iter().enumerate() {
+        out.record("quorum_voter", i, |out| {
+            rows!(out, "id" => id; "host" => host; "port" => port;);
+        });
+    }
+}
