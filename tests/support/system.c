@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/prctl.h>
 
 #define REAL(name) ((__typeof__(name) *)dlsym(RTLD_NEXT, #name))
 
@@ -23,7 +24,10 @@ int flock(int fd, int operation) {
 int pthread_create(pthread_t *thread, const pthread_attr_t *attributes, void *(*run)(void *), void *argument) {
     static _Atomic int started;
     const char *max = getenv("THREADS_MAX");
-    if (max && started++ >= atoi(max)) return EAGAIN;
+    /* The allocator's first thread starts its others at any moment, so they would take different places in each run. */
+    char creator[16] = "";
+    prctl(PR_GET_NAME, creator);
+    if (max && strcmp(creator, "jemalloc_bg_thd") != 0 && started++ >= atoi(max)) return EAGAIN;
     return REAL(pthread_create)(thread, attributes, run, argument);
 }
 
