@@ -1,1 +1,192 @@
-//! What the fuzz targets run.
+//! What the fuzz targets of the commit quorum run: `quorum_messages`, `quorum_record` and `voter_file`.
+
+use super::record::Record;
+use super::voter_file::VoterFile;
+use super::{Action, Event, Introduction, PeerAnswer, PeerRequest, State};
+use crate::{Loaded, Member, Now, Settings, Start};
+use repl::{ReplicaId, ReplicationId};
+use std::collections::{BTreeMap, VecDeque};
+
+const GROUP: &str = "00000000000000aa";
+
+/// A record that is read is written back the same, and fits the limit of the stream's reader.
+///
+/// # Panics
+/// If not.
+pub fn fuzz_record(data: &[u8]) {
+    let Some(record) = str::from_utf8(data).ok().and_then(Record::parse) else { return };
+    assert_eq!(record.to_string().as_bytes(), data);
+    assert!(data.len() <= 4096 && record.encode().ends_with(&[data, b"\r\n"].concat()));
+    assert!(record.voters.is_empty() || record.majority() >= 2);
+}
+
+/// A voter file that is read is written back the same, and no longer read once a byte has changed.
+///
+/// # Panics
+/// If not.
+pub fn fuzz_voter_file(data: &[u8]) {
+    if let Some(file) = VoterFile::parse(data) {
+        assert_eq!(VoterFile::parse(file.write().as_bytes()), Some(file));
+    }
+    // The fuzzer would not find a checksum.
+    let Some(file) = str::from_utf8(data).ok().and_then(VoterFile::parse_body) else { return };
+    let mut bytes = file.write().into_bytes();
+    assert_eq!(VoterFile::parse(&bytes), Some(file));
+    let at = data.iter().map(|byte| usize::from(*byte)).sum::<usize>() % bytes.len();
+    bytes[at] ^= 1;
+    assert_eq!(VoterFile::parse(&bytes), None);
+}
+
+/// A member of a group of three, and the driver around it.
+struct Server {
+    member: Member,
+    ms: i64,
+    file: Option<String>,
+    /// The port behind each link, and its unanswered requests.
+    links: BTreeMap<u64, (u16, VecDeque<Vec<String>>)>,
+}
+
+impl Server {
+    fn start(file: Option<String>) -> Self {
+        let member = Member::new([7; 20], Settings::default());
+        let mut server = Self { member, ms: 1000, file, links: BTreeMap::new() };
+        let voter_file = server.file.clone().map(String::into_bytes);
+        let quorum = super::Start { voters: 3, voter_file, owner: "owner".into(), boot_id: None };
+        let own = server.member.quorum_report(server.now()).id;
+        let record = Some(format!("quorum {GROUP} 1 3 {own}@a:1 0000000000000002@b:2 0000000000000003@c:3"));
+        let position = Some((ReplicationId::from_random([1; 20]), 100));
+        server.handle(crate::Event::Start(Box::new(Start {
+            follows: Some(("b".into(), 2)),
+            quorum,
+            ..Start::default()
+        })));
+        server.handle(crate::Event::Loaded(Box::new(Loaded { position, record, ..Loaded::default() })));
+        server.handle(crate::Event::Installed { is_empty: false });
+        server
+    }
+
+    fn now(&self) -> Now {
+        Now { ms: self.ms, ns: self.ms as u64 * 1_000_000, unix_s: 0 }
+    }
+
+    fn handle(&mut self, event: crate::Event) {
+        self.member.handle(self.now(), event);
+    }
+
+    /// The end of a round, `ms` later.
+    fn pass(&mut self, ms: i64) {
+        self.ms += ms;
+        self.handle(crate::Event::Tick { has_sentinel_subscriber: false });
+        self.member.commit(self.now(), self.ms, &mut Vec::new());
+        self.handle(crate::Event::Append);
+        while let Some(action) = self.member.poll() {
+            let crate::Action::Quorum(action) = action else { continue };
+            match action {
+                Action::Open { link, address: (_, port) } => _ = self.links.insert(link, (port, VecDeque::new())),
+                Action::Send { link, words } => {
+                    self.links.get_mut(&link).into_iter().for_each(|(_, open)| open.push_back(words.clone()))
+                }
+                Action::Close { link } => _ = self.links.remove(&link),
+                Action::Store(text) => self.store(text),
+                Action::CloseClients => {}
+            }
+        }
+    }
+
+    fn store(&mut self, text: Option<String>) {
+        assert!(text.iter().all(|text| VoterFile::parse(text.as_bytes()).is_some()), "the next start reads {text:?}");
+        self.file = text;
+        self.handle(crate::Event::Quorum(Event::Stored { is_stored: true }));
+    }
+
+    fn request(&mut self, line: &[u8], has_right: bool) {
+        let words: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
+        let summary = |member: &Member, now| (format!("{:?}", member.quorum_report(now)), member.status(0));
+        let before = summary(&self.member, self.now());
+        match self.member.answer_peer(self.now(), PeerRequest { words: &words, seen_ip: "b", has_right }) {
+            PeerAnswer::Line(line) => assert!(has_right && !line.contains(['\r', '\n'])),
+            PeerAnswer::Error(_) => assert_eq!(summary(&self.member, self.now()), before),
+            PeerAnswer::AfterStore(text) => self.store(Some(text)),
+        }
+    }
+
+    /// Answers the oldest request on the link to this port. Returns whether there was one.
+    fn answer(&mut self, port: u16, line: impl FnOnce(&[String]) -> Vec<u8>) -> bool {
+        let mut links = self.links.iter_mut().filter(|(_, (to, _))| *to == port);
+        let Some((link, words)) = links.find_map(|(link, (_, open))| Some((*link, open.pop_front()?))) else {
+            return false;
+        };
+        self.handle(crate::Event::Quorum(Event::Answered { link, line: line(&words) }));
+        true
+    }
+
+    /// Whether the server becomes the primary when it is told to, and both other voters are behind it and agree.
+    fn can_win(&mut self) -> bool {
+        for _ in 0..100 {
+            self.member.promote(self.now(), false).expect("it has its data");
+            self.pass(100);
+            if !self.member.node().is_replica() {
+                return true;
+            }
+            for port in [2, 3] {
+                let state = |promised: &str| format!("{GROUP} {port:016x} {promised} 1 0 follower 1 100 9999");
+                let agree = |words: &[String]| match words[1].as_str() {
+                    "ELECT" => format!("+PROMISE 9999 {}", state(&words[3])).into_bytes(),
+                    _ => format!("+{}", state("1")).into_bytes(),
+                };
+                while self.answer(port, agree) {}
+            }
+        }
+        false
+    }
+}
+
+/// Each line is a message to a member, of the kind that its first byte says. Afterwards the member can still win an election, and so
+/// it can after a restart.
+///
+/// # Panics
+/// If it cannot, or a message that is refused has changed it.
+pub fn fuzz_messages(data: &[u8]) {
+    let mut server = Server::start(None);
+    let client = ReplicaId { number: 1, slot: 1 };
+    for (kind, line) in data.split(|byte| *byte == b'\n').take(64).filter_map(<[u8]>::split_first) {
+        match kind {
+            b'q' | b'n' => server.request(line, *kind == b'q'),
+            b'2' | b'3' => _ = server.answer(u16::from(kind - b'0'), |_| line.to_vec()),
+            b'i' => {
+                let from = Introduction { state: line, seen_ip: "c", own_ip: "a", has_right: true };
+                _ = server.member.introduce(server.now(), client, from);
+            }
+            b'a' => {
+                let epoch = base::num::parse_i64(line).map_or(0, i64::unsigned_abs);
+                server.handle(crate::Event::Quorum(Event::Acknowledged { replica: client, offset: 100, epoch }));
+            }
+            b's' => server.member.promote(server.now(), false).expect("it has its data"),
+            b'w' => assert!(server.can_win()),
+            _ => server.pass(line.len() as i64 * 100),
+        }
+        server.pass(1);
+        assert_ne!(server.member.quorum_report(server.now()).state, State::Off);
+    }
+    assert!(server.can_win());
+    assert!(Server::start(server.file).can_win());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_corpora_run() {
+        let targets = [
+            ("quorum_messages", fuzz_messages as fn(&[u8])),
+            ("quorum_record", fuzz_record),
+            ("voter_file", fuzz_voter_file),
+        ];
+        for (name, target) in targets {
+            let folder = format!("{}/../../fuzz/corpus/{name}", env!("CARGO_MANIFEST_DIR"));
+            let files = std::fs::read_dir(&folder).unwrap().map(|file| std::fs::read(file.unwrap().path()).unwrap());
+            assert!(files.map(|bytes| target(&bytes)).count() > 0, "{folder} is empty");
+        }
+    }
+}
