@@ -221,3 +221,45 @@ tests:
       - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{alertname="RekindleOutOfMemory",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_quorum_epoch{group="healthy",instance="healthy"}', values: 1x40}
+      - {series: 'rekindle_quorum_epoch{group="sick",instance="sick"}', values: 1x40}
+      - {series: 'rekindle_quorum_state{group="healthy",instance="healthy",state="leading"}', values: 1x40}
+      - {series: 'rekindle_quorum_state{group="sick",instance="sick",state="leading"}', values: 1x9 0x30}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleNoCommitQuorum",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_quorum_voters_wanted{group="healthy",instance="healthy"}', values: 3x40}
+      - {series: 'rekindle_quorum_voters_wanted{group="sick",instance="sick"}', values: 3x40}
+      - {series: 'rekindle_quorum_voters_up{group="healthy",instance="healthy"}', values: 3x17 2 3x20}
+      - {series: 'rekindle_quorum_voters_up{group="sick",instance="sick"}', values: 2x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleVoterMissing",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_quorum_elections_total{group="healthy",instance="healthy"}', values: 0x15 2x25}
+      - {series: 'rekindle_quorum_elections_total{group="sick",instance="sick"}', values: 0+1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleRepeatedElections",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_quorum_commit_wait_seconds_count{group="healthy",instance="healthy"}', values: 0+1000x40}
+      - {series: 'rekindle_quorum_commit_wait_seconds_count{group="sick",instance="sick"}', values: 0+1000x40}
+      - {series: 'rekindle_quorum_commit_wait_seconds_sum{group="healthy",instance="healthy"}', values: 0+1x40}
+      - {series: 'rekindle_quorum_commit_wait_seconds_sum{group="sick",instance="sick"}', values: 0+100x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleSlowCommits",group="sick"}', value: 1}]

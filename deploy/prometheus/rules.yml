@@ -79,6 +79,37 @@ groups:
           summary: "{{ $labels.instance }} delays writes for a slow replica"
           description: Find it by rekindle_replica_lag_bytes.
 
+      - alert: RekindleNoCommitQuorum
+        expr: count by (group) (rekindle_quorum_epoch) unless count by (group) (rekindle_quorum_state{state=~"leading|closing"} == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The group {{ $labels.group }} has no primary that can commit"
+          description: Bring a majority of the voters back. If a majority has lost its data, see REPLICAOF NO ONE FORCE.
+
+      - alert: RekindleVoterMissing
+        expr: rekindle_quorum_voters_up < rekindle_quorum_voters_wanted
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} lacks a voter"
+          description: One more failure may stop the group. Restart no other voter; start the missing one or a replacement.
+
+      - alert: RekindleRepeatedElections
+        expr: sum by (group) (increase(rekindle_quorum_elections_total[10m])) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "The group {{ $labels.group }} keeps electing"
+          description: Look for stalls or lost packets, or raise quorum-failover-after.
+
+      - alert: RekindleSlowCommits
+        expr: rate(rekindle_quorum_commit_wait_seconds_sum[5m]) / rate(rekindle_quorum_commit_wait_seconds_count[5m]) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Replies of {{ $labels.instance }} wait more than 50 ms for a majority"
+          description: Check the network, the CPU and the disks of the voters.
+
       - alert: RekindleMemoryNearLimit
         expr: redis_memory_used_bytes / (redis_memory_max_bytes > 0) > 0.9 and on (instance) redis_instance_info{maxmemory_policy="noeviction"}
         for: 5m

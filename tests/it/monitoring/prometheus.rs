@@ -86,10 +86,16 @@ fn dashboards_show_data_and_alerts_fire_at_a_failover() {
             if !has_result(port, &query) && file.ends_with(".json") {
                 expect(&query);
             }
-            // An alert has no result while all is well, but its series must exist. This group has neither Cluster nor TLS.
+            // An alert has no result while all is well, but its series must exist. This group has no Cluster, TLS or commit quorum.
             let words = query.split(|c: char| !c.is_alphanumeric() && c != '_');
             let names = words.filter(|word| word.starts_with("redis_") || word.starts_with("rekindle_"));
-            names.filter(|name| !name.contains("_cluster_") && !name.contains("_certificate_")).for_each(expect);
+            names
+                .filter(|name| {
+                    !["_cluster_", "_certificate_", "_quorum_"]
+                        .iter()
+                        .any(|part| name.contains(part) && !name.contains("_sentinel_"))
+                })
+                .for_each(expect);
         }
         println!("{} queries of {file}", queries(&file).len());
     }
