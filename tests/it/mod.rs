@@ -45,6 +45,7 @@ mod pages;
 mod positions;
 mod process;
 mod protocol;
+mod quorum;
 mod rdb_files;
 mod read_back;
 mod receiving;

@@ -1,0 +1,158 @@
+//! Which replies wait for a majority, and what becomes of them without one (rules 15 to 17).
+
+use super::{Voters, state};
+use crate::support::client::{bulk, is_closing, text};
+use crate::support::{Client, PATIENCE, Server};
+use resp::Value;
+use std::time::Duration;
+
+fn is_silent(client: &mut Client) -> bool {
+    client.set_limit(Duration::from_millis(20));
+    let is_silent = client.try_reply().is_err_and(|error| !is_closing(error.kind()));
+    client.set_limit(PATIENCE);
+    is_silent
+}
+
+fn is_closed_without_reply(client: &mut Client) -> bool {
+    client.try_reply().is_err_and(|error| is_closing(error.kind()))
+}
+
+/// The last text of a message.
+fn payload(message: Value) -> String {
+    match message {
+        Value::Array(mut parts) | Value::Push(mut parts) => payload(parts.pop().unwrap()),
+        other => text(&other),
+    }
+}
+
+/// Sends a command on a new connection, and waits until the server has run it.
+fn begin(group: &Voters, server: &Server, words: &[&str]) -> Client {
+    let mut client = server.client();
+    let id = match client.call(&["CLIENT", "ID"]) {
+        Value::Int(id) => id.to_string(),
+        other => panic!("{other:?}"),
+    };
+    client.send(words);
+    group.wait(|| !server.text(&["CLIENT", "LIST", "ID", &id]).contains("cmd=client|id"));
+    client
+}
+
+#[test]
+fn nothing_that_depends_on_data_leaves_before_a_majority_has_it() {
+    let group = Voters::start(&["--notify-keyspace-events", "KA", "--enable-debug-command", "yes"]);
+    let primary = &group.0[0];
+    primary.ok(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
+    primary.ok(&["SET", "expired", "v", "PX", "1"]);
+    let listen = |words: &[&str]| {
+        let mut client = primary.client();
+        client.call(words);
+        client
+    };
+    let (mut events, mut hellos) =
+        (listen(&["SUBSCRIBE", "__keyspace@0__:k"]), listen(&["SUBSCRIBE", "__sentinel__:hello"]));
+    let mut tracker = listen(&["HELLO", "3"]);
+    tracker.ok(&["CLIENT", "TRACKING", "ON"]);
+    tracker.call(&["GET", "k"]);
+    let woken = begin(&group, primary, &["BLPOP", "list", "0"]);
+    let mut named = primary.client();
+    named.ok(&["CLIENT", "SETNAME", "sentinel-1-cmd"]);
+    group.signal_replicas("STOP");
+
+    let commands: [(&[&str], Value); 8] = [
+        (&["SET", "k", "v"], Value::Simple(b"OK".into())),
+        (&["GET", "k"], bulk("v")),
+        (&["SETNX", "k", "other"], Value::Int(0)),
+        (&["EXISTS", "expired"], Value::Int(0)),
+        (&["RPUSH", "list", "item"], Value::Int(1)),
+        (&["DBSIZE"], Value::Int(1)),
+        (&["OBJECT", "ENCODING", "k"], bulk("embstr")),
+        (&["EVAL", "return redis.call('GET', 'k')", "0"], bulk("v")),
+    ];
+    let mut held: Vec<_> = commands.iter().map(|(words, _)| begin(&group, primary, words)).collect();
+    named.send(&["GET", "k"]);
+    held.extend([woken, named]);
+    assert!(held.iter_mut().chain([&mut events, &mut tracker]).all(is_silent));
+    // What uses no data passes, or neither operators nor sentinels could act.
+    for words in [&["PING"][..], &["CONFIG", "GET", "port"], &["ROLE"], &["PUBLISH", "__sentinel__:hello", "hi"]] {
+        assert!(!matches!(primary.call(words), Value::Error(_)));
+    }
+    assert_eq!(payload(hellos.reply()), "hi");
+    assert!(primary.number("quorum_held_bytes") > 0);
+
+    group.0[1].signal("CONT");
+    for (client, (words, reply)) in held.iter_mut().zip(commands) {
+        assert_eq!(client.reply(), reply, "{words:?}");
+    }
+    assert_eq!(held[8].reply(), Value::Array(vec![bulk("list"), bulk("item")]));
+    assert_eq!(held[9].reply(), bulk("v"));
+    assert_eq!([payload(events.reply()), payload(tracker.reply())], ["set", "k"]);
+}
+
+#[test]
+fn under_confirm_a_read_of_committed_data_waits_for_a_majority() {
+    let group = Voters::start(&["--quorum-reads", "confirm"]);
+    group.0[0].ok(&["SET", "k", "v"]);
+    group.signal_replicas("STOP");
+    let mut reader = begin(&group, &group.0[0], &["GET", "k"]);
+    assert!(is_silent(&mut reader));
+    group.0[2].signal("CONT");
+    assert_eq!(reader.reply(), bulk("v"));
+}
+
+#[test]
+fn after_the_timeout_waiting_clients_are_closed_and_nothing_runs_until_a_majority_is_back() {
+    let group = Voters::start(&[]);
+    let primary = &group.0[0];
+    primary.ok(&["SET", "kept", "v"]);
+    let mut writer = primary.client();
+    group.signal_replicas("STOP");
+    writer.send(&["SET", "doubtful", "v"]);
+    group.wait(|| primary.number("quorum_held_bytes") > 0);
+    primary.ok(&["CONFIG", "SET", "quorum-timeout", "100"]);
+    assert!(is_closed_without_reply(&mut writer), "an error would say that the write did not run");
+    assert_eq!((state(primary).as_str(), primary.number("quorum_timeouts")), ("no-quorum", 1));
+    for words in [&["GET", "kept"][..], &["SET", "refused", "v"], &["EVAL", "return 1", "0"]] {
+        assert!(primary.text(words).starts_with("MASTERDOWN"), "{words:?}");
+    }
+    let mut sentinel = primary.client();
+    assert_eq!(sentinel.text(&["PING"]), "PONG");
+    sentinel.ok(&["CLIENT", "SETNAME", "sentinel-1-cmd"]);
+    assert!(sentinel.text(&["PING"]).starts_with("NOQUORUM"));
+
+    primary.ok(&["CONFIG", "SET", "quorum-timeout", "60000"]);
+    group.signal_replicas("CONT");
+    group.wait_for(0, "leading");
+    assert_eq!(primary.int(&["EXISTS", "kept", "doubtful", "refused"]), 2);
+    assert_eq!(sentinel.text(&["PING"]), "PONG");
+}
+
+#[test]
+fn held_replies_have_a_memory_bound() {
+    let group = Voters::start(&["--quorum-reads", "confirm"]);
+    let primary = &group.0[0];
+    primary.int(&["SETRANGE", "big", &(16 << 20).to_string(), "x"]);
+    group.signal_replicas("STOP");
+    let mut readers: Vec<_> = (0..16).map(|_| begin(&group, primary, &["GET", "big"])).collect();
+    group.wait(|| {
+        let mut client = begin(&group, primary, &["STRLEN", "big"]);
+        !is_silent(&mut client) && primary.text(&["GET", "big"]).starts_with("MASTERDOWN")
+    });
+    assert!(primary.number("quorum_held_bytes") < 257 << 20);
+    group.signal_replicas("CONT");
+    assert_eq!(readers[0].reply().as_bytes().map(<[u8]>::len), Some((16 << 20) + 1));
+    assert_eq!(primary.int(&["STRLEN", "big"]), (16 << 20) + 1);
+}
+
+#[test]
+fn a_primary_that_steps_down_closes_its_clients_and_serves_nothing_until_it_follows() {
+    let group = Voters::start(&[]);
+    let primary = &group.0[0];
+    let mut idle = primary.client();
+    group.signal_replicas("STOP");
+    let mut writer = begin(&group, primary, &["SET", "doubtful", "v"]);
+    // The write before the command is in the same batch, so the gate has not seen its reply when the role changes.
+    let mut operator = primary.client();
+    operator.raw(format!("SET late v\r\nREPLICAOF 127.0.0.1 {}\r\n", group.0[1].port).as_bytes()).unwrap();
+    assert!([&mut operator, &mut writer, &mut idle].into_iter().all(is_closed_without_reply));
+    assert!(primary.client().text(&["GET", "doubtful"]).starts_with("MASTERDOWN"));
+}

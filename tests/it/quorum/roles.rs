@@ -1,0 +1,213 @@
+//! Founding, elections, handover, changes of the list, and ending a group (rules 7 to 14 and 18).
+
+use super::{Voters, state, voter_file};
+use crate::it::monitoring::{get, monitored};
+use crate::support::client::{bulk, texts};
+use crate::support::sentinel::{Group, Sentinel};
+use crate::support::session::document;
+use crate::support::{Product, Server, have, ours, redis};
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+#[test]
+fn a_server_that_starts_with_the_option_is_neither_ready_nor_serves_before_it_is_in_the_committed_list() {
+    let (primary, admin) = monitored(&["--quorum-voters", "3"]);
+    let mut group = Voters(vec![primary]);
+    group.add(&[]);
+    group.0[1].wait_for_link();
+    assert_eq!([state(&group.0[0]), state(&group.0[1])], ["founding", "joining"]);
+    assert!(group.0[0].text(&["GET", "k"]).starts_with("MASTERDOWN"));
+    assert_eq!(get(admin, "/readyz"), (503, "not ready: no commit quorum\n".into()));
+
+    let port = group.0[0].port.to_string();
+    let (third, third_admin) = monitored(&["--replicaof", "127.0.0.1", &port]);
+    group.0.push(third);
+    group.settle(3);
+    group.wait(|| get(admin, "/readyz").0 == 200 && get(third_admin, "/readyz").0 == 200);
+    group.wait(|| get(admin, "/metrics").1.contains("\nrekindle_quorum_voters_up 3\n"));
+    let (metrics, rules) = (get(admin, "/metrics").1, document("deploy/prometheus/rules.yml"));
+    let words = rules.split(|c: char| !c.is_alphanumeric() && c != '_');
+    let series: Vec<&str> = words.filter(|word| word.starts_with("rekindle_quorum_")).collect();
+    assert!(series.len() >= 4 && series.iter().all(|name| metrics.contains(&format!("\n{name}"))), "{series:?}");
+
+    // It comes back as somebody else, and the primary cannot commit the new list alone.
+    group.0[1].signal("STOP");
+    group.0[2].kill();
+    group.0[2].restart();
+    group.0[2].wait_for_link();
+    assert_eq!(get(third_admin, "/readyz"), (503, "not ready: not in the committed list of voters\n".into()));
+    group.0[1].signal("CONT");
+    group.wait(|| get(third_admin, "/readyz").0 == 200);
+    assert_eq!(group.0[2].info("quorum_is_voter"), "1");
+}
+
+#[test]
+fn the_option_is_switched_on_and_off_under_a_writer_that_notices_nothing() {
+    let mut group = Voters(Group::start(Product::Ours, 2, &["--quorum-timeout", "60000"]).0);
+    group.0.extend(redis(&[]));
+    group.0[3..].iter().for_each(|other| other.follow(&group.0[0]));
+    let (primary, is_done) = (&group.0[0], AtomicBool::new(false));
+    let count = std::thread::scope(|scope| {
+        let mut client = primary.client();
+        let is_running = || !is_done.load(Ordering::Relaxed);
+        let writer = scope.spawn(move || {
+            (1..)
+                .take_while(|_| is_running())
+                .inspect(|n| assert_eq!(client.call(&["INCR", "n"]), resp::Value::Int(*n)))
+                .count()
+        });
+        let steps = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+            for _ in 0..2 {
+                primary.ok(&["CONFIG", "SET", "quorum-voters", "3"]);
+                group.wait_for(0, "leading");
+                assert_eq!(texts(&group.0[1].call(&["CONFIG", "GET", "quorum-voters"]))[1], "3");
+                assert!(group.0[1].text(&["CONFIG", "SET", "quorum-voters", "0"]).contains("set it on the primary"));
+                primary.ok(&["CONFIG", "SET", "quorum-voters", "0"]);
+                (0..3).for_each(|number| group.wait_for(number, "off"));
+            }
+        }));
+        is_done.store(true, Ordering::Relaxed);
+        steps.unwrap();
+        writer.join().unwrap()
+    });
+    for replica in &group.0[1..] {
+        replica.wait_for_offset_of(primary);
+        assert_eq!(replica.text(&["GET", "n"]), count.to_string());
+        assert!(!Path::new(&voter_file(replica)).exists());
+    }
+    assert_eq!(primary.number("sync_full"), group.0.len() as i64 - 1);
+    group.0[1].ok(&["REPLICAOF", "NO", "ONE"]);
+    group.0[1].ok(&["SET", "alone", "v"]);
+}
+
+#[test]
+fn a_voter_that_was_down_when_the_group_ended_follows_again() {
+    let mut group = Voters::start(&["--appendonly", "yes"]);
+    group.0[2].shutdown(&[]);
+    group.0[0].ok(&["CONFIG", "SET", "quorum-voters", "0"]);
+    group.wait_for(0, "off");
+    group.0[0].ok(&["SET", "k", "v"]);
+    group.0[2].restart();
+    group.wait(|| group.0[2].call(&["GET", "k"]) == bulk("v") && state(&group.0[2]) == "off");
+}
+
+#[test]
+fn a_candidate_that_is_behind_fetches_what_was_acknowledged() {
+    let mut group = Voters::start(&[]);
+    group.0[2].ok(&["REPLICAOF", "127.0.0.1", &crate::support::free_port().to_string()]);
+    group.0[0].ok(&["SET", "k", "v"]);
+    group.0[0].kill();
+    assert_eq!(group.0[2].int(&["EXISTS", "k"]), 0);
+    group.0[2].ok(&["REPLICAOF", "NO", "ONE"]);
+    group.wait_for(2, "leading");
+    assert_eq!(group.0[2].text(&["GET", "k"]), "v");
+    assert_eq!(group.0[1].info("master_port"), group.0[2].port.to_string());
+}
+
+#[test]
+fn failover_and_a_stop_hand_over_without_a_full_sync_and_only_to_members() {
+    let mut group = Voters::start(&[]);
+    group.0[0].ok(&["SET", "k", "v"]);
+    if let Some(other) = redis(&[]) {
+        other.follow(&group.0[0]);
+        let refusal = || group.0[0].text(&["FAILOVER", "TO", "127.0.0.1", &other.port.to_string()]);
+        group.wait(|| refusal().contains("not a member of the commit quorum"));
+    }
+    group.0[0].client().ok(&["FAILOVER", "TO", "127.0.0.1", &group.0[2].port.to_string()]);
+    group.wait_for(2, "leading");
+    assert_eq!((group.settle(3), group.0[2].number("sync_full")), (2, 0));
+    group.0[2].shutdown(&["FAILOVER"]);
+    group.wait(|| (0..2).any(|number| state(&group.0[number]) == "leading"));
+    let primary = group.0[..2].iter().find(|server| state(server) == "leading").unwrap();
+    assert_eq!(primary.client().text(&["GET", "k"]), "v");
+}
+
+#[test]
+fn the_voters_replace_a_dead_primary_by_priority_and_a_replica_that_does_not_vote_finds_the_winner() {
+    let mut group = Voters::start(&[]);
+    group.add(&["--replica-votes", "no"]);
+    group.0[1].ok(&["CONFIG", "SET", "replica-priority", "0"]);
+    group.0[0].ok(&["SET", "k", "v"]);
+    group.wait_for(3, "following");
+    group.0[0].kill();
+    group.0[1..].iter().for_each(|server| server.ok(&["CONFIG", "SET", "quorum-failover-after", "500"]));
+    group.wait(|| group.0[2].client().try_call(&["APPEND", "k", ""]).is_ok_and(|reply| reply == resp::Value::Int(1)));
+    group.wait(|| group.0[3].info("master_port") == group.0[2].port.to_string());
+    assert_eq!((group.0[1].number("quorum_elections"), group.0[3].number("quorum_is_voter")), (0, 0));
+}
+
+#[test]
+fn sentinels_of_both_products_replace_a_primary_that_has_lost_its_data() {
+    for product in [Product::Ours].into_iter().chain(have("redis-sentinel").then_some(Product::Redis)) {
+        let servers = Group(Voters::start(&[]).0);
+        let sentinel = Sentinel::start(product, &servers.watched(1, 500, "sentinel failover-timeout mymaster 3000\n"));
+        sentinel.wait_to_know(2, 0);
+        let mut group = Voters(servers.0);
+        group.0[0].ok(&["SET", "k", "v"]);
+        group.0[0].kill();
+        std::fs::remove_file(voter_file(&group.0[0])).unwrap();
+        group.0[0].restart();
+        group.wait(|| {
+            let primary = group.0.iter().find(|server| server.port == sentinel.primary_port()).unwrap();
+            state(primary) == "leading"
+                && primary.client().try_call(&["EXISTS", "k"]).is_ok_and(|n| n == resp::Value::Int(1))
+        });
+        group.settle(3);
+    }
+}
+
+#[test]
+fn the_list_grows_shrinks_and_replaces_a_dead_machine() {
+    let mut group = Voters::start(&[]);
+    (0..2).for_each(|_| group.add(&[]));
+    group.0[0].ok(&["CONFIG", "SET", "quorum-voters", "5"]);
+    group.settle(5);
+    group.0[0].ok(&["CONFIG", "SET", "quorum-voters", "3"]);
+    group.settle(3);
+    let is_voter = |server: &Server| server.info("quorum_is_voter") == "1";
+    group.wait(|| group.0.iter().filter(|server| is_voter(server)).count() == 3);
+    let dead = group.0.iter().rposition(is_voter).unwrap();
+    let id = group.0[dead].info("quorum_id");
+    group.0[dead].kill();
+    group.0[0].ok(&["CONFIG", "SET", "repl-timeout", "2"]);
+    group.wait(|| !group.0[0].text(&["INFO", "replication"]).contains(&id));
+    group.0[0].ok(&["CONFIG", "SET", "repl-timeout", "60"]);
+    group.settle(3);
+}
+
+#[test]
+fn without_a_majority_that_kept_its_memory_the_group_stops_until_force() {
+    let mut group = Voters::start(&[]);
+    group.0[0].ok(&["SET", "k", "v"]);
+    group.0[2].wait_for_offset_of(&group.0[0]);
+    for number in [0, 1] {
+        group.0[number].kill();
+    }
+    for number in [0, 1] {
+        group.0[number].restart();
+        assert_eq!(state(&group.0[number]), "joining");
+        assert!(group.0[number].text(&["REPLICAOF", "NO", "ONE"]).contains("does not have the data"));
+    }
+    assert!(group.0[0].text(&["GET", "k"]).starts_with("MASTERDOWN"));
+    group.0[2].ok(&["REPLICAOF", "NO", "ONE"]);
+    assert_eq!([state(&group.0[2]), group.0[2].info("role")], ["candidate", "slave"]);
+    // Any server will do, since it fetches from the furthest.
+    group.0[1].ok(&["REPLICAOF", "NO", "ONE", "FORCE"]);
+    assert_eq!(group.settle(3), 1);
+    assert_eq!(group.0[1].text(&["GET", "k"]), "v");
+}
+
+#[test]
+fn a_member_takes_data_from_outside_its_group_only_by_force() {
+    let (group, stranger) = (Voters::start(&[]), ours(&[]));
+    let (member, port) = (&group.0[2], stranger.port.to_string());
+    group.0[0].ok(&["SET", "k", "v"]);
+    member.wait_for_offset_of(&group.0[0]);
+    member.ok(&["REPLICAOF", "127.0.0.1", &port]);
+    group.wait(|| member.log().contains("it takes no data from there"));
+    assert_eq!((member.text(&["GET", "k"]).as_str(), stranger.number("sync_full")), ("v", 0));
+    member.ok(&["REPLICAOF", "127.0.0.1", &port, "FORCE"]);
+    member.wait_for_link();
+    assert_eq!((member.int(&["DBSIZE"]), state(member).as_str()), (0, "off"));
+    assert!(!Path::new(&voter_file(member)).exists());
+}
