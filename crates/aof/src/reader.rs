@@ -42,6 +42,10 @@ pub struct Preamble {
 pub trait Replay {
     /// Loads the RDB data at the start of a file.
     fn preamble(&mut self, source: Cursor) -> Result<Preamble, Box<RdbError>>;
+    /// After the base has been read: the database that the stream has selected at the base's position, if the base says so.
+    fn base_db(&self) -> Option<usize> {
+        None
+    }
     /// Runs commands in database `db`. `MULTI`, `EXEC` and `SELECT` are left out. An error carries the index of its command.
     fn commands(&mut self, db: usize, commands: &[Args]) -> Result<(), (usize, Refusal)>;
     /// The following commands ran at this Unix second. Returning false stops the reader before them.
@@ -77,6 +81,17 @@ pub(crate) enum Trail {
     Known(Position, usize),
 }
 
+/// The last mark of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LastMark {
+    /// The file has none.
+    Absent,
+    /// It is valid, lies in no transaction, and ends at this byte.
+    EndsAt(u64),
+    /// It is invalid or gives the position up, so the commands after it are not the rest of an interrupted append.
+    Void,
+}
+
 /// The result of reading a file.
 #[derive(Clone, Copy, Debug)]
 pub struct Scan {
@@ -87,6 +102,7 @@ pub struct Scan {
     /// The RDB part, if the file has one.
     pub preamble: Option<Preamble>,
     pub(crate) trail: Trail,
+    pub(crate) last_mark: LastMark,
     /// The checksum of the intact commands.
     pub(crate) checksum: Checksum,
 }
@@ -115,8 +131,14 @@ pub fn read_file(file: &Handle, path: &Path, replay: &mut dyn Replay, archive: &
     let failed = Operation::Read.on(path);
     let file_len = file.stat().map_err(&failed)?.len;
     let len = len_without_zeros(file, start..file_len).map_err(&failed)?;
-    let scan =
-        Scan { end: End::Whole, intact: start, preamble, trail: Trail::Unchanged, checksum: Checksum::default() };
+    let scan = Scan {
+        end: End::Whole,
+        intact: start,
+        preamble,
+        trail: Trail::Unchanged,
+        last_mark: LastMark::Absent,
+        checksum: Checksum::default(),
+    };
     let mut reader = Reader {
         path,
         replay,
@@ -293,6 +315,9 @@ impl Reader<'_> {
         self.replay.mark();
         self.segment = Some((place.end, self.intact_before(place.end)));
         self.scan.trail = Trail::Known(Position { id, offset: mark.offset }, self.db);
+        if !self.transaction.contains(&place.start) {
+            self.scan.last_mark = LastMark::EndsAt(place.end);
+        }
         self.archive.add(self.path, start..place.end, mark.offset - mark.len..mark.offset);
         Ok(())
     }
@@ -305,6 +330,7 @@ impl Reader<'_> {
 
     fn distrust(&mut self) {
         (self.scan.trail, self.id, self.segment) = (Trail::Unknown, None, None);
+        self.scan.last_mark = LastMark::Void;
         self.archive.clear();
     }
 

@@ -10,7 +10,7 @@ use crate::archive::Archive;
 use crate::directory::Directory;
 use crate::error::{AofError, Damage, Operation};
 use crate::manifest::{Entry, Manifest};
-use crate::reader::{End, Preamble, Refusal, Replay, Trail, has_preamble, read_file};
+use crate::reader::{End, LastMark, Preamble, Refusal, Replay, Trail, has_preamble, read_file};
 use crate::record::{Position, unexpected};
 use crate::tail::Tail;
 use persist::disk::{Appender, Cursor, Disk, Handle, Mode, parent};
@@ -23,7 +23,8 @@ use std::path::{Path, PathBuf};
 pub struct RecoverOptions {
     /// `aof-load-truncated`.
     pub cuts_torn_end: bool,
-    /// Cut off what follows the last position mark, so that the data keeps a position. A voter has acknowledged none of it.
+    /// Cut off what follows the last position mark, so that the data keeps a position, whatever `cuts_torn_end` says. This is for
+    /// files that a voter wrote last: it has acknowledged none of that, while a server without replicas writes no marks at all.
     pub cuts_to_mark: bool,
     /// `repl-backlog-size`, bytes.
     pub backlog_bytes: u64,
@@ -42,6 +43,8 @@ pub struct Cut {
     pub bytes: u64,
     /// The file that holds those bytes now.
     pub copy: PathBuf,
+    /// [`RecoverOptions::cuts_to_mark`] asked for the cut, so it may have removed whole commands.
+    pub is_to_mark: bool,
 }
 
 /// An append-only file that holds the loaded data and is ready for more.
@@ -182,6 +185,11 @@ pub fn recover(
     let (mut position, mut joint, mut is_disjointed) = (None, None, false);
     let (mut bytes, mut base_bytes, mut torn, mut last) = (0, 0, None, None);
     for (index, (entry, (path, file))) in manifest.files().zip(&files).enumerate() {
+        let is_base = manifest.base.as_ref() == Some(entry);
+        is_disjointed |= !is_base && entry.position.is_some() && entry.position != joint;
+        if options.cuts_to_mark && !is_base && index + 1 == files.len() && !is_disjointed {
+            torn = cut_to_mark(directory.disk(), path, file, position.is_some())?;
+        }
         let scan = read_file(file, path, replay, &mut archive)?;
         if scan.end != End::Whole {
             if !options.cuts_torn_end || index + 1 < files.len() {
@@ -194,11 +202,14 @@ pub fn recover(
             }
             torn = Some(cut(directory.disk(), path, scan.intact)?);
         }
-        if manifest.base.as_ref() == Some(entry) {
+        if is_base {
             base_bytes = scan.intact;
             joint = scan.preamble.map_or(entry.position, |preamble| preamble.position);
+            // The crash may have come before the first mark of the next file was written.
+            let is_all_snapshot = scan.preamble.is_none_or(|preamble| preamble.len == scan.intact);
+            position =
+                joint.zip(replay.base_db()).filter(|_| options.cuts_to_mark && is_all_snapshot && torn.is_none());
         } else {
-            is_disjointed |= entry.position.is_some() && entry.position != joint;
             match scan.trail {
                 Trail::Unchanged => {}
                 Trail::Unknown => (position, joint) = (None, None),
@@ -241,6 +252,34 @@ pub fn recover(
     })
 }
 
+/// Reads a file for its marks alone.
+struct Skip;
+
+impl Replay for Skip {
+    fn preamble(&mut self, _: Cursor) -> Result<Preamble, Box<RdbError>> {
+        Ok(Preamble { len: 0, position: None })
+    }
+
+    fn commands(&mut self, _: usize, _: &[resp::Args]) -> Result<(), (usize, Refusal)> {
+        Ok(())
+    }
+}
+
+/// Cuts off what an interrupted append has left after the last mark. `has_start`: the files before this one prove a position.
+fn cut_to_mark(disk: &dyn Disk, path: &Path, file: &Handle, has_start: bool) -> Result<Option<Cut>, AofError> {
+    if has_preamble(file) {
+        return Ok(None);
+    }
+    let scan = read_file(file, path, &mut Skip, &mut Archive::default())?;
+    let len = match scan.last_mark {
+        LastMark::EndsAt(len) => len,
+        LastMark::Absent if has_start => 0,
+        LastMark::Absent | LastMark::Void => return Ok(None),
+    };
+    let has_rest = len < scan.intact || scan.end != End::Whole;
+    has_rest.then(|| cut(disk, path, len).map(|cut| Cut { is_to_mark: true, ..cut })).transpose()
+}
+
 fn read_backlog(disk: &dyn Disk, archive: &mut Archive, bytes: u64) -> Option<Vec<u8>> {
     let offsets = archive.offsets()?;
     let (mut backlog, mut at) = (Vec::new(), offsets.end.saturating_sub(bytes).max(offsets.start));
@@ -252,16 +291,6 @@ fn read_backlog(disk: &dyn Disk, archive: &mut Archive, bytes: u64) -> Option<Ve
 
 /// Indexes the history files that lead up to the current ones without a gap. The others only cost a replica its partial resync.
 fn index_history(directory: &Directory) -> Archive {
-    struct Skip;
-    impl Replay for Skip {
-        fn preamble(&mut self, _: Cursor) -> Result<Preamble, Box<RdbError>> {
-            Ok(Preamble { len: 0, position: None })
-        }
-
-        fn commands(&mut self, _: usize, _: &[resp::Args]) -> Result<(), (usize, Refusal)> {
-            Ok(())
-        }
-    }
     let (manifest, mut archive) = (directory.manifest(), Archive::default());
     let history = manifest.history.iter().rev().filter(|entry| entry.is_increment());
     let entries: Vec<_> = history.chain(manifest.increments.first()).collect();
@@ -319,5 +348,5 @@ pub fn cut(disk: &dyn Disk, path: &Path, len: u64) -> Result<Cut, AofError> {
     };
     let bytes = save().inspect_err(|_| drop(disk.remove(&copy))).map_err(Operation::Write.on(&copy))?;
     file.truncate(len).and_then(|()| file.sync()).map_err(Operation::Write.on(path))?;
-    Ok(Cut { path: path.to_owned(), len, bytes, copy })
+    Ok(Cut { path: path.to_owned(), len, bytes, copy, is_to_mark: false })
 }

@@ -4,5 +4,7 @@
 
 pub mod disk;
 pub mod files;
+#[cfg(test)]
+mod quorum_tests;
 pub mod replay;
 pub mod voter;

@@ -54,6 +54,8 @@ pub struct Rebuild<'a> {
     /// A replication stream in the files may hold commands that their writer skipped silently, because no RDB base
     /// shows which release wrote them.
     stream_may_fail: bool,
+    /// The stream's database, if what was read last says so.
+    base_db: Option<usize>,
     progress: &'a dyn Fn(u64),
 }
 
@@ -71,6 +73,7 @@ impl<'a> Rebuild<'a> {
             last_s: None,
             options,
             stream_may_fail: true,
+            base_db: None,
             progress,
         }
     }
@@ -83,6 +86,7 @@ impl aof::Replay for Rebuild<'_> {
         let position =
             position.and_then(|at| Some(Position { id: ReplicationId::parse(at.id.as_bytes())?, offset: at.offset }));
         self.base_s = loaded.created_s();
+        self.base_db = loaded.replication.as_ref().map(|at| at.db);
         self.stream_may_fail = false;
         if loaded.is_unchecked_base() {
             self.replayer.skip_failures();
@@ -91,7 +95,13 @@ impl aof::Replay for Rebuild<'_> {
         Ok(Preamble { len, position })
     }
 
+    fn base_db(&self) -> Option<usize> {
+        self.base_db
+    }
+
     fn commands(&mut self, db: usize, commands: &[Args]) -> Result<(), (usize, Refusal)> {
+        // A base of commands has no PING but the record at its end.
+        self.base_db = commands.last().is_some_and(|last| last[0] == *b"PING").then_some(db);
         self.has_undated = self.last_s.is_none();
         self.options.delay_commands(commands.len());
         self.replayer.run(db, commands).map_err(|(index, error)| match error {

@@ -1,14 +1,16 @@
 //! Writes a snapshot as the commands that create it: the base of an AOF without an RDB preamble.
 //!
 //! ```text
-//! [PING record]   FUNCTION LOAD source …   ( SELECT db   ( the value's commands   [PEXPIREAT key ms] ) … ) …
+//! FUNCTION LOAD source …   ( SELECT db   ( the value's commands   [PEXPIREAT key ms] ) … ) …   [SELECT db   PING record]
 //! ```
+//!
+//! A member of a commit quorum ends with its record, in the database that the replication stream has selected.
 //!
 //! Each type lists its commands in [`crate::types`]; here its items are joined, 64 to a command as in Redis.
 //!
 //! Limits: the snapshot releases a value only when all of it is written, while the RDB writer releases a big one part by part.
 
-use crate::rdb::SaveOptions;
+use crate::rdb::{Position, SaveOptions};
 use crate::types::{Commands, DataType, Written, with_type};
 use keyspace::Snapshot;
 use persist::{Sink, SinkError};
@@ -25,9 +27,6 @@ const BUFFER_LEN: usize = 64 << 10;
 /// The sink failed, or the save was cancelled through the ticket in `options`.
 pub fn write_commands(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> Result<(), SinkError> {
     let mut out = Encoder { sink, buffer: Out::default(), open: None, open_words: Out::default() };
-    if let Some(record) = options.replication.as_ref().and_then(|position| position.quorum.as_ref()) {
-        out.command(&[b"PING", record.as_bytes()])?;
-    }
     options.functions.iter().try_for_each(|source| out.command(&[b"FUNCTION", b"LOAD", source]))?;
     let mut entries = snapshot.into_entries();
     let (mut keys, mut digits) = (0, itoa::Buffer::new());
@@ -42,6 +41,10 @@ pub fn write_commands(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOpt
             keys += 1;
             options.after_key(keys)?;
         }
+    }
+    if let Some(Position { db, quorum: Some(record), .. }) = &options.replication {
+        out.command(&[b"SELECT", digits.format(*db).as_bytes()])?;
+        out.command(&[b"PING", record.as_bytes()])?;
     }
     out.flush_from(1)
 }

@@ -191,7 +191,14 @@ fn load_aof(
         log!(Warning, "The append only file was moved into its directory, and moving it back failed: {error}");
     }
     let opened = opened.map_err(LoadError::Aof)?;
-    if let Some(Cut { path, len, bytes, copy }) = &opened.cut {
+    if let Some(Cut { path, len, bytes, copy, is_to_mark: true }) = &opened.cut {
+        log!(
+            Notice,
+            "The AOF {} is cut back to its last position, at offset {len}. This voter had not acknowledged the {bytes} bytes after it, which are kept in {}",
+            path.display(),
+            copy.display()
+        );
+    } else if let Some(Cut { path, len, bytes, copy, .. }) = &opened.cut {
         log!(Warning, "!!! Warning: short read while loading the AOF file {}!!!", path.display());
         log!(
             Warning,

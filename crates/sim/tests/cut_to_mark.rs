@@ -1,0 +1,187 @@
+//! A voter's append-only file keeps its position through any crash: `RecoverOptions::cuts_to_mark`.
+
+use aof::{
+    Action, Aof, Context, Directory, Fsync, Location, Opened, Preamble, RecoverOptions, Refusal, Replay, Settings,
+};
+use base::rng::Rng;
+use persist::RdbError;
+use persist::disk::{Cursor, Disk, Mode};
+use repl::{Node, ReplicationId};
+use resp::Args;
+use sim::disk::SimDisk;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The offset of the empty data set.
+const START: u64 = 100;
+
+/// The data is the bytes of all commands but `MULTI` and `EXEC`.
+#[derive(Default)]
+struct Data(Vec<u8>);
+
+impl Replay for Data {
+    fn preamble(&mut self, _: Cursor) -> Result<Preamble, Box<RdbError>> {
+        unreachable!("the bases are commands")
+    }
+
+    fn base_db(&self) -> Option<usize> {
+        Some(0)
+    }
+
+    fn commands(&mut self, _: usize, commands: &[Args]) -> Result<(), (usize, Refusal)> {
+        commands.iter().for_each(|args| self.0.extend_from_slice(args.raw()));
+        Ok(())
+    }
+}
+
+fn directory(disk: &SimDisk) -> Directory {
+    let mut directory = Directory::new(Arc::new(disk.clone()), Location { dir: "aof".into(), stem: "a".into() });
+    directory.find().unwrap();
+    directory
+}
+
+fn recover(disk: &SimDisk) -> (Opened, Vec<u8>) {
+    let options = RecoverOptions { cuts_torn_end: false, cuts_to_mark: true, backlog_bytes: 0, reads_history: false };
+    let mut data = Data::default();
+    (aof::recover(&mut directory(disk), options, &mut data).unwrap(), data.0)
+}
+
+fn read(disk: &SimDisk, path: &Path) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    Cursor::new(disk.open(path, Mode::Read).unwrap()).read_to_end(&mut bytes).unwrap();
+    bytes
+}
+
+/// A server under `appendfsync always`.
+struct Voter {
+    disk: SimDisk,
+    directory: Directory,
+    node: Node,
+    aof: Aof,
+    data: Vec<u8>,
+    /// The length of the data at each offset between two writes.
+    versions: Vec<(u64, usize)>,
+    snapshot: Vec<u8>,
+}
+
+impl Voter {
+    fn new(timestamps: bool) -> Self {
+        let (disk, mut node) = (SimDisk::default(), Node::new([1; 20], repl::Settings::default()));
+        let mut directory = directory(&disk);
+        let opened = aof::create(&mut directory, false, |_| Ok(())).unwrap();
+        node.restore(ReplicationId::from_random([2; 20]), START);
+        let settings = Settings { enabled: true, fsync: Fsync::Always, timestamps, ..Settings::default() };
+        let aof = Aof::resume(opened, settings, &mut node, &Context::default());
+        let versions = vec![(START, 0)];
+        let mut voter = Self { disk, directory, node, aof, data: Vec::new(), versions, snapshot: Vec::new() };
+        voter.settle();
+        voter
+    }
+
+    /// A command, or a transaction of several.
+    fn write(&mut self, commands: u64) {
+        let writes: String = (0..commands).map(|n| format!("*2\r\n$1\r\nW\r\n$1\r\n{n}\r\n")).collect();
+        let (multi, exec) = if commands > 1 { ("*1\r\n$5\r\nMULTI\r\n", "*1\r\n$4\r\nEXEC\r\n") } else { ("", "") };
+        self.node.record(format!("{multi}{writes}{exec}").as_bytes());
+        self.data.extend_from_slice(writes.as_bytes());
+        self.versions.push((self.node.offset(), self.data.len()));
+    }
+
+    fn round(&mut self, expects_writers: bool) {
+        let unix_s = self.versions.len() as i64;
+        let context = Context { unix_s, can_snapshot: true, expects_writers, ..Context::default() };
+        self.aof.observe(&mut self.node, &mut Vec::new(), &context);
+        self.aof.advance(&mut self.node, &context);
+        while let Some(action) = self.aof.poll_action() {
+            match action {
+                Action::Run(job) => self.aof.job_done(self.directory.run(job), &context),
+                Action::Snapshot { .. } => self.snapshot.clone_from(&self.data),
+                Action::WriteBase { rewrite, file } => {
+                    file.write_at(&self.snapshot, 0).unwrap();
+                    self.aof.base_written(rewrite, Ok(()), &context);
+                }
+                Action::CancelBase | Action::Close(_) | Action::Log(..) => {}
+            }
+        }
+    }
+
+    fn settle(&mut self) {
+        (0..6).for_each(|_| self.round(false));
+        assert_eq!(self.aof.synced_offset(), Some(self.node.offset()));
+    }
+
+    fn last_file(&self) -> PathBuf {
+        self.directory.path(self.directory.manifest().increments.last().unwrap())
+    }
+
+    /// Recovers, checks that the data is that of the position, and returns the offset.
+    fn offset_after(&self, crashed: &SimDisk) -> (u64, Opened) {
+        let (opened, data) = recover(crashed);
+        let offset = opened.position.expect("the files prove a position").0.offset;
+        let (_, len) = self.versions.iter().find(|(at, _)| *at == offset).expect("a write ends there");
+        assert_eq!(data, self.data[..*len]);
+        (offset, opened)
+    }
+}
+
+#[test]
+fn a_file_that_ends_at_any_byte_goes_back_to_its_last_whole_append() {
+    for timestamps in [false, true] {
+        let mut voter = Voter::new(timestamps);
+        voter.write(1);
+        voter.aof.request_rewrite();
+        voter.settle();
+        let (path, mut appends) = (voter.last_file(), vec![(0, voter.node.offset())]);
+        for batch in [&[][..], &[1], &[3], &[1, 2, 1]] {
+            batch.iter().for_each(|commands| voter.write(*commands));
+            voter.settle();
+            appends.push((read(&voter.disk, &path).len(), voter.node.offset()));
+        }
+        let whole = read(&voter.disk, &path);
+        for (len, zeros) in (0..=whole.len()).flat_map(|len| [(len, 0), (len, 70)]) {
+            let (crashed, bytes) = (voter.disk.image().after_kill(), [&whole[..len], &vec![0; zeros]].concat());
+            crashed.open(&path, Mode::Create).unwrap().write_at(&bytes, 0).unwrap();
+            let (kept, expected) = *appends.iter().rfind(|(end, _)| *end <= len).unwrap();
+            let (offset, opened) = voter.offset_after(&crashed);
+            let copy = opened.cut.map_or(Vec::new(), |cut| read(&crashed, &cut.copy));
+            assert_eq!((offset, &read(&crashed, &path)[..], &copy[..]), (expected, &bytes[..kept], &bytes[kept..]));
+        }
+    }
+}
+
+#[test]
+fn a_synced_offset_is_recovered_with_a_position_after_any_power_loss() {
+    for seed in 0..30 {
+        let mut rng = Rng::new(seed);
+        let mut voter = Voter::new(seed % 2 == 0);
+        voter.disk.take_images();
+        // Writers that keep arriving delay the first mark of a new file.
+        let gathers_percent = rng.below(100);
+        for _ in 0..30 {
+            let before = voter.aof.synced_offset().unwrap();
+            match rng.below(8) {
+                0 => voter.aof.request_rewrite(),
+                1..5 => voter.write(1 + rng.below(3)),
+                _ => {}
+            }
+            voter.round(rng.below(100) < gathers_percent);
+            let images = voter.disk.take_images().into_iter().map(|image| (image, before));
+            for (image, synced) in images.chain([(voter.disk.image(), voter.aof.synced_offset().unwrap())]) {
+                assert!(voter.offset_after(&image.after_power_loss(&mut rng)).0 >= synced, "seed {seed}");
+            }
+        }
+    }
+}
+
+#[test]
+fn writes_after_the_position_was_given_up_are_not_cut_off() {
+    for mark in ["#POS:none\r\n", "#POS:900 0 00000000\r\n"] {
+        let voter = Voter::new(false);
+        let (crashed, path, write) = (voter.disk.image().after_kill(), voter.last_file(), "*1\r\n$1\r\nW\r\n");
+        let end = read(&crashed, &path).len() as u64;
+        crashed.open(&path, Mode::Write).unwrap().write_at(format!("{mark}{write}").as_bytes(), end).unwrap();
+        let (opened, data) = recover(&crashed);
+        assert!(opened.position.is_none() && opened.cut.is_none() && data == write.as_bytes(), "{mark}");
+    }
+}
