@@ -192,3 +192,33 @@ fn a_backup_that_is_suspended_keeps_waiting_for_its_server() {
     let said = String::from_utf8(backup.wait_with_output().unwrap().stderr).unwrap();
     assert!(said.contains("Server closed the connection"), "{said}");
 }
+
+#[test]
+fn tools_that_change_the_data_delete_voter_files_and_restore_drops_the_record() {
+    let mut server = appending(&["--aof-timestamp-enabled", "yes"]);
+    server.ok(&["SET", "k", "v"]);
+    let voter_in = |dir: &str| {
+        let path = server.folder.path().join(dir).join("quorum-1.voter");
+        fs::create_dir_all(path.parent().unwrap()).and_then(|()| fs::write(&path, "")).unwrap();
+        path
+    };
+    let (own, copy, restored) = (voter_in("."), voter_in("copy"), voter_in("restored"));
+    let address = format!("127.0.0.1:{}", server.port);
+    says(&server, &["backup", &address, "copy/monday.rdb"], true, "Saved");
+    assert!(copy.exists());
+    says(&server, &["backup", &address, "copy"], true, "Deleted copy/quorum-1.voter");
+    let file = last_file(&server);
+    server.kill();
+    let append = |text: &str| fs::write(&file, [fs::read(&file).unwrap(), text.into()].concat()).unwrap();
+    append("*2\r\n$4\r\nPING\r\n$12\r\nquorum g 1 3\r\n");
+    says(&server, &["restore", "."], true, "Deleted restored/quorum-1.voter");
+    assert!(!String::from_utf8_lossy(&fs::read(restored.with_file_name("dump.rdb")).unwrap()).contains("quorum"));
+    says(&server, &["check-aof", "--fix", "appendonlydir"], true, "are valid");
+    assert!(own.exists() && !copy.exists() && !restored.exists());
+    for (end, flag) in [("*2\r\n", "--fix"), ("#TS:9000000001\r\n", "--truncate-to-timestamp=9000000000")] {
+        fs::write(&own, "").unwrap();
+        append(end);
+        says(&server, &["check-aof", flag, "appendonlydir"], true, "Deleted ./quorum-1.voter");
+        assert!(!own.exists());
+    }
+}

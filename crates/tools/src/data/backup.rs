@@ -107,7 +107,12 @@ pub fn main(args: &[String]) -> ExitCode {
             let bar = progress_of([&file]);
             let report =
                 check_rdb(Counted(Cursor::new(file), &|bytes| bar.inc(bytes)), Default::default(), super::now_ms());
-            Ok((report.keys, report.outcome.expect("the check sets its outcome").map_err(ToolError::Received)?))
+            let summary = report.outcome.expect("the check sets its outcome").map_err(ToolError::Received)?;
+            // A server in that folder loads this name by default. A backup under another name must not cost it its identity.
+            if path.ends_with("dump.rdb") {
+                super::remove_voter_files(persist::disk::parent(&path))?;
+            }
+            Ok((report.keys, summary))
         })?;
         let checksum = if summary.checksum.is_some() { "checksum verified" } else { "the server sent no checksum" };
         println!("Saved {keys} keys to {} ({} bytes, {checksum})", path.display(), summary.bytes);

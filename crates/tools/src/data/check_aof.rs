@@ -7,7 +7,7 @@ use super::{ServerOptions, ToolError, file_error, find_manifest, location_of, op
 use aof::{AofError, Archive, Damage, End, Manifest};
 use datafiles::disk::RealDisk;
 use datafiles::replay::Rebuild;
-use persist::disk::{Cursor, Handle};
+use persist::disk::{Cursor, Handle, parent};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -148,6 +148,7 @@ fn judge(part: &Part, scan: Result<aof::Scan, AofError>, options: &Options) -> R
         println!("Aborting...");
         return Ok(false);
     }
+    super::remove_voter_files(&data_dir_of(part.path)?)?;
     let cut = aof::cut(&RealDisk, part.path, intact)?;
     println!(
         "Successfully truncated AOF {name}{goal}. The {} removed bytes are kept in {}",
@@ -155,6 +156,16 @@ fn judge(part: &Part, scan: Result<aof::Scan, AofError>, options: &Options) -> R
         cut.copy.display()
     );
     Ok(true)
+}
+
+/// The server's `dir`. It holds a single file itself, and the files of a manifest in a folder of their own.
+fn data_dir_of(file: &Path) -> Result<PathBuf, ToolError> {
+    let folder = parent(file);
+    let is_listed =
+        std::fs::read_dir(folder).map_err(file_error(folder))?.flatten().any(|e| location_of(&e.path()).is_some());
+    // `..` would leave a folder that is a symbolic link on the wrong side.
+    let above = if folder.file_name().is_some() { parent(folder).to_owned() } else { folder.join("..") };
+    Ok(if is_listed { above } else { folder.to_owned() })
 }
 
 fn count_lines(file: &Handle, len: u64) -> io::Result<usize> {

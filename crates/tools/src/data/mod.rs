@@ -69,6 +69,14 @@ fn file_error(path: &Path) -> impl Fn(io::Error) -> ToolError {
     move |error| ToolError::File(path.to_owned(), error)
 }
 
+/// Call this before data in `dir` is cut or replaced: a voter file claims that the data holds all that its server has acknowledged.
+fn remove_voter_files(dir: &Path) -> Result<(), ToolError> {
+    for path in datafiles::voter::remove_all(dir).map_err(file_error(dir))? {
+        println!("Deleted {}: with other data, the server must join its commit quorum as a new voter", path.display());
+    }
+    Ok(())
+}
+
 fn open(path: &Path) -> Result<Handle, ToolError> {
     RealDisk.open(path, Mode::Read).map_err(file_error(path))
 }

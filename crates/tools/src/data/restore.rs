@@ -1,6 +1,7 @@
 //! `rekindle restore`: builds a new data directory from a backup, or from an append-only file up to a point in time.
 //!
 //! The source is only read. The result is a `dump.rdb` without a replication position, so no replica resumes on data that went back in time.
+//! It has no record of a commit quorum either.
 
 use super::{ServerOptions, ToolError, file_error, find_manifest, location_of, open, progress_of, write_whole};
 use aof::{AofError, Archive, Damage, End, Manifest};
@@ -45,6 +46,7 @@ pub fn main(args: &[String]) -> ExitCode {
         let mut base = Base::new(data.engine(), true, None);
         base.options.is_aof_base = false;
         RealDisk.create_dir(&options.into).map_err(file_error(&options.into))?;
+        super::remove_voter_files(&options.into)?;
         write_whole(&path, |file| base.write(file).map_err(std::io::Error::other).map_err(file_error(&path)))?;
         println!(
             "Restored {} keys to {}. To serve them: rekindle server --dir {}",
@@ -57,7 +59,7 @@ pub fn main(args: &[String]) -> ExitCode {
 To restore a group of a primary, replicas and sentinels, replacing the data of all its servers:
   1. Stop every sentinel. One that runs promotes a replica, which undoes the restore.
   2. Stop the primary with SHUTDOWN. Leave the replicas running.
-  3. In its dir, move dump.rdb and appendonlydir away, and copy {} there.
+  3. In its dir, move dump.rdb, appendonlydir and any quorum-*.voter away, and copy {} there.
   4. Start the primary, and wait until each replica reports master_link_status:up (up to 20 seconds).
   5. Start the sentinels.",
             path.display()
