@@ -183,7 +183,9 @@ impl Sentinel {
     pub(crate) fn lost_its_data(&self, id: InstanceId) -> bool {
         // Once another one was promoted in its place, the data is saved.
         let replaced = !self.current_address(id).same(&self.at(id).addr);
-        !replaced && self.at(id).primary().replicas.iter().any(|replica| self.has_kept_data(id, *replica))
+        // A member of a commit quorum cannot lead without the data.
+        let is_member = self.at(id).primary().reports.quorum.is_member();
+        !replaced && !is_member && self.at(id).primary().replicas.iter().any(|replica| self.has_kept_data(id, *replica))
     }
 
     /// Ends TILT early if `id` is a primary that has lost data: its replicas would copy the loss before TILT is over, and the proof depends on no

@@ -58,7 +58,7 @@ impl FailoverStep {
     }
 }
 
-/// A fail-over that a user asked for.
+/// A fail-over that needs no agreement that the primary is down: a user asked for it, or the servers have decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Manual {
     /// By the primary's own `FAILOVER`.
@@ -67,6 +67,12 @@ pub(crate) struct Manual {
     pub client: Option<ClientId>,
     /// It goes on without a majority, in an epoch drawn by chance.
     pub leapt: bool,
+    /// It only names the primary that a commit quorum has elected.
+    pub adopts: bool,
+}
+
+impl Manual {
+    pub const ADOPTION: Self = Self { coordinated: false, client: None, leapt: false, adopts: true };
 }
 
 /// A fail-over that this sentinel leads or wants to lead.
@@ -89,7 +95,7 @@ impl Sentinel {
     /// The acting half for a primary. Returns when to look again.
     pub(crate) fn act(&mut self, id: InstanceId) -> u64 {
         self.check_objectively_down(id);
-        let mut next = self.start_if_needed(id);
+        let mut next = self.start_adoption(id).unwrap_or_else(|| self.start_if_needed(id));
         loop {
             let before = self.at(id).primary().failover.as_ref().map(|f| (f.step, f.epoch));
             let wait = before.map_or(NEVER, |(step, _)| self.advance(id, step));
@@ -168,6 +174,9 @@ impl Sentinel {
     }
 
     fn advance(&mut self, id: InstanceId, step: FailoverStep) -> u64 {
+        if self.adopt_winner(id, step) {
+            return NEVER;
+        }
         match step {
             FailoverStep::WaitStart => self.wait_start(id),
             FailoverStep::SelectReplica => self.choose_replica(id),
@@ -184,7 +193,7 @@ impl Sentinel {
         self.at(id).primary().failover.as_ref().expect("called in a step of a fail-over")
     }
 
-    fn failover_mut(&mut self, id: InstanceId) -> &mut Failover {
+    pub(crate) fn failover_mut(&mut self, id: InstanceId) -> &mut Failover {
         self.at_mut(id).primary_mut().failover.as_mut().expect("called in a step of a fail-over")
     }
 
@@ -259,6 +268,10 @@ impl Sentinel {
     }
 
     fn choose_replica(&mut self, id: InstanceId) -> u64 {
+        if self.failover(id).manual.is_some_and(|manual| manual.adopts) {
+            self.abort_failover(id, "-failover-abort-no-good-slave", "the elected server does not lead any more");
+            return NEVER;
+        }
         let until = self.failover(id).step_since + REPORTS_MS;
         if self.now < until && self.handed_over_to(id).is_none() && self.awaits_reports(id) {
             return until;
@@ -293,7 +306,7 @@ impl Sentinel {
 
     fn promote(&mut self, id: InstanceId) -> u64 {
         let replica = self.promoted(id);
-        if !self.send_slaveof(replica, None, false) {
+        if !self.needs_no_promotion(id, replica) && !self.send_slaveof(replica, None, false) {
             return self.give_up_late(id);
         }
         self.renew_pause(id);
@@ -305,6 +318,9 @@ impl Sentinel {
     }
 
     fn wait_promotion(&mut self, id: InstanceId) -> u64 {
+        if self.give_up_candidacy(id) {
+            return NEVER;
+        }
         let next = self.renew_pause(id);
         next.min(self.give_up_late(id))
     }
@@ -354,6 +370,12 @@ impl Sentinel {
 
     /// Points the remaining replicas at the new primary, `parallel-syncs` at a time.
     fn reconf_replicas(&mut self, id: InstanceId) -> u64 {
+        if self.is_promoted_superseded(id) {
+            // No replica may be taken from the later primary, which is adopted next.
+            self.emit_for(LogLevel::Warning, "+failover-end", id, "");
+            self.enter(id, FailoverStep::UpdateConfig);
+            return NEVER;
+        }
         let (now, promoted) = (self.now, self.promoted(id));
         let primary = self.at(id).primary();
         let at_a_time = primary.parallel_syncs;
@@ -377,6 +399,7 @@ impl Sentinel {
             let is_astray = self.at(*replica).replica().reports.role == Role::Primary;
             if self.at(*replica).replica().reconf == Reconf::None
                 && (in_progress < at_a_time || is_astray)
+                && !self.stands(*replica)
                 && self.send_slaveof(*replica, self.new_primary(id), false)
             {
                 self.at_mut(*replica).replica_mut().reconf = Reconf::Sent(now);
@@ -410,6 +433,7 @@ impl Sentinel {
         if over {
             for replica in replicas {
                 if self.at(*replica).replica().reconf == Reconf::None
+                    && !self.stands(*replica)
                     && self.send_slaveof(*replica, self.new_primary(id), false)
                 {
                     self.emit_for(LogLevel::Notice, "+slave-reconf-sent-be", *replica, "");

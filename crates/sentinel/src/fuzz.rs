@@ -281,8 +281,9 @@ mod tests {
         #[test]
         fn info_of_any_lines_never_panics(
             lines in prop::collection::vec((prop_oneof![Just("role"), Just("slave0"), Just("slave7"), Just("run_id"), Just("master_host"),
-                Just("master_port"), Just("master_link_down_since_seconds"), Just("slave_priority"), Just("slave_repl_offset")],
-                prop_oneof![Just("master".to_string()), Just("slave".into()), Just("ip=10.0.0.9,port=1,state=online".into()), Just(ID.into()),
+                Just("master_port"), Just("master_link_down_since_seconds"), Just("slave_priority"), Just("slave_repl_offset"),
+                Just("quorum_state"), Just("quorum_group"), Just("quorum_epoch")],
+                prop_oneof![Just("master".to_string()), Just("slave".into()), Just("leading".into()), Just("ip=10.0.0.9,port=1,state=online".into()), Just(ID.into()),
                 any::<i64>().prop_map(|n| std::format!("{n}")), "\\PC{0,12}"]), 0..12)) {
             let text: String = lines.iter().map(|(n, v)| std::format!("{n}:{v}\r\n")).collect();
             fuzz_info(text.as_bytes());

@@ -66,6 +66,10 @@ impl Sentinel {
     /// Begins with the old primary, if it is there. The replica is chosen.
     pub(crate) fn begin_handover(&mut self, id: InstanceId) -> bool {
         let Some(manual) = self.failover(id).manual else { return false };
+        // In a commit quorum the replica fetches what it lacks before it wins.
+        if !manual.coordinated && self.is_in_group(id) {
+            return false;
+        }
         let (instance, primary) = (self.at(id), self.at(id).primary());
         let alive = !instance.s_down && self.is_open(id) && primary.reports.role == Role::Primary;
         if !alive {
@@ -244,7 +248,7 @@ impl Sentinel {
         else {
             return;
         };
-        if self.send_slaveof(id, self.new_primary(id), paused) {
+        if !manual.adopts && self.send_slaveof(id, self.new_primary(id), paused) {
             let text = format!("The old primary of '{}' was told to follow the new one", self.at(id).name);
             self.log(LogLevel::Notice, text);
         }

@@ -4,6 +4,7 @@
 
 use crate::addr::{is_host, parse_port};
 use crate::limits::{INFO_BYTES_MAX, OFFSET_MAX, REPLICAS_MAX};
+use crate::quorum::QuorumReport;
 use alloc::borrow::ToOwned;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -69,6 +70,8 @@ pub struct InfoReport {
     pub has_keys: bool,
     /// `started_as_primary_ms_ago`: for how long it has served, if it has been a primary since it started.
     pub served_ms: Option<u64>,
+    /// The fields `quorum_…`.
+    pub quorum: QuorumReport,
 }
 
 /// Fields that mean something together only.
@@ -106,6 +109,7 @@ impl InfoReport {
             loaded_nothing: false,
             has_keys: false,
             served_ms: None,
+            quorum: QuorumReport::default(),
         };
         let mut loaded = Loaded::default();
         let text = &text[..text.len().min(INFO_BYTES_MAX)];
@@ -161,6 +165,7 @@ impl InfoReport {
             "started_as_primary_ms_ago" => self.served_ms = value.parse().ok(),
             "loading" => self.loading = value != "0",
             "master_failover_state" => self.hands_over = value != "no-failover",
+            _ if name.starts_with("quorum_") => self.quorum.take(&name["quorum_".len()..], value),
             _ if is_numbered(name, "db") => self.has_keys |= keys(value) > 0,
             _ => {
                 if is_numbered(name, "slave")

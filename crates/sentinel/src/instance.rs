@@ -5,6 +5,7 @@ use crate::data_loss::DataLossCheck;
 use crate::failover::Failover;
 use crate::info::Role;
 use crate::links::LinkKey;
+use crate::quorum::{Membership, QuorumReport};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -59,6 +60,8 @@ pub(crate) struct Reports {
     pub wanted: bool,
     /// When the one under way was asked for.
     pub asked_at: Option<u64>,
+    /// When the last one that came was asked for.
+    pub answered_ask: Option<u64>,
     /// It refused, and is not asked again before this moment.
     pub not_before: u64,
     pub role: Role,
@@ -82,6 +85,10 @@ pub(crate) struct Reports {
     pub introduce: bool,
     /// It has been since we are connected to it.
     pub greeted: bool,
+    /// Its place in a commit quorum.
+    pub quorum: QuorumReport,
+    /// Its last answer to PING was `NOQUORUM`.
+    pub cannot_commit: bool,
 }
 
 impl Reports {
@@ -103,6 +110,9 @@ impl Reports {
             offset: None,
             introduce: false,
             greeted: false,
+            answered_ask: None,
+            quorum: QuorumReport::default(),
+            cannot_commit: false,
         }
     }
 
@@ -154,6 +164,8 @@ pub(crate) struct Primary {
     pub rebooted_at: Option<u64>,
     /// Whether it had its data after that.
     pub data_loss: DataLossCheck,
+    /// Whether it is in a commit quorum.
+    pub membership: Membership,
     /// What we voted.
     pub vote: Vote,
     pub failover: Option<Failover>,
@@ -243,6 +255,8 @@ pub(crate) struct Replica {
     pub missed_failover: bool,
     /// When it was last told whom to follow, outside a fail-over.
     pub repaired_at: Option<u64>,
+    /// How often we have proposed it to the voters of its commit quorum in vain.
+    pub candidacies_lost: u64,
 }
 
 #[derive(Debug)]

@@ -26,6 +26,7 @@
 //!   a few round trips after the primary is found dead, not a few timer ticks. See [`Sentinel`] for the periods.
 //! - *A plain `SENTINEL FAILOVER` loses no acknowledged write*: a reachable primary is paused until the chosen replica has
 //!   everything (`handover.rs`). An old primary that comes back is told at once (`repair.rs` says why that is safe).
+//! - *Servers in a commit quorum elect their primary themselves*; a sentinel proposes one, and adopts the winner (`quorum.rs`).
 //! - *What others say is bounded*: known instances per primary, sizes, epochs (`limits.rs`).
 //!
 //! Limits: names, passwords and paths are UTF-8. TLS is the driver's business.
@@ -58,6 +59,7 @@ mod instance;
 pub mod limits;
 mod links;
 mod monitor;
+mod quorum;
 mod refresh;
 mod repair;
 mod saving;
@@ -73,5 +75,6 @@ pub use config::{Changed, ConfigError, DIRECTIVES, Directive, IncludedLine};
 pub use hello::{Hello, HelloError};
 pub use info::{InfoReport, Role};
 pub(crate) use instance::InstanceId;
+pub use quorum::{QuorumReport, QuorumState};
 pub use state::{PrimaryView, Sentinel};
 pub use status::{PrimaryStatus, Status};

@@ -7,6 +7,9 @@
 //! | hello | 2 s | 1 s during a fail-over; at once: after connecting and with each new configuration |
 //! | asking others about a primary that is down | 1 s | at once when it goes down, then 200 ms for five seconds |
 //!
+//! In a commit quorum (`quorum.rs`) INFO is asked for each second, each 100 ms while the primary does not commit or answer, and each 20 ms
+//! of a candidate that we have just proposed. `NOQUORUM` is no good answer to PING, and a primary without its group's data is down at once.
+//!
 //! An instance is *subjectively down* (sdown) when it has not answered PING well for `down-after-milliseconds`, when a primary
 //! says that it is a replica for that long and two INFO periods more (at once where the one it follows is a replica of its
 //! that says it is the primary: it has handed over by itself; without the two periods where that one has failed, `stranded.rs`),
@@ -32,6 +35,8 @@ const INFO_ATTENTIVE_MS: u64 = 1000;
 const INFO_WAITING_MS: u64 = 100;
 /// INFO while clients wait for what it says.
 const INFO_PAUSED_MS: u64 = 20;
+/// For how long a candidate of a commit quorum is asked that often. One that takes longer is fetching data.
+const CANDIDACY_MS: u64 = 2000;
 /// An INFO without reply for this long is asked for again.
 const INFO_PATIENCE_MS: u64 = 5000;
 
@@ -72,7 +77,9 @@ impl Sentinel {
         let (period, again) = (self.ping_period(id), self.periods.ping.min(self.owner(id).down_after_ms) / 2);
         let link = self.link(id);
         // One PING without an answer tells as much as many.
-        let pause = if link.ping_pending_since.is_some() { again } else { period / 2 };
+        // A new primary answers NOQUORUM until its first commit, which must be seen before it counts as down.
+        let is_refused = self.at(id).reports().is_some_and(|reports| reports.cannot_commit);
+        let pause = if link.ping_pending_since.is_some() && !is_refused { again } else { period / 2 };
         let due = (link.last_pong + period).max(link.last_ping.map_or(0, |at| at + pause));
         if self.now > due {
             self.send_ping(id);
@@ -159,7 +166,23 @@ impl Sentinel {
                 }
             }
         };
-        self.periods.info.min(tight)
+        self.periods.info.min(tight).min(self.info_period_in_group(id))
+    }
+
+    fn info_period_in_group(&self, id: InstanceId) -> u64 {
+        let owner = self.at(id).owner;
+        let is_proposed = self.owner(id).failover.as_ref().is_some_and(|f| {
+            f.promoted == Some(id) && f.step == FailoverStep::WaitPromotion && self.now < f.step_since + CANDIDACY_MS
+        });
+        if !self.is_in_group(owner) {
+            NEVER
+        } else if is_proposed {
+            INFO_PAUSED_MS
+        } else if self.may_be_electing(owner) {
+            INFO_WAITING_MS
+        } else {
+            INFO_ATTENTIVE_MS
+        }
     }
 
     /// An answer to PING.
@@ -180,6 +203,9 @@ impl Sentinel {
                 && text.starts_with(b"PONG")
             {
                 primary.rebooted_at = None;
+            }
+            if let Some(reports) = instance.reports_mut() {
+                reports.cannot_commit = text.starts_with(b"NOQUORUM");
             }
             // A script that never ends makes a server as good as dead; the best that we can do is to end it.
             if text.starts_with(b"BUSY") && instance.s_down && !instance.script_kill_sent {
@@ -235,7 +261,7 @@ impl Sentinel {
                 // Where it has handed over, there is nothing to be waited for: its clients get errors until they hear of the new primary.
                 let wait = if self.handed_over_to(id).is_some() {
                     0
-                } else if self.is_stranded(id) {
+                } else if self.is_stranded(id) || self.is_in_group(id) {
                     down_after
                 } else {
                     down_after + self.periods.info * 2
@@ -248,6 +274,7 @@ impl Sentinel {
         }
         if self.at(id).is_primary() {
             (emptied, again) = self.check_data_loss(id);
+            emptied |= self.is_joining(id);
         }
         let down_at = moments.into_iter().min().unwrap_or(NEVER);
         let down = emptied || self.now > down_at;

@@ -22,7 +22,7 @@ impl Sentinel {
         let Some(instance) = self.instances.get_mut(&id) else { return };
         let owner = instance.owner;
         let Some(reports) = instance.reports_mut() else { return };
-        reports.asked_at = None;
+        let asked_at = reports.asked_at.take();
         let Reply::Bulk(mut text) = reply else {
             // Loading, a wrong password: ask again, but not at once.
             reports.not_before = now + REFUSED_MS;
@@ -32,7 +32,8 @@ impl Sentinel {
         text.truncate(INFO_BYTES_MAX);
         let report = InfoReport::parse(&text);
         reports.text = Some(text);
-        reports.at = Some(now);
+        (reports.at, reports.answered_ask) = (Some(now), asked_at);
+        reports.quorum.clone_from(&report.quorum);
         let replid = core::mem::replace(&mut reports.replid, report.replid.clone());
         reports.introduce = report.remembers;
         let is_new = report.remembers && !core::mem::replace(&mut reports.greeted, report.remembers);
@@ -45,6 +46,7 @@ impl Sentinel {
         }
         self.note_run_id(id, &report, replid);
         if self.at(id).is_primary() {
+            self.note_membership(id, &report);
             self.note_restart_report(id, &report);
             self.learn_replicas(id, &report);
             self.note_offset(id);

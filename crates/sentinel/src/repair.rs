@@ -113,6 +113,8 @@ impl Sentinel {
             && !owner.s_down
             && !primary.o_down
             && heard
+            && !self.stands(id)
+            && !self.is_superseded(owner.id)
     }
 
     fn not_down_for(&self, id: InstanceId, ms: u64) -> bool {

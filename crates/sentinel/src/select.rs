@@ -19,6 +19,8 @@
 //!    that is about to copy the primary may have a great one;
 //! 2. whether it has had a primary since it started: otherwise its data is what it had once saved;
 //! 3. lower priority, greater offset, smaller run id, as in Redis.
+//!
+//! In a commit quorum the rules of `quorum.rs` apply instead.
 
 use crate::info::{NEVER_LINKED, Role};
 use crate::instance::InstanceId;
@@ -46,6 +48,9 @@ enum Kinship {
 impl Sentinel {
     /// The best replica of a primary, if one is fit.
     pub(crate) fn select_replica(&self, id: InstanceId) -> Option<InstanceId> {
+        if self.is_in_group(id) {
+            return self.select_member(id);
+        }
         if let Some(taker) = self.handed_over_to(id) {
             return Some(taker);
         }
@@ -116,19 +121,24 @@ impl Sentinel {
             && replicas.map(|r| r.replica()).all(|r| is_lost(r.reports.role, r.link_down_ms))
     }
 
-    fn is_fit(&self, id: InstanceId, replica: InstanceId) -> bool {
-        let (primary, instance, link) = (self.at(id), self.at(replica), self.link(replica));
-        let down_for = if primary.s_down { self.now - self.link(id).last_available } else { 0 };
-        let patience = if primary.s_down { self.periods.ping * PINGS } else { self.periods.info * INFOS };
-        let heard = instance.replica().reports.at.is_some_and(|at| self.now <= at + patience);
-        let without_primary = instance.replica().link_down_ms;
+    /// Whether a replica is up, and has answered PING and INFO lately.
+    pub(crate) fn is_responsive(&self, id: InstanceId, replica: InstanceId) -> bool {
+        let (instance, link) = (self.at(replica), self.link(replica));
+        let patience = if self.at(id).s_down { self.periods.ping * PINGS } else { self.periods.info * INFOS };
         !instance.s_down
             && !link.disconnected()
             && self.now <= link.last_available + self.periods.ping * PINGS
+            && instance.replica().reports.at.is_some_and(|at| self.now <= at + patience)
+    }
+
+    fn is_fit(&self, id: InstanceId, replica: InstanceId) -> bool {
+        let (primary, instance) = (self.at(id), self.at(replica));
+        let down_for = if primary.s_down { self.now - self.link(id).last_available } else { 0 };
+        let without_primary = instance.replica().link_down_ms;
+        self.is_responsive(id, replica)
             && instance.replica().priority != 0
             && self.has_best_data(id, replica)
             && !self.successor_lost_data(id, replica)
-            && heard
             && (without_primary <= down_for + primary.primary().down_after_ms * DOWN_AFTERS
                 || primary.s_down && (without_primary == NEVER_LINKED || self.nobody_leads(id)))
     }

@@ -17,6 +17,7 @@ use crate::info::Role;
 use crate::instance::{Instance, InstanceId, Kind, Peer, Primary, Reconf, Replica, Reports, Vote};
 use crate::limits::{REPLICAS_MAX, SENTINELS_MAX};
 use crate::links::{Link, LinkKey};
+use crate::quorum::Membership;
 use crate::saving::Saving;
 use crate::scripts::Scripts;
 use crate::stall::Stall;
@@ -442,6 +443,7 @@ impl Sentinel {
             o_down_since: None,
             rebooted_at: None,
             data_loss: DataLossCheck::default(),
+            membership: Membership::Unknown,
             vote: Vote::default(),
             failover: None,
             attempt_at: None,
@@ -489,6 +491,7 @@ impl Sentinel {
             data_loss: DataLossCheck::default(),
             missed_failover: false,
             repaired_at: None,
+            candidacies_lost: 0,
         }));
         let id = self.insert(Some(owner), name, addr, kind);
         self.at_mut(owner).primary_mut().replicas.push(id);
@@ -585,7 +588,7 @@ impl Sentinel {
         primary.vote.leader = None;
         (primary.failover, primary.candidacy_at) = (None, None);
         (primary.attempt_at, primary.attempt_not_before, primary.elections_lost) = (None, 0, 0);
-        (primary.found_none, primary.follows) = (false, None);
+        (primary.found_none, primary.follows, primary.membership) = (false, None, Membership::Unknown);
         self.reset_link(id);
         self.touch(id);
     }
@@ -611,8 +614,10 @@ impl Sentinel {
         let successor = successor.filter(|s| s.replica().reports.role == Role::Primary);
         let known = successor
             .map(|s| (s.run_id.clone(), s.replica().reports.history_only(self.now), s.replica().data_loss.clone()));
+        let membership = self.at(id).primary().membership.clone();
         self.reset_primary(id, true);
         let instance = self.at_mut(id);
+        instance.primary_mut().membership = membership;
         if let Some((run_id, reports, data_loss)) = known {
             instance.run_id = run_id;
             let primary = instance.primary_mut();

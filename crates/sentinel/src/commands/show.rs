@@ -99,7 +99,8 @@ impl Sentinel {
             flag(replica.reconf == Reconf::InProgress, "reconf_inprog");
             flag(replica.reconf == Reconf::Done, "reconf_done");
         }
-        let forced = primary.is_some_and(|p| p.failover.as_ref().is_some_and(|f| f.manual.is_some()));
+        let forced =
+            primary.is_some_and(|p| p.failover.as_ref().is_some_and(|f| f.manual.is_some_and(|manual| !manual.adopts)));
         flag(forced, "force_failover");
         flag(instance.script_kill_sent, "script_kill_sent");
         flag(primary.is_some_and(|p| p.rebooted_at.is_some()), "master_reboot");

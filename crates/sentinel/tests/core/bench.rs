@@ -14,6 +14,10 @@ pub struct Bench {
     /// The same of 10.0.0.2, 10.0.0.3 and so on, if it is another.
     pub replica_infos: Vec<String>,
     pub pong: Reply,
+    /// What 10.0.0.1 answers to PING, if it is another.
+    pub primary_pong: Option<Reply>,
+    /// `SLAVEOF NO ONE` makes a member of a commit quorum a candidate.
+    pub stands: bool,
     pub actions: Vec<Action>,
     /// The hosts of those who said hello, and their run ids.
     others: Vec<(String, String)>,
@@ -38,6 +42,8 @@ impl Bench {
             info,
             replica_infos: Vec::new(),
             pong: Reply::Status(b"PONG".to_vec()),
+            primary_pong: None,
+            stands: false,
             actions: Vec::new(),
             others: Vec::new(),
             clients: 0,
@@ -62,6 +68,14 @@ impl Bench {
                 }
                 Action::Send { link, args } if self.healthy => {
                     let reply = match args[0].as_slice() {
+                        b"PING" if self.primary_pong.is_some() && self.replica_on(link).is_none() => {
+                            self.primary_pong.clone().unwrap()
+                        }
+                        b"SLAVEOF" if self.stands && args[1] == b"NO" => {
+                            let n = self.replica_on(link).expect("only replicas are promoted");
+                            self.replica_infos[n] += "quorum_state:candidate\r\n";
+                            Reply::Status(b"OK".to_vec())
+                        }
                         b"PING" => self.pong.clone(),
                         b"INFO" => Reply::Bulk(self.info_on(link).to_owned().into_bytes()),
                         b"SUBSCRIBE" => Reply::Array(vec![
@@ -88,10 +102,14 @@ impl Bench {
         self.others.iter().rfind(|(host, _)| is_at(host)).map_or(Vec::new(), |(_, run_id)| run_id.clone().into_bytes())
     }
 
-    fn info_on(&self, link: LinkId) -> &str {
+    fn replica_on(&self, link: LinkId) -> Option<usize> {
         let connects = self.connects();
         let is_of = |n: usize| connects.iter().any(|(l, to)| *l == link && *to == format!("10.0.0.{}:6379", n + 2));
-        (0..self.replica_infos.len()).find(|n| is_of(*n)).map_or(&self.info, |n| &self.replica_infos[n])
+        (0..self.replica_infos.len()).find(|n| is_of(*n))
+    }
+
+    fn info_on(&self, link: LinkId) -> &str {
+        self.replica_on(link).map_or(&self.info, |n| &self.replica_infos[n])
     }
 
     /// Lets time pass, with a tick at each deadline.

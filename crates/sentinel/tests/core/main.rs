@@ -9,3 +9,4 @@ mod included;
 mod links;
 mod monitoring;
 mod outside;
+mod quorum;
