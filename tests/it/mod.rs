@@ -46,6 +46,7 @@ mod positions;
 mod process;
 mod protocol;
 mod quorum;
+mod quorum_options;
 mod rdb_files;
 mod read_back;
 mod receiving;

@@ -12,6 +12,7 @@ mod key_states;
 mod keys;
 mod lists;
 mod models;
+mod quorum;
 mod random_programs;
 mod replicated_programs;
 mod restored_bytes;

@@ -86,7 +86,8 @@ fn legacy_range(spec: &Spec) -> ((i64, i64, i64), bool) {
 }
 
 /// Commands that servers send to each other and people do not.
-const SYSTEM: &[&str] = &["asking", "debug", "pfdebug", "pfselftest", "psync", "replconf", "restore-asking", "sync"];
+const SYSTEM: &[&str] =
+    &["asking", "debug", "pfdebug", "pfselftest", "psync", "quorum", "replconf", "restore-asking", "sync"];
 
 /// Flags that Redis keeps to itself.
 const INTERNAL: &[Flags] = &[

@@ -1,0 +1,170 @@
+//! What the engine does for a commit quorum: its options, its gate, and the way of its record.
+
+use crate::support::{START_MS, Server, show};
+use engine::client::ClientFlags;
+use engine::config::{Config, QuorumConflict, rewrite};
+use engine::engine::Gates;
+use engine::pause::Holder;
+
+const REFUSED: &str = "-MASTERDOWN This server has no commit quorum: the command did not run";
+/// What the test's server answers for a command that the engine has admitted and handed over.
+const HANDED_OVER: &str = "-ERR there is no server around this engine";
+
+fn load(text: &str) -> Result<Config, String> {
+    let mut config = Config::default();
+    config.load(text.as_bytes(), &mut |_| Err(String::new())).map_err(|error| error.reason)?;
+    Ok(config)
+}
+
+fn without_quorum() -> Server {
+    let mut s = Server::new();
+    s.run("SET k v");
+    s.effects();
+    s.engine.gates.set(Gates::NO_QUORUM, true);
+    s
+}
+
+#[test]
+fn options_take_only_values_that_can_work() {
+    for (name, right, wrong) in [
+        ("quorum-voters", &["0", "3", "5"][..], &["1", "2", "4", "7", "-3", "x"][..]),
+        ("quorum-failover-after", &["0", "500", "60000"], &["1", "499", "-1"]),
+        ("quorum-timeout", &["100", "3600000"], &["0", "99", "3600001"]),
+        ("quorum-reads", &["lease", "confirm"], &["stale"]),
+    ] {
+        right.iter().for_each(|value| assert!(load(&format!("{name} {value}")).is_ok(), "{name} {value}"));
+        wrong.iter().for_each(|value| assert!(load(&format!("{name} {value}")).is_err(), "{name} {value}"));
+    }
+    let config = Config::default();
+    assert_eq!(rewrite(b"", &config, &config.users().unwrap(), false), b"");
+}
+
+#[test]
+fn settings_that_let_a_replica_differ_conflict_with_voters() {
+    for (line, conflict) in [
+        ("replica-ignore-maxmemory no", QuorumConflict::ReplicaEvicts),
+        ("replica-read-only no", QuorumConflict::ReplicaTakesWrites),
+        ("propagation-error-behavior ignore", QuorumConflict::ReplicaSkipsWrites),
+    ] {
+        let alone = load(line).unwrap();
+        assert!(!alone.applies_stream_exactly() && alone.quorum_conflicts().next().is_none(), "{line}");
+        let both = load(&format!("quorum-voters 3\n{line}")).unwrap();
+        assert_eq!(both.quorum_conflict_of("quorum-voters"), Some(conflict));
+        assert_eq!(both.quorum_conflict_of(line.split(' ').next().unwrap()), Some(conflict));
+        assert_eq!(both.quorum_conflict_of("maxmemory"), None);
+        assert!(conflict.to_string().contains(line), "{conflict}");
+    }
+    let mut config = load("quorum-voters 5\npropagation-error-behavior panic").unwrap();
+    assert!(config.applies_stream_exactly() && config.quorum_conflicts().next().is_none());
+    config.sentinel = true;
+    assert_eq!(config.quorum_conflicts().next(), Some(QuorumConflict::Sentinel));
+}
+
+#[test]
+fn without_a_quorum_no_request_reaches_the_data_whatever_else_is_closed() {
+    for others in [Gates::default(), Gates::READ_ONLY | Gates::MISCONF | Gates::FEW_REPLICAS] {
+        let mut s = without_quorum();
+        s.engine.gates.set(others, true);
+        s.engine.pause_begin(Holder::Failover, START_MS + 1000, false);
+        for line in [
+            "SET k w",
+            "GET k",
+            "DBSIZE",
+            "SCAN 0",
+            "BLPOP list 0",
+            "OBJECT ENCODING k",
+            "WATCH k",
+            "EVAL \"return 1\" 0",
+            "EVAL_RO \"return 1\" 0",
+            "EVALSHA 0000000000000000000000000000000000000000 0",
+            "FCALL f 0",
+            "FUNCTION LIST",
+            "FUNCTION FLUSH",
+        ] {
+            s.check(&[(line, REFUSED)]);
+        }
+        let harmless = ["EVAL", "#!lua flags=no-writes,allow-stale\nreturn 1", "0"];
+        assert_eq!(show(&s.run_words(s.first, &harmless)), REFUSED);
+        assert!(s.effects().is_empty());
+    }
+}
+
+#[test]
+fn a_transaction_is_refused_if_the_quorum_goes_before_its_exec() {
+    let mut s = Server::new();
+    s.check(&[("MULTI", "+OK"), ("PING", "+QUEUED"), ("GET k", "+QUEUED")]);
+    s.engine.gates.set(Gates::NO_QUORUM, true);
+    s.check(&[("EXEC", &format!("-EXECABORT Transaction discarded because of: {}", &REFUSED[1..]))]);
+}
+
+#[test]
+fn without_a_quorum_operators_sentinels_and_the_primary_are_served() {
+    let mut s = without_quorum();
+    s.check(&[("PING", "+PONG"), ("PUBLISH c m", "0"), ("CLIENT SETNAME x", "+OK")]);
+    ["INFO", "ROLE", "CONFIG GET port", "REPLICAOF NO ONE"].iter().for_each(|line| s.check(&[(line, HANDED_OVER)]));
+    s.check(&[("MULTI", "+OK"), ("SLAVEOF NO ONE", "+QUEUED"), ("CLIENT KILL TYPE normal", "+QUEUED")]);
+    s.check(&[("EXEC", &format!("[{HANDED_OVER}, 0]"))]);
+    let primary = s.client();
+    s.engine.clients[primary].flags.set(ClientFlags::PRIMARY, true);
+    s.send(primary, &["SET", "k", "streamed"]);
+    s.engine.gates.set(Gates::NO_QUORUM, false);
+    s.check(&[("GET k", "\"streamed\"")]);
+}
+
+#[test]
+fn only_a_sentinels_ping_fails() {
+    let mut s = Server::new();
+    s.check(&[("CLIENT SETNAME sentinel-0123abcd-cmd", "+OK"), ("PING", "+PONG")]);
+    s.engine.fails_sentinel_pings = true;
+    s.check(&[("PING", "-NOQUORUM This server cannot commit"), ("CLIENT SETNAME app", "+OK"), ("PING", "+PONG")]);
+}
+
+#[test]
+fn a_record_comes_only_from_the_primary_and_has_a_limit() {
+    let mut s = Server::new();
+    let primary = s.client();
+    s.engine.clients[primary].flags.set(ClientFlags::PRIMARY, true);
+    let longest = format!("quorum {}", "x".repeat(4089));
+    for (client, text, arrives) in [
+        (primary, "quorum g 1 3", true),
+        (s.first, "quorum g 1 3", false),
+        (primary, "quorums", false),
+        (primary, &longest, true),
+        (primary, &format!("{longest}x"), false),
+    ] {
+        s.send(client, &["PING", text]);
+        assert_eq!(s.engine.arrived_record.take().as_deref(), arrives.then_some(text));
+    }
+}
+
+#[test]
+fn peers_are_heard_in_every_state_but_not_from_scripts_or_transactions() {
+    let mut s = without_quorum();
+    s.engine.gates.set(Gates::LOADING | Gates::RECEIVING | Gates::STALE, true);
+    s.check(&[("QUORUM STATUS", HANDED_OVER), ("QUORUM", "-ERR wrong number of arguments for 'quorum' command")]);
+    let mut s = Server::new();
+    assert!(show(&s.run("EVAL \"return redis.call('quorum', 'status')\" 0")).contains("not allowed from script"));
+    s.check(&[("MULTI", "+OK"), ("QUORUM STATUS", "-ERR Command not allowed inside a transaction")]);
+}
+
+#[test]
+fn force_is_the_only_fourth_word_of_replicaof() {
+    let mut s = Server::new();
+    s.check(&[("REPLICAOF NO ONE force", HANDED_OVER), ("MULTI", "+OK"), ("SLAVEOF host 1 FORCE", "+QUEUED")]);
+    for line in ["REPLICAOF NO ONE NOW", "REPLICAOF NO ONE FORCE NOW"] {
+        s.check(&[(line, "-ERR wrong number of arguments for 'replicaof' command")]);
+    }
+}
+
+#[test]
+fn a_member_runs_no_script_that_withholds_writes() {
+    let mut s = Server::new();
+    for voters in [3, 0] {
+        s.configure(|config| config.quorum_voters.0 = voters);
+        for to in ["NONE", "AOF", "REPLICA", "ALL"] {
+            let reply = show(&s.run(&format!("EVAL \"redis.set_repl(redis.REPL_{to}) return 1\" 0")));
+            let expected = if voters > 0 && to != "ALL" { "cannot withhold writes" } else { "1" };
+            assert!(reply.contains(expected) && (expected != "1" || reply == "1"), "{voters}, {to}: {reply}");
+        }
+    }
+}
