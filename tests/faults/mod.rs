@@ -6,6 +6,7 @@
 
 mod addresses;
 mod net;
+mod quorum;
 mod tests;
 mod world;
 mod writer;

@@ -28,6 +28,8 @@ pub struct Node {
     sentinel: bool,
     namespace: String,
     folder: Folder,
+    /// Its configuration file before any rewrite.
+    first_configuration: String,
     child: Option<Child>,
 }
 
@@ -56,6 +58,19 @@ impl Node {
             let _ = child.kill();
             let _ = child.wait();
         }
+    }
+
+    /// Deletes everything but its log and restores its first configuration, as on a new machine.
+    pub fn empty_folder(&self) {
+        assert!(self.child.is_none(), "it still runs");
+        for entry in std::fs::read_dir(self.folder.path()).unwrap().map(Result::unwrap) {
+            if entry.path().is_dir() {
+                std::fs::remove_dir_all(entry.path()).unwrap();
+            } else if entry.file_name() != "log" {
+                std::fs::remove_file(entry.path()).unwrap();
+            }
+        }
+        std::fs::write(self.folder.file("conf"), &self.first_configuration).unwrap();
     }
 
     /// Sends a signal by its name.
@@ -109,6 +124,17 @@ impl World {
     /// A primary on host 0 with two replicas that it streams to, watched, all knowing one another; hosts 3 and 4 are for clients.
     /// Nothing where this machine cannot have it.
     pub fn start(plan: Plan) -> Option<Self> {
+        let mut world = Self::with_servers(plan.servers, &plan.sentinels, plan.options)?;
+        for host in [1, 2] {
+            world.wait(|w| w.info(host, "master_link_status").as_deref() == Some("up"), PATIENCE);
+        }
+        world.start_sentinels();
+        world.wait(|w| w.is_heard_by_both(0), PATIENCE);
+        Some(world)
+    }
+
+    /// Starts the servers without waiting for them, and prepares three sentinels or none.
+    pub fn with_servers(servers: [Product; 3], sentinels: &[Product], options: &[&str]) -> Option<Self> {
         let net = match Net::new(5) {
             Ok(net) => net,
             Err(why) => {
@@ -118,40 +144,41 @@ impl World {
         };
         let node = |host: usize, product: Product, sentinel: bool, text: String| {
             let folder = Folder::new();
-            std::fs::write(folder.file("conf"), format!("dir {}\n{text}", folder.path().display())).unwrap();
-            Node { product, sentinel, namespace: net.namespace(host), folder, child: None }
+            let first_configuration = format!("dir {}\n{text}", folder.path().display());
+            std::fs::write(folder.file("conf"), &first_configuration).unwrap();
+            Node { product, sentinel, namespace: net.namespace(host), folder, first_configuration, child: None }
         };
         let servers = (0..3).map(|host| {
             let follows = if host == 0 { String::new() } else { format!("replicaof {} {SERVER}\n", ip(0)) };
-            let options = plan.options.join("\n");
+            let options = options.join("\n");
             let text = format!(
                 "port {SERVER}\nprotected-mode no\nsave \"\"\nrepl-diskless-sync-delay 0\n{options}\n{follows}"
             );
-            node(host, plan.servers[host], false, text)
+            node(host, servers[host], false, text)
         });
         let servers: Vec<Node> = servers.collect();
         // Redis's sentinels ask once a second: less than two would be one late answer on a busy machine.
-        let down_after = if plan.sentinels.contains(&Product::Redis) { 2000 } else { 1000 };
-        let sentinels = (0..3).map(|host| {
+        let down_after = if sentinels.contains(&Product::Redis) { 2000 } else { 1000 };
+        let sentinels = (0..sentinels.len()).map(|host| {
             let text = format!(
                 "port {SENTINEL}\nsentinel monitor {NAME} {} {SERVER} 2\n\
                  sentinel down-after-milliseconds {NAME} {down_after}\nsentinel failover-timeout {NAME} 3000\n",
                 ip(0)
             );
-            node(host, plan.sentinels[host], true, text)
+            node(host, sentinels[host], true, text)
         });
         let sentinels: Vec<Node> = sentinels.collect();
         let mut world = Self { servers, sentinels, net };
         world.servers.iter_mut().for_each(Node::start);
-        for host in [1, 2] {
-            world.wait(|w| w.info(host, "master_link_status").as_deref() == Some("up"), PATIENCE);
-        }
-        world.sentinels.iter_mut().for_each(Node::start);
-        for host in 0..3 {
-            world.wait(|w| w.knows_all(host), PATIENCE);
-        }
-        world.wait(|w| w.is_heard_by_both(0), PATIENCE);
         Some(world)
+    }
+
+    /// Starts the sentinels, and waits until each knows the others and both replicas.
+    pub fn start_sentinels(&mut self) {
+        self.sentinels.iter_mut().for_each(Node::start);
+        for host in 0..self.sentinels.len() {
+            self.wait(|w| w.knows_all(host), PATIENCE);
+        }
     }
 
     /// Waits until this holds.

@@ -43,7 +43,8 @@ pub struct Outcome {
     pub writes: Vec<Write>,
 }
 
-fn reach(host: usize, port: u16) -> io::Result<Client> {
+/// A connection from the calling thread's host, with short timeouts.
+pub fn reach(host: usize, port: u16) -> io::Result<Client> {
     let socket = TcpStream::connect_timeout(&SocketAddr::from((ip(host), port)), PATIENT)?;
     let client = Client::over(socket);
     client.set_limit(PATIENT);
@@ -51,7 +52,7 @@ fn reach(host: usize, port: u16) -> io::Result<Client> {
 }
 
 /// The host of the primary, by the first sentinel that answers.
-fn find_primary(first: usize) -> Option<usize> {
+pub fn find_primary(first: usize) -> Option<usize> {
     (0..3).find_map(|n| {
         let mut sentinel = reach((first + n) % 3, SENTINEL).ok()?;
         let reply = sentinel.try_call(&["SENTINEL", "get-master-addr-by-name", NAME]).ok()?;

@@ -1,0 +1,221 @@
+//! Clients on two hosts that together write 5,000 times a second, also read, and record every call.
+
+use super::history::{Call, DIGITS, History, KEYS, Step};
+use crate::faults::world::{SERVER, World};
+use crate::faults::writer::{find_primary, reach};
+use crate::support::Client;
+use crate::support::client::encoded;
+use resp::Value;
+use std::hash::{BuildHasher, RandomState};
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::Relaxed};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+/// The hosts of the clients.
+pub const HOSTS: [usize; 2] = [3, 4];
+/// Each client sends one pipeline in this time.
+const PERIOD: Duration = Duration::from_millis(8);
+/// How many pipelines a client that is late sends at once.
+const CATCH_UP: u32 = 5;
+const TIMEOUT: Duration = Duration::from_millis(500);
+
+/// How a client behaves.
+#[derive(Clone, Copy, Debug)]
+struct Habit {
+    /// The writes of a pipeline, which two reads follow.
+    writes: u32,
+    timeout: Duration,
+}
+
+const WRITER: Habit = Habit { writes: 5, timeout: TIMEOUT };
+/// The clients of each host.
+const CLIENTS: [Habit; 5] = [
+    WRITER,
+    WRITER,
+    WRITER,
+    // Only a client that keeps waiting sees what a deposed primary does with its held replies.
+    Habit { timeout: Duration::from_secs(10), ..WRITER },
+    // Only a client whose reads do not wait behind writes can get stale values from a primary that is cut off.
+    Habit { writes: 0, ..WRITER },
+];
+
+#[derive(Debug, Default)]
+struct Shared {
+    uses_sentinels: bool,
+    stop: AtomicBool,
+    next_number: AtomicU32,
+    /// Acknowledged writes and answered reads, by the server's host.
+    writes: [AtomicUsize; 3],
+    reads: [AtomicUsize; 3],
+}
+
+/// The running clients.
+#[derive(Debug)]
+pub struct Load {
+    shared: Arc<Shared>,
+    threads: Vec<JoinHandle<Vec<Call>>>,
+}
+
+impl Load {
+    pub fn start(world: &World) -> Self {
+        let shared = Arc::new(Shared { uses_sentinels: !world.sentinels.is_empty(), ..Shared::default() });
+        let spawn = |habit: Habit| {
+            let shared = shared.clone();
+            std::thread::spawn(move || run(habit, &shared))
+        };
+        // A thread inherits its namespace, and the test's own thread must not move.
+        let on_host = |host: usize| {
+            let enter = || {
+                world.net.enter(host);
+                CLIENTS.map(spawn)
+            };
+            std::thread::scope(|scope| scope.spawn(enter).join().unwrap())
+        };
+        let threads = HOSTS.into_iter().flat_map(on_host).collect();
+        Self { shared, threads }
+    }
+
+    /// How many writes and how many reads the servers on these hosts have answered.
+    pub fn answered(&self, hosts: &[usize]) -> (usize, usize) {
+        let sum = |counts: &[AtomicUsize; 3]| hosts.iter().map(|host| counts[*host].load(Relaxed)).sum();
+        (sum(&self.shared.writes), sum(&self.shared.reads))
+    }
+
+    /// Stops the clients.
+    pub fn finish(&mut self) -> History {
+        self.shared.stop.store(true, Relaxed);
+        History(self.threads.drain(..).flat_map(|thread| thread.join().unwrap()).collect())
+    }
+}
+
+impl Drop for Load {
+    fn drop(&mut self) {
+        self.shared.stop.store(true, Relaxed);
+        self.threads.drain(..).for_each(|thread| drop(thread.join()));
+    }
+}
+
+/// Whether the server says that it is a primary. Reads on a replica are outside the promise.
+fn is_primary(client: &mut Client) -> bool {
+    let reply = client.try_call(&["ROLE"]);
+    matches!(reply, Ok(Value::Array(role)) if role[0].as_bytes() == Some(b"master"))
+}
+
+fn key_name(key: usize) -> String {
+    format!("key:{key}")
+}
+
+/// Reads every key on this host; nothing unless its server is a primary that answers.
+pub fn read_all(world: &World, host: usize) -> Option<Vec<Call>> {
+    let mut client = Client::over(world.net.connect(host, SERVER).ok()?);
+    if !is_primary(&mut client) {
+        return None;
+    }
+    let names: Vec<String> = (0..KEYS).map(key_name).collect();
+    let words: Vec<&str> = std::iter::once("MGET").chain(names.iter().map(String::as_str)).collect();
+    let sent = Instant::now();
+    let Ok(Value::Array(values)) = client.try_call(&words) else { return None };
+    let ended = Instant::now();
+    Some(
+        values
+            .iter()
+            .enumerate()
+            .map(|(key, value)| Call { key, step: Step::read(value), host, sent, ended })
+            .collect(),
+    )
+}
+
+fn run(habit: Habit, shared: &Shared) -> Vec<Call> {
+    let mut calls = Vec::new();
+    let mut attempt = 0;
+    while !shared.stop.load(Relaxed) {
+        let host = if shared.uses_sentinels { find_primary(attempt) } else { Some(attempt % 3) };
+        attempt += 1;
+        if let Some(host) = host
+            && let Ok(mut client) = reach(host, SERVER)
+            && is_primary(&mut client)
+        {
+            Connection { client, host, habit, shared }.work(&mut calls);
+        }
+        std::thread::sleep(2 * PERIOD);
+    }
+    calls
+}
+
+struct Connection<'a> {
+    client: Client,
+    host: usize,
+    habit: Habit,
+    shared: &'a Shared,
+}
+
+impl Connection<'_> {
+    /// Sends pipelines until one fails or the load stops.
+    fn work(&mut self, calls: &mut Vec<Call>) {
+        let mut due = Instant::now();
+        while !self.shared.stop.load(Relaxed) {
+            std::thread::sleep(due.saturating_duration_since(Instant::now()));
+            let periods = 1 + (due.elapsed().as_micros() / PERIOD.as_micros()) as u32;
+            due += PERIOD * periods;
+            if !self.exchange(self.habit.writes * periods.min(CATCH_UP), calls) {
+                return;
+            }
+        }
+    }
+
+    /// Sends one pipeline and records its calls. Returns whether all of them succeeded.
+    fn exchange(&mut self, writes: u32, calls: &mut Vec<Call>) -> bool {
+        let first = self.shared.next_number.fetch_add(writes, Relaxed);
+        let random_key = || RandomState::new().hash_one(first) as usize % KEYS;
+        let numbers = (first..first + writes).map(Some).chain([None, None]);
+        let commands: Vec<(usize, Option<u32>)> = numbers.map(|number| (random_key(), number)).collect();
+        let encode = |(key, number): &(usize, Option<u32>)| match number {
+            Some(n) => encoded(&[b"APPEND", key_name(*key).as_bytes(), format!("{n:0DIGITS$}").as_bytes()]),
+            None => encoded(&[b"GET", key_name(*key).as_bytes()]),
+        };
+        let bytes: Vec<u8> = commands.iter().flat_map(encode).collect();
+        let sent = Instant::now();
+        let mut is_open = self.client.raw(&bytes).is_ok();
+        let mut is_refused = false;
+        for (key, number) in commands {
+            let reply = if is_open { self.reply(sent) } else { None };
+            is_open = reply.is_some();
+            let step = match (number, reply) {
+                (_, Some(Value::Error(_))) => {
+                    is_refused = true;
+                    continue;
+                }
+                (Some(number), Some(Value::Int(length))) => {
+                    self.shared.writes[self.host].fetch_add(1, Relaxed);
+                    Step::Appended { number, count: length as usize / DIGITS }
+                }
+                (Some(_), Some(other)) => panic!("APPEND gave {other:?}"),
+                (Some(number), None) => Step::Unknown { number },
+                (None, Some(value)) => {
+                    self.shared.reads[self.host].fetch_add(1, Relaxed);
+                    Step::read(&value)
+                }
+                (None, None) => continue,
+            };
+            calls.push(Call { key, step, host: self.host, sent, ended: Instant::now() });
+        }
+        is_open && !is_refused
+    }
+
+    /// The next reply; nothing if the connection closes, the client's timeout passes or the load stops.
+    fn reply(&mut self, sent: Instant) -> Option<Value> {
+        loop {
+            let error = match self.client.try_reply() {
+                Ok(value) => return Some(value),
+                Err(error) => error,
+            };
+            assert_ne!(error.kind(), ErrorKind::InvalidData, "host {}: {error}", self.host);
+            let is_silent = matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted);
+            if !is_silent || sent.elapsed() > self.habit.timeout || self.shared.stop.load(Relaxed) {
+                return None;
+            }
+        }
+    }
+}
