@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub struct Group {
     /// The servers, in no order.
     pub servers: Vec<Server>,
-    /// The sentinels.
+    /// The sentinels; a commit quorum may have none.
     pub sentinels: Vec<Server>,
 }
 
@@ -32,6 +32,12 @@ impl Group {
         for _ in 0..2 {
             servers.push(product.start(&["--replicaof", "127.0.0.1", &port])?);
         }
+        let port = servers[0].port;
+        Group::watch(product, servers, port, down_after_ms)
+    }
+
+    /// Starts sentinels for servers whose primary announces this port, and waits until everybody knows everybody.
+    pub fn watch(product: &Product, servers: Vec<Server>, port: u16, down_after_ms: u64) -> Result<Group> {
         let lines = format!(
             "sentinel monitor {NAME} 127.0.0.1 {port} 2\nsentinel down-after-milliseconds {NAME} {down_after_ms}\n\
              sentinel failover-timeout {NAME} 10000\n"
@@ -42,8 +48,16 @@ impl Group {
         Ok(group)
     }
 
-    /// The port that the sentinels call the primary's.
+    /// The port that the sentinels call the primary's. Without sentinels it is the port of the latest epoch's leader.
     pub fn primary_port(&self) -> Result<u16> {
+        if self.sentinels.is_empty() {
+            let led = |server: &Server| {
+                let mut control = server.control().ok()?;
+                let epoch: u64 = control.info("replication", "quorum_epoch").ok()?.parse().ok()?;
+                (control.info("replication", "quorum_state").ok()? == "leading").then_some((epoch, server.port))
+            };
+            return Ok(self.servers.iter().filter_map(led).max().context("no server leads")?.1);
+        }
         let answer = self.sentinels[0].control()?.ask(&format!("SENTINEL get-master-addr-by-name {NAME}"))?;
         Ok(answer.lines().nth(1).context("an address")?.parse()?)
     }
@@ -125,6 +139,7 @@ pub struct Acknowledged {
 }
 
 /// A client that writes at a steady rate, one write after the other, and asks the sentinels for the primary when one fails.
+/// Without sentinels it tries the servers in turn.
 #[derive(Debug)]
 pub struct Writer {
     stop: Arc<AtomicBool>,
@@ -135,9 +150,17 @@ pub struct Writer {
 impl Writer {
     /// Begins to write numbers from `first` on.
     pub fn start(group: &Group, per_second: u64, first: u64) -> Writer {
+        Writer::with_timeout(group, per_second, first, Duration::from_millis(500))
+    }
+
+    /// Begins to write numbers from `first` on, and gives a connection up when an answer takes longer than `timeout`.
+    pub fn with_timeout(group: &Group, per_second: u64, first: u64, timeout: Duration) -> Writer {
         let stop = Arc::new(AtomicBool::new(false));
         let log = Arc::new(Mutex::new(Vec::new()));
         let sentinels: Vec<u16> = group.sentinels.iter().map(|s| s.port).collect();
+        let mut servers = group.servers.iter().map(|s| s.port).collect::<Vec<u16>>().into_iter().cycle();
+        // Trying three servers must not take longer than a handover does.
+        let pause = Duration::from_micros(if sentinels.is_empty() { 500 } else { 5000 });
         let (stopped, to) = (stop.clone(), log.clone());
         let thread = std::thread::spawn(move || {
             let begin = Instant::now();
@@ -148,8 +171,10 @@ impl Writer {
                 if let Some(wait) = due.checked_duration_since(Instant::now()) {
                     std::thread::sleep(wait);
                 }
-                if connection.is_none() {
-                    connection = sentinels.iter().find_map(|port| Connection::by_sentinel(*port).ok());
+                if connection.is_none() && sentinels.is_empty() {
+                    connection = servers.next().and_then(|port| Connection::open(port, timeout).ok());
+                } else if connection.is_none() {
+                    connection = sentinels.iter().find_map(|port| Connection::by_sentinel(*port, timeout).ok());
                 }
                 match connection.as_mut().map(|c| c.write(number).map(|()| c.port)) {
                     Some(Ok(port)) => {
@@ -160,7 +185,7 @@ impl Writer {
                     _ => {
                         // The same number is written again, to whom the sentinels name then.
                         connection = None;
-                        std::thread::sleep(Duration::from_millis(5));
+                        std::thread::sleep(pause);
                     }
                 }
             }
@@ -196,18 +221,18 @@ struct Connection {
 }
 
 impl Connection {
-    fn by_sentinel(sentinel: u16) -> Result<Connection> {
-        let mut asked = Connection::open(sentinel)?;
+    fn by_sentinel(sentinel: u16, timeout: Duration) -> Result<Connection> {
+        let mut asked = Connection::open(sentinel, timeout)?;
         let answer = asked.call(&format!("SENTINEL get-master-addr-by-name {NAME}"))?;
         let port = answer.lines().nth(4).context("an address")?.trim().parse()?;
-        Connection::open(port)
+        Connection::open(port, timeout)
     }
 
-    fn open(port: u16) -> Result<Connection> {
+    fn open(port: u16, timeout: Duration) -> Result<Connection> {
         let address = ([127, 0, 0, 1], port).into();
         let stream = TcpStream::connect_timeout(&address, Duration::from_millis(200))?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(Duration::from_millis(500)))?;
+        stream.set_read_timeout(Some(timeout))?;
         Ok(Connection { stream, port })
     }
 

@@ -5,6 +5,7 @@ mod cores;
 mod figure;
 mod group;
 mod load;
+mod relay;
 mod report;
 mod resp;
 mod runs;
@@ -102,6 +103,14 @@ enum Run {
     Scrapes(Common),
     /// How long writes stop when the primary dies or hands over, and what is lost
     Failover(Common),
+    /// What a commit quorum costs beside asynchronous replication and WAIT, and how long its failovers take
+    Quorum {
+        #[command(flatten)]
+        common: Common,
+        /// Only these rows
+        #[arg(long, value_delimiter = ',')]
+        only: Vec<runs::quorum::Row>,
+    },
     /// CPU per request over encrypted connections
     Tls(Common),
     /// What it costs a sentinel to watch 100 primaries
@@ -201,6 +210,7 @@ fn measure(run: Run) -> Result<Vec<Figure>> {
         Run::Scrapes(common) => runs::scrapes::run(&plan(common)?),
         Run::Connections(common) => runs::connections::run(&plan(common)?).map(no_figures),
         Run::Failover(common) => runs::failover::run(&plan(common)?),
+        Run::Quorum { common, only } => runs::quorum::run(&plan(common)?, &only),
         Run::Growth { common, only } => runs::growth::run(&plan(common)?, &only).map(no_figures),
         Run::Instructions { common, only, copies } => {
             runs::instructions::run(&plan(common)?, &only, &copies).map(no_figures)
@@ -210,7 +220,7 @@ fn measure(run: Run) -> Result<Vec<Figure>> {
         Run::Report(options) => report::run(&options, measure_by_arguments).map(no_figures),
         Run::All(common) => {
             let plan = plan(common)?;
-            let all: [(&str, Measurement); 15] = [
+            let all: [(&str, Measurement); 16] = [
                 ("throughput", |plan| runs::throughput::run(plan, &[], &runs::throughput::PIPELINES)),
                 ("latency", |plan| runs::latency::run(plan, RATE)),
                 ("messaging", |plan| runs::messaging::run(plan, &[])),
@@ -224,6 +234,7 @@ fn measure(run: Run) -> Result<Vec<Figure>> {
                 ("scrapes", runs::scrapes::run),
                 ("connections", |plan| runs::connections::run(plan).map(no_figures)),
                 ("failover", runs::failover::run),
+                ("quorum", |plan| runs::quorum::run(plan, &[])),
                 ("watching", |plan| runs::failover::watching(plan, DOWN_AFTER_MS)),
                 ("tls", runs::tls::run),
             ];

@@ -123,6 +123,20 @@ pub const SECTIONS: &[Section] = &[
         )
     },
     section(
+        "quorum",
+        "Commit quorum",
+        "Every primary has two replicas, no append-only file, and 100,000 keys with values of 64 bytes. Rekindle runs with\n\
+         `quorum-voters 3`, except in the asynchronous rows. The peers have no quorum, so their clients send `WAIT 1 0` in the\n\
+         same pipeline: after each `SET` (16 pairs, counted as 16 requests), or once after all 16. `WAIT` confirms that a replica\n\
+         has a write, but a failover can still lose it. Rekindle's client sends no `WAIT`, so its figure is the same in both rows.\n\
+         Pipelines come from 50 connections. Asynchronous replicas may fall behind and catch up after the time is taken.\n\
+         CPU is the primary's. Rows with a dash were measured for Rekindle only.\n\n\
+         In the failovers one client writes up to 5,000 times a second. Detection takes 1 s, by `quorum-failover-after` or by the\n\
+         `down-after-milliseconds` of three Rekindle sentinels. The client asks the sentinels for the primary, or else tries the\n\
+         servers in turn. For a partition, relays between the processes drop the primary's traffic, and the client's timeout\n\
+         is 20 ms. A measurement fails if an acknowledged write is lost.",
+    ),
+    section(
         "watching",
         "The cost of a sentinel",
         "One sentinel watches 100 primaries without replicas, with `down-after-milliseconds 1000`. Rekindle's sentinel\n\

@@ -9,6 +9,7 @@ pub mod instructions;
 pub mod latency;
 pub mod memory;
 pub mod messaging;
+pub mod quorum;
 pub mod replicas;
 pub mod scrapes;
 pub mod sync;

@@ -18,7 +18,7 @@ const KEYS: u64 = 100_000;
 const RATE: f64 = 150_000.0;
 
 /// Waits until a replica has what its primary had at the beginning of the wait.
-fn caught_up(primary: &Server, replica: &Server) -> Result<()> {
+pub fn caught_up(primary: &Server, replica: &Server) -> Result<()> {
     let offset: u64 = primary.control()?.info("replication", "master_repl_offset")?.parse()?;
     let mut control = replica.control()?;
     let limit = Instant::now() + Duration::from_secs(60);
