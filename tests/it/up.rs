@@ -365,3 +365,26 @@ fn closing_the_terminal_stops_all_processes() {
     terminal.0.kill().unwrap();
     wait_until(PATIENCE, || (port..port + 6).all(|port| Client::tcp(port).is_err()));
 }
+
+#[test]
+fn with_a_quorum_a_primary_that_is_cut_off_under_load_loses_no_acknowledged_write() {
+    let port = free_range(6);
+    let mut command = Command::new(program());
+    command.args(["up", "--quorum", "--plain", "--cut-after", "1", "--seconds", "60", "--port", &port.to_string()]);
+    let mut running = Running(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap());
+    let mut lines = BufReader::new(running.0.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let mut out = String::new();
+    let mut find = |needle: &str| {
+        let found = lines.by_ref().inspect(|line| out += &format!("{line}\n")).find(|line| line.contains(needle));
+        found.unwrap_or_else(|| panic!("{needle:?} is not in:\n{out}"))
+    };
+    let cut = find("off from the other voters");
+    let old = (port..port + 3).find(|port| cut.contains(&format!("127.0.0.1:{port} "))).unwrap();
+    let report = find("acknowledged write");
+    assert!(report.contains(&format!(" {old} → ")) && report.ends_with("; 0 acknowledged writes lost"), "{report}");
+    find("quorum_voters_up=2");
+    // Clients still reach the old primary, which refuses their writes or closes their connections.
+    wait_until(PATIENCE, || Client::tcp(old).is_ok_and(|mut client| client.answers()));
+    let reply = Client::tcp(old).unwrap().try_call(&["SET", "k", "v"]);
+    assert!(matches!(reply, Ok(Value::Error(_)) | Err(_)), "{reply:?}");
+}

@@ -14,6 +14,10 @@ pub enum Error {
     TooManyReplicas,
     /// The sentinels' ports, which follow from the primary's, do not fit below 65536.
     SentinelPortsTooHigh,
+    /// The voters can't detect a failure that fast.
+    DownAfterTooShort,
+    /// The folder belongs to an earlier run that differed in `--quorum`.
+    OtherMode { path: PathBuf, had_quorum: bool },
     /// Listening on a port failed, for example because it is in use.
     Port { port: u16, option: &'static str, error: io::Error },
     /// The folder belongs to an earlier run that used other ports.
@@ -60,6 +64,17 @@ impl fmt::Display for Error {
                     "the sentinels' ports, which are {first} higher than the primary's, would go beyond 65535: "
                 )?;
                 write!(f, "choose a lower --port, or give the first one with --sentinel-port")
+            }
+            Self::DownAfterTooShort => {
+                write!(f, "with --quorum, --down-after must be at least {}", super::FAILOVER_AFTER_MIN)
+            }
+            Self::OtherMode { path, had_quorum } => {
+                let with = if *had_quorum { "with" } else { "without" };
+                write!(
+                    f,
+                    "the folder {} is from a run {with} --quorum: choose another folder with --dir",
+                    path.display()
+                )
             }
             Self::Port { port, option, error } if error.kind() == io::ErrorKind::AddrInUse => {
                 write!(f, "port {port} is in use; choose another one with {option}, or stop what listens there")

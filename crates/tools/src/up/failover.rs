@@ -7,7 +7,7 @@
 //! ```
 //! All times are when this program learned of an event. The loss is when this program killed, froze or cut off the
 //! primary, or saw it exit. Otherwise it is the primary's last answer. A requested handover starts at the request and
-//! has no phases.
+//! has no phases, nor has an election among the voters of a commit quorum.
 
 use std::fmt;
 use std::time::Duration;
@@ -31,6 +31,8 @@ pub enum Step<'a> {
     Aborted,
     /// The primary has moved from one port to another one.
     Switched(u16, u16),
+    /// The voters have moved the primary from one port to another one, in this epoch.
+    Won { from: u16, to: u16, epoch: i64 },
     /// The number of acknowledged writes that are missing on the new primary, on this port.
     Counted(u16, u64),
     /// An event that does not matter here.
@@ -62,8 +64,10 @@ pub struct Report {
     pub to: u16,
     /// From the loss, or the request, to the new primary.
     pub total: Duration,
-    /// The phases, or `None` for a requested handover.
+    /// The phases, or `None` for a requested handover or an election among voters.
     pub parts: Option<Parts>,
+    /// The epoch of an election among voters.
+    pub epoch: Option<i64>,
     /// Acknowledged writes that were lost, if there were writes and they have been counted.
     pub lost: Option<u64>,
 }
@@ -92,7 +96,10 @@ impl fmt::Display for Report {
                     [found_at, elected_at - found_at, hundredths(self.total) - elected_at].map(shown);
                 write!(f, ": found dead {found}, elected {elected}, promoted {promoted}")?;
             }
-            None => write!(f, ", handed over")?,
+            None => match self.epoch {
+                Some(epoch) => write!(f, ", elected in epoch {epoch}")?,
+                None => write!(f, ", handed over")?,
+            },
         }
         match self.lost {
             Some(1) => write!(f, "; 1 acknowledged write lost"),
@@ -143,6 +150,12 @@ impl Tracker {
             // The next attempt has its own election.
             Step::Aborted => (self.elected, self.asked) = (None, None),
             Step::Switched(from, to) => return self.finish(now, from, to),
+            Step::Won { from, to, epoch } => {
+                let lost = self.losses.iter().copied().chain(self.answered).find(|(port, _)| *port == from);
+                let total = now.saturating_sub(self.asked.take().or(lost.map(|(_, at)| at)).unwrap_or(now));
+                self.last = Some(Report { from, to, total, parts: None, epoch: Some(epoch), lost: None });
+                return true;
+            }
             Step::Counted(to, lost) => {
                 if let Some(last) = self.last.as_mut().filter(|last| last.to == to && last.lost.is_none()) {
                     last.lost = Some(lost);
@@ -174,7 +187,7 @@ impl Tracker {
         };
         let start = asked.or(parts.map(|(start, _)| start)).unwrap_or(now);
         let parts = parts.map(|(_, parts)| parts);
-        self.last = Some(Report { from, to, total: now.saturating_sub(start), parts, lost: None });
+        self.last = Some(Report { from, to, total: now.saturating_sub(start), parts, epoch: None, lost: None });
         true
     }
 }

@@ -11,6 +11,7 @@
 
 use super::NAME;
 use super::nodes::Endpoint;
+use super::relay::Relays;
 use super::state::Event;
 use super::threads::Sender;
 use client::Connection;
@@ -44,6 +45,8 @@ pub struct Shared {
     pub primary: AtomicU16,
     /// How connections are encrypted, if they are.
     pub tls: Option<tls::ClientSettings>,
+    /// The relays between the voters of a commit quorum.
+    pub relays: Option<Relays>,
 }
 
 impl Shared {

@@ -1,4 +1,5 @@
 //! `rekindle up`: one primary, its replicas and three sentinels on this machine, shown live, stopped together.
+//! With `--quorum` there are three voters instead, which talk to each other through `relay.rs`.
 //!
 //! Servers and sentinels are ordinary processes of this program. Threads poll and subscribe to them, and send
 //! timestamped events to one state. The state decides the actions, and the screen is drawn from it:
@@ -19,6 +20,7 @@ mod feed;
 mod load;
 mod nodes;
 mod plain;
+mod relay;
 mod state;
 mod threads;
 mod view;
@@ -29,6 +31,7 @@ use clap::Parser;
 use error::Error;
 use load::Shared;
 use nodes::{Node, Service};
+use relay::{Relays, VOTERS};
 use state::{Action, Condition, Event, State};
 use std::fs;
 use std::io::{self, IsTerminal, Write};
@@ -45,6 +48,8 @@ const NAME: &str = "mymaster";
 const SENTINEL_PORTS: u16 = 20_000;
 /// Writes per second of the load that a key switches on.
 const LOAD_RATE: u32 = 1000;
+/// The lowest `quorum-failover-after` that a server accepts, in milliseconds.
+const FAILOVER_AFTER_MIN: u64 = 500;
 /// How often plain lines of the processes are printed.
 const PERIOD: Duration = Duration::from_secs(1);
 /// How often the screen is drawn and the processes are checked while no events arrive.
@@ -70,7 +75,13 @@ pub struct Options {
     /// The first sentinel's port; the others take the ones after it. The default is the primary's port plus 20000.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     sentinel_port: Option<u16>,
-    /// How long the primary does not answer before the sentinels take it for dead.
+    /// Start three voters with a commit quorum and no sentinels. They use six ports, from the first primary's on.
+    #[arg(long, conflicts_with_all = ["replicas", "sentinels", "sentinel_port"])]
+    quorum: bool,
+    /// Begin with a load, and after this many seconds cut the primary off from the other voters, but not from its clients.
+    #[arg(long, value_name = "SECONDS", requires = "quorum")]
+    cut_after: Option<u64>,
+    /// How long the primary does not answer before the sentinels, or the voters, take it for dead.
     #[arg(long, value_name = "MILLISECONDS", default_value_t = 1000)]
     down_after: u64,
     /// The folder for data and logs, one folder in it for each process. Without it a temporary one is used and removed.
@@ -97,6 +108,13 @@ impl Options {
     /// The processes to start, and their ports.
     fn planned(&self) -> Result<Vec<(Service, u16)>, Error> {
         let range = |first: u16, n: u16| first.checked_add(n).map(|end| first..end);
+        if self.quorum {
+            range(self.port, 2 * VOTERS).ok_or(Error::PortsTooHigh { option: "--port" })?;
+            if self.down_after < FAILOVER_AFTER_MIN {
+                return Err(Error::DownAfterTooShort);
+            }
+            return Ok((self.port..self.port + VOTERS).map(|port| (Service::Server, port)).collect());
+        }
         let count = self.replicas.checked_add(1).ok_or(Error::TooManyReplicas)?;
         let servers = range(self.port, count).ok_or(Error::PortsTooHigh { option: "--port" })?;
         let mut planned: Vec<(Service, u16)> = servers.map(|port| (Service::Server, port)).collect();
@@ -112,8 +130,12 @@ impl Options {
     }
 
     /// How many sentinels must agree that the primary is dead.
-    fn quorum(&self) -> u16 {
+    fn sentinel_quorum(&self) -> u16 {
         self.sentinels / 2 + 1
+    }
+
+    fn begins_with_load(&self) -> bool {
+        self.load.is_some() || self.cut_after.is_some()
     }
 }
 
@@ -159,8 +181,10 @@ fn run(options: &Options) -> Result<(), Error> {
         signal_hook::flag::register(signal, stop.clone()).map_err(Error::Signals)?;
     }
     let mut nodes = Vec::new();
-    let mut state = State::new(&planned, options.load.unwrap_or(LOAD_RATE), options.load.is_some());
+    let mut state = State::new(&planned, options.load.unwrap_or(LOAD_RATE), options.begins_with_load());
     state.feed.shows_details = options.verbose;
+    state.has_quorum = options.quorum;
+    state.cut_at = options.cut_after.map(Duration::from_secs);
     let result = run_all(options, &planned, &base, &scratch, &mut nodes, &mut state, &stop);
     nodes::stop_all(&mut nodes, state.primary());
     let _ = fs::remove_dir_all(&scratch);
@@ -176,10 +200,11 @@ fn run_all(
     state: &mut State,
     stop: &AtomicBool,
 ) -> Result<(), Error> {
+    let relays = options.quorum.then(|| Relays::start(options.port)).transpose()?;
     nodes::prepare(options, planned, base)?;
     let certificates = if options.tls { Some(Certificates::in_folder(base)?) } else { None };
     nodes::start_all(planned, base, scratch, certificates.as_ref(), nodes)?;
-    let shared = Shared { tls: certificates.as_ref().map(Certificates::client), ..Shared::default() };
+    let shared = Shared { tls: certificates.as_ref().map(Certificates::client), relays, ..Shared::default() };
     watch(options, nodes, state, base, shared, stop)
 }
 
@@ -195,7 +220,7 @@ fn watch(
     let on_terminal = !options.plain && io::stdout().is_terminal();
     let mut display = if on_terminal { Display::Screen(Screen::open(base)?) } else { Display::plain(options)? };
     let shared = Arc::new(shared);
-    shared.is_on.store(options.load.is_some(), Ordering::Relaxed);
+    shared.is_on.store(options.begins_with_load(), Ordering::Relaxed);
     let start = Instant::now();
     let rate = options.load.unwrap_or(LOAD_RATE);
     let events = threads::start(nodes, start, rate, &shared, on_terminal)?;
@@ -248,10 +273,12 @@ enum Display {
 
 impl Display {
     fn plain(options: &Options) -> Result<Self, Error> {
-        plain::print(&format!(
-            "primary 127.0.0.1:{}, {} replicas, {} sentinels; Ctrl-C stops them",
-            options.port, options.replicas, options.sentinels
-        ))?;
+        let others = if options.quorum {
+            format!("a commit quorum of {VOTERS} voters")
+        } else {
+            format!("{} replicas, {} sentinels", options.replicas, options.sentinels)
+        };
+        plain::print(&format!("primary 127.0.0.1:{}, {others}; Ctrl-C stops them", options.port))?;
         Ok(Self::Plain { next: PERIOD })
     }
 
@@ -279,16 +306,24 @@ impl Display {
 
 /// Performs an action.
 fn perform(action: Action, nodes: &mut [Node], state: &State, shared: &Shared) -> Result<(), Error> {
+    // A server that is thawed or restarted is shown as running, so that ends a cut at the relays too.
+    let set_cut = |node, is_cut| shared.relays.as_ref().map(|relays| relays.set_cut(node, is_cut));
     match action {
         Action::Kill(node) => {
             nodes[node].kill();
             Ok(())
         }
         Action::Freeze(node) => nodes[node].freeze(),
-        Action::Thaw(node) => nodes[node].thaw(),
-        Action::CutOff(node) => nodes[node].cut_off(),
-        Action::Reconnect(node) => nodes[node].reconnect(),
-        Action::Restart(node) => nodes[node].restart(),
+        Action::Thaw(node) => {
+            set_cut(node, false);
+            nodes[node].thaw()
+        }
+        Action::CutOff(node) => set_cut(node, true).map_or_else(|| nodes[node].cut_off(), Ok),
+        Action::Reconnect(node) => set_cut(node, false).map_or_else(|| nodes[node].reconnect(), Ok),
+        Action::Restart(node) => {
+            set_cut(node, false);
+            nodes[node].restart()
+        }
         Action::HandOver(to) => hand_over(to, nodes, state),
         Action::Load(on) => {
             shared.is_on.store(on, Ordering::Relaxed);

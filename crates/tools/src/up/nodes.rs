@@ -13,6 +13,7 @@
 
 use super::certificates::Certificates;
 use super::error::Error;
+use super::relay;
 use super::{NAME, Options};
 use client::Connection;
 use client::uri::Target;
@@ -31,6 +32,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
 /// An address for documentation (RFC 5737), which no machine has.
 const NOWHERE: &[u8] = b"192.0.2.1";
+/// How the line with the voters' detection time begins.
+const FAILOVER_AFTER: &str = "quorum-failover-after ";
 
 /// What a process is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,6 +95,12 @@ impl Endpoint {
 
 /// Writes the files of all processes. The state of an earlier run is kept, because roles may have changed.
 pub fn prepare(options: &Options, planned: &[(Service, u16)], base: &Path) -> Result<(), Error> {
+    if let Ok(earlier) = fs::read_to_string(base.join(options.port.to_string()).join("conf")) {
+        let had_quorum = earlier.lines().any(|line| line.starts_with(FAILOVER_AFTER));
+        if had_quorum != options.quorum {
+            return Err(Error::OtherMode { path: base.to_owned(), had_quorum });
+        }
+    }
     check_earlier(planned, base)?;
     for (service, port) in planned {
         let folder = base.join(port.to_string());
@@ -99,6 +108,7 @@ pub fn prepare(options: &Options, planned: &[(Service, u16)], base: &Path) -> Re
         let write = || -> io::Result<()> {
             fs::create_dir_all(&folder)?;
             let text = match (fs::read_to_string(&file), service) {
+                (Ok(old), Service::Server) if options.quorum => with_setting(&old, FAILOVER_AFTER, options.down_after),
                 (Ok(_), Service::Server) => return Ok(()),
                 (Ok(old), Service::Sentinel) => with_down_after(&old, options.down_after),
                 (Err(error), _) if error.kind() == io::ErrorKind::NotFound => {
@@ -138,9 +148,13 @@ fn check_earlier(planned: &[(Service, u16)], base: &Path) -> Result<(), Error> {
 
 /// A sentinel's file with its down-after time replaced.
 fn with_down_after(file: &str, down_after_ms: u64) -> String {
-    let setting = format!("sentinel down-after-milliseconds {NAME} ");
-    let others = file.lines().filter(|line| !line.starts_with(&setting));
-    others.map(|line| format!("{line}\n")).collect::<String>() + &format!("{setting}{down_after_ms}\n")
+    with_setting(file, &format!("sentinel down-after-milliseconds {NAME} "), down_after_ms)
+}
+
+/// A file in which the line that begins with `setting` has this value.
+fn with_setting(file: &str, setting: &str, value: u64) -> String {
+    let others = file.lines().filter(|line| !line.starts_with(setting));
+    others.map(|line| format!("{line}\n")).collect::<String>() + &format!("{setting}{value}\n")
 }
 
 /// Starts all processes and waits until they answer. Sentinels start after the servers, so that they find all replicas
@@ -180,15 +194,27 @@ fn configuration(options: &Options, service: Service, port: u16, folder: &Path) 
     match service {
         Service::Server => {
             text += "repl-diskless-sync-delay 0\n";
+            let announced = |port: u16| if options.quorum { relay::port_for(port) } else { port };
+            if options.quorum {
+                // With the append-only file a killed voter keeps its vote, so that killing all three loses nothing.
+                text += &format!(
+                    "quorum-voters {}\n{FAILOVER_AFTER}{}\nappendonly yes\n\
+                     replica-announce-ip 127.0.0.1\nreplica-announce-port {}\nbind-source-addr {}\n",
+                    relay::VOTERS,
+                    options.down_after,
+                    announced(port),
+                    relay::source(usize::from(port - options.port))
+                );
+            }
             if port != options.port {
-                text += &format!("replicaof 127.0.0.1 {}\n", options.port);
+                text += &format!("replicaof 127.0.0.1 {}\n", announced(options.port));
             }
         }
         Service::Sentinel => {
             text += &format!(
                 "sentinel monitor {NAME} 127.0.0.1 {} {}\nsentinel failover-timeout {NAME} 10000\n",
                 options.port,
-                options.quorum()
+                options.sentinel_quorum()
             );
             text = with_down_after(&text, options.down_after);
         }

@@ -49,8 +49,10 @@ fn server(state: &State, node: usize, seen: &Seen, end: i64, now: Duration) -> S
     let ops = seen.ops.back().copied().unwrap_or(0);
     let memory = info.get("used_memory_human");
     let port = seen.port;
+    let fields = ["quorum_state", "quorum_epoch", "quorum_voters_up"].iter().filter(|_| state.has_quorum);
+    let quorum: String = fields.map(|field| format!(" {field}={}", info.get(field))).collect();
     format!(
-        "port={port} role={role} link={link} offset={offset} bytes_behind={behind} lag_ms={lag} ops/s={ops} keys={keys} memory={memory}"
+        "port={port} role={role} link={link} offset={offset} bytes_behind={behind} lag_ms={lag} ops/s={ops} keys={keys} memory={memory}{quorum}"
     )
 }
 

@@ -13,6 +13,8 @@ use std::time::Duration;
 
 /// Samples that are kept for each sparkline.
 const SAMPLES: usize = 120;
+/// The shortest time between two samples.
+const SAMPLE_TIME: Duration = Duration::from_millis(400);
 /// How often the primary publishes a heartbeat. One that has not come when the next one is due is late.
 pub const BEAT_PERIOD: Duration = Duration::from_millis(100);
 /// For this long after a failover, sentinels' answers may still predate it.
@@ -110,6 +112,15 @@ impl Seen {
         self.info.as_ref().map_or("", |info| info.get(name))
     }
 
+    /// A voter's state, its epoch and, on a primary, how many voters are up.
+    pub fn quorum_summary(&self) -> String {
+        let summary = format!("{}, epoch {}", self.field("quorum_state"), self.field("quorum_epoch"));
+        if !self.says_primary() {
+            return summary;
+        }
+        format!("{summary}, {} of {} voters up", self.field("quorum_voters_up"), self.field("quorum_voters"))
+    }
+
     fn says_primary(&self) -> bool {
         self.service == Service::Server && self.field("role") == "master"
     }
@@ -145,6 +156,12 @@ pub struct State {
     rate: u32,
     /// Acknowledged writes of the load.
     pub written: u64,
+    /// Whether the servers are the voters of a commit quorum.
+    pub has_quorum: bool,
+    /// From when on the primary is to be cut off, once.
+    pub cut_at: Option<Duration>,
+    /// The epoch that the primary leads.
+    epoch: i64,
     chosen: Option<usize>,
     primary: Option<u16>,
     /// When the primary moved last.
@@ -165,6 +182,9 @@ impl State {
             load: load_is_on.then_some(rate),
             rate,
             written: 0,
+            has_quorum: false,
+            cut_at: None,
+            epoch: 0,
             chosen: None,
             primary: None,
             switched: None,
@@ -227,7 +247,13 @@ impl State {
             }
             Event::Published { sent } => self.published = sent,
             Event::Beat { node, sent, delay } => self.nodes[node].beat = Some((sent, delay)),
-            Event::Wrote { count } => self.written += count,
+            Event::Wrote { count } => {
+                self.written += count;
+                // The cut waits for acknowledged writes, because without them nothing could be lost.
+                if self.cut_at.take_if(|at| now >= *at && count > 0).is_some() {
+                    return self.primary_position().map(Action::CutOff);
+                }
+            }
             Event::Counted { port, lost } => self.track(now, Step::Counted(port, lost)),
             Event::Key(key) => return self.press(now, key),
             Event::Redraw => {}
@@ -248,16 +274,45 @@ impl State {
 
     fn informed(&mut self, now: Duration, node: usize, info: Option<Info>) {
         let seen = &mut self.nodes[node];
+        let summary = seen.quorum_summary();
         seen.info = info;
         let Some(info) = &seen.info else { return };
+        let is_sample_due = seen.calls.is_none_or(|(before, _)| now >= before + SAMPLE_TIME);
         let calls = data_calls(info);
-        if let Some((before, old)) = seen.calls.replace((now, calls))
+        if is_sample_due
+            && let Some((before, old)) = seen.calls.replace((now, calls))
             && calls >= old
-            && now > before
         {
             push(&mut seen.ops, ((calls - old) as f64 / (now - before).as_secs_f64()).round() as u64);
         }
         let (port, says_primary) = (seen.port, seen.says_primary());
+        if self.has_quorum {
+            if seen.quorum_summary() != summary {
+                self.feed.add(format!("{}: {}", seen.address(), seen.quorum_summary()));
+            }
+            let led = (info.get("quorum_state") == "leading").then(|| info.number("quorum_epoch"));
+            self.follow_voters(now, port, led);
+        } else {
+            self.follow_sentinels(now, port, says_primary);
+        }
+        if says_primary && self.primary == Some(port) {
+            self.track(now, Step::Answered(port));
+        }
+        if let Some(lag) = self.lag(node, now).filter(|_| is_sample_due) {
+            push(&mut self.nodes[node].lags, lag.as_micros() as u64);
+        }
+    }
+
+    /// The primary is the leader of the latest epoch, even while one that is cut off still claims the role.
+    fn follow_voters(&mut self, now: Duration, port: u16, led: Option<i64>) {
+        let Some(epoch) = led.filter(|epoch| self.primary.is_none() || *epoch > self.epoch) else { return };
+        self.epoch = epoch;
+        if let Some(from) = self.primary.replace(port).filter(|from| *from != port) {
+            self.track(now, Step::Won { from, to: port, epoch });
+        }
+    }
+
+    fn follow_sentinels(&mut self, now: Duration, port: u16, says_primary: bool) {
         let is_settled = self.switched.is_none_or(|at| now > at + SWITCH_TIME);
         match self.opinion() {
             Some(opinion) if is_settled => self.primary = Some(opinion),
@@ -270,12 +325,6 @@ impl State {
                     self.primary = Some(port);
                 }
             }
-        }
-        if says_primary && self.primary == Some(port) {
-            self.track(now, Step::Answered(port));
-        }
-        if let Some(lag) = self.lag(node, now) {
-            push(&mut self.nodes[node].lags, lag.as_micros() as u64);
         }
     }
 
@@ -303,6 +352,10 @@ impl State {
             Action::Kill(node) => (format!("kill {}", address(node)), Some((node, Condition::Ended))),
             Action::Freeze(node) => (format!("freeze {}", address(node)), Some((node, Condition::Frozen))),
             Action::Thaw(node) => (format!("thaw {}", address(node)), Some((node, Condition::Running))),
+            Action::CutOff(node) if self.has_quorum => {
+                let what = format!("cut {} off from the other voters, but not from its clients", address(node));
+                (what, Some((node, Condition::CutOff)))
+            }
             Action::CutOff(node) => (format!("cut {} off", address(node)), Some((node, Condition::CutOff))),
             Action::Reconnect(node) => (format!("reconnect {}", address(node)), Some((node, Condition::Running))),
             Action::Restart(node) => (format!("restart {}", address(node)), Some((node, Condition::Running))),

@@ -1,7 +1,7 @@
 //! The watcher threads, and the events that each sends to the main thread.
 //!
 //! ```text
-//!   for each process    asks INFO twice a second                              ─► Info
+//!   for each process    asks INFO twice a second, a voter more often          ─► Info
 //!   for each sentinel   listens to its events                                 ─► Sentinel
 //!   for each server     listens to the heartbeats that another thread
 //!                       publishes on the primary: they come through the
@@ -28,6 +28,8 @@ use std::time::{Duration, Instant};
 
 /// How often a process is asked for INFO.
 const ASK_PERIOD: Duration = Duration::from_millis(500);
+/// How often a voter is asked. No sentinel publishes its elections, so this bounds the error of a failover's time.
+const VOTER_ASK_PERIOD: Duration = Duration::from_millis(50);
 /// How long a thread waits before it reconnects.
 const RETRY_PERIOD: Duration = Duration::from_millis(100);
 /// How long a process may take to answer.
@@ -71,11 +73,12 @@ pub fn start(
 ) -> Result<mpsc::Receiver<Event>, Error> {
     let (sender, receiver) = mpsc::channel();
     let sender = Sender(sender);
+    let period = if shared.relays.is_some() { VOTER_ASK_PERIOD } else { ASK_PERIOD };
     let mut servers = Vec::new();
     let mut sentinels = Vec::new();
     for (index, node) in nodes.iter().enumerate() {
         let (endpoint, port) = (node.endpoint(), node.port);
-        sender.spawn(format!("asks {port}"), move |events| ask(index, &endpoint, events))?;
+        sender.spawn(format!("asks {port}"), move |events| ask(index, &endpoint, period, events))?;
         let endpoint = node.endpoint();
         match node.service {
             Service::Server => {
@@ -113,7 +116,7 @@ pub fn start(
     Ok(receiver)
 }
 
-fn ask(node: usize, endpoint: &Endpoint, events: &Sender) {
+fn ask(node: usize, endpoint: &Endpoint, period: Duration, events: &Sender) {
     let mut connection: Option<Connection> = None;
     loop {
         // A failover closes client connections, so a lost connection alone does not mean that the process is down.
@@ -131,7 +134,7 @@ fn ask(node: usize, endpoint: &Endpoint, events: &Sender) {
             connection = None;
         }
         events.send(Event::Info { node, info });
-        std::thread::sleep(ASK_PERIOD);
+        std::thread::sleep(period);
     }
 }
 

@@ -37,7 +37,7 @@ const HELP: &[&str] = &[
     "↑ ↓ Tab     choose a node; until then it is a frozen or cut off one, else the primary",
     "k           kill it as a power cut would (SIGKILL)",
     "f           freeze it (SIGSTOP), and resume it",
-    "c           cut a server off the network, and reconnect it",
+    "c           cut a server off the network, and reconnect it; with --quorum its clients still reach it",
     "h           hand over to the chosen replica, else to any; no write is lost",
     "r           restart the chosen node, or else one that has ended",
     "w           switch a load of writes on or off",
@@ -67,6 +67,7 @@ pub fn draw(frame: &mut Frame, state: &State, folder: &str, now: Duration) {
     let server_lines = (servers.len() as u16).min(area.height.saturating_sub(fixed + 1 + 3));
     let left = area.height.saturating_sub(fixed + server_lines);
     let sentinel_lines = match sentinels.len() as u16 {
+        0 if state.has_quorum => (servers.len() as u16).min(left.saturating_sub(1)),
         0 => 0,
         count if left >= count + EVENTS_MIN => count,
         _ => 1,
@@ -83,7 +84,11 @@ pub fn draw(frame: &mut Frame, state: &State, folder: &str, now: Duration) {
     .areas(area);
     frame.render_widget(Paragraph::new(heading(state, now)).bold(), title);
     draw_servers(frame, state, &servers, top, now);
-    draw_sentinels(frame, state, &sentinels, middle);
+    if state.has_quorum {
+        draw_voters(frame, state, middle);
+    } else {
+        draw_sentinels(frame, state, &sentinels, middle);
+    }
     frame.render_widget(Paragraph::new(report).style(Style::new().fg(Color::Green)), last);
     if state.shows_help {
         let lines = HELP.iter().map(|line| (*line).to_owned()).chain([format!("logs and data are in {folder}")]);
@@ -249,6 +254,15 @@ fn draw_sentinels(frame: &mut Frame, state: &State, sentinels: &[usize], area: R
             Rect { y: area.y + line, height: 1, ..area },
         );
     }
+}
+
+fn draw_voters(frame: &mut Frame, state: &State, area: Rect) {
+    let line = |seen: &Seen| {
+        let text = if seen.info.is_some() { seen.quorum_summary() } else { "silent".to_owned() };
+        let is_well = matches!(seen.field("quorum_state"), "leading" | "following");
+        Line::from(format!("  voter {}: {text}", seen.port)).fg(if is_well { Color::Reset } else { Color::Yellow })
+    };
+    frame.render_widget(Paragraph::new(state.nodes.iter().map(line).collect::<Vec<_>>()), area);
 }
 
 fn draw_feed(frame: &mut Frame, state: &State, area: Rect) {

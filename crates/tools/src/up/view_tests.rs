@@ -158,3 +158,32 @@ fn a_terminal_of_any_size_is_drawn_or_told_what_is_missing() {
     assert!(small.contains("too small: at least 50 columns and 10 lines"), "{small}");
     assert!(screen(&state, 100, 40).contains("logs and data are in /some/folder"));
 }
+
+#[test]
+fn voters_show_their_state_and_the_latest_epoch_decides_who_is_the_primary() {
+    let mut state = State::new(&[6379, 6380, 6381].map(|port| (Service::Server, port)), 1000, true);
+    state.has_quorum = true;
+    let at = Duration::from_millis;
+    let inform = |state: &mut State, ms, node, role: &str, quorum_state: &str, epoch: u8, up: u8| {
+        let text = format!(
+            "role:{role}\r\nquorum_state:{quorum_state}\r\nquorum_epoch:{epoch}\r\nquorum_voters:3\r\nquorum_voters_up:{up}\r\n"
+        );
+        state.apply(at(ms), Event::Info { node, info: Some(Info::parse(&text)) });
+    };
+    inform(&mut state, 0, 0, "master", "leading", 1, 3);
+    state.done(at(1000), Action::CutOff(0), Ok(()));
+    inform(&mut state, 2250, 1, "master", "leading", 2, 2);
+    inform(&mut state, 2260, 2, "slave", "following", 2, 0);
+    inform(&mut state, 2270, 0, "master", "leading", 1, 1);
+    state.apply(at(2300), Event::Counted { port: 6380, lost: 0 });
+    let screen = screen(&state, 80, 24);
+    for needle in [
+        "primary 127.0.0.1:6380",
+        "voter 6379: leading, epoch 1, 1 of 3 voters up",
+        "voter 6380: leading, epoch 2, 2 of 3 voters up",
+        "voter 6381: following, epoch 2  ",
+        "6379 → 6380 in 1.25 s, elected in epoch 2; 0 acknowledged writes lost",
+    ] {
+        line(&screen, needle);
+    }
+}
