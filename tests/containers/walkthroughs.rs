@@ -32,6 +32,12 @@ fn sentinels_fail_over_by_host_names() {
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
+fn three_voters_fail_over_without_sentinels() {
+    follow_readme("compose/quorum");
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
 fn announced_ports_lead_to_fixed_addresses() {
     follow_readme("compose/addresses");
 }
