@@ -127,12 +127,12 @@ impl EventLoop {
     fn start(&mut self) {
         self.engine.set_clocks(clock::unix_us(), clock::steady_ms());
         let quorum = self.services.quorum.file.recall(&self.engine.config);
-        let may_be_voter = quorum.voter_file.is_some();
+        let cuts_to_mark = quorum.may_cut_to_mark();
         self.handle(Event::Start(Box::new(member::Start { quorum, ..discovery::recall(&self.engine) })));
         self.services.membership.announce(&mut self.engine);
         self.run_actions();
         self.drive_sentinel();
-        self.services.persistence.begin_load(&mut self.engine, &mut self.services.membership, may_be_voter);
+        self.services.persistence.begin_load(&mut self.engine, &mut self.services.membership, cuts_to_mark);
         self.run_actions();
     }
 

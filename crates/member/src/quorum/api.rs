@@ -1,5 +1,6 @@
 //! Everything of a commit quorum that goes into a [`Member`](crate::Member) and comes out of it.
 
+use super::voter_file::{Claim, VoterFile};
 use crate::api::HostPort;
 use repl::ReplicaId;
 use std::fmt;
@@ -49,6 +50,15 @@ pub struct Start {
     pub owner: String,
     /// One word that changes whenever the kernel restarts, if the system has one and no other server can write our append-only file.
     pub boot_id: Option<String>,
+}
+
+impl Start {
+    /// Whether the last run was a voter that ended without a clean stop, and that has acknowledged nothing after the last position mark
+    /// of its append-only file. After any other run, what follows that mark may be another server's writes.
+    pub fn may_cut_to_mark(&self) -> bool {
+        let file = self.voter_file.as_deref().and_then(VoterFile::parse).filter(|file| file.owner == self.owner);
+        file.is_some_and(|file| matches!(file.claim, Claim::Boot(_) | Claim::Synced))
+    }
 }
 
 /// What happened outside.

@@ -243,7 +243,7 @@ impl Loading {
         engine: &mut Engine,
         membership: &mut Membership,
         directory: &SharedDirectory,
-        may_be_voter: bool,
+        cuts_to_mark: bool,
     ) {
         let (path, appends) = (data_path(engine), engine.config.appendonly);
         if engine.config.sentinel || !appends && is_missing(&path) {
@@ -260,7 +260,7 @@ impl Loading {
         let work = move |handle: &LoopHandle<_>| {
             let (_registered, _running) = (keyspace::memory::register_thread(), running);
             let data = if appends {
-                load_aof(&directory, &config, &path, &options, &progress, may_be_voter)
+                load_aof(&directory, &config, &path, &options, &progress, cuts_to_mark)
             } else {
                 load_rdb(&path, &options, &progress).map(|loaded| StartData {
                     loaded,

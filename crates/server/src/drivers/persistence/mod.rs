@@ -52,9 +52,9 @@ impl Persistence {
         }
     }
 
-    /// Begins to read the files of the start, if there are any. A server that `may_be_voter` needs their position more than their last commands.
-    pub fn begin_load(&mut self, engine: &mut Engine, membership: &mut Membership, may_be_voter: bool) {
-        self.loading.begin(engine, membership, &self.appending.directory, may_be_voter);
+    /// Begins to read the files of the start, if there are any. See [`aof::RecoverOptions::cuts_to_mark`].
+    pub fn begin_load(&mut self, engine: &mut Engine, membership: &mut Membership, cuts_to_mark: bool) {
+        self.loading.begin(engine, membership, &self.appending.directory, cuts_to_mark);
     }
 
     /// Gives the data of the start to the engine.
