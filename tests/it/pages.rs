@@ -22,6 +22,11 @@ fn sentinels_are_set_up_and_fail_over_as_documented() {
 }
 
 #[test]
+fn a_commit_quorum_is_set_up_and_fails_over_as_documented() {
+    follow(&Shell::start(), "docs/commit-quorum.md");
+}
+
+#[test]
 fn a_group_gets_tls_users_the_aof_and_three_sentinels_as_documented() {
     if have("openssl") {
         follow(&Shell::start(), "docs/tls.md");
