@@ -22,6 +22,7 @@
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
 mod agenda;
+mod aof_files;
 pub mod check;
 pub mod disk;
 pub mod durability;

@@ -3,10 +3,10 @@
 use super::conn::ConnId;
 use super::data::{Data, EXEC, MULTI, encode_write};
 use super::faults::{Disk, FaultKind};
-use super::files::AofFiles;
 use super::server::{DataFile, Link, PORT, Reader, Spill, Stopping, address, server_at};
 use super::world::{Happening, Inside, World};
 use crate::Time;
+use crate::aof_files::AofFiles;
 use member::{Event, KnownSentinels, Loaded, Member, Recalled, Start, StopAction, StopEvent, StopMode};
 use repl::{FailoverError, FailoverRequest, Node, Stage};
 

@@ -2,8 +2,8 @@
 
 use super::conn::ConnId;
 use super::data::Data;
-use super::files::AofFiles;
 use crate::Time;
+use crate::aof_files::AofFiles;
 use member::{Loaded, Member};
 use repl::{Node, OldData, ReplicationId, Settings};
 use std::collections::{BTreeMap, VecDeque};

@@ -403,7 +403,7 @@ impl World {
                 aof.job = Some(job);
                 self.plan_inside(server, self.plan.sync_ms, Inside::Job);
             }
-            aof::Action::Snapshot { .. } => aof.snapshot = Some(*data),
+            aof::Action::Snapshot { .. } => aof.snapshot = Some(super::files::base_of(*data)),
             aof::Action::WriteBase { rewrite, file } => {
                 aof.base = Some((rewrite, file));
                 self.plan_inside(server, self.plan.save_ms, Inside::Base);

@@ -1,0 +1,58 @@
+//! A server's append-only file on its simulated disk, and the threads that work on it.
+
+use crate::disk::SimDisk;
+use aof::{Directory, Job, Location, Outcome};
+use base::rng::Rng;
+use persist::SinkError;
+use persist::disk::Handle;
+use std::sync::Arc;
+
+/// See the module's description.
+#[derive(Debug, Default)]
+pub struct AofFiles {
+    /// The disk. It outlives the process.
+    pub disk: SimDisk,
+    directory: Option<Directory>,
+    /// The job that a thread is about to run.
+    pub job: Option<Job>,
+    /// The commands of the next base.
+    pub snapshot: Option<Vec<u8>>,
+    /// The rewrite whose base a thread is about to write, and its file.
+    pub base: Option<(u64, Handle)>,
+}
+
+/// Fills the file of a base.
+pub fn write_base(file: &Handle, commands: &[u8]) -> Result<(), SinkError> {
+    file.write_at(commands, 0).map_err(|error| SinkError::new(error.to_string()))
+}
+
+impl AofFiles {
+    /// The directory of a process that starts.
+    pub fn attach(&mut self) -> &mut Directory {
+        let location = Location { dir: "aof".into(), stem: "a".into() };
+        self.directory.insert(Directory::new(Arc::new(self.disk.clone()), location))
+    }
+
+    /// Runs the job that is due, and says whether it was a sync.
+    pub fn run_job(&mut self) -> Option<(Outcome, bool)> {
+        let (job, directory) = (self.job.take()?, self.directory.as_mut()?);
+        let is_sync = job.is_sync();
+        Some((directory.run(job), is_sync))
+    }
+
+    /// Writes the base that is due.
+    pub fn write_base(&mut self) -> Option<(u64, Result<(), SinkError>)> {
+        let ((rewrite, file), commands) = (self.base.take()?, self.snapshot.take()?);
+        Some((rewrite, write_base(&file, &commands)))
+    }
+
+    /// The process has ended, and the page cache survives.
+    pub fn kill(&mut self) {
+        *self = Self { disk: self.disk.image().after_kill(), ..Self::default() };
+    }
+
+    /// The machine has lost power, after [`AofFiles::kill`].
+    pub fn lose_power(&mut self, rng: &mut Rng) {
+        self.disk = self.disk.image().after_power_loss(rng);
+    }
+}
