@@ -40,6 +40,8 @@ pub struct Leader {
     record_end: u64,
     /// Nothing, until the first record is committed.
     commit: Option<u64>,
+    /// What a majority has. That is more than is committed while a founding waits for all voters.
+    majority_has: u64,
     acknowledged: BTreeMap<Id, Acknowledged>,
     pub probes: Probes,
     /// An offset that is not committed yet, and when a voter last came closer to it.
@@ -58,6 +60,7 @@ impl Leader {
             since_ms: now_ms,
             record_end: 0,
             commit: None,
+            majority_has: 0,
             acknowledged: BTreeMap::new(),
             probes: Probes::default(),
             behind: None,
@@ -85,6 +88,12 @@ impl Leader {
     /// Whether the last record is committed.
     pub fn is_settled(&self) -> bool {
         self.commit >= Some(self.record_end)
+    }
+
+    /// Whether a majority has the last record, so that no election can count an earlier list. That holds for a founding too: its voters
+    /// may have elected another primary already.
+    pub fn may_change_list(&self) -> bool {
+        self.majority_has >= self.record_end
     }
 
     /// Whether the first record of the group waits for all voters.
@@ -164,7 +173,9 @@ impl Leader {
             () => record.majority(),
         };
         let offset_of = |id| if id == own.id() { own_offset } else { self.acknowledged(id).map(|last| last.offset) };
-        let reached = record.reached_by(needed, |id| offset_of(id).unwrap_or(0));
+        let reached_by = |count| record.reached_by(count, |id| offset_of(id).unwrap_or(0));
+        let reached = reached_by(needed);
+        self.majority_has = if needed > record.majority() { reached_by(record.majority()) } else { reached };
         if breaks(Mutant::QuorumCommitsInheritedTail) && self.commit.is_none() && !self.is_founding() && reached > 0 {
             self.commit = Some(reached);
         }

@@ -117,19 +117,11 @@ impl Voters {
             let successor = offers.iter().find(|offer| offer.address == voter.address).map(|offer| offer.id);
             voter.id != own.id() && successor.or(own.peers.id_at(&voter.address)).is_some_and(|id| id != voter.id)
         };
-        if leader.is_founding() {
-            if record.voters.is_empty() {
-                return with(
-                    self.first_list(now_ms, size.max(record.size), own, &cx.node).ok()?,
-                    "enough replicas have caught up".into(),
-                );
-            }
-            // An id whose address has another one can vote in no election, so this swap is safe.
-            let (spare, mut voters) = (spare?, record.voters.clone());
-            *voters.iter_mut().find(|voter| voter.address == spare.address && voter.id != own.id())? = spare.clone();
-            return with(voters, format!("{spare} has restarted before the group was founded"));
+        if record.voters.is_empty() {
+            let voters = self.first_list(now_ms, size.max(record.size), own, &cx.node).ok()?;
+            return with(voters, "enough replicas have caught up".into());
         }
-        let may_change = leader.is_settled()
+        let may_change = leader.may_change_list()
             || breaks(Mutant::QuorumChangesOverlap) && leader.commit().is_some()
             || breaks(Mutant::QuorumChangesBeforeOwnRecord) && leader.commit().is_none();
         if !may_change || record.is_closing() {
