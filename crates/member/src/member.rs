@@ -117,6 +117,9 @@ impl Member {
             Event::BatchDone => {
                 restart.advance_check(now.ms, cx);
                 cx.node.advance_failover(now.ms);
+                if cx.node.failover_stage() == repl::Stage::InProgress {
+                    quorum.seat.stop_waiting(cx);
+                }
                 self.is_slowed = cx.node.apply_backpressure(now.ms);
             }
             Event::Tick { has_sentinel_subscriber } => self.tick(now, has_sentinel_subscriber),

@@ -210,6 +210,7 @@ impl Seat {
         if !cx.node.is_replica() {
             cx.node.resign(now.ms, None);
             self.part = Part::Replica(Follower::deposed(), Election::default());
+            cx.push(api::Action::Quorum(Action::CloseClients));
         }
     }
 
@@ -354,8 +355,20 @@ impl Seat {
         true
     }
 
+    /// A primary becomes a replica. If it was waiting for a group, its clients take it for the primary of one, and must read nothing more.
+    pub fn stop_waiting(&mut self, cx: &mut Context) {
+        let is_done = matches!(&self.part, Part::Replica(follower, _) if follower.is_deposed());
+        if !self.is_bound() && self.intent == Intent::AwaitGroup && !is_done {
+            self.part = Part::Replica(Follower::deposed(), Election::default());
+            cx.push(api::Action::Quorum(Action::CloseClients));
+        }
+    }
+
     /// `REPLICAOF host port` is about to be obeyed.
     pub fn obey(&mut self, now: Now, cx: &mut Context) {
+        if !cx.node.is_replica() {
+            self.stop_waiting(cx);
+        }
         self.step_down(now, "it was told to follow another server", None, cx);
         if let Part::Replica(follower, election) = &mut self.part {
             follower.note_followed(self.own.affiliation.record().map_or(0, |record| record.epoch));
