@@ -97,6 +97,8 @@ pub struct Election {
     deferrals: usize,
     /// The last poll had an answer from every voter of a full list.
     has_seen_all: bool,
+    /// Since when no poll has had that.
+    lacks_voter_ms: Option<i64>,
 }
 
 impl Election {
@@ -111,6 +113,11 @@ impl Election {
 
     pub fn has_seen_all(&self) -> bool {
         self.has_seen_all
+    }
+
+    /// Whether a voter has been missing for so long that the primary would replace it.
+    pub fn has_seen_vacancy(&self, now_ms: i64, cx: &Context) -> bool {
+        self.lacks_voter_ms.is_some_and(|since_ms| now_ms - since_ms > cx.settings.replication.timeout_ms)
     }
 
     /// Whether the server asks for its source's data in order to found the group again.
@@ -274,6 +281,7 @@ impl Election {
         self.has_seen_all = own.affiliation.record().is_some_and(|record| {
             record.voters.len() >= record.size.into() && record.voters.iter().all(|voter| poll.of(voter.id).is_some())
         });
+        self.lacks_voter_ms = (!self.has_seen_all).then(|| self.lacks_voter_ms.unwrap_or(now_ms));
         if self.is_forced() {
             let known = poll.answers.iter().filter_map(|(address, state)| Some((state.position?, address)));
             let Some((target, source)) = known.max().filter(|(position, _)| Some(*position) > own.position(cx)) else {

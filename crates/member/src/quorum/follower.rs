@@ -78,10 +78,11 @@ impl Follower {
         cx.node.is_linked() && self.present(cx).is_some_and(|at| at.offer != offer(state)) && !self.follows_stranger(cx)
     }
 
-    /// The latest epoch whose primary is no reason to change the link.
-    pub fn followed_epoch(&self, steady_ms: i64, own: &Own, cx: &Context) -> u64 {
+    /// The latest epoch whose primary is no reason to change the link. A server that `is_needed` as a voter leaves a chain for it.
+    pub fn followed_epoch(&self, steady_ms: i64, is_needed: bool, own: &Own, cx: &Context) -> u64 {
         let source = self.present(cx).and_then(|handshake| handshake.source.flatten());
         let data_epoch = own.affiliation.record().map_or(0, |record| record.epoch);
+        let may_be_chained = !(own.is_listed() || is_needed && cx.settings.quorum.votes);
         let by_link = match (cx.node.link().map(|link| (link.state(), link.heard_ms())), source) {
             // The old data is gone, and the new data needs no link to be built.
             (Some((LinkState::Receiving { .. }, _)), _) if cx.node.lineage().is_missing() => u64::MAX,
@@ -94,7 +95,7 @@ impl Follower {
                 match source.role {
                     Role::Primary => source.promised.max(data_epoch),
                     // The operator has chained a server that does not vote.
-                    Role::Follower | Role::Candidate | Role::Closed if !own.is_listed() && cx.node.is_linked() => {
+                    Role::Follower | Role::Candidate | Role::Closed if may_be_chained && cx.node.is_linked() => {
                         u64::MAX
                     }
                     Role::Follower | Role::Candidate | Role::Closed => 0,

@@ -556,7 +556,8 @@ impl Quorum {
                 }
                 if election.is_due(now_ms, own, cx) {
                     let is_fit = !process.is_stopping && process.aof.failure().is_none();
-                    let followed_epoch = follower.followed_epoch(now.ms, own, cx);
+                    let followed_epoch =
+                        follower.followed_epoch(now.ms, election.has_seen_vacancy(now_ms, cx), own, cx);
                     let at = Circumstances { now_ms, steady_ms: now.ms, followed_epoch, is_fit };
                     election.step(at, own, cx).into_iter().for_each(|decision| self.seat.decide(now, decision, cx));
                 }

@@ -346,7 +346,8 @@ impl Seat {
         follower.note_commit(epoch, commit);
         election.meet_primary(epoch, cx);
         let is_free = cx.node.is_replica() && !election.is_ordered() && is_address(&primary);
-        let followed_epoch = follower.followed_epoch(now.ms, &self.own, cx);
+        // Probes go to the addresses of voters, so this server is one or is to take the place of one.
+        let followed_epoch = follower.followed_epoch(now.ms, true, &self.own, cx);
         if is_free && (epoch > followed_epoch || election.is_standing()) {
             self.follow(now, primary, epoch, cx);
         } else if followed_epoch == epoch {
