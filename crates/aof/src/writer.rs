@@ -232,6 +232,12 @@ impl Aof {
         !self.actions.is_empty()
     }
 
+    /// Whether the driver has yet to poll [`Action::Snapshot`]. The data and its position must not change until then.
+    #[inline]
+    pub fn awaits_snapshot(&self) -> bool {
+        self.actions.iter().any(|action| matches!(action, Action::Snapshot { .. }))
+    }
+
     /// What to do with a reply that depends on the changes up to `seq`.
     pub fn verdict(&self, seq: CommitSeq) -> Verdict {
         if self.refused.contains(&seq) {

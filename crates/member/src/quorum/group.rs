@@ -550,6 +550,8 @@ impl Quorum {
                     cx.push(api::Action::Quorum(Action::CloseClients));
                 }
             }
+            // A win changes the data's position, so it waits for the next round.
+            Part::Replica(..) if process.aof.awaits_snapshot() => self.seat.has_news = true,
             Part::Replica(follower, election) => {
                 if cx.node.is_linked() && !election.is_standing() {
                     follower.note_link();
