@@ -176,7 +176,7 @@ impl Status {
             appends: aof.is_on(),
             aof_is_complete: aof.is_healthy(),
             leads_quorum: quorum.seat.leads(),
-            fails_sentinel_pings: lacks_quorum && node.primary().is_none(),
+            fails_sentinel_pings: lacks_quorum && node.primary().is_none() && !quorum.seat.is_warming_up(),
             quorum_voters: quorum.seat.size(),
             reasons,
         }

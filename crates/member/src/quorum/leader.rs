@@ -48,6 +48,8 @@ pub struct Leader {
     behind: Option<(u64, i64)>,
     /// The primary has timed out, and serves again when this offset and this probe are through.
     stall: Option<Horizon>,
+    /// It has made no progress for `quorum-timeout`, and has not committed yet.
+    is_overdue: bool,
     /// What [`Leader::count`] has last seen, unless an acknowledgement has come since.
     counted: Option<(u64, Option<u64>)>,
 }
@@ -65,6 +67,7 @@ impl Leader {
             probes: Probes::default(),
             behind: None,
             stall: None,
+            is_overdue: false,
             counted: None,
         };
         own.identity.meet_primary(record.epoch);
@@ -105,6 +108,13 @@ impl Leader {
     #[inline]
     pub fn serves(&self) -> bool {
         self.stall.is_none() && (self.commit.is_some() || matches!(self.origin, Origin::Founded { was_serving: true }))
+    }
+
+    /// Whether it is only waiting for its first commit, as every new primary does. Sentinels that counted this time as downtime would
+    /// replace each winner before the old lease has ended.
+    #[inline]
+    pub fn is_warming_up(&self) -> bool {
+        self.commit.is_none() && self.stall.is_none() && !self.is_overdue
     }
 
     /// The replies that may leave.
@@ -218,6 +228,8 @@ impl Leader {
     /// Stops serving if the primary or a reply has waited for `quorum-timeout`. Returns whether the held replies are to be given up.
     pub fn time_out(&mut self, now_ms: i64, held: Held, own: &mut Own, cx: &mut Context) -> bool {
         let timeout_ms = cx.settings.quorum.timeout_ms;
+        self.is_overdue =
+            self.commit.is_none() && self.stuck().is_some_and(|(since_ms, _)| now_ms - since_ms >= timeout_ms);
         let reply = held.since_ms.map(|since_ms| (since_ms, "a reply has waited for its commit"));
         let late = self.stuck().filter(|_| self.serves()).into_iter().chain(reply);
         let Some((_, why)) = late.filter(|(since_ms, _)| now_ms - since_ms >= timeout_ms).min() else { return false };

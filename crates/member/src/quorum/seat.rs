@@ -104,6 +104,12 @@ impl Seat {
         }
     }
 
+    /// See [`Leader::is_warming_up`].
+    #[inline]
+    pub fn is_warming_up(&self) -> bool {
+        matches!(&self.part, Part::Leader(leader) if leader.is_warming_up())
+    }
+
     #[inline]
     pub fn is_congested(&self) -> bool {
         self.is_congested
