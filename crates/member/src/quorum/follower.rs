@@ -110,6 +110,11 @@ impl Follower {
         self.followed_epoch = self.followed_epoch.max(epoch);
     }
 
+    /// Its group has ended. The next one counts from 1 again.
+    pub fn forget_epochs(&mut self) {
+        (self.followed_epoch, self.commit) = (0, (0, 0));
+    }
+
     pub fn note_commit(&mut self, epoch: u64, commit: u64) {
         self.commit = (epoch, commit);
     }

@@ -187,7 +187,8 @@ impl Quorum {
             Event::Address { host, port } => self.seat.own.announced = (host, port),
             Event::Record(text) => self.record_arrived(now, &text, cx),
             Event::Acknowledged { replica, offset, epoch } => {
-                let Some(id) = self.voters.id_of(replica).filter(|_| self.seat.leads()) else { return };
+                let counts = matches!(&self.seat.part, Part::Leader(leader) if !leader.predates_group(offset));
+                let Some(id) = self.voters.id_of(replica).filter(|_| counts) else { return };
                 self.seat.meet(now, epoch, "a replica", cx);
                 let (Part::Leader(leader), Some(record)) = (&mut self.seat.part, self.seat.own.affiliation.record())
                 else {

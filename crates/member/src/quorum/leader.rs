@@ -38,6 +38,8 @@ pub struct Leader {
     since_ms: i64,
     /// The end of the last record. Nothing before it is committed without it: only a voter that has the record knows that it counts.
     record_end: u64,
+    /// The end of its first record.
+    first_end: u64,
     /// Nothing, until the first record is committed.
     commit: Option<u64>,
     /// What a majority has. That is more than is committed while a founding waits for all voters.
@@ -61,6 +63,7 @@ impl Leader {
             origin,
             since_ms: now_ms,
             record_end: 0,
+            first_end: 0,
             commit: None,
             majority_has: 0,
             acknowledged: BTreeMap::new(),
@@ -72,6 +75,7 @@ impl Leader {
         };
         own.identity.meet_primary(record.epoch);
         leader.append(now_ms, record, own, cx);
+        leader.first_end = leader.record_end;
         leader
     }
 
@@ -102,6 +106,11 @@ impl Leader {
     /// Whether the first record of the group waits for all voters.
     pub fn is_founding(&self) -> bool {
         self.commit.is_none() && !matches!(self.origin, Origin::Elected { .. })
+    }
+
+    /// Whether a replica at this offset lacks the record that founded the group. Its epoch may be that of a group which was closed.
+    pub fn predates_group(&self, offset: u64) -> bool {
+        matches!(self.origin, Origin::Founded { .. }) && offset < self.first_end
     }
 
     /// Whether data commands run.

@@ -272,7 +272,10 @@ impl Seat {
     fn release(&mut self, cx: &mut Context) {
         match &mut self.part {
             Part::Leader(_) => self.part = Part::Replica(Follower::default(), Election::default()),
-            Part::Replica(_, election) => election.cancel(0),
+            Part::Replica(follower, election) => {
+                follower.forget_epochs();
+                election.cancel(0);
+            }
         }
         self.is_congested = false;
         self.own.store(cx, None);
