@@ -304,13 +304,14 @@ impl Gate<'_> {
     }
 
     /// The client in this slot has new output, which waits for `ticket`.
-    pub fn hold(&mut self, client: u32, ticket: Ticket, output: Output) {
-        let passes = match ticket.verdict(self.aof, self.horizon) {
-            Verdict::Send => true,
-            Verdict::Refuse => self.horizon.covers(Horizon { offset: ticket.change.offset, probe: ticket.probe }),
-            Verdict::Wait => false,
-        };
-        if output.start >= output.end || passes {
+    pub fn hold(&mut self, client: u32, mut ticket: Ticket, output: Output) {
+        let mut verdict = ticket.verdict(self.aof, self.horizon);
+        if verdict == Verdict::Refuse {
+            // That failure has refused the replies of its own time. Later ones wait only for the commit quorum.
+            ticket.change.seq = CommitSeq::default();
+            verdict = ticket.verdict(self.aof, self.horizon);
+        }
+        if output.start >= output.end || verdict != Verdict::Wait {
             return;
         }
         let CommitGate { pending, waiting, .. } = self.state;
