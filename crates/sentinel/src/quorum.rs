@@ -125,7 +125,7 @@ impl Sentinel {
         }
     }
 
-    fn quorum_of(&self, server: InstanceId) -> &QuorumReport {
+    pub(crate) fn quorum_of(&self, server: InstanceId) -> &QuorumReport {
         &self.at(server).reports().expect("only data servers are members").quorum
     }
 

@@ -36,9 +36,10 @@ impl Sentinel {
         answers && !primary.link_up && !primary.reports.hands_over && cannot_lead
     }
 
-    /// Whether it is stranded and has had a link since it started: otherwise it has only what it had saved.
+    /// Whether it is stranded and has had a link since it started: otherwise it has only what it had saved. A member of a commit
+    /// quorum fetches what it lacks.
     pub(crate) fn can_be_reinstated(&self, id: InstanceId) -> bool {
-        self.is_stranded(id) && self.at(id).primary().link_down_ms != NEVER_LINKED
+        self.is_stranded(id) && (self.at(id).primary().link_down_ms != NEVER_LINKED || self.quorum_of(id).can_stand)
     }
 
     /// Makes a stranded primary a primary again and ends the fail-over, unless the `best` replica is a better choice. Returns whether it did.
