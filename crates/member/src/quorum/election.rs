@@ -26,6 +26,8 @@ const POLL_MS: i64 = 700;
 const PAUSE_MS: i64 = 60;
 /// The period of the polls of a server that cannot stand, and only looks for the primary. Milliseconds.
 const LOOK_MS: i64 = 500;
+/// After so many polls in a row that show a later epoch and not its primary, a server takes its data from another member.
+const SEARCHES_MAX: usize = 4;
 /// A voter that has had a probe this recently has a primary, milliseconds. A server that steps down gives its successor as long.
 pub const LIVE_MS: i64 = 1000;
 
@@ -70,9 +72,19 @@ enum Phase {
 /// What the member is to do.
 #[derive(Debug)]
 pub enum Decision {
-    Follow { primary: HostPort, epoch: u64 },
-    Lead { epoch: u64, not_before_ms: i64 },
-    Found { epoch: u64 },
+    Follow {
+        primary: HostPort,
+        epoch: u64,
+    },
+    /// Follow this member for now. Its record names the primary, which the server's own does not.
+    Relay(HostPort),
+    Lead {
+        epoch: u64,
+        not_before_ms: i64,
+    },
+    Found {
+        epoch: u64,
+    },
 }
 
 /// What an election needs to know about the server.
@@ -95,6 +107,8 @@ pub struct Election {
     next_ms: i64,
     /// How often in a row the server has left the candidacy to a better one.
     deferrals: usize,
+    /// How many polls in a row have shown a later epoch and not its primary.
+    searches: usize,
     /// The last poll had an answer from every voter of a full list.
     has_seen_all: bool,
     /// Since when no poll has had that.
@@ -300,6 +314,10 @@ impl Election {
         if let Some((primary, _)) = poll.answers.iter().find(|(_, state)| leads(state)) {
             return Some(Decision::Follow { primary: primary.clone(), epoch: promised });
         }
+        let is_lost = self.order.is_none() && promised > known_epoch && (home.is_none() || !own.is_listed());
+        if let Some(relay) = self.search(poll, is_lost, own, cx) {
+            return Some(Decision::Relay(relay));
+        }
         let record = own.affiliation.record().filter(|_| own.has_data(cx) && poll.has_majority(own, |_| true))?.clone();
         if poll.answers.values().any(|state| state.role == Role::Candidate && state.promised == promised) {
             return None;
@@ -316,6 +334,18 @@ impl Election {
         let ballot = Ballot::new(epoch, record, poll.answers.keys().cloned().collect(), own);
         (self.phase, self.deferrals) = (Phase::Standing(Box::new(ballot), home), 0);
         self.step(at, own, cx)
+    }
+
+    /// The member to follow, if the server `is_lost` and the primary has joined the list after its last record.
+    fn search(&mut self, poll: &Poll, is_lost: bool, own: &Own, cx: &Context) -> Option<HostPort> {
+        let has_source = cx.node.link().is_some_and(|link| link.is_up() || link.receiving().is_some());
+        let has_primary = |state: &PeerState| {
+            state.position.is_some_and(|at| at.epoch == own.identity.promised()) && state.silent_ms < LIVE_MS as u64
+        };
+        let is_behind = own.affiliation.record().is_none_or(|record| record.epoch < own.identity.promised());
+        let relay = poll.answers.iter().find(|(_, state)| is_lost && is_behind && !has_source && has_primary(state));
+        self.searches = relay.map_or(0, |_| self.searches + 1);
+        relay.filter(|_| self.searches >= SEARCHES_MAX).map(|(address, _)| address.clone())
     }
 
     /// Why the server stands, if it does. A majority has answered, and no later primary or candidate is among it.

@@ -483,6 +483,15 @@ impl Seat {
         let (own, now_ms) = (&mut self.own, fresh_ms(now));
         let (origin, record) = match decision {
             Decision::Follow { primary, epoch } => return self.follow(now, primary, epoch, cx),
+            Decision::Relay((host, port)) => {
+                cx.notice(format!(
+                    "Commit quorum: following {host}:{port}, since it has a primary that is not in this server's list"
+                ));
+                if let Part::Replica(_, election) = &mut self.part {
+                    election.cancel(now_ms + LIVE_MS);
+                }
+                return cx.node.follow(now.ms, host, port);
+            }
             Decision::Lead { epoch, not_before_ms } => {
                 own.counts.elections_won += 1;
                 cx.notice(format!(
