@@ -70,6 +70,11 @@ impl Image {
         for inode in self.inodes.iter_mut().filter(|inode| inode.has_failed_sync) {
             (inode.cached, inode.has_failed_sync) = (inode.durable.clone(), false);
         }
+        self.resume()
+    }
+
+    /// A disk that continues from this moment.
+    pub fn resume(self) -> SimDisk {
         SimDisk(Arc::new(Mutex::new(State { image: self, ..State::default() })))
     }
 

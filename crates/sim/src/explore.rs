@@ -3,6 +3,7 @@
 //! ```text
 //!   SIM_SEEDS=n  seeds that are run      SIM_FIRST=s  the first of them      SIM_SEED=s  one seed that is run and shown
 //! ```
+//! The world of commit quorum has `QUORUM_` in place of `SIM_`, because its seeds are counted apart.
 
 use crate::Time;
 use crate::check::Violation;
@@ -19,6 +20,8 @@ const FAILURES_MAX: usize = 3;
 pub trait Explored: Clone + fmt::Debug + Send + 'static {
     /// The file of tests that shows one of its seeds.
     const TEST: &'static str;
+    /// How the names of its environment variables begin.
+    const VARIABLES: &'static str = "SIM";
     /// What may make a plan simpler that still fails.
     const SIMPLER: &'static [fn(&mut Self)];
 
@@ -63,7 +66,8 @@ impl<P: Explored> fmt::Display for Failure<P> {
         writeln!(f, "seed {seed}: at {} ms: {}", self.violation.at, self.violation.what)?;
         writeln!(
             f,
-            "repeat it with SIM_SEED={seed} cargo test -p sim --test worlds {}::one_seed -- --nocapture",
+            "repeat it with {}_SEED={seed} cargo test -p sim --test worlds {}::one_seed -- --nocapture",
+            P::VARIABLES,
             P::TEST
         )?;
         write!(f, "the smallest plan that fails: {:#?}", self.plan)
@@ -139,8 +143,9 @@ pub fn explore<P: Explored>(first: u64, count: u64, threads: usize) -> (u64, Vec
     (steps.into_inner(), failures.into_inner().expect("no thread panics with it"))
 }
 
-fn from_env(name: &str) -> Option<u64> {
-    std::env::var(name).ok().map(|v| v.parse().unwrap_or_else(|_| panic!("{name} must be a number, not {v:?}")))
+fn from_env<P: Explored>(name: &str) -> Option<u64> {
+    let name = format!("{}_{name}", P::VARIABLES);
+    std::env::var(&name).ok().map(|v| v.parse().unwrap_or_else(|_| panic!("{name} must be a number, not {v:?}")))
 }
 
 /// For a test: runs `SIM_SEEDS` seeds from `SIM_FIRST` on, or `count` from 1 on.
@@ -148,7 +153,7 @@ fn from_env(name: &str) -> Option<u64> {
 /// # Panics
 /// When one fails, after it was printed.
 pub fn seeds_must_hold<P: Explored>(count: u64) {
-    let (first, count) = (from_env("SIM_FIRST").unwrap_or(1), from_env("SIM_SEEDS").unwrap_or(count));
+    let (first, count) = (from_env::<P>("FIRST").unwrap_or(1), from_env::<P>("SEEDS").unwrap_or(count));
     let begin = std::time::Instant::now();
     let threads = std::thread::available_parallelism().map_or(2, usize::from);
     let (steps, failures) = explore::<P>(first, count, threads);
@@ -177,7 +182,7 @@ pub fn past_bugs_must_hold<P: Explored>(list: &str) {
 /// # Panics
 /// When it fails.
 pub fn show_seed<P: Explored>() {
-    let Some(seed) = from_env("SIM_SEED") else { return };
+    let Some(seed) = from_env::<P>("SEED") else { return };
     let mut plan = P::from_seed(seed);
     if let Err(violation) = plan.run(false) {
         plan = shrink(plan, violation).plan;

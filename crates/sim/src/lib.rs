@@ -1,5 +1,5 @@
 //! Worlds to test sentinels and replication in, in virtual time and from one seed. This is the world of sentinels; that of replication is
-//! in [`replication`], that of the append-only file in [`durability`].
+//! in [`replication`], that of the append-only file in [`durability`], that of commit quorum in [`quorum`].
 //!
 //! ```text
 //!   seed ─► Plan: sizes, tunables, a list of faults ─► World: sentinels, servers, clients,  ─► trace
@@ -16,7 +16,7 @@
 //! on a simulated disk. Only the data and the commands are a model. The checkers (`check.rs`) see what goes over the wire
 //! and what was synced, and share no code with Sentinel.
 //!
-//! - [`explore`] runs seeds of both worlds and, where one fails, shrinks it and says how to repeat it; [`phases`] are the two of this one.
+//! - [`explore`] runs seeds of any world and, where one fails, shrinks it and says how to repeat it; [`phases`] are the two of this one.
 //! - [`world::World`] is also the stage of hand-written scenarios; see `tests/scenarios/`.
 
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
@@ -33,6 +33,7 @@ pub mod node;
 mod observe;
 pub mod phases;
 pub mod plan;
+pub mod quorum;
 pub mod replication;
 mod serve;
 pub mod server;

@@ -130,10 +130,17 @@ impl Network {
 
     /// Cuts, or with `heal` mends, what the mask divides.
     pub fn partition(&mut self, mask: u32, one_way: bool, heal: bool) {
+        self.cut(mask, !mask, heal);
+        if !one_way {
+            self.cut(!mask, mask, heal);
+        }
+    }
+
+    /// Stops, or with `heal` no longer stops, the messages from the nodes of one mask to those of another.
+    pub fn cut(&mut self, senders: u32, receivers: u32, heal: bool) {
         for from in 0..self.blocked.len() {
             for to in 0..self.blocked.len() {
-                let (inside, outside) = (mask >> from & 1 == 1, mask >> to & 1 == 1);
-                if inside != outside && (inside || !one_way) {
+                if senders >> from & receivers >> to & 1 == 1 {
                     let count = &mut self.blocked[from][to];
                     *count = if heal { count.saturating_sub(1) } else { *count + 1 };
                 }

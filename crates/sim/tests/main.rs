@@ -1,8 +1,9 @@
-//! Sentinels, replication and durability in simulated worlds.
+//! Sentinels, replication, durability and commit quorum in simulated worlds.
 
 mod checkers;
 mod cut_to_mark;
 mod durability;
+mod quorum;
 mod replication;
 mod scenarios;
 mod simulation;

@@ -1,0 +1,389 @@
+//! What must never happen, judged by the stream, the wire and the replies. It shares no code with `member`.
+//!
+//! | invariant | where it is seen |
+//! |---|---|
+//! | an epoch has one primary | the first record of the epoch |
+//! | a primary has all that was answered before its epoch | that record, and every reply |
+//! | no two replies show histories that diverge | every reply |
+//! | a majority has had what a reply shows, and the epoch's record; all voters have had a founding | every reply |
+//! | a list changes by one id, when a majority has had the record before | every record |
+//! | no group is founded by a server that has met one | `REPLCONF quorum`, and the record |
+//! | an id gives an epoch to one candidate, and is silent for earlier epochs afterwards | `PROMISE`, `ACK`, `ALIVE` |
+//! | an id never reports less than it has acknowledged, nor more than it has | `ACK`, `PROMISE`, and each start |
+//! | a command that got an error changed nothing; histories are linearizable | the end of the run |
+
+use super::history::{End, History};
+use super::store::{Command, KEYS, Store, Value, Version};
+use crate::replication::{Tree, server_at};
+use crate::{Time, Violation};
+use std::collections::BTreeMap;
+
+/// How often things happened in a run. A world in which nothing happens proves nothing.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Counts {
+    /// Groups that were founded.
+    pub foundings: u64,
+    /// Elections that were won.
+    pub elections: u64,
+    /// Voters that were added or removed.
+    pub list_changes: u64,
+    /// Records that close a group.
+    pub closings: u64,
+    /// Full syncs into a server that already had its group's data.
+    pub full_syncs: u64,
+    /// Starts that kept their id.
+    pub resumed_ids: u64,
+    /// Writes that were acknowledged under the promise.
+    pub writes: u64,
+    /// Reads that were.
+    pub reads: u64,
+    /// Writes that ran, and whose clients never learned the outcome.
+    pub unknown_writes: u64,
+    /// Runs in which the group had to serve again.
+    pub recoveries: u64,
+}
+
+impl std::ops::AddAssign for Counts {
+    fn add_assign(&mut self, other: Self) {
+        self.foundings += other.foundings;
+        self.elections += other.elections;
+        self.list_changes += other.list_changes;
+        self.closings += other.closings;
+        self.full_syncs += other.full_syncs;
+        self.resumed_ids += other.resumed_ids;
+        self.writes += other.writes;
+        self.reads += other.reads;
+        self.unknown_writes += other.unknown_writes;
+        self.recoveries += other.recoveries;
+    }
+}
+
+/// A record of the stream.
+#[derive(Debug)]
+pub struct Record {
+    pub text: String,
+    /// Its group's place in [`Checker::groups`].
+    pub group: usize,
+    pub epoch: u64,
+    /// `quorum-voters`.
+    pub size: u8,
+    /// The ids of the list, each with the server at its address.
+    pub voters: Vec<(String, usize)>,
+    /// The data that ends with it.
+    pub version: Version,
+    /// The offset there.
+    end: u64,
+}
+
+/// A primary that appends a record.
+#[derive(Clone, Copy, Debug)]
+pub struct Author {
+    pub server: usize,
+    /// It was a replica until now.
+    pub is_winner: bool,
+    /// A member of a group has introduced itself to it.
+    pub has_met_group: bool,
+}
+
+/// The time from a founding on. `FORCE` begins another one, because it may lose writes.
+#[derive(Debug)]
+pub struct Group {
+    pub name: String,
+    inherited: [Value; KEYS],
+    /// The epoch of its first record.
+    first_epoch: u64,
+    /// The most that a reply has shown, and the epoch of that reply.
+    answered: (Version, u64),
+    /// The first record of its latest epoch.
+    latest_win: usize,
+}
+
+impl Group {
+    /// Whether any reply has shown its data.
+    pub fn has_answered(&self) -> bool {
+        self.answered.1 > 0
+    }
+}
+
+/// What an id has said.
+#[derive(Debug, Default)]
+struct Voter {
+    /// The latest epoch that it has promised, and to whom.
+    promise: (u64, String),
+    /// The epoch of its last record and the offset, when it acknowledged the most.
+    acknowledged: (u64, u64),
+}
+
+/// See the module's description.
+#[derive(Debug, Default)]
+pub struct Checker {
+    pub now: Time,
+    pub tree: Tree,
+    pub history: History,
+    pub records: Vec<Record>,
+    pub groups: Vec<Group>,
+    /// All data that each server has had: the last entry is the present one.
+    had: Vec<Vec<Version>>,
+    /// By the group's place and the id.
+    voters: BTreeMap<(usize, u64), Voter>,
+    /// The server that has won the latest epoch.
+    pub last_winner: usize,
+    /// The number of the last write that was acknowledged.
+    pub last_write: Option<u32>,
+    /// The number of the last read of each key that was answered.
+    pub last_reads: [Option<u32>; KEYS],
+    /// The calls that a founder has answered by calling its founding off. No promise covers them, so they count as unknown.
+    pub called_off: Vec<u32>,
+    pub counts: Counts,
+    pub violations: Vec<Violation>,
+}
+
+impl Checker {
+    pub fn fail(&mut self, what: String) {
+        self.violations.push(Violation { at: self.now, what });
+    }
+
+    /// A server has this data. Unless it `is_replaced`, it continues what the server had.
+    pub fn holds(&mut self, server: usize, version: Version, is_replaced: bool) {
+        self.had.resize(self.had.len().max(server + 1), Vec::new());
+        match self.had[server].last_mut() {
+            Some(last) if !is_replaced => *last = version,
+            Some(_) | None => self.had[server].push(version),
+        }
+    }
+
+    fn has_had(&self, server: usize, version: Version) -> bool {
+        self.had.get(server).is_some_and(|had| had.iter().rev().any(|had| self.tree.includes(*had, version)))
+    }
+
+    /// How many servers of a record's list have had this data.
+    fn copies(&self, record: usize, version: Version) -> usize {
+        self.records[record].voters.iter().filter(|(_, server)| self.has_had(*server, version)).count()
+    }
+
+    /// The number of a record that some primary has appended.
+    pub fn record_named(&self, text: &str) -> usize {
+        self.records.iter().rposition(|record| record.text == text).expect("a primary has appended it")
+    }
+
+    /// The group of this data, unless that is closed.
+    pub fn group_of(&self, store: &Store) -> Option<usize> {
+        store.record.map(|record| &self.records[record]).filter(|record| record.size > 0).map(|record| record.group)
+    }
+
+    // Records.
+
+    /// A primary appends a record to its data. It ends at the offset `end`. Returns whether that begins an epoch.
+    pub fn append(&mut self, author: Author, store: &mut Store, text: &str, end: u64) -> bool {
+        let Author { server, is_winner, has_met_group } = author;
+        let words: Vec<&str> = text.split(' ').collect();
+        let (name, epoch, size) = (words[1], words[2].parse().expect("an epoch"), words[3].parse().expect("a size"));
+        let voter = |word: &&str| {
+            let (id, address) = word.split_once('@').expect("an id and an address");
+            (id.to_owned(), address.split(':').next().and_then(server_at).expect("a server of this world"))
+        };
+        let voters: Vec<_> = words[4..].iter().map(voter).collect();
+        let before = store.record.filter(|before| self.groups[self.records[*before].group].name == name);
+        let before = before.filter(|_| !voters.is_empty() || size == 0);
+        // A list can return to an earlier one, and replicas know a record by its text alone.
+        let known = self.records.iter().position(|record| record.text == text);
+        let (number, group) = (known.unwrap_or(self.records.len()), before.map(|before| self.records[before].group));
+        let before_version = before.map(|before| self.records[before].version);
+        store.take_record(&mut self.tree, number);
+        self.holds(server, store.version, false);
+        let is_taken = |record: &Record| record.epoch == epoch && self.groups[record.group].name == name;
+        let begins_epoch = is_winner || before.is_none_or(|before| self.records[before].epoch != epoch);
+        if begins_epoch && self.records.iter().any(is_taken) {
+            self.fail(format!("server {server} is the second primary of epoch {epoch}"));
+        }
+        let (text, version, group) = (text.to_owned(), store.version, group.unwrap_or(self.groups.len()));
+        let record = Record { text, group, epoch, size, voters, version, end };
+        match known {
+            Some(known) => self.records[known] = record,
+            None => self.records.push(record),
+        }
+        match before.zip(before_version) {
+            None => {
+                if has_met_group && !self.records[number].voters.is_empty() {
+                    self.fail(format!("server {server} founds a group although it has met one"));
+                }
+                let (name, inherited, answered) = (name.to_owned(), store.values, (Version::EMPTY, 0));
+                self.groups.push(Group { name, inherited, first_epoch: epoch, answered, latest_win: number });
+                (self.counts.foundings, self.last_winner) = (self.counts.foundings + 1, server);
+            }
+            Some((before, _)) if self.records[before].voters.is_empty() => {}
+            Some((before, _)) if begins_epoch => self.judge_win(server, before, number),
+            Some((before, version)) => self.judge_change(server, before, version, number),
+        }
+        begins_epoch
+    }
+
+    fn judge_win(&mut self, server: usize, before: usize, number: usize) {
+        let Record { group, epoch, version, .. } = self.records[number];
+        let Group { answered: (answered, answered_in), latest_win, .. } = self.groups[group];
+        self.counts.elections += 1;
+        if epoch > answered_in && !self.tree.includes(version, answered) {
+            self.fail(format!("server {server} wins epoch {epoch} without what was answered in epoch {answered_in}"));
+        }
+        if epoch < self.records[before].epoch {
+            self.fail(format!("server {server} wins epoch {epoch} with the data of a later one"));
+        }
+        if epoch > self.records[latest_win].epoch {
+            (self.groups[group].latest_win, self.last_winner) = (number, server);
+        }
+    }
+
+    fn judge_change(&mut self, server: usize, before: usize, before_version: Version, number: usize) {
+        let (old, new) = (&self.records[before], &self.records[number]);
+        let lacks =
+            |a: &Record, b: &Record| a.voters.iter().filter(|(id, _)| b.voters.iter().all(|v| v.0 != *id)).count();
+        let changed = lacks(old, new) + lacks(new, old);
+        let (majority, is_closing) = (old.voters.len() / 2 + 1, new.size == 0);
+        self.counts.list_changes += changed as u64;
+        self.counts.closings += u64::from(is_closing);
+        if changed > 1 {
+            self.fail(format!("server {server} changes {changed} voters with one record"));
+        } else if changed == 1 && self.copies(before, before_version) < majority {
+            self.fail(format!("server {server} changes the list before a majority has its previous record"));
+        }
+    }
+
+    // Replies.
+
+    /// A reply leaves that shows this version. `record` was the last one when its command ran.
+    pub fn reply_leaves(&mut self, server: usize, record: usize, shown: Version) {
+        let Record { group, epoch, ref voters, .. } = self.records[record];
+        let Group { answered: (answered, answered_in), first_epoch, latest_win, .. } = self.groups[group];
+        // A change that was committed under a shorter list may have one copy less than a majority of this one.
+        let needed = voters.len().div_ceil(2).max(2);
+        let won = &self.records[latest_win];
+        let is_committed = |(number, record): (usize, &Record)| {
+            let needed = if epoch == first_epoch { record.voters.len().max(1) } else { record.voters.len() / 2 + 1 };
+            (record.group, record.epoch) == (group, epoch) && self.copies(number, record.version) >= needed
+        };
+        let what = if epoch != answered_in && !self.records.iter().enumerate().any(is_committed) {
+            "before its first record is committed"
+        } else if self.tree.includes(answered, shown) {
+            return;
+        } else if !self.tree.includes(shown, answered) {
+            "with data that diverges from an earlier answer"
+        } else if (0..self.had.len()).filter(|server| self.has_had(*server, shown)).count() < needed {
+            "with data that no majority has"
+        } else if won.epoch > epoch && !self.tree.includes(won.version, shown) {
+            "with data that the winner of a later epoch lacks"
+        } else {
+            self.groups[group].answered = (shown, epoch);
+            return;
+        };
+        self.fail(format!("server {server} answers in epoch {epoch} {what}"));
+    }
+
+    /// A reply leaves whose command ran after its server had appended this closing record.
+    pub fn closed_reply_leaves(&mut self, server: usize, record: usize) {
+        let Record { version, ref voters, .. } = self.records[record];
+        if self.copies(record, version) <= voters.len() / 2 {
+            self.fail(format!("server {server} answers before a majority has its closing record"));
+        }
+    }
+
+    /// A client gets the answer to a call, or an error.
+    pub fn answered(&mut self, number: u32, answer: Option<Value>) {
+        if self.called_off.contains(&number) {
+            return;
+        }
+        self.history.end(number, answer);
+        let call = self.history.calls[number as usize];
+        match call.command {
+            _ if answer.is_none() || call.group.is_none() => {}
+            Command::Get(key) => (self.counts.reads, self.last_reads[key]) = (self.counts.reads + 1, Some(number)),
+            Command::Set(_) | Command::Increment(_) => {
+                (self.counts.writes, self.last_write) = (self.counts.writes + 1, Some(number));
+            }
+            Command::SetIfAbsent(_) | Command::Expire(_) | Command::Publish => {}
+        }
+    }
+
+    // Voters. `store` is the data of the server that speaks.
+
+    fn voter(&mut self, store: &Store, id: u64) -> Option<&mut Voter> {
+        let group = self.group_of(store)?;
+        Some(self.voters.entry((group, id)).or_default())
+    }
+
+    /// The most that an id has acknowledged in the group of this data, or without a record in any.
+    fn acknowledged(&self, store: &Store, id: u64) -> Option<(u64, u64)> {
+        let counts = |group: usize| store.record.is_none_or(|record| self.records[record].group == group);
+        let known = self.voters.iter().filter(|((group, other), _)| *other == id && counts(*group));
+        known.map(|(_, voter)| voter.acknowledged).max()
+    }
+
+    fn position(&self, store: &Store, offset: u64) -> (u64, u64) {
+        (store.record.map_or(0, |record| self.records[record].epoch), offset)
+    }
+
+    /// An id promises an epoch, and reports a position.
+    pub fn promises(&mut self, store: &Store, id: u64, epoch: u64, candidate: &str, position: (u64, u64)) {
+        let acknowledged = self.acknowledged(store, id).unwrap_or_default();
+        if position < acknowledged {
+            self.fail(format!("{id:016x} promises at {position:?}, and has acknowledged {acknowledged:?}"));
+        }
+        if position.0 > self.position(store, 0).0 {
+            self.fail(format!("{id:016x} promises at {position:?}, and does not have a record of that epoch"));
+        }
+        let Some(voter) = self.voter(store, id) else { return };
+        let (last, other) = std::mem::replace(&mut voter.promise, (epoch, candidate.to_owned()));
+        if epoch < last || epoch == last && other != candidate {
+            self.fail(format!("{id:016x} promises epoch {epoch} to {candidate}, after epoch {last} to {other}"));
+        }
+    }
+
+    /// An id answers a probe of this epoch, or acknowledges an offset for it.
+    pub fn supports(&mut self, store: &Store, id: u64, epoch: u64, offset: Option<u64>) {
+        // An offset before the first record of its epoch commits nothing.
+        let group = self.group_of(store);
+        let counts = |offset: &u64| {
+            self.records.iter().rev().any(|r| (Some(r.group), r.epoch) == (group, epoch) && r.end <= *offset)
+        };
+        let position = offset.filter(counts).map(|offset| (epoch, offset));
+        let Some(voter) = self.voter(store, id) else { return };
+        voter.acknowledged = voter.acknowledged.max(position.unwrap_or_default());
+        let promised = voter.promise.0;
+        if epoch < promised {
+            self.fail(format!("{id:016x} supports epoch {epoch} after it has promised epoch {promised}"));
+        }
+    }
+
+    /// A server has started with this id, and its data ends at this offset.
+    pub fn starts(&mut self, store: &Store, id: u64, offset: u64) {
+        let position = self.position(store, offset);
+        let Some(acknowledged) = self.acknowledged(store, id) else { return };
+        self.counts.resumed_ids += 1;
+        if position < acknowledged {
+            self.fail(format!("{id:016x} is back at {position:?}, and has acknowledged {acknowledged:?}"));
+        }
+    }
+
+    // The end.
+
+    /// Judges the calls of each group.
+    pub fn judge_histories(&mut self) {
+        for group in 0..self.groups.len() {
+            let Group { inherited, answered: (answered, _), .. } = self.groups[group];
+            let mut is_kept = vec![false; self.history.calls.len()];
+            for number in self.tree.writes(answered) {
+                is_kept.get_mut(number as usize).into_iter().for_each(|is_kept| *is_kept = true);
+            }
+            let calls = || self.history.calls.iter().zip(&is_kept).filter(|(call, _)| call.group == Some(group));
+            let is_unknown_write = |command, end| end == End::Unknown && matches!(command, Command::Set(_));
+            self.counts.unknown_writes +=
+                calls().filter(|(call, _)| is_unknown_write(call.command, call.end)).count() as u64;
+            let refused =
+                calls().find(|(call, is_kept)| call.end == End::Refused && **is_kept).map(|(call, _)| call.command);
+            if let Some(command) = refused {
+                self.fail(format!("{command:?} got an error, and has changed the data"));
+            } else if let Some(key) = self.history.first_wrong_key(group, inherited, &is_kept) {
+                self.fail(format!("the history of key {key} is not linearizable"));
+            }
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! The link to the primary: the handshake, a full sync, the stream and its acknowledgements.
+
+use super::{Driver, Input, Snapshot};
+use crate::quorum::faults::Moment;
+use crate::quorum::store::{Command, Store, record_in};
+use crate::quorum::wire::{Parcel, Socket};
+use crate::replication::{PORT, server_at};
+use member::{Event, quorum};
+use repl::{Action, Identity, OldData};
+
+/// Who reads what comes from the primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Reader {
+    Handshake,
+    /// A thread takes the socket over before the batch.
+    Announced,
+    /// That thread, since this time of the steady clock.
+    Reception(OldData, i64),
+    /// The same, which has received everything and builds the data.
+    Builder,
+    Stream,
+}
+
+#[derive(Debug)]
+pub struct Link {
+    pub socket: Socket,
+    attempt: u64,
+    reader: Reader,
+    snapshot: Option<Box<Snapshot>>,
+    /// The stream as far as it has not run.
+    input: Vec<u8>,
+    /// The connection has ended behind that input.
+    has_ended: bool,
+}
+
+impl Driver<'_> {
+    pub(super) fn give(&mut self, event: repl::Event) {
+        self.handle(Event::Replication(event));
+    }
+
+    fn link_of(&mut self, attempt: u64) -> Option<&mut Link> {
+        self.p.link.as_mut().filter(|link| link.attempt == attempt)
+    }
+
+    pub(super) fn replicate(&mut self, action: Action) {
+        match action {
+            Action::Log { text, .. } => self.tell(|| text),
+            Action::Connect { attempt } => {
+                let Some((host, _)) = self.p.member.node().primary() else { return };
+                let socket = self.wire.connect(self.s, server_at(host).expect("a server of this world"));
+                let (reader, input) = (Reader::Handshake, Vec::new());
+                self.p.link = Some(Link { socket, attempt, reader, snapshot: None, input, has_ended: false });
+            }
+            Action::Send { attempt, bytes } => {
+                if let Some(socket) = self.link_of(attempt).map(|link| link.socket) {
+                    self.send(socket, Parcel::Bytes(bytes));
+                    self.give(repl::Event::LinkSent { attempt });
+                }
+            }
+            Action::Receive { attempt } => self.link_of(attempt).into_iter().for_each(|l| l.reader = Reader::Announced),
+            Action::Stream { attempt, rest } => {
+                if let Some(link) = self.link_of(attempt) {
+                    (link.reader, link.input) = (Reader::Stream, rest);
+                }
+            }
+            Action::CloseLink => self.p.link.take().into_iter().for_each(|link| self.wire.close(link.socket)),
+            Action::Acknowledge => self.acknowledge(),
+            Action::CloseReplica(id) | Action::CutOff(id) => self.close_replica(id),
+            Action::Transfer => self.begin_transfers(),
+            Action::Append(signal) => self.record(&signal.encode(1_700_000_000_000)),
+            Action::SaveRole => self.rewrite_configuration(),
+            Action::KeepAlive(_) => {}
+        }
+    }
+
+    /// Handles a parcel of the link. Returns whether the stream has more to run.
+    pub(super) fn read_link(&mut self, parcel: Parcel) -> bool {
+        let link = self.p.link.as_mut().expect("the parcel came on it");
+        let attempt = link.attempt;
+        match (parcel, link.reader) {
+            (Parcel::SynAck, _) => {
+                let identity = Identity { port: PORT, version: "7.2.4".into(), ..Identity::default() };
+                self.give(repl::Event::LinkOpened { attempt, identity });
+            }
+            (Parcel::Bytes(bytes), Reader::Handshake) => self.give(repl::Event::LinkData { attempt, bytes }),
+            (Parcel::Bytes(bytes), reader) => {
+                link.input.extend_from_slice(&bytes);
+                return reader == Reader::Stream;
+            }
+            (Parcel::Snapshot(snapshot), _) => link.snapshot = Some(snapshot),
+            (Parcel::End, Reader::Handshake) => self.give(repl::Event::LinkFailed { attempt }),
+            (Parcel::End, _) => link.has_ended = true,
+            (parcel, _) => unreachable!("no primary sends {parcel:?}"),
+        }
+        false
+    }
+
+    /// Does the work of the thread that receives a full sync.
+    pub(super) fn begin_reception(&mut self) {
+        let Some(&Link { attempt, reader, .. }) = self.p.link.as_ref() else { return };
+        if reader == Reader::Announced {
+            let (is_empty, now_ms) = (self.p.store.is_empty(), self.p.now_ms);
+            let Some(begun) = self.change(|member, now| member.begin_reception(now, attempt, is_empty)) else { return };
+            self.link_of(attempt).expect("the attempt is wanted").reader =
+                Reader::Reception(begun.sync.old_data, now_ms);
+            self.check.counts.full_syncs += u64::from(self.p.store.record.is_some());
+            self.reach(Moment::FullSync);
+            if begun.sync.old_data == OldData::Dropped {
+                self.replace_data(Store::EMPTY);
+            }
+            self.run_actions();
+        }
+        let Some(link) = self.p.link.as_mut() else { return };
+        let Reader::Reception(old_data, _) = link.reader else { return };
+        let Some(snapshot) = link.snapshot.as_deref().copied() else {
+            return if link.has_ended {
+                self.fail_reception(attempt, "it ended")
+            };
+        };
+        link.reader = Reader::Builder;
+        if old_data == OldData::Kept && self.change(|member, _| member.data_is_whole(attempt)) {
+            self.replace_data(Store::EMPTY);
+            self.machine.save(snapshot, false);
+        }
+        self.later(self.plan.snapshot_ms, Input::Built(attempt));
+        self.run_actions();
+    }
+
+    fn fail_reception(&mut self, attempt: u64, error: &str) {
+        self.give(repl::Event::ReceptionFailed { attempt, error: error.into(), lasting: false });
+        self.run_actions();
+    }
+
+    pub(super) fn watch_reception(&mut self) {
+        if let Some(Link { attempt, reader: Reader::Reception(_, since_ms), .. }) = self.p.link
+            && self.p.now_ms - since_ms > self.plan.replication_timeout_ms as i64
+        {
+            self.fail_reception(attempt, "it is silent");
+        }
+    }
+
+    pub(super) fn install_full_sync(&mut self, attempt: u64) {
+        let Some(snapshot) = self.link_of(attempt).and_then(|link| link.snapshot.take()) else { return };
+        let (now, record) = (self.now(), snapshot.store.record.map(|record| self.check.records[record].text.as_str()));
+        if self.p.member.data_is_built(now, attempt, record) {
+            self.replace_data(snapshot.store);
+            self.link_of(attempt).expect("the attempt is wanted").reader = Reader::Stream;
+        }
+    }
+
+    /// Runs the stream's whole commands, as long as the member wants this attempt.
+    pub(super) fn run_stream(&mut self) {
+        let attempt = self.p.member.node().attempt();
+        let Some(link) = self.link_of(attempt).filter(|link| link.reader == Reader::Stream) else { return };
+        if link.input.is_empty() && !link.has_ended {
+            return;
+        }
+        let (mut input, has_ended) = (std::mem::take(&mut link.input), link.has_ended);
+        let (mut parser, mut at, mut is_asked) = (std::mem::take(&mut self.p.parser), 0, false);
+        self.p.member.heard_primary(self.p.now_ms);
+        while self.p.member.node().attempt() == attempt
+            && let Some(args) = parser.first(&input[at..])
+        {
+            at += args.raw().len();
+            self.p.member.receive(args.raw(), false);
+            if let Some(text) = record_in(&args) {
+                let record = self.check.record_named(text);
+                self.p.store.take_record(&mut self.check.tree, record);
+                self.record_applies();
+                self.handle(Event::Quorum(quorum::Event::Record(text.to_owned())));
+            } else if let Some((command, number)) = Command::decode(&args) {
+                self.p.store.run(&mut self.check.tree, command, number);
+            }
+            is_asked |= &args[0] == b"REPLCONF";
+        }
+        self.check.holds(self.s, self.p.store.version, false);
+        input.drain(..at);
+        self.p.parser = parser;
+        self.link_of(attempt).expect("no action has run since").input = input;
+        if has_ended {
+            self.give(repl::Event::LinkClosed { attempt, error: None });
+        } else if is_asked {
+            self.acknowledge();
+        }
+    }
+
+    fn acknowledge(&mut self) {
+        let attempt = self.p.member.node().attempt();
+        let Some(socket) = self.link_of(attempt).filter(|link| link.reader == Reader::Stream).map(|link| link.socket)
+        else {
+            return;
+        };
+        let (offset, epoch) = self.p.member.acknowledgement();
+        self.p.outbox.push((socket, Parcel::Ack { offset, epoch, priority: self.machine.options.priority }));
+        if let Some(epoch) = epoch.filter(|_| !self.has_crashed()) {
+            self.check.supports(&self.p.store, self.id(), epoch, Some(offset));
+        }
+    }
+}

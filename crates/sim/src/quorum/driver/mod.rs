@@ -1,0 +1,622 @@
+//! A server's process: a real [`Member`], and a driver that keeps the order of the real event loop.
+//!
+//! ```text
+//!   read the clock ─┬─► events ─► batch ─► actions ─► BatchDone ─┬─► commit ─► replicas ─► replies ─► tick
+//!                   └ a freeze may come here                     └ or here
+//! ```
+//! As there, the member's actions wait for the end of the batch, and replies for the end of the round.
+
+mod follow;
+mod orders;
+mod replies;
+mod sentinels;
+mod serve;
+
+use super::check::{Author, Checker};
+use super::faults::{Clocks, Loss, Moment};
+use super::machine::Machine;
+use super::plan::{Persistence, Plan};
+use super::store::{Parser, Store, record_in};
+use super::wire::{Happening, Parcel, Socket, Wire};
+use crate::Time;
+use crate::disk::Image;
+use crate::replication::{PORT, address, server_at};
+use follow::Link;
+use member::{Action, EngineState, Event, Loaded, Member, Now, Status, quorum};
+pub use orders::Order;
+use repl::ReplicationId;
+use replies::{Change, Session};
+use std::time::Duration;
+
+/// The period of ticks by the server's own clock, milliseconds.
+const TICK_MS: i64 = 100;
+
+/// The data of an RDB file or a full sync.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Snapshot {
+    pub store: Store,
+    pub position: Option<(ReplicationId, u64)>,
+}
+
+impl Snapshot {
+    pub const EMPTY: Self = Self { store: Store::EMPTY, position: None };
+
+    /// As the base of an append-only file.
+    pub fn base(&self, check: &Checker) -> Vec<u8> {
+        self.store.to_base(self.position.and(self.store.record).map(|record| check.records[record].text.as_str()))
+    }
+}
+
+/// Where in its round a process is frozen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Point {
+    /// It waits for input.
+    BetweenRounds,
+    /// It has read the clock, and not its sockets.
+    BeforeBatch,
+    /// It has run a batch, and not committed it.
+    BeforeCommit,
+}
+
+/// What wakes the event loop.
+#[derive(Debug)]
+pub enum Input {
+    /// Something has come on a socket.
+    Parcel(Socket, Parcel),
+    /// A thread has a result that goes straight to the member.
+    Member(Box<Event>),
+    /// The job of the append-only file has had its time.
+    JobDone,
+    /// The base of a rewrite has.
+    BaseWritten,
+    /// A full sync to this client has.
+    Sent(Socket, Box<Snapshot>),
+    /// The data of this attempt's full sync is built.
+    Built(u64),
+    /// The operator gives an order.
+    Order(Order),
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Freeze {
+    point: Point,
+    clocks: Clocks,
+    /// When the process reached that point.
+    since: Option<Time>,
+    until: Time,
+}
+
+/// The end of a process.
+#[derive(Debug)]
+pub struct Exit {
+    pub loss: Loss,
+    pub down_ms: u64,
+    /// The disk at a crash in the middle of a round. Nothing that the rest of the round does has any effect.
+    pub disk: Option<Image>,
+}
+
+/// Everything that a crash takes with it.
+#[derive(Debug)]
+pub struct Process {
+    pub member: Member,
+    pub store: Store,
+    /// The data of the start, until the member asks for it.
+    loaded: Store,
+    /// It was started with `quorum-voters`, and has had no record yet.
+    awaits_group: bool,
+    /// A member of a group has introduced itself, since the server last had a record.
+    has_met_group: bool,
+    /// The operator has made it leave the group of its data.
+    has_left: bool,
+    /// It has released a reply as the primary of a group, since it last founded one.
+    has_answered: bool,
+    /// The closing record that it has appended, while it is the primary.
+    closed_with: Option<usize>,
+    /// The offset up to which the store has what the log has.
+    applied: u64,
+    pub inbox: Vec<Input>,
+    /// When the next round is due.
+    pub round_at: Time,
+    /// The steady clock at the beginning of this round.
+    now_ms: i64,
+    /// The same in nanoseconds, as of the last round.
+    now_ns: u64,
+    next_tick_ms: i64,
+    freeze: Option<Freeze>,
+    /// It is to crash in this way, and for so long, when it next stores its voter file.
+    pub crashes_at_store: Option<(Loss, u64)>,
+    pub exit: Option<Exit>,
+    link: Option<Link>,
+    peers: Vec<(u64, Socket)>,
+    /// Those who have connected, by their slots.
+    sessions: Vec<Option<Session>>,
+    /// What the gate has not seen yet.
+    changes: Vec<Change>,
+    /// What leaves at the end of the round, and passes no gate.
+    outbox: Vec<(Socket, Parcel)>,
+    /// A sentinel has paused writes until then, by the steady clock.
+    paused_until_ms: i64,
+    was_replica: bool,
+    parser: Parser,
+    buffer: Vec<u8>,
+}
+
+impl Process {
+    pub fn link_socket(&self) -> Option<Socket> {
+        self.link.as_ref().map(|link| link.socket)
+    }
+
+    /// The process stops when it next reaches this point, and continues at `until`.
+    pub fn freeze(&mut self, point: Point, clocks: Clocks, until: Time) {
+        self.freeze.get_or_insert(Freeze { point, clocks, since: None, until });
+    }
+
+    /// When a round can begin at the earliest.
+    pub fn thaws_at(&self) -> Time {
+        self.freeze.filter(|freeze| freeze.since.is_some()).map_or(0, |freeze| freeze.until)
+    }
+
+    /// What `INFO` would say about its group.
+    pub fn report(&self) -> quorum::Report {
+        self.member.quorum_report(Now { ms: self.now_ms, ns: self.now_ns, unix_s: 0 })
+    }
+
+    /// Whether it takes writes although it has never been in a group.
+    pub fn serves_outside(&self) -> bool {
+        self.is_primary() && self.store.record.is_none() && !self.awaits_group
+    }
+
+    /// Whether it serves, and is no replica.
+    pub fn is_primary(&self) -> bool {
+        !self.member.is_starting() && !self.member.node().is_replica()
+    }
+}
+
+/// The options of a server.
+fn settings(plan: &Plan, machine: &Machine) -> member::Settings {
+    let options = machine.options;
+    let fsync = if let Persistence::Aof(fsync) = options.persistence { Some(fsync) } else { None };
+    member::Settings {
+        replication: repl::Settings {
+            timeout_ms: plan.replication_timeout_ms as i64,
+            heartbeat_s: 1,
+            backlog_bytes: plan.backlog_bytes,
+            data_policy: plan.data_policy,
+            ..repl::Settings::default()
+        },
+        aof: aof::Settings {
+            enabled: fsync.is_some(),
+            fsync: fsync.unwrap_or_default(),
+            rewrite_percent: 100,
+            rewrite_min_bytes: 6000,
+            ..aof::Settings::default()
+        },
+        quorum: quorum::Settings {
+            timeout_ms: plan.timeout_ms as i64,
+            reads: plan.reads,
+            votes: options.votes,
+            failover_after_ms: plan.failover_after_ms as i64,
+            priority: options.priority,
+            is_exact: true,
+        },
+        replica_read_only: true,
+        replica_serves_stale_data: true,
+        has_save_points: options.persistence == Persistence::Snapshots,
+        shutdown_timeout_ms: 1000,
+        ..member::Settings::default()
+    }
+}
+
+/// A process together with all that it can touch.
+pub struct Driver<'a> {
+    /// The server's number.
+    pub s: usize,
+    pub plan: &'a Plan,
+    pub wire: &'a mut Wire,
+    pub check: &'a mut Checker,
+    pub machine: &'a mut Machine,
+    pub p: &'a mut Process,
+}
+
+impl Process {
+    /// A process that has not run a round yet. Its files are read, and the member gets them after a while.
+    pub fn new(s: usize, plan: &Plan, wire: &mut Wire, machine: &Machine, (loaded, files): (Store, Loaded)) -> Self {
+        let now_ms = machine.steady_ms(wire.now);
+        let read = |text: &String| member::KnownSentinels::read(text, &address(s), now_ms);
+        let start = member::Start {
+            follows: machine.follows.map(|primary| (address(primary), PORT)),
+            hint: None,
+            recalled: machine
+                .sentinels_file
+                .as_ref()
+                .and_then(read)
+                .map_or_else(Default::default, member::Recalled::Known),
+            quorum: quorum::Start {
+                voters: machine.voters,
+                voter_file: machine.voter_file.clone().map(String::into_bytes),
+                owner: address(s),
+                boot_id: Some(format!("boot-{}", machine.boots)),
+            },
+        };
+        let announced = Event::Quorum(quorum::Event::Address { host: String::new(), port: PORT });
+        let (load_ms, input) = (files.position.map_or(0, |_| plan.snapshot_ms), Event::Loaded(Box::new(files)));
+        wire.after(load_ms + 1, Happening::Report { server: s, run: machine.runs, input: Input::Member(input.into()) });
+        Self {
+            member: Member::new(std::array::from_fn(|_| wire.rng.below(256) as u8), settings(plan, machine)),
+            store: Store::EMPTY,
+            loaded,
+            awaits_group: machine.voters > 0,
+            has_met_group: false,
+            has_left: false,
+            has_answered: false,
+            closed_with: None,
+            applied: 0,
+            inbox: [Event::Start(Box::new(start)), announced].map(|event| Input::Member(event.into())).into(),
+            round_at: Time::MAX,
+            now_ms,
+            now_ns: machine.steady_ns(wire.now),
+            next_tick_ms: now_ms + wire.rng.below(TICK_MS as u64) as i64,
+            freeze: None,
+            crashes_at_store: None,
+            exit: None,
+            link: None,
+            peers: Vec::new(),
+            sessions: Vec::new(),
+            changes: Vec::new(),
+            outbox: Vec::new(),
+            paused_until_ms: 0,
+            was_replica: machine.follows.is_some(),
+            parser: Parser::default(),
+            buffer: Vec::new(),
+        }
+    }
+}
+
+impl Driver<'_> {
+    /// Runs a round, or the rest of a frozen one. Returns after how many milliseconds the next is due.
+    pub fn round(&mut self) -> u64 {
+        let thawed = self.p.freeze.take_if(|freeze| freeze.until <= self.wire.now);
+        let thawed = thawed.and_then(|freeze| Some((freeze, self.wire.now - freeze.since?)));
+        if let Some((freeze, ms)) = thawed {
+            self.tell(|| "continues".into());
+            self.machine.thaw(freeze.clocks, ms);
+        }
+        self.p.now_ns = self.machine.steady_ns(self.wire.now);
+        let point = thawed.map_or(Point::BetweenRounds, |(freeze, _)| freeze.point);
+        if point == Point::BetweenRounds {
+            if self.freezes_at(Point::BetweenRounds) {
+                return 0;
+            }
+            self.p.now_ms = self.machine.steady_ms(self.wire.now);
+            if !self.p.member.begin_round(self.p.now_ms) {
+                self.handle(Event::RoundBegins);
+            }
+            if self.freezes_at(Point::BeforeBatch) {
+                return 0;
+            }
+        }
+        if point != Point::BeforeCommit {
+            self.run_batch();
+            self.end_batch();
+            if !self.p.changes.is_empty() && self.freezes_at(Point::BeforeCommit) {
+                return 0;
+            }
+        }
+        self.end_round();
+        if self.p.now_ms >= self.p.next_tick_ms && self.p.exit.is_none() {
+            self.tick();
+        }
+        let now = Now { ms: self.machine.steady_ms(self.wire.now), ..self.now() };
+        let tick = Duration::from_millis((self.p.next_tick_ms - now.ms).max(0) as u64);
+        let wait = self.p.member.next_deadline(now).map_or(tick, |wait| wait.min(tick));
+        if self.p.inbox.is_empty() { self.machine.world_ms(wait).max(1) } else { 0 }
+    }
+
+    fn freezes_at(&mut self, point: Point) -> bool {
+        let freeze = self.p.freeze.as_mut().filter(|freeze| freeze.point == point);
+        freeze.map(|freeze| freeze.since = Some(self.wire.now)).is_some()
+    }
+
+    fn run_batch(&mut self) {
+        let mut inbox = std::mem::take(&mut self.p.inbox);
+        // Events of links and threads are handled as they are read. Commands, also those of the stream, form the batch.
+        let mut batch = Vec::new();
+        for input in inbox.drain(..) {
+            match input {
+                Input::Parcel(socket, parcel) => {
+                    batch.extend(self.read(socket, parcel).map(|p| Input::Parcel(socket, p)))
+                }
+                Input::Member(event) => self.handle(*event),
+                Input::JobDone => _ = self.run_job(),
+                Input::BaseWritten => {
+                    if let Some((rewrite, result)) = self.machine.aof.write_base() {
+                        self.handle(Event::BaseWritten(rewrite, result));
+                    }
+                }
+                Input::Sent(socket, snapshot) => self.end_transfer(socket, snapshot),
+                Input::Built(attempt) => self.install_full_sync(attempt),
+                Input::Order(_) => batch.push(input),
+            }
+            self.run_actions();
+        }
+        self.p.inbox = inbox;
+        self.begin_reception();
+        if self.p.exit.is_some() {
+            return;
+        }
+        self.resume_postponed();
+        for input in batch {
+            match input {
+                Input::Parcel(socket, _) if self.p.link_socket() == Some(socket) => self.run_stream(),
+                Input::Parcel(socket, parcel) => self.serve(socket, parcel),
+                Input::Order(order) => self.obey(order),
+                Input::Member(_) | Input::JobDone | Input::BaseWritten | Input::Sent(..) | Input::Built(_) => {
+                    unreachable!("it is no command")
+                }
+            }
+        }
+        self.run_stream();
+    }
+
+    /// Handles a parcel, or returns it if it belongs to the batch.
+    fn read(&mut self, socket: Socket, parcel: Parcel) -> Option<Parcel> {
+        if self.p.link_socket() == Some(socket) {
+            return self.read_link(parcel).then_some(Parcel::SynAck);
+        }
+        if let Some(at) = self.p.peers.iter().position(|(_, own)| *own == socket) {
+            let link = self.p.peers[at].0;
+            if let Parcel::Bytes(line) = parcel {
+                self.handle(Event::Quorum(quorum::Event::Answered { link, line }));
+            } else if matches!(parcel, Parcel::End) {
+                self.p.peers.remove(at);
+                self.handle(Event::Quorum(quorum::Event::Closed { link, why: "it ended".into() }));
+            }
+            return None;
+        }
+        if matches!(parcel, Parcel::Syn) {
+            self.open_session(socket);
+            return None;
+        }
+        Some(parcel)
+    }
+
+    fn end_batch(&mut self) {
+        self.run_actions();
+        self.handle(Event::BatchDone);
+        self.run_actions();
+    }
+
+    fn end_round(&mut self) {
+        if !self.p.member.is_idle() {
+            self.commit();
+        }
+        self.p.changes.clear();
+        self.feed_replicas();
+        self.send_replies();
+    }
+
+    fn commit(&mut self) {
+        self.hold_replies();
+        self.handle(Event::Append);
+        self.run_actions();
+    }
+
+    fn tick(&mut self) {
+        self.p.next_tick_ms = self.p.now_ms + TICK_MS;
+        self.expire_some_key();
+        let has_sentinel_subscriber = self.p.sessions.iter().flatten().any(|session| session.hears_hellos);
+        self.handle(Event::Tick { has_sentinel_subscriber });
+        self.run_actions();
+        self.watch_reception();
+        self.handle(Event::TickDone);
+        self.end_batch();
+        self.end_round();
+    }
+
+    // Calling the member.
+
+    fn now(&self) -> Now {
+        Now { ms: self.p.now_ms, ns: self.p.now_ns, unix_s: 1_700_000_000 }
+    }
+
+    fn status(&self) -> Status {
+        self.p.member.status(self.p.now_ms)
+    }
+
+    fn tell(&self, text: impl FnOnce() -> String) {
+        self.wire.tell(|| format!("server {}: {}", self.s, text()));
+    }
+
+    fn handle(&mut self, event: Event) {
+        self.change(|member, now| member.handle(now, event));
+    }
+
+    /// Calls the member, and takes the records that it has appended.
+    fn change<T>(&mut self, call: impl FnOnce(&mut Member, Now) -> T) -> T {
+        let (now, is_paused) = (self.now(), self.p.now_ms < self.p.paused_until_ms);
+        let member = &mut self.p.member;
+        member.set_engine_state(EngineState { is_paused, is_paused_by_sentinel: is_paused, ..EngineState::default() });
+        let restarts = member.node().log().restarts();
+        self.p.applied = member.node().offset();
+        let result = call(member, now);
+        let node = member.node();
+        if node.offset() > self.p.applied && node.log().restarts() == restarts && !member.is_starting() {
+            self.take_own_records();
+        }
+        let is_replica = self.p.member.node().is_replica();
+        if std::mem::replace(&mut self.p.was_replica, is_replica) != is_replica {
+            self.p.closed_with.take_if(|_| is_replica);
+            self.dismiss_sentinels();
+        }
+        result
+    }
+
+    fn take_own_records(&mut self) {
+        let (log, mut bytes) = (self.p.member.node().log(), Vec::new());
+        let end = log.end();
+        while self.p.applied < log.end() {
+            bytes.extend_from_slice(log.read(self.p.applied));
+            self.p.applied += log.read(self.p.applied).len() as u64;
+        }
+        let (mut parser, mut rest) = (Parser::default(), bytes.as_slice());
+        while let Some(args) = parser.first(rest) {
+            let text = record_in(&args).expect("a member appends nothing but records by itself");
+            self.tell(|| format!("APPENDS {text}"));
+            rest = &rest[args.raw().len()..];
+            let author = Author { server: self.s, is_winner: self.p.was_replica, has_met_group: self.p.has_met_group };
+            let begins_epoch = self.check.append(author, &mut self.p.store, text, end - rest.len() as u64);
+            self.p.has_answered &= self.p.was_replica || !begins_epoch;
+            self.reach(if begins_epoch { Moment::Win } else { Moment::Change });
+            self.record_applies();
+            self.p.closed_with = self.p.store.record.filter(|record| self.check.records[*record].size == 0);
+        }
+    }
+
+    fn record_applies(&mut self) {
+        if self.p.store.record.is_some() {
+            (self.p.awaits_group, self.p.has_met_group, self.p.has_left) = (false, false, false);
+        }
+    }
+
+    fn replace_data(&mut self, store: Store) {
+        self.p.store = store;
+        self.check.holds(self.s, store.version, true);
+        self.record_applies();
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        let record = self.p.member.record_text().map(|text| self.check.record_named(&text));
+        Snapshot { store: Store { record, ..self.p.store }, position: self.p.member.node().lineage().position() }
+    }
+
+    /// The server's id in its group.
+    fn id(&self) -> u64 {
+        u64::from_str_radix(&self.p.report().id, 16).expect("an id is hexadecimal")
+    }
+
+    fn reach(&mut self, moment: Moment) {
+        self.wire.after(0, Happening::Reached(moment, self.s));
+    }
+
+    /// A thread reports after a while.
+    fn later(&mut self, ms: u64, input: Input) {
+        self.wire.after(ms, Happening::Report { server: self.s, run: self.machine.runs, input });
+    }
+
+    fn has_crashed(&self) -> bool {
+        self.p.exit.as_ref().is_some_and(|exit| exit.disk.is_some())
+    }
+
+    fn send(&mut self, socket: Socket, parcel: Parcel) {
+        if !self.has_crashed() {
+            self.wire.send(socket, parcel);
+        }
+    }
+
+    // Its actions.
+
+    fn run_actions(&mut self) {
+        while let Some(action) = self.p.member.poll() {
+            match action {
+                Action::Log(_, text) => self.tell(|| text),
+                // Nobody answers, which is the harder case.
+                Action::AskSentinels { limit_ms, .. } => {
+                    self.later(limit_ms as u64, Input::Member(Event::SentinelsTimedOut.into()));
+                }
+                Action::MatchPrimary { .. } => self.handle(Event::PrimaryMatched { was_replica: false }),
+                Action::InstallData => {
+                    self.replace_data(self.p.loaded);
+                    let offset = self.p.member.node().offset();
+                    self.handle(Event::Installed { is_empty: self.p.loaded.is_empty() });
+                    self.check.starts(&self.p.loaded, self.id(), offset);
+                }
+                Action::StoreSentinels { known, at_once } => {
+                    self.machine.sentinels_file = (!known.is_empty()).then(|| known.write(&address(self.s)));
+                    self.handle(Event::SentinelsStored { at_once, is_stored: true });
+                }
+                Action::Replication(action) => self.replicate(action),
+                Action::Aof(action) => self.work_on_aof(action),
+                Action::Quorum(action) => self.work_for_quorum(action),
+                Action::Ready | Action::AofSynced | Action::AofFailed | Action::Release(_) => {}
+                Action::Refuse(refused) => self.refuse(refused),
+                Action::Stop(action) => self.continue_stop(action),
+            }
+        }
+    }
+
+    fn work_for_quorum(&mut self, action: quorum::Action) {
+        match action {
+            quorum::Action::Open { link, address: (host, _) } => {
+                let peer = server_at(&host).expect("every peer is a server of this world");
+                self.p.peers.push((link, self.wire.connect(self.s, peer)));
+            }
+            quorum::Action::Send { link, words } => {
+                if let Some(&(_, socket)) = self.p.peers.iter().find(|(other, _)| *other == link) {
+                    self.send(socket, Parcel::Peer(words));
+                }
+            }
+            quorum::Action::Close { link } => {
+                self.p
+                    .peers
+                    .extract_if(.., |(other, _)| *other == link)
+                    .for_each(|(_, socket)| self.wire.close(socket));
+            }
+            quorum::Action::Store(text) => self.store_voter_file(text),
+            quorum::Action::CloseClients => self.close_clients(),
+        }
+    }
+
+    fn store_voter_file(&mut self, text: Option<String>) {
+        let crash = self.p.crashes_at_store.take();
+        let is_skipped = self.has_crashed() || crash.is_some() && self.wire.rng.below(2) == 0;
+        self.tell(|| format!("stores {text:?}"));
+        let is_stored = is_skipped || self.machine.store_voter_file(text, &mut self.wire.rng);
+        if let Some((loss, down_ms)) = crash {
+            self.p.exit = Some(Exit { loss, down_ms, disk: Some(self.machine.aof.disk.image()) });
+        }
+        self.handle(Event::Quorum(quorum::Event::Stored { is_stored }));
+    }
+
+    fn work_on_aof(&mut self, action: aof::Action) {
+        match action {
+            aof::Action::Run(job) => {
+                self.machine.aof.job = Some(job);
+                self.later(self.machine.slow_job_ms.unwrap_or(self.plan.sync_ms), Input::JobDone);
+            }
+            aof::Action::Snapshot { position, .. } => {
+                let snapshot = self.snapshot();
+                if position.is_some_and(|at| Some((at.id, at.offset)) != snapshot.position) {
+                    self.check.fail(format!("server {} has moved on before the snapshot of its rewrite", self.s));
+                }
+                let snapshot = Snapshot { position: position.and(snapshot.position), ..snapshot };
+                self.machine.aof.snapshot = Some(snapshot.base(self.check));
+            }
+            aof::Action::WriteBase { rewrite, file } => {
+                self.machine.aof.base = Some((rewrite, file));
+                self.later(self.plan.snapshot_ms, Input::BaseWritten);
+            }
+            aof::Action::CancelBase => (self.machine.aof.snapshot, self.machine.aof.base) = (None, None),
+            aof::Action::Close(_) => {}
+            aof::Action::Log(_, text) => self.tell(|| text),
+        }
+    }
+
+    /// Runs the job of the append-only file that is due, if any.
+    fn run_job(&mut self) -> bool {
+        let Some((outcome, is_sync)) = self.machine.aof.run_job() else { return false };
+        self.handle(Event::JobDone { outcome, sync_ns: is_sync.then_some(self.plan.sync_ms * 1_000_000) });
+        true
+    }
+
+    /// Writes and syncs everything, while no time passes.
+    fn flush_aof(&mut self) {
+        if !self.p.member.aof().is_idle() {
+            self.handle(Event::FlushAof);
+            self.commit();
+            while self.run_job() {
+                self.commit();
+            }
+            self.handle(Event::AofFlushed);
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! The commands that change a server's role or options, and stopping.
+
+use super::{Driver, Exit, settings};
+use crate::quorum::faults::Loss;
+use crate::quorum::plan::Persistence;
+use crate::replication::{PORT, address, server_at};
+use member::{Event, StopAction, StopEvent, StopMode};
+use repl::{FailoverRequest, Stage};
+
+/// What an operator or a sentinel tells a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// `REPLICAOF NO ONE`.
+    Promote,
+    /// `REPLICAOF NO ONE FORCE`.
+    Force,
+    /// `REPLICAOF` this server.
+    Follow(usize),
+    /// The same with `FORCE`.
+    Leave(usize),
+    /// `FAILOVER`, perhaps to this server.
+    Failover(Option<usize>),
+    /// `FAILOVER ABORT`.
+    AbortFailover,
+    /// `SHUTDOWN`.
+    Stop(StopMode),
+    /// `CONFIG SET quorum-voters`.
+    SetVoters(u8),
+    /// `CONFIG SET appendfsync`, or `appendonly no`.
+    SetFsync(Option<aof::Fsync>),
+    /// `SAVE`.
+    Save,
+    /// `BGREWRITEAOF`.
+    Rewrite,
+}
+
+impl Driver<'_> {
+    /// The operator gives an order.
+    pub(super) fn obey(&mut self, order: Order) {
+        self.carry_out(order, false);
+    }
+
+    /// Returns whether the command answers `OK`.
+    pub(super) fn carry_out(&mut self, order: Order, by_sentinel: bool) -> bool {
+        let is_done = !self.p.member.is_starting() && self.try_order(order, by_sentinel);
+        self.tell(|| format!("ORDER {order:?}: {}", if is_done { "OK" } else { "refused" }));
+        is_done
+    }
+
+    fn try_order(&mut self, order: Order, by_sentinel: bool) -> bool {
+        let node = self.p.member.node();
+        match order {
+            Order::Promote | Order::Force | Order::Follow(_) | Order::Leave(_)
+                if node.failover_stage() != Stage::None =>
+            {
+                return false;
+            }
+            Order::Promote => return self.change(|member, now| member.promote(now, by_sentinel)).is_ok(),
+            Order::Force => return self.change(|member, now| member.force(now)).is_ok(),
+            Order::Follow(primary) if primary == self.s => return false,
+            Order::Follow(primary)
+                if node.primary() == Some(&(address(primary), PORT)) && !self.p.member.is_candidate() => {}
+            Order::Follow(primary) => self.handle(Event::Follow((address(primary), PORT))),
+            Order::Leave(primary) => {
+                self.change(|member, now| member.leave(now, (address(primary), PORT)));
+                self.p.has_left = true;
+            }
+            Order::Failover(target) => {
+                let target = target.map(|target| (address(target), i64::from(PORT)));
+                let request = FailoverRequest { target, timeout_ms: Some(1000), force: false };
+                return self.change(|member, now| member.failover(now, Some(request))).is_ok();
+            }
+            Order::AbortFailover => return self.change(|member, now| member.failover(now, None)).is_ok(),
+            Order::Stop(mode) => self.handle(Event::Stop(StopEvent::Command(mode))),
+            Order::SetVoters(voters) => {
+                if self.p.member.may_set_voters(voters).is_err() {
+                    return false;
+                }
+                self.p.awaits_group &= voters > 0;
+                self.change(|member, now| member.set_voters(now, voters));
+            }
+            Order::SetFsync(fsync) => {
+                self.machine.options.persistence = fsync.map_or(Persistence::Snapshots, Persistence::Aof);
+                self.handle(Event::Configure(Box::new(settings(self.plan, self.machine))));
+            }
+            Order::Save => return self.save(),
+            Order::Rewrite if self.p.member.aof().is_on() => self.handle(Event::Rewrite),
+            Order::Rewrite => return false,
+        }
+        true
+    }
+
+    fn save(&mut self) -> bool {
+        let may_save = !self.p.member.loading().awaits_data() && !self.has_crashed();
+        may_save && self.machine.save(self.snapshot(), self.p.member.aof().is_healthy())
+    }
+
+    /// `CONFIG REWRITE`.
+    pub(super) fn rewrite_configuration(&mut self) {
+        if self.plan.saves_role && !self.has_crashed() {
+            self.machine.follows = self.p.member.node().primary().and_then(|(host, _)| server_at(host));
+            // A server that has not seen the founding keeps the option that the operator wrote.
+            let voters = self.status().quorum_voters;
+            if voters > 0 || self.p.store.record.is_some() {
+                self.machine.voters = voters;
+            }
+        }
+    }
+
+    pub(super) fn continue_stop(&mut self, action: StopAction) {
+        match action {
+            StopAction::Begun | StopAction::HandedOver | StopAction::Failed => {}
+            StopAction::CancelSave => self.handle(Event::Stop(StopEvent::SaveCancelled)),
+            StopAction::FlushAof => {
+                self.flush_aof();
+                self.handle(Event::Stop(StopEvent::AofFlushed));
+            }
+            StopAction::Save => {
+                let is_saved = self.save();
+                self.handle(Event::Stop(StopEvent::Saved { is_saved }));
+            }
+            StopAction::Exit { .. } => {
+                self.p.exit.get_or_insert(Exit { loss: Loss::Process, down_ms: self.machine.down_ms, disk: None });
+            }
+        }
+    }
+}

@@ -1,0 +1,305 @@
+//! Clients' calls, and the way of their replies through the commit gate. A reply counts as one byte of output.
+
+use super::Driver;
+use crate::quorum::store::{Command, KEYS, Version};
+use crate::quorum::wire::{Parcel, Socket};
+use member::{Access, Event, Output, Reason, Refused, Writes};
+use repl::ReplicaId;
+use std::collections::VecDeque;
+
+/// What a reply lets its client know.
+#[derive(Clone, Copy, Debug)]
+enum Shows {
+    /// Nothing that a group promises.
+    Nothing,
+    /// This version, under this record.
+    Data(usize, Version),
+    /// That the group has ended with this record.
+    Closed(usize),
+}
+
+/// Somebody who has connected.
+#[derive(Debug)]
+pub struct Session {
+    pub socket: Socket,
+    /// It is a peer or a replica.
+    pub is_server: bool,
+    pub is_sentinel: bool,
+    pub hears_hellos: bool,
+    /// A sentinel's open transaction.
+    pub queued: Option<Vec<Vec<Vec<u8>>>>,
+    /// The commands that wait for the end of a pause.
+    pub postponed: VecDeque<Parcel>,
+    /// The server has told it that it is the primary.
+    is_client: bool,
+    /// The server was in a group at that time or since, so the promise covers its reads whatever becomes of the server.
+    is_covered: bool,
+    output: VecDeque<(Parcel, Shows)>,
+    /// How much of that the gate has seen.
+    seen: usize,
+}
+
+impl Session {
+    pub fn id(&self, slot: usize) -> ReplicaId {
+        ReplicaId { number: self.socket.number(), slot: slot as u32 }
+    }
+}
+
+/// What happened to the data in this round.
+#[derive(Clone, Copy, Debug)]
+pub enum Change {
+    /// The client in this slot has made a request.
+    Request(usize, Access),
+    /// This key has expired.
+    Removal(u64),
+    /// Clients have output that answers no request.
+    Message,
+}
+
+impl Driver<'_> {
+    // Sessions.
+
+    pub(super) fn open_session(&mut self, socket: Socket) {
+        let session = Session {
+            socket,
+            is_server: false,
+            is_sentinel: false,
+            hears_hellos: false,
+            queued: None,
+            postponed: VecDeque::new(),
+            is_client: false,
+            is_covered: false,
+            output: VecDeque::new(),
+            seen: 0,
+        };
+        match self.p.sessions.iter_mut().find(|slot| slot.is_none()) {
+            Some(slot) => *slot = Some(session),
+            None => self.p.sessions.push(Some(session)),
+        }
+    }
+
+    pub(super) fn slot_of(&self, socket: Socket) -> Option<usize> {
+        self.p.sessions.iter().position(|session| session.as_ref().is_some_and(|session| session.socket == socket))
+    }
+
+    pub(super) fn session(&mut self, slot: usize) -> &mut Session {
+        self.p.sessions[slot].as_mut().expect("the session is open")
+    }
+
+    pub(super) fn close_session(&mut self, slot: usize) {
+        if let Some(session) = self.p.sessions[slot].take() {
+            self.wire.close(session.socket);
+            self.handle(Event::ClientGone(session.id(slot)));
+        }
+    }
+
+    /// Closes all but servers, after the output that the gate has seen and released.
+    pub(super) fn close_clients(&mut self) {
+        for slot in 0..self.p.sessions.len() {
+            if let Some(session) = self.p.sessions[slot].as_mut().filter(|session| !session.is_server) {
+                session.output.truncate(session.seen);
+                self.send_output(slot);
+                self.close_session(slot);
+            }
+        }
+    }
+
+    // Calls.
+
+    pub(super) fn tell_role(&mut self, slot: usize) {
+        let (is_primary, is_bound) = (self.p.is_primary(), self.p.awaits_group || self.group().is_some());
+        let session = self.session(slot);
+        (session.is_client, session.is_covered) = (is_primary, is_primary && is_bound);
+        let socket = session.socket;
+        self.p.outbox.push((socket, Parcel::Role { is_primary }));
+    }
+
+    fn group(&self) -> Option<usize> {
+        self.check.group_of(&self.p.store).filter(|_| !self.p.has_left)
+    }
+
+    /// Whether the stream must not grow.
+    pub(super) fn is_paused(&self) -> bool {
+        self.p.now_ms < self.p.paused_until_ms || self.status().hold().is_some()
+    }
+
+    pub(super) fn run_call(&mut self, slot: usize, number: u32) {
+        let (command, status) = (self.check.history.calls[number as usize].command, self.status());
+        if [Reason::Loading, Reason::NoQuorum].iter().any(|reason| status.has(*reason))
+            || command.is_write() && matches!(status.writes(), Writes::Refuse(_))
+        {
+            self.session(slot).output.push_back((Parcel::Answer(number, None), Shows::Nothing));
+            return self.p.changes.push(Change::Request(slot, Access::Nothing));
+        }
+        if self.p.awaits_group {
+            self.check.fail(format!("server {} was started with quorum-voters, and serves outside a group", self.s));
+        }
+        let is_leader = self.p.is_primary() && self.group().is_some();
+        self.session(slot).is_covered |= is_leader;
+        if let Command::Get(key) = command {
+            self.may_expire(key);
+        }
+        let (key, is_covered) = (command.key().map(|key| key as u64), self.session(slot).is_covered);
+        let answer = self.run(command, number, is_covered);
+        let shown = command.key().filter(|_| !command.is_write()).map(|key| self.p.store.changed[key]);
+        let shows = if is_covered { self.shows(shown) } else { Shows::Nothing };
+        self.session(slot).output.push_back((Parcel::Answer(number, Some(answer)), shows));
+        let access = match command {
+            Command::Get(_) => Access::Read(key),
+            Command::Set(_) | Command::SetIfAbsent(_) | Command::Increment(_) | Command::Expire(_) => {
+                Access::Write(key)
+            }
+            Command::Publish => {
+                for session in self.p.sessions.iter_mut().flatten().filter(|session| session.is_client) {
+                    session.output.push_back((Parcel::Message, shows));
+                }
+                self.p.changes.push(Change::Message);
+                Access::Nothing
+            }
+        };
+        self.p.changes.push(Change::Request(slot, access));
+    }
+
+    /// What a reply shows: all data, unless it is a read of a key that last changed in the version `read`.
+    fn shows(&self, read: Option<Version>) -> Shows {
+        match (self.p.closed_with.filter(|_| read.is_none()), self.group().and(self.p.store.record)) {
+            (Some(record), _) => Shows::Closed(record),
+            (None, Some(record)) => Shows::Data(record, read.unwrap_or(self.p.store.version)),
+            (None, None) => Shows::Nothing,
+        }
+    }
+
+    fn run(&mut self, command: Command, number: u32, is_covered: bool) -> u64 {
+        self.check.history.calls[number as usize].group = self.group().filter(|_| is_covered);
+        let before = self.p.store.version;
+        let answer = self.p.store.run(&mut self.check.tree, command, number);
+        if self.p.store.version != before {
+            let mut bytes = std::mem::take(&mut self.p.buffer);
+            command.encode(number, &mut bytes);
+            self.record(&bytes);
+            bytes.clear();
+            self.p.buffer = bytes;
+            self.check.holds(self.s, self.p.store.version, false);
+        }
+        answer
+    }
+
+    /// Puts changes into the stream, if there is one.
+    pub(super) fn record(&mut self, bytes: &[u8]) {
+        if self.status().records && !self.p.member.node().is_replica() {
+            self.p.member.record(bytes);
+        }
+    }
+
+    pub(super) fn expire_some_key(&mut self) {
+        let key = self.wire.rng.below(KEYS as u64) as usize;
+        self.may_expire(key);
+    }
+
+    /// Any key's time may be up at any moment.
+    fn may_expire(&mut self, key: usize) {
+        let is_due = self.plan.expires_one_in > 0 && self.wire.rng.below(self.plan.expires_one_in) == 0;
+        let may = || self.p.is_primary() && !self.is_paused() && !self.status().has(Reason::NoQuorum);
+        if is_due && self.p.store.values[key] != 0 && may() {
+            let number = self.check.history.begin(Command::Expire(key));
+            self.tell(|| format!("key {key} expires as call {number}"));
+            self.run(Command::Expire(key), number, true);
+            self.p.changes.push(Change::Removal(key as u64));
+        }
+    }
+
+    // The gate.
+
+    /// Shows the gate the new output, as the server's `hold_replies` does.
+    pub(super) fn hold_replies(&mut self) {
+        let (now, boot_ms) = (self.now(), self.machine.boot_ms(self.wire.now));
+        let super::Process { member, changes, sessions, .. } = self.p;
+        if let Some(mut gate) = member.commit(now, boot_ms, &mut Vec::new()) {
+            let mut has_unprompted = false;
+            for change in changes.iter() {
+                match change {
+                    Change::Removal(key) => gate.removed(Some(*key)),
+                    Change::Message => has_unprompted = true,
+                    Change::Request(..) => {}
+                }
+            }
+            let everything = has_unprompted.then(|| gate.unprompted());
+            for change in changes.iter().filter(|_| !has_unprompted) {
+                let Change::Request(slot, access) = *change else { continue };
+                let ticket = gate.request(access);
+                if let Some(session) = sessions[slot].as_mut().filter(|session| session.seen < session.output.len()) {
+                    session.seen += 1;
+                    gate.hold(
+                        slot as u32,
+                        ticket,
+                        Output { start: session.seen - 1, end: session.seen, is_one_reply: true },
+                    );
+                }
+            }
+            for (slot, session) in (0..).zip(sessions.iter()) {
+                if let (Some(ticket), Some(session)) = (everything, session) {
+                    gate.hold(
+                        slot,
+                        ticket,
+                        Output { start: session.seen, end: session.output.len(), is_one_reply: false },
+                    );
+                }
+            }
+        }
+        changes.clear();
+        sessions.iter_mut().flatten().for_each(|session| session.seen = session.output.len());
+    }
+
+    /// Drops output that must never leave. Unless an error can take its place, the connection is closed.
+    pub(super) fn refuse(&mut self, Refused { client, output, closes }: Refused) {
+        let slot = client as usize;
+        let Some(session) = self.p.sessions[slot].as_mut() else { return };
+        let stays_in_step = !closes && output.is_one_reply && output.end == session.output.len();
+        let mut refused = session.output.split_off(output.start.min(session.output.len()));
+        if let Some((Parcel::Answer(number, _), _)) = refused.pop_front().filter(|_| !closes) {
+            session.output.push_back((Parcel::Answer(number, None), Shows::Nothing));
+        }
+        session.seen = session.output.len();
+        if !stays_in_step {
+            self.send_output(slot);
+            self.close_session(slot);
+        }
+    }
+
+    pub(super) fn send_replies(&mut self) {
+        let mut outbox = std::mem::take(&mut self.p.outbox);
+        outbox.drain(..).for_each(|(socket, parcel)| self.send(socket, parcel));
+        self.p.outbox = outbox;
+        for slot in 0..self.p.sessions.len() {
+            if self.p.sessions[slot].as_ref().is_some_and(|session| !session.output.is_empty()) {
+                self.send_output(slot);
+            }
+        }
+    }
+
+    fn send_output(&mut self, slot: usize) {
+        let (client, len) = (slot as u32, self.session(slot).output.len());
+        let member = &mut self.p.member;
+        let count = member.sendable(client).inspect(|count| member.shift_output(client, Some(*count))).unwrap_or(len);
+        for _ in 0..count {
+            let session = self.session(slot);
+            let (socket, (parcel, shows)) = (session.socket, session.output.pop_front().expect("the gate has seen it"));
+            match shows {
+                _ if self.has_crashed() => {}
+                Shows::Nothing => {}
+                Shows::Data(..) | Shows::Closed(_) if self.p.closed_with.is_some() && !self.p.has_answered => {
+                    if let Parcel::Answer(number, _) = parcel {
+                        self.check.called_off.push(number);
+                    }
+                }
+                Shows::Data(record, version) => {
+                    self.p.has_answered = true;
+                    self.check.reply_leaves(self.s, record, version);
+                }
+                Shows::Closed(record) => self.check.closed_reply_leaves(self.s, record),
+            }
+            self.send(socket, parcel);
+        }
+        self.session(slot).seen = len - count;
+    }
+}

@@ -1,0 +1,229 @@
+//! The commands of other servers: replicas with their handshakes, full syncs and streams, and peers.
+
+use super::{Driver, Input, Snapshot};
+use crate::quorum::faults::Moment;
+use crate::quorum::wire::{Parcel, Socket};
+use crate::replication::address;
+use member::quorum::{self, Introduction, PeerAnswer, PeerRequest};
+use member::{Event, SyncRequest};
+use repl::{Feed, PsyncAnswer, ReplicaId, TransferError};
+
+fn number<T: std::str::FromStr>(word: &str) -> T {
+    word.parse().unwrap_or_else(|_| panic!("{word:?} is no number"))
+}
+
+impl Driver<'_> {
+    /// Runs a command of the batch, unless it has to wait for the end of a pause.
+    pub(super) fn serve(&mut self, socket: Socket, parcel: Parcel) {
+        let Some(slot) = self.slot_of(socket) else { return };
+        if matches!(parcel, Parcel::End) {
+            self.close_session(slot);
+        } else if !self.session(slot).postponed.is_empty() || self.must_wait(&parcel) {
+            self.session(slot).postponed.push_back(parcel);
+        } else {
+            self.execute(slot, parcel);
+        }
+    }
+
+    fn must_wait(&self, parcel: &Parcel) -> bool {
+        let is_write = matches!(parcel, Parcel::Call(number) if self.check.history.calls[*number as usize].command.is_write())
+            || matches!(parcel, Parcel::Command(args) if args[0] == b"PUBLISH");
+        is_write && self.is_paused()
+    }
+
+    pub(super) fn resume_postponed(&mut self) {
+        for slot in 0..self.p.sessions.len() {
+            while self.p.sessions[slot].as_ref().and_then(|s| s.postponed.front()).is_some_and(|p| !self.must_wait(p)) {
+                let parcel = self.session(slot).postponed.pop_front().expect("it was just seen");
+                self.execute(slot, parcel);
+            }
+        }
+    }
+
+    fn execute(&mut self, slot: usize, parcel: Parcel) {
+        match parcel {
+            Parcel::AskRole => self.tell_role(slot),
+            Parcel::Call(number) => self.run_call(slot, number),
+            Parcel::Command(args) => self.serve_sentinel(slot, args),
+            Parcel::Peer(words) => self.answer_peer(slot, &words),
+            Parcel::Ack { offset, epoch, priority } => {
+                let replica = self.session(slot).id(slot);
+                self.handle(Event::ReplicaAcknowledged(replica, offset as i64));
+                if priority != repl::PRIORITY {
+                    let ip = self.seen_ip(slot);
+                    self.p.member.contact_mut(replica, &ip).priority = Some(priority);
+                }
+                if let Some(epoch) = epoch {
+                    self.handle(Event::Quorum(quorum::Event::Acknowledged { replica, offset, epoch }));
+                }
+            }
+            Parcel::Bytes(bytes) => {
+                let (mut parser, mut rest) = (std::mem::take(&mut self.p.parser), bytes.as_slice());
+                while let Some(args) = parser.first(rest) {
+                    let words: Vec<&str> = args.iter().map(|word| str::from_utf8(word).expect("plain text")).collect();
+                    if let Some(line) = self.shake_hands(slot, &words) {
+                        let socket = self.session(slot).socket;
+                        self.send(socket, Parcel::Bytes(format!("{line}\r\n").into_bytes()));
+                    }
+                    rest = &rest[args.raw().len()..];
+                }
+                self.p.parser = parser;
+            }
+            Parcel::Syn
+            | Parcel::SynAck
+            | Parcel::End
+            | Parcel::Snapshot(_)
+            | Parcel::Reply(_)
+            | Parcel::Role { .. }
+            | Parcel::Answer(..)
+            | Parcel::Message => unreachable!("{parcel:?} is no command"),
+        }
+    }
+
+    fn seen_ip(&mut self, slot: usize) -> String {
+        let socket = self.session(slot).socket;
+        address(self.wire.node(socket.peer()))
+    }
+
+    // Peers.
+
+    fn answer_peer(&mut self, slot: usize, words: &[String]) {
+        let seen_ip = &self.seen_ip(slot);
+        let arguments: Vec<&[u8]> = words[1..].iter().map(String::as_bytes).collect();
+        let request = PeerRequest { words: &arguments, seen_ip, has_right: true };
+        let line = loop {
+            match self.change(|member, now| member.answer_peer(now, request)) {
+                PeerAnswer::Line(line) => break format!("+{line}"),
+                PeerAnswer::Error(error) => break format!("-{error}"),
+                PeerAnswer::AfterStore(text) => self.store_voter_file(Some(text)),
+            }
+        };
+        if !line.starts_with("+ALIVE") {
+            self.tell(|| format!("to {seen_ip}: {} -> {line}", words.join(" ")));
+        }
+        if !self.has_crashed() {
+            self.judge_answer(words, &line);
+        }
+        let session = self.session(slot);
+        session.is_server = true;
+        let socket = session.socket;
+        self.p.outbox.push((socket, Parcel::Bytes(line.into_bytes())));
+    }
+
+    fn judge_answer(&mut self, request: &[String], line: &str) {
+        let id = |word| u64::from_str_radix(word, 16).expect("an id is hexadecimal");
+        if let Some((_, voter)) = line.strip_prefix("+ALIVE ").and_then(|rest| rest.split_once(' ')) {
+            self.check.supports(&self.p.store, id(voter), number(&request[3]), None);
+        } else if line.starts_with("+PROMISE ") {
+            // +PROMISE <ms> <group> <id> <promised> <epoch> <offset> …
+            let words: Vec<&str> = line.split(' ').collect();
+            let position = (number(words[5]), number(words[6]));
+            self.check.promises(&self.p.store, id(words[3]), number(&request[3]), &request[4], position);
+            self.reach(Moment::Promise);
+        }
+    }
+
+    // Replicas.
+
+    /// Runs a command of a handshake, and returns its reply unless a full sync follows.
+    fn shake_hands(&mut self, slot: usize, words: &[&str]) -> Option<String> {
+        let (client, seen_ip) = (self.session(slot).id(slot), &self.seen_ip(slot));
+        Some(match words {
+            ["PING" | "PSYNC", ..] if self.p.member.loading().hides_data() => "-LOADING the data is not there".into(),
+            ["PING"] => "+PONG".into(),
+            ["REPLCONF", "quorum", state] => {
+                let own_ip = &address(self.s);
+                let introduction = Introduction { state: state.as_bytes(), seen_ip, own_ip, has_right: true };
+                let answer = self.change(|member, now| member.introduce(now, client, introduction));
+                let is_of_group = !state.starts_with('-') && !state.contains("closed");
+                self.p.has_met_group |= is_of_group && answer.is_ok() && self.p.store.record.is_none();
+                answer.map_or_else(|error| format!("-{error}"), |state| format!("+{state}"))
+            }
+            ["REPLCONF", options @ ..] => {
+                let contact = self.p.member.contact_mut(client, seen_ip);
+                for option in options.chunks(2) {
+                    match option {
+                        ["listening-port", port] => contact.port = number(port),
+                        ["capa", "eof"] => contact.capabilities.eof = true,
+                        ["capa", "psync2"] => contact.capabilities.psync2 = true,
+                        _ => {}
+                    }
+                }
+                "+OK".into()
+            }
+            ["PSYNC", id, offset, rest @ ..] => {
+                let request =
+                    SyncRequest { client, seen_ip, id: id.as_bytes(), offset: number(offset), newest_feature: None };
+                let answer = self.change(|member, now| {
+                    if !rest.is_empty() {
+                        member.take_over(now, id.as_bytes())?;
+                    }
+                    member.psync(now, request)
+                });
+                self.session(slot).is_server = answer.is_ok();
+                match answer {
+                    Ok(PsyncAnswer::Continue(line)) => format!("+{line}"),
+                    Ok(PsyncAnswer::FullSync { .. }) => return None,
+                    Err(error) => format!("-{error}"),
+                }
+            }
+            _ => unreachable!("no replica sends {words:?}"),
+        })
+    }
+
+    fn socket_of(&self, replica: ReplicaId) -> Option<Socket> {
+        let session = self.p.sessions[replica.slot as usize].as_ref();
+        session.map(|session| session.socket).filter(|socket| socket.number() == replica.number)
+    }
+
+    pub(super) fn close_replica(&mut self, replica: ReplicaId) {
+        if self.socket_of(replica).is_some() {
+            self.close_session(replica.slot as usize);
+        }
+    }
+
+    pub(super) fn begin_transfers(&mut self) {
+        let replicas = self.p.member.node().replicas().iter();
+        for replica in replicas.filter(|(_, progress)| progress.is_waiting()).map(|(id, _)| id).collect::<Vec<_>>() {
+            let Some(socket) = self.socket_of(replica) else { continue };
+            if let Some(transfer) = self.change(|member, now| member.begin_transfer(now, replica)) {
+                self.send(socket, Parcel::Bytes(transfer.line.into_bytes()));
+                self.later(self.plan.snapshot_ms, Input::Sent(socket, Box::new(self.snapshot())));
+            }
+        }
+    }
+
+    pub(super) fn end_transfer(&mut self, socket: Socket, snapshot: Box<Snapshot>) {
+        let Some(slot) = self.slot_of(socket) else { return };
+        let (replica, is_open) = (self.session(slot).id(slot), self.wire.is_open(socket));
+        self.send(socket, Parcel::Snapshot(snapshot));
+        let result = if is_open { Ok(1) } else { Err(TransferError::Failed("it ended".into())) };
+        self.give(repl::Event::TransferEnded { replica, result });
+    }
+
+    pub(super) fn feed_replicas(&mut self) {
+        let now = self.now();
+        let lets_go = self.p.member.feeder().begin(now);
+        self.run_actions();
+        let mut last = None;
+        while let Some(replica) = self.p.member.feeder().next_due(last, lets_go) {
+            last = Some(replica);
+            let Some(socket) = self.socket_of(replica) else { continue };
+            loop {
+                // Small pieces let a replica get a part of what one round has appended.
+                let (mut bytes, most) = (Vec::new(), if self.wire.rng.below(8) == 0 { 50 } else { usize::MAX });
+                match self.p.member.feeder().feed(replica, lets_go, most, &mut bytes) {
+                    Feed::Nothing | Feed::LetGo => break,
+                    Feed::Stored { .. } => unreachable!("this world keeps the log in memory"),
+                    Feed::Bytes { more, .. } => {
+                        self.send(socket, Parcel::Bytes(bytes));
+                        if !more {
+                            break;
+                        }
+                    }
+                }
+            }
+        }
+        self.p.member.feeder().trim();
+    }
+}

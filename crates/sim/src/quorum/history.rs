@@ -1,0 +1,144 @@
+//! What clients asked and were told, and whether that is linearizable. `porcupine-rs` decides, key by key.
+//!
+//! A command that got an error did not run, so it is left out. One whose outcome is unknown may take effect at any later time, or never.
+//! Trying both for each would take exponential time, so it is kept only if the group's data holds it in the end. Leaving out more can
+//! only make a history fail, never pass.
+
+use super::store::{Command, KEYS, Value, value_of};
+use porcupine_rs::{Model, Operation};
+
+/// How a call ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum End {
+    /// It has not, or its connection closed.
+    Unknown,
+    /// With an error.
+    Refused,
+    /// With this answer, at this instant.
+    Answered(Value, i64),
+}
+
+/// One command of a client, or an expiry.
+#[derive(Clone, Copy, Debug)]
+pub struct Call {
+    pub command: Command,
+    began: i64,
+    pub end: End,
+    /// The group whose promise covers it, as the checker numbers them.
+    pub group: Option<usize>,
+}
+
+/// All calls. A call's position is its number.
+#[derive(Debug, Default)]
+pub struct History {
+    pub calls: Vec<Call>,
+    /// Counts beginnings and ends, which orders those of one millisecond too.
+    instant: i64,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    /// The key had this value when the group was founded.
+    Inherited(Value),
+    /// A command, its number, and its answer if that is known.
+    Ran(Command, u32, Option<Value>),
+}
+
+/// One key, as its clients may expect it to behave.
+#[derive(Clone, Debug)]
+struct Register;
+
+impl Model for Register {
+    type State = Value;
+    type Op = Step;
+    type Metadata = ();
+
+    fn init() -> Value {
+        0
+    }
+
+    fn step(&value: &Value, step: &Step) -> (bool, Value) {
+        let (command, number, answer) = match *step {
+            Step::Inherited(value) => return (true, value),
+            Step::Ran(command, number, answer) => (command, number, answer),
+        };
+        let is = |expected| answer.is_none_or(|answer| answer == expected);
+        match command {
+            Command::Get(_) => (is(value), value),
+            Command::Set(_) => (true, value_of(number)),
+            Command::SetIfAbsent(_) => (is(value), if value == 0 { value_of(number) } else { value }),
+            Command::Increment(_) => (is(value + 1), value + 1),
+            Command::Expire(_) => (true, 0),
+            Command::Publish => (true, value),
+        }
+    }
+}
+
+impl History {
+    /// A call begins. Returns its number.
+    pub fn begin(&mut self, command: Command) -> u32 {
+        self.instant += 1;
+        self.calls.push(Call { command, began: self.instant, end: End::Unknown, group: None });
+        self.calls.len() as u32 - 1
+    }
+
+    /// Its client gets an answer, or an error.
+    pub fn end(&mut self, number: u32, answer: Option<Value>) {
+        self.instant += 1;
+        self.calls[number as usize].end = answer.map_or(End::Refused, |value| End::Answered(value, self.instant));
+    }
+
+    /// The first key whose calls in `group` are not linearizable. The group began with `inherited`, and its data holds the calls for which
+    /// `is_kept` is true.
+    pub fn first_wrong_key(&self, group: usize, inherited: [Value; KEYS], is_kept: &[bool]) -> Option<usize> {
+        let operation = |op, call_time, return_time| Operation::<Register> {
+            client_id: None,
+            call_time,
+            return_time,
+            op,
+            metadata: None,
+        };
+        (0..KEYS).find(|key| {
+            let mut operations = vec![operation(Step::Inherited(inherited[*key]), -1, 0)];
+            for (number, call) in (0..).zip(&self.calls) {
+                let (answer, ended) = match call.end {
+                    _ if call.group != Some(group) || call.command.key() != Some(*key) => continue,
+                    End::Answered(value, ended) => (Some(value), ended),
+                    End::Unknown if is_kept[number as usize] => (None, i64::MAX),
+                    End::Unknown | End::Refused => continue,
+                };
+                operations.push(operation(Step::Ran(call.command, number, answer), call.began, ended));
+            }
+            !porcupine_rs::check_operations(&operations)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs calls one after another. A call without an answer stays unknown, and is kept.
+    fn is_linearizable(calls: &[(Command, Option<Value>)]) -> bool {
+        let mut history = History::default();
+        for (command, answer) in calls {
+            let number = history.begin(*command);
+            history.calls[number as usize].group = Some(0);
+            if answer.is_some() {
+                history.end(number, *answer);
+            }
+        }
+        history.first_wrong_key(0, [7; KEYS], &vec![true; calls.len()]).is_none()
+    }
+
+    #[test]
+    fn a_lost_write_and_a_value_that_comes_back_are_not_linearizable() {
+        let (set, get, new) = (Command::Set(1), Command::Get(1), Some(value_of(0)));
+        assert!(is_linearizable(&[(set, Some(0)), (get, new)]));
+        assert!(!is_linearizable(&[(set, Some(0)), (get, Some(7))]));
+        assert!(is_linearizable(&[(set, None), (get, Some(7)), (get, new)]));
+        assert!(!is_linearizable(&[(set, None), (get, new), (get, Some(7))]));
+        assert!(!is_linearizable(&[(Command::Increment(1), Some(8)), (Command::Increment(1), Some(8))]));
+        assert!(!is_linearizable(&[(Command::Expire(1), None), (get, Some(0)), (Command::SetIfAbsent(1), Some(7))]));
+    }
+}

@@ -1,0 +1,210 @@
+//! What outlives a server's process: its configuration, its files and its clocks.
+
+use super::check::Checker;
+use super::driver::Snapshot;
+use super::faults::{Clocks, Loss};
+use super::plan::{Persistence, Plan, ServerPlan};
+use super::store::{Command, Store, record_in};
+use crate::aof_files::AofFiles;
+use crate::{Time, disk};
+use aof::{AofError, Preamble, RecoverOptions, Refusal, Replay};
+use base::rng::Rng;
+use member::Loaded;
+use member::files::{SnapshotHeader, Source, choose};
+use persist::disk::Cursor;
+use std::convert::Infallible;
+use std::time::{Duration, UNIX_EPOCH};
+
+/// See the module's description.
+#[derive(Debug)]
+pub struct Machine {
+    pub options: ServerPlan,
+    /// `replicaof` in the configuration file.
+    pub follows: Option<usize>,
+    /// `quorum-voters` there.
+    pub voters: u8,
+    pub aof: AofFiles,
+    rdb: Option<(Snapshot, SnapshotHeader)>,
+    pub voter_file: Option<String>,
+    pub sentinels_file: Option<String>,
+    disk_fault: disk::Fault,
+    /// The process has tried to change its voter file and could not, or has had no time for it.
+    pub is_claim_stuck: bool,
+    pub slow_job_ms: Option<u64>,
+    /// Counts the starts of its kernel.
+    pub boots: u32,
+    /// Counts the starts of its process.
+    pub runs: u32,
+    /// It answers nothing, not even with a reset.
+    pub is_off: bool,
+    /// It never starts again.
+    pub is_retired: bool,
+    /// How long it stays down after a clean stop, milliseconds.
+    pub down_ms: u64,
+    /// For how long the steady clock and `CLOCK_BOOTTIME` have stood still, milliseconds.
+    stood_ms: (u64, u64),
+}
+
+/// Rebuilds the data from an append-only file.
+struct Rebuild<'a>(&'a mut Checker, Store);
+
+impl Replay for Rebuild<'_> {
+    fn preamble(&mut self, _: Cursor) -> Result<Preamble, Box<persist::RdbError>> {
+        panic!("the model's bases are commands")
+    }
+
+    fn commands(&mut self, _: usize, commands: &[resp::Args]) -> Result<(), (usize, Refusal)> {
+        let Self(check, store) = self;
+        for args in commands {
+            if &args[0] == b"BASE" {
+                *store = Store::from_base(args);
+            } else if &args[0] == b"RECORD" {
+                store.record = Some(check.record_named(&String::from_utf8_lossy(&args[1])));
+            } else if let Some(text) = record_in(args) {
+                let record = check.record_named(text);
+                store.take_record(&mut check.tree, record);
+            } else if let Some((command, number)) = Command::decode(args) {
+                store.run(&mut check.tree, command, number);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Machine {
+    pub fn new(options: ServerPlan, follows: Option<usize>, voters: u8) -> Self {
+        Self {
+            options,
+            follows,
+            voters,
+            aof: AofFiles::default(),
+            rdb: None,
+            voter_file: None,
+            sentinels_file: None,
+            disk_fault: disk::Fault::None,
+            is_claim_stuck: false,
+            slow_job_ms: None,
+            boots: 0,
+            runs: 0,
+            is_off: false,
+            is_retired: false,
+            down_ms: 0,
+            stood_ms: (0, 0),
+        }
+    }
+
+    // Clocks. Each has its own origin, so that mixing two shows.
+
+    fn counted_us(&self, ms: Time) -> u64 {
+        ms * self.options.clock_rate
+    }
+
+    pub fn steady_ms(&self, now: Time) -> i64 {
+        (20_000 + self.counted_us(now - self.stood_ms.0) / 1000) as i64
+    }
+
+    pub fn steady_ns(&self, now: Time) -> u64 {
+        7_000_000_000 + self.counted_us(now - self.stood_ms.0) * 1000
+    }
+
+    pub fn boot_ms(&self, now: Time) -> i64 {
+        (300_000 + self.counted_us(now - self.stood_ms.1) / 1000) as i64
+    }
+
+    /// After how many milliseconds of the world its clocks have counted this much.
+    pub fn world_ms(&self, wait: Duration) -> u64 {
+        (wait.as_nanos() as u64).div_ceil(1000 * self.options.clock_rate)
+    }
+
+    /// A freeze of `ms` has ended.
+    pub fn thaw(&mut self, clocks: Clocks, ms: u64) {
+        match clocks {
+            Clocks::All => {}
+            Clocks::Boot => self.stood_ms.0 += ms,
+            Clocks::None => self.stood_ms = (self.stood_ms.0 + ms, self.stood_ms.1 + ms),
+        }
+    }
+
+    // Files.
+
+    pub fn set_disk_fault(&mut self, fault: disk::Fault) {
+        self.disk_fault = fault;
+        self.aof.disk.set_fault(fault);
+    }
+
+    pub fn mend_disk(&mut self) {
+        self.set_disk_fault(disk::Fault::None);
+        self.slow_job_ms = None;
+    }
+
+    /// Replaces or removes the voter file, and returns whether that is known to have worked. An I/O error may come after the change.
+    pub fn store_voter_file(&mut self, text: Option<String>, rng: &mut Rng) -> bool {
+        let (is_changed, is_stored) = match self.disk_fault {
+            disk::Fault::None => (true, true),
+            disk::Fault::Full => (text.is_none(), text.is_none()),
+            disk::Fault::ReadOnly => (false, false),
+            disk::Fault::ErrorAfter(_) => [(true, true), (true, false), (false, false)][rng.below(3) as usize],
+        };
+        if is_changed {
+            self.voter_file = text;
+        }
+        self.is_claim_stuck = !is_changed;
+        is_stored
+    }
+
+    /// Saves the RDB file, and returns whether that worked. `was_appended`: the append-only file holds the same data.
+    pub fn save(&mut self, snapshot: Snapshot, was_appended: bool) -> bool {
+        let works = !matches!(self.disk_fault, disk::Fault::Full | disk::Fault::ReadOnly);
+        if works {
+            self.rdb = Some((snapshot, SnapshotHeader { created_s: Some(self.aof.disk.clock_s()), was_appended }));
+        }
+        works
+    }
+
+    /// The process has ended.
+    pub fn lose(&mut self, loss: Loss, rng: &mut Rng) {
+        // The claim `boot` assumes that the kernel keeps what was written. A failed sync breaks that, and only a change of the voter file
+        // can tell the next start. Without one the operator has to restart the machine, as the manual says.
+        let must_reboot = std::mem::take(&mut self.is_claim_stuck) && self.aof.disk.image().has_failed_sync();
+        self.boots += u32::from(must_reboot);
+        self.aof.kill();
+        self.mend_disk();
+        match loss {
+            Loss::Process => return,
+            Loss::Power => self.aof.lose_power(rng),
+            Loss::Disk | Loss::Machine => {
+                (self.aof, self.rdb, self.voter_file, self.sentinels_file) = (AofFiles::default(), None, None, None);
+            }
+        }
+        (self.boots, self.is_off) = (self.boots + 1, true);
+        self.is_retired |= loss == Loss::Machine;
+    }
+
+    /// Reads the files of a start.
+    pub fn load(&mut self, plan: &Plan, check: &mut Checker) -> Result<(Store, Loaded), AofError> {
+        let mut snapshot = self.rdb.map_or(Snapshot::EMPTY, |(snapshot, _)| snapshot);
+        let mut loaded = Loaded::default();
+        if matches!(self.options.persistence, Persistence::Aof(_)) {
+            let directory = self.aof.attach();
+            let saved_s = self.rdb.and_then(|(_, header)| header.created_s);
+            let modified = saved_s.map(|seconds| UNIX_EPOCH + Duration::from_secs(seconds as u64));
+            let Ok(source) = choose(directory.find()?, modified, || Ok::<_, Infallible>(self.rdb));
+            loaded.is_replayed = source == Source::Aof;
+            loaded.aof = Some(if loaded.is_replayed {
+                let (backlog_bytes, cuts_to_mark) = (plan.backlog_bytes, self.voter_file.is_some());
+                let options = RecoverOptions { cuts_torn_end: true, backlog_bytes, reads_history: false, cuts_to_mark };
+                let mut rebuild = Rebuild(check, Store::EMPTY);
+                let opened = aof::recover(directory, options, &mut rebuild)?;
+                snapshot = Snapshot { store: rebuild.1, position: opened.position.map(|(at, _)| (at.id, at.offset)) };
+                opened
+            } else {
+                let base = snapshot.base(check);
+                aof::create(directory, false, |file| crate::aof_files::write_base(&file, &base))?
+            });
+        }
+        let store = Store { record: snapshot.position.and(snapshot.store.record), ..snapshot.store };
+        loaded.position = snapshot.position;
+        loaded.record = store.record.map(|record| check.records[record].text.clone());
+        Ok((store, loaded))
+    }
+}

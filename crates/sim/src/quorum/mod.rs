@@ -1,0 +1,43 @@
+//! The world of commit quorum: real members and sentinels, and clients whose histories an outside checker judges.
+//!
+//! ```text
+//!   seed ─► Plan ─► World:  clients ──► servers ◄──► servers ◄── sentinels, an operator
+//!                              │           │ each: a member::Member, three keys, a disk, a voter file, its own clocks
+//!                              ▼           ▼
+//!                           History     Checker: what each server appended, promised, acknowledged and answered
+//! ```
+//! In the *safety* phase anything may fail, even a majority's memory, and nothing wrong may happen. Then the faults end. If a majority of
+//! the voters has kept its identity and data, the group must serve again ([`SELF_FAILOVER_BOUND_MS`], [`SENTINEL_BOUND_MS`]), and its
+//! list must fill up.
+//!
+//! | file | job |
+//! |---|---|
+//! | `plan.rs`, `faults.rs` | what a seed means; what each fault does |
+//! | `world.rs`, `wire.rs` | who is told what happens; time and connections |
+//! | `machine.rs`, `store.rs` | what outlives a process; the keys and their commands |
+//! | `driver/` | the rounds of a server's event loop, in the order that the real one has |
+//! | `clients.rs`, `sentinels.rs` | the other processes |
+//! | `history.rs`, `check.rs` | linearizability, by `porcupine-rs`; the invariants that fail earlier |
+//!
+//! Limits: there are no transactions, scripts or evictions, socket buffers never fill, and a round takes no time unless it is frozen.
+
+mod check;
+mod clients;
+mod driver;
+mod faults;
+mod history;
+mod machine;
+mod phases;
+mod plan;
+mod sentinels;
+mod store;
+mod wire;
+mod world;
+
+pub use check::Counts;
+pub use driver::{Order, Point};
+pub use faults::{Clocks, Fault, FaultKind, Loss, Moment, Target, Way};
+pub use phases::{NO_RECOVERY, SELF_FAILOVER_BOUND_MS, SENTINEL_BOUND_MS, run};
+pub use plan::{Persistence, Plan, Sentinels};
+pub use store::Command;
+pub use world::World;

@@ -1,0 +1,215 @@
+//! The two phases of a run: anything may fail, then the faults end and the group must serve again if it can.
+
+use super::check::Counts;
+use super::driver::{Order, Process};
+use super::faults::Loss;
+use super::plan::{Plan, Sentinels};
+use super::sentinels::FAILOVER_TIMEOUT_MS;
+use super::world::{RETRANSMIT_MS, World};
+use crate::explore::{Explored, Outcome};
+use crate::{Time, Violation};
+use member::quorum::State;
+
+/// How a violation of liveness begins.
+pub const NO_RECOVERY: &str = "the group does not recover";
+/// How often the world is looked at after the faults, milliseconds.
+const LOOK_MS: u64 = 50;
+
+/// How long the effects of faults outlast them, milliseconds. The longest is a connection whose other end has vanished without a reset,
+/// which `repl-timeout` (at most 3 s here) ends. A slow job of the disk (2.5 s) and a lost message (1 s) pass meanwhile.
+const AFTERMATH_MS: u64 = RETRANSMIT_MS + 3000;
+/// One election and the first commit, milliseconds: the rounds of `STATUS` and `ELECT`, two full syncs of 0.5 s each (the candidate's,
+/// then a voter's), the pause of 1 s before a broken link is tried again, and 550 ms for the old lease.
+const ELECTION_MS: u64 = 3000;
+
+/// Under `quorum-failover-after` a group with a majority acknowledges a write this soon after the last fault, milliseconds: the
+/// aftermath, then two rounds of silence (at most 0.8 s, and 0.4 s by rank and chance) and election, because two candidates may collide.
+pub const SELF_FAILOVER_BOUND_MS: u64 = AFTERMATH_MS + 2 * (1200 + ELECTION_MS);
+/// The same under sentinels. A sentinel that has voted waits twice `failover-timeout` before it tries again. They may need three tries: one
+/// that began during the faults, one with a split vote, and one that works. Each needs `down-after-milliseconds` (at most 1 s) and an `INFO`.
+pub const SENTINEL_BOUND_MS: u64 = AFTERMATH_MS + 3 * (2 * FAILOVER_TIMEOUT_MS + 2000) + ELECTION_MS;
+/// The list is full this soon after that: a refused link waits up to 5 s, and two dead voters are each replaced after `repl-timeout`.
+const REFILL_BOUND_MS: u64 = 5000 + 2 * (3000 + 1000);
+/// How long the operator waits before repeating an order, milliseconds.
+const PATIENCE_MS: u64 = ELECTION_MS;
+
+impl World {
+    /// Whether every list that may still count has a majority with its ids and data, and a voter among them that may stand.
+    fn can_recover(&self) -> bool {
+        let members: Vec<_> = self.processes().map(|(s, process)| (s, process, process.report())).collect();
+        let records: Vec<_> =
+            members.iter().filter_map(|(_, p, _)| Some(&self.check.records[p.store.record?])).collect();
+        let Some(latest) = records.iter().map(|record| record.epoch).max() else { return false };
+        let kept = |id: &String| members.iter().find(|(_, p, report)| report.id == *id && has_position(p));
+        // The promise begins when the founding is committed, and a closing record ends it. Only an operator can join two groups.
+        let group = self.check.groups.len() - 1;
+        self.check.groups[group].has_answered()
+            && !self.check.records.iter().any(|record| record.group == group && record.size == 0)
+            && records.iter().all(|record| record.group == group)
+            && members.iter().all(|(_, _, report)| report.group == "-" || report.group == self.check.groups[group].name)
+            && records.iter().filter(|record| record.epoch == latest).all(|record| {
+                let kept: Vec<usize> = record.voters.iter().filter_map(|(id, _)| Some(kept(id)?.0)).collect();
+                kept.len() > record.voters.len() / 2
+                    && kept.iter().any(|s| self.servers[*s].machine.options.priority > 0)
+            })
+    }
+
+    /// The operator promotes the replica with the latest data.
+    fn promote_somebody(&mut self) {
+        let can_stand = self.processes().filter(|(_, process)| process.report().can_stand && !process.is_primary());
+        let furthest = can_stand.max_by_key(|(_, process)| (process.report().epoch, process.member.node().offset()));
+        if let Some((s, _)) = furthest {
+            self.order(s, Order::Promote);
+        }
+    }
+
+    /// Redis's sentinels never promote the server that they take for the primary. An operator must step in after demoting it, and
+    /// where no other server may stand.
+    fn may_strand_sentinels(&self) -> bool {
+        let may_stand = |(s, p): &(usize, &Process)| self.servers[*s].machine.options.priority > 0 && has_position(p);
+        self.plan.sentinels == Sentinels::Unaware
+            && (self.plan.has_follow() || self.processes().filter(may_stand).count() <= 1)
+    }
+
+    fn leader(&self) -> Option<usize> {
+        Some(self.check.last_winner).filter(|s| self.is(*s, State::Leading))
+    }
+
+    /// Points the servers at the primary that cannot find it: those that an operator has led astray, those that never had a list, and all if
+    /// it is in no list.
+    fn point_at_leader(&mut self) {
+        let Some(leader) = self.leader() else { return };
+        let was_meddled_with = self.plan.sentinels != Sentinels::None
+            || self.plan.failover_after_ms == 0
+            || self.plan.has_follow()
+            || self.report(leader).is_some_and(|report| !report.is_voter);
+        for s in (0..self.servers.len()).filter(|s| *s != leader) {
+            let is_new = self.servers[s].process.as_ref().is_some_and(|process| process.store.record.is_none());
+            if self.follows(s) != Some(leader) && (is_new || was_meddled_with) {
+                self.order(s, Order::Follow(leader));
+            }
+        }
+    }
+
+    /// Whether the list has as many live voters as it should, or as there are.
+    fn is_list_full(&self) -> bool {
+        let Some(process) = self.leader().and_then(|s| self.servers[s].process.as_ref()) else { return false };
+        let size = process.store.record.map_or(0, |record| self.check.records[record].size);
+        let willing = self.processes().filter(|(s, _)| self.servers[*s].machine.options.votes).count();
+        let report = process.report();
+        report.voters_up >= willing.min(size.into()) && report.voters.len() <= size.into()
+    }
+
+    /// Ends the faults, and waits for the group. Returns how long it took to acknowledge a write, if it had to.
+    fn recover(&mut self) -> Option<Time> {
+        self.heal_network();
+        self.servers.iter_mut().filter_map(|server| server.process.as_mut()).for_each(|p| p.crashes_at_store = None);
+        // A primary that has missed the founding serves outside the promise, until it reads the option from its file.
+        for s in self.processes().filter(|(_, process)| process.serves_outside()).map(|(s, _)| s).collect::<Vec<_>>() {
+            self.crash(s, Loss::Process, 0);
+        }
+        let is_automatic = self.plan.failover_after_ms > 0;
+        if self.plan.sentinels == Sentinels::Unaware && is_automatic {
+            // They would undo each election, which is safe and useless.
+            self.sentinels.iter_mut().for_each(|sentinel| sentinel.stop(&mut self.wire));
+        }
+        let (healed_at, first_call) = (self.now(), self.check.history.calls.len() as u32);
+        // A stop that is under way may still take a majority's memory.
+        let is_settled = |p: &Process| !p.member.is_starting() && p.member.stop_deadline_ms().is_none();
+        self.run_until(AFTERMATH_MS, LOOK_MS, |world| {
+            world
+                .servers
+                .iter()
+                .all(|server| server.machine.is_retired || server.process.as_deref().is_some_and(is_settled))
+        });
+        let is_manual = !is_automatic && (self.plan.sentinels == Sentinels::None || self.may_strand_sentinels());
+        let bound_ms = if self.plan.sentinels == Sentinels::None { SELF_FAILOVER_BOUND_MS } else { SENTINEL_BOUND_MS };
+        let mut next_order_at = healed_at + 500;
+        let serves = self.run_until(healed_at + bound_ms - self.now(), LOOK_MS, |world| {
+            if is_manual && world.now() >= next_order_at && world.leader().is_none() {
+                next_order_at = world.now() + PATIENCE_MS;
+                world.promote_somebody();
+            }
+            world.check.last_write >= Some(first_call) || world.now() >= healed_at + 1500 && !world.can_recover()
+        });
+        if !serves {
+            self.check.fail(format!("{NO_RECOVERY}: it acknowledges no write within {bound_ms} ms"));
+        }
+        let took_ms = self.now() - healed_at;
+        if self.check.last_write < Some(first_call) || !self.can_recover() {
+            return None;
+        }
+        self.check.counts.recoveries += 1;
+        self.reads_from = Some(self.check.history.calls.len() as u32);
+        let mut next_order_at = self.now() + 300;
+        let is_whole = self.run_until(bound_ms + REFILL_BOUND_MS, LOOK_MS, |world| {
+            if world.now() >= next_order_at {
+                next_order_at = world.now() + 1000;
+                world.point_at_leader();
+                if is_manual && world.leader().is_none() {
+                    world.promote_somebody();
+                }
+            }
+            world.unread_key().is_none() && world.is_list_full() || !world.can_recover()
+        });
+        if !is_whole {
+            self.check.fail(match self.unread_key() {
+                Some(key) => format!("{NO_RECOVERY}: the last read of key {key} gets no answer"),
+                None => format!("{NO_RECOVERY}: its list does not fill up"),
+            });
+        }
+        Some(took_ms)
+    }
+}
+
+fn has_position(process: &Process) -> bool {
+    process.store.record.is_some() && process.member.node().lineage().position().is_some()
+}
+
+/// Runs a plan, and says how much has happened.
+///
+/// # Errors
+/// What was wrong first.
+pub fn run(plan: &Plan, verbose: bool) -> Result<(Outcome, Counts), Violation> {
+    let mut world = World::new(plan.clone(), verbose);
+    world.run_for(plan.heal_at);
+    let agreed_after_ms = if world.check.violations.is_empty() { world.recover().unwrap_or(0) } else { 0 };
+    if verbose {
+        world.processes().for_each(|(s, p)| eprintln!("server {s} follows {:?}: {:?}", world.follows(s), p.report()));
+    }
+    let counts = world.finish()?;
+    Ok((Outcome { trace: world.trace, steps: world.steps, agreed_after_ms }, counts))
+}
+
+impl Explored for Plan {
+    const TEST: &'static str = "quorum";
+    const VARIABLES: &'static str = "QUORUM";
+    const SIMPLER: &'static [fn(&mut Self)] = &[
+        |plan| plan.lost_per_mille = 0,
+        |plan| plan.expires_one_in = 0,
+        |plan| plan.delay_ms = (1, 1),
+        |plan| plan.servers.iter_mut().for_each(|server| server.clock_rate = 1000),
+    ];
+
+    fn from_seed(seed: u64) -> Self {
+        Self::from_seed(seed)
+    }
+
+    fn seed(&self) -> u64 {
+        self.seed
+    }
+
+    fn run(&self, verbose: bool) -> Result<Outcome, Violation> {
+        // A failed assertion of a member is a fault like any other, which needs its seed and its smallest plan.
+        let panicked = |_| Err(Violation { at: 0, what: "a panic, which is printed above".into() });
+        std::panic::catch_unwind(|| run(self, verbose)).unwrap_or_else(panicked).map(|(outcome, _)| outcome)
+    }
+
+    fn faults(&self) -> usize {
+        self.faults.len()
+    }
+
+    fn leave_out(&mut self, fault: usize) {
+        self.faults.remove(fault);
+    }
+}

@@ -1,0 +1,192 @@
+//! What a seed means: the servers, their options, the clients and the faults, all drawn before the run.
+
+use super::clients::Habits;
+use super::driver::Order;
+use super::faults::{Fault, FaultKind, draw_faults};
+use crate::Time;
+use base::rng::Rng;
+use member::quorum::Reads;
+use repl::DataPolicy;
+
+/// How many sentinels a world has, if it has any.
+pub const SENTINELS: usize = 3;
+
+/// What a server keeps on its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Persistence {
+    /// Only the file of its last full sync.
+    None,
+    /// A snapshot, saved at clean stops and on command.
+    Snapshots,
+    /// An append-only file.
+    Aof(aof::Fsync),
+}
+
+/// Who watches the servers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sentinels {
+    /// Nobody.
+    None,
+    /// Ours.
+    Ours,
+    /// Ours, but they see no `quorum_` fields and send no hello by `REPLCONF`, so they know as little as Redis's.
+    Unaware,
+}
+
+/// What differs between servers.
+#[derive(Clone, Copy, Debug)]
+pub struct ServerPlan {
+    /// What it keeps.
+    pub persistence: Persistence,
+    /// `replica-priority`.
+    pub priority: u32,
+    /// `replica-votes`.
+    pub votes: bool,
+    /// How many milliseconds its clocks count in a second.
+    pub clock_rate: u64,
+}
+
+/// See the module's description. Times are in milliseconds.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    /// The seed.
+    pub seed: u64,
+    /// `quorum-voters`.
+    pub voters: u8,
+    /// The servers. The first is the primary, and the others follow it.
+    pub servers: Vec<ServerPlan>,
+    /// The servers start without the option, and the operator sets it at this time.
+    pub founds_at: Option<Time>,
+    /// `quorum-reads`.
+    pub reads: Reads,
+    /// `quorum-timeout`.
+    pub timeout_ms: u64,
+    /// `quorum-failover-after`.
+    pub failover_after_ms: u64,
+    /// Who watches.
+    pub sentinels: Sentinels,
+    /// Their `down-after-milliseconds`.
+    pub down_after_ms: u64,
+    /// `repl-timeout`.
+    pub replication_timeout_ms: u64,
+    /// `repl-backlog-size`, bytes.
+    pub backlog_bytes: u64,
+    /// `repl-diskless-load`.
+    pub data_policy: DataPolicy,
+    /// Servers can rewrite their configuration files.
+    pub saves_role: bool,
+    /// How long a message takes, at least and at most.
+    pub delay_ms: (u64, u64),
+    /// How many messages of a thousand are lost, and come late.
+    pub lost_per_mille: u64,
+    /// How long a job of the append-only file takes.
+    pub sync_ms: u64,
+    /// How long it takes to write, send or load a snapshot.
+    pub snapshot_ms: u64,
+    /// One tick or read in so many expires a key; 0: none does.
+    pub expires_one_in: u64,
+    /// The clients that act by themselves.
+    pub clients: Vec<Habits>,
+    /// What befalls the world.
+    pub faults: Vec<Fault>,
+    /// When the faults end.
+    pub heal_at: Time,
+}
+
+impl Plan {
+    /// A group in which nothing happens unless a test does it.
+    pub fn quiet(voters: u8, servers: usize, persistence: Persistence) -> Self {
+        Self {
+            seed: 1,
+            voters,
+            servers: vec![ServerPlan { persistence, priority: 100, votes: true, clock_rate: 1000 }; servers],
+            founds_at: None,
+            reads: Reads::Lease,
+            timeout_ms: 5000,
+            failover_after_ms: 0,
+            sentinels: Sentinels::None,
+            down_after_ms: 500,
+            replication_timeout_ms: 2500,
+            backlog_bytes: 1 << 20,
+            data_policy: DataPolicy::Disabled,
+            saves_role: true,
+            delay_ms: (1, 1),
+            lost_per_mille: 0,
+            sync_ms: 2,
+            snapshot_ms: 10,
+            expires_one_in: 0,
+            clients: Vec::new(),
+            faults: Vec::new(),
+            heal_at: Time::MAX,
+        }
+    }
+
+    /// The plan of a seed.
+    pub fn from_seed(seed: u64) -> Self {
+        let rng = &mut Rng::new(seed ^ 0x0051_0A11_0F35);
+        let voters = pick(rng, &[3, 3, 5]);
+        let spares = pick(rng, if voters == 3 { &[0, 0, 0, 1, 1, 2] } else { &[0, 0, 1] });
+        let mut plan = Self::quiet(voters, usize::from(voters) + spares, draw_persistence(rng));
+        plan.seed = seed;
+        let is_mixed = rng.below(6) == 0;
+        for (index, server) in plan.servers.iter_mut().enumerate() {
+            // 1045 is less than 10 % above 955.
+            server.clock_rate = pick(rng, &[955, 1000, 1045]);
+            server.priority = pick(rng, if index < 2 { &[100, 100, 50] } else { &[100, 100, 100, 200, 0] });
+            server.votes = index < usize::from(voters) || rng.below(4) > 0;
+            if is_mixed {
+                server.persistence = draw_persistence(rng);
+            }
+        }
+        plan.founds_at = (rng.below(4) == 0).then(|| between(rng, 100, 500));
+        plan.reads = pick(rng, &[Reads::Lease, Reads::Lease, Reads::Confirm]);
+        plan.timeout_ms = pick(rng, &[200, 700, 1500, 5000]);
+        let after_ms = between(rng, 500, 800);
+        (plan.sentinels, plan.failover_after_ms) = match rng.below(20) {
+            0..10 => (Sentinels::None, after_ms),
+            10..14 => (Sentinels::None, 0),
+            14..16 => (Sentinels::Ours, 0),
+            16 => (Sentinels::Unaware, 0),
+            17..19 => (Sentinels::Ours, after_ms),
+            _ => (Sentinels::Unaware, after_ms),
+        };
+        plan.down_after_ms = between(rng, 400, 1000);
+        plan.replication_timeout_ms = between(rng, 2200, 3000);
+        plan.backlog_bytes = pick(rng, &[1 << 20, 1 << 20, 300]);
+        let policies = [DataPolicy::Disabled, DataPolicy::OnEmptyDb, DataPolicy::SwapDb, DataPolicy::FlushBeforeLoad];
+        plan.data_policy = pick(rng, &policies);
+        plan.saves_role = rng.below(4) > 0;
+        plan.delay_ms = pick(rng, &[(0, 1), (1, 3), (1, 10), (5, 25)]);
+        plan.lost_per_mille = pick(rng, &[0, 0, 3, 15]);
+        plan.sync_ms = pick(rng, &[1, 4, 20]);
+        plan.snapshot_ms = pick(rng, &[2, 30, 200]);
+        plan.expires_one_in = pick(rng, &[0, 8, 30]);
+        plan.clients = [70, 50, 0].map(|write_percent| draw_habits(rng, write_percent)).into();
+        plan.heal_at = between(rng, 2500, 5500);
+        plan.faults = draw_faults(rng, &plan);
+        plan
+    }
+
+    /// Whether the operator points a server somewhere.
+    pub(super) fn has_follow(&self) -> bool {
+        self.faults.iter().any(|fault| matches!(fault.kind, FaultKind::Order(Order::Follow(_))))
+    }
+}
+
+pub fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
+    choices[rng.below(choices.len() as u64) as usize]
+}
+
+pub fn between(rng: &mut Rng, least: u64, most: u64) -> u64 {
+    least + rng.below(most - least + 1)
+}
+
+fn draw_persistence(rng: &mut Rng) -> Persistence {
+    let [always, every_second] = [aof::Fsync::Always, aof::Fsync::EverySec].map(Persistence::Aof);
+    pick(rng, &[Persistence::None, Persistence::Snapshots, every_second, always, always])
+}
+
+fn draw_habits(rng: &mut Rng, write_percent: u64) -> Habits {
+    let (pause_ms, window) = (between(rng, 50, 200), pick(rng, &[1, 4, 12]));
+    Habits { pause_ms, window, write_percent, patience_ms: pick(rng, &[400, 1000, 2500]) }
+}

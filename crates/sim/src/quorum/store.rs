@@ -1,0 +1,169 @@
+//! The data of a server: a few keys, and the commands that read and change them.
+//!
+//! Every change has a number that no other has, and carries it in the stream. So a data set is also a [`Version`]: a node in the tree of
+//! all changes, where "has everything of" is a question of ancestors.
+
+pub use crate::replication::Data as Version;
+use crate::replication::Tree;
+
+/// How many keys there are.
+pub const KEYS: usize = 3;
+
+/// A value, or 0 for a key that does not exist.
+pub type Value = u64;
+
+/// What a client asks for, or a server does by itself. The number is the key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Command {
+    /// Answers with the value.
+    Get(usize),
+    /// Sets a value that no other command sets.
+    Set(usize),
+    /// The same if the key does not exist, so usually a write without effect. Answers with the old value.
+    SetIfAbsent(usize),
+    /// Adds one, and answers with the sum.
+    Increment(usize),
+    /// The key's time is up.
+    Expire(usize),
+    /// A message to all clients.
+    Publish,
+}
+
+impl Command {
+    /// The key that it uses.
+    pub fn key(self) -> Option<usize> {
+        match self {
+            Self::Get(key) | Self::Set(key) | Self::SetIfAbsent(key) | Self::Increment(key) | Self::Expire(key) => {
+                Some(key)
+            }
+            Self::Publish => None,
+        }
+    }
+
+    /// Whether it may write.
+    pub fn is_write(self) -> bool {
+        !matches!(self, Self::Get(_))
+    }
+
+    /// The command with this `number` as the stream has it.
+    pub(super) fn encode(self, number: u32, out: &mut Vec<u8>) {
+        let name: &[u8] = match self {
+            Self::Set(_) | Self::SetIfAbsent(_) => b"SET",
+            Self::Increment(_) => b"INCR",
+            Self::Expire(_) => b"DEL",
+            Self::Publish => b"PUBLISH",
+            Self::Get(_) => unreachable!("a read changes nothing"),
+        };
+        let key = [self.key().unwrap_or(0) as u8];
+        resp::encode_command(out, [name, &key, &number.to_le_bytes()].into_iter());
+    }
+
+    /// The reverse, for a command that changes data.
+    pub(super) fn decode(args: &resp::Args) -> Option<(Self, u32)> {
+        let (key, number) = (usize::from(*args.get(1)?.first()?), u32::from_le_bytes(args.get(2)?.try_into().ok()?));
+        let command = match &args[0] {
+            b"SET" => Self::Set(key),
+            b"INCR" => Self::Increment(key),
+            b"DEL" => Self::Expire(key),
+            b"PUBLISH" => Self::Publish,
+            _ => return None,
+        };
+        Some((command, number))
+    }
+}
+
+/// The value that the command with this number sets. No run has enough increments to reach the next one.
+pub fn value_of(number: u32) -> Value {
+    (u64::from(number) + 1) * 100_000
+}
+
+/// See the module's description.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Store {
+    pub values: [Value; KEYS],
+    /// The version in which each key last changed.
+    pub changed: [Version; KEYS],
+    pub version: Version,
+    /// The last record of the group, as the checker numbers them.
+    pub record: Option<usize>,
+}
+
+impl Store {
+    pub const EMPTY: Self =
+        Self { values: [0; KEYS], changed: [Version::EMPTY; KEYS], version: Version::EMPTY, record: None };
+
+    /// Runs a command, and returns its answer.
+    pub fn run(&mut self, tree: &mut Tree, command: Command, number: u32) -> Value {
+        let old = command.key().map_or(0, |key| self.values[key]);
+        let (new, answer) = match command {
+            Command::Get(_) => return old,
+            Command::SetIfAbsent(_) if old != 0 => return old,
+            Command::Set(_) | Command::SetIfAbsent(_) => (value_of(number), 0),
+            Command::Increment(_) => (old + 1, old + 1),
+            Command::Expire(_) | Command::Publish => (0, 0),
+        };
+        self.version = tree.after(self.version, number);
+        if let Some(key) = command.key() {
+            (self.values[key], self.changed[key]) = (new, self.version);
+        }
+        answer
+    }
+
+    /// Takes a record of the group. Records count down from the highest number, so that none meets a command's.
+    pub fn take_record(&mut self, tree: &mut Tree, record: usize) {
+        (self.version, self.record) = (tree.after(self.version, u32::MAX - record as u32), Some(record));
+    }
+
+    /// Whether no key exists.
+    pub fn is_empty(&self) -> bool {
+        self.values == [0; KEYS]
+    }
+
+    /// The base of an append-only file: one command with all keys, then the record if the data has a position.
+    pub fn to_base(self, record: Option<&str>) -> Vec<u8> {
+        let (values, changed) = (self.values.map(Value::to_le_bytes), self.changed.map(Version::to_bytes));
+        let (version, mut bytes) = (self.version.to_bytes(), Vec::new());
+        resp::encode_command(
+            &mut bytes,
+            [b"BASE", values.as_flattened(), changed.as_flattened(), &version].into_iter(),
+        );
+        if let Some(record) = record {
+            resp::encode_command(&mut bytes, [&b"RECORD"[..], record.as_bytes()].into_iter());
+        }
+        bytes
+    }
+
+    /// The data of a `BASE` command.
+    pub fn from_base(args: &resp::Args) -> Self {
+        let version = |bytes: &[u8]| Version::from_bytes(bytes[..4].try_into().expect("four bytes"));
+        let value = |bytes: &[u8]| Value::from_le_bytes(bytes[..8].try_into().expect("eight bytes"));
+        Self {
+            values: std::array::from_fn(|key| value(&args[1][8 * key..])),
+            changed: std::array::from_fn(|key| version(&args[2][4 * key..])),
+            version: version(&args[3]),
+            record: None,
+        }
+    }
+}
+
+/// The record that a command of the stream carries, if it is one.
+pub fn record_in<'a>(args: &resp::Args<'a>) -> Option<&'a str> {
+    std::str::from_utf8(args.get(1).filter(|text| &args[0] == b"PING" && text.starts_with(b"quorum "))?).ok()
+}
+
+/// Parses the whole commands at the start of some bytes, keeping its memory between calls.
+#[derive(Debug, Default)]
+pub struct Parser(Vec<resp::Span>);
+
+impl Parser {
+    /// The first command, unless it is incomplete.
+    pub fn first<'a>(&'a mut self, bytes: &'a [u8]) -> Option<resp::Args<'a>> {
+        self.0.clear();
+        let limits = resp::Limits { bulk_bytes_max: 1 << 20, authenticated: true };
+        match resp::RequestParser::default().parse(bytes, limits, &mut self.0) {
+            Ok(resp::Status::Complete { len }) => Some(resp::Args::new(&bytes[..len], &self.0)),
+            Ok(resp::Status::Incomplete) => None,
+            other => panic!("no server sends {:?}: {other:?}", String::from_utf8_lossy(bytes)),
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! Time, and connections between any two processes.
+//!
+//! A connection is like TCP. What is sent into a cut waits there; when the cut heals it comes through, or the connection turns out to be
+//! dead. An end whose process is gone answers with a reset, unless its machine is off: then nobody hears anything.
+
+use super::driver::{Input, Snapshot};
+use super::faults::{Mend, Moment};
+use super::store::Value;
+use crate::Time;
+use crate::agenda::Agenda;
+use crate::net::{Network, NodeId};
+use base::rng::Rng;
+
+/// Servers are the nodes below this number.
+pub const FIRST_SENTINEL: NodeId = 8;
+/// Sentinels are the nodes from [`FIRST_SENTINEL`] to this number, and clients the rest.
+pub const FIRST_CLIENT: NodeId = 11;
+/// How many nodes there can be.
+pub const NODES: usize = 16;
+
+/// One end of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Socket(usize);
+
+impl Socket {
+    /// The other end.
+    pub fn peer(self) -> Self {
+        Self(self.0 ^ 1)
+    }
+
+    /// A number that no other socket has.
+    pub fn number(self) -> u64 {
+        self.0 as u64
+    }
+}
+
+/// What travels.
+#[derive(Debug)]
+pub enum Parcel {
+    /// Somebody wants to connect.
+    Syn,
+    /// The connection is open.
+    SynAck,
+    /// The other end has closed it, or knows nothing of it.
+    End,
+    /// Between servers: the handshake, the stream, and the answers of peers.
+    Bytes(Vec<u8>),
+    /// `REPLCONF ACK`.
+    Ack { offset: u64, epoch: Option<u64>, priority: u32 },
+    /// The data of a full sync.
+    Snapshot(Box<Snapshot>),
+    /// A `QUORUM` command.
+    Peer(Vec<String>),
+    /// A sentinel's command.
+    Command(Vec<Vec<u8>>),
+    /// The reply to it, or a hello.
+    Reply(sentinel::Reply),
+    /// A client's `ROLE`.
+    AskRole,
+    /// The reply to it.
+    Role { is_primary: bool },
+    /// The call with this number.
+    Call(u32),
+    /// Its answer, or an error.
+    Answer(u32, Option<Value>),
+    /// A published message.
+    Message,
+}
+
+/// What will happen.
+#[derive(Debug)]
+pub enum Happening {
+    /// A parcel arrives.
+    Arrive(Socket, Parcel),
+    /// A server's event loop wakes.
+    Round(usize),
+    /// A thread reports to this run of a server.
+    Report { server: usize, run: u32, input: Input },
+    /// A sentinel's deadline has come.
+    SentinelDue(usize),
+    /// A sentinel's save ends.
+    SentinelSaved(usize, sentinel::SaveId),
+    /// A client thinks of its next call.
+    ClientDue(usize),
+    /// The operator sets `quorum-voters` on the primary, and in every file.
+    Found,
+    /// The fault at this place of the plan is due, or its moment has come on this server.
+    Fault(usize, Option<usize>),
+    /// A server has reached a moment that faults may wait for.
+    Reached(Moment, usize),
+    /// A fault ends.
+    Mend(Mend),
+}
+
+#[derive(Debug)]
+struct End {
+    node: NodeId,
+    is_open: bool,
+    /// When the last parcel arrives here.
+    last_at: Time,
+    /// What waits for a cut to heal before it comes here.
+    stalled: Vec<Parcel>,
+}
+
+/// See the module's description.
+#[derive(Debug)]
+pub struct Wire {
+    pub now: Time,
+    pub rng: Rng,
+    pub agenda: Agenda<Happening>,
+    pub net: Network,
+    ends: Vec<End>,
+    /// Print what happens.
+    pub verbose: bool,
+}
+
+impl Wire {
+    pub fn new(rng: Rng, net: Network, verbose: bool) -> Self {
+        Self { now: 0, rng, agenda: Agenda::default(), net, ends: Vec::new(), verbose }
+    }
+
+    pub fn tell(&self, text: impl FnOnce() -> String) {
+        if self.verbose {
+            eprintln!("{:>6} {}", self.now, text());
+        }
+    }
+
+    pub fn after(&mut self, ms: u64, what: Happening) {
+        self.agenda.add(self.now + ms, what);
+    }
+
+    /// Whose end this is.
+    pub fn node(&self, socket: Socket) -> NodeId {
+        self.ends[socket.0].node
+    }
+
+    pub fn is_open(&self, socket: Socket) -> bool {
+        self.ends[socket.0].is_open
+    }
+
+    /// The open ends of a node.
+    pub fn sockets(&self, node: NodeId) -> Vec<Socket> {
+        (0..self.ends.len()).map(Socket).filter(|socket| self.node(*socket) == node && self.is_open(*socket)).collect()
+    }
+
+    /// Begins to connect. Parcels may follow at once.
+    pub fn connect(&mut self, from: NodeId, to: NodeId) -> Socket {
+        let socket = Socket(self.ends.len());
+        let end = |node, is_open| End { node, is_open, last_at: 0, stalled: Vec::new() };
+        self.ends.extend([end(from, true), end(to, false)]);
+        self.send(socket, Parcel::Syn);
+        socket
+    }
+
+    /// The kernel takes a connection, whether or not its process is frozen.
+    pub fn accept(&mut self, socket: Socket) {
+        self.ends[socket.0].is_open = true;
+        self.send(socket, Parcel::SynAck);
+    }
+
+    /// Sends a parcel from this end, unless it is closed.
+    pub fn send(&mut self, from: Socket, parcel: Parcel) {
+        if self.is_open(from) {
+            self.transmit(from, parcel);
+        }
+    }
+
+    /// Answers a parcel that came to a closed end.
+    pub fn reset(&mut self, from: Socket) {
+        self.transmit(from, Parcel::End);
+    }
+
+    fn transmit(&mut self, from: Socket, parcel: Parcel) {
+        let (sender, to) = (self.node(from), &mut self.ends[from.peer().0]);
+        if !self.net.reaches(sender, to.node) || !to.stalled.is_empty() {
+            return to.stalled.push(parcel);
+        }
+        to.last_at = to.last_at.max(self.now + self.net.delay(&mut self.rng));
+        self.agenda.add(to.last_at, Happening::Arrive(from.peer(), parcel));
+    }
+
+    /// Closes an end. The other one hears of it after all that was sent before.
+    pub fn close(&mut self, socket: Socket) {
+        self.send(socket, Parcel::End);
+        self.abandon(socket);
+    }
+
+    /// Closes an end without a word.
+    pub fn abandon(&mut self, socket: Socket) {
+        self.ends[socket.0].is_open = false;
+    }
+
+    /// Nothing that is sent to this end from now on arrives within `ms`.
+    pub fn delay(&mut self, socket: Socket, ms: u64) {
+        let last_at = &mut self.ends[socket.0].last_at;
+        *last_at = (*last_at).max(self.now + ms);
+    }
+
+    /// After a cut has healed: what waited comes through, or the connection is dead.
+    pub fn flush(&mut self) {
+        for to in (0..self.ends.len()).map(Socket) {
+            if self.ends[to.0].stalled.is_empty() || !self.net.reaches(self.node(to.peer()), self.node(to)) {
+                continue;
+            }
+            let waiting = std::mem::take(&mut self.ends[to.0].stalled);
+            if self.rng.below(4) == 0 {
+                self.break_connection(to);
+                continue;
+            }
+            let ms = self.net.retransmission(&mut self.rng);
+            self.delay(to, ms);
+            for parcel in waiting {
+                self.agenda.add(self.ends[to.0].last_at, Happening::Arrive(to, parcel));
+            }
+        }
+    }
+
+    /// Both ends get a reset, after what is already on its way.
+    pub fn break_connection(&mut self, socket: Socket) {
+        for end in [socket, socket.peer()] {
+            self.ends[end.0].stalled.clear();
+            self.delay(end, 0);
+            self.agenda.add(self.ends[end.0].last_at, Happening::Arrive(end, Parcel::End));
+        }
+    }
+}

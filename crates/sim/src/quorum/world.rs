@@ -1,0 +1,333 @@
+//! The world: its processes, who is told what happens, and what a scenario can ask of it.
+
+use super::check::{Checker, Counts};
+use super::clients::Client;
+use super::driver::{Driver, Input, Order, Process};
+use super::faults::{Loss, Mend};
+use super::history::End;
+use super::machine::Machine;
+use super::plan::{Plan, SENTINELS, Sentinels};
+use super::sentinels::Watcher;
+use super::store::{Command, KEYS, Value};
+use super::wire::{FIRST_CLIENT, FIRST_SENTINEL, Happening, NODES, Parcel, Socket, Wire};
+use crate::net::Network;
+use crate::replication::server_at;
+use crate::{Time, Violation};
+use base::rng::Rng;
+use member::quorum::{Report, State};
+
+/// How long after a cut has healed TCP sends again, at most, milliseconds.
+pub const RETRANSMIT_MS: u64 = 400;
+
+/// A machine, and its process if that runs.
+#[derive(Debug)]
+pub(super) struct Server {
+    pub machine: Machine,
+    pub process: Option<Box<Process>>,
+}
+
+/// Everything.
+#[derive(Debug)]
+pub struct World {
+    pub(super) plan: Plan,
+    pub(super) wire: Wire,
+    pub(super) check: Checker,
+    pub(super) servers: Vec<Server>,
+    pub(super) sentinels: Vec<Watcher>,
+    clients: Vec<Client>,
+    /// The faults that wait for their moments.
+    pub(super) lurking: Vec<usize>,
+    /// Clients read each key that no call from this number on has read.
+    pub(super) reads_from: Option<u32>,
+    /// A hash of all that happened; equal for equal runs.
+    pub(super) trace: u64,
+    pub(super) steps: u64,
+}
+
+fn mask(servers: &[usize]) -> u32 {
+    servers.iter().map(|s| 1 << s).sum()
+}
+
+impl World {
+    /// The world of a plan at its beginning. With `verbose` it prints what happens.
+    pub fn new(plan: Plan, verbose: bool) -> Self {
+        let net = Network::new(NODES, plan.delay_ms, plan.lost_per_mille, RETRANSMIT_MS);
+        let mut wire = Wire::new(Rng::new(plan.seed.wrapping_mul(0x9E37_79B9_7F4A_7C15)), net, verbose);
+        let voters = if plan.founds_at.is_some() { 0 } else { plan.voters };
+        let server = |(s, options): (usize, &_)| Server {
+            machine: Machine::new(*options, (s > 0).then_some(0), voters),
+            process: None,
+        };
+        let watchers = if plan.sentinels == Sentinels::None { 0 } else { SENTINELS };
+        let sentinels = (0..watchers).map(|index| Watcher::start(index, &plan, &mut wire)).collect();
+        (0..plan.clients.len()).for_each(|client| wire.after(1, Happening::ClientDue(client)));
+        plan.faults.iter().enumerate().for_each(|(index, fault)| wire.after(fault.at, Happening::Fault(index, None)));
+        plan.founds_at.into_iter().for_each(|at| wire.after(at, Happening::Found));
+        let mut world = Self {
+            wire,
+            check: Checker::default(),
+            servers: plan.servers.iter().enumerate().map(server).collect(),
+            sentinels,
+            clients: (0..NODES - FIRST_CLIENT).map(Client::new).collect(),
+            lurking: Vec::new(),
+            reads_from: None,
+            trace: 0xCBF2_9CE4_8422_2325,
+            steps: 0,
+            plan,
+        };
+        (0..world.servers.len()).for_each(|s| world.start(s));
+        world
+    }
+
+    // Time.
+
+    /// The time.
+    pub fn now(&self) -> Time {
+        self.wire.now
+    }
+
+    /// Lets time pass, unless an invariant is broken.
+    pub fn run_for(&mut self, ms: u64) {
+        let end = self.wire.now + ms;
+        while self.check.violations.is_empty() {
+            let Some((at, what)) = self.wire.agenda.next_until(end) else {
+                (self.wire.now, self.check.now) = (end, end);
+                return;
+            };
+            (self.wire.now, self.check.now, self.steps) = (at, at, self.steps + 1);
+            self.trace =
+                (self.trace ^ at ^ (self.check.history.calls.len() as u64) << 32).wrapping_mul(0x0100_0000_01B3);
+            self.happen(what);
+        }
+    }
+
+    /// Lets time pass until something is so, for at most `ms`, and looks every `step_ms`. Returns whether it is so.
+    pub fn run_until(&mut self, ms: u64, step_ms: u64, mut is_so: impl FnMut(&mut Self) -> bool) -> bool {
+        let end = self.wire.now + ms;
+        while !is_so(self) {
+            if self.wire.now >= end || !self.check.violations.is_empty() {
+                return false;
+            }
+            self.run_for(step_ms);
+        }
+        true
+    }
+
+    fn happen(&mut self, what: Happening) {
+        match what {
+            Happening::Arrive(socket, parcel) => self.arrive(socket, parcel),
+            Happening::Round(s) => self.round(s),
+            Happening::Report { server, run, input } => {
+                if self.servers[server].machine.runs == run {
+                    self.give(server, input);
+                }
+            }
+            Happening::SentinelDue(index) => self.sentinels[index].wake(&mut self.wire),
+            Happening::SentinelSaved(index, save) => {
+                self.sentinels[index].give(&mut self.wire, sentinel::Event::Saved { save, error: None });
+            }
+            Happening::ClientDue(index) => {
+                let primaries = self.processes().filter(|(_, process)| process.is_primary()).map(|(s, _)| 1 << s).sum();
+                let (habits, unread) = (self.plan.clients[index], self.unread_key());
+                self.clients[index].act(habits, &mut self.wire, &mut self.check, primaries, unread);
+            }
+            Happening::Found => {
+                self.servers.iter_mut().for_each(|server| server.machine.voters = self.plan.voters);
+                self.order(0, Order::SetVoters(self.plan.voters));
+            }
+            Happening::Fault(index, cause) => self.fault_is_due(index, cause),
+            Happening::Reached(moment, s) => self.reached(moment, s),
+            Happening::Mend(mend) => self.mend(mend),
+        }
+    }
+
+    /// A key that the final reads still lack.
+    pub(super) fn unread_key(&self) -> Option<usize> {
+        self.reads_from.and_then(|from| (0..KEYS).find(|key| self.check.last_reads[*key] < Some(from)))
+    }
+
+    fn arrive(&mut self, socket: Socket, parcel: Parcel) {
+        let node = self.wire.node(socket);
+        let (runs, is_off) = match node {
+            ..FIRST_SENTINEL => (self.servers[node].process.is_some(), self.servers[node].machine.is_off),
+            FIRST_SENTINEL..FIRST_CLIENT => (self.sentinels[node - FIRST_SENTINEL].runs(), false),
+            FIRST_CLIENT.. => (true, false),
+        };
+        let is_end = matches!(parcel, Parcel::End);
+        if runs && matches!(parcel, Parcel::Syn) {
+            self.wire.accept(socket);
+        } else if !self.wire.is_open(socket) {
+            return if !is_off && !is_end {
+                self.wire.reset(socket)
+            };
+        } else if is_end {
+            self.wire.abandon(socket);
+        }
+        match node {
+            ..FIRST_SENTINEL => self.give(node, Input::Parcel(socket, parcel)),
+            FIRST_SENTINEL..FIRST_CLIENT => {
+                self.sentinels[node - FIRST_SENTINEL].receive(&mut self.wire, socket, parcel)
+            }
+            FIRST_CLIENT.. => self.clients[node - FIRST_CLIENT].receive(&mut self.wire, &mut self.check, parcel),
+        }
+    }
+
+    // Servers.
+
+    pub(super) fn processes(&self) -> impl Iterator<Item = (usize, &Process)> {
+        self.servers.iter().enumerate().filter_map(|(s, server)| Some((s, server.process.as_deref()?)))
+    }
+
+    /// Wakes a server's event loop. All that arrives in one millisecond is one batch.
+    pub(super) fn give(&mut self, s: usize, input: Input) {
+        if let Some(process) = &mut self.servers[s].process {
+            process.inbox.push(input);
+            self.wake(s, 0);
+        }
+    }
+
+    fn wake(&mut self, s: usize, after_ms: u64) {
+        let Some(process) = &mut self.servers[s].process else { return };
+        let at = process.thaws_at().max(self.wire.now + after_ms);
+        if at < process.round_at {
+            process.round_at = at;
+            self.wire.agenda.add(at, Happening::Round(s));
+        }
+    }
+
+    fn round(&mut self, s: usize) {
+        let Server { machine, process: Some(p) } = &mut self.servers[s] else { return };
+        if p.round_at != self.wire.now {
+            return;
+        }
+        p.round_at = Time::MAX;
+        let wait_ms = Driver { s, plan: &self.plan, wire: &mut self.wire, check: &mut self.check, machine, p }.round();
+        let Some(exit) = p.exit.take() else { return self.wake(s, wait_ms) };
+        if let Some(image) = exit.disk {
+            (machine.aof.disk, machine.is_claim_stuck) = (image.resume(), true);
+        }
+        self.crash(s, exit.loss, exit.down_ms.min(self.plan.heal_at.saturating_sub(self.wire.now)));
+    }
+
+    /// Starts a server's process, unless it runs or its machine is gone.
+    pub fn start(&mut self, s: usize) {
+        let Server { machine, process: process @ None } = &mut self.servers[s] else { return };
+        if machine.is_retired {
+            return;
+        }
+        self.wire.tell(|| {
+            format!("server {s}: STARTS, to follow {:?} with quorum-voters {}", machine.follows, machine.voters)
+        });
+        machine.mend_disk();
+        (machine.runs, machine.is_off) = (machine.runs + 1, false);
+        match machine.load(&self.plan, &mut self.check) {
+            Ok(files) => *process = Some(Box::new(Process::new(s, &self.plan, &mut self.wire, machine, files))),
+            Err(error) => self.check.fail(format!("the files of server {s} do not load: {error}")),
+        }
+        self.wake(s, 0);
+    }
+
+    /// Ends a server's process. It starts again, or is replaced, after `down_ms`.
+    pub(super) fn crash(&mut self, s: usize, mut loss: Loss, down_ms: u64) {
+        if self.servers[s].machine.is_retired {
+            return;
+        }
+        let promised = self.servers.len().max(self.plan.servers.len() + self.retired());
+        if loss == Loss::Machine && promised == FIRST_SENTINEL {
+            loss = Loss::Disk;
+        }
+        self.wire.tell(|| format!("server {s}: ENDS, and loses {loss:?}"));
+        let was_frozen = self.servers[s].process.take().is_some_and(|process| process.thaws_at() > 0);
+        self.servers[s].machine.is_claim_stuck |= was_frozen;
+        self.servers[s].machine.lose(loss, &mut self.wire.rng);
+        for socket in self.wire.sockets(s) {
+            if loss == Loss::Process { self.wire.close(socket) } else { self.wire.abandon(socket) }
+        }
+        self.wire
+            .after(down_ms, Happening::Mend(if loss == Loss::Machine { Mend::Replace(s) } else { Mend::Start(s) }));
+    }
+
+    fn retired(&self) -> usize {
+        self.servers.iter().filter(|server| server.machine.is_retired).count()
+    }
+
+    /// Starts a new machine like a retired one, as a replica of the last primary.
+    pub(super) fn replace(&mut self, s: usize) {
+        let Machine { options, voters, .. } = self.servers[s].machine;
+        self.servers
+            .push(Server { machine: Machine::new(options, Some(self.check.last_winner), voters), process: None });
+        self.start(self.servers.len() - 1);
+    }
+
+    // For scenarios.
+
+    /// The operator gives a server an order.
+    pub fn order(&mut self, s: usize, order: Order) {
+        self.give(s, Input::Order(order));
+    }
+
+    /// What a server says about its group, if it serves.
+    pub fn report(&self, s: usize) -> Option<Report> {
+        self.servers[s].process.as_ref().filter(|process| !process.member.is_starting()).map(|process| process.report())
+    }
+
+    /// Whether a server is in this state.
+    pub fn is(&self, s: usize, state: State) -> bool {
+        self.report(s).is_some_and(|report| report.state == state)
+    }
+
+    /// The server that a server follows.
+    pub fn follows(&self, s: usize) -> Option<usize> {
+        server_at(&self.servers[s].process.as_ref()?.member.node().primary()?.0)
+    }
+
+    /// The value of a key in a server's memory, or 0.
+    pub fn value(&self, s: usize, key: usize) -> Value {
+        self.servers[s].process.as_ref().map_or(0, |process| process.store.values[key])
+    }
+
+    /// Stops the messages from each server of `from` to each of `to`, until that is mended.
+    pub fn cut_off(&mut self, from: &[usize], to: &[usize]) {
+        self.wire.tell(|| format!("CUT from {from:?} to {to:?}"));
+        self.wire.net.cut(mask(from), mask(to), false);
+    }
+
+    /// Mends one cut each way between each of `these` servers and each of `those`.
+    pub fn mend_between(&mut self, these: &[usize], those: &[usize]) {
+        self.mend(Mend::Cut(mask(these), mask(those)));
+        self.mend(Mend::Cut(mask(those), mask(these)));
+    }
+
+    /// Mends all cuts, and loses no more messages.
+    pub fn heal_network(&mut self) {
+        self.wire.tell(|| "the network is HEALED".into());
+        self.wire.net.heal();
+        self.wire.flush();
+    }
+
+    /// Connects a client to a server.
+    pub fn connect(&mut self, client: usize, s: usize) {
+        self.clients[client].connect(&mut self.wire, s);
+    }
+
+    /// A client makes a call, if it is connected to a primary. Returns its number.
+    pub fn call(&mut self, client: usize, command: Command) -> Option<u32> {
+        self.clients[client].call(&mut self.wire, &mut self.check, command)
+    }
+
+    /// The answer to a call, if there was one and it was no error.
+    pub fn answer(&self, number: u32) -> Option<Value> {
+        if let End::Answered(value, _) = self.check.history.calls[number as usize].end { Some(value) } else { None }
+    }
+
+    /// Judges the histories, and says how much has happened.
+    ///
+    /// # Errors
+    /// What was wrong first.
+    pub fn finish(&mut self) -> Result<Counts, Violation> {
+        if self.check.violations.is_empty() {
+            self.check.judge_histories();
+        }
+        self.check.violations.first().cloned().map_or(Ok(self.check.counts), Err)
+    }
+}

@@ -1,0 +1,41 @@
+//! Many random worlds of commit quorum. `QUORUM_SEEDS=n` runs n of them, from seed `QUORUM_FIRST` on; `QUORUM_SEED=s` shows one.
+
+mod mutants;
+mod operations;
+mod scenarios;
+mod stage;
+
+use sim::explore;
+use sim::quorum::{Counts, Plan, run};
+
+/// How many seeds a plain `cargo test` runs.
+const SEEDS: u64 = 2000;
+
+#[test]
+fn random_groups_hold() {
+    explore::seeds_must_hold::<Plan>(SEEDS);
+}
+
+#[test]
+fn seeds_of_past_bugs_hold() {
+    explore::past_bugs_must_hold::<Plan>(include_str!("past_bugs.txt"));
+}
+
+/// Prints a world and what happens in it.
+#[test]
+fn one_seed() {
+    explore::show_seed::<Plan>();
+}
+
+/// A check that is never made proves nothing. Most runs found a group and recover, with twenty writes each and an election in every other.
+#[test]
+fn the_worlds_elect_write_change_voters_and_recover() {
+    let mut all = Counts::default();
+    for seed in 1..=200 {
+        all += run(&Plan::from_seed(seed), false).expect("it holds").1;
+    }
+    eprintln!("{all:?}");
+    assert!(all.foundings >= 150 && all.elections >= 100 && all.recoveries >= 100, "{all:?}");
+    assert!(all.writes >= 4000 && all.reads >= 4000 && all.unknown_writes >= 100, "{all:?}");
+    assert!(all.list_changes >= 50 && all.full_syncs >= 20 && all.resumed_ids >= 20 && all.closings >= 1, "{all:?}");
+}

@@ -1,0 +1,105 @@
+//! The worlds can fail: whichever rule is broken, a scenario or a seed shows it.
+
+use super::scenarios;
+use super::stage::Verdict;
+use repl::mutants::{self, Mutant};
+use sim::quorum::{NO_RECOVERY, Plan, run};
+
+/// How far the search for a rule goes.
+const SEEDS_MAX: u64 = 5000;
+
+/// The rules that random worlds find, each with the seed that found it last.
+/// A change of the protocol can move that seed, and then the search goes on from there.
+const BY_SEED: &[(Mutant, u64)] = &[
+    (Mutant::QuorumAmnesiacKeepsId, 11),
+    (Mutant::QuorumAcksOldEpoch, 1),
+    (Mutant::QuorumReplyBeforeMajority, 1),
+    (Mutant::QuorumCommitsInheritedTail, 303),
+    (Mutant::QuorumPromisesTwice, 48),
+    (Mutant::QuorumForgetsPromise, 290),
+    (Mutant::QuorumWinsWithoutCatchUp, 18),
+    (Mutant::QuorumSwapsVoter, 1),
+    (Mutant::QuorumChangesOverlap, 25),
+    (Mutant::QuorumChangesBeforeOwnRecord, 72),
+    (Mutant::QuorumBootBelieved, 129),
+    (Mutant::QuorumAcksBeforeAppend, 94),
+    (Mutant::QuorumPromisesWithoutData, 240),
+    (Mutant::QuorumFoundsByMajority, 139),
+    (Mutant::QuorumMessageNotHeld, 1),
+    (Mutant::QuorumErrorInsteadOfClose, 8),
+    (Mutant::QuorumReleasesAtStepDown, 3),
+    (Mutant::GateIgnoresRemovals, 1),
+    (Mutant::GateLetsReadsPass, 1),
+];
+
+/// A rule, the scenario that needs it, and words of the violation.
+type Directed = (Mutant, fn() -> Verdict, &'static str);
+
+const BY_SCENARIO: &[Directed] = &[
+    (
+        Mutant::QuorumOffsetOnly,
+        scenarios::a_long_tail_of_an_old_epoch_is_behind_a_later_record,
+        "without what was answered",
+    ),
+    (Mutant::QuorumCopiesOlderData, scenarios::a_voter_takes_no_data_from_a_replica_that_lags, "has acknowledged"),
+    (
+        Mutant::QuorumEpochFromHandshake,
+        scenarios::a_voter_that_has_only_heard_of_an_epoch_reports_its_own,
+        "does not have",
+    ),
+    (
+        Mutant::QuorumWinsTakenEpoch,
+        scenarios::a_candidate_gives_up_when_it_fetches_a_record_of_its_epoch,
+        "second primary",
+    ),
+    (
+        Mutant::QuorumCountsOldList,
+        scenarios::a_candidate_counts_the_list_that_it_has_fetched,
+        "without what was answered",
+    ),
+    (Mutant::QuorumReadsWithoutProbe, scenarios::a_deposed_primary_confirms_no_read, "not linearizable"),
+    (Mutant::QuorumLeaseNotWaitedOut, scenarios::a_winner_waits_for_the_old_lease, "not linearizable"),
+    (Mutant::QuorumClockBeforeBatch, scenarios::a_lease_ends_during_a_freeze_before_the_batch, "not linearizable"),
+    (
+        Mutant::QuorumClaimWeakenedLate,
+        scenarios::a_voter_that_cannot_weaken_its_claim_acknowledges_nothing,
+        "is back at",
+    ),
+    (Mutant::QuorumFoundsBesideGroup, scenarios::empty_servers_found_no_group_beside_the_members_of_one, "has met one"),
+];
+
+#[test]
+fn random_worlds_find_broken_rules() {
+    for &(rule, first) in BY_SEED {
+        let find = |seed| {
+            let plan = Plan::from_seed(seed);
+            // A group that only fails to recover shows nothing about a rule of safety.
+            let violation =
+                mutants::with(rule, || run(&plan, false).err()).filter(|found| !found.what.starts_with(NO_RECOVERY))?;
+            run(&plan, false).is_ok().then_some((seed, violation.what))
+        };
+        let (seed, what) =
+            (first..first + SEEDS_MAX).find_map(find).unwrap_or_else(|| panic!("no seed finds {rule:?}"));
+        eprintln!("{rule:?}: seed {seed}: {what}");
+    }
+}
+
+#[test]
+fn scenarios_find_broken_rules() {
+    for &(rule, scenario, words) in BY_SCENARIO {
+        let verdict = mutants::with(rule, scenario);
+        assert!(verdict.as_ref().is_err_and(|violation| violation.what.contains(words)), "{rule:?}: {verdict:?}");
+    }
+}
+
+#[test]
+fn no_broken_rule_is_left_out() {
+    let all = include_str!("../../../repl/src/mutants.rs").lines().filter_map(|line| line.trim().strip_suffix(','));
+    let rules = BY_SEED.iter().map(|(rule, _)| rule).chain(BY_SCENARIO.iter().map(|(rule, ..)| rule));
+    let mut found: Vec<String> =
+        rules.map(|rule| format!("{rule:?}")).filter(|name| name.starts_with("Quorum")).collect();
+    let mut all: Vec<&str> = all.filter(|name| name.starts_with("Quorum")).collect();
+    found.sort();
+    all.sort();
+    assert_eq!(found, all);
+}

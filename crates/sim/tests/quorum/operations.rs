@@ -1,0 +1,85 @@
+//! What an operator does when the group cannot help itself. Random worlds leave `FORCE` out, because it ends the promise.
+
+use super::stage::{ALWAYS, Stage, Verdict};
+use member::quorum::State;
+use sim::quorum::{Command, Loss, Order, Persistence, Plan};
+
+#[test]
+fn a_group_whose_majority_lost_its_memory_stops_until_force() -> Verdict {
+    let mut stage = Stage::new(Plan { failover_after_ms: 500, ..Plan::quiet(3, 3, Persistence::None) })?;
+    let value = stage.write(0, 1)?;
+    stage.restart(0, Loss::Disk);
+    stage.restart(1, Loss::Disk);
+    stage.order(2, Order::Promote);
+    assert!(!stage.run_until(20_000, 10, |world| (0..3).any(|s| world.is(s, State::Leading))));
+    stage.order(2, Order::Force);
+    stage.await_leader(2)?;
+    assert_eq!(stage.ask(2, Command::Get(1))?, value);
+    stage.kill(2, Loss::Process);
+    stage.wait(|world| world.is(0, State::Leading) || world.is(1, State::Leading))?;
+    stage.end()
+}
+
+#[test]
+fn force_fetches_from_the_furthest_server() -> Verdict {
+    let mut stage = Stage::new(Plan::quiet(5, 5, Persistence::None))?;
+    stage.split(&[0], &[4]);
+    let value = stage.write(0, 1)?;
+    (0..3).for_each(|s| stage.restart(s, Loss::Disk));
+    stage.heal_network();
+    stage.order(4, Order::Force);
+    stage.await_leader(4)?;
+    assert_eq!(stage.ask(4, Command::Get(1))?, value);
+    stage.end()
+}
+
+#[test]
+fn a_primary_that_returns_after_force_gives_way() -> Verdict {
+    let mut stage = Stage::new(Plan::quiet(3, 4, ALWAYS))?;
+    stage.split(&[0], &[1, 2, 3]);
+    stage.send(0, Command::Set(1))?;
+    stage.order(1, Order::Force);
+    stage.wait(|world| world.is(1, State::Founding))?;
+    stage.order(3, Order::Follow(1));
+    stage.await_leader(1)?;
+    let value = stage.write(1, 1)?;
+    stage.heal_network();
+    stage.wait(|world| world.follows(0) == Some(1) && world.value(0, 1) == value)?;
+    stage.end()
+}
+
+#[test]
+fn a_member_takes_another_groups_data_only_by_force() -> Verdict {
+    let mut stage = Stage::new(Plan::quiet(3, 4, ALWAYS))?;
+    let value = stage.write(0, 1)?;
+    stage.order(3, Order::Leave(0));
+    stage.split(&[3], &[0]);
+    stage.run_for(10);
+    stage.order(3, Order::Promote);
+    stage.run_for(10);
+    let other = stage.write(3, 1)?;
+    stage.order(2, Order::Follow(3));
+    assert!(!stage.run_until(8000, 10, |world| world.value(2, 1) != value));
+    stage.order(2, Order::Leave(3));
+    stage.wait(|world| world.value(2, 1) == other && world.is(2, State::Off))?;
+    stage.end()
+}
+
+#[test]
+fn a_closed_group_answers_without_its_replicas_and_can_be_founded_again() -> Verdict {
+    let mut stage = Stage::new(Plan::quiet(3, 3, ALWAYS))?;
+    stage.elect(1)?;
+    stage.elect(0)?;
+    stage.order(0, Order::SetVoters(0));
+    stage.wait(|world| (0..3).all(|s| world.is(s, State::Off)))?;
+    stage.split(&[0], &[1, 2]);
+    let value = stage.write(0, 1)?;
+    stage.heal_network();
+    stage.order(0, Order::SetVoters(3));
+    stage.await_leader(0)?;
+    assert_eq!(stage.report(0).map(|report| report.epoch), Some(1));
+    stage.kill(0, Loss::Disk);
+    stage.elect(1)?;
+    assert_eq!(stage.ask(1, Command::Get(1))?, value);
+    stage.end()
+}
