@@ -145,9 +145,10 @@ impl Election {
         } else if self.is_forced() {
             return;
         }
+        let is_repeated = self.order.is_some_and(|ordered| ordered.order == order);
         self.order = Some(Ordered { order, epoch: own.identity.epoch_with_primary(), progress_ms: now_ms });
         self.next_ms = now_ms;
-        if matches!(self.phase, Phase::Polling(_)) {
+        if matches!(self.phase, Phase::Polling(_)) && !is_repeated {
             self.phase = Phase::Idle;
         }
     }
