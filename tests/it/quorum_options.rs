@@ -30,7 +30,8 @@ fn nothing_expires_or_is_evicted_without_a_quorum() {
     server.ok(&["SET", "due", "v", "PX", "1"]);
     server.ok(&["SET", "evictable", "v"]);
     server.kill();
-    server.restart_with(&["--quorum-voters", "3", "--maxmemory", "1", "--maxmemory-policy", "allkeys-random"]);
+    let evicting = ["--maxmemory", "1", "--maxmemory-policy", "allkeys-random"];
+    server.restart_with(&[&["--appendonly", "yes", "--quorum-voters", "3"], &evicting[..]].concat());
     wait_until(PATIENCE, || server.number("loading") == 0);
     // Expiry and eviction run ten times a second, so a whole second gives them their turns.
     let loaded_s = server.number("uptime_in_seconds");
