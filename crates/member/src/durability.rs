@@ -65,9 +65,7 @@ impl Durability {
             self.latest = self.aof.observe(&mut cx.node, local, &context);
         }
         let needed = if quorum.is_active() { quorum.ticket(boot_ms, cx) } else { None };
-        if std::mem::replace(&mut self.has_led, needed.is_some()) && needed.is_none() {
-            self.gate.forget_offsets();
-        }
+        self.has_led |= needed.is_some();
         let latest = Ticket::new(self.latest, needed.unwrap_or(Horizon::NOTHING));
         self.gate.open(now.ns, &self.aof, quorum.seat.horizon(), latest)
     }
@@ -80,6 +78,9 @@ impl Durability {
         quorum.advance(now, Process { aof: &self.aof, held: self.gate.held(), is_stopping }, cx);
         self.give_up_if_due(quorum, cx);
         if !quorum.seat.leads() {
+            if std::mem::take(&mut self.has_led) {
+                self.gate.forget_offsets();
+            }
             self.gate.release(now.ns, &self.aof, quorum.seat.horizon(), cx);
         }
     }
@@ -87,9 +88,6 @@ impl Durability {
     fn give_up_if_due(&mut self, quorum: &mut Quorum, cx: &mut Context) {
         if quorum.seat.take_giving_up() {
             self.gate.give_up(cx);
-            if !quorum.seat.leads() {
-                self.gate.forget_offsets();
-            }
         }
     }
 

@@ -82,7 +82,10 @@ impl Quorum {
     /// Whether a round needs [`Quorum::ticket`] and [`Quorum::advance`].
     #[inline]
     pub fn is_active(&self) -> bool {
-        self.seat.own.affiliation.is_bound() || self.seat.gives_up || self.seat.farewell_until_ms.is_some()
+        self.seat.own.affiliation.is_bound()
+            || self.seat.has_news
+            || self.seat.gives_up
+            || self.seat.farewell_until_ms.is_some()
     }
 
     /// How long the driver may wait, milliseconds.
@@ -149,7 +152,11 @@ impl Quorum {
         }
         let Some(group) = self.seat.own.affiliation.group() else {
             if self.seat.intent == Intent::AwaitGroup && !cx.node.is_replica() {
-                cx.notice("Commit quorum: this server serves no data until it has founded a group or has joined one");
+                cx.notice(if self.seat.size > 0 {
+                    "Commit quorum: this server serves no data until it has founded a group or has joined one"
+                } else {
+                    "Commit quorum: the voter file is damaged or another server's, so this server serves no data until it has joined a group. CONFIG SET quorum-voters 0 removes the file"
+                });
             }
             return;
         };
@@ -164,6 +171,8 @@ impl Quorum {
         if !cx.node.is_replica() {
             cx.node.resign(now.ms, None);
             self.seat.part = Part::Replica(Follower::deposed(), Election::default());
+            // While it was loading, it has told them that it is the primary.
+            cx.push(api::Action::Quorum(Action::CloseClients));
         }
     }
 
@@ -575,7 +584,10 @@ impl Quorum {
         }
         let (now_ms, state) = (fresh_ms(now), self.seat.state(fresh_ms(now), cx));
         let is_awake = now_ms - self.awake_ms >= STALL_MS && now_ms - self.round_ms <= STALL_MS;
-        store_changes(now_ms, aof, &mut self.seat.own, cx);
+        // A damaged voter file is all that keeps the next start from serving outside its group, so it stays.
+        if self.seat.is_bound() || self.seat.intent != Intent::AwaitGroup {
+            store_changes(now_ms, aof, &mut self.seat.own, cx);
+        }
         if is_awake {
             self.seat.own.peers.tick(now_ms, cx);
         }

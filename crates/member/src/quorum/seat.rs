@@ -165,10 +165,16 @@ impl Seat {
                         (state, commit, is_settled)
                     }
                     Affiliation::Met { .. } => (State::Joining, 0, false),
-                    Affiliation::Outside | Affiliation::Closed(_) if self.size == 0 => (State::Off, 0, true),
-                    Affiliation::Outside | Affiliation::Closed(_) => {
-                        (if cx.node.is_replica() { State::Joining } else { State::Founding }, 0, false)
+                    Affiliation::Outside | Affiliation::Closed(_)
+                        if self.size == 0 && self.intent != Intent::AwaitGroup =>
+                    {
+                        (State::Off, 0, true)
                     }
+                    Affiliation::Outside | Affiliation::Closed(_) => (
+                        if cx.node.is_replica() || self.size == 0 { State::Joining } else { State::Founding },
+                        0,
+                        false,
+                    ),
                 }
             }
         };
@@ -277,7 +283,8 @@ impl Seat {
                 election.cancel(0);
             }
         }
-        self.is_congested = false;
+        // One more round releases the replies that were held.
+        (self.is_congested, self.has_news) = (false, true);
         self.own.store(cx, None);
         self.own.peers.close_all(cx);
         cx.node.set_elective(false);
