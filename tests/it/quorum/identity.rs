@@ -92,3 +92,17 @@ fn the_claim_follows_the_append_only_file() {
         wait_for_claim(&group, 1, claim);
     }
 }
+
+#[test]
+fn a_damaged_voter_file_keeps_a_server_without_the_option_from_serving_until_an_operator_says_so() {
+    let mut server = Server::prepare(crate::support::Product::Ours, &[]);
+    fs::write(voter_file(&server), "rekindle-voter 1\n").unwrap();
+    for _ in 0..2 {
+        server.kill();
+        server.restart();
+        assert!(server.text(&["SET", "k", "v"]).starts_with("MASTERDOWN") && server.log().contains("file is damaged"));
+    }
+    server.ok(&["CONFIG", "SET", "quorum-voters", "0"]);
+    server.ok(&["SET", "k", "v"]);
+    crate::support::wait_until(crate::support::PATIENCE, || !fs::exists(voter_file(&server)).unwrap());
+}

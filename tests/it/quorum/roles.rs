@@ -5,7 +5,7 @@ use crate::it::monitoring::{get, monitored};
 use crate::support::client::{bulk, texts};
 use crate::support::sentinel::{Group, Sentinel};
 use crate::support::session::document;
-use crate::support::{Product, Server, have, ours, redis};
+use crate::support::{Product, Server, have, holds_within, ours, redis};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -210,4 +210,63 @@ fn a_member_takes_data_from_outside_its_group_only_by_force() {
     member.wait_for_link();
     assert_eq!((member.int(&["DBSIZE"]), state(member).as_str()), (0, "off"));
     assert!(!Path::new(&voter_file(member)).exists());
+}
+
+#[test]
+fn switching_off_a_founding_that_waits_for_a_voter_releases_the_held_replies() {
+    let group = Voters(Group::start(Product::Ours, 2, &["--quorum-timeout", "60000"]).0);
+    let primary = &group.0[0];
+    // Until its acknowledgement is overdue, a frozen replica still counts as caught up.
+    group.wait(|| {
+        group.0[2].signal("CONT");
+        primary.ok(&["SET", "k", "before"]);
+        primary.int(&["WAIT", "2", "0"]);
+        group.0[2].signal("STOP");
+        primary.ok(&["CONFIG", "SET", "quorum-voters", "3"]);
+        holds_within(std::time::Duration::from_secs(1), || primary.number("quorum_epoch") == 1)
+    });
+    let mut writer = primary.client();
+    writer.send(&["SET", "k", "v"]);
+    group.wait(|| primary.number("quorum_held_bytes") > 0 || state(primary) == "leading");
+    primary.ok(&["CONFIG", "SET", "quorum-voters", "0"]);
+    assert_eq!(writer.reply(), resp::Value::Simple(b"OK".into()));
+    group.wait_for(0, "off");
+}
+
+/// `RELEASED_PROGRAM` names a build of a release without commit quorums.
+#[test]
+#[ignore = "needs the build of an earlier release, which .ci/nightly makes"]
+fn a_group_of_an_earlier_release_is_upgraded_one_by_one_and_then_founded() {
+    let old = std::env::var_os("RELEASED_PROGRAM").expect("RELEASED_PROGRAM");
+    let start = |_| {
+        let mut server = Server::prepare(Product::Ours, &["--appendonly", "yes"]);
+        server.program = Some(old.clone().into());
+        server.restart();
+        server
+    };
+    let mut group = Voters((0..3).map(start).collect());
+    group.0[1..].iter().for_each(|replica| replica.follow(&group.0[0]));
+    let mut count = 0;
+    let mut upgrade = |group: &mut Voters, number: usize, primary: usize| {
+        count += 1;
+        assert_eq!(group.0[primary].int(&["INCR", "n"]), count);
+        assert_eq!(state(&group.0[number]), "", "it runs the earlier release");
+        group.0[number].shutdown(&[]);
+        group.0[number].program = None;
+        let port = group.0[primary].port.to_string();
+        group.0[number].restart_with(&["--appendonly", "yes", "--replicaof", "127.0.0.1", &port]);
+        group.0[number].wait_for_link();
+    };
+    upgrade(&mut group, 1, 0);
+    upgrade(&mut group, 2, 0);
+    let successor = group.0[1].port.to_string();
+    group.wait(|| group.0[0].text(&["FAILOVER", "TO", "127.0.0.1", &successor]) == "OK");
+    group.wait(|| group.0[1].info("role") == "master");
+    group.0[2].follow(&group.0[1]);
+    // The old release does not vote, so there is no group without it.
+    group.0[1].ok(&["CONFIG", "SET", "quorum-voters", "3"]);
+    group.0[0].wait_for_link();
+    assert_eq!((state(&group.0[1]).as_str(), group.0[1].number("quorum_epoch")), ("founding", 0));
+    upgrade(&mut group, 0, 1);
+    assert_eq!((group.settle(3), group.0[1].int(&["INCR", "n"])), (1, 4));
 }
