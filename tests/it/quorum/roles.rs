@@ -116,7 +116,9 @@ fn failover_and_a_stop_hand_over_without_a_full_sync_and_only_to_members() {
     group.0[0].client().ok(&["FAILOVER", "TO", "127.0.0.1", &group.0[2].port.to_string()]);
     group.wait_for(2, "leading");
     assert_eq!((group.settle(3), group.0[2].number("sync_full")), (2, 0));
-    group.0[2].shutdown(&["FAILOVER"]);
+    group.0[2].ok(&["CONFIG", "SET", "shutdown-on-sigterm", "failover"]);
+    group.0[2].signal("TERM");
+    assert!(group.0[2].wait_for_end().success());
     group.wait(|| (0..2).any(|number| state(&group.0[number]) == "leading"));
     let primary = group.0[..2].iter().find(|server| state(server) == "leading").unwrap();
     assert_eq!(primary.client().text(&["GET", "k"]), "v");
@@ -240,7 +242,10 @@ fn a_group_of_an_earlier_release_is_upgraded_one_by_one_and_then_founded() {
     let old = std::env::var_os("RELEASED_PROGRAM").expect("RELEASED_PROGRAM");
     let start = |_| {
         let mut server = Server::prepare(Product::Ours, &["--appendonly", "yes"]);
-        server.program = Some(old.clone().into());
+        // The program acts by the name that it is called by.
+        let link = server.folder.path().join("redis-server");
+        std::os::unix::fs::symlink(&old, &link).unwrap();
+        server.program = Some(link);
         server.restart();
         server
     };

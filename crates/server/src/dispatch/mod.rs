@@ -20,7 +20,7 @@ use crate::io::{Batch, Conn, Connections, Part, Peer, Wait};
 use crate::os::log::log;
 use context::{key_of, wait_of};
 use engine::client::{ClientFlags, ClientKey};
-use engine::engine::{Engine, Flow};
+use engine::engine::{Engine, Flow, Gates};
 use engine::host::Host;
 use keyspace::{End, Intents};
 use member::Event;
@@ -51,6 +51,8 @@ pub struct Dispatcher {
     exempt_bytes: usize,
     /// The batch has run, and the commit gate has not seen its replies.
     has_new_replies: bool,
+    /// For lack of a commit quorum no request of the batch could use data.
+    was_refused: bool,
     /// The connections that got output outside their own requests since the commit gate last looked.
     unprompted: Vec<ConnId>,
     /// Connections in [`Wait::Turn`] or [`Wait::Pause`], in the order in which they began to wait.
@@ -143,6 +145,7 @@ impl Dispatcher {
         if engine.client_memory.is_watched() {
             engine.uncounted_bytes += self.measure(connections);
         }
+        self.was_refused = engine.gates.any(Gates::NO_QUORUM);
         let (total, mut next, mut open) = (self.batch.requests.len(), 0, None);
         while next < total {
             let window_end = (next + WINDOW).min(total);
@@ -170,6 +173,7 @@ impl Dispatcher {
         if open.is_some() {
             engine.end();
         }
+        self.was_refused &= engine.gates.any(Gates::NO_QUORUM);
         self.has_new_replies = true;
     }
 
@@ -273,6 +277,8 @@ impl Dispatcher {
     /// Shows the commit gate all new output.
     pub fn hold_replies(&mut self, cx: &mut Context) {
         let batch = std::mem::take(&mut self.has_new_replies).then_some(&self.batch);
+        // An error for a command that did not run depends on nothing.
+        let batch = batch.filter(|_| !self.was_refused);
         gate::hold_replies(cx, batch, &self.unprompted);
         for id in self.unprompted.drain(..) {
             cx.connections.get_mut(id).into_iter().for_each(|conn| conn.has_unprompted_output = false);
