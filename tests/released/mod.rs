@@ -131,6 +131,30 @@ fn append_only_files_with_a_skipped_write_open_with_a_warning() {
 }
 
 #[test]
+fn the_files_of_a_voter_open_whole_and_in_their_group() {
+    for (name, appendonly) in [("quorum.rdb", "no"), ("aof-quorum", "yes"), ("aof-quorum-commands", "yes")] {
+        for fixture in fixtures(name) {
+            let primary = free_port().to_string();
+            let options = ["--appendonly", appendonly, "--replicaof", "127.0.0.1", &primary];
+            let mut server = Server::prepare(Product::Ours, &options);
+            match fixture.is_dir() {
+                true => copy_folder(&fixture, &server.folder.path().join("appendonlydir")),
+                false => _ = fs::copy(&fixture, server.folder.file("dump.rdb")).unwrap(),
+            }
+            server.restart();
+            let oracle = Server::start(newest("redis-server").unwrap_or(Product::Ours), &[]);
+            run_file(&oracle, &fixture.with_file_name("plain.txt"));
+            assert_same(&oracle, &server);
+            let voter_file = fs::read_to_string(fixture.with_file_name("stopped.voter")).unwrap();
+            let position = format!("{} {}", server.info("quorum_epoch"), server.info("slave_repl_offset"));
+            assert!(voter_file.contains(&format!("\ngroup {} ", server.info("quorum_group"))), "{name}");
+            assert!(voter_file.contains(&format!("\nclaim stopped {position}\n")), "{name}: {position}");
+            assert_eq!(server.number("quorum_voters"), 3);
+        }
+    }
+}
+
+#[test]
 fn rewritten_settings_and_users_are_read_back() {
     for fixture in fixtures("redis.conf") {
         let mut server = Server::prepare(Product::Ours, &[]);

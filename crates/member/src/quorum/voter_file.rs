@@ -96,3 +96,25 @@ impl VoterFile {
         (words.next().is_none() && lines.next().is_none()).then_some(Self { owner, id, promised, claim, group, peers })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A file's checksum covers its owner's port, so no test server can start on it.
+    #[test]
+    fn the_files_of_released_builds_are_read_whole() {
+        let releases =
+            std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/released")).unwrap();
+        let mut claims = Vec::new();
+        for release in releases.map(|entry| entry.unwrap().path()) {
+            for name in ["nothing", "boot", "synced", "stopped"] {
+                let Ok(text) = std::fs::read_to_string(release.join(format!("{name}.voter"))) else { continue };
+                let file = VoterFile::parse(text.as_bytes()).expect(&text);
+                assert_eq!(file.write(), text);
+                claims.push(file.claim);
+            }
+        }
+        assert!(matches!(claims[..], [Claim::Nothing, Claim::Boot(_), Claim::Synced, Claim::Stopped(_), ..]));
+    }
+}
