@@ -86,6 +86,8 @@ pub struct Engine {
     pub disk_error: Error,
     /// Connections named `sentinel-…` get an error for PING, so that sentinels replace a primary that cannot commit.
     pub fails_sentinel_pings: bool,
+    /// The server is the primary of a commit quorum, even if `quorum-voters` is 0 already.
+    pub leads_quorum: bool,
     /// The last record of a commit quorum that the primary's stream has brought, until the server takes it.
     pub arrived_record: Option<String>,
     /// Subscriptions.
@@ -161,6 +163,7 @@ impl Engine {
             gates: Gates::default(),
             disk_error: error::MISCONF,
             fails_sentinel_pings: false,
+            leads_quorum: false,
             arrived_record: None,
             pubsub: PubSub::default(),
             blocking: Blocking::default(),

@@ -86,7 +86,7 @@ impl Durability {
     }
 
     fn give_up_if_due(&mut self, quorum: &mut Quorum, cx: &mut Context) {
-        if quorum.seat.take_giving_up() {
+        if quorum.seat.take_giving_up(cx) {
             self.gate.give_up(cx);
         }
     }

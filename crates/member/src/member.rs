@@ -106,6 +106,7 @@ impl Member {
             }
             Event::Installed { is_empty } => self.serve(now, is_empty),
             Event::Configure(settings) => {
+                quorum.note_settings(cx);
                 cx.settings = *settings;
                 cx.node.configure(settings.replication);
                 if restart.loading().is_none() {

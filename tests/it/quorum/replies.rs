@@ -156,3 +156,46 @@ fn a_primary_that_steps_down_closes_its_clients_and_serves_nothing_until_it_foll
     assert!([&mut operator, &mut writer, &mut idle].into_iter().all(is_closed_without_reply));
     assert!(primary.client().text(&["GET", "doubtful"]).starts_with("MASTERDOWN"));
 }
+
+#[test]
+fn a_script_that_outlasts_the_step_down_wakes_no_client() {
+    let group = Voters::start(&["--busy-reply-threshold", "1"]);
+    let primary = &group.0[0];
+    let (name, candidate) = (primary.info("quorum_group"), group.0[1].info("quorum_id"));
+    let mut blocked = begin(&group, primary, &["BLPOP", "list", "0"]);
+    let (mut writer, mut peer) = (primary.client(), primary.client());
+    group.signal_replicas("STOP");
+    writer.ok(&["SCRIPT", "DEBUG", "SYNC"]);
+    writer.call(&["EVAL", "return redis.call('RPUSH', 'list', 'uncommitted')", "0"]);
+    // The script goes on when its client is closed.
+    assert!(peer.text(&["QUORUM", "ELECT", &name, "2", &candidate]).starts_with("REFUSED"));
+    assert!(is_closed_without_reply(&mut blocked));
+    group.wait(|| state(primary) == "no-quorum" && primary.info("role") == "slave");
+}
+
+#[test]
+fn a_read_waits_for_the_writes_of_a_script_whose_client_is_gone() {
+    let group = Voters::start(&[]);
+    let primary = &group.0[0];
+    let mut writer = primary.client();
+    writer.ok(&["SCRIPT", "DEBUG", "SYNC"]);
+    writer.call(&["EVAL", "return redis.call('SET', 'k', 'v')", "0"]);
+    group.signal_replicas("STOP");
+    drop(writer);
+    group.wait(|| primary.text(&["INFO", "keyspace"]).contains("db0:keys=1"));
+    let mut reader = begin(&group, primary, &["GET", "k"]);
+    assert!(is_silent(&mut reader));
+    group.signal_replicas("CONT");
+    assert_eq!(reader.reply(), bulk("v"));
+}
+
+#[test]
+fn a_client_that_has_closed_its_side_still_gets_its_held_reply() {
+    let group = Voters::start(&[]);
+    group.signal_replicas("STOP");
+    let mut writer = begin(&group, &group.0[0], &["INCR", "n"]);
+    writer.writer().shutdown(std::net::Shutdown::Write).unwrap();
+    assert!(is_silent(&mut writer));
+    group.signal_replicas("CONT");
+    assert_eq!(writer.reply(), Value::Int(1));
+}

@@ -275,3 +275,14 @@ fn a_group_of_an_earlier_release_is_upgraded_one_by_one_and_then_founded() {
     upgrade(&mut group, 0, 1);
     assert_eq!((group.settle(3), group.0[1].int(&["INCR", "n"])), (1, 4));
 }
+
+#[test]
+fn a_replica_that_has_taken_writes_of_its_own_copies_everything_before_it_counts() {
+    let group = Voters(Group::start(Product::Ours, 2, &["--quorum-timeout", "60000"]).0);
+    group.0[2].ok(&["CONFIG", "SET", "replica-read-only", "no"]);
+    group.0[2].ok(&["SET", "own", "v"]);
+    group.0[2].ok(&["CONFIG", "SET", "replica-read-only", "yes"]);
+    group.0[0].ok(&["CONFIG", "SET", "quorum-voters", "3"]);
+    group.settle(3);
+    assert_eq!((group.0[2].int(&["EXISTS", "own"]), group.0[0].number("sync_full")), (0, 3));
+}

@@ -195,7 +195,8 @@ impl Engine {
 
         let frozen_us = self.time_us();
         let mut vm = self.take_vm(kind);
-        vm.set_must_propagate(self.config.quorum_voters.get() > 0 && !self.store.from_primary);
+        let in_quorum = self.config.quorum_voters.get() > 0 || self.leads_quorum;
+        vm.set_must_propagate(in_quorum && !self.store.from_primary);
         let (mut caller, own) = self.begin_script();
         let out = caller.take_out();
         let reply_start = out.buf.len();

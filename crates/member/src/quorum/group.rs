@@ -54,6 +54,8 @@ pub(crate) struct Quorum {
     voters: Voters,
     complaints: Complaints,
     life: Life,
+    /// Since the last full sync, an option has allowed this replica's data to differ from the stream.
+    may_differ: bool,
     /// Since when its append-only file fails.
     aof_failed_ms: Option<i64>,
     /// The last round, and the end of the last stall.
@@ -70,6 +72,7 @@ impl Quorum {
             voters: Voters::default(),
             complaints: Complaints::default(),
             life: Life::Loading,
+            may_differ: false,
             aof_failed_ms: None,
             round_ms: 0,
             awake_ms: 0,
@@ -93,7 +96,7 @@ impl Quorum {
         let now_ms = fresh_ms(now);
         let at_ms = match &self.seat.part {
             _ if self.life != Life::Running => None,
-            _ if self.seat.has_news || self.seat.gives_up => Some(now_ms),
+            _ if self.seat.has_news || self.seat.gives_up && !cx.engine.script_suspended => Some(now_ms),
             Part::Leader(leader) => leader
                 .not_before_ms()
                 .filter(|at_ms| *at_ms > self.round_ms)
@@ -330,6 +333,16 @@ impl Quorum {
             self.seat.leave("the primary's stream has the record of another group", cx);
         }
         self.seat.adopt(now, record, cx);
+        if self.may_differ && self.seat.is_bound() && cx.node.is_linked() {
+            cx.notice("Commit quorum: a full sync follows, since an option has allowed this replica's data to differ");
+            cx.node.drop_link(now.ms, Some(0));
+            cx.node.data_differs(now.ms);
+        }
+    }
+
+    /// Takes note of the options that are in force, before they change.
+    pub fn note_settings(&mut self, cx: &Context) {
+        self.may_differ |= !cx.settings.quorum.is_exact && cx.node.is_replica();
     }
 
     /// A full sync has replaced the data.
@@ -341,6 +354,7 @@ impl Quorum {
             self.seat.leave("the data of the full sync does not continue its own", cx);
         }
         self.seat.own.identity.data_replaced();
+        self.may_differ = false;
         record.into_iter().for_each(|record| self.seat.adopt(now, record, cx));
     }
 
@@ -518,7 +532,8 @@ impl Quorum {
         }
         own.affiliation.raise_floor(&cx.node);
         let has_position = own.position(cx).is_some();
-        if has_position && own.identity.is_claim_stale(aof, &cx.settings.aof) && own.affiliation.is_bound() {
+        let is_stale = has_position && own.identity.is_claim_stale(aof, &cx.settings.aof);
+        if own.affiliation.is_bound() && (is_stale || own.identity.lacks_file(now_ms)) {
             store_changes(now_ms, aof, own, cx);
         }
         let is_counted = has_position && (cx.node.is_linked() || matches!(self.seat.part, Part::Leader(_)));

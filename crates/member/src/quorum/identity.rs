@@ -223,6 +223,11 @@ impl Identity {
         VoterFile { owner: self.owner.clone(), id: self.id, promised: self.promised, claim, group, peers }
     }
 
+    /// Whether there is no file, and it is time to write one. Without it a restart would know nothing of the group.
+    pub fn lacks_file(&self, now_ms: i64) -> bool {
+        matches!(self.disk.known, Some(None)) && now_ms >= self.disk.retry_ms
+    }
+
     pub fn is_storing(&self) -> bool {
         self.disk.storing.is_some()
     }

@@ -467,8 +467,10 @@ impl Seat {
 
     /// Whether the held replies are to be given up. The gate has seen all replies so far.
     #[inline]
-    pub fn take_giving_up(&mut self) -> bool {
-        std::mem::take(&mut self.gives_up)
+    pub fn take_giving_up(&mut self, cx: &Context) -> bool {
+        // A former primary that waits for its script still changes its data.
+        let is_changing = self.gives_up && self.is_bound() && !self.leads() && !cx.node.is_replica();
+        std::mem::replace(&mut self.gives_up, is_changing)
     }
 
     /// Rule 11.

@@ -54,10 +54,17 @@ fn replies(batch: &Batch<Command>, part: &Part) -> usize {
 /// Holds the new replies that depend on uncommitted changes. `batch` is the one that has run since the last call, if any.
 ///
 /// The connections in `unprompted` have output that answers no request of the batch: a served `BLMOVE`, a slow script, a message.
-pub fn hold_replies(cx: &mut Context, batch: Option<&Batch<Command>>, unprompted: &[ConnId]) {
+pub fn hold_replies(cx: &mut Context, batch: Option<&Batch<Command>>, unprompted: &[ConnId], had_script: bool) {
     let Context { engine, membership, connections, .. } = cx;
     let Some(mut gate) = membership.commit(engine) else { return engine.store.removals.clear() };
-    engine.store.removals.drain(|key| gate.removed(key));
+    let mut has_removals = false;
+    engine.store.removals.drain(|key| {
+        has_removals = true;
+        gate.removed(key);
+    });
+    if had_script {
+        gate.request(Access::Write(None));
+    }
     let everything = (!unprompted.is_empty()).then(|| gate.unprompted());
     for (batch, part) in batch.iter().flat_map(|batch| batch.parts.iter().map(move |part| (batch, part))) {
         // A replica serves what its primary has accepted, whatever its own disk has.
@@ -71,7 +78,11 @@ pub fn hold_replies(cx: &mut Context, batch: Option<&Batch<Command>>, unprompted
         };
         let tickets =
             part.requests.clone().map(|at| gate.request(access(batch.requests[at].command, batch.hashes[at])));
-        let ticket = tickets.max().unwrap_or_default();
+        let mut ticket = tickets.max().unwrap_or_default();
+        // Any request can evict, and its own client is told of that among its replies.
+        if has_removals && is_told_of_removals(engine, connections, part.conn) {
+            ticket = ticket.max(gate.request(Access::Read(None)));
+        }
         if !is_unprompted {
             hold(&mut gate, engine, connections, part.conn, ticket);
         }
@@ -79,6 +90,13 @@ pub fn hold_replies(cx: &mut Context, batch: Option<&Batch<Command>>, unprompted
     for (id, ticket) in unprompted.iter().zip(everything.into_iter().cycle()) {
         hold(&mut gate, engine, connections, *id, ticket);
     }
+}
+
+fn is_told_of_removals(engine: &Engine, connections: &Connections, id: ConnId) -> bool {
+    let Some(key) = connections.get(id).and_then(key_of).filter(|key| !hears_only_hellos(engine, *key)) else {
+        return false;
+    };
+    engine.clients.get(key).is_some_and(|client| client.flags.any(ClientFlags::PUBSUB) || client.tracking.is_some())
 }
 
 fn hold(gate: &mut Gate, engine: &Engine, connections: &mut Connections, id: ConnId, ticket: Ticket) {

@@ -53,6 +53,8 @@ pub struct Dispatcher {
     has_new_replies: bool,
     /// For lack of a commit quorum no request of the batch could use data.
     was_refused: bool,
+    /// A script was suspended when the commit gate last looked.
+    had_script: bool,
     /// The connections that got output outside their own requests since the commit gate last looked.
     unprompted: Vec<ConnId>,
     /// Connections in [`Wait::Turn`] or [`Wait::Pause`], in the order in which they began to wait.
@@ -279,7 +281,9 @@ impl Dispatcher {
         let batch = std::mem::take(&mut self.has_new_replies).then_some(&self.batch);
         // An error for a command that did not run depends on nothing.
         let batch = batch.filter(|_| !self.was_refused);
-        gate::hold_replies(cx, batch, &self.unprompted);
+        // The client of a script may be gone when it ends, so no reply shows that it has changed the data.
+        let had_script = std::mem::replace(&mut self.had_script, cx.engine.script_suspended());
+        gate::hold_replies(cx, batch, &self.unprompted, had_script);
         for id in self.unprompted.drain(..) {
             cx.connections.get_mut(id).into_iter().for_each(|conn| conn.has_unprompted_output = false);
         }
@@ -299,7 +303,11 @@ impl Dispatcher {
 
     /// The peer has closed a connection, or it broke. What it sent before still runs.
     pub fn peer_left(&mut self, cx: &mut Context, id: ConnId, error: Option<io::Error>) {
-        if cx.connections.get(id).is_some_and(Conn::is_in_batch) || cx.wait(id).is_some_and(Wait::outlasts_peer) {
+        let is_held = cx.key(id).is_some_and(|key| cx.membership.sendable(key.0).is_some());
+        if is_held
+            || cx.connections.get(id).is_some_and(Conn::is_in_batch)
+            || cx.wait(id).is_some_and(Wait::outlasts_peer)
+        {
             self.leaving.push((id, error));
         } else {
             cx.ended(id, error);

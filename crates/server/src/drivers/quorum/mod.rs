@@ -42,14 +42,18 @@ impl Quorum {
 }
 
 fn close_clients(cx: &mut Context) {
-    let script = cx.engine.client_of_script();
-    // Of the blocked clients only those in `SHUTDOWN` are left, and they wait for the end of the process.
-    let stays = ClientFlags::VOTER | ClientFlags::BLOCKED | ClientFlags::CLOSE_AFTER_REPLY;
-    let is_client =
-        |key| cx.conn_of(key).and_then(|id| cx.connections.get(id)).is_some_and(|conn| conn.peer == Peer::Client);
-    let clients = cx.engine.clients.iter().filter(|(key, client)| !client.flags.any(stays) && is_client(*key));
-    for key in clients.map(|(key, _)| key).collect::<Vec<ClientKey>>() {
-        cx.engine.close_after_reply(key);
+    let in_shutdown: Vec<ClientKey> = cx.engine.clients_in_shutdown().into_iter().collect();
+    let is_client = |key| {
+        let conn = cx.conn_of(key).and_then(|id| cx.connections.get(id));
+        conn.is_some_and(|conn| conn.peer == Peer::Client) && !in_shutdown.contains(&key)
+    };
+    let clients = cx.engine.clients.iter().filter(|(key, _)| is_client(*key));
+    for (key, flags) in clients.map(|(key, client)| (key, client.flags)).collect::<Vec<_>>() {
+        if flags.any(ClientFlags::BLOCKED) {
+            // A script is still running: it is this client's, or it could wake this client.
+            cx.engine.close(key);
+        } else if !flags.any(ClientFlags::VOTER | ClientFlags::CLOSE_AFTER_REPLY) {
+            cx.engine.close_after_reply(key);
+        }
     }
-    script.into_iter().for_each(|key| cx.engine.close(key));
 }
