@@ -59,9 +59,15 @@ pub fn main(args: &[String]) -> ExitCode {
 To restore a group of a primary, replicas and sentinels, replacing the data of all its servers:
   1. Stop every sentinel. One that runs promotes a replica, which undoes the restore.
   2. Stop the primary with SHUTDOWN. Leave the replicas running.
-  3. In its dir, move dump.rdb, appendonlydir and any quorum-*.voter away, and copy {} there.
+  3. In its dir, move dump.rdb and appendonlydir away, and copy {} there.
   4. Start the primary, and wait until each replica reports master_link_status:up (up to 20 seconds).
-  5. Start the sentinels.",
+  5. Start the sentinels.
+
+In a commit quorum those steps let the replicas elect a primary, which undoes the restore. Do this instead:
+  1. Stop all servers, and their sentinels.
+  2. On each, move dump.rdb, appendonlydir and quorum-*.voter away, and remove quorum-voters and replicaof from the configuration.
+  3. Copy the restored file to one server. Start that one as the primary, and the others as its replicas.
+  4. Run CONFIG SET quorum-voters 3 (or 5) on the primary, and then CONFIG REWRITE on every server.",
             path.display()
         );
         Ok(true)
