@@ -168,3 +168,10 @@ fn a_member_runs_no_script_that_withholds_writes() {
         }
     }
 }
+
+#[test]
+fn a_voter_needs_a_port() {
+    let conflict = |lines| load(lines).unwrap().quorum_conflicts().next();
+    assert_eq!(conflict("quorum-voters 3\nport 0"), Some(QuorumConflict::NoPort));
+    assert_eq!(conflict("quorum-voters 3\nport 0\ntls-port 6379"), None);
+}

@@ -77,6 +77,8 @@ pub enum QuorumConflict {
     ReplicaTakesWrites,
     /// `propagation-error-behavior ignore`.
     ReplicaSkipsWrites,
+    /// `port` and `tls-port` are both 0.
+    NoPort,
     /// The process is a sentinel.
     Sentinel,
 }
@@ -88,6 +90,7 @@ impl QuorumConflict {
             Self::ReplicaEvicts => "replica-ignore-maxmemory",
             Self::ReplicaTakesWrites => "replica-read-only",
             Self::ReplicaSkipsWrites => "propagation-error-behavior",
+            Self::NoPort => "port",
             Self::Sentinel => "quorum-voters",
         }
     }
@@ -99,6 +102,7 @@ impl fmt::Display for QuorumConflict {
             Self::ReplicaEvicts => ("no", "evict keys that its primary keeps"),
             Self::ReplicaTakesWrites => ("no", "take writes that its primary lacks"),
             Self::ReplicaSkipsWrites => ("ignore", "skip writes that it has acknowledged"),
+            Self::NoPort => ("0", "not be reached by the others"),
             Self::Sentinel => {
                 return f.write_str("quorum-voters is for data servers: a sentinel has no data to commit");
             }
@@ -128,7 +132,8 @@ impl Config {
     pub fn quorum_conflicts(&self) -> impl Iterator<Item = QuorumConflict> + use<> {
         let is_member = self.quorum_voters.get() > 0;
         let sentinel = self.sentinel.then_some(QuorumConflict::Sentinel);
-        sentinel.into_iter().chain(self.inexact_settings()).filter(move |_| is_member)
+        let no_port = (self.port.get() == 0 && self.tls_port.get() == 0).then_some(QuorumConflict::NoPort);
+        sentinel.into_iter().chain(self.inexact_settings()).chain(no_port).filter(move |_| is_member)
     }
 
     /// The conflict that this option takes part in. A group's record can raise `quorum-voters` beside conflicting settings, and
