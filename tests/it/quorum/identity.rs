@@ -1,8 +1,9 @@
 //! What a restart keeps (rule 3).
 
 use super::{Voters, voter_file};
-use crate::support::Server;
+use crate::support::{PATIENCE, Product, Server};
 use std::fs;
+use std::time::Instant;
 
 fn wait_for_claim(group: &Voters, number: usize, claim: &str) {
     let line = format!("\nclaim {claim}");
@@ -71,6 +72,19 @@ fn all_voters_are_killed_and_resume_from_append_only_files_one_of_which_is_torn(
         let primary = group.settle(3);
         assert_eq!((ids(&group), group.0[primary].text(&["GET", "k"]).as_str()), (before, "v"));
     }
+}
+
+#[test]
+fn every_voter_has_its_file_by_the_first_acknowledged_write() {
+    let mut group = Voters(vec![Server::start(Product::Ours, &Voters::options(&[]))]);
+    group.add(&[]);
+    group.add(&[]);
+    let (mut client, deadline) = (group.0[0].client(), Instant::now() + PATIENCE);
+    while client.call(&["SET", "k", "v"]) != resp::Value::Simple(b"OK".into()) {
+        assert!(Instant::now() < deadline, "{}", group.0[0].log());
+    }
+    // Otherwise all three could restart, know nothing of the group, and found an empty one.
+    assert!(group.0.iter().all(|server| std::path::Path::new(&voter_file(server)).exists()));
 }
 
 #[test]

@@ -92,6 +92,46 @@ fn a_voter_that_was_down_when_the_group_ended_follows_again() {
 }
 
 #[test]
+fn a_former_primary_that_was_down_when_the_group_ended_follows() {
+    let mut group = Voters::start(&["--appendonly", "yes"]);
+    group.0[0].kill();
+    group.0[1].ok(&["REPLICAOF", "NO", "ONE"]);
+    group.wait_for(1, "leading");
+    group.0[1].ok(&["CONFIG", "SET", "quorum-voters", "0"]);
+    group.wait_for(1, "off");
+    group.0[1].ok(&["SET", "k", "v"]);
+    group.0[0].restart();
+    group.wait_for(0, "off");
+    group.wait(|| group.0[0].call(&["GET", "k"]) == bulk("v"));
+}
+
+#[test]
+fn a_primary_that_cannot_log_in_at_its_replicas_goes_on_serving_and_founds_the_group_once_it_can() {
+    let group = Voters(Group::start(Product::Ours, 2, &["--quorum-timeout", "60000"]).0);
+    let primary = &group.0[0];
+    let mut operator = group.0[2].client();
+    operator.call(&["CONFIG", "SET", "requirepass", "secret"]);
+    primary.ok(&["CONFIG", "SET", "quorum-voters", "3"]);
+    group.wait(|| primary.log().contains("check masterauth"));
+    primary.ok(&["SET", "k", "v"]);
+    assert_eq!(primary.number("quorum_epoch"), 0);
+    group.0[1].ok(&["CONFIG", "SET", "requirepass", "secret"]);
+    primary.ok(&["CONFIG", "SET", "masterauth", "secret"]);
+    group.wait_for(0, "leading");
+    primary.ok(&["SET", "k", "w"]);
+}
+
+#[test]
+fn a_voter_that_follows_a_replica_says_that_it_does_not_count() {
+    let group = Voters::start(&[]);
+    group.0[2].ok(&["REPLICAOF", "127.0.0.1", &group.0[1].port.to_string()]);
+    group.wait(|| {
+        group.0[2].call(&["CLIENT", "KILL", "TYPE", "master"]);
+        group.0[2].log().contains("this voter does not count")
+    });
+}
+
+#[test]
 fn a_candidate_that_is_behind_fetches_what_was_acknowledged() {
     let mut group = Voters::start(&[]);
     group.0[2].ok(&["REPLICAOF", "127.0.0.1", &crate::support::free_port().to_string()]);
@@ -193,6 +233,7 @@ fn without_a_majority_that_kept_its_memory_the_group_stops_until_force() {
     assert!(group.0[0].text(&["GET", "k"]).starts_with("MASTERDOWN"));
     group.0[2].ok(&["REPLICAOF", "NO", "ONE"]);
     assert_eq!([state(&group.0[2]), group.0[2].info("role")], ["candidate", "slave"]);
+    group.wait(|| group.0[2].log().contains("REPLICAOF NO ONE FORCE founds the group again"));
     // Any server will do, since it fetches from the furthest.
     group.0[1].ok(&["REPLICAOF", "NO", "ONE", "FORCE"]);
     assert_eq!(group.settle(3), 1);
@@ -218,12 +259,12 @@ fn a_member_takes_data_from_outside_its_group_only_by_force() {
 fn switching_off_a_founding_that_waits_for_a_voter_releases_the_held_replies() {
     let group = Voters(Group::start(Product::Ours, 2, &["--quorum-timeout", "60000"]).0);
     let primary = &group.0[0];
-    // Until its acknowledgement is overdue, a frozen replica still counts as caught up.
+    // A paused replica answers its peers and applies nothing. Until its acknowledgement is overdue, it counts as caught up.
     group.wait(|| {
-        group.0[2].signal("CONT");
+        group.0[2].ok(&["CLIENT", "UNPAUSE"]);
         primary.ok(&["SET", "k", "before"]);
         primary.int(&["WAIT", "2", "0"]);
-        group.0[2].signal("STOP");
+        group.0[2].ok(&["CLIENT", "PAUSE", "600000", "WRITE"]);
         primary.ok(&["CONFIG", "SET", "quorum-voters", "3"]);
         holds_within(std::time::Duration::from_secs(1), || primary.number("quorum_epoch") == 1)
     });

@@ -28,6 +28,8 @@ const PAUSE_MS: i64 = 60;
 const LOOK_MS: i64 = 500;
 /// After so many polls in a row that show a later epoch and not its primary, a server takes its data from another member.
 const SEARCHES_MAX: usize = 4;
+/// Servers that start together do not find each other at once, so the log blames them only after this long. Milliseconds.
+const EXPLAIN_MS: i64 = 2000;
 /// A voter that has had a probe this recently has a primary, milliseconds. A server that steps down gives its successor as long.
 pub const LIVE_MS: i64 = 1000;
 
@@ -76,8 +78,11 @@ pub enum Decision {
         primary: HostPort,
         epoch: u64,
     },
-    /// Follow this member for now. Its record names the primary, which the server's own does not.
-    Relay(HostPort),
+    /// Follow this member for now. It has a record that the server needs.
+    Relay {
+        source: HostPort,
+        why: &'static str,
+    },
     Lead {
         epoch: u64,
         not_before_ms: i64,
@@ -113,6 +118,8 @@ pub struct Election {
     has_seen_all: bool,
     /// Since when no poll has had that.
     lacks_voter_ms: Option<i64>,
+    /// Since when all polls show that no election can be won, and whether the log says so.
+    blocked: Option<(i64, bool)>,
 }
 
 impl Election {
@@ -316,9 +323,13 @@ impl Election {
             return Some(Decision::Follow { primary: primary.clone(), epoch: promised });
         }
         let is_lost = self.order.is_none() && promised > known_epoch && (home.is_none() || !own.is_listed());
-        if let Some(relay) = self.search(poll, is_lost, own, cx) {
-            return Some(Decision::Relay(relay));
+        if let Some(source) = self.search(poll, is_lost, own, cx) {
+            return Some(Decision::Relay { source, why: "it has a primary that is not in this server's list" });
         }
+        if let Some(source) = poll.ended_at(own, cx).filter(|_| home.is_none()) {
+            return Some(Decision::Relay { source, why: "a majority has ended the group" });
+        }
+        self.explain(now_ms, poll, own, cx);
         let record = own.affiliation.record().filter(|_| own.has_data(cx) && poll.has_majority(own, |_| true))?.clone();
         if poll.answers.values().any(|state| state.role == Role::Candidate && state.promised == promised) {
             return None;
@@ -335,6 +346,29 @@ impl Election {
         let ballot = Ballot::new(epoch, record, poll.answers.keys().cloned().collect(), own);
         (self.phase, self.deferrals) = (Phase::Standing(Box::new(ballot), home), 0);
         self.step(at, own, cx)
+    }
+
+    /// Logs once why polls lead to no primary, if that lasts.
+    fn explain(&mut self, now_ms: i64, poll: &Poll, own: &Own, cx: &mut Context) {
+        let has_primary = |state: &PeerState| matches!(state.role, Role::Primary | Role::Closed);
+        let may_stand = |state: &PeerState| state.priority > 0 && state.position.is_some();
+        let obstacle = match () {
+            () if cx.node.is_linked() || poll.answers.values().any(has_primary) => None,
+            () if !own.has_data(cx) && poll.answers.values().any(|state| state.position.is_some()) => None,
+            () if !own.has_data(cx) || !poll.has_majority(own, |_| true) => Some(
+                "no majority of the voters answers with its id and its data. If those are lost for good, REPLICAOF NO ONE FORCE founds the group again",
+            ),
+            () if self.order.is_none() && cx.settings.quorum.priority == 0 && !poll.answers.values().any(may_stand) => {
+                Some("all voters that answer have replica-priority 0. REPLICAOF NO ONE makes one stand all the same")
+            }
+            () => None,
+        };
+        let (since_ms, is_logged) = self.blocked.filter(|_| obstacle.is_some()).unwrap_or((now_ms, false));
+        let is_due = now_ms - since_ms >= EXPLAIN_MS;
+        self.blocked = obstacle.map(|_| (since_ms, is_due));
+        if let Some(why) = obstacle.filter(|_| is_due && !is_logged) {
+            cx.warn(format!("Commit quorum: no primary can be elected, since {why}"));
+        }
     }
 
     /// The member to follow, if the server `is_lost` and the primary has joined the list after its last record.
@@ -386,6 +420,14 @@ impl Election {
 impl Poll {
     fn of(&self, id: Id) -> Option<&PeerState> {
         self.answers.values().find(|state| state.id == id)
+    }
+
+    /// The furthest server, if as many as a majority have the closing record after this server's position.
+    fn ended_at(&self, own: &Own, cx: &Context) -> Option<HostPort> {
+        let has_ended = |state: &PeerState| state.role == Role::Closed && state.position > own.position(cx);
+        let ended = self.answers.iter().filter(|(_, state)| has_ended(state));
+        let is_majority = ended.clone().count() >= own.affiliation.record()?.majority();
+        ended.filter(|_| is_majority).max_by_key(|(_, state)| state.position).map(|(address, _)| address.clone())
     }
 
     /// Whether a majority of the list, this server included, has its data and a state for which this holds.

@@ -10,11 +10,11 @@ use super::follower::Follower;
 use super::identity::Found;
 use super::leader::Origin;
 use super::own::{Own, fresh_ms};
-use super::record::{Position, RECORD_FORM, Record, is_address};
+use super::record::{Position, RECORD_FORM, Record, Voter, is_address};
 use super::seat::{Intent, Part, Seat};
 use super::voter_file::Claim;
 use super::voters::Voters;
-use super::wire::{PeerState, Reply, Request, SEEN_HOST, STATE_FORM};
+use super::wire::{PeerState, Reply, Request, Role, SEEN_HOST, STATE_FORM};
 use crate::api::{self, Now};
 use crate::commit::{Held, Horizon};
 use crate::context::Context;
@@ -272,8 +272,15 @@ impl Quorum {
         {
             self.seat.leave("its primary is a server that knows no commit quorum", cx);
         }
-        if let Part::Replica(follower, _) = &mut self.seat.part {
+        if let Part::Replica(follower, election) = &mut self.seat.part {
             follower.answered(source);
+            let is_relayed =
+                source.is_some_and(|source| source.role == Role::Follower && source.silent_ms < LIVE_MS as u64);
+            if is_relayed && self.seat.own.is_listed() && !election.is_standing() {
+                cx.warn(
+                    "Commit quorum: this voter does not count, since it follows a replica. Point it at the primary",
+                );
+            }
         }
         let mut verdict = repl::SourceVerdict::Resume;
         if cx.settings.quorum.is_exact || self.seat.is_bound() {
@@ -638,6 +645,19 @@ impl Quorum {
     /// Rule 13.
     fn found(&mut self, now_ms: i64, cx: &mut Context) {
         let Ok(voters) = self.voters.first_list(now_ms, self.seat.size, &self.seat.own, &cx.node) else { return };
+        // Without answers to its probes, a primary that has founded a group would stop serving.
+        let peers = &mut self.seat.own.peers;
+        let is_unproven =
+            |voter: &&Voter| peers.id_at(&voter.address) != Some(voter.id) || peers.is_failing(&voter.address);
+        let unproven: Vec<&Voter> = voters[1..].iter().filter(is_unproven).collect();
+        for Voter { address, .. } in &unproven {
+            if !peers.awaits(address, |request| *request == Request::Status) {
+                peers.ask(now_ms, cx, address, Request::Status);
+            }
+        }
+        if !unproven.is_empty() {
+            return;
+        }
         let record = Record { group: self.seat.own.random_id(), epoch: 1, size: self.seat.size, voters };
         cx.notice(format!("Commit quorum: founding a group, since enough replicas have caught up: {record}"));
         self.seat.own.identity.forget_epochs();

@@ -115,12 +115,15 @@ impl Peers {
             return None;
         };
         let Some(reply) = request.parse_reply(line) else {
+            let lacks_right = line.starts_with(b"-NOAUTH") || line.starts_with(b"-NOPERM");
             if !line.starts_with(b"-LOADING") {
-                peer.report(
-                    cx,
-                    address,
-                    &format!("was to answer QUORUM {}, and said '{}'", request.words()[1], shown()),
-                );
+                let hint = if lacks_right { " (check masterauth and masteruser)" } else { "" };
+                let what = format!("was to answer QUORUM {}, and said '{}'{hint}", request.words()[1], shown());
+                peer.report(cx, address, &what);
+            }
+            if lacks_right {
+                // The next link logs in with the credentials of its own time.
+                peer.close(cx);
             }
             return None;
         };

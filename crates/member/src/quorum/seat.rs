@@ -13,7 +13,7 @@ use super::follower::Follower;
 use super::identity::FORCE_EPOCHS;
 use super::leader::{Leader, Origin};
 use super::own::{Own, fresh_ms};
-use super::record::{Id, Record, is_address};
+use super::record::{Id, Record, Voter, is_address};
 use super::wire::{PeerState, Reply, Request, Role};
 use crate::api::{self, HostPort, Now};
 use crate::commit::Horizon;
@@ -140,8 +140,8 @@ impl Seat {
         let (mut voters_up, offers) = (0, cx.settings.quorum.votes);
         let (state, commit_offset, is_settled) = match &self.part {
             Part::Leader(leader) => {
-                voters_up =
-                    voters.iter().filter(|voter| voter.id == own.id() || leader.is_up(now_ms, voter.id)).count();
+                let is_up = |voter: &Voter| leader.is_up(now_ms, voter.id) && !own.peers.is_failing(&voter.address);
+                voters_up = voters.iter().filter(|voter| voter.id == own.id() || is_up(voter)).count();
                 let state = match () {
                     () if record.is_some_and(Record::is_closing) => State::Closing,
                     () if leader.is_founding() => State::Founding,
@@ -492,14 +492,13 @@ impl Seat {
         let (own, now_ms) = (&mut self.own, fresh_ms(now));
         let (origin, record) = match decision {
             Decision::Follow { primary, epoch } => return self.follow(now, primary, epoch, cx),
-            Decision::Relay((host, port)) => {
-                cx.notice(format!(
-                    "Commit quorum: following {host}:{port}, since it has a primary that is not in this server's list"
-                ));
+            Decision::Relay { source: (host, port), why } => {
+                cx.notice(format!("Commit quorum: following {host}:{port}, since {why}"));
                 if let Part::Replica(_, election) = &mut self.part {
                     election.cancel(now_ms + LIVE_MS);
                 }
-                return cx.node.follow(now.ms, host, port);
+                cx.node.follow(now.ms, host, port);
+                return cx.push(api::Action::Replication(repl::Action::SaveRole));
             }
             Decision::Lead { epoch, not_before_ms } => {
                 own.counts.elections_won += 1;
