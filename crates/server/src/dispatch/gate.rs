@@ -8,18 +8,31 @@ use engine::engine::Engine;
 use engine::spec::Flags;
 use member::{Access, Gate, Output, Refused, Ticket};
 use net::ConnId;
-use resp::Args;
 
 /// In place of the key's hash of a request that the engine has to resolve: it uses no data.
 const NO_DATA: u64 = 1;
 /// Each sentinel that watches a server subscribes to this channel.
 pub const HELLO_CHANNEL: &[u8] = b"__sentinel__:hello";
 
-/// What the batch keeps as the hash of a request that the engine has to resolve, such as `CONFIG GET`.
-#[cold]
-pub fn hash_of_unresolved(engine: &Engine, args: &Args) -> u64 {
-    let uses_data = |command: &engine::table::Command| command.flags.any(Flags::USES_DATA | Flags::RUNS_QUEUED);
-    if engine.resolve(args).is_ok_and(|command| !uses_data(command)) { NO_DATA } else { 0 }
+/// Finds the requests of the parts from `first_part` on that are not plain and use no data, while their bytes are at hand.
+pub fn mark_requests_without_data(
+    engine: &Engine,
+    connections: &Connections,
+    batch: &mut Batch<Command>,
+    first_part: usize,
+) {
+    for part in &batch.parts[first_part..] {
+        let Some(bytes) = connections.bytes(part) else { continue };
+        for at in part.requests.clone() {
+            let request = &batch.requests[at];
+            let uses_data = |command: &engine::table::Command| command.flags.any(Flags::USES_DATA | Flags::RUNS_QUEUED);
+            if request.command.is_none()
+                && engine.resolve(&batch.args(bytes, request)).is_ok_and(|command| !uses_data(command))
+            {
+                batch.hashes[at] = NO_DATA;
+            }
+        }
+    }
 }
 
 fn access(command: Command, hash: u64) -> Access {

@@ -118,11 +118,14 @@ impl Dispatcher {
             let bulk_bytes_max =
                 if peer == Peer::Primary { i64::from(u32::MAX) } else { engine.config.proto_max_bulk_len.get() };
             let limits = Limits { bulk_bytes_max, authenticated: client.authenticated };
-            let has_empty_line =
-                cx.connections.parse(id, slot, limits, &mut self.batch, |args| match engine.find_plain(args) {
-                    None => (None, gate::hash_of_unresolved(engine, args)),
-                    command => (command, first_key(command, args).map_or(0, keyspace::hash)),
-                });
+            let first_part = self.batch.parts.len();
+            let has_empty_line = cx.connections.parse(id, slot, limits, &mut self.batch, |args| {
+                let command = engine.find_plain(args);
+                (command, first_key(command, args).map_or(0, keyspace::hash))
+            });
+            if !cx.membership.is_idle() {
+                gate::mark_requests_without_data(engine, cx.connections, &mut self.batch, first_part);
+            }
             if has_empty_line && peer == Peer::Replica {
                 cx.handle(Event::ReplicaAlive(repl::ReplicaId { number: client.id, slot: key.0 }));
             }
