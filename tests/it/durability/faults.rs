@@ -224,10 +224,10 @@ fn a_client_whose_several_replies_are_refused_is_closed() {
         subscriber.call(&["SUBSCRIBE", "news"]);
         assert!(client.answers() && writer.answers());
         if request.starts_with("UNSUBSCRIBE") {
-            client.call(&["SUBSCRIBE", "a"]);
+            client.call(&["SUBSCRIBE", "news"]);
         }
         disk.set("io-error", true);
-        // All of this lands in one round, in which a delivered message makes every reply wait for the write.
+        // All of this lands in one round, in which a delivered message makes its subscribers' replies wait for the write.
         server.signal("STOP");
         wait_until(PATIENCE, || {
             fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap().contains("(stopped)")
