@@ -339,10 +339,12 @@ impl Checker {
 
     /// An id answers a probe of this epoch, or acknowledges an offset for it.
     pub fn supports(&mut self, store: &Store, id: u64, epoch: u64, offset: Option<u64>) {
-        // An offset before the first record of its epoch commits nothing.
-        let group = self.group_of(store);
+        // An offset before the first record of its epoch commits nothing. Neither does one in the stream of an earlier primary, to
+        // which the later epoch is only the news that it is deposed.
+        let (group, has_epoch) = (self.group_of(store), self.position(store, 0).0 >= epoch);
         let counts = |offset: &u64| {
-            self.records.iter().rev().any(|r| (Some(r.group), r.epoch) == (group, epoch) && r.end <= *offset)
+            has_epoch
+                && self.records.iter().rev().any(|r| (Some(r.group), r.epoch) == (group, epoch) && r.end <= *offset)
         };
         let position = offset.filter(counts).map(|offset| (epoch, offset));
         let Some(voter) = self.voter(store, id) else { return };
