@@ -16,6 +16,7 @@ pub mod num;
 pub mod private;
 pub mod restart_timers;
 pub mod rng;
+pub mod slots;
 pub mod stream;
 pub mod text;
 pub mod words;
