@@ -1,0 +1,386 @@
+//! `nodes.conf`, and the lines of `CLUSTER NODES`, which are the same but for a few fields.
+//!
+//! ```text
+//! ID IP:PORT@BUS-PORT[,HOSTNAME[,FIELD=VALUE…]] FLAGS PRIMARY|- PING-SENT PONG-RECEIVED EPOCH connected|disconnected [SLOTS…]
+//! vars currentEpoch N lastVoteEpoch N
+//! ```
+//!
+//! The line `vars` comes last, so a file without all of it was cut. The file has no checksum, because deployment scripts
+//! replace addresses in it. Redis refuses the fields that only Valkey knows, so zones and the addresses for clients are
+//! read but not written: each node announces them again in every ping.
+
+use crate::wire::{Flags, MAX_EPOCH, NodeId, is_hostname, is_label};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::slots::{SLOTS, SlotSet};
+use core::fmt::{self, Write};
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use core::str::FromStr;
+
+/// How far the bus's port is above the port for clients, unless it is given.
+pub const BUS_PORT_OFFSET: u16 = 10_000;
+
+/// Where a node is reached. A port of 0 and an empty text mean that the node has announced none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Endpoint {
+    /// The address for other nodes, and for clients unless one of those below is set.
+    pub ip: Option<IpAddr>,
+    /// The port for clients and replicas without TLS.
+    pub tcp_port: u16,
+    /// The port for clients and replicas with TLS.
+    pub tls_port: u16,
+    /// The port of the bus.
+    pub bus_port: u16,
+    /// The port that clients are told in place of `tcp_port`.
+    pub client_port: u16,
+    /// The port that clients are told in place of `tls_port`.
+    pub client_tls_port: u16,
+    /// The host name.
+    pub hostname: String,
+    /// The name for log lines.
+    pub human_name: String,
+    /// The availability zone.
+    pub zone: String,
+    /// The address that clients with IPv4 are told.
+    pub client_ipv4: Option<Ipv4Addr>,
+    /// The address that clients with IPv6 are told.
+    pub client_ipv6: Option<Ipv6Addr>,
+}
+
+/// Who reads a line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Form {
+    /// A node at its start: the line has the extra fields after the host name.
+    File,
+    /// A client. The caller puts the address and ports for that client into the endpoint first.
+    Reply,
+}
+
+/// All that is kept about one node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeLine {
+    /// The node.
+    pub id: NodeId,
+    /// Where it is reached.
+    pub endpoint: Endpoint,
+    /// Its shard. Redis 7.0 writes none.
+    pub shard: Option<NodeId>,
+    /// Its flags; only those with a name are written.
+    pub flags: Flags,
+    /// Its primary, if it is a replica. The file need not have a line for that node.
+    pub primary: Option<NodeId>,
+    /// When the unanswered ping to it left, in Unix milliseconds, or 0.
+    pub ping_sent_ms: i64,
+    /// When its last pong arrived, in Unix milliseconds, or 0.
+    pub pong_received_ms: i64,
+    /// The epoch of its claim or, if it is a replica, of its primary's.
+    pub epoch: u64,
+    /// Whether the link to it is up.
+    pub is_connected: bool,
+    /// The slots that it owns.
+    pub slots: SlotSet,
+    /// The slots that it is giving away, each with the receiver.
+    pub migrating: Vec<(u16, NodeId)>,
+    /// The slots that it is receiving, each with the giver.
+    pub importing: Vec<(u16, NodeId)>,
+}
+
+impl NodeLine {
+    /// Appends the line, without a line break. The address has the TLS port if `tls` is set.
+    pub fn write(&self, out: &mut String, form: Form, tls: bool) {
+        self.write_in_shard(out, form, tls, self.shard).expect("a string takes any text");
+    }
+
+    fn write_in_shard(&self, out: &mut String, form: Form, tls: bool, shard: Option<NodeId>) -> fmt::Result {
+        let Endpoint { ip, tcp_port, tls_port, bus_port, hostname, human_name, .. } = &self.endpoint;
+        let (port, other_name, other_port) =
+            if tls { (tls_port, "tcp", tcp_port) } else { (tcp_port, "tls", tls_port) };
+        write!(out, "{} ", self.id)?;
+        if let Some(ip) = ip {
+            write!(out, "{ip}")?;
+        }
+        write!(out, ":{port}@{bus_port}")?;
+        let hostname = if is_hostname(hostname) { hostname.as_str() } else { "" };
+        if form == Form::File || !hostname.is_empty() {
+            write!(out, ",{hostname}")?;
+        }
+        if form == Form::File {
+            write!(out, ",{other_name}-port={other_port}")?;
+            // Redis takes the last colon of the field for the one before the port.
+            if !human_name.is_empty() && is_label(human_name) && !human_name.contains(':') {
+                write!(out, ",nodename={human_name}")?;
+            }
+            if let Some(shard) = shard {
+                write!(out, ",shard-id={shard}")?;
+            }
+        }
+        let primary = self.primary.as_ref().map_or("-", NodeId::as_str);
+        let link = if self.is_connected { "connected" } else { "disconnected" };
+        write!(out, " {} {primary} {} {}", self.flags.text(), self.ping_sent_ms, self.pong_received_ms)?;
+        write!(out, " {} {link}", self.epoch)?;
+        for range in self.slots.ranges() {
+            match range.into_inner() {
+                (first, last) if first == last => write!(out, " {first}")?,
+                (first, last) => write!(out, " {first}-{last}")?,
+            }
+        }
+        let mut open: Vec<_> = self.migrating.iter().map(|(slot, id)| (slot, '>', id)).collect();
+        open.extend(self.importing.iter().map(|(slot, id)| (slot, '<', id)));
+        open.sort_by_key(|(slot, ..)| **slot);
+        open.into_iter().try_for_each(|(slot, direction, id)| write!(out, " [{slot}-{direction}-{id}]"))
+    }
+
+    fn parse(line: &str, tls: bool) -> Result<Self, Fault> {
+        let mut words = line.split_ascii_whitespace();
+        let mut next = |field| words.next().map(|text| Word { field, text }).ok_or((field, "it is missing".into()));
+        let id = next("node id")?.id()?;
+        let (endpoint, shard) = next("address")?.endpoint(tls)?;
+        let (flags, primary) = (next("flags")?.flags()?, next("primary")?);
+        let mut node = Self {
+            id,
+            endpoint,
+            shard,
+            flags,
+            primary: if primary.text == "-" { None } else { Some(primary.id()?) },
+            ping_sent_ms: next("ping sent")?.parsed("a time")?,
+            pong_received_ms: next("pong received")?.parsed("a time")?,
+            epoch: next("config epoch")?.epoch()?,
+            is_connected: next("link state")?.is_connected()?,
+            slots: SlotSet::default(),
+            migrating: Vec::new(),
+            importing: Vec::new(),
+        };
+        if node.primary == Some(id) {
+            return Err(("primary", "the node is its own primary".into()));
+        }
+        words.try_for_each(|text| node.add_slots(Word { field: "slots", text }))?;
+        Ok(node)
+    }
+
+    fn add_slots(&mut self, word: Word<'_>) -> Result<(), Fault> {
+        if let Some(open) = word.text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+            let (list, (slot, id)) = match (open.split_once("->-"), open.split_once("-<-")) {
+                (Some(parts), _) => (&mut self.migrating, parts),
+                (None, Some(parts)) => (&mut self.importing, parts),
+                (None, None) => return Err(word.is_not("[SLOT->-ID] or [SLOT-<-ID]")),
+            };
+            list.push((word.part(slot).slot()?, word.part(id).id()?));
+            return Ok(());
+        }
+        let (first, last) = word.text.split_once('-').unwrap_or((word.text, word.text));
+        let range = word.part(first).slot()?..=word.part(last).slot()?;
+        if range.is_empty() {
+            return Err(word.is_not("an ascending range"));
+        }
+        for slot in range {
+            self.slots.insert(slot);
+        }
+        Ok(())
+    }
+}
+
+/// The name of a field, and what is wrong with it.
+type Fault = (&'static str, String);
+
+/// The text of a field, or of a part of one.
+#[derive(Clone, Copy)]
+struct Word<'a> {
+    field: &'static str,
+    text: &'a str,
+}
+
+impl<'a> Word<'a> {
+    fn part(self, text: &'a str) -> Self {
+        Self { text, ..self }
+    }
+
+    fn is_not(self, expected: &str) -> Fault {
+        let shown: String = self.text.chars().take(80).flat_map(char::escape_debug).collect();
+        (self.field, format!("'{shown}' is not {expected}"))
+    }
+
+    fn parsed<T: FromStr>(self, expected: &str) -> Result<T, Fault> {
+        self.text.parse().map_err(|_| self.is_not(expected))
+    }
+
+    fn id(self) -> Result<NodeId, Fault> {
+        NodeId::parse(self.text.as_bytes()).ok_or_else(|| self.is_not("an id of 40 characters of [0-9a-z]"))
+    }
+
+    fn port(self) -> Result<u16, Fault> {
+        self.parsed("a port")
+    }
+
+    fn slot(self) -> Result<u16, Fault> {
+        let slot = self.text.parse().ok().filter(|slot| usize::from(*slot) < SLOTS);
+        slot.ok_or_else(|| self.is_not("a slot from 0 to 16383"))
+    }
+
+    /// A node can count on from the greatest epoch that the bus takes, and must still read its own file then.
+    fn epoch(self) -> Result<u64, Fault> {
+        let epoch = self.text.parse().ok().filter(|epoch| *epoch <= MAX_EPOCH + (1 << 32));
+        epoch.ok_or_else(|| self.is_not("an epoch from 0 to 2^63"))
+    }
+
+    fn flags(self) -> Result<Flags, Fault> {
+        let flags = Flags::parse(self.text).ok_or_else(|| self.is_not("a list of known flags"))?;
+        if flags.has(Flags::PRIMARY) && flags.has(Flags::REPLICA) { Err(self.is_not("one role")) } else { Ok(flags) }
+    }
+
+    fn is_connected(self) -> Result<bool, Fault> {
+        match self.text {
+            "connected" => Ok(true),
+            "disconnected" => Ok(false),
+            _ => Err(self.is_not("connected or disconnected")),
+        }
+    }
+
+    /// The endpoint and the shard.
+    fn endpoint(self, tls: bool) -> Result<(Endpoint, Option<NodeId>), Fault> {
+        let mut parts = self.text.split(',');
+        let address = self.part(parts.next().unwrap_or(""));
+        let (ip, ports) = address.text.rsplit_once(':').ok_or_else(|| address.is_not("IP:PORT@BUS-PORT"))?;
+        let (port, bus_port) = ports.split_once('@').map_or((ports, None), |(port, bus)| (port, Some(bus)));
+        let port = self.part(port).port()?;
+        let hostname = self.part(parts.next().unwrap_or(""));
+        if !is_hostname(hostname.text) {
+            return Err(hostname.is_not("a host name"));
+        }
+        let mut endpoint = Endpoint {
+            ip: if ip.is_empty() { None } else { Some(self.part(ip).parsed("an IP address")?) },
+            bus_port: match bus_port {
+                Some(text) => self.part(text).port()?,
+                None => port.checked_add(BUS_PORT_OFFSET).ok_or_else(|| address.is_not("IP:PORT@BUS-PORT"))?,
+            },
+            hostname: hostname.text.into(),
+            ..Endpoint::default()
+        };
+        let (mut shard, mut tcp_port, mut tls_port) = (None, None, None);
+        for part in parts {
+            let (name, text) = part.split_once('=').ok_or_else(|| self.part(part).is_not("FIELD=VALUE"))?;
+            let (value, label) = (self.part(text), if is_label(text) { text } else { "" });
+            match name {
+                "shard-id" => shard = Some(value.id()?),
+                "tcp-port" => tcp_port = Some(value.port()?),
+                "tls-port" => tls_port = Some(value.port()?),
+                "client-tcp-port" => endpoint.client_port = value.port()?,
+                "client-tls-port" => endpoint.client_tls_port = value.port()?,
+                // Valkey takes a secret in the pings of Redis 8 for this address, and saves it.
+                "client-ipv4" => endpoint.client_ipv4 = text.parse().ok(),
+                "client-ipv6" => endpoint.client_ipv6 = text.parse().ok(),
+                "nodename" => endpoint.human_name = label.into(),
+                "availability-zone" => endpoint.zone = label.into(),
+                // Later versions of the peers add fields, and what a node announces comes again by the bus.
+                _ => {}
+            }
+        }
+        (endpoint.tcp_port, endpoint.tls_port) = match (tcp_port, tls_port) {
+            (None, None) if tls => (0, port),
+            (None, None) => (port, 0),
+            (tcp_port, tls_port) => (tcp_port.unwrap_or(port), tls_port.unwrap_or(port)),
+        };
+        Ok((endpoint, shard))
+    }
+}
+
+/// Why a file is refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FileError {
+    /// The line, counted from 1.
+    pub line: usize,
+    /// The name of the field.
+    pub field: &'static str,
+    /// What is wrong with the field.
+    pub reason: String,
+}
+
+impl fmt::Display for FileError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "line {}, field '{}': {}", self.line, self.field, self.reason)
+    }
+}
+
+/// The content of `nodes.conf`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodesFile {
+    /// The nodes. In a file that was read, their ids differ, exactly one is `myself`, and no slot has two owners.
+    pub nodes: Vec<NodeLine>,
+    /// The greatest epoch that this node has seen. In a file that was read, no node has a greater one.
+    pub current_epoch: u64,
+    /// The epoch in which this node last voted.
+    pub last_vote_epoch: u64,
+}
+
+impl NodesFile {
+    /// Reads a whole file; an empty or cut one is an error. `tls_cluster` tells the kind of a port that the file leaves open.
+    pub fn parse(bytes: &[u8], tls_cluster: bool) -> Result<Self, FileError> {
+        let (mut nodes, mut ids, mut owned) = (Vec::new(), BTreeSet::new(), SlotSet::default());
+        let (mut epochs, mut has_myself, mut last) = (None, false, 1);
+        for (line, bytes) in (1..).zip(bytes.split_inclusive(|byte| *byte == b'\n')) {
+            let error = |(field, reason): Fault| FileError { line, field, reason };
+            let refuse = |field, reason: &str| Err(error((field, reason.into())));
+            let Ok(text) = core::str::from_utf8(bytes) else { return refuse("line", "it is not UTF-8") };
+            let Some(first) = text.split_ascii_whitespace().next() else { continue };
+            last = line;
+            if !text.ends_with('\n') {
+                return refuse("line", "it has no line break, so the file was cut");
+            }
+            if first == "vars" {
+                if epochs.replace(parse_vars(text).map_err(error)?).is_some() {
+                    return refuse("vars", "an earlier line has them too");
+                }
+                continue;
+            }
+            let node = NodeLine::parse(text, tls_cluster).map_err(error)?;
+            if !ids.insert(node.id) {
+                return refuse("node id", "an earlier line has the same id");
+            }
+            if node.flags.has(Flags::MYSELF) && core::mem::replace(&mut has_myself, true) {
+                return refuse("flags", "an earlier line is 'myself' too");
+            }
+            for slot in node.slots.iter() {
+                if owned.contains(slot) {
+                    return refuse("slots", &format!("an earlier line has slot {slot} too"));
+                }
+                owned.insert(slot);
+            }
+            nodes.push(node);
+        }
+        let refuse = |field, reason: &str| Err(FileError { line: last, field, reason: reason.into() });
+        match epochs {
+            None if nodes.is_empty() => refuse("node id", "the file is empty"),
+            None => refuse("vars", "the last line, 'vars currentEpoch …', is missing, so the file was cut"),
+            Some(_) if !has_myself => refuse("flags", "no line has the flag 'myself'"),
+            Some((current_epoch, last_vote_epoch)) => {
+                let current_epoch = nodes.iter().map(|node| node.epoch).fold(current_epoch, u64::max);
+                Ok(Self { nodes, current_epoch, last_vote_epoch })
+            }
+        }
+    }
+
+    /// The text of the file. The addresses have the TLS ports if `tls_cluster` is set.
+    pub fn write(&self, tls_cluster: bool) -> String {
+        let by_id: BTreeMap<_, _> = self.nodes.iter().map(|node| (node.id, node)).collect();
+        let mut out = String::new();
+        for node in &self.nodes {
+            // Peers refuse a file in which a replica's shard differs from its primary's, as it can for a moment in a view.
+            let chain = core::iter::successors(Some(node), |node| by_id.get(&node.primary?).copied());
+            let shard = chain.take(8).last().and_then(|root| root.shard);
+            node.write_in_shard(&mut out, Form::File, tls_cluster, shard).expect("a string takes any text");
+            out.push('\n');
+        }
+        out + &format!("vars currentEpoch {} lastVoteEpoch {}\n", self.current_epoch, self.last_vote_epoch)
+    }
+}
+
+/// The current epoch and that of the last vote. Other variables are skipped, as the peers do.
+fn parse_vars(line: &str) -> Result<(u64, u64), Fault> {
+    let words: Vec<_> = line.split_ascii_whitespace().skip(1).collect();
+    let epoch = |field| match words.chunks(2).find(|pair| pair[0] == field) {
+        Some(&[_, text]) => Word { field, text }.epoch(),
+        _ => Err((field, "it is missing".into())),
+    };
+    Ok((epoch("currentEpoch")?, epoch("lastVoteEpoch")?))
+}

@@ -1,0 +1,124 @@
+//! Writing a packet.
+
+use super::{Body, Extension, Gossip, Header, NodeId, extension, kind};
+use super::{FORCES_VOTE, GOSSIP_LEN, HEADER_LEN, IP_LEN, IS_PAUSED, KNOWS_EXTENSIONS, RESERVED_LEN};
+use super::{SIGNATURE, VERSION};
+use alloc::string::ToString;
+use alloc::vec::Vec;
+use core::net::IpAddr;
+
+/// The bytes of a packet, with a light header if `header` is `None`.
+///
+/// Gossip and extensions beyond the 65,535 that a header can count are left out.
+///
+/// # Panics
+/// If a Pub/Sub message does not fit the packet's length of 32 bits. Peers refuse more than [`super::MAX_PUBLISHED`] bytes.
+pub fn encode(header: Option<&Header>, body: &Body<'_>) -> Vec<u8> {
+    let (gossip, extensions) =
+        body.rumors().map_or((&[][..], &[][..]), |r| (countable(&r.gossip), countable(&r.extensions)));
+    let published = if let Body::Publish { channel, message, .. } = body { channel.len() + message.len() } else { 0 };
+    let head = if header.is_some() { HEADER_LEN } else { super::LIGHT_HEADER_LEN };
+    let mut out = Vec::with_capacity(head + 8 + published + GOSSIP_LEN * gossip.len() + 64 * extensions.len());
+    out.extend(SIGNATURE);
+    out.extend([0; 4]);
+    put_shorts(&mut out, &[VERSION]);
+    match header {
+        Some(header) => {
+            put_shorts(&mut out, &[header.port, body.kind(), gossip.len() as u16]);
+            put_header(&mut out, header, extensions.len() as u16);
+        }
+        None => put_shorts(&mut out, &[0, body.kind() | kind::LIGHT, 0]),
+    }
+    match body {
+        Body::Ping(_) | Body::Pong(_) | Body::Meet(_) => {
+            gossip.iter().for_each(|entry| put_gossip(&mut out, entry));
+            extensions.iter().for_each(|entry| put_extension(&mut out, entry));
+        }
+        Body::Fail(id) => out.extend(id.as_bytes()),
+        Body::Publish { channel, message, .. } => {
+            out.extend(length(channel.len()));
+            out.extend(length(message.len()));
+            out.extend_from_slice(channel);
+            out.extend_from_slice(message);
+        }
+        Body::Update { epoch, id, slots } => {
+            out.extend(epoch.to_be_bytes());
+            out.extend(id.as_bytes());
+            out.extend_from_slice(slots.as_bytes());
+        }
+        Body::Module => out.extend([0; 13]),
+        Body::VoteRequest | Body::Vote | Body::StartFailover => {}
+    }
+    let total = length(out.len());
+    out[4..8].copy_from_slice(&total);
+    out
+}
+
+fn countable<T>(entries: &[T]) -> &[T] {
+    &entries[..entries.len().min(usize::from(u16::MAX))]
+}
+
+fn length(len: usize) -> [u8; 4] {
+    u32::try_from(len).expect("a packet is shorter than 4 GiB").to_be_bytes()
+}
+
+fn put_shorts(out: &mut Vec<u8>, values: &[u16]) {
+    out.extend(values.iter().flat_map(|value| value.to_be_bytes()));
+}
+
+fn put_ip(out: &mut Vec<u8>, ip: Option<IpAddr>) {
+    let end = out.len() + IP_LEN;
+    if let Some(ip) = ip {
+        out.extend_from_slice(ip.to_string().as_bytes());
+    }
+    out.resize(end, 0);
+}
+
+fn put_header(out: &mut Vec<u8>, header: &Header, extensions: u16) {
+    for number in [header.current_epoch, header.config_epoch, header.offset] {
+        out.extend(number.to_be_bytes());
+    }
+    out.extend(header.sender.as_bytes());
+    out.extend_from_slice(header.slots.as_bytes());
+    out.extend(header.primary.as_ref().map_or(&[0; NodeId::LEN], NodeId::as_bytes));
+    put_ip(out, header.ip);
+    put_shorts(out, &[extensions]);
+    out.extend([0; RESERVED_LEN]);
+    put_shorts(out, &[header.other_port, header.bus_port, header.flags.0]);
+    let bit = |is_set: bool, bit: u8| if is_set { bit } else { 0 };
+    let marks = bit(header.is_paused, IS_PAUSED)
+        | bit(header.forces_vote, FORCES_VOTE)
+        | bit(header.knows_extensions || extensions > 0, KNOWS_EXTENSIONS);
+    out.extend([u8::from(header.is_down), marks, 0, 0]);
+}
+
+fn put_gossip(out: &mut Vec<u8>, gossip: &Gossip) {
+    out.extend(gossip.id.as_bytes());
+    out.extend(gossip.ping_sent_s.to_be_bytes());
+    out.extend(gossip.pong_received_s.to_be_bytes());
+    put_ip(out, gossip.ip);
+    put_shorts(out, &[gossip.port, gossip.bus_port, gossip.flags.0, gossip.other_port, 0]);
+}
+
+fn put_extension(out: &mut Vec<u8>, entry: &Extension) {
+    let mut put = |kind: u16, first: &[u8], second: &[u8]| {
+        let len = (8 + first.len() + second.len()).next_multiple_of(8);
+        let end = out.len() + len;
+        out.extend(length(len));
+        put_shorts(out, &[kind, 0]);
+        out.extend_from_slice(first);
+        out.extend_from_slice(second);
+        out.resize(end, 0);
+    };
+    match entry {
+        Extension::Hostname(text) => put(extension::HOSTNAME, text.as_bytes(), &[0]),
+        Extension::HumanName(text) => put(extension::HUMAN_NAME, text.as_bytes(), &[0]),
+        Extension::Forgotten { id, ttl_s } => put(extension::FORGOTTEN, id.as_bytes(), &ttl_s.to_be_bytes()),
+        Extension::Shard(id) => put(extension::SHARD, id.as_bytes(), &[]),
+        Extension::ClientIpv4(ip) => put(extension::CLIENT_IPV4, ip.to_string().as_bytes(), &[0]),
+        Extension::ClientIpv6(ip) => put(extension::CLIENT_IPV6, ip.to_string().as_bytes(), &[0]),
+        Extension::ClientPort(port) => put(extension::CLIENT_PORT, &port.to_be_bytes(), &[]),
+        Extension::ClientTlsPort(port) => put(extension::CLIENT_TLS_PORT, &port.to_be_bytes(), &[]),
+        Extension::Zone(text) => put(extension::ZONE, text.as_bytes(), &[0]),
+    }
+}
