@@ -384,3 +384,103 @@ fn parse_vars(line: &str) -> Result<(u64, u64), Fault> {
     };
     Ok((epoch("currentEpoch")?, epoch("lastVoteEpoch")?))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::fuzz::fuzz_file;
+    use alloc::string::ToString;
+    use proptest::prelude::*;
+    use proptest::sample::Index;
+
+    const CORPUS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz/corpus/nodes_conf");
+    const FILE: &str = "A ::1:7000@17000,one.example,tls-port=7100,nodename=one,shard-id=S myself,master - 0 0 5 connected 0-99 200 [5->-C] [300-<-C]\n\
+        B 192.0.2.2:7001@17001,,tls-port=0,shard-id=S slave,fail A 11 12 5 disconnected\n\
+        C :0@0,,tls-port=0 master,noaddr - 0 0 6 disconnected 300\n\
+        vars currentEpoch 17 lastVoteEpoch 13\n";
+
+    /// Capitals stand for ids.
+    fn spelled(text: &str) -> String {
+        let ids = [("A", "a"), ("B", "b"), ("C", "c"), ("S", "5"), ("T", "7")];
+        ids.iter().fold(text.into(), |text: String, (capital, letter)| text.replace(capital, &letter.repeat(40)))
+    }
+
+    #[test]
+    fn the_files_of_real_servers_are_read() {
+        for server in ["redis-7.0", "redis-8.8", "valkey-9.1"] {
+            let file = NodesFile::parse(&std::fs::read(format!("{CORPUS}/{server}")).unwrap(), false).unwrap();
+            assert_eq!((file.nodes.len(), file.current_epoch, file.last_vote_epoch), (3, 7, 3));
+            let mut line = String::new();
+            file.nodes.iter().find(|node| node.flags.has(Flags::MYSELF)).unwrap().write(&mut line, Form::Reply, false);
+            let expected =
+                "A 127.0.0.1:28711@38711,one.example myself,master - 0 0 5 connected 0-99 200 [5->-B] [300-<-B]";
+            assert_eq!(line, spelled(expected), "{server}");
+        }
+    }
+
+    #[test]
+    fn the_corpus_runs() {
+        let files = std::fs::read_dir(CORPUS).unwrap().map(|file| std::fs::read(file.unwrap().path()).unwrap());
+        assert!(files.map(|bytes| fuzz_file(&bytes)).count() > 0);
+    }
+
+    #[test]
+    fn a_file_is_written_back_as_it_was_read() {
+        let file = NodesFile::parse(spelled(FILE).as_bytes(), false).unwrap();
+        assert_eq!(file.write(false), spelled(FILE));
+        assert!(file.write(true).starts_with(&spelled("A ::1:7100@17000,one.example,tcp-port=7000,")));
+    }
+
+    #[test]
+    fn a_replica_is_written_with_the_shard_of_its_primary() {
+        let file = NodesFile::parse(spelled(&FILE.replace("S slave", "T slave")).as_bytes(), false).unwrap();
+        assert_eq!(file.write(false), spelled(FILE));
+    }
+
+    #[test]
+    fn a_file_that_is_cut_anywhere_is_refused() {
+        let text = spelled(FILE);
+        for len in 0..text.len() {
+            assert!(NodesFile::parse(&text.as_bytes()[..len], false).is_err(), "cut at {len}");
+        }
+    }
+
+    #[test]
+    fn an_error_names_line_field_and_reason() {
+        for (old, new, expected) in [
+            (FILE, "\n\n", "line 1, field 'node id': the file is empty"),
+            ("myself,", "", "line 4, field 'flags': no line has the flag 'myself'"),
+            ("slave,fail", "myself,slave", "line 2, field 'flags': an earlier line is 'myself' too"),
+            ("slave,fail", "slave,gone", "line 2, field 'flags': 'slave,gone' is not a list of known flags"),
+            ("C :0", "B :0", "line 3, field 'node id': an earlier line has the same id"),
+            ("fail A", "fail B", "line 2, field 'primary': the node is its own primary"),
+            ("192.0.2.2", "two", "line 2, field 'address': 'two' is not an IP address"),
+            ("@17001", "@70000", "line 2, field 'address': '70000' is not a port"),
+            (" 5 disconnected", "", "line 2, field 'config epoch': it is missing"),
+            ("0-99", "0-16384", "line 1, field 'slots': '16384' is not a slot from 0 to 16383"),
+            ("0-99", "99-0", "line 1, field 'slots': '99-0' is not an ascending range"),
+            ("ted 300", "ted 200", "line 3, field 'slots': an earlier line has slot 200 too"),
+            (" lastVoteEpoch 13", "", "line 4, field 'lastVoteEpoch': it is missing"),
+            (
+                "Epoch 17",
+                "Epoch 18446744073709551615",
+                "line 4, field 'currentEpoch': '18446744073709551615' is not an epoch from 0 to 2^63",
+            ),
+        ] {
+            let error = NodesFile::parse(spelled(&FILE.replace(old, new)).as_bytes(), false).unwrap_err();
+            assert_eq!(error.to_string(), expected);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn damage_never_panics(damage in proptest::collection::vec((any::<Index>(), "[ \n,:@=0-9a\\[\\]<>-]{0,2}"), 1..4)) {
+            let mut text = String::from(FILE);
+            for (index, new) in damage {
+                let at = index.index(text.len());
+                text.replace_range(at..=at, &new);
+            }
+            fuzz_file(spelled(&text).as_bytes());
+        }
+    }
+}

@@ -6,7 +6,10 @@
 
 mod decode;
 mod encode;
+pub mod fuzz;
 mod names;
+#[cfg(test)]
+mod tests;
 
 pub use decode::{FrameError, PacketError, decode, frame, kind_of};
 pub use encode::encode;
