@@ -1,4 +1,21 @@
 //! Redis Cluster as a pure state machine, wire-compatible with Redis and Valkey.
+//!
+//! Nodes gossip over a bus, agree that a primary has failed, elect one of its replicas, and settle by epochs who owns each slot.
+//! The core owns no socket, file or clock. The driver calls
+//!
+//! 1. [`Cluster::handle`], [`Cluster::accept`] or [`Cluster::command`] for everything that happens, with the time;
+//! 2. [`Cluster::poll`] after each of them, until no action is left;
+//! 3. [`Cluster::next_deadline`], and sends [`Event::Tick`] at that moment.
+//!
+//! The core departs from Redis in these points, without a difference on the wire:
+//!
+//! - Packets show only the votes, epochs and claims that are saved, and a failing save does not stop the node (`saving.rs`).
+//! - No timer ticks: each duty has a deadline, and suspicions and changes are announced at once (`failure.rs`, `election.rs`).
+//! - A primary confirms that it still is one before it resolves an epoch collision (`collision.rs`).
+//! - A primary that restarts empty stands back for a replica that has data (`restart.rs`).
+//! - Only `CLUSTER MEET` joins nodes, so neither a reused address nor a forgotten node merges anything (`joining.rs`).
+//!
+//! Sources: the Redis Cluster specification, and Valkey's BSD-licensed source for the facts that it leaves open.
 #![no_std]
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
@@ -7,5 +24,34 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
+mod api;
+mod blacklist;
+mod claims;
+mod cluster;
+mod collision;
+mod commands;
+mod context;
+mod describe;
+mod election;
+mod failure;
 pub mod file;
+mod gossip;
+mod joining;
+mod links;
+mod migration;
+pub mod mutants;
+mod node;
+mod pause;
+mod publicity;
+mod restart;
+mod saving;
+mod sets;
+mod state;
+mod view;
+mod vote;
 pub mod wire;
+
+pub use api::{Action, Answer, Caller, Class, ClientId, Counters, Data, DropReason, EndpointType, Event, Facts};
+pub use api::{LinkId, LogLevel, Millis, PrimaryLink, Reply, SaveId, Settings, Summary};
+pub use cluster::Cluster;
+pub use node::Node;

@@ -1,0 +1,548 @@
+//! The core as its driver sees it. It passes each event to the part that it concerns, and then lets all parts act on the new state.
+
+use crate::api::{Action, Answer, Caller, ClientId, Counters, Data, DropReason, Event, Facts, LinkId, Millis};
+use crate::api::{PrimaryLink, Reply, SaveId, Settings, Summary};
+use crate::collision::Collision;
+use crate::commands::{self, EPOCH_JUMP_MAX};
+use crate::context::{Chance, Context};
+use crate::election::Election;
+use crate::failure::{self, Detector};
+use crate::file::{Endpoint, NodesFile};
+use crate::links::{Direction, Link};
+use crate::migration::Migration;
+use crate::node::{Node, Role};
+use crate::pause::Pause;
+use crate::publicity::Publicity;
+use crate::restart::Restart;
+use crate::saving::{Saving, Standing};
+use crate::state::State;
+use crate::view::View;
+use crate::vote::Voter;
+use crate::wire::{self, Body, Header, NodeId, Packet, Rumors};
+use crate::{claims, describe, gossip, joining};
+use alloc::borrow::Cow;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::slots::SlotSet;
+use core::net::IpAddr;
+
+/// How far an epoch beyond [`EPOCH_JUMP_MAX`] may be ahead of the current one.
+const EPOCH_STEP_MAX: u64 = 1 << 20;
+/// The values of `DEBUG DROP-CLUSTER-PACKET-FILTER` that are no types.
+const DROP_NONE: i64 = -1;
+const DROP_ALL: i64 = -2;
+
+/// A reply that waits until a revision is saved.
+#[derive(Debug)]
+struct HeldReply {
+    revision: u64,
+    client: ClientId,
+    reply: Reply,
+}
+
+/// One node of a cluster. The crate's description says how to drive it.
+#[derive(Debug)]
+pub struct Cluster {
+    cx: Context,
+    detector: Detector,
+    election: Election,
+    voter: Voter,
+    pause: Pause,
+    collision: Collision,
+    migration: Migration,
+    restart: Restart,
+    state: State,
+    publicity: Publicity,
+    held_replies: Vec<HeldReply>,
+    /// Whether a link has shown this node's address since the start. The address in the file may be an old one.
+    has_seen_own_ip: bool,
+    dropped_kind: i64,
+    closes_on_drop: bool,
+}
+
+impl Cluster {
+    /// A node with the view in `file`, or a new node. Its first action saves the file.
+    pub fn new(now: Millis, settings: Settings, file: Option<NodesFile>, entropy: [u8; 32]) -> Self {
+        let mut chance = Chance::new(entropy);
+        let loaded = file.and_then(|file| View::from_file(&file, now.monotonic, || chance.id()));
+        let saving = Saving::new(loaded.as_ref().map(Standing::of));
+        let greeting = if loaded.is_some() { "Node configuration loaded" } else { "No cluster configuration found" };
+        let view = loaded.unwrap_or_else(|| {
+            View::new(Node::new(chance.id(), chance.id(), Endpoint::default(), Role::Primary, now.monotonic))
+        });
+        let mut cx = Context {
+            clock: now,
+            settings,
+            chance,
+            view,
+            saving,
+            links: Default::default(),
+            blacklist: Default::default(),
+            counters: Counters::default(),
+            actions: Default::default(),
+            deadline: None,
+            primary_link: PrimaryLink::NeverUp,
+            is_down: true,
+            paused_at: None,
+            has_foreign_data: false,
+            slots_to_drop: None,
+        };
+        cx.notice(format!("{greeting}, I'm {}", cx.view.me()));
+        let mut cluster = Self {
+            cx,
+            detector: Detector::default(),
+            election: Election::default(),
+            voter: Voter::default(),
+            pause: Pause::default(),
+            collision: Collision::default(),
+            migration: Migration::default(),
+            restart: Restart::default(),
+            state: State::default(),
+            publicity: Publicity::default(),
+            held_replies: Vec::new(),
+            has_seen_own_ip: false,
+            dropped_kind: DROP_NONE,
+            closes_on_drop: false,
+        };
+        cluster.apply_settings();
+        cluster.settle();
+        cluster
+    }
+
+    /// Takes in an event.
+    pub fn handle(&mut self, now: Millis, event: Event<'_>) {
+        self.set_clock(now);
+        let cx = &mut self.cx;
+        match event {
+            Event::Tick => {}
+            Event::Loaded { slots_with_keys, offset } => self.finish_loading(slots_with_keys, offset),
+            Event::Connected(link) => self.open_link(link),
+            Event::Closed(link) => self.lose_link(link),
+            Event::Dropped(link, reason) => self.drop_link(link, reason),
+            Event::Packet { link, bytes } => {
+                if !self.receive(link, bytes) {
+                    return;
+                }
+            }
+            Event::Saved(id, result) => self.finish_save(id, result),
+            Event::Settings(settings) => self.change_settings(settings),
+            Event::Data(data) => {
+                if !self.take_data(data) {
+                    return;
+                }
+            }
+            Event::Paused { offset } => cx.paused_at = self.pause.is_on().then_some(offset),
+            Event::Publish { sharded, channel, message } => return self.publish(sharded, channel, message),
+            Event::DropPackets(kind) => self.dropped_kind = kind,
+            Event::CloseOnDrop(closes) => self.closes_on_drop = closes,
+            Event::ResetCounters => cx.counters = Counters::default(),
+        }
+        self.settle();
+    }
+
+    /// Registers a link that a peer has opened, and returns its id.
+    pub fn accept(&mut self, now: Millis, local: IpAddr, peer: IpAddr) -> LinkId {
+        self.set_clock(now);
+        let link =
+            self.cx.links.add(Direction::Inbound(local.to_canonical()), peer.to_canonical(), None, self.cx.now());
+        self.settle();
+        link
+    }
+
+    /// Runs a subcommand of `CLUSTER`; `words` begins with its name. A change is acknowledged when it is saved, if the caller can wait.
+    pub fn command(&mut self, now: Millis, caller: Caller, words: &[&[u8]], facts: &dyn Facts) -> Answer {
+        self.set_clock(now);
+        let before = self.cx.view.revision();
+        let reply = commands::run(&mut self.cx, &mut self.election, caller, words, facts);
+        let revision = self.cx.view.revision();
+        let answer = match caller.client.filter(|_| revision != before) {
+            Some(client) => {
+                self.cx.saving.hurry();
+                self.held_replies.push(HeldReply { revision, client, reply });
+                Answer::Later
+            }
+            None => Answer::Now(reply),
+        };
+        self.settle();
+        answer
+    }
+
+    /// Runs `DEBUG CLUSTERLINK KILL direction id`.
+    pub fn kill_links(&mut self, now: Millis, direction: &[u8], id: &[u8]) -> Reply {
+        self.set_clock(now);
+        let reply = commands::kill_links(&mut self.cx, direction, id);
+        self.settle();
+        reply
+    }
+
+    /// The next thing to do.
+    pub fn poll(&mut self) -> Option<Action> {
+        self.cx.actions.pop_front()
+    }
+
+    /// When the core needs [`Event::Tick`], on the monotonic clock.
+    pub fn next_deadline(&self) -> Option<u64> {
+        self.cx.deadline
+    }
+
+    /// This node.
+    pub fn myself(&self) -> &Node {
+        self.cx.view.myself()
+    }
+
+    /// All nodes that are past their handshake, including this one.
+    pub fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.cx.view.members()
+    }
+
+    /// The slots that are migrating, each with its target.
+    pub fn migrating(&self) -> impl Iterator<Item = (u16, NodeId)> {
+        self.cx.view.migrating()
+    }
+
+    /// The slots that are being imported, each with its source.
+    pub fn importing(&self) -> impl Iterator<Item = (u16, NodeId)> {
+        self.cx.view.importing()
+    }
+
+    /// Whether the cluster state is `fail`.
+    pub fn is_down(&self) -> bool {
+        self.cx.is_down
+    }
+
+    /// Whether replicas may sync from this node. A primary that has restarted empty refuses them until it knows that none has data.
+    pub fn serves_replicas(&self) -> bool {
+        self.restart == Restart::Done
+    }
+
+    /// A number that changes whenever the reply of `CLUSTER SLOTS` does.
+    pub fn slots_version(&self) -> u64 {
+        self.cx.view.topology()
+    }
+
+    /// A number that changes whenever the reply of `CLUSTER SHARDS` does; for a change of an offset, within 100 ms.
+    pub fn shards_version(&self) -> u64 {
+        self.cx.view.topology() + self.publicity.offsets_version()
+    }
+
+    /// The traffic and the errors so far.
+    pub fn counters(&self) -> &Counters {
+        &self.cx.counters
+    }
+
+    /// The view in figures.
+    pub fn summary(&self) -> Summary {
+        describe::summary(&self.cx.view)
+    }
+
+    /// Whether the file lags behind the view.
+    pub fn has_unsaved_changes(&self) -> bool {
+        !self.cx.saving.has(self.cx.view.revision())
+    }
+
+    /// The text that a save would write now.
+    pub fn file_text(&self) -> String {
+        self.view_to_save().to_file().write(self.cx.settings.tls_cluster)
+    }
+
+    fn set_clock(&mut self, now: Millis) {
+        self.cx.clock = Millis { monotonic: now.monotonic.max(self.cx.now()), ..now };
+    }
+
+    fn settle(&mut self) {
+        let cx = &mut self.cx;
+        if let Some(deadline) = cx.deadline.take() {
+            self.detector.wake(cx, deadline);
+        }
+        if self.restart != Restart::Loading {
+            if cx.has_saved_id() {
+                self.detector.settle(cx);
+            }
+            claims::skip_intermediate_replica(cx);
+            self.restart.settle(cx);
+            self.election.settle(cx);
+            self.voter.settle(cx);
+            let stands_back = self.restart != Restart::Done;
+            self.collision.settle(cx, stands_back || self.pause.is_on());
+            self.state.settle(cx, stands_back);
+            self.migration.settle(cx);
+            let has_pause_ended = self.pause.settle(cx);
+            self.publicity.tell_peers(cx);
+            self.publicity.tell_driver(cx, !stands_back);
+            if has_pause_ended {
+                cx.actions.push_back(Action::ResumeWrites);
+            }
+            // The parts after the detector may have sent PINGs, whose time limits it has to watch.
+            if cx.has_saved_id() {
+                self.detector.watch(cx);
+            }
+        }
+        for held in self.held_replies.extract_if(.., |held| cx.saving.has(held.revision)) {
+            cx.actions.push_back(Action::Reply { client: held.client, reply: held.reply });
+        }
+        self.save_if_due();
+    }
+
+    /// A winner is saved as primary before it acts as one.
+    fn view_to_save(&self) -> Cow<'_, View> {
+        let mut view = Cow::Borrowed(&self.cx.view);
+        if let Some(epoch) = self.election.won_epoch() {
+            view.to_mut().promote_myself(epoch);
+        }
+        view
+    }
+
+    fn save_if_due(&mut self) {
+        let revision = self.cx.view.revision();
+        if self.cx.saving.due_at(revision).is_some_and(|at| self.cx.is_due(at)) {
+            let view = self.view_to_save();
+            let (standing, text) = (Standing::of(&view), view.to_file().write(self.cx.settings.tls_cluster));
+            let id = self.cx.saving.begin(revision, standing);
+            self.cx.actions.push_back(Action::Save { id, text });
+        }
+    }
+
+    fn finish_save(&mut self, id: SaveId, result: Result<(), String>) {
+        let cx = &mut self.cx;
+        let was_failing = cx.saving.is_failing();
+        let Some(revision) = cx.saving.finish(id, result.is_ok(), cx.clock.monotonic) else { return };
+        let Err(reason) = result else {
+            if was_failing {
+                cx.notice("The cluster configuration is saved again.");
+            }
+            return;
+        };
+        cx.counters.failed_saves += 1;
+        if !was_failing {
+            cx.warn(format!(
+                "Cannot save the cluster configuration: {reason}. Until a save succeeds, this node gives no vote, \
+                 wins no election and announces no new slot."
+            ));
+        }
+        self.voter.lose_votes(revision);
+        self.election.lose_victory(cx, revision);
+        for held in self.held_replies.extract_if(.., |held| held.revision <= revision) {
+            let reply = commands::error(&format!("error saving the cluster node config: {reason}"));
+            cx.actions.push_back(Action::Reply { client: held.client, reply });
+        }
+    }
+
+    fn finish_loading(&mut self, slots_with_keys: &SlotSet, offset: u64) {
+        if self.restart == Restart::Loading {
+            self.cx.view.set_offset(self.cx.view.me(), offset);
+            self.restart.finish_loading(&mut self.cx, slots_with_keys);
+            self.state.start(self.cx.now());
+        }
+    }
+
+    /// Returns whether any part has to look at the change.
+    fn take_data(&mut self, data: Data) -> bool {
+        let cx = &mut self.cx;
+        if cx.has_foreign_data {
+            return false;
+        }
+        let topology = cx.view.topology();
+        self.publicity.set_offset(cx, cx.view.me(), data.offset);
+        let link = core::mem::replace(&mut cx.primary_link, data.link);
+        link != data.link || topology != cx.view.topology() || self.election.waits_for_offset()
+    }
+
+    fn change_settings(&mut self, settings: &Settings) {
+        if *settings == self.cx.settings {
+            return;
+        }
+        self.has_seen_own_ip &= settings.endpoint.ip == self.cx.settings.endpoint.ip;
+        self.cx.settings.clone_from(settings);
+        self.cx.view.touch_topology();
+        let revision = self.cx.view.revision();
+        self.apply_settings();
+        // Other nodes take a new address only from a PING.
+        if self.cx.view.revision() != revision {
+            gossip::ping_all(&mut self.cx, |_| true);
+        }
+    }
+
+    fn apply_settings(&mut self) {
+        let Context { view, settings, .. } = &mut self.cx;
+        let ip = settings.endpoint.ip.or(view.myself().endpoint.ip);
+        view.set_endpoint(view.me(), Endpoint { ip, ..settings.endpoint.clone() });
+        view.set_no_failover(view.me(), settings.replica_no_failover);
+    }
+
+    fn open_link(&mut self, id: LinkId) {
+        let Some(link) = self.cx.links.get_mut(id).filter(|link| link.direction == Direction::Connecting) else {
+            return;
+        };
+        link.direction = Direction::Outbound;
+        if let Some(node) = link.node {
+            gossip::ping(&mut self.cx, node);
+            self.election.ask_again(&mut self.cx, id, node);
+        }
+    }
+
+    fn lose_link(&mut self, id: LinkId) {
+        if let Some(Link { direction: Direction::Connecting, node: Some(node), .. }) = self.cx.forget_link(id) {
+            self.pause.see_refusal(node, self.cx.view.node(node).contact.inbound);
+        }
+    }
+
+    fn drop_link(&mut self, id: LinkId, reason: DropReason) {
+        let Some(link) = self.cx.forget_link(id) else { return };
+        match reason {
+            DropReason::BadFrame => self.cx.refuse(&link, "Bad message length or signature received"),
+            DropReason::BufferLimit => {
+                self.cx.counters.buffer_limit_exceeded += 1;
+                let direction = if link.is_inbound() { "from" } else { "to" };
+                let peer = link.node.map_or_else(|| format!("{}", link.peer_ip), |id| self.cx.name(id));
+                self.cx.warn(format!(
+                    "Freeing cluster link ({direction} node {peer}) due to exceeding send buffer memory limit."
+                ));
+            }
+        }
+    }
+
+    fn publish(&mut self, sharded: bool, channel: &[u8], message: &[u8]) {
+        let cx = &mut self.cx;
+        let size = channel.len() + message.len();
+        if size > wire::MAX_PUBLISHED {
+            return cx.warn(format!("A published message of {size} bytes is too large for the cluster bus."));
+        }
+        let shard = cx.view.myself().shard;
+        let (mut light, mut full) = (Vec::new(), Vec::new());
+        for node in cx.view.peers().filter(|node| !sharded || node.shard == shard) {
+            let Some(id) = cx.link_to(node) else { continue };
+            let is_light = node.contact.knows_light_header && cx.links.get(id).is_some_and(|link| link.is_introduced);
+            if is_light { light.push(id) } else { full.push(id) }
+        }
+        let body = Body::Publish { sharded, channel, message };
+        cx.send_with(&light, None, &body);
+        if !full.is_empty() {
+            // The packet may wait in its queue until a pause is over.
+            cx.send_with(&full, Some(&Header { is_paused: false, ..cx.header() }), &body);
+        }
+    }
+
+    /// Returns whether the packet may have changed more than the time of the last contact.
+    fn receive(&mut self, id: LinkId, bytes: &[u8]) -> bool {
+        let cx = &mut self.cx;
+        let Some(link) = cx.links.get_mut(id) else { return false };
+        link.heard_at = cx.clock.monotonic;
+        let link = *link;
+        if self.restart == Restart::Loading || !cx.has_saved_id() {
+            cx.close(id);
+            return true;
+        }
+        cx.counters.bytes_received += bytes.len() as u64;
+        let Packet { header, body } = match wire::decode(bytes) {
+            Ok(packet) => packet,
+            Err(error) => {
+                cx.refuse(&link, error);
+                return false;
+            }
+        };
+        cx.counters.received[usize::from(body.kind())] += 1;
+        if self.dropped_kind == DROP_ALL || self.dropped_kind == i64::from(body.kind()) {
+            if self.closes_on_drop {
+                cx.close(id);
+            }
+            return true;
+        }
+        if let Some(epoch) = greatest_epoch(header.as_ref(), &body)
+            .filter(|&epoch| epoch > EPOCH_JUMP_MAX.max(cx.view.current_epoch() + EPOCH_STEP_MAX))
+        {
+            cx.refuse(&link, format_args!("the epoch {epoch} is too far ahead"));
+            return false;
+        }
+        if matches!(body, Body::Ping(_) | Body::Meet(_)) {
+            self.learn_own_ip(&link, matches!(body, Body::Meet(_)));
+        }
+        let cx = &mut self.cx;
+        let sender = match &header {
+            Some(header) if joining::identify(cx, id, &link, header, &body) => header.sender,
+            Some(_) => return true,
+            None => match link.node.filter(|&node| cx.view.member(node).is_some()) {
+                Some(node) => node,
+                None => {
+                    cx.close(id);
+                    return true;
+                }
+            },
+        };
+        // Control packets overtake Pub/Sub, so the header of a published message may be out of date.
+        if let Body::Publish { sharded, channel, message } = body {
+            cx.actions.push_back(Action::Deliver { sharded, channel: channel.into(), message: message.into() });
+            if let Some(heard_at) = &mut cx.view.contact(sender).heard_at {
+                *heard_at = link.heard_at;
+            }
+            return link.node != Some(sender);
+        }
+        if let Some(header) = &header {
+            self.read(id, &link, header, &body);
+        }
+        true
+    }
+
+    fn learn_own_ip(&mut self, link: &Link, is_meet: bool) {
+        let Direction::Inbound(ip) = link.direction else { return };
+        let cx = &mut self.cx;
+        if cx.settings.endpoint.ip.is_some() || (self.has_seen_own_ip && !is_meet) {
+            return;
+        }
+        self.has_seen_own_ip = true;
+        let endpoint = &cx.view.myself().endpoint;
+        if endpoint.ip != Some(ip) {
+            cx.view.set_endpoint(cx.view.me(), Endpoint { ip: Some(ip), ..endpoint.clone() });
+            cx.notice(format!("IP address for this node updated to {ip}"));
+        }
+    }
+
+    /// Takes in a control packet of a known node.
+    fn read(&mut self, id: LinkId, link: &Link, header: &Header, body: &Body<'_>) {
+        let (cx, sender) = (&mut self.cx, header.sender);
+        cx.view.contact(sender).heard_at = Some(link.heard_at);
+        cx.view.raise_current_epoch(header.current_epoch);
+        self.publicity.set_offset(cx, sender, header.offset);
+        self.election.read_header(header);
+        let is_my_replica = header.primary == Some(cx.view.me()) && cx.view.myself().is_primary();
+        match body {
+            Body::Ping(rumors) | Body::Meet(rumors) => {
+                self.read_rumors(id, header, rumors);
+                gossip::pong(&mut self.cx, id);
+            }
+            Body::Pong(rumors) => {
+                self.read_rumors(id, header, rumors);
+                if !link.is_inbound() {
+                    failure::take_pong(&mut self.cx, sender);
+                }
+            }
+            Body::Fail(failed) => failure::take_verdict(cx, sender, *failed),
+            Body::VoteRequest => {
+                if is_my_replica {
+                    self.pause.see_election();
+                }
+                self.election.read_request(header);
+                self.voter.read_request(cx, id, header, self.restart.has_resigned());
+            }
+            Body::Vote => self.election.read_vote(header),
+            Body::Update { epoch, id, slots } => claims::read_update(cx, *id, *epoch, slots),
+            Body::StartFailover if is_my_replica => self.pause.start(cx, sender),
+            Body::StartFailover | Body::Publish { .. } | Body::Module => {}
+        }
+    }
+
+    fn read_rumors(&mut self, link: LinkId, header: &Header, rumors: &Rumors) {
+        let cx = &mut self.cx;
+        let shard = cx.view.node(header.sender).shard;
+        gossip::read_extensions(cx, header, &rumors.extensions);
+        // The gossip may introduce the primary that the header names.
+        gossip::read_gossip(cx, header.sender, &rumors.gossip);
+        claims::read_header(cx, link, header, shard);
+        self.collision.read_header(cx, header);
+    }
+}
+
+fn greatest_epoch(header: Option<&Header>, body: &Body<'_>) -> Option<u64> {
+    let updated = if let Body::Update { epoch, .. } = body { Some(*epoch) } else { None };
+    header.map(|header| header.current_epoch.max(header.config_epoch)).max(updated)
+}

@@ -1,0 +1,237 @@
+//! What all parts of the core work on: the time, the view, the links, and the queue of actions.
+
+use crate::api::{Action, Class, Counters, LinkId, LogLevel, Millis, PrimaryLink, Settings};
+use crate::blacklist::Blacklist;
+use crate::links::{Direction, Link, Links};
+use crate::mutants::{Mutant, breaks};
+use crate::node::{Node, order_ports};
+use crate::saving::Saving;
+use crate::sets::intersection;
+use crate::view::View;
+use crate::wire::{self, Body, Flags, Header, NodeId};
+use alloc::collections::VecDeque;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use base::rng::Rng;
+use base::slots::SlotSet;
+use core::fmt::Display;
+
+/// Longer periods in the options are cut to about 35 years, so that no sum of times overflows.
+const PERIOD_MAX_MS: u64 = 1 << 40;
+/// The first wait between two attempts to connect.
+const RECONNECT_MS: u64 = 100;
+
+/// The source of ids and random delays.
+#[derive(Debug)]
+pub struct Chance([Rng; 4]);
+
+impl Chance {
+    pub fn new(entropy: [u8; 32]) -> Self {
+        Self(core::array::from_fn(|at| Rng::new(u64::from_le_bytes(entropy.as_chunks().0[at]))))
+    }
+
+    /// Each generator has a 64-bit seed, so an id takes its bits from several.
+    pub fn id(&mut self) -> NodeId {
+        NodeId::from_random(core::array::from_fn(|at| (self.0[at % 4].next_u64() >> 56) as u8))
+    }
+
+    /// A number below `limit`, or 0.
+    pub fn below(&mut self, limit: u64) -> u64 {
+        self.0[0].below(limit.max(1))
+    }
+}
+
+#[derive(Debug)]
+pub struct Context {
+    pub clock: Millis,
+    pub settings: Settings,
+    pub chance: Chance,
+    pub view: View,
+    pub saving: Saving,
+    pub links: Links,
+    pub blacklist: Blacklist,
+    pub counters: Counters,
+    pub actions: VecDeque<Action>,
+    /// The earliest moment that some part waits for.
+    pub deadline: Option<u64>,
+    pub primary_link: PrimaryLink,
+    pub is_down: bool,
+    /// The final offset, while a manual failover pauses this primary.
+    pub paused_at: Option<u64>,
+    /// Whether this node has moved to another shard, and the driver has not been told yet.
+    pub has_foreign_data: bool,
+    /// Slots whose keys the driver has yet to be told to delete.
+    pub slots_to_drop: Option<SlotSet>,
+}
+
+impl Context {
+    pub fn now(&self) -> u64 {
+        self.clock.monotonic
+    }
+
+    pub fn node_timeout(&self) -> u64 {
+        self.settings.node_timeout_ms.clamp(2, PERIOD_MAX_MS)
+    }
+
+    pub fn ping_interval(&self) -> u64 {
+        match self.settings.ping_interval_ms {
+            0 => self.node_timeout() / 2,
+            interval => interval.min(PERIOD_MAX_MS),
+        }
+    }
+
+    pub fn manual_failover_timeout(&self) -> u64 {
+        self.settings.manual_failover_timeout_ms.min(PERIOD_MAX_MS)
+    }
+
+    /// Whether the moment has come. If not, the core is woken at that moment.
+    pub fn is_due(&mut self, moment: u64) -> bool {
+        let is_due = moment <= self.now();
+        if !is_due {
+            self.deadline = Some(self.deadline.map_or(moment, |deadline| deadline.min(moment)));
+        }
+        is_due
+    }
+
+    pub fn log(&mut self, level: LogLevel, text: String) {
+        self.actions.push_back(Action::Log { level, text });
+    }
+
+    pub fn notice(&mut self, text: impl Into<String>) {
+        self.log(LogLevel::Notice, text.into());
+    }
+
+    pub fn warn(&mut self, text: impl Into<String>) {
+        self.log(LogLevel::Warning, text.into());
+    }
+
+    /// A node's name in the log.
+    pub fn name(&self, id: NodeId) -> String {
+        self.view.node(id).name()
+    }
+
+    /// Counts bad input, and logs a peer's first.
+    pub fn refuse(&mut self, link: &Link, cause: impl Display) {
+        self.counters.refused += 1;
+        if self.links.should_report(link, self.clock.monotonic) {
+            let ip = link.peer_ip;
+            self.warn(format!(
+                "Refused input on the cluster bus from {ip}: {cause}. More from this peer is only counted."
+            ));
+        }
+    }
+
+    /// The epoch and the slots that this primary may show: those that it has both in memory and on the disk.
+    pub fn my_claim(&self) -> (u64, SlotSet) {
+        let myself = self.view.myself();
+        match self.saving.standing(myself.id) {
+            _ if breaks(Mutant::ClaimsBeforeSave) => (myself.epoch, myself.slots().clone()),
+            Some(saved) => (saved.config_epoch.min(myself.epoch), intersection(&saved.slots, myself.slots())),
+            None => (0, SlotSet::default()),
+        }
+    }
+
+    /// Whether this node may show its id.
+    pub fn has_saved_id(&self) -> bool {
+        self.saving.standing(self.view.me()).is_some()
+    }
+
+    pub fn header(&self) -> Header {
+        let myself = self.view.myself();
+        let (config_epoch, slots) = match self.view.my_primary() {
+            Some(primary) => (primary.epoch, primary.slots().clone()),
+            None => self.my_claim(),
+        };
+        let endpoint = &myself.endpoint;
+        let (port, other_port) = order_ports(self.settings.tls_cluster, (endpoint.tcp_port, endpoint.tls_port));
+        Header {
+            port,
+            other_port,
+            bus_port: endpoint.bus_port,
+            current_epoch: self.saving.standing(myself.id).map_or(0, |saved| saved.current_epoch),
+            config_epoch,
+            offset: self.paused_at.unwrap_or(myself.offset),
+            sender: myself.id,
+            slots,
+            primary: myself.primary(),
+            ip: self.settings.endpoint.ip,
+            flags: myself.flags(true).with(Flags::EXTENSIONS).with(Flags::LIGHT_PUBLISH),
+            is_down: self.is_down,
+            is_paused: self.paused_at.is_some(),
+            forces_vote: false,
+            knows_extensions: true,
+        }
+    }
+
+    /// The open outbound link to a node.
+    pub fn link_to(&self, node: &Node) -> Option<LinkId> {
+        node.contact.outbound.filter(|&id| self.links.get(id).is_some_and(|link| link.direction == Direction::Outbound))
+    }
+
+    /// The open outbound links to the peers that `is_wanted` chooses.
+    pub fn links_to(&self, is_wanted: impl Fn(&Node) -> bool) -> Vec<LinkId> {
+        self.view.peers().filter(|node| is_wanted(node)).filter_map(|node| self.link_to(node)).collect()
+    }
+
+    /// Sends one packet on several links. Without a header it is a light one.
+    pub fn send_with(&mut self, links: &[LinkId], header: Option<&Header>, body: &Body<'_>) {
+        if links.is_empty() || !self.has_saved_id() {
+            return;
+        }
+        let bytes: Arc<[u8]> = wire::encode(header, body).into();
+        let class = if matches!(body, Body::Publish { .. }) { Class::PubSub } else { Class::Control };
+        for &id in links {
+            let Some(link) = self.links.get_mut(id) else { continue };
+            // A peer that connects back knows this node, and so binds the link to it with the next full header.
+            link.is_introduced = link.is_introduced
+                || link.node.and_then(|id| self.view.get(id)).is_some_and(|node| node.contact.inbound.is_some());
+            self.counters.sent[usize::from(body.kind())] += 1;
+            self.counters.bytes_sent += bytes.len() as u64;
+            self.actions.push_back(Action::Send { link: id, bytes: bytes.clone(), class });
+        }
+    }
+
+    pub fn send(&mut self, links: &[LinkId], body: &Body<'_>) {
+        self.send_with(links, Some(&self.header()), body);
+    }
+
+    pub fn broadcast(&mut self, body: &Body<'_>) {
+        self.send(&self.links_to(|_| true), body);
+    }
+
+    pub fn close(&mut self, id: LinkId) {
+        if self.forget_link(id).is_some() {
+            self.actions.push_back(Action::Close(id));
+        }
+    }
+
+    pub fn close_links_of(&mut self, id: NodeId) {
+        let contact = &self.view.node(id).contact;
+        [contact.outbound, contact.inbound].into_iter().flatten().for_each(|link| self.close(link));
+    }
+
+    /// Forgets a link that is closed. The first attempt to replace an outbound link that has worked follows at once.
+    pub fn forget_link(&mut self, id: LinkId) -> Option<Link> {
+        let link = self.links.remove(id)?;
+        let longest_wait = (self.node_timeout() / 4).clamp(RECONNECT_MS, 1000);
+        if let Some(node) = link.node {
+            let contact = self.view.contact(node);
+            if link.is_inbound() {
+                contact.inbound = None;
+            } else {
+                contact.outbound = None;
+                contact.connect_at =
+                    link.created_at + (RECONNECT_MS << contact.failed_connects.min(4)).min(longest_wait);
+                contact.failed_connects = contact.failed_connects.saturating_add(1);
+            }
+        }
+        Some(link)
+    }
+
+    pub fn remove_node(&mut self, id: NodeId) {
+        self.close_links_of(id);
+        self.view.remove(id);
+    }
+}

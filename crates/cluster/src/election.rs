@@ -1,0 +1,342 @@
+//! A replica's way to become primary: after a failure, or by `CLUSTER FAILOVER`.
+//!
+//! ```text
+//!   Idle ─► Waiting ─────────► Saving ────────► Asking ─────────► Won ───────────────► primary
+//!           for better         a new epoch      for a majority    until the file says
+//!           replicas  ▲                           │               "primary"
+//!                     └─── expired or overtaken ──┘
+//! ```
+//! The best replica asks as soon as it knows the offsets of the others. It needs no delay for the news of the failure to spread,
+//! because it sends FAIL ahead of its request.
+
+use crate::api::{LinkId, PrimaryLink};
+use crate::context::Context;
+use crate::gossip;
+use crate::mutants::{Mutant, breaks};
+use crate::node::{Health, Node};
+use crate::wire::{Body, Header, NodeId};
+use alloc::collections::BTreeSet;
+use alloc::format;
+
+/// How long a candidate waits for the offsets of the other replicas.
+const OFFSETS_WAIT_MS: u64 = 500;
+/// The delay for each better replica. A Redis replica of rank 0 asks up to 1.1 s after the failure.
+const RANK_DELAY_MS: u64 = 1200;
+/// A failure is passed on only while it is this recent; the voters may have cleared an older one.
+const FRESH_FAILURE_MS: u64 = 100;
+
+/// The argument of `CLUSTER FAILOVER`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    Plain,
+    Force,
+    Takeover,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Manual {
+    ends_at: u64,
+    /// The offset at which the primary has paused.
+    final_offset: Option<u64>,
+    may_start: bool,
+}
+
+#[derive(Clone, Debug)]
+struct Ballot {
+    epoch: u64,
+    asked_at: u64,
+    /// The primary's config epoch in the request.
+    claim_epoch: u64,
+    votes: BTreeSet<NodeId>,
+    /// Whether another candidate has asked in the same epoch.
+    is_contested: bool,
+    jitter: u64,
+}
+
+#[derive(Clone, Debug, Default)]
+enum Phase {
+    #[default]
+    Idle,
+    /// The data is too old, and the log says so.
+    Barred,
+    Waiting {
+        since: u64,
+        not_before: u64,
+    },
+    Saving {
+        epoch: u64,
+        revision: u64,
+    },
+    Asking(Ballot),
+    Won {
+        epoch: u64,
+        revision: u64,
+    },
+}
+
+#[derive(Debug, Default)]
+pub struct Election {
+    /// The primary that all other fields are about.
+    primary: Option<NodeId>,
+    phase: Phase,
+    attempts: u32,
+    manual: Option<Manual>,
+}
+
+impl Election {
+    /// The epoch with which the file has to name this node as primary.
+    pub fn won_epoch(&self) -> Option<u64> {
+        if let Phase::Won { epoch, .. } = self.phase { Some(epoch) } else { None }
+    }
+
+    /// Whether a change of the offset can move the election on.
+    pub fn waits_for_offset(&self) -> bool {
+        self.manual.is_some()
+    }
+
+    /// Starts `CLUSTER FAILOVER` on a replica whose primary is known.
+    pub fn start_manual(&mut self, cx: &mut Context, mode: Mode) {
+        if self.won_epoch().is_some() {
+            return;
+        }
+        let ends_at = cx.now() + cx.manual_failover_timeout();
+        let manual = Some(Manual { ends_at, final_offset: None, may_start: mode != Mode::Plain });
+        *self = Self { primary: cx.view.myself().primary(), phase: Phase::Idle, attempts: 0, manual };
+        match mode {
+            Mode::Plain => {
+                cx.notice("Manual failover user request accepted.");
+                cx.send(&cx.links_to(|node| Some(node.id) == self.primary), &Body::StartFailover);
+            }
+            Mode::Force => cx.notice("Forced failover user request accepted."),
+            Mode::Takeover => {
+                cx.notice("Taking over the primary (user request).");
+                self.manual = None;
+                self.phase = Phase::Won { epoch: cx.view.next_epoch(), revision: cx.view.touch() };
+            }
+        }
+    }
+
+    pub fn read_header(&mut self, header: &Header) {
+        if let Some(manual) = self.manual.as_mut().filter(|_| header.is_paused && Some(header.sender) == self.primary) {
+            manual.final_offset = Some(header.offset);
+        }
+    }
+
+    pub fn read_vote(&mut self, header: &Header) {
+        if let Phase::Asking(ballot) = &mut self.phase
+            && header.current_epoch == ballot.epoch
+        {
+            ballot.votes.insert(header.sender);
+        }
+    }
+
+    pub fn read_request(&mut self, header: &Header) {
+        if let Phase::Asking(ballot) = &mut self.phase {
+            ballot.is_contested |= header.current_epoch == ballot.epoch;
+        }
+    }
+
+    /// Repeats the request on a new link, since the old one may have lost it.
+    pub fn ask_again(&self, cx: &mut Context, link: LinkId, id: NodeId) {
+        if let Phase::Asking(ballot) = &self.phase
+            && !ballot.votes.contains(&id)
+        {
+            self.ask(cx, &[link], ballot.epoch);
+        }
+    }
+
+    fn ask(&self, cx: &mut Context, links: &[LinkId], epoch: u64) {
+        let header = Header { current_epoch: epoch, forces_vote: self.is_manual(), ..cx.header() };
+        cx.send_with(links, Some(&header), &Body::VoteRequest);
+    }
+
+    fn is_manual(&self) -> bool {
+        self.manual.is_some_and(|manual| manual.may_start)
+    }
+
+    /// A save of this revision has failed. A winner that cannot save leaves the shard to another replica.
+    pub fn lose_victory(&mut self, cx: &mut Context, failed: u64) {
+        if matches!(self.phase, Phase::Won { revision, .. } if revision <= failed) {
+            cx.warn("Giving up the failover, because the cluster configuration could not be saved.");
+            self.start_over(cx);
+        }
+    }
+
+    fn start_over(&mut self, cx: &mut Context) {
+        if self.won_epoch().is_some() {
+            // The file may already name this node as primary.
+            cx.view.touch();
+        }
+        *self = Self { primary: cx.view.myself().primary(), ..Self::default() };
+    }
+
+    pub fn settle(&mut self, cx: &mut Context) {
+        if self.primary != cx.view.myself().primary() {
+            self.start_over(cx);
+        }
+        let Some(primary) = self.primary else { return };
+        self.settle_manual(cx);
+        while self.step(cx, primary) {}
+    }
+
+    fn settle_manual(&mut self, cx: &mut Context) {
+        let Some(manual) = &mut self.manual else { return };
+        let is_in_step = |offset| offset == cx.view.myself().offset || breaks(Mutant::FailsOverBehind);
+        if !manual.may_start && manual.final_offset.is_some_and(is_in_step) {
+            cx.notice("All primary replication stream processed, manual failover can start.");
+            manual.may_start = true;
+            if !matches!(self.phase, Phase::Won { .. }) {
+                self.phase = Phase::Idle;
+            }
+        }
+        // The primary is about to take writes again, so even a victory comes too late.
+        if cx.is_due(manual.ends_at) {
+            cx.warn("Manual failover timed out.");
+            self.start_over(cx);
+        }
+    }
+
+    /// Returns whether the phase has changed.
+    fn step(&mut self, cx: &mut Context, primary: NodeId) -> bool {
+        if self.won_epoch().is_none() && !self.may_stand(cx, primary) {
+            return false;
+        }
+        let next = match &self.phase {
+            Phase::Idle | Phase::Barred => Some(self.begin(cx, primary, 0)),
+            &Phase::Waiting { since, not_before } => {
+                let starts_at =
+                    if self.is_manual() { not_before } else { start_time(cx, primary, since).max(not_before) };
+                cx.is_due(starts_at).then(|| {
+                    cx.saving.hurry();
+                    Phase::Saving { epoch: cx.view.next_epoch(), revision: cx.view.touch() }
+                })
+            }
+            &Phase::Saving { epoch, revision } => {
+                (cx.saving.has(revision) || breaks(Mutant::AsksBeforeSave)).then(|| {
+                    cx.notice(format!("Starting a failover election for epoch {epoch}."));
+                    self.ask(cx, &cx.links_to(|_| true), epoch);
+                    let (claim_epoch, jitter) = (cx.view.node(primary).epoch, cx.chance.below(2 * short_delay(cx)));
+                    let votes = BTreeSet::new();
+                    Phase::Asking(Ballot { epoch, asked_at: cx.now(), claim_epoch, votes, is_contested: false, jitter })
+                })
+            }
+            Phase::Asking(ballot) => self.count(cx, primary, ballot),
+            &Phase::Won { epoch, revision } => {
+                if cx.view.node(primary).epoch > epoch {
+                    self.start_over(cx);
+                    return true;
+                }
+                if cx.saving.has(revision) {
+                    cx.notice(format!(
+                        "Failover completed: this node replaces {} with configEpoch {epoch}.",
+                        cx.name(primary)
+                    ));
+                    cx.view.promote_myself(epoch);
+                    *self = Self::default();
+                }
+                None
+            }
+        };
+        let Some(next) = next else { return false };
+        self.attempts = self.attempts.saturating_add(u32::from(matches!(next, Phase::Asking(_))));
+        self.phase = next;
+        true
+    }
+
+    fn may_stand(&mut self, cx: &mut Context, primary: NodeId) -> bool {
+        if self.is_manual() {
+            return true;
+        }
+        if !cx.view.node(primary).is_failed() || cx.settings.replica_no_failover {
+            (self.phase, self.attempts) = (Phase::Idle, 0);
+            return false;
+        }
+        let is_too_old = is_data_too_old(cx);
+        if is_too_old && !matches!(core::mem::replace(&mut self.phase, Phase::Barred), Phase::Barred) {
+            cx.warn(
+                "Currently unable to failover: Disconnected from primary for longer than allowed. \
+                 Please check the 'cluster-replica-validity-factor' configuration option.",
+            );
+        }
+        !is_too_old
+    }
+
+    fn begin(&self, cx: &mut Context, primary: NodeId, delay: u64) -> Phase {
+        let (now, offset) = (cx.now(), cx.view.myself().offset);
+        let (mut rank, mut wait) = (0, delay);
+        if !self.is_manual() {
+            if matches!(cx.view.node(primary).health, Health::Failed(at) if now <= at + FRESH_FAILURE_MS) {
+                cx.send(&cx.links_to(Node::is_voter), &Body::Fail(primary));
+            }
+            gossip::ping_all(cx, |node| node.primary() == Some(primary));
+            (rank, wait) = (self::rank(cx, primary), delay.max(start_time(cx, primary, now) - now));
+        }
+        cx.notice(format!("Start of election delayed for {wait} milliseconds (rank #{rank}, offset {offset})."));
+        Phase::Waiting { since: now, not_before: now + delay }
+    }
+
+    fn count(&self, cx: &mut Context, primary: NodeId, ballot: &Ballot) -> Option<Phase> {
+        let votes = ballot.votes.iter().filter(|&&id| cx.view.get(id).is_some_and(Node::is_voter)).count();
+        let needed = cx.view.majority() - usize::from(breaks(Mutant::WinsWithoutMajority));
+        let final_offset =
+            self.manual.and_then(|manual| manual.final_offset).filter(|_| !breaks(Mutant::FailsOverBehind));
+        let is_in_step = final_offset.is_none_or(|offset| offset <= cx.view.myself().offset);
+        let claim_epoch = cx.view.node(primary).epoch;
+        if votes >= needed.max(1) && is_in_step && claim_epoch < ballot.epoch {
+            cx.notice("Failover election won: I'm the new primary.");
+            cx.saving.hurry();
+            return Some(Phase::Won { epoch: ballot.epoch, revision: cx.view.touch() });
+        }
+        let limit = (2 * cx.node_timeout()).max(2000);
+        if cx.is_due(ballot.asked_at + limit) {
+            cx.notice(format!(
+                "Currently unable to failover: Failover attempt expired with {votes} of {needed} votes."
+            ));
+            // The voters' memory of this attempt has to end first.
+            let delay = 250 + cx.chance.below(500);
+            return Some(self.begin(cx, primary, delay));
+        }
+        // Votes are denied in silence. These signs show that waiting for the limit is useless; the growing wait ends a duel.
+        let is_overtaken =
+            ballot.is_contested || cx.view.current_epoch() > ballot.epoch || claim_epoch > ballot.claim_epoch;
+        let patience = (short_delay(cx) + ballot.jitter) << self.attempts.min(10);
+        (is_overtaken && cx.is_due(ballot.asked_at + patience)).then(|| self.begin(cx, primary, 0))
+    }
+}
+
+/// About the time that one election takes.
+fn short_delay(cx: &Context) -> u64 {
+    (cx.node_timeout() / 30).clamp(30, 500)
+}
+
+/// The other replicas that could win.
+fn rivals(cx: &Context, primary: NodeId) -> impl Iterator<Item = &Node> {
+    cx.view.replicas_of(primary).filter(|node| node.id != cx.view.me() && node.is_reachable() && !node.no_failover)
+}
+
+/// The number of rivals with more data, or with as much and a smaller id.
+fn rank(cx: &Context, primary: NodeId) -> u64 {
+    let myself = cx.view.myself();
+    rivals(cx, primary).filter(|node| (node.offset, myself.id) > (myself.offset, node.id)).count() as u64
+}
+
+fn start_time(cx: &Context, primary: NodeId, since: u64) -> u64 {
+    let knows_offsets = rivals(cx, primary).all(|node| node.contact.heard_at >= Some(since));
+    // Shards that fail together take turns, so that they do not split the votes of one epoch.
+    let earlier_shards = cx.view.voters().filter(|node| node.is_failed() && node.id < primary).count() as u64;
+    let wait = if knows_offsets { 0 } else { OFFSETS_WAIT_MS };
+    since + wait + rank(cx, primary) * RANK_DELAY_MS + earlier_shards * short_delay(cx)
+}
+
+fn is_data_too_old(cx: &Context) -> bool {
+    let factor = cx.settings.replica_validity_factor;
+    // The node timeout passes before any election, so it does not count.
+    let limit =
+        factor.saturating_add(1).saturating_mul(cx.node_timeout()).saturating_add(cx.settings.replica_ping_period_ms);
+    factor != 0
+        && match cx.primary_link {
+            PrimaryLink::NeverUp => true,
+            PrimaryLink::Up => false,
+            PrimaryLink::DownSince(moment) => cx.now().saturating_sub(moment) > limit,
+        }
+}

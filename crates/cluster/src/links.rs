@@ -1,0 +1,81 @@
+//! The connections of the bus, and the peers that have been reported for bad input.
+
+use crate::api::LinkId;
+use crate::wire::NodeId;
+use alloc::collections::BTreeMap;
+use core::net::IpAddr;
+
+/// How many peers are remembered as reported, and for how long.
+const REPORTED_MAX: usize = 256;
+const REPORTED_FOR_MS: u64 = 3_600_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    /// This node has asked for the link, and it is not open yet.
+    Connecting,
+    Outbound,
+    /// The peer has opened the link to this local address.
+    Inbound(IpAddr),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Link {
+    pub direction: Direction,
+    pub peer_ip: IpAddr,
+    /// The node at the other end. An inbound link has none until a packet names a known sender.
+    pub node: Option<NodeId>,
+    pub created_at: u64,
+    pub heard_at: u64,
+    /// Whether the peer can tell who is at this end. It closes a link that brings a light header before that.
+    pub is_introduced: bool,
+}
+
+impl Link {
+    pub fn is_inbound(&self) -> bool {
+        matches!(self.direction, Direction::Inbound(_))
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct Links {
+    links: BTreeMap<LinkId, Link>,
+    count: u64,
+    reported: BTreeMap<(IpAddr, Option<NodeId>), u64>,
+}
+
+impl Links {
+    pub fn add(&mut self, direction: Direction, peer_ip: IpAddr, node: Option<NodeId>, now: u64) -> LinkId {
+        self.count += 1;
+        let id = LinkId(self.count);
+        self.links.insert(id, Link { direction, peer_ip, node, created_at: now, heard_at: now, is_introduced: false });
+        id
+    }
+
+    pub fn get(&self, id: LinkId) -> Option<&Link> {
+        self.links.get(&id)
+    }
+
+    pub fn get_mut(&mut self, id: LinkId) -> Option<&mut Link> {
+        self.links.get_mut(&id)
+    }
+
+    pub fn remove(&mut self, id: LinkId) -> Option<Link> {
+        self.links.remove(&id)
+    }
+
+    /// The inbound links that belong to no node.
+    pub fn of_strangers(&self) -> impl Iterator<Item = (LinkId, &Link)> {
+        self.links.iter().filter(|(_, link)| link.node.is_none()).map(|(&id, link)| (id, link))
+    }
+
+    /// Whether bad input on this link is the peer's first for a long time, and so worth a line in the log.
+    pub fn should_report(&mut self, link: &Link, now: u64) -> bool {
+        self.reported.retain(|_, at| now < *at + REPORTED_FOR_MS);
+        let peer = (link.peer_ip, link.node);
+        let is_new = self.reported.len() < REPORTED_MAX && !self.reported.contains_key(&peer);
+        if is_new {
+            self.reported.insert(peer, now);
+        }
+        is_new
+    }
+}

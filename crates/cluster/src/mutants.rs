@@ -1,0 +1,72 @@
+//! Rules that a test can break on purpose, to show that the simulator notices. Without the feature `mutants` no rule can be broken.
+
+/// A broken rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mutant {
+    /// A vote leaves before it is saved.
+    VotesBeforeSave,
+    /// A primary votes twice in an epoch.
+    VotesTwice,
+    /// A restart forgets the last vote.
+    ForgetsVote,
+    /// A primary votes for a candidate whose slots have a newer owner.
+    VotesForStaleClaim,
+    /// A candidate asks for votes before its epoch is saved.
+    AsksBeforeSave,
+    /// A header shows slots and an epoch that are not saved.
+    ClaimsBeforeSave,
+    /// A candidate wins with one vote too few.
+    WinsWithoutMajority,
+    /// A claim takes slots from an owner with a greater epoch.
+    IgnoresEpochOfOwner,
+    /// Equal epochs stay equal.
+    IgnoresCollision,
+    /// A primary resolves a collision without confirming that it still is one.
+    ResolvesCollisionAtOnce,
+    /// A manual failover does not wait for the primary's offset.
+    FailsOverBehind,
+    /// The pause of a failed manual failover goes on.
+    StaysPaused,
+    /// A primary that restarts empty serves its replicas.
+    ServesEmpty,
+    /// Gossip brings a forgotten node back.
+    IgnoresBlacklist,
+}
+
+/// Whether this rule is broken now.
+#[cfg(not(feature = "mutants"))]
+#[inline(always)]
+pub const fn breaks(_rule: Mutant) -> bool {
+    false
+}
+
+#[cfg(feature = "mutants")]
+pub use chosen::breaks;
+#[cfg(feature = "mutants")]
+pub use chosen::with;
+
+#[cfg(feature = "mutants")]
+mod chosen {
+    extern crate std;
+
+    use super::Mutant;
+    use core::cell::Cell;
+
+    std::thread_local! {
+        static CHOSEN: Cell<Option<Mutant>> = const { Cell::new(None) };
+    }
+
+    /// Whether this rule is broken now.
+    #[inline]
+    pub fn breaks(rule: Mutant) -> bool {
+        CHOSEN.get() == Some(rule)
+    }
+
+    /// Runs something on this thread with a rule broken.
+    pub fn with<T>(rule: Mutant, run: impl FnOnce() -> T) -> T {
+        CHOSEN.set(Some(rule));
+        let result = run();
+        CHOSEN.set(None);
+        result
+    }
+}

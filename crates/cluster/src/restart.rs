@@ -1,0 +1,96 @@
+//! The start: which keys a primary keeps, and whether it stands back because it has lost its data.
+//!
+//! A primary that restarts empty before anybody calls it failed would make its replicas copy the emptiness. So it serves neither
+//! clients nor replicas until it has heard from them. If one has data, the primary sends FAIL about itself, which starts an ordinary
+//! election, also among Redis and Valkey nodes.
+
+use crate::context::Context;
+use crate::mutants::{Mutant, breaks};
+use crate::node::Node;
+use crate::sets::{difference, union};
+use crate::wire::Body;
+use alloc::format;
+use base::slots::SlotSet;
+
+/// How often FAIL is repeated, for the nodes that had no link yet.
+const REPEAT_MS: u64 = 200;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Restart {
+    #[default]
+    Loading,
+    /// The node is an empty primary and waits to hear whether a replica has data.
+    Listening,
+    /// A replica has data.
+    Resigned {
+        gives_up_at: u64,
+        tell_at: u64,
+    },
+    Done,
+}
+
+impl Restart {
+    pub fn finish_loading(&mut self, cx: &mut Context, slots_with_keys: &SlotSet) {
+        let myself = cx.view.myself();
+        let is_empty = slots_with_keys.is_empty() && myself.offset == 0;
+        *self = if is_empty && !breaks(Mutant::ServesEmpty) { Self::Listening } else { Self::Done };
+        if myself.is_primary() {
+            reconcile(cx, slots_with_keys);
+        }
+    }
+
+    pub fn has_resigned(self) -> bool {
+        matches!(self, Self::Resigned { .. })
+    }
+
+    pub fn settle(&mut self, cx: &mut Context) {
+        if matches!(self, Self::Loading | Self::Done) {
+            return;
+        }
+        let me = cx.view.me();
+        let heirs = || cx.view.replicas_of(me).filter(|node| node.is_reachable() && !node.no_failover);
+        let heir = heirs().find(|node| node.offset > 0).map(Node::name);
+        let has_heard_all = heirs().all(|node| node.contact.heard_at.is_some());
+        if !cx.view.myself().is_voter() || (heir.is_none() && has_heard_all) {
+            *self = Self::Done;
+            return;
+        }
+        if let Some(heir) = heir.filter(|_| !self.has_resigned()) {
+            cx.warn(format!(
+                "This primary has restarted without data, and its replica {heir} has data: standing back."
+            ));
+            *self = Self::Resigned { gives_up_at: cx.now() + (4 * cx.node_timeout()).max(10_000), tell_at: 0 };
+        }
+        let Self::Resigned { gives_up_at, tell_at } = self else { return };
+        if cx.is_due(*gives_up_at) {
+            cx.warn(
+                "No replica has taken over. This primary now serves its empty data, and its replicas will copy that.",
+            );
+            *self = Self::Done;
+        } else if cx.is_due(*tell_at) {
+            cx.broadcast(&Body::Fail(me));
+            *tell_at = cx.now() + REPEAT_MS;
+            cx.is_due(*tell_at);
+        }
+    }
+}
+
+/// A primary takes the unassigned slots in which it has keys, and deletes its keys in the slots of other nodes.
+fn reconcile(cx: &mut Context, slots_with_keys: &SlotSet) {
+    let importing: SlotSet = cx.view.importing().map(|(slot, _)| slot).collect();
+    let stray = difference(slots_with_keys, &union(cx.view.myself().slots(), &importing));
+    let unassigned = cx.view.voters().fold(stray.clone(), |rest, node| difference(&rest, node.slots()));
+    let foreign = difference(&stray, &unassigned);
+    if let Some(first) = unassigned.iter().next() {
+        let count = unassigned.len();
+        cx.notice(format!(
+            "I have keys for {count} unassigned slots, from slot {first} on. Taking responsibility for them."
+        ));
+        cx.view.assign(&unassigned, Some(cx.view.me()));
+    }
+    if let Some(first) = foreign.iter().next() {
+        let count = foreign.len();
+        cx.warn(format!("I have keys for {count} slots of other nodes, from slot {first} on. Deleting those keys."));
+        cx.slots_to_drop = Some(foreign.clone());
+    }
+}

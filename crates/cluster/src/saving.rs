@@ -1,0 +1,89 @@
+//! Which revision of the view is on the disk, and what that allows this node to say.
+//!
+//! A node that shows a vote, an epoch or a claim and then forgets it in a crash may contradict it later. So packets are built from the
+//! [`Standing`] of the last successful save. While saves fail the node keeps serving and gossiping with that standing; it gives no vote,
+//! wins no election and claims nothing new.
+
+use crate::api::SaveId;
+use crate::view::View;
+use crate::wire::NodeId;
+use base::slots::SlotSet;
+
+/// A failed save is tried again after this long.
+const RETRY_MS: u64 = 1000;
+
+/// What a file says about this node itself.
+#[derive(Clone, Debug)]
+pub struct Standing {
+    pub id: NodeId,
+    pub current_epoch: u64,
+    pub config_epoch: u64,
+    pub slots: SlotSet,
+}
+
+impl Standing {
+    pub fn of(view: &View) -> Self {
+        let myself = view.myself();
+        let config_epoch = if myself.is_replica() { 0 } else { myself.epoch() };
+        Self { id: view.me(), current_epoch: view.current_epoch(), config_epoch, slots: myself.slots().clone() }
+    }
+}
+
+#[derive(Debug)]
+pub struct Saving {
+    /// The revision on the disk.
+    revision: u64,
+    standing: Option<Standing>,
+    /// The save under way. Its id is the number of saves before it.
+    under_way: Option<(u64, Standing)>,
+    finished: u64,
+    retry_at: u64,
+    is_failing: bool,
+}
+
+impl Saving {
+    pub fn new(standing: Option<Standing>) -> Self {
+        Self { revision: 0, standing, under_way: None, finished: 0, retry_at: 0, is_failing: false }
+    }
+
+    /// The standing on the disk, if the disk has this id.
+    pub fn standing(&self, id: NodeId) -> Option<&Standing> {
+        self.standing.as_ref().filter(|standing| standing.id == id)
+    }
+
+    pub fn has(&self, revision: u64) -> bool {
+        self.revision >= revision
+    }
+
+    pub fn is_failing(&self) -> bool {
+        self.is_failing
+    }
+
+    /// When a save of this revision may begin; `None` if none is needed or one is under way.
+    pub fn due_at(&self, revision: u64) -> Option<u64> {
+        (!self.has(revision) && self.under_way.is_none()).then_some(self.retry_at)
+    }
+
+    /// Somebody waits for the next save, so it does not wait for the time of a retry.
+    pub fn hurry(&mut self) {
+        self.retry_at = 0;
+    }
+
+    pub fn begin(&mut self, revision: u64, standing: Standing) -> SaveId {
+        self.under_way = Some((revision, standing));
+        SaveId(self.finished)
+    }
+
+    /// Returns the revision that the save had, unless the id is not that of the save under way.
+    pub fn finish(&mut self, id: SaveId, has_succeeded: bool, now: u64) -> Option<u64> {
+        let (revision, standing) = self.under_way.take_if(|_| id.0 == self.finished)?;
+        self.finished += 1;
+        self.is_failing = !has_succeeded;
+        if has_succeeded {
+            (self.revision, self.standing) = (revision, Some(standing));
+        } else {
+            self.retry_at = now + RETRY_MS;
+        }
+        Some(revision)
+    }
+}

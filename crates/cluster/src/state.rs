@@ -1,0 +1,92 @@
+//! The cluster state: whether this node serves keys.
+
+use crate::context::Context;
+use crate::node::Node;
+use alloc::format;
+use base::slots::SLOTS;
+use core::fmt;
+
+/// A primary waits this long after its start, so that it hears of a successor before it takes a write.
+const START_DELAY_MS: u64 = 2000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outage {
+    Unassigned(usize),
+    FailedOwner(u16),
+    Minority,
+    /// The node has not heard from a majority since its start.
+    Unheard,
+    StandsBack,
+}
+
+impl fmt::Display for Outage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unassigned(count) => write!(f, "{count} slots have no owner"),
+            Self::FailedOwner(slot) => write!(f, "the owner of slot {slot} has failed"),
+            Self::Minority | Self::Unheard => f.write_str("this node reaches no majority of the primaries"),
+            Self::StandsBack => f.write_str("this primary has restarted without data"),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct State {
+    /// A primary stays down until this moment.
+    writable_at: u64,
+    is_in_minority: bool,
+}
+
+impl State {
+    pub fn start(&mut self, now: u64) {
+        self.writable_at = now + START_DELAY_MS;
+    }
+
+    pub fn settle(&mut self, cx: &mut Context, stands_back: bool) {
+        let outage = outage(cx, stands_back);
+        // The majority may have replaced this primary, and gets time to say so.
+        if core::mem::replace(&mut self.is_in_minority, outage == Some(Outage::Minority)) {
+            self.writable_at = self.writable_at.max(cx.now() + cx.node_timeout().clamp(500, 5000));
+        }
+        if cx.view.myself().is_replica() {
+            self.writable_at = 0;
+        }
+        match outage {
+            Some(outage) if !cx.is_down => {
+                cx.is_down = true;
+                cx.warn(format!("Cluster state changed: fail ({outage})"));
+            }
+            None if cx.is_down && cx.is_due(self.writable_at) => {
+                cx.is_down = false;
+                cx.notice("Cluster state changed: ok");
+            }
+            Some(_) | None => {}
+        }
+    }
+}
+
+fn outage(cx: &Context, stands_back: bool) -> Option<Outage> {
+    let (mut size, mut reachable, mut heard, mut assigned) = (0, 0, 0, 0);
+    for node in cx.view.voters() {
+        size += 1;
+        assigned += node.owned.count();
+        reachable += usize::from(node.is_reachable());
+        heard += usize::from(node.contact.heard_at.is_some() || node.id == cx.view.me());
+    }
+    let failed_slot = |node: &Node| node.is_failed().then(|| node.slots().iter().next()).flatten();
+    if size == 0 {
+        Some(Outage::Unassigned(SLOTS))
+    } else if reachable <= size / 2 {
+        Some(Outage::Minority)
+    } else if heard <= size / 2 {
+        Some(Outage::Unheard)
+    } else if stands_back {
+        Some(Outage::StandsBack)
+    } else if !cx.settings.require_full_coverage {
+        None
+    } else if assigned < SLOTS {
+        Some(Outage::Unassigned(SLOTS - assigned))
+    } else {
+        cx.view.voters().find_map(failed_slot).map(Outage::FailedOwner)
+    }
+}

@@ -1,0 +1,121 @@
+//! A primary's part in an election: at most one vote in each epoch, which leaves only when it is saved.
+
+use crate::api::LinkId;
+use crate::claims;
+use crate::context::Context;
+use crate::mutants::{Mutant, breaks};
+use crate::sets::difference;
+use crate::wire::{Body, Header, NodeId};
+use alloc::format;
+use alloc::vec::Vec;
+use core::fmt;
+
+#[derive(Clone, Copy, Debug)]
+enum Denial {
+    OldEpoch(u64),
+    HasVoted,
+    NoPrimary,
+    PrimaryIsUp,
+    VotedForSibling,
+    NewerOwner(NodeId),
+}
+
+impl fmt::Display for Denial {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::OldEpoch(current) => write!(f, "the current epoch is {current}"),
+            Self::HasVoted => f.write_str("already voted for this epoch"),
+            Self::NoPrimary => f.write_str("it is not known as a replica of the primary that it names"),
+            Self::PrimaryIsUp => f.write_str("its primary is up"),
+            Self::VotedForSibling => f.write_str("another replica of its primary has just got the vote"),
+            Self::NewerOwner(id) => write!(f, "node {id} has some of its slots with a greater epoch"),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Ballot {
+    candidate: NodeId,
+    /// The link that the request came on. The vote follows any UPDATE that was sent there.
+    link: LinkId,
+    epoch: u64,
+    revision: u64,
+}
+
+#[derive(Debug, Default)]
+pub struct Voter {
+    unsaved: Vec<Ballot>,
+}
+
+impl Voter {
+    /// `has_resigned` says that this primary wants one of its own replicas to take over.
+    pub fn read_request(&mut self, cx: &mut Context, link: LinkId, request: &Header, has_resigned: bool) {
+        if !cx.view.myself().is_voter() {
+            return;
+        }
+        let (candidate, epoch) = (request.sender, request.current_epoch);
+        match judge(cx, request, has_resigned) {
+            Ok(primary) => {
+                // A candidate that has missed its primary's last slots would leave them without a server.
+                if !difference(&cx.view.node(primary).owned.claimed(), &request.slots).is_empty() {
+                    claims::send_update(cx, link, primary);
+                }
+                cx.view.record_vote();
+                cx.view.contact(primary).last_vote = Some((candidate, cx.now()));
+                cx.saving.hurry();
+                self.unsaved.push(Ballot { candidate, link, epoch, revision: cx.view.revision() });
+            }
+            Err(denial) => {
+                cx.warn(format!("Failover auth denied to {} for epoch {epoch}: {denial}", cx.name(candidate)));
+                if let Denial::NewerOwner(owner) = denial {
+                    claims::send_update(cx, link, owner);
+                }
+            }
+        }
+    }
+
+    /// A save of this revision has failed.
+    pub fn lose_votes(&mut self, revision: u64) {
+        self.unsaved.retain(|ballot| ballot.revision > revision);
+    }
+
+    pub fn settle(&mut self, cx: &mut Context) {
+        let is_saved = |ballot: &mut Ballot| cx.saving.has(ballot.revision) || breaks(Mutant::VotesBeforeSave);
+        for ballot in self.unsaved.extract_if(.., is_saved).collect::<Vec<_>>() {
+            let Some(candidate) = cx.view.get(ballot.candidate) else { continue };
+            let link = cx.links.get(ballot.link).map(|_| ballot.link).or(cx.link_to(candidate));
+            cx.notice(format!("Failover auth granted to {} for epoch {}", candidate.name(), ballot.epoch));
+            // With a later epoch in the header, the candidate would count the vote in a later election.
+            let header = Header { current_epoch: ballot.epoch, ..cx.header() };
+            cx.send_with(link.as_slice(), Some(&header), &Body::Vote);
+        }
+    }
+}
+
+/// Returns the primary that the candidate may replace.
+fn judge(cx: &Context, request: &Header, has_resigned: bool) -> Result<NodeId, Denial> {
+    let current = cx.view.current_epoch();
+    if request.current_epoch < current {
+        return Err(Denial::OldEpoch(current));
+    }
+    if cx.view.last_vote_epoch() >= current && !breaks(Mutant::VotesTwice) {
+        return Err(Denial::HasVoted);
+    }
+    let newer_owner = claims::newer_owner(cx, &request.slots, request.config_epoch, request.sender);
+    if let Some(owner) = newer_owner.filter(|_| !breaks(Mutant::VotesForStaleClaim)) {
+        return Err(Denial::NewerOwner(owner));
+    }
+    let primary = cx.view.node(request.sender).primary().filter(|&id| request.primary == Some(id));
+    let primary = cx.view.node(primary.ok_or(Denial::NoPrimary)?);
+    if request.forces_vote {
+        return Ok(primary.id);
+    }
+    if !(primary.is_failed() || (has_resigned && primary.id == cx.view.me())) {
+        return Err(Denial::PrimaryIsUp);
+    }
+    // A second winner would replace the first and lose its writes.
+    match primary.contact.last_vote {
+        Some((id, at)) if id != request.sender && cx.now() < at + 2 * cx.node_timeout() => Err(Denial::VotedForSibling),
+        Some(_) | None => Ok(primary.id),
+    }
+}
