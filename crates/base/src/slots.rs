@@ -3,6 +3,7 @@
 use core::fmt;
 use core::ops::RangeInclusive;
 
+/// How many slots there are.
 pub const SLOTS: usize = 16384;
 
 /// A number below [`SLOTS`].
@@ -77,14 +78,17 @@ impl Default for SlotSet {
 }
 
 impl SlotSet {
+    /// The set that a packet of the bus holds.
     pub fn from_bytes(bytes: &[u8; SLOTS / 8]) -> Self {
         SlotSet(*bytes)
     }
 
+    /// The set as a packet of the bus holds it.
     pub fn as_bytes(&self) -> &[u8; SLOTS / 8] {
         &self.0
     }
 
+    /// Whether the slot is in the set.
     #[inline]
     pub fn contains(&self, slot: Slot) -> bool {
         self.0[usize::from(slot / 8)] & (1 << (slot % 8)) != 0
@@ -104,10 +108,12 @@ impl SlotSet {
         was_there
     }
 
+    /// How many slots it has.
     pub fn len(&self) -> usize {
         self.words().iter().map(|word| u64::from_le_bytes(*word).count_ones() as usize).sum()
     }
 
+    /// Whether it has no slot.
     pub fn is_empty(&self) -> bool {
         self.next_with(true, 0).is_none()
     }
