@@ -2,23 +2,27 @@
 //!
 //! Why: commands want keys with expiries, counts and samples, not tries.
 //!
-//! Idea: a trie and the number of its volatile entries, kept right by every method that can change it. What is replaced or cleared and
+//! Idea: a trie and the counts of its entries, kept right by every method that can change it. What is replaced or cleared and
 //! may take long to free is put on a heap of trash, which the caller takes away to another thread.
 //!
 //! Limits: it does not know the time, so it never decides that a key has expired; callers compare [`Entry::expire_at`].
 
 use crate::entry::{Entry, GLANCE};
-use crate::hasher::hash;
+use crate::hasher::{KeyHash, Order};
 use crate::memory::{Usage, drop_weighed, note_kept};
 use crate::trail::Intents;
-use crate::trie::{Slot, Trie};
+use crate::trie::{Even, Slot, Trie};
 use crate::value::{Value, parse_canonical_int};
 
+mod counts;
 mod defrag;
 mod field_expiry;
+mod slots;
 mod stream_index;
 
+use counts::Counts;
 use field_expiry::FieldIndex;
+pub use slots::slot_of_cursor;
 pub(crate) use stream_index::StreamIndex;
 
 /// What becomes of a key's expiry when its value is set.
@@ -40,8 +44,8 @@ const TTL_SAMPLES: usize = 16;
 /// A database: entries by key.
 #[derive(Debug, Default)]
 pub struct Db {
-    trie: Trie,
-    expires: usize,
+    trie: Trie<Order>,
+    counts: Counts,
     indexes: Indexes,
     trash: Trash,
 }
@@ -147,6 +151,23 @@ impl Db {
         Db::default()
     }
 
+    /// An empty database that keeps its keys in this order.
+    pub fn with_order(order: Order) -> Db {
+        Db { trie: Trie::with_hasher(order), counts: Counts::new(order), ..Db::default() }
+    }
+
+    /// The order of its keys.
+    #[inline]
+    pub fn order(&self) -> Order {
+        self.trie.hasher()
+    }
+
+    /// The hash of a key, for the methods that take one.
+    #[inline(always)]
+    pub fn hash(&self, key: &[u8]) -> u64 {
+        self.order().hash(key)
+    }
+
     /// How many keys there are.
     #[inline]
     pub fn len(&self) -> usize {
@@ -162,22 +183,22 @@ impl Db {
     /// How many keys have an expiry.
     #[inline]
     pub fn expires_len(&self) -> usize {
-        self.expires
+        self.counts.expires()
     }
 
     /// The trie, to read.
     #[inline]
-    pub fn trie(&self) -> &Trie {
+    pub fn trie(&self) -> &Trie<Order> {
         &self.trie
     }
 
     /// The entry of a key.
     #[inline]
     pub fn get(&self, key: &[u8]) -> Option<&Entry> {
-        self.trie.find(hash(key), key)
+        self.trie.find(self.hash(key), key)
     }
 
-    /// The entry of a key whose [`hash`](crate::hash()) is known.
+    /// The entry of a key whose [`Db::hash`] is known.
     #[inline]
     pub fn get_hashed(&self, hash: u64, key: &[u8]) -> Option<&Entry> {
         self.trie.find(hash, key)
@@ -186,7 +207,7 @@ impl Db {
     /// The entry of a key, to be changed (its value, not its expiry).
     #[inline]
     pub fn get_mut(&mut self, key: &[u8]) -> Option<&mut Entry> {
-        self.trie.find_mut(hash(key), key)
+        self.trie.find_mut(self.hash(key), key)
     }
 
     /// As [`Db::get_mut`] for a key whose hash is known.
@@ -200,7 +221,10 @@ impl Db {
     #[inline]
     pub fn get_or_insert_hashed(&mut self, hash: u64, key: &[u8], create: impl FnOnce() -> Entry) -> &mut Entry {
         match self.trie.slot(hash, key, None) {
-            Slot::Vacant(vacant) => vacant.insert(create()),
+            Slot::Vacant(vacant) => {
+                self.counts.added(hash, false);
+                vacant.insert(create())
+            }
             Slot::Occupied(occupied) => occupied.into_mut(),
         }
     }
@@ -214,7 +238,7 @@ impl Db {
     /// Sets a key to a string (kept as a number if it is the canonical form of one) and returns its entry.
     #[inline]
     pub fn set(&mut self, key: &[u8], value: &[u8], expire: Expiry) -> &mut Entry {
-        self.set_hashed(hash(key), key, value, expire).0
+        self.set_hashed(self.hash(key), key, value, expire).0
     }
 
     /// As [`Db::set`] for a key whose hash is known; gives also the expiry of what was there before.
@@ -232,7 +256,7 @@ impl Db {
 
     /// Sets a key to a number.
     pub fn set_int(&mut self, key: &[u8], value: i64, expire: Expiry) -> &mut Entry {
-        self.put(hash(key), key, expire, |at| Entry::new_int(key, value, at), |entry| entry.set_int(value)).0
+        self.put(self.hash(key), key, expire, |at| Entry::new_int(key, value, at), |entry| entry.set_int(value)).0
     }
 
     /// One descent: a new entry where there is none, a new one in the place of one that is heavy or changes whether it
@@ -249,7 +273,7 @@ impl Db {
         let earliest = if let Expiry::At(at) = expire { Some(at) } else { None };
         match self.trie.slot(hash, key, earliest) {
             Slot::Vacant(vacant) => {
-                self.expires += usize::from(earliest.is_some());
+                self.counts.added(hash, earliest.is_some());
                 (vacant.insert(create(earliest)), None)
             }
             Slot::Occupied(mut occupied) => {
@@ -267,7 +291,7 @@ impl Db {
                     // Its expiry is either the one announced or the one that the bounds know of already.
                     let entry = occupied.into_entry();
                     let old = std::mem::replace(entry, fresh);
-                    self.expires = self.expires + usize::from(at.is_some()) - usize::from(old_at.is_some());
+                    self.counts.replaced(hash, old_at.is_some(), at.is_some());
                     if is_heavy {
                         self.indexes.forget(&old);
                         self.trash.entries.push(old);
@@ -291,10 +315,10 @@ impl Db {
 
     /// Puts a whole entry in, under its own key; what it replaces becomes trash.
     pub fn insert(&mut self, entry: Entry) -> &mut Entry {
-        let expire = entry.expire_at();
-        self.expires += usize::from(expire.is_some());
-        match self.trie.slot(hash(entry.key()), entry.key(), expire) {
+        let (hash, expire) = (self.hash(entry.key()), entry.expire_at());
+        match self.trie.slot(hash, entry.key(), expire) {
             Slot::Vacant(vacant) => {
+                self.counts.added(hash, expire.is_some());
                 self.indexes.add(&entry);
                 vacant.insert(entry)
             }
@@ -302,7 +326,7 @@ impl Db {
                 let old = occupied.replace(entry);
                 self.indexes.forget(&old);
                 self.indexes.add(occupied.get());
-                self.expires -= usize::from(old.expire_at().is_some());
+                self.counts.replaced(hash, old.expire_at().is_some(), expire.is_some());
                 self.trash.add(old);
                 occupied.into_entry()
             }
@@ -319,21 +343,21 @@ impl Db {
             Slot::Vacant(vacant) => self.indexes.add(vacant.insert(entry)),
             Slot::Occupied(_) => return Err(entry),
         }
-        self.expires += usize::from(expire.is_some());
+        self.counts.added(hash, expire.is_some());
         Ok(())
     }
 
     /// Takes a key out.
     #[inline]
     pub fn remove(&mut self, key: &[u8]) -> Option<Entry> {
-        self.remove_hashed(hash(key), key)
+        self.remove_hashed(self.hash(key), key)
     }
 
     /// As [`Db::remove`] for a key whose hash is known.
     pub fn remove_hashed(&mut self, hash: u64, key: &[u8]) -> Option<Entry> {
         let entry = self.trie.remove(hash, key)?;
         self.indexes.forget(&entry);
-        self.expires -= usize::from(entry.expire_at().is_some());
+        self.counts.removed(hash, entry.expire_at().is_some());
         Some(entry)
     }
 
@@ -356,7 +380,7 @@ impl Db {
 
     /// Sets (or takes away) the expiry of a key, in Unix milliseconds; whether the key is there.
     pub fn set_expire(&mut self, key: &[u8], expire: Option<i64>) -> bool {
-        self.set_expire_hashed(hash(key), key, expire)
+        self.set_expire_hashed(self.hash(key), key, expire)
     }
 
     /// As [`Db::set_expire`] for a key whose hash is known.
@@ -366,7 +390,7 @@ impl Db {
             Slot::Occupied(mut occupied) => {
                 let had = occupied.get().expire_at().is_some();
                 occupied.set_expire(expire);
-                self.expires = self.expires + usize::from(expire.is_some()) - usize::from(had);
+                self.counts.replaced(hash, had, expire.is_some());
                 true
             }
         }
@@ -396,7 +420,10 @@ impl Db {
 
     /// An entry, each with the same chance. `random` gives 64-bit random numbers.
     pub fn random(&self, random: impl FnMut() -> u64) -> Option<&Entry> {
-        self.trie.random(random)
+        match self.counts.by_slot(false) {
+            Some(spread) => self.trie.random_by(spread, random),
+            None => self.trie.random(random),
+        }
     }
 
     /// Gives about `count` candidates for eviction to `f`; returns how many.
@@ -407,15 +434,18 @@ impl Db {
         random: impl FnMut() -> u64,
         f: impl FnMut(&Entry),
     ) -> usize {
-        if volatile_only && self.expires == 0 {
+        if volatile_only && self.expires_len() == 0 {
             return 0;
         }
-        self.trie.sample(count, volatile_only, random, f)
+        match self.counts.by_slot(volatile_only) {
+            Some(spread) => self.trie.sample(spread, count, volatile_only, random, f),
+            None => self.trie.sample(&Even, count, volatile_only, random, f),
+        }
     }
 
     /// The entry that expires next, or one that expires soon after.
     pub fn nearest_expiry(&self) -> Option<&Entry> {
-        if self.expires == 0 {
+        if self.expires_len() == 0 {
             return None;
         }
         self.trie.nearest_expiry()
@@ -424,12 +454,11 @@ impl Db {
     /// Takes out up to `limit` entries whose expiry is `now` (Unix milliseconds) or earlier and gives them to `f`; returns how many.
     /// Fewer than `limit` means that none is left.
     pub fn expire_due(&mut self, now: i64, limit: usize, mut f: impl FnMut(Entry)) -> usize {
-        let count = self.trie.expire_due(now, limit, |entry| {
+        self.trie.expire_due_hashed(now, limit, |hash, entry| {
+            self.counts.removed(hash, true);
             self.indexes.forget(&entry);
             f(entry);
-        });
-        self.expires -= count;
-        count
+        })
     }
 
     /// An estimate of the mean time to live of volatile keys, in milliseconds; 0 if there are none.
@@ -445,21 +474,27 @@ impl Db {
     }
 
     /// All entries as they are now; O(1).
-    pub fn snapshot(&self) -> Trie {
+    pub fn snapshot(&self) -> Trie<Order> {
         self.trie.clone()
     }
 
     /// A database with the same entries: what one side changes from here on, the other does not see. O(1).
     pub fn copy(&self) -> Db {
-        Db { trie: self.trie.clone(), expires: self.expires, indexes: self.indexes.clone(), trash: Trash::default() }
+        Db {
+            trie: self.trie.clone(),
+            counts: self.counts.clone(),
+            indexes: self.indexes.clone(),
+            trash: Trash::default(),
+        }
     }
 
     /// Empties the database and returns what was in it, to be dropped wherever that may take its time.
-    pub fn clear(&mut self) -> Trie {
-        self.expires = 0;
+    pub fn clear(&mut self) -> Trie<Order> {
+        let order = self.order();
+        self.counts = Counts::new(order);
         self.trash.tries.extend(self.indexes.fields.take());
         self.trash.tries.extend(self.indexes.streams.take());
-        std::mem::take(&mut self.trie)
+        std::mem::replace(&mut self.trie, Trie::with_hasher(order))
     }
 
     /// Empties the database and leaves what was in it to the trash; returns how many keys there were.
@@ -467,7 +502,7 @@ impl Db {
         let trie = self.clear();
         let len = trie.len();
         if len > 0 {
-            self.trash.tries.push(trie);
+            self.trash.tries.push(trie.into_trash());
         }
         len
     }

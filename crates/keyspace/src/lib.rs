@@ -47,7 +47,7 @@ pub use db::{Db, Expiry, Trash};
 pub use elements::Elements;
 pub use entry::{Entry, INLINE_MAX};
 pub use hash::{Hash, HashMut, HashRef, LiveHash};
-pub use hasher::{KeyHash, Seeded, hash, seed};
+pub use hasher::{KeyHash, Order, Seeded, hash, seed, slot_in};
 pub use limits::Limits;
 pub use list::List;
 pub use packed::PackedError;

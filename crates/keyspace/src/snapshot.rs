@@ -15,6 +15,7 @@
 
 use crate::db::{Db, StreamIndex, Trash};
 use crate::entry::Entry;
+use crate::hasher::{KeyHash, Order};
 use crate::memory;
 use crate::stream::StreamFormat;
 use crate::trie::{Drain, Trie};
@@ -32,6 +33,7 @@ const LET_GO_FROM: usize = 1000;
 #[derive(Debug)]
 pub struct Keyspace {
     dbs: Vec<Db>,
+    order: Order,
     /// All databases that may have trash: those between the first and the last that was changed since it was taken. It is asked for after
     /// each batch, and there may be tens of thousands of databases.
     changed: Range<usize>,
@@ -43,13 +45,36 @@ pub struct Keyspace {
 impl Keyspace {
     /// So many empty databases.
     pub fn new(databases: usize) -> Keyspace {
+        Keyspace::with_order(databases, Order::Plain)
+    }
+
+    /// So many empty databases that keep their keys in this order.
+    pub fn with_order(databases: usize, order: Order) -> Keyspace {
         Keyspace {
-            dbs: (0..databases).map(|_| Db::new()).collect(),
+            dbs: (0..databases).map(|_| Db::with_order(order)).collect(),
+            order,
             changed: 0..0,
             snapshots: Arc::default(),
             #[cfg(debug_assertions)]
             lent: 0,
         }
+    }
+
+    /// As many databases as these, in the same order, and empty.
+    pub fn empty_like(&self) -> Keyspace {
+        Keyspace::with_order(self.databases(), self.order)
+    }
+
+    /// The order of the keys in all databases.
+    #[inline]
+    pub fn order(&self) -> Order {
+        self.order
+    }
+
+    /// The hash of a key in any of the databases.
+    #[inline(always)]
+    pub fn hash(&self, key: &[u8]) -> u64 {
+        self.order.hash(key)
     }
 
     /// How many databases there are.
@@ -165,6 +190,7 @@ impl Keyspace {
     pub fn copy(&self) -> Keyspace {
         Keyspace {
             dbs: self.dbs.iter().map(Db::copy).collect(),
+            order: self.order,
             changed: 0..0,
             snapshots: Arc::default(),
             #[cfg(debug_assertions)]
@@ -184,6 +210,7 @@ impl Keyspace {
     /// Replaces the contents of all databases at once: a full sync has been loaded beside them. The old contents become trash.
     pub fn replace(&mut self, mut other: Keyspace) {
         assert!(other.dbs.len() == self.dbs.len(), "both sides have the configured number of databases");
+        assert!(other.order == self.order, "both sides have the configured order");
         std::mem::swap(&mut self.dbs, &mut other.dbs);
         std::mem::swap(&mut self.changed, &mut other.changed);
         self.discard(other);
@@ -252,7 +279,7 @@ pub struct DbSnapshot {
     /// How many of its keys had an expiry.
     pub expires: usize,
     /// Its entries.
-    pub trie: Trie,
+    pub trie: Trie<Order>,
     streams: StreamIndex,
 }
 

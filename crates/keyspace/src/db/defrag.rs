@@ -2,7 +2,6 @@
 
 use super::Db;
 use crate::defrag::{Mover, Unfinished};
-use crate::hasher::hash;
 
 impl Db {
     /// Moves one leaf of keys and the first part of each value; the keys of bigger values go to `unfinished`. Returns the next cursor,
@@ -26,6 +25,6 @@ impl Db {
 
     /// Continues with the value of a key, which may have been replaced meanwhile. Returns the next cursor, 0 at the end.
     pub(crate) fn defragment_value(&mut self, key: &[u8], cursor: u64, mover: &mut Mover) -> u64 {
-        self.trie.find_mut(hash(key), key).map_or(0, |entry| entry.defragment_value(cursor, mover))
+        self.trie.find_mut(self.hash(key), key).map_or(0, |entry| entry.defragment_value(cursor, mover))
     }
 }

@@ -87,7 +87,7 @@ impl Db {
                 self.indexes.fields.0.insert(hash(key), name);
                 continue;
             }
-            let entry = self.trie.find_mut(hash(key), key).expect("an indexed key exists");
+            let entry = self.trie.find_mut(self.hash(key), key).expect("an indexed key exists");
             let fields = crate::HashMut::new(entry).expire_due(now, limit - work);
             self.indexes.fields.add(entry);
             work += fields.len().max(1);

@@ -9,7 +9,7 @@
 
 use super::Db;
 use crate::entry::Entry;
-use crate::hasher::hash;
+use crate::hasher::{KeyHash, Order, hash};
 use crate::stream::StreamFormat;
 use crate::trie::Trie;
 use crate::value::{ValueMut, ValueRef};
@@ -51,8 +51,8 @@ impl StreamIndex {
     }
 
     /// The formats of the listed streams, which `keys` holds.
-    pub(crate) fn formats(&self, keys: &Trie) -> impl Iterator<Item = StreamFormat> {
-        self.0.iter().filter_map(|name| keys.find(hash(name.key()), name.key())).map(format)
+    pub(crate) fn formats(&self, keys: &Trie<Order>) -> impl Iterator<Item = StreamFormat> {
+        self.0.iter().filter_map(|name| keys.find(keys.hasher().hash(name.key()), name.key())).map(format)
     }
 }
 
@@ -84,7 +84,7 @@ impl Db {
             self.indexes.streams.0.expire_due(now, 1, |name| due = Some(name));
             let Some(name) = due else { break };
             let key = name.key();
-            let value = self.trie.find_mut(hash(key), key).and_then(Entry::value_mut);
+            let value = self.trie.find_mut(self.hash(key), key).and_then(Entry::value_mut);
             let Some(ValueMut::Stream(stream)) = value else { unreachable!("an indexed key holds a stream") };
             let (forgotten, next) = stream.idempotence_mut().map_or((0, None), |state| state.expire(now));
             self.indexes.streams.set(key, next.map(|at| at.max(now + VISIT_GAP_MS)));

@@ -1,9 +1,11 @@
 //! Commands' view of a database, against a plain model.
 
 use super::*;
+use crate::hasher::hash;
 use crate::trail::End;
 use crate::value::ValueRef;
 use crate::{Hash, HashMut, Limits, List, Set, ZSet};
+use base::slots::slot_of;
 use proptest::prelude::*;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -51,7 +53,7 @@ fn op() -> impl Strategy<Value = Op> {
 }
 
 fn name(key: u8) -> Vec<u8> {
-    format!("key:{}", key % 64).into_bytes()
+    format!("{{{}}}:{}", key % 4, key % 64).into_bytes()
 }
 
 fn apply(db: &mut Db, model: &mut Model, op: Op) {
@@ -103,7 +105,7 @@ fn apply(db: &mut Db, model: &mut Model, op: Op) {
     }
 }
 
-fn contents(trie: &Trie) -> Model {
+fn contents(trie: &Trie<Order>) -> Model {
     trie.iter().map(|entry| (entry.key().to_vec(), (text(entry), entry.expire_at()))).collect()
 }
 
@@ -111,8 +113,8 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_database_keeps_to_the_model(ops in proptest::collection::vec(op(), 1..200), cut in 0usize..200) {
-        let (mut db, mut model) = (Db::new(), Model::new());
+    fn a_database_keeps_to_the_model(ops in proptest::collection::vec(op(), 1..200), cut in 0usize..200, by_slot: bool) {
+        let (mut db, mut model) = (Db::with_order(if by_slot { Order::BySlot } else { Order::Plain }), Model::new());
         let mut snapshot = None;
         for (step, op) in ops.into_iter().enumerate() {
             if step == cut {
@@ -121,6 +123,12 @@ proptest! {
             apply(&mut db, &mut model, op);
             prop_assert_eq!(db.len(), model.len());
             prop_assert_eq!(db.expires_len(), model.values().filter(|(_, at)| at.is_some()).count());
+            for slot in (0..4).map(|key| slot_of(&name(key))) {
+                let expected: Vec<_> = model.iter().filter(|(key, _)| slot_of(key) == slot).collect();
+                prop_assert_eq!(db.len_of_slot(slot), expected.len());
+                let volatile = expected.iter().filter(|(_, (_, at))| at.is_some()).count();
+                prop_assert_eq!(db.counts.by_slot(true).map(|counts| counts.of(slot)), by_slot.then_some(volatile));
+            }
         }
         prop_assert_eq!(contents(db.trie()), model);
         if let Some((snapshot, then)) = snapshot {

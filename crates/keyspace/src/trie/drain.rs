@@ -50,7 +50,7 @@ impl Drain {
         let Some(Part::Leaf(leaf)) = self.leaf.as_ref().map(Link::part) else { return };
         let mut rest = Trie::<Seeded>::new();
         for entry in &leaf.entries()[self.next..] {
-            rest.insert(Seeded::hash(entry.key()), entry.clone());
+            rest.insert(Seeded.hash(entry.key()), entry.clone());
         }
         self.leaf = None;
         (self.next, self.leaf_len) = (0, 0);

@@ -48,6 +48,11 @@ impl<H: KeyHash> Trie<H> {
     /// Takes out up to `limit` entries whose expiry is `now` (Unix milliseconds) or earlier and gives them to `f`; returns how many.
     /// Fewer than `limit` means that none is left.
     pub fn expire_due(&mut self, now: i64, limit: usize, mut f: impl FnMut(Entry)) -> usize {
+        self.expire_due_hashed(now, limit, |_, entry| f(entry))
+    }
+
+    /// As [`Trie::expire_due`]; `f` also gets the hash of each key.
+    pub(crate) fn expire_due_hashed(&mut self, now: i64, limit: usize, mut f: impl FnMut(u64, Entry)) -> usize {
         let Some(root) = &self.root else { return 0 };
         if root.bound() > now {
             return 0;
@@ -56,10 +61,10 @@ impl<H: KeyHash> Trie<H> {
         collect_due(root, false, now, limit, &mut due);
         let count = due.len();
         for entry in due {
-            let key = entry.key();
-            let removed = self.remove(H::hash(key), key).expect("an entry just seen in the trie is there");
+            let (hash, key) = (self.hasher.hash(entry.key()), entry.key());
+            let removed = self.remove(hash, key).expect("an entry just seen in the trie is there");
             drop(entry);
-            f(removed);
+            f(hash, removed);
         }
         count
     }

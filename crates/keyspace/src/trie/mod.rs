@@ -35,7 +35,9 @@ mod tests;
 mod walk;
 
 pub use drain::Drain;
+pub(crate) use sample::{Even, Spread};
 pub use walk::Iter;
+pub(crate) use walk::cursor_at;
 
 use crate::entry::{Entry, GLANCE};
 use crate::hasher::{KeyHash, Seeded};
@@ -43,13 +45,12 @@ use crate::memory::Usage;
 pub(crate) use raw::prefetch;
 use raw::{LEAF_MAX, Leaf, Link, Node, Part, Survey};
 use std::fmt;
-use std::marker::PhantomData;
 
 /// A set of entries by key. A clone is O(1) and shares everything until one side writes.
 pub struct Trie<H = Seeded> {
     root: Option<Link>,
     len: usize,
-    hash: PhantomData<fn() -> H>,
+    hasher: H,
 }
 
 /// The bits of a hash that order the trie.
@@ -151,7 +152,11 @@ impl<'a, H: KeyHash> Vacant<'a, H> {
     #[inline]
     pub fn insert(self, entry: Entry) -> &'a mut Entry {
         assert!(entry.expire_at().is_none_or(|at| at >= self.earliest), "the slot was asked for with a later expiry");
-        debug_assert_eq!(ordered(H::hash(entry.key())), ordered(self.hash), "an entry goes where its hash says");
+        debug_assert_eq!(
+            ordered(self.trie.hasher.hash(entry.key())),
+            ordered(self.hash),
+            "an entry goes where its hash says"
+        );
         self.trie.len += 1;
         let path = match self.path {
             Some(path) => path,
@@ -160,7 +165,7 @@ impl<'a, H: KeyHash> Vacant<'a, H> {
                 Path { parent: std::ptr::null_mut(), leaf: root, level: 0 }
             }
         };
-        Trie::<H>::push(path, self.hash, entry)
+        Trie::push(self.trie.hasher, path, self.hash, entry)
     }
 }
 
@@ -172,8 +177,13 @@ impl<H: KeyHash> fmt::Debug for Vacant<'_, H> {
 
 impl<H> Trie<H> {
     /// A trie without entries; it allocates nothing.
-    pub const fn new() -> Trie<H> {
-        Trie { root: None, len: 0, hash: PhantomData }
+    pub const fn with_hasher(hasher: H) -> Trie<H> {
+        Trie { root: None, len: 0, hasher }
+    }
+
+    /// The same parts for somebody who only weighs and frees them.
+    pub(crate) fn into_trash(self) -> Trie {
+        Trie { root: self.root, len: self.len, hasher: Seeded }
     }
 
     /// How many entries there are.
@@ -275,6 +285,17 @@ impl<H> Trie<H> {
 }
 
 impl<H: KeyHash> Trie<H> {
+    /// A trie without entries; it allocates nothing.
+    pub fn new() -> Trie<H> {
+        Trie::with_hasher(H::default())
+    }
+
+    /// What gives the hashes of its keys.
+    #[inline]
+    pub fn hasher(&self) -> H {
+        self.hasher
+    }
+
     /// The entry with this key, unshared from snapshots, with the way to it.
     #[inline]
     pub fn find_mut(&mut self, hash: u64, key: &[u8]) -> Option<&mut Entry> {
@@ -330,14 +351,14 @@ impl<H: KeyHash> Trie<H> {
 
     /// Puts an entry into the leaf at the end of the path, growing or splitting it as needed.
     #[inline]
-    fn push<'a>(mut path: Path, hash: u64, entry: Entry) -> &'a mut Entry {
+    fn push<'a>(hasher: H, mut path: Path, hash: u64, entry: Entry) -> &'a mut Entry {
         loop {
             // SAFETY: the path leads to a leaf that the trie alone holds, and no other reference to its link is in use.
             let link = unsafe { &mut *path.leaf };
             let Part::Leaf(mut leaf) = link.part() else { unreachable!("a path ends in a leaf") };
             let len = leaf.len();
             if len == leaf.cap() {
-                if len >= LEAF_MAX && Self::split(&mut path, hash) {
+                if len >= LEAF_MAX && Self::split(hasher, &mut path, hash) {
                     continue;
                 }
                 leaf = link.resize_leaf(len + 1);
@@ -352,7 +373,7 @@ impl<H: KeyHash> Trie<H> {
     /// False when the range is a single hash.
     #[cold]
     #[inline(never)]
-    fn split(path: &mut Path, hash: u64) -> bool {
+    fn split(hasher: H, path: &mut Path, hash: u64) -> bool {
         // SAFETY: every link on the path is inside a part that the trie alone holds, and no other reference to them is in use here.
         unsafe {
             let owned = |path: &Path| match (!path.parent.is_null()).then(|| (*path.parent).part()) {
@@ -370,7 +391,7 @@ impl<H: KeyHash> Trie<H> {
                 (lo, hi) = (0, 256);
             }
             let middle = (lo + hi) / 2;
-            let right = Self::cut(&mut *path.leaf, path.level - 1, middle);
+            let right = Self::cut(hasher, &mut *path.leaf, path.level - 1, middle);
             Node::add_child(&mut *path.parent, middle, hi, right.into_link());
             // The node may have moved, and the entry to come may belong to the new half.
             let Part::Node(node) = (*path.parent).part() else { unreachable!("a parent is a node") };
@@ -380,7 +401,7 @@ impl<H: KeyHash> Trie<H> {
     }
 
     /// Moves the entries whose byte at `level` is `middle` or above into a new leaf.
-    fn cut(link: &mut Link, level: usize, middle: usize) -> Leaf {
+    fn cut(hasher: H, link: &mut Link, level: usize, middle: usize) -> Leaf {
         let Part::Leaf(leaf) = link.part() else { unreachable!("only leaves are cut") };
         let entries = leaf.entries();
         for entry in entries {
@@ -390,7 +411,7 @@ impl<H: KeyHash> Trie<H> {
         let mut to_right = [false; LEAF_MAX];
         let (mut bound, mut count) = (i64::MAX, 0);
         for (entry, right) in entries.iter().zip(&mut to_right) {
-            *right = usize::from(byte_at(H::hash(entry.key()), level)) >= middle;
+            *right = usize::from(byte_at(hasher.hash(entry.key()), level)) >= middle;
             if *right {
                 count += 1;
             } else {
@@ -413,15 +434,15 @@ impl<H: KeyHash> Trie<H> {
     }
 }
 
-impl<H> Default for Trie<H> {
+impl<H: KeyHash> Default for Trie<H> {
     fn default() -> Self {
         Trie::new()
     }
 }
 
-impl<H> Clone for Trie<H> {
+impl<H: KeyHash> Clone for Trie<H> {
     fn clone(&self) -> Self {
-        Trie { root: self.root.clone(), len: self.len, hash: PhantomData }
+        Trie { root: self.root.clone(), len: self.len, hasher: self.hasher }
     }
 }
 

@@ -19,15 +19,41 @@ use crate::entry::Entry;
 /// After so many refusals the next entry found is taken.
 const TRIES: usize = 128;
 
+/// Where among the positions, which have 63 bits, the entries of a trie are to be expected.
+pub(crate) trait Spread {
+    /// A random position, as likely as an entry is there.
+    fn draw(&self, random: &mut impl FnMut() -> u64) -> u64;
+    /// The chance that a draw is at or behind `start` and before `end`.
+    fn share(&self, start: u64, end: u64) -> f64;
+}
+
+/// The spread of a keyed hash.
+pub(crate) struct Even;
+
+impl Spread for Even {
+    fn draw(&self, random: &mut impl FnMut() -> u64) -> u64 {
+        random() >> 1
+    }
+
+    fn share(&self, start: u64, end: u64) -> f64 {
+        (end - start) as f64 / (1u64 << 63) as f64
+    }
+}
+
 impl<H> Trie<H> {
+    /// An entry, each with the same chance if the hashes are spread evenly.
+    pub fn random(&self, random: impl FnMut() -> u64) -> Option<&Entry> {
+        self.random_by(&Even, random)
+    }
+
     /// An entry, each with the same chance.
-    pub fn random(&self, mut random: impl FnMut() -> u64) -> Option<&Entry> {
+    pub(crate) fn random_by(&self, spread: &impl Spread, mut random: impl FnMut() -> u64) -> Option<&Entry> {
         if self.is_empty() {
             return None;
         }
         let mut last = None;
         for _ in 0..TRIES {
-            let found = self.leaf_at(random() >> 1)?;
+            let found = self.leaf_at(spread.draw(&mut random))?;
             if found.entries.is_empty() {
                 continue;
             }
@@ -35,7 +61,7 @@ impl<H> Trie<H> {
             // The upper half decides about the leaf, the lower one about the entry.
             let entry = &found.entries[(((pick & 0xffff_ffff) * found.entries.len() as u64) >> 32) as usize];
             let end = if found.end == 0 { 1u64 << 63 } else { found.end };
-            let share = (end - found.start) as f64 / (1u64 << 63) as f64;
+            let share = spread.share(found.start, end);
             let density = found.entries.len() as f64 / (share * self.len() as f64);
             if ((pick >> 32) as f64 / (1u64 << 32) as f64) < density / 2.0 {
                 return Some(entry);
@@ -47,8 +73,9 @@ impl<H> Trie<H> {
 
     /// Gives about `count` random entries (there may be doubles) to `f`, only volatile ones if asked for; returns how many.
     /// Zero means that there are none.
-    pub fn sample(
+    pub(crate) fn sample(
         &self,
+        spread: &impl Spread,
         count: usize,
         volatile_only: bool,
         mut random: impl FnMut() -> u64,
@@ -59,7 +86,7 @@ impl<H> Trie<H> {
             if given >= count || self.is_empty() {
                 break;
             }
-            let position = random() >> 1;
+            let position = spread.draw(&mut random);
             let entries = if volatile_only {
                 match self.volatile_leaf(position) {
                     Some(entries) => entries,

@@ -8,29 +8,32 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 
 /// Hashes of which only three bits, at both ends, differ: deep chains and crowded leaves.
+#[derive(Clone, Copy, Default)]
 struct Colliding;
 
 impl KeyHash for Colliding {
-    fn hash(key: &[u8]) -> u64 {
-        let hash = Seeded::hash(key);
+    fn hash(self, key: &[u8]) -> u64 {
+        let hash = Seeded.hash(key);
         (hash & 3) << 62 | (hash & 4) >> 1 | hash & 1
     }
 }
 
 /// All keys have the same hash.
+#[derive(Clone, Copy, Default)]
 struct Constant;
 
 impl KeyHash for Constant {
-    fn hash(_: &[u8]) -> u64 {
+    fn hash(self, _: &[u8]) -> u64 {
         0xffff_ffff_ffff_ffff
     }
 }
 
 /// Keys are numbers and hash to themselves, in the lowest bits: one chain of nodes to the last level.
+#[derive(Clone, Copy, Default)]
 struct Low;
 
 impl KeyHash for Low {
-    fn hash(key: &[u8]) -> u64 {
+    fn hash(self, key: &[u8]) -> u64 {
         std::str::from_utf8(key).unwrap().parse().unwrap()
     }
 }
@@ -65,7 +68,7 @@ fn key(number: u64) -> Vec<u8> {
 /// One random change to both.
 fn change<H: KeyHash>(trie: &mut Trie<H>, model: &mut Model, keys: u64, next: &mut impl FnMut() -> u64) {
     let key = key(next() % keys);
-    let hash = H::hash(&key);
+    let hash = H::default().hash(&key);
     let value = vec![b'v'; (next() % 100) as usize];
     let expire = (next().is_multiple_of(3)).then(|| (next() % 1000) as i64);
     match next() % 6 {
@@ -119,9 +122,9 @@ fn check_model<H: KeyHash>(seed: u64, keys: u64, steps: usize) {
         }
         if step.is_multiple_of(16) {
             let probe = key(next() % keys);
-            let found = trie.find(H::hash(&probe), &probe).map(|entry| entry.expire_at());
+            let found = trie.find(H::default().hash(&probe), &probe).map(|entry| entry.expire_at());
             assert_eq!(found, model.get(&probe).map(|(_, at)| *at));
-            trie.prefetch(&[H::hash(&probe), next()], &());
+            trie.prefetch(&[H::default().hash(&probe), next()], &());
         }
         if step.is_multiple_of(256) {
             assert_eq!((contents(trie.iter()), trie.len()), (model.clone(), model.len()));
@@ -135,7 +138,7 @@ fn check_model<H: KeyHash>(seed: u64, keys: u64, steps: usize) {
     }
     // Everything can be taken out again, and nothing is left behind.
     for key in model.keys() {
-        assert!(trie.remove(H::hash(key), key).is_some());
+        assert!(trie.remove(H::default().hash(key), key).is_some());
     }
     assert!(trie.is_empty() && trie.memory_usage() == 0);
 }
@@ -147,7 +150,7 @@ fn the_memory_of_many_entries_is_estimated_from_some() {
     for i in 0..20 * SURVEYED_ENTRIES {
         let value = vec![b'x'; (next() % 200) as usize];
         let key = format!("key:{i}").into_bytes();
-        trie.insert(Seeded::hash(&key), Entry::new_bytes(&key, &value, None));
+        trie.insert(Seeded.hash(&key), Entry::new_bytes(&key, &value, None));
         if i == SURVEYED_ENTRIES / 2 {
             let entries: usize = trie.iter().map(Entry::memory_usage).sum();
             assert_eq!(trie.memory_usage(), trie.part_bytes() + entries, "few entries are counted exactly");
@@ -195,7 +198,7 @@ fn filled<H: KeyHash>(keys: u64, expire: impl Fn(u64) -> Option<i64>) -> Trie<H>
     let mut trie = Trie::new();
     for number in 0..keys {
         let key = key(number);
-        trie.insert(H::hash(&key), Entry::new_bytes(&key, b"v", expire(number)));
+        trie.insert(H::default().hash(&key), Entry::new_bytes(&key, b"v", expire(number)));
     }
     trie
 }
@@ -214,9 +217,9 @@ fn check_scan<H: KeyHash>(seed: u64, staying: u64, passing: u64, count: usize) {
         for _ in 0..next() % 100 {
             let key = key(staying + next() % passing);
             if next().is_multiple_of(2) {
-                trie.insert(H::hash(&key), Entry::new_member(&key));
+                trie.insert(H::default().hash(&key), Entry::new_member(&key));
             } else {
-                trie.remove(H::hash(&key), &key);
+                trie.remove(H::default().hash(&key), &key);
             }
         }
     }
@@ -281,7 +284,7 @@ fn check_expiry<H: KeyHash>(seed: u64, keys: u64) {
             assert_eq!(nearest, earliest, "with few bounds to follow the nearest is exact");
         }
         let mut volatile = 0;
-        let given = trie.sample(5, true, &mut next, |entry| {
+        let given = trie.sample(&super::Even, 5, true, &mut next, |entry| {
             assert!(entry.expire_at().is_some());
             volatile += 1;
         });
@@ -297,7 +300,7 @@ fn check_expiry<H: KeyHash>(seed: u64, keys: u64) {
 fn bounds_do_not_survive_what_they_were_for() {
     let mut trie = filled::<Seeded>(5000, |number| Some(if number == 77 { 10 } else { 1_000_000 }));
     let victim = key(77);
-    trie.set_expire(Seeded::hash(&victim), &victim, None).unwrap();
+    trie.set_expire(Seeded.hash(&victim), &victim, None).unwrap();
     assert_eq!(trie.expiry_bound(), 10, "writes only lower bounds");
     assert_eq!(trie.expire_due(10, 100, |_| panic!("nothing is due")), 0);
     assert_eq!(trie.expiry_bound(), 1_000_000);
@@ -330,7 +333,7 @@ fn skewed_hashes_still_give_random_entries() {
     // Nearly all positions belong to empty leaves here, so this is about what happens when draws run out.
     assert!(trie.random(&mut next).is_some());
     let mut given = 0;
-    assert_eq!(trie.sample(5, false, &mut next, |_| given += 1), 5);
+    assert_eq!(trie.sample(&super::Even, 5, false, &mut next, |_| given += 1), 5);
     assert_eq!(given, 5);
 }
 
@@ -364,15 +367,15 @@ fn a_snapshot_read_on_another_thread_shows_its_moment() {
 fn a_passed_part_is_not_copied_any_more() {
     let mut trie = filled::<Seeded>(5000, |_| None);
     let probe = key(1);
-    let address = |trie: &Trie| trie.find(Seeded::hash(&probe), &probe).unwrap().address() as usize;
+    let address = |trie: &Trie| trie.find(Seeded.hash(&probe), &probe).unwrap().address() as usize;
     let before = address(&trie);
     let snapshot = trie.clone();
     let mut drain = snapshot.into_drain();
     while drain.next().is_some() {}
-    trie.find_mut(Seeded::hash(&probe), &probe).unwrap().set_bytes(b"w");
+    trie.find_mut(Seeded.hash(&probe), &probe).unwrap().set_bytes(b"w");
     assert_eq!(address(&trie), before, "nobody shares it, so it is changed in place");
     let held = trie.clone();
-    trie.find_mut(Seeded::hash(&probe), &probe).unwrap().set_bytes(b"x");
+    trie.find_mut(Seeded.hash(&probe), &probe).unwrap().set_bytes(b"x");
     assert_ne!(address(&trie), before, "it is shared, so it is copied");
     drop(held);
 }
@@ -382,7 +385,7 @@ fn a_trie_that_shrinks_gives_its_memory_back() {
     let mut trie = filled::<Seeded>(20_000, |_| None);
     for number in 100..20_000 {
         let key = key(number);
-        assert!(trie.remove(Seeded::hash(&key), &key).is_some());
+        assert!(trie.remove(Seeded.hash(&key), &key).is_some());
     }
     let entries: usize = trie.iter().map(Entry::memory_usage).sum();
     let parts = trie.memory_usage() - entries;

@@ -13,10 +13,18 @@ use super::{Trie, byte_at, ordered};
 use crate::entry::Entry;
 use crate::hasher::KeyHash;
 use std::marker::PhantomData;
+use std::ops::Range;
 
 /// The bits of a position that a cursor leaves out. The other 46 make at most 14 decimal digits, which survive clients that keep the
 /// cursor in a double, and Lua's `tostring`.
 const CURSOR_SHIFT: u32 = 17;
+/// One more than the last cursor.
+const CURSORS: u64 = 1 << (63 - CURSOR_SHIFT);
+
+/// The cursor that stands at a hash.
+pub(crate) const fn cursor_at(hash: u64) -> u64 {
+    hash >> (CURSOR_SHIFT + 1)
+}
 
 /// All entries of a trie, in no promised order.
 pub struct Iter<'a> {
@@ -137,9 +145,17 @@ impl<H> Trie<H> {
 impl<H: KeyHash> Trie<H> {
     /// Gives entries from the cursor on, in the order of their hashes, until `count` (at least one) were given; returns the cursor to
     /// go on from, 0 when all have been given. A walk begins with cursor 0.
-    pub fn scan(&self, cursor: u64, count: usize, mut f: impl FnMut(&Entry)) -> u64 {
-        // A cursor comes from outside; positions have 63 bits.
-        let mut position = (cursor << CURSOR_SHIFT) & (u64::MAX >> 1);
+    pub fn scan(&self, cursor: u64, count: usize, f: impl FnMut(&Entry)) -> u64 {
+        // A cursor comes from outside.
+        self.scan_range(cursor % CURSORS..CURSORS, count, f)
+    }
+
+    /// As [`Trie::scan`] from the first of these cursors on; returns 0 when it has passed the last one.
+    pub(crate) fn scan_range(&self, cursors: Range<u64>, count: usize, mut f: impl FnMut(&Entry)) -> u64 {
+        if cursors.is_empty() {
+            return 0;
+        }
+        let (mut position, end) = (cursors.start << CURSOR_SHIFT, cursors.end << CURSOR_SHIFT);
         let (mut given, mut last) = (0, None);
         let stop_at = |at: u64, given: usize, last: Option<u64>| {
             Some(at >> CURSOR_SHIFT).filter(|next| given >= count.max(1) && last != Some(*next))
@@ -154,8 +170,8 @@ impl<H: KeyHash> Trie<H> {
                 found
                     .entries
                     .iter()
-                    .map(|entry| (ordered(H::hash(entry.key())) >> 1, entry))
-                    .filter(|(at, _)| *at >= position),
+                    .map(|entry| (ordered(self.hasher.hash(entry.key())) >> 1, entry))
+                    .filter(|(at, _)| (position..end).contains(at)),
             );
             sorted.sort_unstable_by_key(|(at, _)| *at);
             for (at, entry) in &sorted {
@@ -167,7 +183,7 @@ impl<H: KeyHash> Trie<H> {
                 last = Some(*at >> CURSOR_SHIFT);
             }
             position = found.end;
-            if position == 0 {
+            if position == 0 || position >= end {
                 return 0;
             }
             if let Some(next) = stop_at(position, given, last) {

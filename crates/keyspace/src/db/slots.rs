@@ -1,0 +1,154 @@
+//! The keys of hash slots. In [`Order::BySlot`] they are neighbours, so no index is needed to find them.
+
+use super::Db;
+use crate::entry::Entry;
+use crate::hasher::{Order, SLOT_SHIFT};
+use crate::trie::cursor_at;
+use base::slots::{Slot, slot_of};
+use std::ops::RangeInclusive;
+
+/// The cursor at which a slot begins.
+fn first_cursor(slot: Slot) -> u64 {
+    u64::from(slot) * cursor_at(1 << SLOT_SHIFT)
+}
+
+/// The slot in which a cursor of [`Db::scan_slots`] stands, in [`Order::BySlot`].
+pub fn slot_of_cursor(cursor: u64) -> Slot {
+    (cursor / first_cursor(1)) as Slot
+}
+
+impl Db {
+    /// How many keys a slot has. O(1) in [`Order::BySlot`]; in the other order it looks at all keys.
+    pub fn len_of_slot(&self, slot: Slot) -> usize {
+        match self.counts.by_slot(false) {
+            Some(counts) => counts.of(slot),
+            None => self.trie.iter().filter(|entry| slot_of(entry.key()) == slot).count(),
+        }
+    }
+
+    /// As [`Db::scan`] for the keys of some slots. Unless the order is by slot, `count` includes the other keys on the way.
+    pub fn scan_slots(&self, slots: RangeInclusive<Slot>, cursor: u64, count: usize, mut f: impl FnMut(&Entry)) -> u64 {
+        match self.order() {
+            Order::BySlot => {
+                self.trie.scan_range(cursor.max(first_cursor(*slots.start()))..first_cursor(slots.end() + 1), count, f)
+            }
+            Order::Plain => self.trie.scan(cursor, count, |entry| {
+                if slots.contains(&slot_of(entry.key())) {
+                    f(entry);
+                }
+            }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::db::Expiry;
+    use base::rng::Rng;
+    use std::collections::BTreeMap;
+
+    /// Keys under tags of very different sizes, and some without a tag.
+    fn lopsided() -> Vec<String> {
+        let tagged = [("a", 1500), ("b", 300), ("c", 70), ("d", 3), ("e", 1)];
+        let tagged = tagged.into_iter().flat_map(|(tag, keys)| (0..keys).map(move |n| format!("{{{tag}}}{n}")));
+        tagged.chain((0..200).map(|n| format!("plain{n}"))).collect()
+    }
+
+    fn filled(order: Order, keys: &[String], expiry: impl Fn(&str) -> Expiry) -> Db {
+        let mut db = Db::with_order(order);
+        for key in keys {
+            db.set(key.as_bytes(), b"v", expiry(key));
+        }
+        db
+    }
+
+    fn text(entry: &Entry) -> String {
+        String::from_utf8(entry.key().to_vec()).unwrap()
+    }
+
+    #[test]
+    fn a_scan_of_slots_gives_their_keys_once_while_others_come_and_go() {
+        let keys = lopsided();
+        let [a, d] = [b"a", b"d"].map(|tag| slot_of(tag));
+        for order in [Order::BySlot, Order::Plain] {
+            for slots in [a..=a, d..=d, 0..=0, 0..=a - 1, a + 1..=16383, 0..=16383] {
+                let mut db = filled(order, &keys, |_| Expiry::Clear);
+                let (mut seen, mut cursor) = (Vec::new(), 0);
+                for round in 0.. {
+                    let before = seen.len();
+                    cursor = db.scan_slots(slots.clone(), cursor, 7, |entry| seen.push(text(entry)));
+                    assert!(seen.len() - before <= 8, "a portion is about as large as was asked for");
+                    if cursor == 0 {
+                        break;
+                    }
+                    assert!(order == Order::Plain || slots.contains(&slot_of_cursor(cursor)));
+                    db.set(format!("{{a}}new{round}").as_bytes(), b"v", Expiry::Clear);
+                    db.delete(format!("{{a}}new{}", round - 50).as_bytes());
+                }
+                seen.retain(|key| !key.contains("new"));
+                let mut expected = keys.clone();
+                expected.retain(|key| slots.contains(&slot_of(key.as_bytes())));
+                seen.sort();
+                expected.sort();
+                assert_eq!(seen, expected, "{order:?} {slots:?}");
+                assert_eq!(db.scan_slots(slots, u64::MAX, usize::MAX, |_| {}), 0);
+            }
+        }
+    }
+
+    /// Each of `keys` is drawn, nothing else is, and none far more or less often than the others.
+    #[track_caller]
+    fn assert_fair(keys: &[String], factor: usize, mut draw: impl FnMut() -> String) {
+        const EACH: usize = 200;
+        let mut drawn: BTreeMap<String, usize> = keys.iter().map(|key| (key.clone(), 0)).collect();
+        for _ in 0..keys.len() * EACH {
+            *drawn.get_mut(&draw()).expect("only these keys are drawn") += 1;
+        }
+        for (key, times) in drawn {
+            assert!((EACH / factor..EACH * factor).contains(&times), "{key} came {times} times, not about {EACH}");
+        }
+    }
+
+    #[test]
+    fn random_keys_and_candidates_for_eviction_are_fair_among_slots_of_any_size() {
+        let (keys, mut rng) = (lopsided(), Rng::new(1));
+        let db = filled(Order::BySlot, &keys, |_| Expiry::Clear);
+        assert_fair(&keys, 2, || text(db.random(|| rng.next_u64()).unwrap()));
+        assert_fair(&keys, 3, || {
+            let mut key = String::new();
+            db.sample_for_eviction(1, false, || rng.next_u64(), |entry| key = text(entry));
+            key
+        });
+    }
+
+    #[test]
+    fn volatile_keys_are_sampled_fairly_beside_a_large_slot_without_any() {
+        let (mut keys, mut rng) = (lopsided(), Rng::new(1));
+        let is_volatile = |key: &str| key.starts_with("{b}") || key.starts_with("{c}");
+        let db = filled(Order::BySlot, &keys, |key| if is_volatile(key) { Expiry::At(5) } else { Expiry::Clear });
+        keys.retain(|key| is_volatile(key));
+        // A sample begins anywhere in a leaf, so a key behind keys without an expiry is its first one more often.
+        let mut sample = Vec::new();
+        assert_fair(&keys, 4, || {
+            if sample.is_empty() {
+                db.sample_for_eviction(20, true, || rng.next_u64(), |entry| sample.push(text(entry)));
+            }
+            sample.pop().unwrap()
+        });
+    }
+
+    #[test]
+    fn the_order_by_slot_adds_less_than_a_byte_to_a_key() {
+        const KEYS: usize = 300_000;
+        let counts = size_of::<usize>() * (16384 + 128);
+        for tags in [1, 300, KEYS] {
+            let keys: Vec<String> = (0..KEYS).map(|n| format!("{{{}}}{n}", n % tags)).collect();
+            let [plain, by_slot] = [Order::Plain, Order::BySlot].map(|order| {
+                let db = filled(order, &keys, |_| Expiry::Clear);
+                db.trie.usage(usize::MAX, false).total()
+            });
+            assert!(by_slot + counts <= plain + KEYS, "{tags} tags: {by_slot} bytes against {plain}");
+        }
+    }
+}
