@@ -177,7 +177,7 @@ fn help_explains_an_option_however_it_is_spelt() {
         ("server", "databases", &["1 to 65536", "Changed by: a restart"]),
         ("server", "dir", &["enable-protected-configs"]),
         ("server", "activerehashing", &["No effect in Rekindle"]),
-        ("server", "cluster-enabled", &["Only the default is accepted"]),
+        ("server", "import-mode", &["Only the default is accepted"]),
         ("server", "include", &["include PATH"]),
         ("server", "--sentinel port", &["Default: \"26379\""]),
         ("sentinel", "port", &["Default: \"26379\"", "Changed by: a restart"]),

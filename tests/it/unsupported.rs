@@ -6,9 +6,8 @@ use engine::config::{Config, OPTIONS, OptionSpec};
 use std::process::{Command, Output, Stdio};
 
 /// What operators rely on and is not there: an option, a value that asks for it, a value that does not.
-const ASKS: [(&str, &str, &str); 6] = [
+const ASKS: [(&str, &str, &str); 5] = [
     ("gopher-enabled", "yes", "no"),
-    ("cluster-enabled", "yes", "no"),
     ("socket-mark-id", "7", "0"),
     ("import-mode", "yes", "no"),
     ("rdma-port", "7000", "0"),

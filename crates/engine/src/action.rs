@@ -37,6 +37,15 @@ pub enum Action {
     AskReplicas,
     /// The stream now has commands that old replicas do not know.
     WarnOfOldReplicas(base::kind::Feature),
+    /// A client has published a message: the other nodes of the cluster, or of the shard, are to get it.
+    Publish {
+        /// Whether the channel is a shard channel.
+        sharded: bool,
+        /// The channel.
+        channel: Box<[u8]>,
+        /// The message.
+        message: Box<[u8]>,
+    },
     /// Save in the background.
     Save,
     /// Load the append-only file again and answer this client (`DEBUG LOADAOF`).
@@ -65,6 +74,7 @@ impl Action {
             Self::Heartbeat(_)
             | Self::AskReplicas
             | Self::WarnOfOldReplicas(_)
+            | Self::Publish { .. }
             | Self::Save
             | Self::Stop(_)
             | Self::SettingChanged(_)

@@ -146,6 +146,11 @@ impl Blocking {
         self.waits.get(&client).map(|wait| &wait.request)
     }
 
+    /// The clients that wait for keys, each with the first of them.
+    pub(crate) fn first_keys(&self) -> impl Iterator<Item = (ClientKey, &[u8])> {
+        self.waits.iter().filter_map(|(client, wait)| Some((*client, &**wait.keys.first()?)))
+    }
+
     /// Whether this client's command is being run again.
     pub fn retries(&self, client: ClientKey) -> bool {
         self.retrying == Some(client)
@@ -370,7 +375,7 @@ impl Engine {
     pub(crate) fn unblock(&mut self, key: ClientKey) {
         self.forget_blocked(key);
         if let Some(client) = self.clients.get_mut(key) {
-            client.flags.set(ClientFlags::BLOCKED, false);
+            client.flags.set(ClientFlags::BLOCKED | ClientFlags::ASKING, false);
             client.traffic.commands += 1;
             self.actions.push_back(Action::Resume(key));
         }

@@ -78,6 +78,12 @@ client_flags! {
     REDIRECTED = 24;
     /// It belongs to another member of our commit quorum.
     VOTER = 25;
+    /// Its connection is encrypted.
+    TLS = 26;
+    /// ASKING came before the running command or transaction: a slot that is being imported serves it.
+    ASKING = 27;
+    /// ASKING is the running command.
+    ASKING_NEXT = 28;
 }
 
 impl ClientFlags {
@@ -98,6 +104,8 @@ impl ClientFlags {
             | Self::DEBUGS.0
             | Self::DEBUGGING.0
             | Self::REDIRECTED.0
+            | Self::ASKING.0
+            | Self::ASKING_NEXT.0
             | Self::CLOSING.0
             | Self::CLOSE_AFTER_REPLY.0,
     );
@@ -112,6 +120,15 @@ impl ClientFlags {
     #[inline]
     pub fn set(&mut self, other: Self, on: bool) {
         if on { self.0 |= other.0 } else { self.0 &= !other.0 }
+    }
+
+    /// A request is over: what it has asked for the next one applies now. ASKING lasts for a whole transaction.
+    pub(crate) fn end_request(&mut self) {
+        self.set(Self::REPLY_SKIP, self.any(Self::REPLY_SKIP_NEXT));
+        if !self.any(Self::MULTI) {
+            self.set(Self::ASKING, self.any(Self::ASKING_NEXT));
+        }
+        self.set(Self::REPLY_SKIP_NEXT | Self::ASKING_NEXT, false);
     }
 }
 
@@ -277,6 +294,11 @@ impl Client {
         } else {
             Class::Normal
         }
+    }
+
+    /// Whether it is connected over IPv6.
+    pub fn is_ipv6(&self) -> bool {
+        self.addr.starts_with('[')
     }
 
     /// Bytes of the buffers of a send that is under way and of the next one.

@@ -28,6 +28,7 @@ use crate::pause::{Holder, Pause};
 use crate::permissions::Acl;
 use crate::pubsub::PubSub;
 use crate::request::Request;
+use crate::routing::Routing;
 use crate::scripts::Scripts;
 use crate::spec::Flags;
 use crate::stats::Stats;
@@ -90,6 +91,8 @@ pub struct Engine {
     pub leads_quorum: bool,
     /// The last record of a commit quorum that the primary's stream has brought, until the server takes it.
     pub arrived_record: Option<String>,
+    /// Who serves which slot, in cluster mode.
+    pub(crate) routing: Routing,
     /// Subscriptions.
     pub pubsub: PubSub,
     /// Clients that wait.
@@ -150,7 +153,7 @@ impl Engine {
     pub fn new(config: Config, seed: u64, monotonic_ns: fn() -> u64) -> Self {
         let table = if config.sentinel { CommandTable::of_sentinel() } else { CommandTable::get() };
         let mut engine = Self {
-            store: Store::new(config.databases.get() as usize, seed),
+            store: Store::new(config.database_count(), config.key_order(), seed),
             out: Out::default(),
             deferred: Out::default(),
             current: ClientKey(u32::MAX),
@@ -165,6 +168,7 @@ impl Engine {
             fails_sentinel_pings: false,
             leads_quorum: false,
             arrived_record: None,
+            routing: Routing::default(),
             pubsub: PubSub::default(),
             blocking: Blocking::default(),
             pause: Pause::default(),
@@ -192,6 +196,7 @@ impl Engine {
             audited: crate::audit::Said::default(),
             config,
         };
+        engine.gates.set(Gates::CLUSTER, engine.config.is_cluster());
         engine.renamed = engine.config.renames();
         engine.apply_config();
         engine
@@ -313,7 +318,9 @@ impl Engine {
             return self.refuse(Some(command), error::NO_AUTH);
         }
         let request = Request::new(command, args);
-        if (self.gates != Gates::default() || client.flags.any(ClientFlags::SPECIAL))
+        let is_special = client.flags.any(ClientFlags::SPECIAL);
+        if (self.gates != Gates::default() || is_special)
+            && (self.gates != Gates::CLUSTER || is_special || !self.is_settled_here(command, args))
             && let Some(flow) = self.admit(&request)
         {
             return flow;
@@ -406,10 +413,8 @@ impl Engine {
         Flow::Done
     }
 
-    /// The client is told where the primary is. A transaction that has been queued for this server is over.
-    fn redirect(&mut self, command: &'static Command) -> Flow {
-        let (host, port) = self.config.replicaof.0.clone().unwrap_or_default();
-        let error = Error::new(format!("REDIRECT {host}:{port}"));
+    /// The client is sent to another server. A transaction that has been queued for this one is over.
+    fn redirect(&mut self, command: &'static Command, error: Error) -> Flow {
         if !command.flags.has(Flags::RUNS_QUEUED) {
             return self.refuse(Some(command), error);
         }
@@ -446,8 +451,6 @@ impl Engine {
         {
             return Some(flow);
         }
-        // Nothing is evicted in the middle of a script.
-        let memory_fits = obeyed || !self.gates.any(Gates::MEMORY) || self.script_suspended() || self.make_room();
         let request_flags = if command.flags.has(Flags::RUNS_QUEUED) {
             RequestFlags::of(command.flags).and(self.clients[self.current].queued.request_flags())
         } else if command.program.is_some() {
@@ -455,6 +458,14 @@ impl Engine {
         } else {
             RequestFlags::of(command.flags)
         };
+        if self.is_cluster()
+            && !obeyed
+            && let Some(error) = self.detour_of(request, request_flags.any)
+        {
+            return Some(self.redirect(command, error));
+        }
+        // Nothing is evicted in the middle of a script.
+        let memory_fits = obeyed || !self.gates.any(Gates::MEMORY) || self.script_suspended() || self.make_room();
         let now = Context {
             gates: self.gates,
             client,
@@ -462,7 +473,7 @@ impl Engine {
             memory_fits,
             disk_error: &self.disk_error,
             pause: self.pause,
-            follows: self.config.replicaof.0.is_some(),
+            follows: self.config.replicaof.0.is_some() && !self.is_cluster(),
             steady_ms: self.steady_ms,
         };
         match admission::decide(command.spec.name, command.flags, request_flags, &now) {
@@ -475,7 +486,10 @@ impl Engine {
                 None => Flow::Postponed,
             }),
             Verdict::Queue => Some(self.queue(command, request_flags, args)),
-            Verdict::Redirect => Some(self.redirect(command)),
+            Verdict::Redirect => {
+                let (host, port) = self.config.replicaof.0.clone().unwrap_or_default();
+                Some(self.redirect(command, Error::new(format!("REDIRECT {host}:{port}"))))
+            }
             Verdict::Drop => Some(Flow::Dropped),
             Verdict::BreakStream => {
                 self.break_stream(format!("unexpected command '{}'", command.spec.name));
@@ -667,8 +681,7 @@ impl Engine {
         if flags.any(unwanted) {
             self.out.buf.truncate(start);
         }
-        client.flags.set(ClientFlags::REPLY_SKIP, flags.any(ClientFlags::REPLY_SKIP_NEXT));
-        client.flags.set(ClientFlags::REPLY_SKIP_NEXT, false);
+        client.flags.end_request();
     }
 
     /// Holds commands back until `until_ms`: all, or those that may write. Expiry and eviction write, and wait too.

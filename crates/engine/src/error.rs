@@ -188,6 +188,8 @@ texts! {
     LOADING = "LOADING Redis is loading the dataset in memory";
     /// The server does not know yet whether it is a primary. The code is one that clients wait out.
     ASKING = "LOADING Redis is asking its sentinels which server is the primary (sentinel-hint)";
+    /// A command of cluster mode, outside it.
+    NO_CLUSTER = "ERR This instance has cluster support disabled";
     /// Too few good replicas for a write.
     NO_REPLICAS = "NOREPLICAS Not enough good replicas to write.";
     /// WAITAOF waits for a local file, and there is none.

@@ -39,6 +39,8 @@ gates! {
     SCRIPT = 11;
     /// We belong to a commit quorum and cannot commit: clients get no data, and nothing expires or is evicted.
     NO_QUORUM = 12;
+    /// We are a node of a cluster: requests for the slots of others are redirected.
+    CLUSTER = 13;
 }
 
 impl Gates {

@@ -16,6 +16,7 @@ pub enum HostCommand {
     AclSave,
     BgRewriteAof,
     BgSave,
+    Cluster,
     ConfigGet,
     ConfigHelp,
     ConfigSet,

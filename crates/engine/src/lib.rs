@@ -39,6 +39,7 @@ pub mod replay;
 pub mod request;
 mod request_keys;
 pub mod rewrite;
+pub mod routing;
 pub mod scripts;
 pub mod spec;
 pub mod stats;

@@ -1,7 +1,7 @@
 //! Publish and subscribe: channels, patterns, shard channels.
 //!
 //! A message is encoded once per protocol version and copied to each subscriber's output.
-//! Shard channels are a name space of their own; without cluster mode they need no routing.
+//! Shard channels are a name space of their own, which cluster mode routes as it does keys.
 
 use crate::client::{ClientFlags, ClientKey};
 use crate::engine::Engine;
@@ -168,6 +168,17 @@ impl Engine {
             for name in gone.of(kind).drain(..) {
                 self.pubsub.remove(kind, &name, key);
             }
+        }
+    }
+
+    /// Unsubscribes everybody from a shard channel whose slot has left this shard, and tells them.
+    pub(crate) fn close_shard_channel(&mut self, channel: &[u8]) {
+        for key in self.pubsub.shard.swap_remove(channel).unwrap_or_default() {
+            let client = &mut self.clients[key];
+            client.subscriptions.shard.swap_remove(channel);
+            client.flags.set(ClientFlags::PUBSUB, !client.subscriptions.is_empty());
+            let count = client.subscriptions.count(Kind::Shard);
+            self.send_message(key, |out| confirm(out, Kind::Shard.words().1, Some(channel), count));
         }
     }
 

@@ -20,7 +20,7 @@ use base::stream::{Counters, Node, SavedGroup, SavedIdempotence, StreamFormat, W
 use builders::{Builders, TOGETHER};
 use keyspace::list::ChunkRef;
 use keyspace::{
-    Element, Elements, Entry, Hash, Keyspace, Limits, List, Set, Snapshot, Stream, Value, ValueDrain, ZSet, hash,
+    Element, Elements, Entry, Hash, Keyspace, Limits, List, Set, Snapshot, Stream, Value, ValueDrain, ZSet,
 };
 use persist::reader::{Options, Reader};
 use persist::visitor::{KeyMeta, Visit, VisitError, Visitor};
@@ -305,6 +305,7 @@ enum Keep {
 pub struct LoadOptions {
     /// How many databases there are.
     pub databases: usize,
+    order: keyspace::Order,
     /// The time, Unix milliseconds: keys that are past theirs are left out.
     pub now_ms: i64,
     /// Keys past their time are kept: the primary decides (a replica's full sync).
@@ -335,7 +336,8 @@ impl LoadOptions {
     /// As the settings say.
     pub fn from_config(config: &Config, now_ms: i64) -> Self {
         Self {
-            databases: config.databases.get() as usize,
+            databases: config.database_count(),
+            order: config.key_order(),
             now_ms,
             keep_expired: false,
             name_expired: false,
@@ -403,7 +405,7 @@ pub fn load<S: Source>(source: S, options: &LoadOptions) -> Result<(Loaded, S, V
     let started = Instant::now();
     let reader_options = Options { checksum: options.checksum, ..Options::default() };
     let mut reader = Reader::new(source, reader_options);
-    let mut loader = Loader::new(Keyspace::new(options.databases), options.clone());
+    let mut loader = Loader::new(Keyspace::with_order(options.databases, options.order), options.clone());
     reader.read(&mut loader)?;
     let (source, rest) = reader.into_parts();
     let mut loaded = loader.finish();
@@ -469,7 +471,7 @@ impl Loader {
     pub fn new(keyspace: Keyspace, options: LoadOptions) -> Self {
         let threads = options.threads.filter(|_| matches!(options.keep, Keep::All) && options.key_delay == 0);
         Self {
-            builders: threads.map(|threads| Builders::start(threads, keyspace.databases())),
+            builders: threads.map(|threads| Builders::start(threads, keyspace.empty_like())),
             keyspace,
             db: 0,
             options,
@@ -549,7 +551,7 @@ impl Loader {
         if let Some(builders) = &mut self.builders {
             return builders.add(self.db, entry);
         }
-        self.hashes.push(hash(entry.key()));
+        self.hashes.push(self.keyspace.hash(entry.key()));
         self.unplaced.push(entry);
         delay(self.options.key_delay, self.loaded.0, || false);
         if self.unplaced.len() == TOGETHER { self.place() } else { Ok(()) }
@@ -618,8 +620,9 @@ impl Visitor for Loader {
                 Ok(())
             }
             _ => Err(VisitError::new(format!(
-                "database {index} is beyond the {} that there are: raise the option `databases`",
-                self.keyspace.databases()
+                "database {index} is beyond the {} that there are: raise the option `{}`",
+                self.keyspace.databases(),
+                crate::config::databases_option(self.options.order)
             ))),
         }
     }

@@ -4,8 +4,8 @@
 //! A command that fails ends the replay where it would break that stream.
 
 use crate::client::{ClientFlags, ClientKey};
-use crate::config::Config;
 use crate::config::values::PropagationError;
+use crate::config::{Config, databases_option};
 use crate::engine::{Action, Engine};
 use crate::error::{Error, Result};
 use crate::host::{Host, HostCommand};
@@ -26,12 +26,12 @@ pub enum ReplayError {
     Failed(String),
 }
 
-/// The only command in a stream that needs a server is `REPLCONF`, and there is no primary to answer.
+/// The only commands in a stream that need a server are `REPLCONF` and Valkey's `CLUSTER SETSLOT`. Neither changes data.
 struct NoServer;
 
 impl Host for NoServer {
     fn command(&mut self, command: HostCommand, _: &mut Engine, _: &Args) -> Result {
-        if command == HostCommand::ReplConf {
+        if matches!(command, HostCommand::ReplConf | HostCommand::Cluster) {
             Ok(())
         } else {
             Err(Error::fixed("ERR not available while a file is replayed"))
@@ -99,13 +99,15 @@ impl Replayer {
     pub fn run(&mut self, db: usize, commands: &[Args]) -> std::result::Result<(), (usize, ReplayError)> {
         let databases = self.engine.store.keyspace.databases();
         if db >= databases {
-            let text = format!("database {db} is beyond the {databases} that there are: raise the option `databases`");
+            let option = databases_option(self.engine.store.keyspace.order());
+            let text = format!("database {db} is beyond the {databases} that there are: raise the option `{option}`");
             return Err((0, ReplayError::Failed(text)));
         }
         // Nearly every write has its key first. A wrong guess only costs the prefetch.
         self.hashes.clear();
-        self.hashes.extend(commands.iter().map(|args| args.get(1).map_or(0, keyspace::hash)));
-        self.engine.store.keyspace.db(db).prefetch(&self.hashes, &());
+        let data = self.engine.store.keyspace.db(db);
+        self.hashes.extend(commands.iter().map(|args| args.get(1).map_or(0, |key| data.hash(key))));
+        data.prefetch(&self.hashes, &());
         self.engine.clients[self.client].db = db;
         self.engine.begin(self.client);
         let result = commands

@@ -48,6 +48,11 @@ const PARTICULAR: &[(&str, Keys)] = &[
     ("xreadgroup", xreadgroup),
 ];
 
+/// Whether the facts may not tell all keys of a command.
+pub(crate) fn has_hidden_keys(spec: &Spec) -> bool {
+    PARTICULAR.iter().any(|(name, _)| *name == spec.name)
+}
+
 /// The keys of a request for this command. Where the arguments make no sense there are none: the command says so itself.
 pub fn keys_of(spec: &'static Spec, args: &Args) -> Vec<KeyUse> {
     let open = |flag: &&str| matches!(*flag, "VARIABLE_FLAGS" | "INCOMPLETE");

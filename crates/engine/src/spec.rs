@@ -5,6 +5,8 @@
 //! routing, and the table in `COMPAT.md` all read this one table.
 
 use resp::Args;
+use std::iter::StepBy;
+use std::ops::Range;
 
 /// What a command may do and when it may run; names as in Redis's command JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -277,7 +279,7 @@ impl Spec {
             if spec.flags.contains(&"NOT_KEY") {
                 continue;
             }
-            spec.positions(args, &mut found)?;
+            found.extend(spec.positions(args)?.map(|at| (at, spec)));
         }
         Ok(found)
     }
@@ -298,7 +300,10 @@ impl KeySpec {
         }
     }
 
-    fn positions(&'static self, args: &Args, found: &mut Vec<(usize, &'static KeySpec)>) -> Result<(), NoKeys> {
+    /// Which arguments they are.
+    #[inline]
+    pub(crate) fn positions(&self, args: &Args) -> Result<StepBy<Range<usize>>, NoKeys> {
+        let none = || Ok((0..0).step_by(1));
         let n = args.len();
         let first = match self.begin {
             Begin::Index(i) => i,
@@ -312,10 +317,10 @@ impl KeySpec {
                 };
                 match at {
                     Some(i) => i + 1,
-                    None => return Ok(()),
+                    None => return none(),
                 }
             }
-            Begin::Unknown => return Ok(()),
+            Begin::Unknown => return none(),
         };
         let (first, last, step) = match self.find {
             Find::Range { last, step, limit } => {
@@ -335,13 +340,12 @@ impl KeySpec {
                 }
                 (start, start + (count - 1) * step, step)
             }
-            Find::Unknown => return Ok(()),
+            Find::Unknown => return none(),
         };
         if last >= n || last < first {
             return Err(NoKeys);
         }
-        found.extend((first..=last).step_by(step).map(|i| (i, self)));
-        Ok(())
+        Ok((first..last + 1).step_by(step))
     }
 }
 

@@ -15,7 +15,7 @@ use crate::notify::{Classes, Event};
 use crate::tracking::Tracking;
 use base::rng::Rng;
 use keyspace::memory::Meter;
-use keyspace::{Db, Entry, Expiry, Keyspace, Limits, List, Set, Stream, Value, ValueMut, ValueRef, ZSet};
+use keyspace::{Db, Entry, Expiry, Keyspace, Limits, List, Order, Set, Stream, Value, ValueMut, ValueRef, ZSet};
 use polonius_the_crab::prelude::*;
 use resp::Args;
 use std::collections::{BTreeMap, BTreeSet};
@@ -178,9 +178,9 @@ const LFU_INITIAL: u32 = 5;
 
 impl Store {
     /// Empty databases.
-    pub fn new(databases: usize, seed: u64) -> Self {
+    pub fn new(databases: usize, order: Order, seed: u64) -> Self {
         Self {
-            keyspace: Keyspace::new(databases),
+            keyspace: Keyspace::with_order(databases, order),
             db: 0,
             now_ms: 0,
             is_replica: false,
@@ -268,7 +268,7 @@ impl Store {
         let mut hashes = [0; AHEAD];
         let count = (a.len() - first).div_ceil(step).min(AHEAD);
         for (i, hash) in hashes[..count].iter_mut().enumerate() {
-            *hash = keyspace::hash(&a[first + i * step]);
+            *hash = self.keyspace.hash(&a[first + i * step]);
         }
         self.current().prefetch(&hashes[..count], &());
     }
@@ -277,7 +277,7 @@ impl Store {
     #[inline]
     pub fn hash(&self, key: &[u8]) -> u64 {
         let (at, len, hash) = self.hinted;
-        if key.as_ptr() as usize == at && key.len() == len { hash } else { keyspace::hash(key) }
+        if key.as_ptr() as usize == at && key.len() == len { hash } else { self.keyspace.hash(key) }
     }
 
     /// Forgets the hint: the bytes it belonged to are no longer there.
@@ -606,7 +606,7 @@ impl Store {
 
     /// Puts an entry into the current database, replacing what was under its key.
     pub fn insert_entry(&mut self, entry: Entry) {
-        let access = self.access_of_successor(keyspace::hash(entry.key()), entry.key());
+        let access = self.access_of_successor(self.keyspace.hash(entry.key()), entry.key());
         self.insert_with_access(entry, access);
     }
 

@@ -7,6 +7,7 @@ use crate::commands;
 use crate::engine::Engine;
 use crate::error::{Error, Result, up_to_zero};
 use crate::host::Host;
+use crate::routing::RoutedBy;
 use crate::spec::{Flags, KeySpec, SPECS, Spec};
 use keyspace::End;
 use resp::Args;
@@ -67,6 +68,8 @@ pub struct Command {
     pub program: Option<NamedBy>,
     /// Which argument is its first key; [`NO_KEY`] where there is none, or where the options decide.
     pub first_key: u8,
+    /// What decides its slot in cluster mode.
+    pub(crate) routed_by: RoutedBy,
     /// At which end of a list or sorted set it begins.
     pub end: End,
     /// The fewest arguments that it takes, its name included: from `spec.arity`, here to spare a load.
@@ -89,9 +92,24 @@ impl Command {
     /// The same command with another handler, for tests of what surrounds handlers.
     #[cfg(test)]
     pub(crate) fn with_handler(&self, run: Run) -> Self {
-        let Self { spec, index, flags, program, first_key, end, args_min, args_max, words, case, .. } = *self;
+        let Self { spec, index, flags, program, first_key, routed_by, end, args_min, args_max, words, case, .. } =
+            *self;
         let subcommands = Vec::new();
-        Self { spec, run, index, subcommands, flags, program, first_key, end, args_min, args_max, words, case }
+        Self {
+            spec,
+            run,
+            index,
+            subcommands,
+            flags,
+            program,
+            first_key,
+            routed_by,
+            end,
+            args_min,
+            args_max,
+            words,
+            case,
+        }
     }
 
     /// The subcommand with this name.
@@ -167,7 +185,17 @@ const TREATMENT: [(Flags, &[&str]); 9] = [
     (Flags::RUNS_QUEUED, &["exec"]),
     (Flags::BEGINS_STREAM, &["psync", "sync"]),
     // Beside all commands that write, read or run a program.
-    (Flags::USES_DATA, &["watch", "function|dump", "function|list"]),
+    (
+        Flags::USES_DATA,
+        &[
+            "watch",
+            "function|dump",
+            "function|list",
+            "cluster|countkeysinslot",
+            "cluster|getkeysinslot",
+            "cluster|slot-stats",
+        ],
+    ),
 ];
 
 /// Commands that write and are in no stream: what they did is there as another command.
@@ -272,8 +300,23 @@ impl CommandTable {
             let (words, case) = (Words::of(spec.name.as_bytes()), Words::case_of(spec.name.as_bytes()));
             let (index, subcommands) = (index - 1, Vec::new());
             let first_key = spec.keys.first().and_then(KeySpec::first_position).map_or(NO_KEY, |at| at as u8);
+            let routed_by = RoutedBy::of(spec, flags);
             let end = if AT_THE_BACK.contains(&spec.name) { End::Back } else { End::Front };
-            Command { spec, run, index, subcommands, flags, program, first_key, end, args_min, args_max, words, case }
+            Command {
+                spec,
+                run,
+                index,
+                subcommands,
+                flags,
+                program,
+                first_key,
+                routed_by,
+                end,
+                args_min,
+                args_max,
+                words,
+                case,
+            }
         };
         for name in handlers.keys() {
             assert!(SPECS.iter().any(|s| s.name == *name), "the handler of {name} has no facts");

@@ -49,6 +49,11 @@ impl Queue {
         self.commands.is_empty()
     }
 
+    /// The commands, to be looked at.
+    pub fn iter(&self) -> std::slice::Iter<'_, Queued> {
+        self.commands.iter()
+    }
+
     /// The commands, in the order in which they came.
     pub fn into_commands(self) -> std::vec::IntoIter<Queued> {
         self.commands.into_iter()

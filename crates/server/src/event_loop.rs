@@ -562,6 +562,7 @@ impl EventLoop {
                 cx.handle(Event::Heartbeat { age_ms });
                 cx.engine.stats.data_was_late(cx.engine.store.now_ms / 1000, age_ms as u64);
             }
+            EngineAction::Publish { .. } => {}
             EngineAction::AskReplicas => cx.handle(Event::AwaitsReplicas),
             EngineAction::WarnOfOldReplicas(feature) => cx.handle(Event::NewerFeature(feature)),
             EngineAction::Flushed => self.services.persistence.saving.flushed(cx.engine, cx.membership),
@@ -615,6 +616,7 @@ impl EventLoop {
             | Hook::MaxClients
             | Hook::OomScore
             | Hook::Voters
+            | Hook::Cluster
             | Hook::LogLevel
             | Hook::UserData => {}
         }

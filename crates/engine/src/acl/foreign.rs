@@ -10,7 +10,7 @@ const COMMANDS: &str = "\
     arset vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim \
     hotkeys hotkeys|get hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop \
     commandlog commandlog|get commandlog|help commandlog|len commandlog|reset client|import-source \
-    clusterscan trimslots cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations cluster|migrateslots \
+    trimslots cluster|cancelslotmigrations cluster|getslotmigrations cluster|migrateslots \
     cluster|migration cluster|syncslots";
 
 /// What stands before the dot in the commands of the modules that Redis ships: `json.set`.

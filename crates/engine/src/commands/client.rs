@@ -357,8 +357,8 @@ fn readwrite(e: &mut Engine, _: &Args) -> Result {
 
 /// Without a cluster it means something only to clients that are sent to the primary otherwise.
 fn set_readonly(e: &mut Engine, on: bool) -> Result {
-    if !e.client().flags.any(ClientFlags::REDIRECTED) {
-        return Err(Error::fixed("ERR This instance has cluster support disabled"));
+    if !e.is_cluster() && !e.client().flags.any(ClientFlags::REDIRECTED) {
+        return Err(error::NO_CLUSTER);
     }
     e.client().flags.set(ClientFlags::READONLY, on);
     e.out.ok();

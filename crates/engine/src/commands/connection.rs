@@ -69,6 +69,9 @@ fn select(e: &mut Engine, a: &Args) -> Result {
             e.out.ok();
             Ok(())
         }
+        _ if e.has_only_cluster_db() && !e.store.from_primary => {
+            Err(Error::fixed("ERR SELECT is not allowed in cluster mode"))
+        }
         _ => Err(error::DB_OUT_OF_RANGE),
     }
 }
@@ -164,7 +167,11 @@ fn hello(e: &mut Engine, a: &Args) -> Result {
     e.out.bulk(b"id");
     e.out.int(id as i64);
     e.out.bulk(b"mode");
-    e.out.bulk(if sentinel { b"sentinel" } else { b"standalone" });
+    e.out.bulk(match (sentinel, e.is_cluster()) {
+        (true, _) => b"sentinel",
+        (false, true) => b"cluster",
+        (false, false) => b"standalone",
+    });
     if !sentinel {
         e.out.bulk(b"role");
         e.out.bulk(role.as_bytes());

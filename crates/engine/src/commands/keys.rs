@@ -7,6 +7,7 @@ use super::options::{int, int32, is};
 use crate::engine::{Action, Engine};
 use crate::error::{self, Error, Result};
 use crate::notify::Classes;
+use crate::routing::slot_of_pattern;
 use crate::store::Store;
 use crate::table::Run;
 use base::glob::glob_matches;
@@ -123,6 +124,9 @@ fn within<R>(e: &mut Engine, db: usize, work: impl FnOnce(&mut Engine) -> R) -> 
 }
 
 fn move_key(e: &mut Engine, a: &Args) -> Result {
+    if e.has_only_cluster_db() && !e.store.from_primary {
+        return Err(Error::fixed("ERR MOVE is not allowed in cluster mode"));
+    }
     let to = database(e, &a[2])?;
     if to == e.store.db {
         return Err(error::SAME_OBJECT);
@@ -151,6 +155,9 @@ fn copy(e: &mut Engine, a: &Args) -> Result {
         match () {
             () if is(&a[i], "REPLACE") => replace = true,
             () if is(&a[i], "DB") && i + 1 < a.len() => {
+                if e.has_only_cluster_db() && !e.store.from_primary && int32(&a[i + 1])? > 0 {
+                    return Err(Error::fixed("ERR Copying to another database is not allowed in cluster mode"));
+                }
                 to = database(e, &a[i + 1])?;
                 i += 1;
             }
@@ -182,17 +189,21 @@ fn keys(e: &mut Engine, a: &Args) -> Result {
     let pattern = &a[1];
     let all = *pattern == *b"*";
     let cap = e.reply_cap();
-    let store = &e.store;
+    let (store, slot) = (&e.store, slot_of_pattern(pattern).filter(|_| e.is_cluster()));
     e.out.counted(Out::array, |out| {
         let mut n = 0;
-        for entry in store.current().trie().iter() {
-            if out.buf.len() > cap {
-                break;
-            }
-            if (all || glob_matches(pattern, entry.key(), false)) && !store.is_expired(entry) {
+        // Returns whether there is room for more.
+        let mut offer = |entry: &Entry| {
+            let has_room = out.buf.len() <= cap;
+            if has_room && (all || glob_matches(pattern, entry.key(), false)) && !store.is_expired(entry) {
                 out.bulk(entry.key());
                 n += 1;
             }
+            has_room
+        };
+        match slot {
+            Some(slot) => _ = store.current().scan_slots(slot..=slot, 0, usize::MAX, |entry| _ = offer(entry)),
+            None => _ = store.current().trie().iter().all(offer),
         }
         n
     });
@@ -225,6 +236,9 @@ fn dbsize(e: &mut Engine, _: &Args) -> Result {
 }
 
 fn swapdb(e: &mut Engine, a: &Args) -> Result {
+    if e.is_cluster() {
+        return Err(Error::fixed("ERR SWAPDB is not allowed in cluster mode"));
+    }
     let number = |arg: &[u8], which: &str| {
         let n = int(arg).ok().and_then(|n| i32::try_from(n).ok());
         n.ok_or_else(|| Error::new(format!("ERR invalid {which} DB index")))

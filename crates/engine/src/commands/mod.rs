@@ -15,6 +15,7 @@ mod acl;
 mod bitfield;
 mod bitmaps;
 mod client;
+mod cluster;
 mod command;
 pub mod connection;
 pub mod dump;
@@ -54,6 +55,7 @@ pub static FAMILIES: &[Family] = &[
     acl::COMMANDS,
     bitmaps::COMMANDS,
     client::COMMANDS,
+    cluster::COMMANDS,
     command::COMMANDS,
     connection::COMMANDS,
     dump::COMMANDS,
@@ -67,6 +69,7 @@ pub static FAMILIES: &[Family] = &[
     lists::COMMANDS,
     lists_blocking::COMMANDS,
     outside::COMMANDS,
+    outside::ROLES,
     pubsub::COMMANDS,
     scan::COMMANDS,
     scripting::COMMANDS,

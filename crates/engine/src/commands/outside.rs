@@ -1,7 +1,7 @@
 //! Commands whose work is the server's: they are handed to the [`Host`].
 
 use crate::engine::Engine;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::host::{Host, HostCommand};
 use crate::table::Run;
 use resp::Args;
@@ -29,7 +29,6 @@ outside! {
     "config|rewrite" => ConfigRewrite,
     "config|set" => ConfigSet,
     "debug" => Debug,
-    "failover" => Failover,
     "info" => Info,
     "lastsave" => LastSave,
     "memory|doctor" => MemoryDoctor,
@@ -40,14 +39,30 @@ outside! {
     "psync" => Psync,
     "quorum" => Quorum,
     "replconf" => ReplConf,
-    "replicaof" => ReplicaOf,
     "role" => Role,
     "save" => Save,
     "shutdown" => Shutdown,
-    "slaveof" => ReplicaOf,
     "sync" => Sync,
     "wait" => Wait,
     "waitaof" => WaitAof,
+}
+
+/// The commands that change the server's role. In a cluster, CLUSTER does that.
+pub const ROLES: super::Family =
+    &[("failover", Run::Host(failover)), ("replicaof", Run::Host(replicaof)), ("slaveof", Run::Host(replicaof))];
+
+fn failover(e: &mut Engine, host: &mut dyn Host, a: &Args) -> Result {
+    if e.is_cluster() {
+        return Err(Error::fixed("ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead."));
+    }
+    host.command(HostCommand::Failover, e, a)
+}
+
+fn replicaof(e: &mut Engine, host: &mut dyn Host, a: &Args) -> Result {
+    if e.is_cluster() {
+        return Err(Error::fixed("ERR REPLICAOF not allowed in cluster mode."));
+    }
+    host.command(HostCommand::ReplicaOf, e, a)
 }
 
 outside! {

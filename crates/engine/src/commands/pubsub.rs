@@ -1,6 +1,6 @@
 //! SUBSCRIBE and its like, PUBLISH, PUBSUB.
 
-use crate::engine::Engine;
+use crate::engine::{Action, Engine};
 use crate::error::{Error, Result};
 use crate::pubsub::Kind;
 use crate::table::Run;
@@ -69,23 +69,27 @@ fn sunsubscribe(e: &mut Engine, a: &Args) -> Result {
     end(e, a, Kind::Shard)
 }
 
-/// Subscribers of replicas get the message too. A replica's own messages go nowhere.
-fn propagate_message(e: &mut Engine) {
-    if e.propagation.enabled && !e.propagation.drops_messages {
+/// Subscribers of replicas get the message too. Outside a cluster a replica's own messages go nowhere.
+fn propagate_message(e: &mut Engine, a: &Args, sharded: bool) {
+    if e.is_cluster() {
+        if !e.store.from_primary {
+            e.actions.push_back(Action::Publish { sharded, channel: a[1].into(), message: a[2].into() });
+        }
+    } else if e.propagation.enabled && !e.propagation.drops_messages {
         e.store.fx.always();
     }
 }
 
 fn publish(e: &mut Engine, a: &Args) -> Result {
     let receivers = e.publish(&a[1], &a[2]);
-    propagate_message(e);
+    propagate_message(e, a, false);
     e.out.int(receivers as i64);
     Ok(())
 }
 
 fn spublish(e: &mut Engine, a: &Args) -> Result {
     let receivers = e.publish_sharded(&a[1], &a[2]);
-    propagate_message(e);
+    propagate_message(e, a, true);
     e.out.int(receivers as i64);
     Ok(())
 }

@@ -9,7 +9,10 @@ use crate::error::{self, Error, Result};
 use crate::table::Run;
 use base::glob::glob_matches;
 use base::num::{F64_TEXT_MAX, I64_TEXT_MAX, format_f64};
+use base::slots::Slot;
+use keyspace::Entry;
 use resp::{Args, Out};
+use std::ops::RangeInclusive;
 
 /// The handlers of this family.
 pub const COMMANDS: super::Family = &[("scan", Run::Plain(scan))];
@@ -19,6 +22,8 @@ pub const COMMANDS: super::Family = &[("scan", Run::Plain(scan))];
 pub enum Over {
     /// The keys of a database, which have types.
     Keys,
+    /// The keys of a cluster, which also have slots.
+    Cluster,
     /// The fields of a hash, which have values.
     Fields,
     /// The members of a set.
@@ -37,12 +42,14 @@ pub struct ScanOptions<'a> {
     kind: Option<&'a [u8]>,
     /// Fields are wanted without their values, or members without their scores.
     pub no_values: bool,
+    /// The only slot that is wanted.
+    pub slot: Option<Slot>,
 }
 
 impl<'a> ScanOptions<'a> {
     /// Reads the options from argument `first` on.
     pub fn read(a: &Args<'a>, first: usize, over: Over) -> Result<Self> {
-        let mut options = Self { count: 10, pattern: None, kind: None, no_values: false };
+        let mut options = Self { count: 10, pattern: None, kind: None, no_values: false, slot: None };
         let mut i = first;
         while let Some(word) = a.get(i) {
             if (over == Over::Fields && is(word, "NOVALUES")) || (over == Over::Scored && is(word, "NOSCORES")) {
@@ -60,12 +67,22 @@ impl<'a> ScanOptions<'a> {
                     options.count = count as usize;
                 }
                 () if is(word, "MATCH") => options.pattern = (value != b"*").then_some(value),
-                () if over == Over::Keys && is(word, "TYPE") => options.kind = Some(value),
+                () if matches!(over, Over::Keys | Over::Cluster) && is(word, "TYPE") => options.kind = Some(value),
+                () if over == Over::Cluster && is(word, "SLOT") => {
+                    if options.slot.replace(super::cluster::slot(value)?).is_some() {
+                        return Err(Error::fixed("ERR SLOT option can only be specified once"));
+                    }
+                }
                 () => return Err(error::SYNTAX),
             }
             i += 2;
         }
         Ok(options)
+    }
+
+    /// The only slot whose keys can match.
+    pub(super) fn slot_of_pattern(&self) -> Option<Slot> {
+        self.pattern.and_then(crate::routing::slot_of_pattern)
     }
 
     /// Whether a name looks as it must.
@@ -94,6 +111,18 @@ pub fn cursor(arg: &[u8]) -> Result<u64> {
 
 /// Replies with the next cursor and the elements that `fill` writes; it gives both cursor and number.
 pub fn reply_portion(out: &mut Out, fill: impl FnOnce(&mut Out) -> (u64, usize)) {
+    reply_spelled_portion(out, decimal, fill);
+}
+
+fn decimal(cursor: u64) -> Vec<u8> {
+    cursor.to_string().into_bytes()
+}
+
+fn reply_spelled_portion(
+    out: &mut Out,
+    spell: impl FnOnce(u64) -> Vec<u8>,
+    fill: impl FnOnce(&mut Out) -> (u64, usize),
+) {
     let mut next = 0;
     let filled = |out: &mut Out| {
         let (cursor, n) = fill(out);
@@ -105,7 +134,7 @@ pub fn reply_portion(out: &mut Out, fill: impl FnOnce(&mut Out) -> (u64, usize))
     // The cursor is known last and stands first.
     let end = out.buf.len();
     out.array(2);
-    out.bulk(next.to_string().as_bytes());
+    out.bulk(&spell(next));
     let header_len = out.buf.len() - end;
     out.buf[start..].rotate_right(header_len);
 }
@@ -113,11 +142,24 @@ pub fn reply_portion(out: &mut Out, fill: impl FnOnce(&mut Out) -> (u64, usize))
 fn scan(e: &mut Engine, a: &Args) -> Result {
     let position = cursor(&a[1])?;
     let options = ScanOptions::read(a, 2, Over::Keys)?;
+    let slots = options.slot_of_pattern().filter(|_| e.is_cluster()).map(|slot| slot..=slot);
+    reply_keys(e, slots, position, &options, decimal);
+    Ok(())
+}
+
+/// Replies with a portion of the keys, or of the keys of some slots. `spell` gives the text of the next cursor.
+pub(super) fn reply_keys(
+    e: &mut Engine,
+    slots: Option<RangeInclusive<Slot>>,
+    position: u64,
+    options: &ScanOptions,
+    spell: impl FnOnce(u64) -> Vec<u8>,
+) {
     let store = &e.store;
     let mut expired: Vec<Box<[u8]>> = Vec::new();
-    reply_portion(&mut e.out, |out| {
+    reply_spelled_portion(&mut e.out, spell, |out| {
         let mut n = 0;
-        let next = store.current().scan(position, options.count, |entry| {
+        let offer = |entry: &Entry| {
             if !options.matches(entry.key()) {
                 return;
             }
@@ -128,7 +170,11 @@ fn scan(e: &mut Engine, a: &Args) -> Result {
                 out.bulk(entry.key());
                 n += 1;
             }
-        });
+        };
+        let next = match slots {
+            Some(slots) => store.current().scan_slots(slots, position, options.count, offer),
+            None => store.current().scan(position, options.count, offer),
+        };
         (next, n)
     });
     // What a walk comes upon and is past its time goes, as it does when it is looked up.
@@ -136,7 +182,6 @@ fn scan(e: &mut Engine, a: &Args) -> Result {
         e.store.expire_seen(&key);
         e.propagate_apart();
     }
-    Ok(())
 }
 
 /// `ZSCAN key cursor [MATCH pattern] [COUNT count]`

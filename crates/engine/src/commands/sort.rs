@@ -7,10 +7,12 @@ use crate::error::{self, Error, Result};
 use crate::frame::Origin;
 use crate::notify::Classes;
 use crate::request::Request;
+use crate::routing::slot_of_pattern;
 use crate::store::Store;
 use crate::table::Run;
 use base::listpack::Elem;
 use base::num::parse_f64;
+use base::slots::slot_of;
 use keyspace::{Entry, List, Value, ValueRef};
 use resp::Args;
 use std::cmp::Ordering;
@@ -33,7 +35,13 @@ struct Options<'a> {
 
 impl<'a> Options<'a> {
     /// `all_keys`: any key may be read. BY and GET make up names of keys, which nobody can look at before.
-    fn read(a: &Args<'a>, read_only: bool, all_keys: bool) -> Result<Self> {
+    fn read(a: &Args<'a>, read_only: bool, all_keys: bool, is_cluster: bool) -> Result<Self> {
+        let may_leave_slot = |pattern| is_cluster && slot_of_pattern(pattern) != Some(slot_of(&a[1]));
+        let other_slots = |option| {
+            Error::new(format!(
+                "ERR {option} option of SORT denied in Cluster mode when keys formed by the pattern may be in different slots."
+            ))
+        };
         let mut o = Self::default();
         let mut i = 2;
         while let Some(word) = a.get(i) {
@@ -49,6 +57,12 @@ impl<'a> Options<'a> {
                 Some(key) if is(word, "STORE") && !read_only => {
                     o.store = Some(key);
                     i += 1;
+                }
+                Some(pattern) if is(word, "BY") && pattern.contains(&b'*') && may_leave_slot(pattern) => {
+                    return Err(other_slots("BY"));
+                }
+                Some(pattern) if is(word, "GET") && pattern != b"#" && may_leave_slot(pattern) => {
+                    return Err(other_slots("GET"));
                 }
                 Some(pattern) if is(word, "BY") && pattern.contains(&b'*') && !all_keys => {
                     return Err(Error::fixed("ERR BY option of SORT denied due to insufficient ACL permissions."));
@@ -117,7 +131,7 @@ fn sort_ro(e: &mut Engine, a: &Args) -> Result {
 
 fn run(e: &mut Engine, a: &Args, read_only: bool) -> Result {
     let all_keys = e.running.is_none_or(|command| e.may_read_all_keys(&Request::new(command, a)));
-    let mut o = Options::read(a, read_only, all_keys)?;
+    let mut o = Options::read(a, read_only, all_keys, e.is_cluster() && !e.store.from_primary)?;
     let mut sorted = o.by.is_none_or(|pattern| pattern.contains(&b'*'));
     let value = e.store.get(&a[1]).map(Entry::value);
     let has_effects = o.store.is_some() || e.origin == Origin::Script;

@@ -48,6 +48,7 @@ with_texts! {
         Replication = "Replication",
         Failover = "Failover",
         Quorum = "Commit quorum",
+        Cluster = "Cluster",
         Process = "Process",
         Logging = "Logging",
         Monitoring = "Monitoring",
@@ -57,7 +58,7 @@ with_texts! {
 with_texts! {
     /// Why an option changes nothing here.
     NoEffect {
-        NoCluster = "there is no cluster mode",
+        NoAtomicMigration = "slots are moved only key by key",
         NoModules = "there are no modules",
         NoSuchType = "there are no arrays or vector sets",
         NoRdma = "there is no RDMA",
@@ -118,6 +119,8 @@ pub enum Hook {
     ReplTimeout,
     /// Found, resize or close the commit quorum.
     Voters,
+    /// Give the cluster's logic its new settings.
+    Cluster,
     /// Evict down to the limit.
     MaxMemory,
     /// Start or stop the allocator's threads.

@@ -1,7 +1,7 @@
 //! What an operator may ask for and is not there yet, and what becomes of a start that asks for it.
 //!
-//! Durability, access, encryption and membership are relied upon without being looked at: a server that is told `cluster-enabled yes`
-//! and has no cluster mode fails on the day when it is needed. So a setting that asks for such a thing ends the start,
+//! Durability, access, encryption and membership are relied upon without being looked at: a server that is told `import-mode yes`
+//! and has no such mode fails on the day when it is needed. So a setting that asks for such a thing ends the start,
 //! and `CONFIG SET` refuses it. `unsupported-options warn` starts all the same: the settings are then as if nobody had asked, so that
 //! `CONFIG GET` tells the truth, and `CONFIG REWRITE` leaves the lines alone.
 //!
@@ -14,8 +14,6 @@ use std::fmt;
 /// Something that settings ask for and that is not there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missing {
-    /// Cluster mode.
-    Cluster,
     /// Modules.
     Modules,
     /// Connections over RDMA.
@@ -32,9 +30,6 @@ impl Missing {
     /// What is not there, and what that means.
     pub fn reason(self) -> &'static str {
         match self {
-            Self::Cluster => {
-                "there is no cluster mode yet: this server would hold all slots alone and know no other node"
-            }
             Self::Modules => "modules are not supported",
             Self::Gopher => "the Gopher protocol is not supported",
             Self::Rdma => "RDMA is not supported: nothing would listen there",
@@ -45,18 +40,9 @@ impl Missing {
         }
     }
 
-    /// Whether only a server with data would miss it, and no sentinel.
-    fn is_about_data(self) -> bool {
-        match self {
-            Self::Cluster => true,
-            Self::Modules | Self::Rdma | Self::SocketMarks | Self::ImportMode | Self::Gopher => false,
-        }
-    }
-
     /// What the operator can do about it.
     pub fn advice(self) -> &'static str {
         match self {
-            Self::Cluster => "Take the line out, and use replicas with Sentinel",
             Self::Modules | Self::Rdma | Self::SocketMarks | Self::ImportMode | Self::Gopher => "Take the line out",
         }
     }
@@ -115,8 +101,7 @@ impl Config {
                 asks.push(Ask { place, option: Some(option.name), missing });
             }
         }
-        let matters = |ask: &Ask| !(self.sentinel && ask.missing.is_about_data());
-        if self.options.unsupported_options == Unsupported::Refuse && asks.iter().any(matters) {
+        if self.options.unsupported_options == Unsupported::Refuse && !asks.is_empty() {
             return Err(Refusal(asks));
         }
         let defaults = Self::default();
@@ -142,25 +127,25 @@ mod tests {
 
     #[test]
     fn all_that_is_missing_is_named_with_its_place() {
-        assert_eq!(load("appendonly no\ncluster-enabled no\naclfile ''\n").reject_unsupported(), Ok(()));
-        let mut config = load("port 1\nappendonly yes\ncluster-enabled yes\nloadmodule x.so\n");
+        assert_eq!(load("appendonly no\nimport-mode no\naclfile ''\n").reject_unsupported(), Ok(()));
+        let mut config = load("port 1\nappendonly yes\nimport-mode yes\nloadmodule x.so\n");
         let Refusal(asks) = config.reject_unsupported().unwrap_err();
         let found: Vec<_> = asks.iter().map(|ask| (ask.place.line, ask.missing)).collect();
-        let expected = [(4, Missing::Modules), (3, Missing::Cluster)];
+        let expected = [(4, Missing::Modules), (3, Missing::ImportMode)];
         assert_eq!(found, expected);
     }
 
     #[test]
     fn a_later_line_takes_the_question_back() {
-        assert_eq!(load("cluster-enabled yes\ncluster-enabled no\n").reject_unsupported(), Ok(()));
+        assert_eq!(load("import-mode yes\nimport-mode no\n").reject_unsupported(), Ok(()));
     }
 
     #[test]
     fn who_starts_all_the_same_is_not_told_that_it_is_there() {
-        let text = "cluster-enabled yes\nunsupported-options warn\nloadmodule x.so\n";
+        let text = "import-mode yes\nunsupported-options warn\nloadmodule x.so\n";
         let mut config = load(text);
         config.reject_unsupported().unwrap();
-        assert!(!config.cluster_enabled);
+        assert!(!config.import_mode);
         assert_eq!(config.ignored.len(), 2);
         assert_eq!(super::super::file::rewritten(text, &config, &config.users().unwrap()), text);
     }

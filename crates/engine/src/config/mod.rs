@@ -6,6 +6,7 @@
 
 mod access;
 mod addresses;
+mod cluster;
 mod facts;
 mod file;
 mod flags;
@@ -16,6 +17,8 @@ mod renames;
 mod row;
 pub mod values;
 
+pub use cluster::ClusterConflict;
+pub(crate) use cluster::databases_option;
 pub use facts::{Form, Hook, Mark, NoEffect, Support, Topic};
 pub use file::{FileError, Include, Place, RelativeDir, SentinelLine, Source, rewrite, rewrite_users};
 pub use options::{OPTIONS, Options};

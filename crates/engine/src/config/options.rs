@@ -68,7 +68,7 @@ options! {
     /// Whether `appendfsync` counts as `no` during rewrites and background saves. A power loss can then take more writes.
     no_appendfsync_on_rewrite: bool = false, "no-appendfsync-on-rewrite", Live, Works(AppendOnly);
     /// Whether a cluster stops serving while a slot has no owner.
-    cluster_require_full_coverage: bool = true, "cluster-require-full-coverage", Live, NoEffect(NoCluster);
+    cluster_require_full_coverage: bool = true, "cluster-require-full-coverage", Live, Works(Cluster), hook Cluster;
     /// Whether a save syncs the RDB file piece by piece, which avoids one long sync at the end.
     rdb_save_incremental_fsync: bool = true, "rdb-save-incremental-fsync", Live, Works(Snapshots);
     /// Whether the server starts when the last command of the file is incomplete. The torn bytes are moved to a side file.
@@ -80,7 +80,7 @@ options! {
     /// Whether the file records when writes happened, to the second. `rekindle restore --to` needs that.
     aof_timestamp_enabled: bool = false, "aof-timestamp-enabled", Live, Works(AppendOnly);
     /// Whether a cluster replica abstains from automatic failover.
-    cluster_replica_no_failover: bool = false, "cluster-replica-no-failover" | "cluster-slave-no-failover", Live, NoEffect(NoCluster);
+    cluster_replica_no_failover: bool = false, "cluster-replica-no-failover" | "cluster-slave-no-failover", Live, Works(Cluster), hook Cluster;
     /// Whether a replica frees its old data in the background at a full sync.
     replica_lazy_flush: bool = false, "replica-lazy-flush" | "slave-lazy-flush", Live, NoEffect(AlwaysLazy);
     /// Whether a replica serves its data while the link to its primary is down. With `no`, data commands get `MASTERDOWN`.
@@ -96,8 +96,9 @@ options! {
     activedefrag: bool = false, "activedefrag", Live, Works(Defragmentation);
     /// Whether log lines also go to syslog.
     syslog_enabled: bool = false, "syslog-enabled", Fixed, Works(Logging), marks [Sentinel];
-    /// Whether the server is a node of a cluster.
-    cluster_enabled: bool = false, "cluster-enabled", Fixed, Lacks(Cluster);
+    /// Whether the server is a node of a cluster, which serves only the keys of its own hash slots. It cannot be combined with `replicaof` or
+    /// `quorum-voters`.
+    cluster_enabled: bool = false, "cluster-enabled", Fixed, Works(Cluster);
     /// Whether every write is appended to a file, from which the next start loads the data. Turning it on at run time writes the current data as
     /// the base first.
     appendonly: bool = false, "appendonly", Live, Works(AppendOnly), hook AppendOnly, marks [NotWhileLoading];
@@ -105,9 +106,9 @@ options! {
     /// yes`.
     repl_backlog_disk: bool = false, "repl-backlog-disk", Live, Works(Replication), marks [Own];
     /// Whether a node serves reads while its cluster is down.
-    cluster_allow_reads_when_down: bool = false, "cluster-allow-reads-when-down", Live, NoEffect(NoCluster);
+    cluster_allow_reads_when_down: bool = false, "cluster-allow-reads-when-down", Live, Works(Cluster), hook Cluster;
     /// Whether a node serves sharded Pub/Sub while its cluster is down.
-    cluster_allow_pubsubshard_when_down: bool = true, "cluster-allow-pubsubshard-when-down", Live, NoEffect(NoCluster);
+    cluster_allow_pubsubshard_when_down: bool = true, "cluster-allow-pubsubshard-when-down", Live, Works(Cluster), hook Cluster;
     /// Whether a crash writes a report with the stacks of all threads to the log.
     crash_log_enabled: bool = true, "crash-log-enabled", Live, Works(Logging), hook CrashLog, marks [Sentinel];
     /// Whether a crash report includes a test of the memory.
@@ -117,7 +118,7 @@ options! {
     /// Whether the process turns transparent huge pages off, to make forks cheaper.
     disable_thp: bool = true, "disable-thp", Fixed, NoEffect(NoFork);
     /// Whether cluster replicas move to primaries that have none.
-    cluster_allow_replica_migration: bool = true, "cluster-allow-replica-migration", Live, NoEffect(NoCluster);
+    cluster_allow_replica_migration: bool = true, "cluster-allow-replica-migration", Live, Works(Cluster), hook Cluster;
     /// Whether sentinels include this replica in the list that they give to clients. It can be promoted either way.
     replica_announced: bool = true, "replica-announced" | "slave-announced", Live, Works(Failover);
     /// Whether each command's latencies are kept in a histogram, for `LATENCY HISTOGRAM` and `INFO latencystats`.
@@ -142,7 +143,7 @@ options! {
     /// Whether a replica connects with Multipath TCP.
     repl_mptcp: bool = false, "repl-mptcp", Fixed, NoEffect(NoMultipath);
     /// Which statistics a cluster keeps for each slot.
-    cluster_slot_stats_enabled: SlotStats = SlotStats::default(), "cluster-slot-stats-enabled", Live, NoEffect(NoCluster);
+    cluster_slot_stats_enabled: SlotStats = SlotStats::default(), "cluster-slot-stats-enabled", Live, NoEffect(NoSuchStatistics);
     /// Whether I/O threads stay active without load.
     io_threads_always_active: bool = false, "io-threads-always-active", Hidden, NoEffect(OneThread);
     /// Whether scripts get Lua functions that Redis has withdrawn.
@@ -174,17 +175,17 @@ options! {
     /// The password that a replica gives to its primary. Set it on primaries too, since a failover turns them into replicas.
     primaryauth: Text = "".into(), "masterauth" | "primaryauth", Secret, Works(Replication), hook PrimaryLink;
     /// The address that a node announces to its cluster.
-    cluster_announce_ip: Text = "".into(), "cluster-announce-ip", Live, NoEffect(NoCluster);
+    cluster_announce_ip: Text = "".into(), "cluster-announce-ip", Live, Works(Cluster), hook Cluster;
     /// The host name that a node announces to its cluster.
-    cluster_announce_hostname: AnnouncedHost = AnnouncedHost::default(), "cluster-announce-hostname", Live, NoEffect(NoCluster);
+    cluster_announce_hostname: AnnouncedHost = AnnouncedHost::default(), "cluster-announce-hostname", Live, Works(Cluster), hook Cluster;
     /// A readable name of a node, for logs.
-    cluster_announce_human_nodename: Text = "".into(), "cluster-announce-human-nodename", Live, NoEffect(NoCluster);
+    cluster_announce_human_nodename: Text = "".into(), "cluster-announce-human-nodename", Live, Works(Cluster), hook Cluster;
     /// The IPv4 address that a node announces to clients.
-    cluster_announce_client_ipv4: Text = "".into(), "cluster-announce-client-ipv4", Live, NoEffect(NoCluster);
+    cluster_announce_client_ipv4: Text = "".into(), "cluster-announce-client-ipv4", Live, Works(Cluster), hook Cluster;
     /// The IPv6 address that a node announces to clients.
-    cluster_announce_client_ipv6: Text = "".into(), "cluster-announce-client-ipv6", Live, NoEffect(NoCluster);
-    /// The zone that a server reports to clients.
-    availability_zone: Text = "".into(), "availability-zone", Live, NoEffect(NotReported);
+    cluster_announce_client_ipv6: Text = "".into(), "cluster-announce-client-ipv6", Live, Works(Cluster), hook Cluster;
+    /// The zone that a node of a cluster reports to clients.
+    availability_zone: Text = "".into(), "availability-zone", Live, Works(Cluster), hook Cluster;
     /// A label that tests attach to a server.
     debug_context: Text = "".into(), "debug-context", Hidden, NoEffect(NotReported);
     /// The seed of the hash function for keys.
@@ -192,7 +193,7 @@ options! {
     /// The addresses to listen on for RDMA.
     rdma_bind: Words = Words(Vec::new()), "rdma-bind", Fixed, Lacks(Rdma);
     /// The file in which a node keeps the state of its cluster.
-    cluster_config_file: Text = "nodes.conf".into(), "cluster-config-file", Fixed, NoEffect(NoCluster);
+    cluster_config_file: Text = "nodes.conf".into(), "cluster-config-file", Fixed, Works(Cluster);
     /// The program name on lines that go to syslog.
     syslog_ident: Text = "redis".into(), "syslog-ident", Fixed, Works(Logging), marks [Sentinel];
     /// The name of the RDB file in `dir`. If it is empty, no file is loaded and saves fail.
@@ -246,7 +247,7 @@ options! {
     /// Whether RDB files and `RESTORE` payloads are checked in depth.
     sanitize_dump_payload: Sanitize = Sanitize::No, "sanitize-dump-payload", Live, NoEffect(AlwaysChecked);
     /// Whether redirections name an address or a host.
-    cluster_preferred_endpoint_type: EndpointType = EndpointType::Ip, "cluster-preferred-endpoint-type", Live, NoEffect(NoCluster);
+    cluster_preferred_endpoint_type: EndpointType = EndpointType::Ip, "cluster-preferred-endpoint-type", Live, Works(Cluster), hook Cluster;
     /// What a replica does when a write from its primary fails: take a full sync (`resync`, Rekindle's own value), skip the write (`ignore`) or
     /// exit (both `panic` values). `ignore` also lets a start skip failing commands in the append-only file.
     propagation_error_behavior: PropagationError = PropagationError::Resync, "propagation-error-behavior", Live, Works(Replication), hook PrimaryLink;
@@ -262,7 +263,7 @@ options! {
     /// Whose format RDB files, `DUMP` and `MIGRATE` use while a hash field has an expiry, since Redis and Valkey cannot read each other's. Both
     /// formats are always read.
     rdb_dialect: RdbDialect = RdbDialect::Redis, "rdb-dialect", Live, Works(Snapshots), marks [Own];
-    /// What a setting that asks for a missing feature, such as `cluster-enabled yes`, does to the start. `refuse` stops it, and `warn` logs a
+    /// What a setting that asks for a missing feature, such as `loadmodule`, does to the start. `refuse` stops it, and `warn` logs a
     /// warning and starts without the feature.
     unsupported_options: Unsupported = Unsupported::Refuse, "unsupported-options", Fixed, Works(Process), marks [Own, Sentinel];
     /// Whether files of an unknown RDB version are tried.
@@ -272,7 +273,7 @@ options! {
     /// The layout of the time in log lines.
     log_timestamp_format: LogTimestampFormat = LogTimestampFormat::Legacy, "log-timestamp-format", Live, NoEffect(OneLogFormat);
     /// What a node does when it cannot save the state of its cluster.
-    cluster_config_save_behavior: ClusterConfigSave = ClusterConfigSave::Sync, "cluster-config-save-behavior", Live, NoEffect(NoCluster);
+    cluster_config_save_behavior: ClusterConfigSave = ClusterConfigSave::Sync, "cluster-config-save-behavior", Live, Works(Cluster), hook Cluster;
     /// How SIGINT stops the server, in the words of `shutdown-on-sigterm`.
     shutdown_on_sigint: ShutdownMode = ShutdownMode::default(), "shutdown-on-sigint", Live, Works(Process);
     /// How SIGTERM stops the server: `save` and `nosave` override the save points, `now` does not wait for replicas, and `force` ignores a failed
@@ -289,13 +290,13 @@ options! {
     /// How much the file must grow, relative to its size after the last rewrite, to be rewritten automatically; 0 for never.
     auto_aof_rewrite_percentage: Natural = Int(100), "auto-aof-rewrite-percentage", Live, Works(AppendOnly), unit "percent";
     /// How stale a cluster replica may be and still take over.
-    cluster_replica_validity_factor: Natural = Int(10), "cluster-replica-validity-factor" | "cluster-slave-validity-factor", Live, NoEffect(NoCluster);
+    cluster_replica_validity_factor: Natural = Int(10), "cluster-replica-validity-factor" | "cluster-slave-validity-factor", Live, Works(Cluster), hook Cluster;
     /// The size of a list's chunks: a positive number counts elements, and -1 to -5 mean 4, 8, 16, 32 and 64 KiB.
     list_max_listpack_size: Int<{ i32::MIN as i64 }, { i32::MAX as i64 }> = Int(-2), "list-max-listpack-size" | "list-max-ziplist-size", Live, Works(Data);
     /// How long a new client's connection may be silent before TCP probes the peer; 0 for never.
     tcp_keepalive: Natural = Int(300), "tcp-keepalive", Live, Works(Network), unit "seconds", marks [Sentinel];
     /// How many replicas a primary keeps before one moves to another.
-    cluster_migration_barrier: Natural = Int(1), "cluster-migration-barrier", Live, NoEffect(NoCluster), unit "replicas";
+    cluster_migration_barrier: Natural = Int(1), "cluster-migration-barrier", Live, Works(Cluster), unit "replicas", hook Cluster;
     /// The share of the event loop's time that defragmentation takes at `active-defrag-threshold-lower`.
     active_defrag_cycle_min: Int<1, 99> = Int(1), "active-defrag-cycle-min", Live, Works(Defragmentation), unit "percent";
     /// The share of the event loop's time that defragmentation takes from `active-defrag-threshold-upper` on.
@@ -334,34 +335,34 @@ options! {
     replica_announce_port: Port = Int(0), "replica-announce-port" | "slave-announce-port", Live, Works(Replication);
     /// How many connections may wait to be accepted. The kernel caps it at `net.core.somaxconn`.
     tcp_backlog: Natural = Int(511), "tcp-backlog", Fixed, Works(Network), unit "connections", marks [Sentinel];
-    /// The port of the cluster bus.
-    cluster_port: Port = Int(0), "cluster-port", Fixed, NoEffect(NoCluster);
+    /// The port of the cluster bus. With 0 it is the port for clients plus 10000.
+    cluster_port: Port = Int(0), "cluster-port", Fixed, Works(Cluster);
     /// The bus port that a node announces to its cluster.
-    cluster_announce_bus_port: Port = Int(0), "cluster-announce-bus-port", Live, NoEffect(NoCluster);
+    cluster_announce_bus_port: Port = Int(0), "cluster-announce-bus-port", Live, Works(Cluster), hook Cluster;
     /// The port that a node announces to its cluster.
-    cluster_announce_port: Port = Int(0), "cluster-announce-port", Live, NoEffect(NoCluster);
+    cluster_announce_port: Port = Int(0), "cluster-announce-port", Live, Works(Cluster), hook Cluster;
     /// The TLS port that a node announces to its cluster.
-    cluster_announce_tls_port: Port = Int(0), "cluster-announce-tls-port", Live, NoEffect(NoCluster);
+    cluster_announce_tls_port: Port = Int(0), "cluster-announce-tls-port", Live, Works(Cluster), hook Cluster;
     /// The port that a node announces to clients.
-    cluster_announce_client_port: Port = Int(0), "cluster-announce-client-port", Live, NoEffect(NoCluster);
+    cluster_announce_client_port: Port = Int(0), "cluster-announce-client-port", Live, Works(Cluster), hook Cluster;
     /// The TLS port that a node announces to clients.
-    cluster_announce_client_tls_port: Port = Int(0), "cluster-announce-client-tls-port", Live, NoEffect(NoCluster);
+    cluster_announce_client_tls_port: Port = Int(0), "cluster-announce-client-tls-port", Live, Works(Cluster), hook Cluster;
     /// How long a forgotten node cannot rejoin.
-    cluster_blacklist_ttl: Int<0, { u32::MAX as i64 }> = Int(60), "cluster-blacklist-ttl", Live, NoEffect(NoCluster), unit "seconds";
+    cluster_blacklist_ttl: Int<0, { u32::MAX as i64 }> = Int(60), "cluster-blacklist-ttl", Live, Works(Cluster), unit "seconds", hook Cluster;
     /// The share of nodes that a gossip message mentions.
-    cluster_message_gossip_perc: Int<0, 100> = Int(10), "cluster-message-gossip-perc", Hidden, NoEffect(NoCluster), unit "percent";
-    /// How many databases a cluster has.
-    cluster_databases: Int<1, { i32::MAX as i64 }> = Int(1), "cluster-databases", Fixed, NoEffect(NoCluster), unit "databases";
+    cluster_message_gossip_perc: Int<0, 100> = Int(10), "cluster-message-gossip-perc", Hidden, Works(Cluster), unit "percent", hook Cluster;
+    /// How many databases a node of a cluster has. It takes the place of `databases`.
+    cluster_databases: Int<1, { i32::MAX as i64 }> = Int(1), "cluster-databases", Fixed, Works(Cluster), unit "databases";
     /// How long a manual failover in a cluster may take.
-    cluster_manual_failover_timeout: Int<1, { i32::MAX as i64 }> = Int(5000), "cluster-manual-failover-timeout", Live, NoEffect(NoCluster), unit "milliseconds";
+    cluster_manual_failover_timeout: Int<1, { i32::MAX as i64 }> = Int(5000), "cluster-manual-failover-timeout", Live, Works(Cluster), unit "milliseconds", hook Cluster;
     /// How many finished slot migrations are remembered.
-    cluster_slot_migration_log_max_len: Count = Int(1000), "cluster-slot-migration-log-max-len", Live, NoEffect(NoCluster), unit "entries";
+    cluster_slot_migration_log_max_len: Count = Int(1000), "cluster-slot-migration-log-max-len", Live, NoEffect(NoAtomicMigration), unit "entries";
     /// The lag below which a migrating slot changes its owner.
-    cluster_slot_migration_handoff_max_lag_bytes: Size = Bytes(MB), "cluster-slot-migration-handoff-max-lag-bytes", Live, NoEffect(NoCluster);
+    cluster_slot_migration_handoff_max_lag_bytes: Size = Bytes(MB), "cluster-slot-migration-handoff-max-lag-bytes", Live, NoEffect(NoAtomicMigration);
     /// How long writes may pause while a slot changes its owner.
-    cluster_slot_migration_write_pause_timeout: Count = Int(10000), "cluster-slot-migration-write-pause-timeout", Live, NoEffect(NoCluster), unit "milliseconds";
+    cluster_slot_migration_write_pause_timeout: Count = Int(10000), "cluster-slot-migration-write-pause-timeout", Live, NoEffect(NoAtomicMigration), unit "milliseconds";
     /// The share of commands that are checked for use in a cluster.
-    cluster_compatibility_sample_ratio: Int<0, 100> = Int(0), "cluster-compatibility-sample-ratio", Live, NoEffect(NoCluster), unit "percent";
+    cluster_compatibility_sample_ratio: Int<0, 100> = Int(0), "cluster-compatibility-sample-ratio", Live, NoEffect(NoSuchStatistics), unit "percent";
     /// The port to listen on for RDMA.
     rdma_port: Port = Int(0), "rdma-port", Live, Lacks(Rdma);
     /// The receive buffer of an RDMA connection.
@@ -420,9 +421,9 @@ options! {
     /// ends or is killed.
     lua_time_limit: Count = Int(5000), "busy-reply-threshold" | "lua-time-limit", Live, Works(Scripts), unit "milliseconds";
     /// How long a node may be silent before it counts as failing.
-    cluster_node_timeout: Count = Int(15000), "cluster-node-timeout", Live, NoEffect(NoCluster), unit "milliseconds";
-    /// The interval of pings between nodes.
-    cluster_ping_interval: Count = Int(1000), "cluster-ping-interval", Hidden, NoEffect(NoCluster), unit "milliseconds";
+    cluster_node_timeout: Count = Int(15000), "cluster-node-timeout", Live, Works(Cluster), unit "milliseconds", hook Cluster;
+    /// How often a node pings each other node. With 0 it is half of `cluster-node-timeout`.
+    cluster_ping_interval: Count = Int(0), "cluster-ping-interval", Hidden, Works(Cluster), unit "milliseconds", hook Cluster;
     /// The run time from which a command enters `SLOWLOG`. 0 records every command, and -1 none.
     slowlog_log_slower_than: Int<-1, { i64::MAX }> = Int(10000), "slowlog-log-slower-than" | "commandlog-execution-slower-than", Live, Works(Monitoring), unit "microseconds";
     /// How many commands `SLOWLOG` keeps.
@@ -448,8 +449,8 @@ options! {
     /// The memory use at which `maxmemory-policy` applies; 0 for no limit. It leaves out Lua and most bytes in transit, so keep it below the
     /// machine's limit.
     maxmemory: Size = Bytes(0), "maxmemory", Live, Works(Memory), hook MaxMemory;
-    /// How much may wait to be sent to another node.
-    cluster_link_sendbuf_limit: Size = Bytes(0), "cluster-link-sendbuf-limit", Live, NoEffect(NoCluster);
+    /// How much may wait to be sent to another node before the link is closed. 0 is no limit.
+    cluster_link_sendbuf_limit: Size = Bytes(0), "cluster-link-sendbuf-limit", Live, Works(Cluster), hook Cluster;
     /// The memory that the buffers of all clients may use together before the largest clients are closed; 0 for no limit. A percentage refers to
     /// `maxmemory`.
     maxmemory_clients: BytesOrPercent = BytesOrPercent(0), "maxmemory-clients", Live, Works(Clients);
@@ -510,8 +511,8 @@ options! {
     /// How much of the stream a replica buffers during a full sync on two connections.
     replica_full_sync_buffer_limit: Size = Bytes(0), "replica-full-sync-buffer-limit", Live, NoEffect(OneChannel);
     /// The lag below which a slot migration pauses writes.
-    slot_migration_max_failover_repl_bytes: Int<-1, { i64::MAX }> = Int(0), "slot-migration-max-failover-repl-bytes", Live, NoEffect(NoCluster), unit "bytes";
-    /// Whether `MIGRATE` connects with TLS. There is no cluster bus to encrypt.
+    slot_migration_max_failover_repl_bytes: Int<-1, { i64::MAX }> = Int(0), "slot-migration-max-failover-repl-bytes", Live, NoEffect(NoAtomicMigration), unit "bytes";
+    /// Whether the cluster bus and `MIGRATE` use TLS.
     tls_cluster: bool = false, "tls-cluster", Live, Works(Tls), hook Tls;
     /// Whether a replica connects to its primary with TLS, and a sentinel to servers and other sentinels. Both then announce `tls-port` as their
     /// own.

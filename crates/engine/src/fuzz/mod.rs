@@ -175,7 +175,11 @@ impl Side {
                 }
                 Action::Resume(_) | Action::Flushed | Action::ResumePostponed | Action::Warn(_) | Action::Log(..) => {}
                 Action::FeedReplica(_) | Action::Acknowledge | Action::Heartbeat(_) => {}
-                Action::ReloadAof(_) | Action::AskReplicas | Action::WarnOfOldReplicas(_) | Action::Save => {}
+                Action::ReloadAof(_)
+                | Action::AskReplicas
+                | Action::WarnOfOldReplicas(_)
+                | Action::Publish { .. }
+                | Action::Save => {}
                 Action::Stop(_) | Action::SettingChanged(_) | Action::Sleep(_) => {}
             }
         }

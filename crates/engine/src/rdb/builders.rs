@@ -7,7 +7,7 @@
 //! RDB has no index, so only one thread can find where each key begins. One thread inserts at a time, so strings gain from two cores
 //! and collections from more. An error may surface only at the end: for the exact place, load again without threads.
 
-use keyspace::{Db, Entry, Keyspace, hash};
+use keyspace::{Db, Entry, KeyHash, Keyspace, Order};
 use persist::visitor::{Visit, VisitError};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, channel, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -38,11 +38,11 @@ struct Batch {
 }
 
 impl Batch {
-    fn run(mut self, keyspace: &Mutex<Keyspace>) -> Visit {
+    fn run(mut self, keyspace: &Mutex<Keyspace>, order: Order) -> Visit {
         for build in self.unbuilt {
             self.entries.push(build()?);
         }
-        let hashes: Vec<u64> = self.entries.iter().map(|entry| hash(entry.key())).collect();
+        let hashes: Vec<u64> = self.entries.iter().map(|entry| order.hash(entry.key())).collect();
         let (mut keyspace, mut entries) = (lock(keyspace), self.entries.into_iter());
         hashes.chunks(TOGETHER).try_for_each(|hashes| insert(keyspace.db_mut(self.db), hashes, &mut entries))
     }
@@ -68,6 +68,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// The parser's end of the queue. The threads end when it is dropped.
 pub(super) struct Builders {
     keyspace: Arc<Mutex<Keyspace>>,
+    /// The order of its keys, so that they are hashed outside the lock.
+    order: Order,
     queue: SyncSender<Batch>,
     results: Receiver<Visit>,
     /// How many batches went into the queue.
@@ -82,20 +84,18 @@ impl fmt::Debug for Builders {
 }
 
 impl Builders {
-    pub(super) fn start(threads: Threads, databases: usize) -> Self {
+    pub(super) fn start(threads: Threads, keyspace: Keyspace) -> Self {
         let ((queue, batches), (report, results)) = (sync_channel::<Batch>(2 * threads.count), channel());
-        let (keyspace, batches) = (Arc::new(Mutex::new(Keyspace::new(databases))), Arc::new(Mutex::new(batches)));
+        let order = keyspace.order();
+        let (keyspace, batches) = (Arc::new(Mutex::new(keyspace)), Arc::new(Mutex::new(batches)));
         for _ in 0..threads.count {
             let (keyspace, batches, report) = (keyspace.clone(), batches.clone(), report.clone());
             let next = move || lock(&batches).recv();
-            let _ =
-                (threads.spawn)(Box::new(
-                    move || {
-                        while next().is_ok_and(|batch| report.send(batch.run(&keyspace)).is_ok()) {}
-                    },
-                ));
+            let _ = (threads.spawn)(Box::new(move || {
+                while next().is_ok_and(|batch| report.send(batch.run(&keyspace, order)).is_ok()) {}
+            }));
         }
-        Self { keyspace, queue, results, sent: 0, batch: Batch::default() }
+        Self { keyspace, order, queue, results, sent: 0, batch: Batch::default() }
     }
 
     pub(super) fn add(&mut self, db: usize, entry: Entry) -> Visit {
@@ -119,7 +119,7 @@ impl Builders {
                 Err(TrySendError::Full(batch) | TrySendError::Disconnected(batch)) => Some(batch),
             };
             match refused {
-                Some(batch) => batch.run(&self.keyspace)?,
+                Some(batch) => batch.run(&self.keyspace, self.order)?,
                 None => self.sent += 1,
             }
         }
@@ -130,7 +130,7 @@ impl Builders {
     /// Waits for every batch.
     pub(super) fn finish(self) -> Result<Keyspace, VisitError> {
         drop(self.queue);
-        self.batch.run(&self.keyspace)?;
+        self.batch.run(&self.keyspace, self.order)?;
         for _ in 0..self.sent {
             self.results.recv().map_err(|_| VisitError::new("a thread that builds values has panicked"))??;
         }
@@ -158,7 +158,7 @@ mod tests {
     #[test]
     fn every_key_reaches_its_database_even_if_no_thread_starts() {
         for threads in [THREE, Threads { count: 2, spawn: |_| Err(io::ErrorKind::WouldBlock.into()) }] {
-            let keyspace = fill(Builders::start(threads, 3)).unwrap();
+            let keyspace = fill(Builders::start(threads, Keyspace::new(3))).unwrap();
             assert_eq!(keyspace.iter().map(Db::len).collect::<Vec<_>>(), [KEYS, 0, KEYS]);
         }
     }
@@ -171,7 +171,7 @@ mod tests {
             Box::new(|| panic!("on purpose")),
         ];
         for fault in faults {
-            let mut builders = Builders::start(THREE, 3);
+            let mut builders = Builders::start(THREE, Keyspace::new(3));
             builders.add_unbuilt(0, 1, fault).unwrap();
             assert!(fill(builders).is_err());
         }

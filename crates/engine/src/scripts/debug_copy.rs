@@ -89,6 +89,7 @@ impl Engine {
         engine.store.limits = self.store.limits;
         engine.store.is_replica = self.store.is_replica;
         engine.acl.users = self.acl.users.clone();
+        engine.routing = self.routing.for_copy();
         engine.gates = self.gates;
         engine.gates.set(Gates::PAUSED | Gates::MONITORED, false);
         engine.gates.set(Gates::MEMORY, !fits);
@@ -99,7 +100,9 @@ impl Engine {
         twin.out.protocol = self.out.protocol;
         // Keys are shared with the real data, and so is the time of their last use.
         twin.flags = ClientFlags::DEBUGS | ClientFlags::DEBUGS_DATA | ClientFlags::NO_TOUCH;
-        twin.flags.set(ClientFlags::LIMITED, own.flags.any(ClientFlags::LIMITED));
+        for flag in [ClientFlags::LIMITED, ClientFlags::READONLY, ClientFlags::ASKING] {
+            twin.flags.set(flag, own.flags.any(flag));
+        }
         DebugCopy { engine, client, bytes: 0 }
     }
 
@@ -153,6 +156,7 @@ impl Engine {
                 | Action::AskReplicas
                 | Action::WarnOfOldReplicas(_)
                 | Action::ReloadAof(_)
+                | Action::Publish { .. }
                 | Action::Save
                 | Action::Stop(_)
                 | Action::SettingChanged(_)

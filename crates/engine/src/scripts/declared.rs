@@ -15,6 +15,10 @@ impl Declared {
     pub const ALLOW_OOM: Self = Self(1 << 1);
     /// It runs on a replica that has lost its primary.
     pub const ALLOW_STALE: Self = Self(1 << 2);
+    /// It does not run in cluster mode.
+    pub const NO_CLUSTER: Self = Self(1 << 3);
+    /// In cluster mode it may use keys of several slots of one node.
+    pub const ALLOW_CROSS_SLOT_KEYS: Self = Self(1 << 4);
 
     /// Whether a flag is declared.
     pub fn has(self, flag: Self) -> bool {

@@ -21,6 +21,7 @@ use crate::error::{self, Error, Result};
 use crate::frame::{Frame, Origin};
 use crate::host::Host;
 use crate::request::Request;
+use crate::routing::ScriptRoutes;
 use crate::spec::Flags;
 use crate::table::{Command, NamedBy};
 use crate::transaction::Queued;
@@ -79,6 +80,8 @@ pub(super) struct Run {
     wrote: bool,
     /// The size that the running transaction's effects may reach, bytes.
     effects_max: usize,
+    /// What it may reach, in cluster mode.
+    routes: Option<ScriptRoutes>,
     began_ns: u64,
     /// What it hears next.
     pub answer: Answer,
@@ -178,6 +181,12 @@ impl Engine {
             return Err(Error::fixed("ERR Can not execute a script with write flag using *_ro command."));
         }
         let declares = |flag| declared.is_some_and(|declared| declared.has(flag));
+        // A script without a shebang is older than the rule of one slot.
+        let may_cross_slots = declared.is_none() || declares(Declared::ALLOW_CROSS_SLOT_KEYS);
+        let routes = self.script_routes(args.get(first_key).filter(|_| keys > 0), may_cross_slots);
+        if routes.is_some() && declares(Declared::NO_CLUSTER) {
+            return Err(Error::fixed("ERR Can not run script on cluster, 'no-cluster' flag is set."));
+        }
         let command = self.running.expect("a script runs in a command");
         let out_of_memory = self.gates.any(Gates::MEMORY) && !self.store.from_primary && !self.make_room();
         let given = args.iter_from(first_key);
@@ -216,6 +225,7 @@ impl Engine {
                 .propagation
                 .pending_bytes()
                 .saturating_add(self.config.client_query_buffer_limit.get() as usize),
+            routes,
             began_ns: self.tick_ns,
             answer: Answer::Go,
             debugged,
@@ -276,7 +286,14 @@ impl Engine {
             client.traffic.commands += 1;
         }
         let args = run.running.request();
-        let may_run = match self.admit_from_script(run, &args) {
+        let admitted = self.admit_from_script(run, &args).and_then(|request| match &mut run.routes {
+            Some(routes) => match self.route_from_script(routes, &request) {
+                Ok(()) => Ok(request),
+                Err(error) => Err((Some(request.command), error)),
+            },
+            None => Ok(request),
+        });
+        let may_run = match admitted {
             Ok(request) => {
                 run.wrote |= request.command.flags.has(Flags::WRITE);
                 // What the script did before is not the command's time.

@@ -40,7 +40,7 @@ impl Store {
         if (self.frozen || self.is_replica) && !writes {
             return;
         }
-        let hash = keyspace::hash(key);
+        let hash = self.keyspace.hash(key);
         let db = self.db;
         if let Some(entry) = self.keyspace.db_mut(db).remove_hashed(hash, key) {
             self.gone_by_time(db, entry);
@@ -56,7 +56,7 @@ impl Store {
     /// Says that a key of a database is gone because its time is up.
     fn tell_of_expiry(&mut self, db: usize, key: &[u8]) {
         self.stats.expired += 1;
-        self.removals.note(key);
+        self.removals.note(&self.keyspace, key);
         self.fx.before(db, &[self.expire_word, key]);
         self.tell_observers_of_expiry(db, key);
         self.notify_in(db, Classes::EXPIRED, "expired", key);

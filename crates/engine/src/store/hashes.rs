@@ -147,7 +147,7 @@ impl Store {
     /// Propagates and announces the removal of expired fields, and deletes the key if they were its last.
     fn fields_expired<'a>(&mut self, db: usize, key: &'a [u8], fields: impl ExactSizeIterator<Item = &'a [u8]>) {
         self.stats.expired_fields += fields.len() as u64;
-        self.removals.note(key);
+        self.removals.note(&self.keyspace, key);
         self.fx.before(db, &[b"HDEL", key].into_iter().chain(fields).collect::<Vec<_>>());
         self.tell_observers(db, key, false);
         self.notify_in(db, Classes::HASH, "hexpired", key);

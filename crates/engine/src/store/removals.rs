@@ -1,5 +1,7 @@
 //! The keys that expired or were evicted since the server last asked. Its commit gate holds back reads of them until that is durable.
 
+use keyspace::Keyspace;
+
 /// Beyond this many keys, the removals count as touching any key.
 const KEYS_MAX: usize = 4096;
 
@@ -17,9 +19,9 @@ impl Removals {
     }
 
     /// A key, or some of its fields, went without a client's write.
-    pub(crate) fn note(&mut self, key: &[u8]) {
+    pub(crate) fn note(&mut self, keyspace: &Keyspace, key: &[u8]) {
         if self.is_recording && self.hashes.len() <= KEYS_MAX {
-            self.hashes.push(keyspace::hash(key));
+            self.hashes.push(keyspace.hash(key));
         }
     }
 

@@ -59,7 +59,12 @@ impl Server {
 
     /// The same with a monotonic clock, nanoseconds: by it the engine puts scripts aside.
     pub fn with_clock(monotonic_ns: fn() -> u64) -> Self {
-        let mut engine = Engine::new(Config::default(), 1, monotonic_ns);
+        Self::with_config(Config::default(), monotonic_ns)
+    }
+
+    /// The same with settings that only a start can change.
+    pub fn with_config(config: Config, monotonic_ns: fn() -> u64) -> Self {
+        let mut engine = Engine::new(config, 1, monotonic_ns);
         engine.propagation.enabled = true;
         engine.set_time(START_MS);
         let first = engine.clients.add("127.0.0.1:1".into(), "127.0.0.1:6379".into(), -1, START_MS);

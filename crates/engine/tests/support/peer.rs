@@ -39,39 +39,51 @@ impl Peer {
     /// Starts one whose folder has this name in its own. Where none is installed it says so and gives nothing, or fails where
     /// `REQUIRE_PEERS=1`.
     pub fn start(name: &str) -> Option<Self> {
-        Self::start_program(Path::new("redis-server"), name)
+        Self::start_program(Path::new("redis-server"), name, |_, _| {})
     }
 
     /// Starts `redis-server` 8 or `valkey-server` 9 from the folder that `NEWEST_PEERS` names; `.ci/peers` installs them.
     pub fn start_newest(program: &str, name: &str) -> Option<Self> {
-        let default = || std::env::var_os("HOME").map(|home| Path::new(&home).join(".cache/newest-peers/bin"));
-        let folder = std::env::var_os("NEWEST_PEERS").map(PathBuf::from).or_else(default);
-        let Some(path) = folder.map(|folder| folder.join(program)).filter(|path| path.exists()) else {
-            missing(&format!("newest {program}"));
-            return None;
-        };
-        Self::start_program(&path, name)
+        Self::start_program(&Self::newest(program)?, name, |_, _| {})
     }
 
-    fn start_program(program: &Path, name: &str) -> Option<Self> {
+    /// Where such a program is.
+    pub fn newest(program: &str) -> Option<PathBuf> {
+        let default = || std::env::var_os("HOME").map(|home| Path::new(&home).join(".cache/newest-peers/bin"));
+        let folder = std::env::var_os("NEWEST_PEERS").map(PathBuf::from).or_else(default);
+        let path = folder.map(|folder| folder.join(program)).filter(|path| path.exists());
+        if path.is_none() {
+            missing(&format!("newest {program}"));
+        }
+        path
+    }
+
+    /// Starts a program. `prepare` may put files into its folder, and add options.
+    pub fn start_program(program: &Path, name: &str, prepare: impl FnOnce(&Path, &mut Command)) -> Option<Self> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let folder = std::env::temp_dir().join(format!("rekindle-peer-{}-{number}-{name}", std::process::id()));
         std::fs::create_dir_all(&folder).expect("the temporary folder can be written");
         let socket = folder.join("socket");
-        let process = Command::new(program)
+        let mut command = Command::new(program);
+        command
             .args(["--port", "0", "--save", "", "--appendonly", "no", "--enable-debug-command", "yes", "--dir"])
             .arg(&folder)
             .arg("--unixsocket")
             .arg(&socket)
-            .stdout(Stdio::null())
-            .spawn();
-        let Ok(process) = process else {
+            .stdout(Stdio::null());
+        prepare(&folder, &mut command);
+        let Ok(process) = command.spawn() else {
             missing("redis-server");
             std::fs::remove_dir_all(&folder).expect("the folder was just made");
             return None;
         };
         Some(Self { process, folder, connection: Connection(connect(&socket)) })
+    }
+
+    /// The folder of its files.
+    pub fn folder(&self) -> &Path {
+        &self.folder
     }
 
     /// A further connection.

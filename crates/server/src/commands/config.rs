@@ -82,6 +82,9 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         if let Some(missing) = next.lacking(option.name) {
             return Err(refused(name, &format!("{}. {}.", missing.reason(), missing.advice())));
         }
+        if let Some(conflict) = next.cluster_conflicts().find(|conflict| conflict.option == option.name) {
+            return Err(refused(name, &conflict.to_string()));
+        }
         if let Some(conflict) = next.quorum_conflict_of(option.name) {
             return Err(refused(name, &conflict.to_string()));
         }
@@ -169,6 +172,7 @@ fn apply_outside(services: &mut Services, hook: Hook, next: &mut config::Config)
         | Hook::Allocator
         | Hook::Title
         | Hook::CrashLog
+        | Hook::Cluster
         | Hook::Watchdog => {}
     }
     Ok(())

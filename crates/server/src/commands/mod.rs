@@ -24,6 +24,7 @@ impl Host for Services {
             HostCommand::AclSave => acl::save(engine),
             HostCommand::BgRewriteAof => persistence::bgrewriteaof(self, engine),
             HostCommand::BgSave => persistence::bgsave(self, engine, args),
+            HostCommand::Cluster => Err(engine::error::NO_CLUSTER),
             HostCommand::ConfigGet => config::get(engine, args),
             HostCommand::ConfigHelp => config::help(engine),
             HostCommand::ConfigSet => config::set(self, engine, args),

@@ -45,8 +45,10 @@ pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
     }
     settle_dir(&mut config)?;
     config.reject_unsupported().map_err(|refusal| refusal.to_string())?;
-    if let Some(conflict) = config.quorum_conflicts().next() {
-        let place = config.given.get(conflict.option()).map_or(String::new(), |place| format!("{place}\n"));
+    let of_cluster = config.cluster_conflicts().map(|conflict| (conflict.option, conflict.to_string()));
+    let of_quorum = config.quorum_conflicts().map(|conflict| (conflict.option(), conflict.to_string()));
+    if let Some((option, conflict)) = of_cluster.chain(of_quorum).next() {
+        let place = config.given.get(option).map_or(String::new(), |place| format!("{place}\n"));
         return Err(format!("{place}{conflict}"));
     }
     config.users().map_err(|e| e.to_string())?;

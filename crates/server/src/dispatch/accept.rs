@@ -46,6 +46,9 @@ pub fn accepted(Context { engine, connections, .. }: &mut Context, id: ConnId, i
 /// An encrypted connection is ready. Its certificate may name the user.
 pub fn secured(cx: &mut Context, id: ConnId) {
     let Some(key) = cx.key(id) else { return };
+    if let Some(client) = cx.engine.clients.get_mut(key) {
+        client.flags.set(ClientFlags::TLS, true);
+    }
     let names = match cx.engine.config.tls_auth_clients_user {
         TlsAuthClientsUser::Off => None,
         TlsAuthClientsUser::Cn => cx.connections.net_mut().peer(id).map(|peer| peer.common_name.into_iter().collect()),

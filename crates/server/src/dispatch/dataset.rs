@@ -28,8 +28,7 @@ pub fn note_snapshot_pause(engine: &mut Engine, begun_ns: u64) {
 /// Empties all databases for a full sync. Another thread frees what was in them.
 pub fn drop_data(engine: &mut Engine) {
     log!(Notice, "MASTER <-> REPLICA sync: Flushing old data");
-    let databases = engine.store.keyspace.databases();
-    engine.store.replace_data(keyspace::Keyspace::new(databases));
+    engine.store.replace_data(engine.store.keyspace.empty_like());
     engine.flush_functions();
     engine.flush_notifications();
 }

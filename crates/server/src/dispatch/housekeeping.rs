@@ -60,10 +60,11 @@ impl Timers {
         })
     }
 
-    /// Removes keys whose time is up or for which there is no room. If work is left, the next tick comes sooner.
+    /// Removes keys whose time is up, whose slot has left, or for which there is no room. If work is left, the next tick comes sooner.
     pub fn expire_and_evict(&mut self, engine: &mut Engine, is_starting: bool) {
         let now_ms = engine.steady_ms;
-        if !expire_keys(engine, is_starting) {
+        let has_lost_keys = engine.is_cluster() && engine.drop_more_slots();
+        if !expire_keys(engine, is_starting) || has_lost_keys {
             self.next_ms = now_ms + BUSY_TICK_MS;
         }
         // This notices a lowered limit, and memory that no command has taken.

@@ -121,7 +121,7 @@ impl Dispatcher {
             let first_part = self.batch.parts.len();
             let has_empty_line = cx.connections.parse(id, slot, limits, &mut self.batch, |args| {
                 let command = engine.find_plain(args);
-                (command, first_key(command, args).map_or(0, keyspace::hash))
+                (command, first_key(command, args).map_or(0, |key| engine.store.keyspace.hash(key)))
             });
             if !cx.membership.is_idle() {
                 gate::mark_requests_without_data(engine, cx.connections, &mut self.batch, first_part);

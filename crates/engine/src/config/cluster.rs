@@ -1,0 +1,97 @@
+//! What cluster mode means for other settings, and the settings that a node of a cluster cannot have.
+
+use super::Config;
+use keyspace::Order;
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::str::FromStr;
+
+/// As for `databases`.
+const DATABASES_MAX: i64 = 65536;
+
+/// A setting that rules out `cluster-enabled yes`. Outside a cluster these values do no harm, so their options accept them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClusterConflict {
+    /// The option.
+    pub option: &'static str,
+    reason: &'static str,
+}
+
+impl fmt::Display for ClusterConflict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.reason)
+    }
+}
+
+fn is_empty_or<T: FromStr>(text: &str) -> bool {
+    text.is_empty() || text.parse::<T>().is_ok()
+}
+
+/// Whether a text can stand in a field of `nodes.conf`.
+fn is_label(text: &str) -> bool {
+    text.len() < 256 && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._:/".contains(&byte))
+}
+
+impl Config {
+    /// Whether the server is a node of a cluster. A sentinel is none, even if it shares a file with one.
+    pub fn is_cluster(&self) -> bool {
+        self.cluster_enabled && !self.sentinel
+    }
+
+    /// How many databases there are.
+    pub fn database_count(&self) -> usize {
+        (if self.is_cluster() { self.cluster_databases.get() } else { self.databases.get() }) as usize
+    }
+
+    /// How the databases order their keys.
+    pub fn key_order(&self) -> Order {
+        if self.is_cluster() { Order::BySlot } else { Order::Plain }
+    }
+
+    /// All settings that conflict with cluster mode, if it is on.
+    pub fn cluster_conflicts(&self) -> impl Iterator<Item = ClusterConflict> + use<> {
+        const LABEL: &str = "The name must have fewer than 256 characters, and only letters, digits and - . _ : /";
+        let is_cluster = self.is_cluster();
+        [
+            (
+                self.quorum_voters.get() == 0,
+                "quorum-voters",
+                "quorum-voters cannot be combined with 'cluster-enabled yes'",
+            ),
+            (self.replicaof.0.is_none(), "replicaof", "replicaof directive not allowed in cluster mode"),
+            (
+                self.cluster_databases.get() <= DATABASES_MAX,
+                "cluster-databases",
+                "cluster-databases must be at most 65536",
+            ),
+            (
+                is_empty_or::<IpAddr>(self.cluster_announce_ip.get()),
+                "cluster-announce-ip",
+                "Invalid IP address: a name belongs in cluster-announce-hostname",
+            ),
+            (
+                is_empty_or::<Ipv4Addr>(self.cluster_announce_client_ipv4.get()),
+                "cluster-announce-client-ipv4",
+                "Invalid IPv4 address",
+            ),
+            (
+                is_empty_or::<Ipv6Addr>(self.cluster_announce_client_ipv6.get()),
+                "cluster-announce-client-ipv6",
+                "Invalid IPv6 address",
+            ),
+            (is_label(self.cluster_announce_human_nodename.get()), "cluster-announce-human-nodename", LABEL),
+            (is_label(self.availability_zone.get()), "availability-zone", LABEL),
+        ]
+        .into_iter()
+        .filter(move |(is_fine, ..)| is_cluster && !is_fine)
+        .map(|(_, option, reason)| ClusterConflict { option, reason })
+    }
+}
+
+/// The option that says how many databases there are, for errors that ask the operator to raise it.
+pub(crate) fn databases_option(order: Order) -> &'static str {
+    match order {
+        Order::Plain => "databases",
+        Order::BySlot => "cluster-databases",
+    }
+}
