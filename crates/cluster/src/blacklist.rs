@@ -20,9 +20,12 @@ pub struct Blacklist(BTreeMap<NodeId, Entry>);
 impl Blacklist {
     pub fn ban(&mut self, id: NodeId, ttl_s: u64, now: u64) {
         self.0.retain(|_, entry| now < entry.until);
-        if self.0.len() < ENTRIES_MAX {
-            self.0.insert(id, Entry { until: now + ttl_s.min(TTL_MAX_S) * 1000, is_lifted: false });
+        if self.0.len() >= ENTRIES_MAX
+            && let Some((&oldest, _)) = self.0.iter().min_by_key(|(_, entry)| entry.until)
+        {
+            self.0.remove(&oldest);
         }
+        self.0.insert(id, Entry { until: now + ttl_s.min(TTL_MAX_S) * 1000, is_lifted: false });
     }
 
     pub fn lift(&mut self, id: NodeId) {

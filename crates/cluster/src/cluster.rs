@@ -1,10 +1,11 @@
 //! The core as its driver sees it. It passes each event to the part that it concerns, and then lets all parts act on the new state.
 
+use crate::announcer::Announcer;
 use crate::api::{Action, Answer, Caller, ClientId, Counters, Data, DropReason, Event, Facts, LinkId, Millis};
 use crate::api::{PrimaryLink, Reply, SaveId, Settings, Summary};
 use crate::collision::Collision;
 use crate::commands::{self, EPOCH_JUMP_MAX};
-use crate::context::{Chance, Context};
+use crate::context::{Context, Random};
 use crate::election::Election;
 use crate::failure::{self, Detector};
 use crate::file::{Endpoint, NodesFile};
@@ -12,7 +13,6 @@ use crate::links::{Direction, Link};
 use crate::migration::Migration;
 use crate::node::{Node, Role};
 use crate::pause::Pause;
-use crate::publicity::Publicity;
 use crate::restart::Restart;
 use crate::saving::{Saving, Standing};
 use crate::state::State;
@@ -53,7 +53,7 @@ pub struct Cluster {
     migration: Migration,
     restart: Restart,
     state: State,
-    publicity: Publicity,
+    announcer: Announcer,
     held_replies: Vec<HeldReply>,
     /// Whether a link has shown this node's address since the start. The address in the file may be an old one.
     has_seen_own_ip: bool,
@@ -64,17 +64,17 @@ pub struct Cluster {
 impl Cluster {
     /// A node with the view in `file`, or a new node. Its first action saves the file.
     pub fn new(now: Millis, settings: Settings, file: Option<NodesFile>, entropy: [u8; 32]) -> Self {
-        let mut chance = Chance::new(entropy);
-        let loaded = file.and_then(|file| View::from_file(&file, now.monotonic, || chance.id()));
+        let mut random = Random::new(entropy);
+        let loaded = file.and_then(|file| View::from_file(&file, now.monotonic, || random.id()));
         let saving = Saving::new(loaded.as_ref().map(Standing::of));
         let greeting = if loaded.is_some() { "Node configuration loaded" } else { "No cluster configuration found" };
         let view = loaded.unwrap_or_else(|| {
-            View::new(Node::new(chance.id(), chance.id(), Endpoint::default(), Role::Primary, now.monotonic))
+            View::new(Node::new(random.id(), random.id(), Endpoint::default(), Role::Primary, now.monotonic))
         });
         let mut cx = Context {
             clock: now,
             settings,
-            chance,
+            random,
             view,
             saving,
             links: Default::default(),
@@ -99,7 +99,7 @@ impl Cluster {
             migration: Migration::default(),
             restart: Restart::default(),
             state: State::default(),
-            publicity: Publicity::default(),
+            announcer: Announcer::default(),
             held_replies: Vec::new(),
             has_seen_own_ip: false,
             dropped_kind: DROP_NONE,
@@ -223,7 +223,7 @@ impl Cluster {
 
     /// A number that changes whenever the reply of `CLUSTER SHARDS` does; for a change of an offset, within 100 ms.
     pub fn shards_version(&self) -> u64 {
-        self.cx.view.topology() + self.publicity.offsets_version()
+        self.cx.view.topology() + self.announcer.offsets_version()
     }
 
     /// The traffic and the errors so far.
@@ -268,8 +268,8 @@ impl Cluster {
             self.state.settle(cx, stands_back);
             self.migration.settle(cx);
             let has_pause_ended = self.pause.settle(cx);
-            self.publicity.tell_peers(cx);
-            self.publicity.tell_driver(cx, !stands_back);
+            self.announcer.tell_peers(cx);
+            self.announcer.tell_driver(cx, !stands_back);
             if has_pause_ended {
                 cx.actions.push_back(Action::ResumeWrites);
             }
@@ -343,7 +343,7 @@ impl Cluster {
             return false;
         }
         let topology = cx.view.topology();
-        self.publicity.set_offset(cx, cx.view.me(), data.offset);
+        self.announcer.set_offset(cx, cx.view.me(), data.offset);
         let link = core::mem::replace(&mut cx.primary_link, data.link);
         link != data.link || topology != cx.view.topology() || self.election.waits_for_offset()
     }
@@ -502,7 +502,7 @@ impl Cluster {
         let (cx, sender) = (&mut self.cx, header.sender);
         cx.view.contact(sender).heard_at = Some(link.heard_at);
         cx.view.raise_current_epoch(header.current_epoch);
-        self.publicity.set_offset(cx, sender, header.offset);
+        self.announcer.set_offset(cx, sender, header.offset);
         self.election.read_header(header);
         let is_my_replica = header.primary == Some(cx.view.me()) && cx.view.myself().is_primary();
         match body {

@@ -191,11 +191,11 @@ fn reset(cx: &mut Context, mode: Option<&[u8]>, facts: &dyn Facts) -> Outcome {
     others.into_iter().for_each(|id| cx.remove_node(id));
     cx.blacklist = Default::default();
     if was_replica {
-        cx.view.set_shard(me, cx.chance.id());
+        cx.view.set_shard(me, cx.random.id());
         cx.has_foreign_data = true;
     }
     if is_hard {
-        cx.view.start_over(cx.chance.id(), cx.chance.id());
+        cx.view.start_over(cx.random.id(), cx.random.id());
         cx.notice(format!("Node hard reset, now I'm {}", cx.view.me()));
     }
     ok()

@@ -25,9 +25,9 @@ const RECONNECT_MS: u64 = 100;
 
 /// The source of ids and random delays.
 #[derive(Debug)]
-pub struct Chance([Rng; 4]);
+pub struct Random([Rng; 4]);
 
-impl Chance {
+impl Random {
     pub fn new(entropy: [u8; 32]) -> Self {
         Self(core::array::from_fn(|at| Rng::new(u64::from_le_bytes(entropy.as_chunks().0[at]))))
     }
@@ -47,7 +47,7 @@ impl Chance {
 pub struct Context {
     pub clock: Millis,
     pub settings: Settings,
-    pub chance: Chance,
+    pub random: Random,
     pub view: View,
     pub saving: Saving,
     pub links: Links,

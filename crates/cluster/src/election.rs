@@ -48,8 +48,6 @@ struct Ballot {
     /// The primary's config epoch in the request.
     claim_epoch: u64,
     votes: BTreeSet<NodeId>,
-    /// Whether another candidate has asked in the same epoch.
-    is_contested: bool,
     jitter: u64,
 }
 
@@ -81,6 +79,8 @@ pub struct Election {
     phase: Phase,
     attempts: u32,
     manual: Option<Manual>,
+    /// The greatest epoch in which another candidate has asked.
+    contested_epoch: u64,
 }
 
 impl Election {
@@ -101,7 +101,7 @@ impl Election {
         }
         let ends_at = cx.now() + cx.manual_failover_timeout();
         let manual = Some(Manual { ends_at, final_offset: None, may_start: mode != Mode::Plain });
-        *self = Self { primary: cx.view.myself().primary(), phase: Phase::Idle, attempts: 0, manual };
+        *self = Self { primary: cx.view.myself().primary(), manual, ..Self::default() };
         match mode {
             Mode::Plain => {
                 cx.notice("Manual failover user request accepted.");
@@ -131,9 +131,7 @@ impl Election {
     }
 
     pub fn read_request(&mut self, header: &Header) {
-        if let Phase::Asking(ballot) = &mut self.phase {
-            ballot.is_contested |= header.current_epoch == ballot.epoch;
-        }
+        self.contested_epoch = self.contested_epoch.max(header.current_epoch);
     }
 
     /// Repeats the request on a new link, since the old one may have lost it.
@@ -148,6 +146,13 @@ impl Election {
     fn ask(&self, cx: &mut Context, links: &[LinkId], epoch: u64) {
         let header = Header { current_epoch: epoch, forces_vote: self.is_manual(), ..cx.header() };
         cx.send_with(links, Some(&header), &Body::VoteRequest);
+    }
+
+    /// Whether the voters have probably given their votes in this epoch to another node, or have left the epoch behind.
+    fn is_taken(&self, cx: &Context, epoch: u64) -> bool {
+        self.contested_epoch >= epoch
+            || cx.view.current_epoch() > epoch
+            || cx.view.voters().any(|node| node.epoch == epoch)
     }
 
     fn is_manual(&self) -> bool {
@@ -206,18 +211,18 @@ impl Election {
             &Phase::Waiting { since, not_before } => {
                 let starts_at =
                     if self.is_manual() { not_before } else { start_time(cx, primary, since).max(not_before) };
-                cx.is_due(starts_at).then(|| {
-                    cx.saving.hurry();
-                    Phase::Saving { epoch: cx.view.next_epoch(), revision: cx.view.touch() }
-                })
+                cx.is_due(starts_at).then(|| take_epoch(cx))
+            }
+            &Phase::Saving { epoch, revision } if cx.saving.has(revision) && self.is_taken(cx, epoch) => {
+                Some(take_epoch(cx))
             }
             &Phase::Saving { epoch, revision } => {
                 (cx.saving.has(revision) || breaks(Mutant::AsksBeforeSave)).then(|| {
                     cx.notice(format!("Starting a failover election for epoch {epoch}."));
                     self.ask(cx, &cx.links_to(|_| true), epoch);
-                    let (claim_epoch, jitter) = (cx.view.node(primary).epoch, cx.chance.below(2 * short_delay(cx)));
+                    let (claim_epoch, jitter) = (cx.view.node(primary).epoch, cx.random.below(2 * short_delay(cx)));
                     let votes = BTreeSet::new();
-                    Phase::Asking(Ballot { epoch, asked_at: cx.now(), claim_epoch, votes, is_contested: false, jitter })
+                    Phase::Asking(Ballot { epoch, asked_at: cx.now(), claim_epoch, votes, jitter })
                 })
             }
             Phase::Asking(ballot) => self.count(cx, primary, ballot),
@@ -251,7 +256,9 @@ impl Election {
             (self.phase, self.attempts) = (Phase::Idle, 0);
             return false;
         }
-        let is_too_old = is_data_too_old(cx);
+        // Old data is better than the none that a resigned primary has.
+        let is_needed = cx.view.node(primary).contact.has_resigned && cx.view.myself().offset > 0;
+        let is_too_old = !is_needed && is_data_too_old(cx);
         if is_too_old && !matches!(core::mem::replace(&mut self.phase, Phase::Barred), Phase::Barred) {
             cx.warn(
                 "Currently unable to failover: Disconnected from primary for longer than allowed. \
@@ -293,15 +300,19 @@ impl Election {
                 "Currently unable to failover: Failover attempt expired with {votes} of {needed} votes."
             ));
             // The voters' memory of this attempt has to end first.
-            let delay = 250 + cx.chance.below(500);
+            let delay = 250 + cx.random.below(500);
             return Some(self.begin(cx, primary, delay));
         }
         // Votes are denied in silence. These signs show that waiting for the limit is useless; the growing wait ends a duel.
-        let is_overtaken =
-            ballot.is_contested || cx.view.current_epoch() > ballot.epoch || claim_epoch > ballot.claim_epoch;
+        let is_overtaken = self.is_taken(cx, ballot.epoch) || claim_epoch > ballot.claim_epoch;
         let patience = (short_delay(cx) + ballot.jitter) << self.attempts.min(10);
         (is_overtaken && cx.is_due(ballot.asked_at + patience)).then(|| self.begin(cx, primary, 0))
     }
+}
+
+fn take_epoch(cx: &mut Context) -> Phase {
+    cx.saving.hurry();
+    Phase::Saving { epoch: cx.view.next_epoch(), revision: cx.view.touch() }
 }
 
 /// About the time that one election takes.

@@ -154,7 +154,7 @@ fn carry_out(cx: &mut Context, id: NodeId, duty: Duty) {
 /// Of five random nodes without an open PING, the one whose PONG is oldest.
 fn choose_for_random_ping(cx: &mut Context) -> Option<NodeId> {
     let idle: Vec<_> = cx.view.peers().filter(|node| node.contact.ping_sent.is_none()).collect();
-    let sample = (0..5).filter_map(|_| idle.get(cx.chance.below(idle.len() as u64) as usize));
+    let sample = (0..5).filter_map(|_| idle.get(cx.random.below(idle.len() as u64) as usize));
     sample.min_by_key(|node| node.contact.pong_received).map(|node| node.id)
 }
 
@@ -173,6 +173,7 @@ pub fn take_pong(cx: &mut Context, id: NodeId) {
         Health::Failed(_) => cx.notice(format!("Clear FAIL state for node {}: it is reachable again.", node.name())),
     }
     cx.view.set_health(id, Health::Reachable);
+    cx.view.contact(id).has_resigned = false;
 }
 
 /// Gossip from `reporter` says whether a node is unreachable.
@@ -209,6 +210,9 @@ fn fail_if_agreed(cx: &mut Context, id: NodeId) {
 
 /// A known node has sent FAIL.
 pub fn take_verdict(cx: &mut Context, sender: NodeId, id: NodeId) {
+    if sender == id {
+        cx.view.contact(id).has_resigned = true;
+    }
     if id != cx.view.me() && cx.view.member(id).is_some_and(|node| !node.is_failed()) {
         cx.notice(format!("FAIL message received from {} about {}", cx.name(sender), cx.name(id)));
         cx.view.set_health(id, Health::Failed(cx.now()));

@@ -9,6 +9,7 @@
 //! replace addresses in it. Redis refuses the fields that only Valkey knows, so zones and the addresses for clients are
 //! read but not written: each node announces them again in every ping.
 
+use crate::sets;
 use crate::wire::{Flags, MAX_EPOCH, NodeId, is_hostname, is_label};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -174,9 +175,7 @@ impl NodeLine {
         if range.is_empty() {
             return Err(word.is_not("an ascending range"));
         }
-        for slot in range {
-            self.slots.insert(slot);
-        }
+        sets::insert_range(&mut self.slots, range);
         Ok(())
     }
 }
@@ -340,12 +339,14 @@ impl NodesFile {
             if node.flags.has(Flags::MYSELF) && core::mem::replace(&mut has_myself, true) {
                 return refuse("flags", "an earlier line is 'myself' too");
             }
-            for slot in node.slots.iter() {
-                if owned.contains(slot) {
-                    return refuse("slots", &format!("an earlier line has slot {slot} too"));
-                }
-                owned.insert(slot);
+            let names_primary = node.primary.is_some_and(|id| id != node.id);
+            if node.flags.has(Flags::MYSELF) && node.flags.has(Flags::REPLICA) && !names_primary {
+                return refuse("primary", "this node is a replica, but the line names no other node as its primary");
             }
+            if let Some(slot) = sets::intersection(&owned, &node.slots).iter().next() {
+                return refuse("slots", &format!("an earlier line has slot {slot} too"));
+            }
+            owned = sets::union(&owned, &node.slots);
             nodes.push(node);
         }
         let refuse = |field, reason: &str| Err(FileError { line: last, field, reason: reason.into() });

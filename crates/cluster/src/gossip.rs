@@ -44,14 +44,14 @@ pub fn announce(cx: &mut Context, is_wanted: impl Fn(&Node) -> bool) {
 }
 
 fn rumors(cx: &mut Context, receiver: Option<NodeId>) -> Rumors {
-    let Context { view, chance, clock, settings, .. } = cx;
+    let Context { view, random, clock, settings, .. } = cx;
     let is_urgent = |node: &Node| node.health == Health::Suspected || (node.is_failed() && node.is_voter());
     let is_of_use = |node: &Node| node.endpoint.ip.is_some() && (node.contact.outbound.is_some() || node.is_voter());
     let others = || view.peers().filter(|node| Some(node.id) != receiver);
     let mut chosen: Vec<_> = others().filter(|node| !is_urgent(node) && is_of_use(node)).collect();
     let wanted = (view.all().len() / 10).max(3).min(chosen.len());
     for at in 0..wanted {
-        let other = at + chance.below((chosen.len() - at) as u64) as usize;
+        let other = at + random.below((chosen.len() - at) as u64) as usize;
         chosen.swap(at, other);
     }
     chosen.truncate(wanted);
@@ -148,7 +148,7 @@ pub fn read_gossip(cx: &mut Context, sender: NodeId, entries: &[Gossip]) {
             let is_banned = cx.blacklist.is_banned(entry.id, cx.now()) && !breaks(Mutant::IgnoresBlacklist);
             if let Some(address) = address.filter(|_| !is_banned && cx.view.all().len() < NODES_MAX) {
                 let role = if entry.flags.has(Flags::REPLICA) { Role::Replica(None) } else { Role::Primary };
-                let node = Node::new(entry.id, cx.chance.id(), address.put_in(Endpoint::default()), role, cx.now());
+                let node = Node::new(entry.id, cx.random.id(), address.put_in(Endpoint::default()), role, cx.now());
                 cx.view.insert(node);
             }
             continue;

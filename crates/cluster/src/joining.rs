@@ -48,7 +48,7 @@ pub fn start_handshake(cx: &mut Context, address: Address) -> NodeId {
     if let Some(node) = cx.view.all().find(|node| node.role == Role::Handshake && node.bus_address() == bus) {
         return node.id;
     }
-    let id = cx.chance.id();
+    let id = cx.random.id();
     cx.view.insert(Node::new(id, id, address.put_in(Endpoint::default()), Role::Handshake, cx.now()));
     id
 }

@@ -24,10 +24,13 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
+mod announcer;
 mod api;
 mod blacklist;
 mod claims;
 mod cluster;
+#[cfg(test)]
+mod cluster_tests;
 mod collision;
 mod commands;
 mod context;
@@ -42,7 +45,6 @@ mod migration;
 pub mod mutants;
 mod node;
 mod pause;
-mod publicity;
 mod restart;
 mod saving;
 mod sets;

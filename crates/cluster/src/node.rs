@@ -109,6 +109,8 @@ pub(crate) struct Contact {
     /// Whether the node knows more extensions than the host name, which is the only one in Redis 7.0.
     pub knows_extensions: bool,
     pub knows_light_header: bool,
+    /// Whether the node's present failure is one that it has declared itself, after a restart without data.
+    pub has_resigned: bool,
     /// The primaries that report the node as unreachable, and when each last did.
     pub reports: BTreeMap<NodeId, u64>,
     /// The replica of this node that last got this node's vote, and when.

@@ -2,7 +2,7 @@
 //!
 //! A primary that restarts empty before anybody calls it failed would make its replicas copy the emptiness. So it serves neither
 //! clients nor replicas until it has heard from them. If one has data, the primary sends FAIL about itself, which starts an ordinary
-//! election, also among Redis and Valkey nodes.
+//! election, also among Redis and Valkey nodes. It stands back until it is replaced, or until no replica that it has heard from has data.
 
 use crate::context::Context;
 use crate::mutants::{Mutant, breaks};
@@ -14,6 +14,8 @@ use base::slots::SlotSet;
 
 /// How often FAIL is repeated, for the nodes that had no link yet.
 const REPEAT_MS: u64 = 200;
+/// An election that has not succeeded within this time needs an operator.
+const WARN_MS: u64 = 10_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Restart {
@@ -23,7 +25,8 @@ pub enum Restart {
     Listening,
     /// A replica has data.
     Resigned {
-        gives_up_at: u64,
+        /// When to tell the operator that no replica has taken over.
+        warn_at: Option<u64>,
         tell_at: u64,
     },
     Done,
@@ -48,26 +51,27 @@ impl Restart {
             return;
         }
         let me = cx.view.me();
-        let heirs = || cx.view.replicas_of(me).filter(|node| node.is_reachable() && !node.no_failover);
-        let heir = heirs().find(|node| node.offset > 0).map(Node::name);
-        let has_heard_all = heirs().all(|node| node.contact.heard_at.is_some());
-        if !cx.view.myself().is_voter() || (heir.is_none() && has_heard_all) {
+        let successor = cx.view.replicas_of(me).find(|node| node.offset > 0).map(Node::name);
+        let has_heard_all = cx.view.replicas_of(me).all(|node| node.contact.heard_at.is_some() || !node.is_reachable());
+        if !cx.view.myself().is_voter() || (successor.is_none() && has_heard_all) {
             *self = Self::Done;
             return;
         }
-        if let Some(heir) = heir.filter(|_| !self.has_resigned()) {
+        let Some(successor) = successor else { return };
+        if !self.has_resigned() {
             cx.warn(format!(
-                "This primary has restarted without data, and its replica {heir} has data: standing back."
+                "This primary has restarted without data, and its replica {successor} has data: standing back."
             ));
-            *self = Self::Resigned { gives_up_at: cx.now() + (4 * cx.node_timeout()).max(10_000), tell_at: 0 };
+            *self = Self::Resigned { warn_at: Some(cx.now() + WARN_MS), tell_at: 0 };
         }
-        let Self::Resigned { gives_up_at, tell_at } = self else { return };
-        if cx.is_due(*gives_up_at) {
-            cx.warn(
-                "No replica has taken over. This primary now serves its empty data, and its replicas will copy that.",
-            );
-            *self = Self::Done;
-        } else if cx.is_due(*tell_at) {
+        let Self::Resigned { warn_at, tell_at } = self else { return };
+        if warn_at.take_if(|at| cx.is_due(*at)).is_some() {
+            cx.warn(format!(
+                "No replica has taken over, so this primary's slots are not served. To keep the data, send CLUSTER FAILOVER FORCE \
+                 to replica {successor}. To go on without it, reset that replica and send CLUSTER FORGET for it to this node."
+            ));
+        }
+        if cx.is_due(*tell_at) {
             cx.broadcast(&Body::Fail(me));
             *tell_at = cx.now() + REPEAT_MS;
             cx.is_due(*tell_at);

@@ -57,6 +57,10 @@ impl View {
         let mut view = Self::new(node(mine));
         let lines = || file.nodes.iter().filter(|line| line.id == mine.id || !line.flags.has(Flags::HANDSHAKE));
         lines().filter(|line| line.id != mine.id).for_each(|line| view.insert(node(line)));
+        // Gossip brings the address of a primary that has no line.
+        if let Some(id) = mine.primary.filter(|&id| view.get(id).is_none()) {
+            view.insert(Node::new(id, view.myself().shard, Endpoint::default(), Role::Primary, now));
+        }
         for line in lines() {
             if line.flags.has(Flags::REPLICA) {
                 view.make_replica(line.id, line.primary);

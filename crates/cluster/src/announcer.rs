@@ -28,7 +28,7 @@ enum Announcement {
 }
 
 #[derive(Debug, Default)]
-pub struct Publicity {
+pub struct Announcer {
     /// The topology, whether the cluster is down, and whether replicas are served.
     routes: Option<(u64, bool, bool)>,
     replication: Replication,
@@ -37,7 +37,7 @@ pub struct Publicity {
     offsets_expire_at: Option<u64>,
 }
 
-impl Publicity {
+impl Announcer {
     pub fn offsets_version(&self) -> u64 {
         self.offsets_version
     }
