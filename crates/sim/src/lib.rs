@@ -1,5 +1,6 @@
 //! Worlds to test sentinels and replication in, in virtual time and from one seed. This is the world of sentinels; that of replication is
-//! in [`replication`], that of the append-only file in [`durability`], that of commit quorum in [`quorum`].
+//! in [`replication`], that of the append-only file in [`durability`], that of commit quorum in [`quorum`], that of cluster mode
+//! in [`mod@cluster`].
 //!
 //! ```text
 //!   seed ─► Plan: sizes, tunables, a list of faults ─► World: sentinels, servers, clients,  ─► trace
@@ -24,6 +25,7 @@
 mod agenda;
 mod aof_files;
 pub mod check;
+pub mod cluster;
 pub mod disk;
 pub mod durability;
 pub mod explore;

@@ -1,6 +1,7 @@
-//! Sentinels, replication, durability and commit quorum in simulated worlds.
+//! Sentinels, replication, durability, commit quorum and cluster mode in simulated worlds.
 
 mod checkers;
+mod cluster;
 mod cut_to_mark;
 mod durability;
 mod quorum;

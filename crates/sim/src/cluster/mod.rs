@@ -1,0 +1,21 @@
+//! The world of cluster mode: 3 to 12 real cluster cores, which exchange real packets and save real files.
+//!
+//! A run forms a cluster, and then injects faults while an operator adds, removes, reshards and fails over. At every step the checker
+//! (`check.rs`) compares the packets with the files. Then everything heals, and all views must agree within a bound.
+//!
+//! Limits: the data is a model, a list of writes for each node that replicas copy; it has no keys, so moving a slot moves no data.
+//! All nodes are ours, and their clocks agree.
+
+mod check;
+mod machine;
+mod net;
+mod operator;
+mod phases;
+mod plan;
+mod world;
+
+pub use check::disagreement;
+pub use machine::Machine;
+pub use phases::{NO_AGREEMENT, form, run};
+pub use plan::{Fault, FaultKind, Plan};
+pub use world::World;

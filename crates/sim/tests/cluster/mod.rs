@@ -1,0 +1,21 @@
+//! Cluster mode in simulated worlds. `CLUSTER_SEEDS=n` runs n of them, from seed `CLUSTER_FIRST` on; `CLUSTER_SEED=s` runs one and shows it.
+
+mod mutants;
+mod scenarios;
+
+use sim::cluster::Plan;
+use sim::explore;
+
+/// How many seeds a plain `cargo test` runs.
+const SEEDS: u64 = 150;
+
+#[test]
+fn random_clusters_hold() {
+    explore::seeds_must_hold::<Plan>(SEEDS);
+}
+
+/// Prints a world and what happens in it.
+#[test]
+fn one_seed() {
+    explore::show_seed::<Plan>();
+}

@@ -1,0 +1,66 @@
+//! The worlds can fail: whichever rule of the core is broken, a seed or a scenario shows it.
+
+use super::scenarios::{self, Verdict};
+use cluster::mutants::{self, Mutant};
+use sim::cluster::{NO_AGREEMENT, Plan, run};
+use sim::explore::Explored;
+
+/// How far the search for a rule goes.
+const SEEDS_MAX: u64 = 300;
+
+/// The rules that random worlds find, each with words of the violation and the seed that found it last. A change of the protocol can
+/// move that seed, and then the search goes on from there.
+const BY_SEED: &[(Mutant, &str, u64)] = &[
+    (Mutant::VotesBeforeSave, "unsaved", 2),
+    (Mutant::VotesTwice, "second vote", 28),
+    (Mutant::AsksBeforeSave, "unsaved epoch", 2),
+    (Mutant::ClaimsBeforeSave, "unsaved claim", 1),
+    (Mutant::WinsWithoutMajority, "votes", 4),
+    (Mutant::IgnoresEpochOfOwner, NO_AGREEMENT, 2),
+    (Mutant::IgnoresCollision, "epoch of another primary", 1),
+];
+
+/// A rule, the scenario that needs it, and words of the violation.
+type Directed = (Mutant, fn() -> Verdict, &'static str);
+
+const BY_SCENARIO: &[Directed] = &[
+    (Mutant::ForgetsVote, scenarios::a_voter_that_restarts_does_not_vote_again, "second vote"),
+    (Mutant::VotesForStaleClaim, scenarios::a_candidate_gets_no_vote_for_slots_that_have_moved, "denied"),
+    (Mutant::ResolvesCollisionAtOnce, scenarios::a_collision_does_not_undo_an_election, "the winner stays"),
+    (Mutant::FailsOverBehind, scenarios::a_manual_failover_waits_for_the_last_write, "no write is lost"),
+    (Mutant::StaysPaused, scenarios::a_failed_manual_failover_ends_its_pause, "the pause ends"),
+    (Mutant::ServesEmpty, scenarios::a_primary_that_restarts_empty_stands_back, "the replica takes writes"),
+    (Mutant::IgnoresBlacklist, scenarios::a_forgotten_node_stays_away_until_it_is_added_again, "bring the node back"),
+];
+
+#[test]
+fn random_worlds_find_broken_rules() {
+    let is_missed = |&&(rule, words, first): &&(Mutant, &str, u64)| {
+        let finds = |&seed: &u64| {
+            mutants::with(rule, || run(&Plan::from_seed(seed), false)).is_err_and(|found| found.what.contains(words))
+        };
+        (first..first + SEEDS_MAX).find(finds).inspect(|seed| eprintln!("{rule:?}: seed {seed}")).is_none()
+    };
+    let missed: Vec<_> = BY_SEED.iter().filter(is_missed).collect();
+    assert!(missed.is_empty(), "no seed finds {missed:?}");
+}
+
+#[test]
+fn scenarios_find_broken_rules() {
+    let verdicts = BY_SCENARIO.iter().map(|&(rule, scenario, words)| (rule, words, mutants::with(rule, scenario)));
+    let missed: Vec<_> = verdicts
+        .filter(|(_, words, verdict)| !verdict.as_ref().is_err_and(|found| found.what.contains(words)))
+        .collect();
+    assert!(missed.is_empty(), "{missed:#?}");
+}
+
+#[test]
+fn no_broken_rule_is_left_out() {
+    let lines = include_str!("../../../cluster/src/mutants.rs").lines();
+    let mut all: Vec<_> = lines.filter_map(|line| line.trim().strip_suffix(',')).collect();
+    let rules = BY_SEED.iter().map(|(rule, ..)| rule).chain(BY_SCENARIO.iter().map(|(rule, ..)| rule));
+    let mut found: Vec<_> = rules.map(|rule| format!("{rule:?}")).collect();
+    all.sort_unstable();
+    found.sort();
+    assert_eq!(found, all);
+}

@@ -1,0 +1,285 @@
+//! Directed worlds: the times of a failover, and the rules that keep data where Redis loses it.
+
+use cluster::{Event, Reply};
+use sim::Violation;
+use sim::cluster::{Plan, World, disagreement, form};
+
+pub type Verdict = Result<(), Violation>;
+
+const TIMEOUT: u64 = 2000;
+
+/// Three primaries, 0 to 2, and `replicas` more machines; machine 3 is a replica of 0, and so is machine 6.
+/// The world prints what happens, which the test runner shows for a test that fails.
+fn cluster(replicas: usize) -> Result<World, Violation> {
+    form(&Plan::quiet(3, replicas, TIMEOUT), true)
+}
+
+fn require(world: &World, holds: bool, what: &str) -> Verdict {
+    if holds { Ok(()) } else { Err(Violation { at: world.now, what: format!("it is not so that {what}") }) }
+}
+
+fn within(world: &mut World, limit: u64, what: &str, holds: impl FnMut(&World) -> bool) -> Verdict {
+    let holds = world.run_until(limit, holds)?;
+    require(world, holds, what)
+}
+
+fn agree(world: &mut World) -> Verdict {
+    within(world, 5 * TIMEOUT, "the views agree", |world| disagreement(&world.machines).is_none())
+}
+
+fn ok(world: &mut World, machine: usize, words: &str) -> Verdict {
+    let reply = world.command(machine, words)?;
+    require(world, matches!(reply, Reply::Status(_)), &format!("{words} succeeds: {reply:?}"))
+}
+
+fn takes_over(world: &mut World, machine: usize, limit: u64) -> Verdict {
+    within(world, limit, "the replica takes writes", |world| world.machines[machine].takes_writes())
+}
+
+fn knows(world: &World, machine: usize, other: usize) -> bool {
+    world.core(machine).nodes().any(|node| node.id() == world.id(other))
+}
+
+macro_rules! scenarios {
+    ($($name:ident),* $(,)?) => {
+        mod hold {
+            $(#[test]
+            fn $name() {
+                super::$name().unwrap();
+            })*
+        }
+    };
+}
+
+scenarios![
+    a_killed_primary_is_replaced_within_150_ms_of_the_node_timeout,
+    shards_that_fail_together_are_replaced_together,
+    the_replica_with_most_data_wins,
+    a_minority_elects_nobody_and_stops_serving,
+    a_manual_failover_waits_for_the_last_write,
+    a_failed_manual_failover_ends_its_pause,
+    a_voter_that_restarts_does_not_vote_again,
+    a_candidate_gets_no_vote_for_slots_that_have_moved,
+    a_failing_disk_costs_the_vote_but_not_the_service,
+    a_collision_does_not_undo_an_election,
+    a_primary_that_restarts_empty_stands_back,
+    an_empty_primary_stands_back_for_a_replica_that_has_restarted_too,
+    a_forgotten_node_stays_away_until_it_is_added_again,
+    a_reused_address_merges_nothing,
+    a_spare_replica_moves_to_an_orphaned_primary,
+    messages_reach_all_nodes_and_shard_messages_the_shard,
+];
+
+fn a_killed_primary_is_replaced_within_150_ms_of_the_node_timeout() -> Verdict {
+    for seed in 0..8 {
+        let (timeout, replicas) = ([2000, 5000][seed % 2], [3, 6][seed / 2 % 2]);
+        let world = &mut form(&Plan { seed: seed as u64, ..Plan::quiet(3, replicas, timeout) }, false)?;
+        world.run_for(seed as u64 * 137)?;
+        world.crash(0, false);
+        let is_replaced = |world: &World| world.machines[3..].iter().any(|machine| machine.takes_writes());
+        within(world, timeout + 150, "a replica takes writes in time", is_replaced)?;
+    }
+    Ok(())
+}
+
+fn shards_that_fail_together_are_replaced_together() -> Verdict {
+    for seed in 0..4 {
+        let world = &mut form(&Plan { seed, ..Plan::quiet(5, 5, TIMEOUT) }, true)?;
+        (0..2).for_each(|machine| world.crash(machine, false));
+        within(world, TIMEOUT + 600, "both are replaced", |world| (5..7).all(|at| world.machines[at].takes_writes()))?;
+    }
+    Ok(())
+}
+
+fn the_replica_with_most_data_wins() -> Verdict {
+    for (behind, ahead) in [(3, 6), (6, 3)] {
+        let world = &mut cluster(6)?;
+        world.cut(&[0], &[behind], 300);
+        world.run_for(299)?;
+        world.crash(0, false);
+        takes_over(world, ahead, TIMEOUT + 150)?;
+    }
+    Ok(())
+}
+
+fn a_minority_elects_nobody_and_stops_serving() -> Verdict {
+    let world = &mut cluster(3)?;
+    world.cut(&[0, 4, 5], &[1, 2, 3], 4 * TIMEOUT);
+    within(world, 2 * TIMEOUT, "the cut-off primary stops", |world| !world.machines[0].takes_writes())?;
+    ok(world, 4, "FAILOVER FORCE")?;
+    takes_over(world, 3, TIMEOUT)?;
+    let has_won = world.run_until(TIMEOUT, |world| !world.core(4).myself().is_replica())?;
+    require(world, !has_won, "one vote of three is too few")?;
+    agree(world)
+}
+
+pub fn a_manual_failover_waits_for_the_last_write() -> Verdict {
+    let world = &mut cluster(3)?;
+    world.replicates = false;
+    world.run_for(200)?;
+    ok(world, 3, "FAILOVER")?;
+    within(world, 10, "the primary pauses", |world| world.machines[0].is_paused())?;
+    let acknowledged = world.machines[0].writes.clone();
+    world.run_for(300)?;
+    world.replicates = true;
+    takes_over(world, 3, 300)?;
+    require(world, world.machines[3].writes.starts_with(&acknowledged), "no write is lost")?;
+    within(world, 10, "the pause ends", |world| !world.machines[0].is_paused())?;
+    agree(world)
+}
+
+pub fn a_failed_manual_failover_ends_its_pause() -> Verdict {
+    for (crashes, limit) in [(true, 20), (false, 5000)] {
+        let world = &mut cluster(3)?;
+        world.replicates = false;
+        world.run_for(200)?;
+        ok(world, 3, "FAILOVER")?;
+        within(world, 10, "the primary pauses", |world| world.machines[0].is_paused())?;
+        if crashes {
+            world.crash(3, false);
+        }
+        within(world, limit, "the pause ends", |world| world.machines[0].takes_writes())?;
+    }
+    Ok(())
+}
+
+pub fn a_voter_that_restarts_does_not_vote_again() -> Verdict {
+    let world = &mut cluster(3)?;
+    // Both ask in the same epoch, and machine 4 reaches the voter only after its restart.
+    world.cut(&[4], &[0, 1, 3, 5], 500);
+    world.cut(&[4], &[2], 80);
+    ok(world, 4, "FAILOVER FORCE")?;
+    ok(world, 3, "FAILOVER FORCE")?;
+    takes_over(world, 3, 60)?;
+    world.crash(2, false);
+    world.start(2);
+    within(world, 1000, "the vote is denied", |world| world.machines[2].has_logged("already voted"))?;
+    agree(world)
+}
+
+pub fn a_candidate_gets_no_vote_for_slots_that_have_moved() -> Verdict {
+    let world = &mut cluster(3)?;
+    // The replica hears the new epoch from machine 2, but the new claim neither from the source nor from the target.
+    world.cut(&[3], &[0, 1], 3 * TIMEOUT);
+    let (source, target) = (world.id(0), world.id(1));
+    ok(world, 1, &format!("SETSLOT 0 IMPORTING {source}"))?;
+    ok(world, 1, &format!("SETSLOT 0 NODE {target}"))?;
+    let epoch = world.core(1).myself().epoch();
+    within(world, TIMEOUT, "the epoch spreads", |world| world.core(3).summary().current_epoch == epoch)?;
+    ok(world, 3, "FAILOVER FORCE")?;
+    within(world, 50, "the vote is denied", |world| world.machines[2].has_logged("with a greater epoch"))?;
+    world.run_for(3 * TIMEOUT)?;
+    agree(world)?;
+    require(world, world.core(1).myself().slots().contains(0), "the slot stays at its target")
+}
+
+fn a_failing_disk_costs_the_vote_but_not_the_service() -> Verdict {
+    let world = &mut cluster(3)?;
+    world.break_disk(1, 3 * TIMEOUT);
+    world.cut(&[0], &[3], 3 * TIMEOUT);
+    ok(world, 3, "FAILOVER FORCE")?;
+    let is_disturbed = |world: &World| !world.machines[1].takes_writes() || !world.core(3).myself().is_replica();
+    let was_disturbed = world.run_until(3 * TIMEOUT - 10, is_disturbed)?;
+    require(world, !was_disturbed && world.machines[1].has_logged("Cannot save"), "the node serves and does not vote")?;
+    require(world, !world.machines[2].has_logged("possibly failing"), "the node stays in touch")?;
+    agree(world)
+}
+
+pub fn a_collision_does_not_undo_an_election() -> Verdict {
+    // The old primary resolves the collision if it has the smaller id, which it has in about half of the worlds.
+    let plans = (0..).map(|seed| form(&Plan { seed, ..Plan::quiet(3, 3, TIMEOUT) }, true).unwrap());
+    let world = &mut plans.into_iter().find(|world| world.id(0) < world.id(1)).unwrap();
+    world.cut(&[0], &[1, 2, 3, 4, 5], 3 * TIMEOUT);
+    world.cut(&[0], &[2, 3, 4, 5], 4 * TIMEOUT);
+    world.cut(&[1], &[2, 3, 4, 5], 500);
+    // Both take the next epoch, and a later one elects the replica.
+    ok(world, 0, "BUMPEPOCH")?;
+    ok(world, 1, "BUMPEPOCH")?;
+    require(world, world.core(0).myself().epoch() == world.core(1).myself().epoch(), "the epochs collide")?;
+    takes_over(world, 3, 3 * TIMEOUT - 100)?;
+    // Machine 1 is the first that the old primary hears again, in packets from before the election.
+    let acknowledged = world.machines[3].writes.clone();
+    let is_undone = world.run_until(4 * TIMEOUT, |world| world.core(3).myself().is_replica())?;
+    require(world, !is_undone && world.machines[3].writes.starts_with(&acknowledged), "the winner stays")?;
+    agree(world)
+}
+
+fn restart_empty(world: &mut World) -> Verdict {
+    let copied = world.machines[3].writes.clone();
+    world.crash(0, false);
+    world.machines[0].writes.clear();
+    world.start(0);
+    takes_over(world, 3, 1000)?;
+    agree(world)?;
+    within(world, 500, "the old primary gets the data back", |world| world.machines[0].writes.starts_with(&copied))
+}
+
+pub fn a_primary_that_restarts_empty_stands_back() -> Verdict {
+    restart_empty(&mut cluster(3)?)
+}
+
+fn an_empty_primary_stands_back_for_a_replica_that_has_restarted_too() -> Verdict {
+    let world = &mut cluster(3)?;
+    world.crash(3, false);
+    world.start(3);
+    restart_empty(world)
+}
+
+pub fn a_forgotten_node_stays_away_until_it_is_added_again() -> Verdict {
+    let world = &mut cluster(3)?;
+    // The packets that wait for machine 2 gossip about the node.
+    world.cut(&[2], &[0, 1, 3, 4], 1500);
+    world.run_for(1400)?;
+    ok(world, 2, &format!("FORGET {}", world.id(5)))?;
+    let is_back = world.run_until(TIMEOUT, |world| knows(world, 2, 5))?;
+    require(world, !is_back, "gossip does not bring the node back")?;
+    world.run_for(62_000)?;
+    require(world, (0..5).all(|machine| !knows(world, machine, 5)), "the node stays away after its ban")?;
+    ok(world, 5, "RESET")?;
+    ok(world, 5, &format!("MEET {} 6379", world.machines[0].ip))?;
+    agree(world)
+}
+
+fn a_reused_address_merges_nothing() -> Verdict {
+    let world = &mut cluster(3)?;
+    let stranger = world.add_machine();
+    world.crash(5, false);
+    let (old, new) = (world.machines[5].ip, world.machines[stranger].ip);
+    (world.machines[5].ip, world.machines[stranger].ip) = (new, old);
+    within(world, TIMEOUT, "the stranger is noticed", |world| world.machines[0].has_logged("mismatching sender ID"))?;
+    let has_merged = |world: &World| knows(world, 0, stranger) || world.core(stranger).summary().known_nodes > 1;
+    let has_merged = world.run_until(3 * TIMEOUT, has_merged)?;
+    require(world, !has_merged, "the stranger stays alone")?;
+    world.crash(stranger, false);
+    world.start(5);
+    agree(world)
+}
+
+fn a_spare_replica_moves_to_an_orphaned_primary() -> Verdict {
+    let world = &mut cluster(4)?;
+    world.crash(4, false);
+    let movers =
+        |world: &World| [3, 6].iter().filter(|&&at| world.core(at).myself().primary() == Some(world.id(1))).count();
+    within(world, TIMEOUT + 5200, "a replica moves", |world| movers(world) == 1)?;
+    world.crash(5, false);
+    let has_moved = world.run_until(TIMEOUT + 7000, |world| movers(world) != 1)?;
+    let orphan = world.id(2);
+    require(
+        world,
+        !has_moved && [3, 6].iter().all(|&at| world.core(at).myself().primary() != Some(orphan)),
+        "last replicas stay",
+    )
+}
+
+fn messages_reach_all_nodes_and_shard_messages_the_shard() -> Verdict {
+    let world = &mut cluster(3)?;
+    for (sharded, receivers) in [(false, &[1, 2, 3, 4, 5][..]), (true, &[3])] {
+        world.handle(0, Event::Publish { sharded, channel: b"news", message: b"hello" });
+        world.run_for(10)?;
+        world.delivered.sort();
+        let expected: Vec<_> = receivers.iter().map(|&machine| (machine, b"hello".to_vec())).collect();
+        let delivered = std::mem::take(&mut world.delivered);
+        require(world, delivered == expected, &format!("each receiver has the message once: {delivered:?}"))?;
+    }
+    Ok(())
+}
