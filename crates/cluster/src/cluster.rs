@@ -18,7 +18,7 @@ use crate::saving::{Saving, Standing};
 use crate::state::State;
 use crate::view::View;
 use crate::vote::Voter;
-use crate::wire::{self, Body, Header, NodeId, Packet, Rumors};
+use crate::wire::{self, Body, Flags, Header, NodeId, Packet, Rumors};
 use crate::{claims, describe, gossip, joining};
 use alloc::borrow::Cow;
 use alloc::format;
@@ -412,7 +412,8 @@ impl Cluster {
         let (mut light, mut full) = (Vec::new(), Vec::new());
         for node in cx.view.peers().filter(|node| !sharded || node.shard == shard) {
             let Some(id) = cx.link_to(node) else { continue };
-            let is_light = node.contact.knows_light_header && cx.links.get(id).is_some_and(|link| link.is_introduced);
+            let is_light = node.contact.abilities.has(Flags::LIGHT_PUBLISH)
+                && cx.links.get(id).is_some_and(|link| link.is_introduced);
             if is_light { light.push(id) } else { full.push(id) }
         }
         let body = Body::Publish { sharded, channel, message };

@@ -255,9 +255,10 @@ fn a_flood_of_meet_is_bounded_and_passes() {
 }
 
 #[test]
-fn a_node_without_extensions_gets_only_the_host_name() {
+fn a_node_gets_only_the_extensions_of_its_version() {
     let mut bench = Bench::new(FILE);
-    let endpoint = Endpoint { hostname: "a.test".into(), human_name: "a".into(), ..Endpoint::default() };
+    let (hostname, zone, client_ipv4) = ("a.test".into(), "east".into(), Some(Ipv4Addr::new(192, 0, 2, 9)));
+    let endpoint = Endpoint { hostname, zone, client_ipv4, ..Endpoint::default() };
     bench.handle(Event::Settings(&Settings { endpoint, ..Settings::default() }));
     let link = bench.accept();
     let mut extensions_for = |header: Header| {
@@ -267,9 +268,10 @@ fn a_node_without_extensions_gets_only_the_host_name() {
         wire::decode(sent.unwrap()).unwrap().body.rumors().unwrap().extensions.clone()
     };
     assert_eq!(extensions_for(header('b')), [Extension::Hostname("a.test".into())]);
-    assert!(
-        extensions_for(Header { knows_extensions: true, ..header('b') }).contains(&Extension::HumanName("a".into()))
-    );
+    let mut for_flags = |flags| extensions_for(Header { flags: Flags(flags), knows_extensions: true, ..header('b') });
+    assert!(matches!(for_flags(0x11)[..], [Extension::Hostname(_), Extension::Shard(_)]));
+    assert!(matches!(for_flags(0x811)[..], [_, _, Extension::ClientIpv4(_)]));
+    assert!(matches!(for_flags(0x1c11)[..], [_, _, _, Extension::Zone(_)]));
 }
 
 fn any_id(rng: &mut Rng) -> NodeId {

@@ -8,7 +8,7 @@ use crate::file::BUS_PORT_OFFSET;
 use crate::joining::{self, Address};
 use crate::node::Node;
 use crate::view::Open;
-use crate::wire::NodeId;
+use crate::wire::{Flags, NodeId};
 use crate::{claims, failure, gossip};
 use alloc::format;
 use alloc::string::String;
@@ -153,7 +153,7 @@ fn forget(cx: &mut Context, word: &[u8]) -> Outcome {
     cx.notice(format!("Forgetting node {} (user request).", cx.name(id)));
     cx.blacklist.ban(id, cx.settings.blacklist_ttl_s, cx.clock.monotonic);
     cx.remove_node(id);
-    gossip::announce(cx, |node| node.contact.knows_extensions);
+    gossip::announce(cx, |node| node.contact.abilities.has(Flags::EXTENSIONS));
     ok()
 }
 

@@ -157,7 +157,7 @@ impl Context {
             slots,
             primary: myself.primary(),
             ip: self.settings.endpoint.ip,
-            flags: myself.flags(true).with(Flags::EXTENSIONS).with(Flags::LIGHT_PUBLISH),
+            flags: myself.flags(true).with(Flags::EXTENSIONS).with(Flags::LIGHT_PUBLISH).with(Flags::LIGHT_MODULE),
             is_down: self.is_down,
             is_paused: self.paused_at.is_some(),
             forces_vote: false,

@@ -67,21 +67,28 @@ fn rumors(cx: &mut Context, receiver: Option<NodeId>) -> Rumors {
     Rumors { gossip, extensions: extensions(cx, receiver) }
 }
 
-/// Redis 7.0 logs a warning for each extension that it does not know, so a node gets only the host name until it shows that it knows more.
+/// A node logs a warning for each extension that it does not know, and Redis 8 gives type 4 another meaning than Valkey. So a node gets
+/// only the extensions of the version that its flags show: Redis 7.0, Redis 7.2, Valkey 8 or Valkey 9.
 fn extensions(cx: &Context, receiver: Option<NodeId>) -> Vec<Extension> {
     let Node { endpoint, shard, .. } = cx.view.myself();
+    let abilities = receiver.map(|id| cx.view.node(id).contact.abilities).unwrap_or_default();
     let text = |text: &str| (!text.is_empty()).then(|| text.into());
     let port = |port: u16| (port != 0).then_some(port);
     let mut all = Vec::from_iter(text(&endpoint.hostname).map(Extension::Hostname));
-    if receiver.is_some_and(|id| cx.view.node(id).contact.knows_extensions) {
-        all.extend(text(&endpoint.human_name).map(Extension::HumanName));
+    if !abilities.has(Flags::EXTENSIONS) {
+        return all;
+    }
+    all.extend(text(&endpoint.human_name).map(Extension::HumanName));
+    all.extend(cx.blacklist.bans(cx.now()).map(|(id, ttl_s)| Extension::Forgotten { id, ttl_s }));
+    all.push(Extension::Shard(*shard));
+    if abilities.has(Flags::LIGHT_PUBLISH) {
         all.extend(endpoint.client_ipv4.map(Extension::ClientIpv4));
         all.extend(endpoint.client_ipv6.map(Extension::ClientIpv6));
+    }
+    if abilities.has(Flags::LIGHT_MODULE) {
         all.extend(port(endpoint.client_port).map(Extension::ClientPort));
         all.extend(port(endpoint.client_tls_port).map(Extension::ClientTlsPort));
         all.extend(text(&endpoint.zone).map(Extension::Zone));
-        all.extend(cx.blacklist.bans(cx.now()).map(|(id, ttl_s)| Extension::Forgotten { id, ttl_s }));
-        all.push(Extension::Shard(*shard));
     }
     all
 }
@@ -93,8 +100,8 @@ pub fn read_extensions(cx: &mut Context, header: &Header, extensions: &[Extensio
     // Redis 7.0 sets the mark only together with its host name. Later versions set it without any extension to say that they know them.
     let knows_extensions =
         shard.is_some() || header.flags.has(Flags::EXTENSIONS) || (header.knows_extensions && extensions.is_empty());
-    cx.view.contact(sender).knows_extensions = knows_extensions;
-    cx.view.contact(sender).knows_light_header = header.flags.has(Flags::LIGHT_PUBLISH);
+    cx.view.contact(sender).abilities =
+        if knows_extensions { header.flags.with(Flags::EXTENSIONS) } else { header.flags };
     cx.view.set_no_failover(sender, header.flags.has(Flags::NO_FAILOVER));
 
     // An absent extension clears its value, unless the sender has held all of them back.

@@ -106,9 +106,8 @@ pub(crate) struct Contact {
     pub epoch_grew_at: Option<u64>,
     /// Whether the node gets MEET in place of PING, which it does from `CLUSTER MEET` until it connects back.
     pub needs_meet: bool,
-    /// Whether the node knows more extensions than the host name, which is the only one in Redis 7.0.
-    pub knows_extensions: bool,
-    pub knows_light_header: bool,
+    /// The flags with which the node tells what it understands. `EXTENSIONS` means more than the host name, the only one in Redis 7.0.
+    pub abilities: Flags,
     /// Whether the node's present failure is one that it has declared itself, after a restart without data.
     pub has_resigned: bool,
     /// The primaries that report the node as unreachable, and when each last did.
