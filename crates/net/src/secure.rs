@@ -97,7 +97,8 @@ pub(crate) struct Layer {
     lines: Vec<Option<Box<Line>>>,
     count: usize,
     acceptor: Option<Acceptor>,
-    listeners: Vec<ListenerId>,
+    /// Each with its own acceptor, if it has one.
+    listeners: Vec<(ListenerId, Option<Acceptor>)>,
     /// What happened between two polls.
     ready: Vec<Event>,
     /// Connections that may have something in their sessions.
@@ -172,7 +173,7 @@ impl Layer {
     }
 
     pub(crate) fn unlisten(&mut self, listener: ListenerId) {
-        self.listeners.retain(|known| *known != listener);
+        self.listeners.retain(|(known, _)| *known != listener);
     }
 
     /// The caller wants data, or none; whether that concerns the backend. A handshake goes on in any case.
@@ -284,13 +285,20 @@ impl Net {
     pub fn listen_secure(&mut self, fd: OwnedFd) -> ListenerId {
         assert!(self.secure.acceptor.is_some(), "who is to be encrypted needs a certificate");
         let listener = self.listen(fd);
-        self.secure.listeners.push(listener);
+        self.secure.listeners.push((listener, None));
         listener
     }
 
     /// By what encrypted connections are accepted from now on.
     pub fn set_acceptor(&mut self, acceptor: Acceptor) {
         self.secure.acceptor = Some(acceptor);
+    }
+
+    /// Gives one listener of [`Net::listen_secure`] an acceptor of its own, which [`Net::set_acceptor`] leaves alone.
+    pub fn set_acceptor_of(&mut self, listener: ListenerId, acceptor: Acceptor) {
+        if let Some((_, own)) = self.secure.listeners.iter_mut().find(|(known, _)| *known == listener) {
+            *own = Some(acceptor);
+        }
     }
 
     /// As [`Net::connect`], for an encrypted connection.
@@ -526,8 +534,14 @@ impl Net {
     /// Translates an event of the backend.
     fn look_at(&mut self, event: Event, events: &mut Vec<Event>) {
         match event {
-            Event::Accepted { listener, conn } if self.secure.listeners.contains(&listener) => {
-                let acceptor = self.secure.acceptor.as_ref().expect("set before there was a listener");
+            Event::Accepted { listener, conn } if self.secure.listeners.iter().any(|(known, _)| *known == listener) => {
+                let own = self
+                    .secure
+                    .listeners
+                    .iter()
+                    .find(|(known, _)| *known == listener)
+                    .and_then(|(_, own)| own.as_ref());
+                let acceptor = own.or(self.secure.acceptor.as_ref()).expect("set before there was a listener");
                 let session = Shared::new(Session::accept(acceptor));
                 self.secure.add(conn, session, Phase::Waiting);
                 events.push(event);
