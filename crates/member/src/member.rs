@@ -576,7 +576,7 @@ impl Member {
             is_whole: files::is_whole(stopped_at, cx.node.offset()),
         };
         self.restart.serve(now.ms, cx, is_empty, last);
-        if self.quorum.seat.is_bound() {
+        if self.quorum.seat.is_bound() || cx.node.is_clustered() {
             self.restart.stand_aside();
         }
         self.quorum.serve(now);

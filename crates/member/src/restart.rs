@@ -213,7 +213,7 @@ impl Restart {
         });
     }
 
-    /// A commit quorum protects the server, so no guard here applies.
+    /// A commit quorum or a cluster protects the server, so no guard here applies.
     pub fn stand_aside(&mut self) {
         self.empty_start = None;
         if self.loading().is_none() {

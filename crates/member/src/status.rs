@@ -164,7 +164,7 @@ impl Status {
             | Reason::SaveFailed.bit_if(save_blocks)
             | Reason::Fenced.bit_if(!is_replica && restart.is_fenced())
             | Reason::TooFewReplicas.bit_if(!is_replica && settings.min_replicas > 0 && has_too_few())
-            | Reason::Handover.bit_if(node.failover_stage() != Stage::None)
+            | Reason::Handover.bit_if(node.failover_stage() != Stage::None || node.is_paused_by_cluster())
             | Reason::LeadershipCheck.bit_if(restart.checks_leadership())
             | Reason::Shutdown.bit_if(node.stop_holds_writes() || stop.holds_writes())
             | Reason::Backpressure.bit_if(is_slowed);

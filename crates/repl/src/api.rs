@@ -36,6 +36,10 @@ pub enum Level {
 pub enum Event {
     /// Time has passed: tell it about ten times a second.
     Tick,
+    /// The cluster has decided something.
+    Cluster(crate::ClusterOrder),
+    /// [`Action::AskToTakeOver`] has failed, for this reason.
+    SuccessorRefused(String),
     /// The connection to the primary is made.
     LinkOpened {
         /// The attempt it was made for.
@@ -156,6 +160,8 @@ pub enum Action {
     Append(Signal),
     /// A role was handed over, from this server or to it: write the present one into the configuration file, so that a restart does not undo it.
     SaveRole,
+    /// Send `CLUSTER FAILOVER` to the replica at this address. Report [`Event::SuccessorRefused`] unless it agrees.
+    AskToTakeOver(String, u16),
     /// Send an empty line to a replica that waits for its full sync, so that it sees that we live.
     KeepAlive(ReplicaId),
 }

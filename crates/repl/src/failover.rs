@@ -145,6 +145,11 @@ pub(crate) struct Stop {
 pub(crate) enum StopStep {
     /// A replica is to take over.
     HandOver,
+    /// A replica was asked to take over by the cluster's own failover.
+    AwaitsDemotion {
+        /// When the stop continues without that.
+        until_ms: i64,
+    },
     /// One has confirmed that it did.
     TakenOver,
     /// That was told. Those whose writes waited, and sentinels, hear that this is a replica now before their connections end.

@@ -168,7 +168,7 @@ impl Node {
     }
 
     /// Those that could be asked to take over, and were not.
-    fn online_candidates(&self) -> impl Iterator<Item = (&Progress, &Contact)> {
+    pub(crate) fn online_candidates(&self) -> impl Iterator<Item = (&Progress, &Contact)> {
         let failed = |contact: &Contact| {
             self.failover.passed_over.iter().any(|(host, port)| (host.as_str(), *port) == (contact.ip(), contact.port))
         };
@@ -220,6 +220,9 @@ impl Node {
         if self.is_elective {
             return Err(PsyncError::FailoverInQuorum);
         }
+        if self.is_clustered() {
+            return Err(PsyncError::FailoverInCluster);
+        }
         // Data that was given up is of no history, whatever the name says that it had a part in.
         let ours = self.lineage.position().map(|(ours, _)| ours);
         let is_ours = ours.is_some_and(|ours| ours.as_str().as_bytes().eq_ignore_ascii_case(id));
@@ -253,9 +256,15 @@ impl Node {
     /// The server is to stop. All that was written before is in the log.
     pub fn begin_stop(&mut self, now_ms: i64, plan: StopPlan) -> StopAdvice {
         if plan.hand_over {
-            match self.hand_over_before_stop(now_ms, plan.deadline_ms) {
-                Ok(()) => {
-                    self.stop = Some(Stop { plan, step: StopStep::HandOver });
+            let step = if self.is_clustered() {
+                // If no replica takes over, the other half of the time lets the replicas catch up.
+                self.ask_successor().map(|()| StopStep::AwaitsDemotion { until_ms: now_ms.midpoint(plan.deadline_ms) })
+            } else {
+                self.hand_over_before_stop(now_ms, plan.deadline_ms).map(|()| StopStep::HandOver)
+            };
+            match step {
+                Ok(step) => {
+                    self.stop = Some(Stop { plan, step });
                     return StopAdvice::Wait;
                 }
                 Err(why) => self.warn(format!("Shutting down without handing over: {why}.")),
@@ -312,7 +321,14 @@ impl Node {
             StopStep::HandedOver { .. } => StopAdvice::Wait,
             StopStep::CatchUp if time_is_up || self.have_everything(plan) => StopAdvice::Go,
             StopStep::CatchUp => StopAdvice::Wait,
-            StopStep::TakenOver => {
+            StopStep::AwaitsDemotion { until_ms } if !self.is_replica() => {
+                if now_ms < until_ms {
+                    return StopAdvice::Wait;
+                }
+                self.warn("No replica has taken over: shutting down all the same.".into());
+                self.catch_up(now_ms, plan)
+            }
+            StopStep::TakenOver | StopStep::AwaitsDemotion { .. } => {
                 let until_ms = now_ms + if self.is_watched { TELL_MS } else { 0 };
                 self.stop = Some(Stop { plan, step: StopStep::HandedOver { until_ms } });
                 if let Some((host, port)) = self.link.as_ref().map(|link| link.primary.clone()) {
@@ -341,6 +357,14 @@ impl Node {
                 }
                 Stage::InProgress | Stage::WaitForSync => StopAdvice::Wait,
             },
+        }
+    }
+
+    /// The replica that was asked to take over does not, so the stop no longer waits for it.
+    pub(crate) fn successor_refused(&mut self, now_ms: i64, why: &str) {
+        if let Some(Stop { step: StopStep::AwaitsDemotion { until_ms }, .. }) = &mut self.stop {
+            *until_ms = now_ms;
+            self.warn(format!("The replica did not accept CLUSTER FAILOVER: {why}"));
         }
     }
 

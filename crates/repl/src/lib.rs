@@ -23,6 +23,7 @@ extern crate alloc;
 mod api;
 mod backpressure;
 mod breakage;
+mod clustered;
 mod durability;
 mod elective;
 mod failover;
@@ -49,6 +50,7 @@ mod timeline;
 
 pub use api::{Action, Event, Level, ReplicaId, Signal, TransferError};
 pub use breakage::Breakage;
+pub use clustered::ClusterOrder;
 pub use durability::AofReader;
 pub use elective::SourceVerdict;
 pub use failover::{FailoverError, FailoverRequest, Stage, StopAdvice, StopPlan};

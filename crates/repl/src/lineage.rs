@@ -220,6 +220,12 @@ impl Lineage {
         self.check();
     }
 
+    /// The data that was dropped will not be replaced: the server goes on with what it has.
+    pub fn accept_missing(&mut self) {
+        assert!(self.is_missing(), "only dropped data is missing");
+        self.role = Role::Replica(Data::Unknown);
+    }
+
     /// The primary has sent everything: the data is that of `id` at `offset`.
     pub fn adopt(&mut self, id: ReplicationId, offset: u64) {
         assert!(self.is_replica(), "only a replica takes another server's data");

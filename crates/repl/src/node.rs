@@ -18,6 +18,7 @@
 //! stops.
 
 use crate::api::{Action, Event, Level};
+use crate::clustered::Clustered;
 use crate::durability::AofReader;
 use crate::failover::{Failover, Stage, Stop};
 use crate::history::{History, OFFSET_MAX, ReplicationId};
@@ -64,6 +65,7 @@ pub struct Node {
     pub(crate) is_shared: bool,
     /// The server is in a commit quorum: see `elective.rs`.
     pub(crate) is_elective: bool,
+    pub(crate) clustered: Clustered,
     pub(crate) actions: VecDeque<Action>,
 }
 
@@ -91,6 +93,7 @@ impl Node {
             unlogged_changes: 0,
             is_shared: false,
             is_elective: false,
+            clustered: Clustered::No,
             actions: VecDeque::new(),
         }
     }
@@ -182,7 +185,7 @@ impl Node {
 
     /// Whether sentinels watch this server: told with each tick.
     pub fn watch(&mut self, is_watched: bool) {
-        self.is_watched = is_watched;
+        self.is_watched = is_watched && !self.is_clustered();
     }
 
     /// Whether sentinels watch this server.
@@ -258,6 +261,8 @@ impl Node {
             | Event::LinkSent { .. }
             | Event::LinkClosed { .. }
             | Event::ReceptionFailed { .. } => {}
+            Event::Cluster(order) => self.obey(now_ms, order),
+            Event::SuccessorRefused(why) => self.successor_refused(now_ms, &why),
             Event::StreamBroken { what } => self.stream_broken(now_ms, &what),
             Event::LinkSettingsChanged => {
                 if let Some(link) = &mut self.link {

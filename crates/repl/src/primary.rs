@@ -47,6 +47,8 @@ pub enum PsyncError {
     FailoverOfAnotherHistory,
     /// It asks us to take its role, and we become a primary only by election.
     FailoverInQuorum,
+    /// It asks us to take its role, and only the cluster gives roles.
+    FailoverInCluster,
 }
 
 impl core::fmt::Display for PsyncError {
@@ -62,6 +64,7 @@ impl core::fmt::Display for PsyncError {
             Self::FailoverToPrimary => "ERR PSYNC FAILOVER can't be sent to a master.",
             Self::FailoverOfAnotherHistory => "ERR PSYNC FAILOVER replid must match my replid.",
             Self::FailoverInQuorum => "ERR PSYNC FAILOVER can't be sent to a member of a commit quorum.",
+            Self::FailoverInCluster => "ERR PSYNC FAILOVER can't be sent to a node of a cluster.",
         })
     }
 }
@@ -463,8 +466,11 @@ impl Node {
         // A replica passes on its primary's heartbeats. One more would be one more thing for the target of a fail-over to catch up with.
         // Without a time limit the others would take this server for dead before that ends.
         let is_urgent = self.failover.stage != Stage::None && self.failover.deadline_ms.is_some();
-        let quiet = self.is_replica() || is_urgent || breaks(Mutant::NoHeartbeats);
-        if !quiet && !self.replicas.is_empty() && self.seconds % self.settings.heartbeat_s.max(1) == 0 {
+        let quiet = self.is_replica() || is_urgent || self.is_paused_by_cluster() || breaks(Mutant::NoHeartbeats);
+        // The nodes of a cluster take a replica at offset 0 for one that is still loading, and hide it from clients.
+        let is_due =
+            self.seconds % self.settings.heartbeat_s.max(1) == 0 || (self.is_clustered() && self.offset() == 0);
+        if !quiet && !self.replicas.is_empty() && is_due {
             self.actions.push_back(Action::Append(Signal::Heartbeat));
         }
         let late: Vec<ReplicaId> = self

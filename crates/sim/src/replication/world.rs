@@ -438,6 +438,7 @@ impl World {
             Action::CloseReplica(id) | Action::CutOff(id) => self.close_client(server, id.number as ConnId),
             Action::Transfer => self.begin_transfers(server),
             Action::Append(signal) => self.append(server, signal),
+            Action::AskToTakeOver(..) => unreachable!("no server of this world is in a cluster"),
             Action::SaveRole => self.save_role(server),
             Action::KeepAlive(id) => self.send(id.number as ConnId, 1, Parcel::Bytes(b"\n".to_vec())),
         }

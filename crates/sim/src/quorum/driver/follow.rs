@@ -68,6 +68,7 @@ impl Driver<'_> {
             Action::CloseReplica(id) | Action::CutOff(id) => self.close_replica(id),
             Action::Transfer => self.begin_transfers(),
             Action::Append(signal) => self.record(&signal.encode(1_700_000_000_000)),
+            Action::AskToTakeOver(..) => unreachable!("no server of this world is in a cluster"),
             Action::SaveRole => self.rewrite_configuration(),
             Action::KeepAlive(_) => {}
         }
