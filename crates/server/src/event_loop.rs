@@ -10,7 +10,7 @@ use crate::dispatch::housekeeping::{self, Timers};
 use crate::dispatch::{self, Context, Dispatcher, accept, gate};
 use crate::drivers::discovery::{self, Discovery};
 use crate::drivers::replication::Received;
-use crate::drivers::{persistence, quorum, replication};
+use crate::drivers::{cluster, persistence, quorum, replication};
 use crate::io::{Connections, Departure, Peer};
 use crate::listening::encryption;
 use crate::os::log::{self, log};
@@ -40,6 +40,8 @@ pub enum WorkerEvent {
     Quorum(quorum::Resolved),
     /// Of something that a sentinel asked for.
     Sentinel(sentinel::Event),
+    /// Of saving a cluster's `nodes.conf`.
+    Cluster(cluster::Saved),
     /// Of TLS handshakes.
     Tls(encryption::WorkerEvent),
     /// The thread of the admin port has ended, for this reason.
@@ -128,10 +130,15 @@ impl EventLoop {
         self.engine.set_clocks(clock::unix_us(), clock::steady_ms());
         let quorum = self.services.quorum.file.recall(&self.engine.config);
         let cuts_to_mark = quorum.may_cut_to_mark();
-        self.handle(Event::Start(Box::new(member::Start { quorum, ..discovery::recall(&self.engine) })));
+        let mut start = member::Start { quorum, ..discovery::recall(&self.engine) };
+        if let Some(driver) = self.services.mode.cluster() {
+            start.follows = driver.primary();
+        }
+        self.handle(Event::Start(Box::new(start)));
+        self.in_cluster(|driver, cx| driver.start(cx.engine, cx.membership));
         self.services.membership.announce(&mut self.engine);
         self.run_actions();
-        self.drive_sentinel();
+        self.drive_mode();
         self.services.persistence.begin_load(&mut self.engine, &mut self.services.membership, cuts_to_mark);
         self.run_actions();
     }
@@ -142,8 +149,12 @@ impl EventLoop {
             return Duration::ZERO;
         }
         let now = Now { ms: clock::steady_ms(), ns: clock::monotonic_ns(), unix_s: 0 };
-        let sentinel_ms = self.services.mode.sentinel().map(|driver| now.ms + driver.wakes_in_ms());
-        let others = self.engine.blocking.next_deadline_ms().into_iter().chain(sentinel_ms);
+        let mode_ms = match &self.services.mode {
+            Mode::Standalone => None,
+            Mode::Sentinel(driver, _) => Some(now.ms + driver.wakes_in_ms()),
+            Mode::Cluster(driver) => Some(now.ms + driver.wakes_in_ms(!self.services.cron_paused)),
+        };
+        let others = self.engine.blocking.next_deadline_ms().into_iter().chain(mode_ms);
         let timeout =
             Duration::from_millis((others.fold(self.timers.next_ms(), i64::min) - now.ms).clamp(0, 1000) as u64);
         self.services.membership.next_deadline(now).map_or(timeout, |wait| wait.min(timeout))
@@ -172,6 +183,9 @@ impl EventLoop {
                     }
                 }
                 net::Event::Connected { conn, result } => self.on_link(conn, Link::Connected(result)),
+                net::Event::Accepted { listener, conn } if self.services.sockets.is_bus(listener) => {
+                    self.in_cluster(|driver, cx| driver.accepted(cx, conn));
+                }
                 net::Event::Accepted { listener, conn } => {
                     accept::accepted(context!(self), conn, self.services.sockets.is_unix(listener));
                 }
@@ -184,6 +198,10 @@ impl EventLoop {
                 net::Event::Handshake(handshake) => self.services.encryption.run_handshake(handshake),
                 net::Event::Secured { conn } => accept::secured(context!(self), conn),
             }
+        }
+        if let (Mode::Cluster(driver), false) = (&mut self.services.mode, self.services.cron_paused) {
+            driver.tick(&mut self.engine, &mut self.services.membership);
+            self.run_actions();
         }
         if self.services.replication.link.begin_reception(context!(self)) {
             self.run_actions();
@@ -213,7 +231,7 @@ impl EventLoop {
     fn end_round(&mut self) {
         housekeeping::before_replies(&mut self.engine, &self.services.freer);
         self.settle();
-        self.drive_sentinel();
+        self.drive_mode();
         self.handle(Event::BatchDone);
         self.settle();
         if !self.services.membership.is_idle() {
@@ -351,6 +369,11 @@ impl EventLoop {
             (Some(Peer::Watched), Some(driver), Link::Connected(result)) => driver.connected(cx, conn, result),
             (Some(Peer::Watched), Some(driver), Link::Received(slot)) => driver.received(cx, conn, slot),
             (Some(Peer::Watched), Some(driver), Link::Sent) => driver.sent(cx, conn),
+            (Some(Peer::Node), _, event) => self.in_cluster(|driver, cx| match event {
+                Link::Connected(result) => driver.connected(cx, conn, result),
+                Link::Received(slot) => driver.received(cx, conn, slot),
+                Link::Sent => driver.sent(conn),
+            }),
             (Some(Peer::Watched | Peer::Client | Peer::Replica) | None, _, _) => {}
         }
         // The next event of this connection may depend on it: the handshake's last answer turns it into a client.
@@ -399,6 +422,9 @@ impl EventLoop {
                 WorkerEvent::Quorum(event) => self.services.quorum.links.resolved(context!(self), event),
                 WorkerEvent::Sentinel(event) => {
                     self.services.mode.sentinel_mut().expect("only a sentinel asks").report(event)
+                }
+                WorkerEvent::Cluster(cluster::Saved(id, result)) => {
+                    self.tell_cluster(::cluster::Event::Saved(id, result))
                 }
                 WorkerEvent::Tls(event) => self.services.encryption.report(&mut self.connections, event),
                 WorkerEvent::AdminFailed(why) => self.admin.as_mut().expect("the port is open").thread_failed(&why),
@@ -464,11 +490,13 @@ impl EventLoop {
                 match (departure, sentinel) {
                     (Departure::Primary(conn, error), _) => self.services.replication.link.lost(cx, conn, error),
                     (Departure::Voter(conn, error), _) => self.services.quorum.links.lost(cx, conn, error),
+                    (Departure::Node(conn, error), _) => self.in_cluster(|driver, cx| driver.lost(cx, conn, error)),
                     (Departure::Watched(conn, error), Some(driver)) => driver.lost(cx, conn, error),
                     (Departure::Watched(conn, _), None) => cx.discard(conn),
                     (Departure::Client(number, _), Some(driver)) => driver.client_gone(number),
                     (Departure::Client(number, slot), None) => {
                         self.services.replication.transfers.cancel(repl::ReplicaId { number, slot });
+                        self.in_cluster(|driver, _| driver.client_gone(number));
                     }
                 }
             }
@@ -485,6 +513,7 @@ impl EventLoop {
             Action::InstallData => self.services.persistence.install_data(cx.engine, cx.membership),
             Action::Ready => {
                 process::notify_systemd(&cx.engine.config, "STATUS=Ready to accept connections\nREADY=1\n");
+                self.in_cluster(|driver, cx| driver.loaded(cx.engine, cx.membership));
                 self.services.sockets.announce();
             }
             Action::Replication(action) => self.services.replication.run(cx, action),
@@ -523,6 +552,7 @@ impl EventLoop {
             }
             StopAction::Failed => crate::commands::persistence::fail_shutdown(engine),
             StopAction::Exit { is_success } => {
+                self.services.mode.cluster().into_iter().for_each(cluster::Driver::leave);
                 process::leave(&engine.config);
                 self.exit = Some(if is_success { ExitCode::SUCCESS } else { ExitCode::FAILURE });
             }
@@ -562,7 +592,9 @@ impl EventLoop {
                 cx.handle(Event::Heartbeat { age_ms });
                 cx.engine.stats.data_was_late(cx.engine.store.now_ms / 1000, age_ms as u64);
             }
-            EngineAction::Publish { .. } => {}
+            EngineAction::Publish { sharded, channel, message } => {
+                self.tell_cluster(::cluster::Event::Publish { sharded, channel: &channel, message: &message });
+            }
             EngineAction::AskReplicas => cx.handle(Event::AwaitsReplicas),
             EngineAction::WarnOfOldReplicas(feature) => cx.handle(Event::NewerFeature(feature)),
             EngineAction::Flushed => self.services.persistence.saving.flushed(cx.engine, cx.membership),
@@ -591,7 +623,6 @@ impl EventLoop {
             Hook::Tls => self.apply_encryption(),
             Hook::Port | Hook::TlsPort | Hook::Bind => {
                 self.apply_encryption();
-                self.services.sockets.apply(&mut self.connections);
                 process::set_title(&self.engine.config, &self.services.facts.program);
             }
             Hook::AdminToken => {
@@ -622,9 +653,9 @@ impl EventLoop {
         }
     }
 
-    /// New TLS settings or certificates apply from now on.
+    /// New TLS settings, certificates and listening sockets apply from now on.
     fn apply_encryption(&mut self) {
-        self.services.encryption.apply(&mut self.connections);
+        self.services.sockets.apply(&mut self.connections, &self.services.encryption);
         if let Some(admin) = &self.admin {
             admin.update_access(&self.engine.config, &self.services.encryption);
         }
@@ -632,10 +663,23 @@ impl EventLoop {
     }
 
     #[inline]
-    fn drive_sentinel(&mut self) {
-        if let Mode::Sentinel(driver, threads) = &mut self.services.mode {
-            driver.run(context!(self), threads);
+    fn drive_mode(&mut self) {
+        match &mut self.services.mode {
+            Mode::Standalone => {}
+            Mode::Sentinel(driver, threads) => driver.run(context!(self), threads),
+            Mode::Cluster(driver) => driver.end_round(context!(self)),
         }
+    }
+
+    /// Calls the cluster's driver, in cluster mode.
+    fn in_cluster(&mut self, call: impl FnOnce(&mut cluster::Driver, &mut Context)) {
+        if let Mode::Cluster(driver) = &mut self.services.mode {
+            call(driver, context!(self));
+        }
+    }
+
+    fn tell_cluster(&mut self, event: ::cluster::Event<'_>) {
+        self.in_cluster(|driver, cx| driver.handle(cx.engine, cx.membership, event));
     }
 }
 

@@ -1,6 +1,7 @@
 //! What commands and metrics reach besides the engine: the member, the drivers, and facts about the process. It has no client's socket.
 
 use crate::dispatch::{Membership, membership};
+use crate::drivers::cluster;
 use crate::drivers::persistence::Persistence;
 use crate::drivers::quorum::Quorum;
 use crate::drivers::replication::Replication;
@@ -46,6 +47,8 @@ pub enum Mode {
     Standalone,
     /// A sentinel, and how its threads report.
     Sentinel(Box<sentinel::Driver>, LoopHandle<::sentinel::Event>),
+    /// A node of a cluster.
+    Cluster(Box<cluster::Driver>),
 }
 
 impl Mode {
@@ -54,13 +57,14 @@ impl Mode {
         match self {
             Self::Standalone => "standalone",
             Self::Sentinel(..) => "sentinel",
+            Self::Cluster(_) => "cluster",
         }
     }
 
     /// The driver of a sentinel.
     pub fn sentinel(&self) -> Option<&sentinel::Driver> {
         match self {
-            Self::Standalone => None,
+            Self::Standalone | Self::Cluster(_) => None,
             Self::Sentinel(driver, _) => Some(driver),
         }
     }
@@ -68,9 +72,20 @@ impl Mode {
     /// The driver of a sentinel.
     pub fn sentinel_mut(&mut self) -> Option<&mut sentinel::Driver> {
         match self {
-            Self::Standalone => None,
+            Self::Standalone | Self::Cluster(_) => None,
             Self::Sentinel(driver, _) => Some(driver),
         }
+    }
+
+    /// The driver of a cluster's node.
+    pub fn cluster(&self) -> Option<&cluster::Driver> {
+        if let Self::Cluster(driver) = self { Some(driver) } else { None }
+    }
+
+    /// The driver of a cluster's node.
+    #[inline]
+    pub fn cluster_mut(&mut self) -> Option<&mut cluster::Driver> {
+        if let Self::Cluster(driver) = self { Some(driver) } else { None }
     }
 }
 
@@ -110,6 +125,8 @@ pub enum NotReady {
     NoQuorum,
     /// The committed list of its commit quorum does not have it yet, so restarting another voter could destroy the majority.
     NotListed,
+    /// Its cluster has slots and is down. A node that knows of no slots is ready, because the cluster is created through it.
+    ClusterDown,
     /// A script has run for longer than `busy-reply-threshold`.
     Busy,
 }
@@ -124,6 +141,7 @@ impl NotReady {
             Self::Loading => "not ready: loading data\n",
             Self::NoQuorum => "not ready: no commit quorum\n",
             Self::NotListed => "not ready: not in the committed list of voters\n",
+            Self::ClusterDown => "not ready: the cluster is down\n",
             Self::Busy => "not ready: a script keeps the server busy\n",
             // The reason may quote keys, and this route needs no token.
             Self::BrokenStream => {
@@ -139,6 +157,7 @@ impl Services {
     pub fn readiness(&self, engine: &Engine) -> Result<(), NotReady> {
         let (member, node) = (&self.membership, self.membership.node());
         let status = member.status(engine.steady_ms);
+        let core = self.mode.cluster().map(cluster::Driver::core);
         let reasons = [
             (member.stop_deadline_ms().is_some(), NotReady::Stopping),
             (member.is_asking_sentinels() || status.has(Reason::Fenced), NotReady::AskingSentinels),
@@ -148,6 +167,7 @@ impl Services {
             (status.has(Reason::NoQuorum), NotReady::NoQuorum),
             (node.is_replica() && !node.is_linked(), NotReady::StaleLink),
             (!member.quorum_report(membership::now(engine)).is_settled, NotReady::NotListed),
+            (core.is_some_and(|core| core.is_down() && core.summary().size > 0), NotReady::ClusterDown),
             (engine.busy().is_some(), NotReady::Busy),
         ];
         reasons.into_iter().find(|(holds, _)| *holds).map_or(Ok(()), |(_, reason)| Err(reason))

@@ -2,9 +2,10 @@
 
 use crate::admin::AdminPort;
 use crate::dispatch::{Membership, dataset};
+use crate::drivers::cluster;
 use crate::drivers::discovery::Discovery;
 use crate::drivers::migration::Targets;
-use crate::drivers::persistence::Persistence;
+use crate::drivers::persistence::{self, Persistence};
 use crate::drivers::quorum::Quorum;
 use crate::drivers::replication::Replication;
 use crate::event_loop::{EventLoop, WorkerEvent};
@@ -259,11 +260,14 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
         cron_paused: false,
     };
     let (config, mut connections) = (&engine.config, Connections::new(net));
-    banner(config, services.mode.name());
+    banner(config, if config.is_cluster() { "cluster" } else { services.mode.name() });
     services.encryption.change(config).map_err(|error| format!("Failed to configure TLS: {error}"))?;
     services.encryption.warn_of_expiry(engine.store.now_ms / 1000);
-    services.encryption.apply(&mut connections);
-    services.sockets.open(config, &mut connections)?;
+    services.sockets.open(config, &mut connections, &services.encryption)?;
+    if let Some(bus_port) = services.sockets.bus_port() {
+        let (data, threads) = (persistence::find_data(&engine), threads.map(WorkerEvent::Cluster));
+        services.mode = Mode::Cluster(Box::new(cluster::Driver::open(config, bus_port, data.as_deref(), threads)?));
+    }
     let admin = AdminPort::open(config, &services.encryption, threads.map(WorkerEvent::AdminFailed))?;
     // Not before the sockets are open: another server may run with the same settings, and the file is its own.
     let pidfile = config.pidfile.get();

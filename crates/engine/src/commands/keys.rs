@@ -265,16 +265,28 @@ fn flush(e: &mut Engine, a: &Args, databases: std::ops::Range<usize>) -> Result 
     if a.len() > 2 || a.get(1).is_some_and(|mode| !is(mode, "ASYNC") && !is(mode, "SYNC")) {
         return Err(error::SYNTAX);
     }
+    empty(e, databases);
+    // Also what was empty here is flushed downstream, where it may not be.
+    e.store.fx.always();
+    e.out.ok();
+    Ok(())
+}
+
+fn empty(e: &mut Engine, databases: std::ops::Range<usize>) {
     for db in databases {
         e.store.touch_all_watchers(db, None);
         let n = e.store.keyspace.db_mut(db).flush();
         e.store.own_expiring.remove(&db);
         e.store.fx.changed(n as u64);
     }
-    // Also what was empty here is flushed downstream, where it may not be.
-    e.store.fx.always();
-    e.out.ok();
-    Ok(())
+}
+
+/// Does what `FLUSHALL` does, without a reply, and propagates it.
+pub fn empty_all(e: &mut Engine) {
+    empty(e, 0..e.store.keyspace.databases());
+    e.store.fx.rewrite(e.store.db, &[b"FLUSHALL"]);
+    e.propagate_apart();
+    e.actions.push_back(Action::Flushed);
 }
 
 fn flushdb(e: &mut Engine, a: &Args) -> Result {

@@ -25,7 +25,7 @@ mod hash_expiry;
 mod hashes;
 mod hyperloglog;
 mod increx;
-mod keys;
+pub mod keys;
 mod lists;
 mod lists_blocking;
 pub mod options;

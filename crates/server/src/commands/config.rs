@@ -119,6 +119,9 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         services.membership.change(e, |member, now| member.set_voters(now, voters));
     }
     services.membership.configure(e);
+    if let Some(driver) = services.mode.cluster_mut() {
+        driver.configure(e, &mut services.membership);
+    }
     e.out.ok();
     Ok(())
 }
@@ -139,6 +142,7 @@ fn apply_outside(services: &mut Services, hook: Hook, next: &mut config::Config)
         Hook::UserData => base::private::hide(next.hide_user_data_from_log),
         Hook::AppendOnly if next.appendonly => services.persistence.appending.directory.lock().attach().map_err(|error| format!("Unable to turn on AOF: {error}"))?,
         Hook::Dir if !services.membership.aof().is_idle() => return Err("the append only file would stay behind: turn appendonly off first".into()),
+        Hook::Dir if next.is_cluster() && std::path::Path::new(next.cluster_config_file.get()).is_relative() => return Err("the cluster configuration file would stay behind".into()),
         Hook::Dir => {
             std::env::set_current_dir(next.dir.get()).map_err(|e| format!("Changing directory: {e}"))?;
             let absolute = std::env::current_dir().map_err(|e| format!("Changing directory: {e}"))?;
@@ -152,7 +156,13 @@ fn apply_outside(services: &mut Services, hook: Hook, next: &mut config::Config)
             services.sockets.change(next).map_err(|e| format!("Unable to listen on this port: {e}"))?;
         }
         Hook::Tls => {
+            if next.is_cluster() {
+                crate::config::cluster::own_port(next)?;
+            }
             services.encryption.change(next).map_err(|e| format!("Unable to update TLS configuration: {e}"))?;
+            if next.is_cluster() {
+                services.sockets.change(next).map_err(|e| format!("Unable to listen on the cluster bus: {e}"))?;
+            }
         }
         Hook::Bind => services.sockets.change(next).map_err(|e| format!("Failed to bind to specified addresses: {e}"))?,
         Hook::Voters => services.membership.may_set_voters(next.quorum_voters.get() as u8).map_err(|error| error.to_string())?,
@@ -203,6 +213,9 @@ pub fn help(e: &mut Engine) -> Result {
 pub fn reset_stat(services: &mut Services, e: &mut Engine) -> Result {
     e.stats.reset();
     services.membership.handle(e, member::Event::ResetStats);
+    if let Some(driver) = services.mode.cluster_mut() {
+        driver.reset_stats(e, &mut services.membership);
+    }
     services.defragmenter.reset_stats();
     (services.persistence.appending.loop_ns, services.persistence.saving.saves) = (0, 0);
     services.freer.counts.reset();

@@ -66,6 +66,7 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             services.cron_paused = int(&a[2])? != 0;
             e.out.ok();
         }
+        () if super::cluster::is_debug(a) => super::cluster::debug(services, e, a)?,
         () if is(word, "fail-thread") && a.len() == 4 => {
             let fault = match () {
                 () if is(&a[3], "start") => Fault::Start,

@@ -40,7 +40,7 @@ pub fn stats(services: &mut Services, e: &mut Engine) -> Result {
         ("replication.backlog", Bytes(f.backlog)),
         ("clients.slaves", Bytes(f.replicas)),
         ("clients.normal", Bytes(f.clients)),
-        ("cluster.links", Bytes(0)),
+        ("cluster.links", Bytes(services.mode.cluster().map_or(0, |driver| driver.links().memory_bytes() as u64))),
         ("aof.buffer", Bytes(0)),
         ("lua.caches", Bytes(e.scripts.cache_memory() as u64)),
         ("functions.caches", Bytes(e.scripts.functions.memory() as u64)),

@@ -80,7 +80,9 @@ pub fn migrate(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     for key in keys {
         let Some((payload, expires_at)) = dumped(e, key)? else { continue };
         let ttl = expires_at.map_or(0, |at| (at - e.store.now_ms).max(1)).to_string();
-        let words = [&b"RESTORE"[..], key, ttl.as_bytes(), &payload, b"REPLACE"];
+        // The target does not own the slot yet.
+        let restore = if e.config.is_cluster() { "RESTORE-ASKING" } else { "RESTORE" };
+        let words = [restore.as_bytes(), key, ttl.as_bytes(), &payload, b"REPLACE"];
         let used = if replace { &words[..] } else { &words[..4] };
         resp::encode_command(&mut requests, used.iter().copied());
         there.push(key);
@@ -96,7 +98,7 @@ pub fn migrate(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         log!(Warning, "MIGRATE to {host}:{port} failed: {why}");
         Error::new(format!("IOERR error or timeout {what}"))
     };
-    let connector = services.encryption.migration_connector(&e.config);
+    let connector = services.encryption.cluster_connector(&e.config);
     let connector = connector.map(|connector| connector.for_host(&String::from_utf8_lossy(&a[1])));
     let destination = Destination {
         host: a[1].into(),

@@ -1,6 +1,7 @@
 //! The commands whose work is outside the engine.
 
 pub mod acl;
+pub mod cluster;
 pub mod config;
 pub mod debug;
 pub mod info;
@@ -24,7 +25,7 @@ impl Host for Services {
             HostCommand::AclSave => acl::save(engine),
             HostCommand::BgRewriteAof => persistence::bgrewriteaof(self, engine),
             HostCommand::BgSave => persistence::bgsave(self, engine, args),
-            HostCommand::Cluster => Err(engine::error::NO_CLUSTER),
+            HostCommand::Cluster => cluster::cluster(self, engine, args),
             HostCommand::ConfigGet => config::get(engine, args),
             HostCommand::ConfigHelp => config::help(engine),
             HostCommand::ConfigSet => config::set(self, engine, args),

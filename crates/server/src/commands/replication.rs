@@ -127,6 +127,12 @@ fn refuse_pending_output(e: &Engine) -> Result {
     is_free.then_some(()).ok_or(Error::fixed("ERR SYNC and PSYNC are invalid with pending output"))
 }
 
+/// A primary of a cluster that has restarted empty must not empty its replicas.
+fn refuse_while_standing_back(services: &Services) -> Result {
+    let serves = services.mode.cluster().is_none_or(|driver| driver.core().serves_replicas());
+    if serves { Ok(()) } else { Err(refused(SyncError::StartedEmpty)) }
+}
+
 /// `PSYNC id offset [FAILOVER]`. With FAILOVER, the primary asks this server to take over, and becomes its replica by
 /// the same request.
 pub fn psync(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
@@ -134,6 +140,7 @@ pub fn psync(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         return Ok(());
     }
     refuse_pending_output(e)?;
+    refuse_while_standing_back(services)?;
     if a.get(3).is_some_and(|word| is(word, "failover")) {
         services.membership.change(e, |member, now| member.take_over(now, &a[1])).map_err(refused)?;
         log!(Notice, "MASTER MODE enabled (failover request from '{}')", e.logged_client_line(e.current));
@@ -164,6 +171,7 @@ pub fn sync(services: &mut Services, e: &mut Engine) -> Result {
         return Ok(());
     }
     refuse_pending_output(e)?;
+    refuse_while_standing_back(services)?;
     let (client, seen_ip) = (current(e), seen_ip(e));
     services.membership.change(e, |member, now| member.sync(now, client, &seen_ip)).map_err(refused)?;
     e.stats.full_syncs += 1;
@@ -276,6 +284,9 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
 
 /// A sentinel that watches this server introduces itself, with the hello that it also publishes.
 fn watched(services: &mut Services, e: &mut Engine, hello: &[u8]) -> Result {
+    if e.config.is_cluster() {
+        return Err(Error::fixed("ERR A node of a cluster takes no orders from sentinels"));
+    }
     let Ok(hello) = sentinel::Hello::parse(hello) else {
         return Err(Error::fixed("ERR REPLCONF sentinel-hello needs the message that sentinels publish"));
     };

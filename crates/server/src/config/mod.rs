@@ -1,5 +1,6 @@
-//! The options: reading them at the start, writing them back, and translating them for the member.
+//! The options: reading them at the start, writing them back, and translating them for the member and the cluster.
 
+pub mod cluster;
 pub mod member;
 pub mod read;
 
@@ -21,7 +22,12 @@ pub fn rewrite_file(engine: &Engine, all: bool) -> Result {
     }
     let failed = |error: std::io::Error| Error::new(format!("ERR Rewriting config file: {error}"));
     let old = persist::disk::found(RealDisk.read(path.as_ref())).map_err(failed)?.unwrap_or_default();
-    let new = engine::config::rewrite(&old, &engine.config, &engine.acl.users, all);
+    let mut config = engine.config.clone();
+    if config.is_cluster() {
+        // A node's primary is in nodes.conf, and the line would stop its next start.
+        config.replicaof.0 = None;
+    }
+    let new = engine::config::rewrite(&old, &config, &engine.acl.users, all);
     datafiles::files::replace(path.as_ref(), &new).map_err(failed)?;
     log!(Notice, "CONFIG REWRITE executed with success.");
     Ok(())

@@ -199,6 +199,7 @@ impl Context<'_> {
             (Peer::Primary, error) => return self.connections.report(Departure::Primary(id, error)),
             (Peer::Watched, error) => return self.connections.report(Departure::Watched(id, error)),
             (Peer::Voter, error) => return self.connections.report(Departure::Voter(id, error)),
+            (Peer::Node, error) => return self.connections.report(Departure::Node(id, error)),
             (Peer::Replica, error) => {
                 let replica = key_of(conn).and_then(|key| replica_id(self.engine, key));
                 if let Some(contact) = replica.and_then(|id| self.membership.node().replicas().contact(id)) {

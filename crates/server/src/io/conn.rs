@@ -17,6 +17,8 @@ pub enum Peer {
     Watched,
     /// Another member of our commit quorum, which we have connected to.
     Voter,
+    /// Another node of our cluster, on the bus.
+    Node,
 }
 
 /// Why the next request of a connection does not run.

@@ -41,6 +41,8 @@ pub enum Departure {
     Watched(ConnId, Option<io::Error>),
     /// The same for a link to another member.
     Voter(ConnId, Option<io::Error>),
+    /// The same for a link of the cluster bus.
+    Node(ConnId, Option<io::Error>),
 }
 
 /// See the module's description.
@@ -123,6 +125,11 @@ impl Connections {
         self.table.add(id, Peer::Client);
         self.table.bind(id, client);
         self.net.recv(id);
+    }
+
+    /// Takes an accepted connection that a driver reads itself, from [`Connections::connected`] on.
+    pub fn add_link(&mut self, id: ConnId, peer: Peer) {
+        self.table.add(id, peer);
     }
 
     /// Refuses an accepted connection. The text is small and the socket is new, so it fits before the close.

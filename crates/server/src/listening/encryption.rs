@@ -44,6 +44,8 @@ pub struct Encryption {
     connector: Option<Connector>,
     /// For new connections.
     acceptor: Option<Acceptor>,
+    /// For the cluster bus, which has no other login and so always asks for a certificate.
+    bus_acceptor: Option<Acceptor>,
     /// The settings in use.
     settings: Option<Settings>,
     /// The certificates in use, each with its purpose.
@@ -102,7 +104,16 @@ impl Encryption {
     /// Starts without TLS settings.
     pub fn new(threads: LoopHandle<WorkerEvent>) -> Self {
         let (certificates, changed_at) = (Vec::new(), Vec::new());
-        Self { threads, connector: None, acceptor: None, settings: None, certificates, changed_at, worker: None }
+        Self {
+            threads,
+            connector: None,
+            acceptor: None,
+            bus_acceptor: None,
+            settings: None,
+            certificates,
+            changed_at,
+            worker: None,
+        }
     }
 
     /// Loads the files that the settings name, if any connection uses TLS.
@@ -117,6 +128,8 @@ impl Encryption {
         let changed_at = changed_at(&settings);
         let acceptor = if config.tls_port.get() > 0 { Some(settings.acceptor()?) } else { None };
         let connector = if config.tls_replication || config.tls_cluster { Some(settings.connector()?) } else { None };
+        let of_bus = || Settings { verify: Verify::Required, ..settings.clone() }.acceptor();
+        self.bus_acceptor = (config.is_cluster() && config.tls_cluster).then(of_bus).transpose()?;
         self.acceptor = acceptor;
         self.connector = connector;
         self.certificates = settings.certificates();
@@ -135,9 +148,13 @@ impl Encryption {
         self.connector.clone().filter(|_| config.tls_replication)
     }
 
-    /// The connector for `MIGRATE`. It follows `tls-cluster`, because the nodes of a cluster migrate keys among
-    /// themselves.
-    pub fn migration_connector(&self, config: &Config) -> Option<Connector> {
+    /// The acceptor for the cluster bus, if that uses TLS.
+    pub fn bus_acceptor(&self) -> Option<&Acceptor> {
+        self.bus_acceptor.as_ref()
+    }
+
+    /// The connector for the cluster bus, and for `MIGRATE`: the nodes of a cluster migrate keys among themselves.
+    pub fn cluster_connector(&self, config: &Config) -> Option<Connector> {
         self.connector.clone().filter(|_| config.tls_cluster)
     }
 

@@ -11,6 +11,8 @@
 //! The socket of an unchanged address stays open. An address that overlaps with an old one on the same port
 //! (`127.0.0.1` and `*`) can be opened only after the old one is closed. If that fails, the old one is reopened.
 
+use super::encryption::Encryption;
+use crate::config::cluster;
 use crate::io::Connections;
 use crate::os::log::log;
 use engine::config::Config;
@@ -40,6 +42,7 @@ enum Listening {
     Tcp,
     Tls,
     Unix,
+    Bus,
 }
 
 /// A TCP address to listen on.
@@ -48,11 +51,17 @@ struct Endpoint {
     addr: SocketAddr,
     /// Connections to it use TLS.
     is_secure: bool,
+    /// It is for the nodes of a cluster.
+    is_bus: bool,
 }
 
 impl Endpoint {
     fn kind(self) -> Listening {
-        if self.is_secure { Listening::Tls } else { Listening::Tcp }
+        match self {
+            Self { is_bus: true, .. } => Listening::Bus,
+            Self { is_secure: true, .. } => Listening::Tls,
+            Self { .. } => Listening::Tcp,
+        }
     }
 }
 
@@ -72,19 +81,36 @@ pub struct Sockets {
     closed: Vec<Endpoint>,
     /// The sockets that the event loop has.
     listeners: Vec<Listener>,
+    /// The port of the cluster bus. It stays when `port` changes, because other nodes have saved it.
+    bus_port: Option<u16>,
 }
 
 impl Sockets {
     /// Opens all sockets, at the start.
-    pub fn open(&mut self, config: &Config, connections: &mut Connections) -> Result<(), String> {
+    pub fn open(
+        &mut self,
+        config: &Config,
+        connections: &mut Connections,
+        encryption: &Encryption,
+    ) -> Result<(), String> {
+        self.bus_port = config.is_cluster().then(|| cluster::bus_port(config)).transpose()?;
         let backlog = config.tcp_backlog.get() as i32;
         let port = config.any_port();
-        for Wanted { endpoint, optional } in wanted(config)? {
-            let Endpoint { addr, is_secure } = endpoint;
+        for Wanted { endpoint, optional } in wanted(config, self.bus_port)? {
+            let Endpoint { addr, is_secure, is_bus } = endpoint;
             match listen_patiently(addr, backlog) {
                 Ok(fd) => self.add(endpoint, fd).map_err(|e| e.to_string())?,
                 Err(error) => {
-                    let (port, kind) = (addr.port(), if is_secure { "tls" } else { "tcp" });
+                    let (port, kind) = (
+                        addr.port(),
+                        if is_bus {
+                            "cluster"
+                        } else if is_secure {
+                            "tls"
+                        } else {
+                            "tcp"
+                        },
+                    );
                     log!(Warning, "Warning: Could not create server TCP listening socket {addr}: bind: {error}");
                     if !(optional && is_missing(&error)) {
                         return Err(format!(
@@ -95,7 +121,7 @@ impl Sockets {
                 }
             }
         }
-        self.apply(connections);
+        self.apply(connections, encryption);
         if port > 0 && self.listeners.is_empty() && names_an_address(config) {
             return Err(format!(
                 "Failed listening on port {port} (tcp), aborting: none of the addresses of the option `bind` is this machine's."
@@ -126,8 +152,10 @@ impl Sockets {
         Ok(())
     }
 
-    /// Registers the sockets that a command has opened, and removes those that it has closed.
-    pub fn apply(&mut self, connections: &mut Connections) {
+    /// Registers the sockets that a command has opened, and removes those that it has closed. New connections get the TLS
+    /// settings that were loaded last.
+    pub fn apply(&mut self, connections: &mut Connections, encryption: &Encryption) {
+        encryption.apply(connections);
         let (opened, closed) = (std::mem::take(&mut self.opened), std::mem::take(&mut self.closed));
         let net = connections.net_mut();
         self.listeners.retain(|listener| {
@@ -141,6 +169,20 @@ impl Sockets {
             let id = if endpoint.is_secure { net.listen_secure(fd) } else { net.listen(fd) };
             self.listeners.push(Listener { id, kind: endpoint.kind(), endpoint: Some(endpoint) });
         }
+        if let Some(acceptor) = encryption.bus_acceptor() {
+            let of_bus = self.listeners.iter().filter(|listener| listener.kind == Listening::Bus);
+            of_bus.for_each(|listener| net.set_acceptor_of(listener.id, acceptor.clone()));
+        }
+    }
+
+    /// The port of the cluster bus, in cluster mode.
+    pub fn bus_port(&self) -> Option<u16> {
+        self.bus_port
+    }
+
+    /// Whether this is a socket of the cluster bus.
+    pub fn is_bus(&self, id: ListenerId) -> bool {
+        self.listeners.iter().any(|listener| listener.id == id && listener.kind == Listening::Bus)
     }
 
     /// Whether this is the Unix socket.
@@ -159,7 +201,7 @@ impl Sockets {
 
     /// Opens the sockets that `config` asks for and closes the others. A failure changes nothing.
     pub fn change(&mut self, config: &Config) -> Result<(), String> {
-        let wanted = wanted(config)?;
+        let wanted = wanted(config, self.bus_port)?;
         if wanted.is_empty() && config.unixsocket.get().is_empty() {
             return Err("nobody could connect any more: there is no `tls-port` and no `unixsocket`".into());
         }
@@ -259,7 +301,7 @@ fn names_an_address(config: &Config) -> bool {
 }
 
 /// The endpoints that the settings ask for.
-fn wanted(config: &Config) -> Result<Vec<Wanted>, String> {
+fn wanted(config: &Config, bus_port: Option<u16>) -> Result<Vec<Wanted>, String> {
     let ports = [(config.port.get() as u16, false), (config.tls_port.get() as u16, true)];
     if ports[0].0 > 0 && ports[0].0 == ports[1].0 {
         return Err("`port` and `tls-port` are the same: a port is either encrypted or not".into());
@@ -267,6 +309,17 @@ fn wanted(config: &Config) -> Result<Vec<Wanted>, String> {
     let mut all = Vec::new();
     for (port, is_secure) in ports.into_iter().filter(|(port, _)| *port > 0) {
         add_wanted(&config.bind.0, port, is_secure, &mut all)?;
+    }
+    if let Some(bus_port) = bus_port {
+        cluster::own_port(config)?;
+        if ports.iter().any(|(port, _)| *port == bus_port) {
+            return Err(format!(
+                "the cluster bus needs the port {bus_port} for itself: change `port`, `tls-port` or `cluster-port`"
+            ));
+        }
+        let for_clients = all.len();
+        add_wanted(&config.bind.0, bus_port, config.tls_cluster, &mut all)?;
+        all[for_clients..].iter_mut().for_each(|wanted| wanted.endpoint.is_bus = true);
     }
     Ok(all)
 }
@@ -294,7 +347,7 @@ fn add_wanted(binds: &[String], port: u16, is_secure: bool, all: &mut Vec<Wanted
         }
         for addr in addresses {
             if !all.iter().any(|w: &Wanted| w.endpoint.addr == addr) {
-                all.push(Wanted { endpoint: Endpoint { addr, is_secure }, optional });
+                all.push(Wanted { endpoint: Endpoint { addr, is_secure, is_bus: false }, optional });
             }
         }
     }

@@ -22,7 +22,7 @@ pub struct Discovery {
 /// What the options and the last run say about this server's role.
 pub fn recall(engine: &Engine) -> Start {
     let config = &engine.config;
-    if config.sentinel {
+    if config.sentinel || config.is_cluster() {
         return Start::default();
     }
     let recalled = Files::of(engine).recall(engine.steady_ms);

@@ -6,14 +6,18 @@ pub mod loading;
 pub mod saving;
 
 use crate::dispatch::Membership;
+use crate::dispatch::dataset::data_path;
 use crate::os::freer::Freer;
 use crate::os::worker::LoopHandle;
 use appending::Appending;
+use datafiles::disk::RealDisk;
 use engine::engine::Engine;
 use loading::{LoadError, Loading, StartData};
 use member::Event;
+use persist::Disk;
 use saving::Saving;
 use std::ops::ControlFlow;
+use std::path::PathBuf;
 
 /// What this driver's threads report.
 pub enum WorkerEvent {
@@ -30,6 +34,12 @@ pub enum WorkerEvent {
     },
     /// The base of the rewrite with this number has been written and synced.
     BaseWritten(u64, Result<(), persist::SinkError>),
+}
+
+/// A file that the start would load data from, if there is one.
+pub fn find_data(engine: &Engine) -> Option<PathBuf> {
+    let aof = appending::location(&engine.config);
+    [data_path(engine), aof.manifest(), aof.single_file()].into_iter().find(|path| RealDisk.stat(path).is_ok())
 }
 
 /// See the module's description.

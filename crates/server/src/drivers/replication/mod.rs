@@ -13,6 +13,7 @@ mod receive;
 pub mod spill;
 mod spool;
 mod start_file;
+mod successor;
 mod transfers;
 
 use crate::dispatch::membership::client_of;
@@ -42,6 +43,8 @@ pub enum WorkerEvent {
     SyncReceived(u64, PathBuf),
     /// The full sync of this attempt has ended.
     SyncLoaded(u64, Result<Box<receive::Received>, receive::Failure>),
+    /// A replica does not take over, for this reason.
+    SuccessorRefused(String),
     /// The file for a replica's full sync is written, and is being sent.
     TransferSending(ReplicaId),
     /// A full sync to a replica has ended, after this many bytes.
@@ -70,6 +73,7 @@ pub struct Replication {
     /// The full syncs to our replicas.
     pub transfers: Transfers,
     spill: Spill,
+    threads: LoopHandle<WorkerEvent>,
 }
 
 impl Replication {
@@ -77,8 +81,9 @@ impl Replication {
     pub fn new(threads: LoopHandle<WorkerEvent>, freer: Freer, start_file: PathBuf) -> Self {
         Self {
             link: PrimaryLink::new(threads.clone(), freer, start_file),
-            transfers: Transfers::new(threads),
+            transfers: Transfers::new(threads.clone()),
             spill: Spill::default(),
+            threads,
         }
     }
 
@@ -111,6 +116,7 @@ impl Replication {
                     log!(Warning, "The configuration file still has the role from before the fail-over: {error}");
                 }
             }
+            Action::AskToTakeOver(host, port) => successor::ask(cx, &self.threads, host, port),
             Action::KeepAlive(replica) => {
                 let (Some(key), Some(id)) = (client_of(cx.engine, replica), conn_of(cx, replica)) else { return };
                 if cx.engine.clients[key].out.buf.is_empty() {
@@ -125,6 +131,7 @@ impl Replication {
     pub fn report(&mut self, cx: &mut Context, event: WorkerEvent) -> Option<Received> {
         match event {
             WorkerEvent::Resolved(attempt, result) => self.link.resolved(cx, attempt, result),
+            WorkerEvent::SuccessorRefused(why) => cx.handle(Event::Replication(repl::Event::SuccessorRefused(why))),
             WorkerEvent::StartFileKept => cx.handle(Event::StartFileKept),
             WorkerEvent::SyncReceived(attempt, path) => return link::sync_received(cx, attempt, path),
             WorkerEvent::SyncLoaded(attempt, result) => return self.link.sync_loaded(cx, attempt, result),

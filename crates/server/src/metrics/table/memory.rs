@@ -97,7 +97,7 @@ pub(super) fn memory(source: Source, out: &mut Snapshot) {
             Gauge "redis_mem_clients_slaves": "Memory for replicas, in bytes.";
         "mem_clients_normal" => f.clients,
             Gauge "redis_mem_clients_normal": "Memory for other clients, in bytes.";
-        "mem_cluster_links" => 0,
+        "mem_cluster_links" => source.services.mode.cluster().map_or(0, |driver| driver.links().memory_bytes()),
             Gauge "redis_mem_cluster_links_bytes": "Memory of the cluster bus.";
         "mem_aof_buffer" => 0,
             Gauge "redis_mem_aof_buffer_bytes": "Always 0: the append-only file reads the replication log.";

@@ -2,6 +2,7 @@
 //!
 //! Series named `redis_…` have the name, type, labels and value that redis_exporter gives them, even where a type is odd.
 
+mod cluster;
 mod commands;
 mod memory;
 mod persistence;
@@ -54,7 +55,7 @@ const OF_SERVER: &[Section] = &[
     section("CPU", Listed::Always, server::cpu),
     section("Modules", Listed::Always, |_, _| {}),
     section("Errorstats", Listed::Always, commands::errors),
-    section("Cluster", Listed::Always, server::cluster),
+    section("Cluster", Listed::Always, cluster::cluster),
     section("Keyspace", Listed::Always, memory::keyspace),
     section("Commandstats", Listed::InAll, commands::calls),
     section("Latencystats", Listed::InAll, commands::latencies),

@@ -96,7 +96,7 @@ pub(super) fn clients(source: Source, out: &mut Snapshot) {
     rows!(out,
         "connected_clients" => census.connected,
             Gauge "redis_connected_clients": "Connected clients, without replicas.";
-        "cluster_connections" => 0,
+        "cluster_connections" => source.services.mode.cluster().map_or(0, |driver| driver.links().len()),
             Gauge "redis_cluster_connections": "Connections of the cluster bus.";
         "maxclients" => e.config.maxclients.get(),
             Gauge "redis_max_clients": "The most clients that may connect.";
@@ -138,13 +138,6 @@ pub(super) fn cpu(Source { process, .. }: Source, out: &mut Snapshot) {
             Counter "redis_cpu_sys_main_thread_seconds_total": "CPU time of the event loop in the kernel.";
         "used_cpu_user_main_thread" => Value::Fixed(main_user, 6),
             Counter "redis_cpu_user_main_thread_seconds_total": "CPU time of the event loop in user space.";
-    );
-}
-
-pub(super) fn cluster(_: Source, out: &mut Snapshot) {
-    rows!(out,
-        "cluster_enabled" => 0,
-            Gauge "redis_cluster_enabled": "1 in cluster mode.";
     );
 }
 

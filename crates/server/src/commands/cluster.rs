@@ -1,0 +1,39 @@
+//! CLUSTER, and the subcommands of DEBUG for the bus: passes them to the cluster's driver.
+
+use crate::drivers::cluster::Driver;
+use crate::services::{Mode, Services};
+use cluster::Event;
+use engine::commands::options::{int, is};
+use engine::engine::Engine;
+use engine::error::{self, Result};
+use resp::Args;
+
+fn driver(mode: &mut Mode) -> Result<&mut Driver> {
+    mode.cluster_mut().ok_or(error::NO_CLUSTER)
+}
+
+/// The subcommands of CLUSTER that the engine does not answer itself.
+pub fn cluster(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
+    driver(&mut services.mode)?.command(e, &mut services.membership, a)
+}
+
+/// Whether this request of DEBUG is for [`debug`].
+pub fn is_debug(a: &Args) -> bool {
+    match a.len() {
+        3 => is(&a[1], "drop-cluster-packet-filter") || is(&a[1], "close-cluster-link-on-packet-drop"),
+        5 => is(&a[1], "clusterlink") && is(&a[2], "kill"),
+        _ => false,
+    }
+}
+
+/// DEBUG DROP-CLUSTER-PACKET-FILTER type | CLOSE-CLUSTER-LINK-ON-PACKET-DROP 0|1 | CLUSTERLINK KILL to|from|all id
+pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
+    let (driver, membership) = (driver(&mut services.mode)?, &mut services.membership);
+    if is(&a[1], "clusterlink") {
+        return driver.kill_links(e, membership, &a[3], &a[4]);
+    }
+    let (is_filter, number) = (is(&a[1], "drop-cluster-packet-filter"), int(&a[2])?);
+    driver.handle(e, membership, if is_filter { Event::DropPackets(number) } else { Event::CloseOnDrop(number != 0) });
+    e.out.ok();
+    Ok(())
+}

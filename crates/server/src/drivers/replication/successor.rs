@@ -1,0 +1,47 @@
+//! Asks a replica to run `CLUSTER FAILOVER`, for a primary of a cluster that is about to stop. The request uses the credentials and the
+//! encryption of the replication link, so Redis and Valkey replicas take it too.
+
+use super::WorkerEvent;
+use crate::dispatch::Context;
+use crate::os::worker::{self, LoopHandle};
+use client::Connection;
+use resp::Value;
+use std::io;
+use std::time::Duration;
+
+/// The limit for each step: connecting, sending, and each reply.
+const STEP: Duration = Duration::from_secs(2);
+
+/// Sends the request on a thread, which reports only a failure.
+pub fn ask(cx: &Context, threads: &LoopHandle<WorkerEvent>, host: String, port: u16) {
+    let config = &cx.engine.config;
+    let connector = cx.encryption.connector(config).map(|all| all.for_host(&host));
+    let (user, password, mut request) = (config.primaryuser.get(), config.primaryauth.get(), Vec::new());
+    let logs_in = !password.is_empty();
+    if logs_in {
+        let words: Vec<&str> = ["AUTH", user, password].into_iter().filter(|word| !word.is_empty()).collect();
+        resp::encode_command(&mut request, words.into_iter().map(str::as_bytes));
+    }
+    resp::encode_command(&mut request, ["CLUSTER", "FAILOVER"].into_iter().map(str::as_bytes));
+    let exchange = move || {
+        let mut replica = Connection::tcp(&host, port, STEP)?;
+        replica.set_timeout(STEP)?;
+        if let Some(connector) = &connector {
+            replica = replica.secure(connector)?;
+        }
+        replica.write_while_it_moves(&request, STEP)?;
+        for _ in 0..=u8::from(logs_in) {
+            if let Value::Error(text) = replica.reply()? {
+                let text = base::private::reply_of_peer(&text[..text.len().min(200)]);
+                return Err(io::Error::other(text.escape_debug().to_string()));
+            }
+        }
+        Ok(())
+    };
+    let work = move |handle: &LoopHandle<_>| {
+        if let Err(error) = exchange() {
+            handle.send(WorkerEvent::SuccessorRefused(error.to_string()));
+        }
+    };
+    worker::start("rk-successor", threads.clone(), work, |why| vec![WorkerEvent::SuccessorRefused(why.to_owned())]);
+}
