@@ -9,6 +9,7 @@ mod causes;
 mod cli_terminal;
 mod client_memory;
 mod clients;
+pub mod cluster;
 mod config_files;
 mod config_values;
 mod crashes;

@@ -12,6 +12,8 @@ use std::sync::Mutex;
 
 const PORTS: Range<u16> = 10_000..32_000;
 const BLOCK: u16 = 100;
+/// How far the port of a cluster's bus is above the port for clients.
+pub const BUS_OFFSET: u16 = 10_000;
 
 struct Reserved {
     unused: Range<u16>,
@@ -20,6 +22,8 @@ struct Reserved {
 }
 
 static RESERVED: Mutex<Reserved> = Mutex::new(Reserved { unused: PORTS.start..PORTS.start, locks: Vec::new() });
+
+static FOR_NODES: Mutex<Reserved> = Mutex::new(Reserved { unused: PORTS.start..PORTS.start, locks: Vec::new() });
 
 /// A port that no other test uses.
 pub fn free_port() -> u16 {
@@ -42,6 +46,24 @@ pub fn free_range(count: u16) -> u16 {
         reserved.unused.start += count;
         if (first..first + count).all(has_no_listener) {
             return first;
+        }
+    }
+}
+
+/// A port for a node of a cluster: no other test uses it, or the port of its bus, which is 10,000 higher.
+pub fn free_node_port() -> u16 {
+    let mut reserved = FOR_NODES.lock().unwrap();
+    loop {
+        match reserved.unused.next() {
+            Some(port) if has_no_listener(port) && has_no_listener(port + BUS_OFFSET) => return port,
+            Some(_) => {}
+            None => {
+                let mut blocks = (reserved.unused.end..PORTS.end - BUS_OFFSET).step_by(BLOCK.into());
+                let both = |first| Some((first, [lock(first)?, lock(first + BUS_OFFSET)?]));
+                let (first, locks) = blocks.find_map(both).expect("all test ports are taken");
+                reserved.locks.extend(locks);
+                reserved.unused = first..first + BLOCK;
+            }
         }
     }
 }

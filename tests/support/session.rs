@@ -3,7 +3,7 @@
 //! A command begins with `$ ` and goes on in lines that begin with `> `. Without output below it, it runs once and must succeed. With
 //! output, it is repeated until it prints just that, as a person waits for a server to come up. `...` stands for any text.
 
-use super::free_port;
+use super::{free_node_port, free_port};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -26,15 +26,20 @@ pub fn document(name: &str) -> String {
 
 /// The ports that pages use, for servers and for sentinels.
 const PORTS: [Range<u16>; 2] = [6379..6390, 26379..26390];
+/// The ports that pages use for the nodes of a cluster.
+const NODE_PORTS: Range<u16> = 7001..7010;
 
 /// The text with a port of this test in place of each port of the page.
 pub fn with_own_ports(text: &str) -> String {
     let mut own = BTreeMap::new();
     let runs = text.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
     runs.map(|run| str::from_utf8(run).unwrap())
-        .map(|run| match run.parse().ok().filter(|number| PORTS.iter().any(|ports| ports.contains(number))) {
-            Some(port) => own.entry(port).or_insert_with(free_port).to_string(),
-            None => run.to_owned(),
+        .map(|run| match run.parse() {
+            Ok(port) if PORTS.iter().any(|ports| ports.contains(&port)) => {
+                own.entry(port).or_insert_with(free_port).to_string()
+            }
+            Ok(port) if NODE_PORTS.contains(&port) => own.entry(port).or_insert_with(free_node_port).to_string(),
+            Ok(_) | Err(_) => run.to_owned(),
         })
         .collect()
 }

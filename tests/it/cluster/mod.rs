@@ -1,0 +1,46 @@
+//! Cluster mode with real processes. Most scenarios run four times: with our nodes alone, and with every second node from Redis 7.0,
+//! Redis 8 or Valkey 9. The mixed and the slow ones are ignored; `.ci/nightly` runs them.
+
+/// Makes the four tests of a scenario, which is a function of the product that takes every second place. Attributes apply to the test
+/// with our nodes alone.
+macro_rules! in_each_mix {
+    ($(#[$attribute:meta])* $scenario:ident) => {
+        mod $scenario {
+            use crate::support::{Product, have, newest};
+
+            #[test]
+            $(#[$attribute])*
+            fn among_ours() {
+                super::$scenario(Product::Ours);
+            }
+
+            #[test]
+            #[ignore = "nightly"]
+            fn with_redis_7() {
+                have("redis-server").then_some(Product::Redis).into_iter().for_each(super::$scenario);
+            }
+
+            #[test]
+            #[ignore = "nightly"]
+            fn with_redis_8() {
+                newest("redis-server").into_iter().for_each(super::$scenario);
+            }
+
+            #[test]
+            #[ignore = "nightly"]
+            fn with_valkey_9() {
+                newest("valkey-server").into_iter().for_each(super::$scenario);
+            }
+        }
+    };
+}
+
+mod bus;
+mod failover;
+mod file;
+mod nodes;
+mod serving;
+mod tools;
+mod traffic;
+
+pub use nodes::node;
