@@ -156,7 +156,7 @@ impl Cluster {
         let before = self.cx.view.revision();
         let reply = commands::run(&mut self.cx, &mut self.election, caller, words, facts);
         let revision = self.cx.view.revision();
-        let answer = match caller.client.filter(|_| revision != before) {
+        let answer = match caller.client.filter(|_| revision != before && commands::waits_for_save(&self.cx, words)) {
             Some(client) => {
                 self.cx.saving.hurry();
                 self.held_replies.push(HeldReply { revision, client, reply });
@@ -522,7 +522,7 @@ impl Cluster {
                 if is_my_replica {
                     self.pause.see_election();
                 }
-                self.election.read_request(header);
+                self.election.read_request(cx.now(), header);
                 self.voter.read_request(cx, id, header, self.restart.has_resigned());
             }
             Body::Vote => self.election.read_vote(header),

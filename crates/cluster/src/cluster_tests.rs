@@ -178,6 +178,13 @@ fn a_change_is_acknowledged_when_it_is_saved_and_a_failed_save_is_an_error() {
 }
 
 #[test]
+fn a_slot_is_taken_after_a_save_and_given_away_at_once() {
+    let (mut bench, caller) = (Bench::new(FILE), Caller { client: Some(ClientId(1)), ..Caller::default() });
+    assert_eq!(bench.send(caller, "SETSLOT 1 NODE <b>"), Answer::Now(ok()));
+    assert_eq!(bench.send(caller, "SETSLOT 100 NODE <a>"), Answer::Later);
+}
+
+#[test]
 fn the_end_of_an_import_takes_the_greatest_epoch() {
     let mut bench = Bench::new(FILE);
     assert_eq!(bench.command("SETSLOT 100 IMPORTING <b> TIMEOUT 100"), ok());

@@ -28,6 +28,13 @@ pub fn run(cx: &mut Context, election: &mut Election, caller: Caller, words: &[&
     dispatch(cx, election, caller, words, facts).unwrap_or_else(|text| error(&text))
 }
 
+/// Whether the reply to a change has to wait for the save. `SETSLOT … NODE` for another node does not: if a crash undoes it, that
+/// node's claim repeats it, and a reshard sends it to every primary for every slot.
+pub fn waits_for_save(cx: &Context, words: &[&[u8]]) -> bool {
+    let [name, _, action, id, ..] = words else { return true };
+    !name.eq_ignore_ascii_case(b"setslot") || !action.eq_ignore_ascii_case(b"node") || *id == cx.view.me().as_bytes()
+}
+
 pub fn error(text: &str) -> Reply {
     Reply::Error(format!("ERR {}", base::text::as_field(text, |_| false)))
 }

@@ -20,6 +20,8 @@ use core::fmt::Display;
 
 /// Longer periods in the options are cut to about 35 years, so that no sum of times overflows.
 const PERIOD_MAX_MS: u64 = 1 << 40;
+/// A shorter node timeout would close links before they can answer. Redis gives them the 100 ms between its ticks, whatever the option.
+const NODE_TIMEOUT_MIN_MS: u64 = 200;
 /// The first wait between two attempts to connect.
 const RECONNECT_MS: u64 = 100;
 
@@ -72,7 +74,7 @@ impl Context {
     }
 
     pub fn node_timeout(&self) -> u64 {
-        self.settings.node_timeout_ms.clamp(2, PERIOD_MAX_MS)
+        self.settings.node_timeout_ms.clamp(NODE_TIMEOUT_MIN_MS, PERIOD_MAX_MS)
     }
 
     pub fn ping_interval(&self) -> u64 {

@@ -81,6 +81,8 @@ pub struct Election {
     manual: Option<Manual>,
     /// The greatest epoch in which another candidate has asked.
     contested_epoch: u64,
+    /// When another replica of the same primary last asked.
+    rival_asked_at: Option<u64>,
 }
 
 impl Election {
@@ -130,7 +132,12 @@ impl Election {
         }
     }
 
-    pub fn read_request(&mut self, header: &Header) {
+    pub fn read_request(&mut self, now: u64, header: &Header) {
+        // Only the first request prolongs a wait, or a rival that cannot win would block this replica for ever.
+        let has_prolonged = matches!(self.phase, Phase::Waiting { since, .. } if self.rival_asked_at >= Some(since));
+        if header.primary == self.primary && !has_prolonged {
+            self.rival_asked_at = Some(now);
+        }
         self.contested_epoch = self.contested_epoch.max(header.current_epoch);
     }
 
@@ -209,8 +216,13 @@ impl Election {
         let next = match &self.phase {
             Phase::Idle | Phase::Barred => Some(self.begin(cx, primary, 0)),
             &Phase::Waiting { since, not_before } => {
-                let starts_at =
-                    if self.is_manual() { not_before } else { start_time(cx, primary, since).max(not_before) };
+                let mut starts_at = not_before;
+                if !self.is_manual() {
+                    // A better replica that is alive gets a second attempt before this one splits the votes.
+                    let rival_asked_at = self.rival_asked_at.filter(|&at| at >= since && rank(cx, primary) > 0);
+                    let since = rival_asked_at.map_or(since, |at| at + time_limit(cx));
+                    starts_at = starts_at.max(start_time(cx, primary, since));
+                }
                 cx.is_due(starts_at).then(|| take_epoch(cx))
             }
             &Phase::Saving { epoch, revision } if cx.saving.has(revision) && self.is_taken(cx, epoch) => {
@@ -256,9 +268,9 @@ impl Election {
             (self.phase, self.attempts) = (Phase::Idle, 0);
             return false;
         }
-        // Old data is better than the none that a resigned primary has.
-        let is_needed = cx.view.node(primary).contact.has_resigned && cx.view.myself().offset > 0;
-        let is_too_old = !is_needed && is_data_too_old(cx);
+        // A primary resigns for the replicas that have data, however old it is.
+        let has_resigned = cx.view.node(primary).contact.has_resigned;
+        let is_too_old = if has_resigned { cx.view.myself().offset == 0 } else { is_data_too_old(cx) };
         if is_too_old && !matches!(core::mem::replace(&mut self.phase, Phase::Barred), Phase::Barred) {
             cx.warn(
                 "Currently unable to failover: Disconnected from primary for longer than allowed. \
@@ -294,7 +306,12 @@ impl Election {
             cx.saving.hurry();
             return Some(Phase::Won { epoch: ballot.epoch, revision: cx.view.touch() });
         }
-        let limit = (2 * cx.node_timeout()).max(2000);
+        let limit = time_limit(cx);
+        // A voter stays with one replica of a primary for a time, so two that keep asking can split the votes for ever. The worse one
+        // pauses until its voters are free and the better one has asked again.
+        if self.rival_asked_at > Some(ballot.asked_at) && !self.is_manual() && rank(cx, primary) > 0 {
+            return Some(self.begin(cx, primary, 2 * limit));
+        }
         if cx.is_due(ballot.asked_at + limit) {
             cx.notice(format!(
                 "Currently unable to failover: Failover attempt expired with {votes} of {needed} votes."
@@ -313,6 +330,11 @@ impl Election {
 fn take_epoch(cx: &mut Context) -> Phase {
     cx.saving.hurry();
     Phase::Saving { epoch: cx.view.next_epoch(), revision: cx.view.touch() }
+}
+
+/// How long a candidate waits for votes.
+fn time_limit(cx: &Context) -> u64 {
+    (2 * cx.node_timeout()).max(2000)
 }
 
 /// About the time that one election takes.

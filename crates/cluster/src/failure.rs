@@ -210,11 +210,13 @@ fn fail_if_agreed(cx: &mut Context, id: NodeId) {
 
 /// A known node has sent FAIL.
 pub fn take_verdict(cx: &mut Context, sender: NodeId, id: NodeId) {
-    if sender == id {
-        cx.view.contact(id).has_resigned = true;
+    let Some(node) = cx.view.member(id).filter(|node| node.id != cx.view.me()) else { return };
+    if !node.is_failed() {
+        cx.notice(format!("FAIL message received from {} about {}", cx.name(sender), node.name()));
+    } else if sender != id {
+        return;
     }
-    if id != cx.view.me() && cx.view.member(id).is_some_and(|node| !node.is_failed()) {
-        cx.notice(format!("FAIL message received from {} about {}", cx.name(sender), cx.name(id)));
-        cx.view.set_health(id, Health::Failed(cx.now()));
-    }
+    // A node that has resigned answers PINGs, so only its repeated FAIL keeps the failure from being cleared.
+    cx.view.set_health(id, Health::Failed(cx.now()));
+    cx.view.contact(id).has_resigned |= sender == id;
 }

@@ -244,8 +244,8 @@ impl View {
     }
 
     pub fn set_health(&mut self, id: NodeId, health: Health) {
-        self.node_mut(id).health = health;
-        self.topology += 1;
+        let before = core::mem::replace(&mut self.node_mut(id).health, health);
+        self.topology += u64::from(core::mem::discriminant(&before) != core::mem::discriminant(&health));
     }
 
     /// Returns whether the offset has changed.

@@ -61,7 +61,10 @@ impl Voter {
                     claims::send_update(cx, link, primary);
                 }
                 cx.view.record_vote();
-                cx.view.contact(primary).last_vote = Some((candidate, cx.now()));
+                // A repeated vote does not prolong the favour, or two candidates could each hold their voters for ever.
+                if favourite(cx, primary) != Some(candidate) {
+                    cx.view.contact(primary).last_vote = Some((candidate, cx.now()));
+                }
                 cx.saving.hurry();
                 self.unsaved.push(Ballot { candidate, link, epoch, revision: cx.view.revision() });
             }
@@ -114,8 +117,14 @@ fn judge(cx: &Context, request: &Header, has_resigned: bool) -> Result<NodeId, D
         return Err(Denial::PrimaryIsUp);
     }
     // A second winner would replace the first and lose its writes.
-    match primary.contact.last_vote {
-        Some((id, at)) if id != request.sender && cx.now() < at + 2 * cx.node_timeout() => Err(Denial::VotedForSibling),
-        Some(_) | None => Ok(primary.id),
+    if favourite(cx, primary.id).is_some_and(|id| id != request.sender) {
+        return Err(Denial::VotedForSibling);
     }
+    Ok(primary.id)
+}
+
+/// The replica of this primary that has recently got this node's vote.
+fn favourite(cx: &Context, primary: NodeId) -> Option<NodeId> {
+    let (id, at) = cx.view.node(primary).contact.last_vote?;
+    (cx.now() < at + 2 * cx.node_timeout()).then_some(id)
 }

@@ -348,7 +348,8 @@ impl World {
             Action::Follow { ip, keeps_history, .. } => {
                 let now = self.now;
                 let process = self.process(at);
-                if process.follows.replace(ip).is_none() || process.primary_link == PrimaryLink::Up {
+                process.follows = Some(ip);
+                if process.primary_link == PrimaryLink::Up {
                     process.primary_link = PrimaryLink::DownSince(now);
                 }
                 if !keeps_history {
@@ -482,6 +483,8 @@ impl World {
         } else if self.machines[at].takes_writes() {
             let write = self.number();
             self.machines[at].writes.push(write);
+            // A deposed primary's data is as old as its last write.
+            self.process(at).primary_link = PrimaryLink::DownSince(now);
         }
         self.handle(at, Event::Data(self.machines[at].data()));
     }

@@ -10,6 +10,11 @@ use sim::explore;
 const SEEDS: u64 = 150;
 
 #[test]
+fn seeds_of_past_bugs_hold() {
+    explore::past_bugs_must_hold::<Plan>(include_str!("past_bugs.txt"));
+}
+
+#[test]
 fn random_clusters_hold() {
     explore::seeds_must_hold::<Plan>(SEEDS);
 }

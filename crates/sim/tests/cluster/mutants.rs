@@ -12,11 +12,11 @@ const SEEDS_MAX: u64 = 300;
 /// move that seed, and then the search goes on from there.
 const BY_SEED: &[(Mutant, &str, u64)] = &[
     (Mutant::VotesBeforeSave, "unsaved", 2),
-    (Mutant::VotesTwice, "second vote", 28),
+    (Mutant::VotesTwice, "second vote", 166),
     (Mutant::AsksBeforeSave, "unsaved epoch", 2),
     (Mutant::ClaimsBeforeSave, "unsaved claim", 1),
     (Mutant::WinsWithoutMajority, "votes", 4),
-    (Mutant::IgnoresEpochOfOwner, NO_AGREEMENT, 2),
+    (Mutant::IgnoresEpochOfOwner, NO_AGREEMENT, 4),
     (Mutant::IgnoresCollision, "epoch of another primary", 1),
 ];
 

@@ -55,6 +55,7 @@ scenarios![
     a_killed_primary_is_replaced_within_150_ms_of_the_node_timeout,
     shards_that_fail_together_are_replaced_together,
     the_replica_with_most_data_wins,
+    a_cluster_forms_with_a_node_timeout_of_one_millisecond,
     a_minority_elects_nobody_and_stops_serving,
     a_manual_failover_waits_for_the_last_write,
     a_failed_manual_failover_ends_its_pause,
@@ -100,6 +101,14 @@ fn the_replica_with_most_data_wins() -> Verdict {
         takes_over(world, ahead, TIMEOUT + 150)?;
     }
     Ok(())
+}
+
+fn a_cluster_forms_with_a_node_timeout_of_one_millisecond() -> Verdict {
+    let world = &mut World::new(&Plan::quiet(2, 0, 1), true);
+    let (first, second) = (world.add_machine(), world.add_machine());
+    ok(world, first, "ADDSLOTSRANGE 0 16383")?;
+    ok(world, first, &format!("MEET {} 6379", world.machines[second].ip))?;
+    agree(world)
 }
 
 fn a_minority_elects_nobody_and_stops_serving() -> Verdict {
