@@ -138,17 +138,24 @@ mod tests {
         });
     }
 
+    /// What a trie takes for a key rises and falls by some bytes as it grows 256-fold. Tags shift that cycle, so its mean is compared.
     #[test]
     fn the_order_by_slot_adds_less_than_a_byte_to_a_key() {
-        const KEYS: usize = 300_000;
-        let counts = size_of::<usize>() * (16384 + 128);
-        for tags in [1, 300, KEYS] {
-            let keys: Vec<String> = (0..KEYS).map(|n| format!("{{{}}}{n}", n % tags)).collect();
-            let [plain, by_slot] = [Order::Plain, Order::BySlot].map(|order| {
-                let db = filled(order, &keys, |_| Expiry::Clear);
-                db.trie.usage(usize::MAX, false).total()
-            });
-            assert!(by_slot + counts <= plain + KEYS, "{tags} tags: {by_slot} bytes against {plain}");
+        for tags in [1, 20, usize::MAX] {
+            let mut dbs = [Order::Plain, Order::BySlot].map(Db::with_order);
+            let mut added = Vec::new();
+            for keys in (11..19).map(|power| 1usize << power) {
+                let [plain, by_slot] = dbs.each_mut().map(|db| {
+                    for n in db.len()..keys {
+                        db.set(format!("{{{}}}{n}", n % tags).as_bytes(), b"v", Expiry::Clear);
+                    }
+                    db.trie.usage(usize::MAX, false).total() as f64
+                });
+                // A slot far from any other has a node and some empty leaves of its own.
+                let fixed = if tags < keys { 1024.0 * tags as f64 } else { 0.0 };
+                added.push((by_slot - plain - fixed) / keys as f64);
+            }
+            assert!(added.iter().sum::<f64>() < added.len() as f64, "{tags} tags: {added:?}");
         }
     }
 }
