@@ -6,6 +6,7 @@
 
 mod admin;
 mod causes;
+mod cli_cluster;
 mod cli_terminal;
 mod client_memory;
 mod clients;

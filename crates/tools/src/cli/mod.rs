@@ -2,9 +2,9 @@
 //!
 //! [`options`] are parsed by hand, since they end where the command begins; [`session`] keeps the connection;
 //! [`mod@format`] prints; [`hints`] knows commands; [`repl`] is the interactive part, with [`history`], [`preferences`] and [`messages`];
-//! [`debugger`] debugs scripts; [`scan`], [`lru`] and [`modes`] are the special modes.
-//! Limits: none of the `--cluster` commands.
+//! [`debugger`] debugs scripts; [`scan`], [`lru`] and [`modes`] are the special modes; [`cluster`] manages clusters.
 
+mod cluster;
 mod debugger;
 mod format;
 mod fuzz;
@@ -90,6 +90,7 @@ Instead of a command
   --rdb FILE              fetch a snapshot (- for the standard output)
   --functions-rdb FILE    fetch a snapshot of the functions only
   --replica               print the commands that a replica gets
+  --cluster SUBCOMMAND    create, check or change a cluster; --cluster help lists the subcommands
   --verbose, --help, --version
 ";
 
@@ -141,6 +142,9 @@ pub fn main(args: &[OsString]) -> ExitCode {
 }
 
 fn run(options: Options) -> Result<bool, String> {
+    if options.manager.subcommand.is_some() {
+        return cluster::run(&options).map(|()| true);
+    }
     let mode = options.mode.clone();
     if let Mode::Intrinsic(seconds) = mode {
         return modes::intrinsic(seconds).map(|()| true);

@@ -1,5 +1,6 @@
 //! The options of `cli`, parsed as `redis-cli` does: the first word that is not an option starts the command.
 
+use super::cluster::ClusterOptions;
 use super::debugger::On;
 use super::format::{Delimiters, Style};
 use client::Prefer;
@@ -89,6 +90,8 @@ pub struct Options {
     pub pipe_timeout: Duration,
     /// Follow MOVED and ASK to other nodes of a cluster.
     pub cluster: bool,
+    /// `--cluster` and its options.
+    pub manager: ClusterOptions,
     /// Say more.
     pub verbose: bool,
     /// Print out-of-band messages.
@@ -141,6 +144,7 @@ pub fn parse(words: &[OsString], terminal: bool) -> Result<Options, Stop> {
         count: None,
         pipe_timeout: Duration::from_secs(30),
         cluster: false,
+        manager: ClusterOptions::new(),
         verbose: false,
         show_pushes: None,
         mode: Mode::Commands,
@@ -270,6 +274,11 @@ pub fn parse(words: &[OsString], terminal: bool) -> Result<Options, Stop> {
             "--test_hint_file" => o.mode = Mode::TestHints(value()?),
             "--help" => return Err(Stop::Help),
             "-v" | "--version" => return Err(Stop::Version),
+            option if option.starts_with("--cluster") => i += o.manager.take(option, &args[i + 1..]).ok_or_else(bad)?,
+            // Options may follow the arguments of `--cluster`. A negative number is an argument of `call`.
+            other if o.manager.subcommand.is_some() && (!other.starts_with('-') || other.parse::<f64>().is_ok()) => {
+                o.command.push(bytes(i));
+            }
             other if other.starts_with('-') => return Err(bad()),
             _ => {
                 o.command = (i..words.len()).map(bytes).collect();

@@ -1,0 +1,171 @@
+//! `fix`: gives every slot one owner, which has all its keys, and closes open slots.
+//!
+//! Owners come first, because `MIGRATE` is refused while the cluster is down. Then interrupted migrations are finished, and keys on other
+//! nodes go to the owner. No step deletes a key, and an interrupted run can be repeated.
+
+use super::group::Group;
+use super::moving::{Progress, move_keys, move_slot, set_slot};
+use super::{Failure, Result, check, confirm, joined};
+use base::slots::{Slot, SlotSet};
+use resp::Value;
+use std::collections::BTreeMap;
+
+/// How many keys the primaries have in the slots that need repair.
+struct Keys(BTreeMap<usize, Vec<u64>>);
+
+impl Keys {
+    fn of(&self, node: usize, slot: Slot) -> u64 {
+        self.0[&node][usize::from(slot)]
+    }
+
+    fn holders(&self, slot: Slot) -> Vec<usize> {
+        self.0.keys().copied().filter(|at| self.of(*at, slot) > 0).collect()
+    }
+}
+
+fn claimants(group: &Group, slot: Slot) -> Vec<usize> {
+    group.primaries().into_iter().filter(|at| group.nodes[*at].own.slots.contains(slot)).collect()
+}
+
+pub fn fix(group: &mut Group) -> Result {
+    check::info(group)?;
+    let problems = check::examine(group, true)?;
+    let slots: SlotSet =
+        [&problems.open, &problems.uncovered, &problems.shared].into_iter().flat_map(SlotSet::iter).collect();
+    if slots.is_empty() {
+        return if problems.disagrees { Err(Failure::Quiet) } else { Ok(()) };
+    }
+    if group.unreachable_primaries > 0 && !group.options.manager.fixes_without_all {
+        return Err(Failure::Finding(format!(
+            "*** Fixing slots with {} unreachable masters is dangerous: their slots would go to other nodes, without their keys. To do that, add --cluster-fix-with-unreachable-masters.",
+            group.unreachable_primaries
+        )));
+    }
+    let mut keys = Keys(BTreeMap::new());
+    for at in group.primaries() {
+        keys.0.insert(at, group.nodes[at].count_keys(&slots)?);
+    }
+    if !problems.uncovered.is_empty() {
+        confirm_covering(&problems.uncovered, &keys)?;
+    }
+    let owners = choose_owners(group, &slots, &keys)?;
+    assign(group, &owners, &keys)?;
+    let has_strays = |slot: &Slot| keys.holders(*slot).iter().any(|at| *at != owners[slot]);
+    let unsettled: SlotSet = slots.iter().filter(has_strays).chain(problems.open.iter()).collect();
+    if !unsettled.is_empty() {
+        group.wait_until_up()?;
+    }
+    for slot in unsettled.iter() {
+        println!(">>> Fixing open slot {slot}");
+        settle(group, slot, owners[&slot], &keys)?;
+    }
+    group.wait_for_agreement()
+}
+
+/// As with `redis-cli`, `--cluster-yes` does not answer these questions.
+fn confirm_covering(uncovered: &SlotSet, keys: &Keys) -> Result {
+    println!(">>> Fixing slots coverage...");
+    let cases = [
+        ("no keys across the cluster", "covering with a random node"),
+        ("keys in just one node", "covering with those nodes"),
+        ("keys in multiple nodes", "moving keys into a single node"),
+    ];
+    for (holders, (finding, remedy)) in cases.into_iter().enumerate() {
+        let slots: SlotSet = uncovered.iter().filter(|slot| keys.holders(*slot).len().min(2) == holders).collect();
+        if !slots.is_empty() {
+            let ranges = joined(slots.ranges().map(|range| format!("[{}-{}]", range.start(), range.end())));
+            println!("The following uncovered slots have {finding}:\n{ranges}");
+            confirm(&format!("Fix these slots by {remedy}?"), false)?;
+        }
+    }
+    Ok(())
+}
+
+/// A slot stays with a node that claims it. Otherwise it goes to the node with most of its keys, and a range without keys goes to the
+/// primary with the fewest slots.
+fn choose_owners(group: &Group, slots: &SlotSet, keys: &Keys) -> Result<BTreeMap<Slot, usize>> {
+    let mut owners = BTreeMap::new();
+    let mut sizes: BTreeMap<usize, usize> = keys.0.keys().map(|at| (*at, group.nodes[*at].own.slots.len())).collect();
+    for range in slots.ranges() {
+        let smallest = sizes.iter().min_by_key(|(_, size)| **size).map(|(at, _)| *at);
+        for slot in range {
+            let rank = |at: &usize| {
+                let own = &group.nodes[*at].own;
+                (own.slots.contains(slot), keys.of(*at, slot), own.epoch)
+            };
+            let best = claimants(group, slot).into_iter().chain(keys.holders(slot)).max_by_key(rank).or(smallest);
+            let owner = best.ok_or(Failure::Finding("[ERR] Can't select a slot owner. Impossible to fix.".into()))?;
+            *sizes.entry(owner).or_default() += 1;
+            owners.insert(slot, owner);
+        }
+    }
+    Ok(owners)
+}
+
+/// Makes the chosen owners the only claimants.
+fn assign(group: &mut Group, owners: &BTreeMap<Slot, usize>, keys: &Keys) -> Result {
+    let mut gains: BTreeMap<usize, Vec<Slot>> = BTreeMap::new();
+    for (&slot, &owner) in owners {
+        let claimants = claimants(group, slot);
+        if claimants == [owner] {
+            continue;
+        }
+        // A node that hears of a newer claim to its own slot deletes the keys. So it lets go first.
+        for at in claimants.into_iter().filter(|at| *at != owner) {
+            group.nodes[at].link.run(&format!("CLUSTER DELSLOTS {slot}"))?;
+        }
+        for at in keys.holders(slot).into_iter().filter(|at| *at != owner) {
+            set_slot(group, at, slot, "NODE", owner)?;
+            set_slot(group, at, slot, "IMPORTING", owner)?;
+        }
+        gains.entry(owner).or_default().push(slot);
+    }
+    for (owner, slots) in gains {
+        let node = &mut group.nodes[owner];
+        slots.iter().for_each(|slot| println!(">>> Covering slot {slot} with {}", node.address()));
+        // No gossip comes between the steps of a transaction.
+        let mut requests = vec!["MULTI".to_owned()];
+        requests.extend(slots.iter().map(|slot| format!("CLUSTER DELSLOTS {slot}")));
+        requests.push(format!("CLUSTER ADDSLOTS {}", joined(&slots).replace(',', " ")));
+        requests.extend(["CLUSTER BUMPEPOCH".into(), "EXEC".into()]);
+        if let Some(Value::Array(replies)) = node.link.run_all(&requests)?.pop() {
+            // DELSLOTS fails for a slot that has no owner in this node's eyes.
+            replies.into_iter().skip(slots.len()).try_for_each(|reply| node.link.checked(reply).map(drop))?;
+        }
+    }
+    group.nodes.iter_mut().try_for_each(|node| node.refresh())
+}
+
+/// Brings all keys of a slot to one node, and closes the slot everywhere.
+fn settle(group: &mut Group, slot: Slot, owner: usize, keys: &Keys) -> Result {
+    let target = group.nodes[owner].own.migrating.get(&slot).and_then(|id| group.find(id));
+    if let Some(target) = target.filter(|at| group.nodes[*at].own.is_primary())
+        && group.nodes[target].own.importing.contains_key(&slot)
+    {
+        // Clients may have written to the target, so the migration goes forward.
+        move_slot(group, slot, owner, target, Progress::Keys)?;
+        return gather(group, slot, target, keys, &[owner, target]);
+    }
+    close(group, owner, slot)?;
+    gather(group, slot, owner, keys, &[owner])
+}
+
+/// Moves stray keys to the owner, and closes the slot on all nodes but those that are `done`.
+fn gather(group: &mut Group, slot: Slot, owner: usize, keys: &Keys, done: &[usize]) -> Result {
+    for at in group.primaries().into_iter().filter(|at| !done.contains(at)) {
+        if keys.of(at, slot) == 0 && !group.nodes[at].own.is_open(slot) {
+            continue;
+        }
+        close(group, at, slot)?;
+        // MIGRATE runs on another node than the owner only while the slot is open there.
+        set_slot(group, at, slot, "IMPORTING", owner)?;
+        move_keys(group, slot, at, owner, Progress::Keys)?;
+        println!(">>> Setting {slot} as STABLE in {}", group.nodes[at].address());
+        close(group, at, slot)?;
+    }
+    Ok(())
+}
+
+fn close(group: &mut Group, at: usize, slot: Slot) -> Result {
+    group.nodes[at].link.run(&format!("CLUSTER SETSLOT {slot} STABLE")).map(drop)
+}

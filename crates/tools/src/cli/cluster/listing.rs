@@ -1,0 +1,108 @@
+//! The reply of `CLUSTER NODES`.
+
+use base::slots::{SLOTS, Slot, SlotSet};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// Where a node takes clients.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Address {
+    pub host: String,
+    pub port: u16,
+}
+
+impl Address {
+    /// `host:port`, which may be followed by `@` and more. The host may be empty.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (host, port) = text.split('@').next()?.rsplit_once(':')?;
+        Some(Self { host: host.trim_matches(['[', ']']).into(), port: port.parse().ok()? })
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.host, self.port)
+    }
+}
+
+/// One node, as some node sees it.
+#[derive(Clone, Debug)]
+pub struct Line {
+    pub id: String,
+    pub address: Address,
+    pub bus_port: u16,
+    flags: Vec<String>,
+    /// The id of its primary.
+    pub primary: Option<String>,
+    pub epoch: u64,
+    pub slots: SlotSet,
+    /// Open slots, with the id of their target.
+    pub migrating: BTreeMap<Slot, String>,
+    /// Open slots, with the id of their source.
+    pub importing: BTreeMap<Slot, String>,
+}
+
+fn slot(text: &str) -> Option<Slot> {
+    text.parse().ok().filter(|slot| usize::from(*slot) < SLOTS)
+}
+
+impl Line {
+    pub fn parse(text: &str) -> Option<Self> {
+        let fields: Vec<&str> = text.split_whitespace().collect();
+        let [id, address, flags, primary, _, _, epoch, _, slots @ ..] = &fields[..] else { return None };
+        let mut line = Self {
+            id: (*id).into(),
+            address: Address::parse(address)?,
+            bus_port: address.split_once('@')?.1.split(',').next()?.parse().ok()?,
+            flags: flags.split(',').map(String::from).collect(),
+            primary: (*primary != "-").then(|| (*primary).into()),
+            epoch: epoch.parse().ok()?,
+            slots: SlotSet::default(),
+            migrating: BTreeMap::new(),
+            importing: BTreeMap::new(),
+        };
+        for field in slots {
+            let field = field.trim_matches(['[', ']']);
+            if let Some((open, target)) = field.split_once("->-") {
+                line.migrating.insert(slot(open)?, target.into());
+            } else if let Some((open, source)) = field.split_once("-<-") {
+                line.importing.insert(slot(open)?, source.into());
+            } else {
+                let (first, last) = field.split_once('-').unwrap_or((field, field));
+                line.slots.extend(slot(first)?..=slot(last)?);
+            }
+        }
+        Some(line)
+    }
+
+    pub fn has_flag(&self, flag: &str) -> bool {
+        self.flags.iter().any(|own| own == flag)
+    }
+
+    pub fn is_primary(&self) -> bool {
+        self.primary.is_none() && !self.has_flag("slave")
+    }
+
+    pub fn is_open(&self, slot: Slot) -> bool {
+        self.migrating.contains_key(&slot) || self.importing.contains_key(&slot)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_gives_slots_and_open_slots() {
+        let line = Line::parse("a ::1:7000@17000,host myself,master - 0 0 3 connected 0-2 9 [9->-b] [5-<-c]").unwrap();
+        assert_eq!((line.address.to_string(), line.bus_port, line.epoch), ("::1:7000".into(), 17000, 3));
+        assert_eq!(line.slots.iter().collect::<Vec<_>>(), [0, 1, 2, 9]);
+        assert_eq!((&*line.migrating[&9], &*line.importing[&5]), ("b", "c"));
+        assert!(line.is_primary() && !Line::parse("b :0@0 slave,noaddr a 0 0 3 disconnected").unwrap().is_primary());
+        for bad in
+            ["", "a :1@2 master - 0 0 3", "a :1@2 master - 0 0 3 connected 16384", "a x master - 0 0 3 connected"]
+        {
+            assert!(Line::parse(bad).is_none(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! `rekindle cli --cluster`: creates, checks and changes a cluster, with the options, texts and exit codes of `redis-cli --cluster`.
+//!
+//! It uses only commands that Redis 7.0 has, so the nodes may be Redis, Valkey or Rekindle. [`node`] talks to one node, and [`group`] to
+//! all of them. Limits: no `import` and no `backup`; slots move key by key.
+
+mod check;
+mod create;
+mod fix;
+mod group;
+mod listing;
+mod members;
+mod moving;
+mod node;
+mod options;
+mod reshard;
+
+pub use options::ClusterOptions;
+
+use super::options::Options;
+use group::Group;
+use listing::Address;
+use std::io::Write;
+
+/// What `--cluster help` prints.
+const HELP: &str = "\
+Cluster Manager Commands:
+  create         host1:port1 ... hostN:portN
+                 --cluster-replicas <count>
+  check          host:port
+                 --cluster-search-multiple-owners
+  info           host:port
+  fix            host:port
+                 --cluster-search-multiple-owners
+                 --cluster-fix-with-unreachable-masters
+                 --cluster-replace
+  reshard        host:port
+                 --cluster-from <id,id,...|all>
+                 --cluster-to <id>
+                 --cluster-slots <count>
+                 --cluster-timeout <milliseconds>
+                 --cluster-pipeline <keys>
+                 --cluster-replace
+  rebalance      host:port
+                 --cluster-weight <id1=weight1 ... idN=weightN>
+                 --cluster-use-empty-masters
+                 --cluster-threshold <percent>
+                 --cluster-simulate
+                 --cluster-timeout <milliseconds>
+                 --cluster-pipeline <keys>
+                 --cluster-replace
+  add-node       new_host:new_port existing_host:existing_port
+                 --cluster-slave
+                 --cluster-master-id <id>
+  del-node       host:port node_id
+  call           host:port command arg ...
+                 --cluster-only-masters
+                 --cluster-only-replicas
+  set-timeout    host:port milliseconds
+  help
+
+host:port is any working node of the cluster.
+
+Cluster Manager Options:
+  --cluster-yes  Answer yes, except where fix asks for the owners of slots
+";
+
+/// Why a subcommand ends with status 1.
+#[derive(Debug)]
+enum Failure {
+    /// A finding about the cluster. It goes to the standard output, where `redis-cli` prints it.
+    Finding(String),
+    /// Wrong arguments, or a broken connection. It goes to the standard error.
+    Complaint(String),
+    /// A node has answered with an error.
+    Refused { by: Address, error: String },
+    /// The reason has been printed, or the operator has said no.
+    Quiet,
+}
+
+type Result<T = ()> = std::result::Result<T, Failure>;
+
+fn complaint(text: impl Into<String>) -> Failure {
+    Failure::Complaint(text.into())
+}
+
+/// Runs the subcommand.
+///
+/// # Errors
+/// The text for the standard error, which may be empty.
+pub fn run(options: &Options) -> std::result::Result<(), String> {
+    let finding = match dispatch(options) {
+        Ok(()) => return Ok(()),
+        Err(Failure::Complaint(text)) => return Err(text),
+        Err(Failure::Quiet) => return Err(String::new()),
+        Err(Failure::Finding(text)) => text,
+        Err(Failure::Refused { by, error }) => format!("Node {by} replied with error:\n{error}"),
+    };
+    println!("{finding}");
+    Err(String::new())
+}
+
+fn dispatch(options: &Options) -> Result {
+    let words: Vec<String> = options.command.iter().map(|word| String::from_utf8_lossy(word).into_owned()).collect();
+    let load = |words: &[String]| Group::load(options, &address(words)?);
+    match (options.manager.subcommand.as_deref().unwrap_or_default(), &words[..]) {
+        ("create", [_, ..]) => create::create(options, &words),
+        ("check", [_] | [_, _]) => check::check(&mut load(&words)?),
+        ("info", [_] | [_, _]) => check::info(&mut load(&words)?),
+        ("fix", [_] | [_, _]) => fix::fix(&mut load(&words)?),
+        ("reshard", [_] | [_, _]) => reshard::reshard(&mut load(&words)?),
+        ("rebalance", [_] | [_, _]) => reshard::rebalance(&mut load(&words)?),
+        ("add-node", [_, _]) => members::add_node(options, &address(&words[..1])?, &address(&words[1..])?),
+        ("del-node", [_, id]) => members::del_node(options, &address(&words[..1])?, id),
+        ("call", [_, _, ..]) => members::call(&mut load(&words[..1])?, &options.command[1..]),
+        ("set-timeout", [_, ms]) => members::set_timeout(options, &address(&words[..1])?, ms),
+        ("help", _) => {
+            print!("{HELP}");
+            Ok(())
+        }
+        (name @ ("import" | "backup"), _) => Err(complaint(format!("--cluster {name} is not supported"))),
+        (
+            "create" | "check" | "info" | "fix" | "reshard" | "rebalance" | "add-node" | "del-node" | "call"
+            | "set-timeout",
+            _,
+        ) => Err(complaint("[ERR] Wrong number of arguments for specified --cluster sub command")),
+        _ => Err(complaint("Unknown --cluster subcommand")),
+    }
+}
+
+/// `host:port`, or the two as words of their own.
+fn address(words: &[String]) -> Result<Address> {
+    Address::parse(&words.join(":")).filter(|address| !address.host.is_empty()).ok_or(complaint(
+        "[ERR] Invalid arguments: you need to pass either a valid address (ie. 120.0.0.1:7000) or space separated IP and port (ie. 120.0.0.1 7000)",
+    ))
+}
+
+/// Prints text without a line end at once.
+fn show_progress(text: &str) {
+    print!("{text}");
+    let _ = std::io::stdout().flush();
+}
+
+/// The line that the operator types. The end of the input ends the subcommand.
+fn ask(question: &str) -> Result<String> {
+    show_progress(question);
+    let mut line = String::new();
+    match std::io::stdin().read_line(&mut line) {
+        Ok(1..) => Ok(line.trim().to_owned()),
+        Ok(0) | Err(_) => Err(complaint("*** No answer, operation aborted.")),
+    }
+}
+
+/// Fails unless the operator agrees, or has agreed in advance.
+fn confirm(question: &str, has_agreed: bool) -> Result {
+    if has_agreed || ask(&format!("{question} (type 'yes' to accept): "))? == "yes" {
+        Ok(())
+    } else {
+        Err(Failure::Quiet)
+    }
+}
+
+/// The items with commas between them.
+fn joined<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(",")
+}
