@@ -599,6 +599,8 @@ fn every_reply_has_the_shape_that_it_has_in_redis() {
     let containers: BTreeSet<String> = all.iter().filter_map(|name| Some(name.split_once('|')?.0.to_owned())).collect();
     let unsaid: Vec<&String> = all
         .iter()
+        // These servers are outside a cluster, where such commands only say so.
+        .filter(|name| !name.starts_with("cluster") && *name != "asking")
         .filter(|name| !said.contains(*name) && !APART.contains(&name.as_str()) && !containers.contains(*name))
         .collect();
     assert!(unsaid.is_empty(), "no line for {unsaid:?}");

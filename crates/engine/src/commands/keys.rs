@@ -236,7 +236,7 @@ fn dbsize(e: &mut Engine, _: &Args) -> Result {
 }
 
 fn swapdb(e: &mut Engine, a: &Args) -> Result {
-    if e.is_cluster() {
+    if e.is_cluster() && !e.store.from_primary {
         return Err(Error::fixed("ERR SWAPDB is not allowed in cluster mode"));
     }
     let number = |arg: &[u8], which: &str| {

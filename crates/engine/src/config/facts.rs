@@ -59,6 +59,8 @@ with_texts! {
     /// Why an option changes nothing here.
     NoEffect {
         NoAtomicMigration = "slots are moved only key by key",
+        FixedGossip = "a gossip message always mentions a tenth of the nodes",
+        NodesContinue = "a node that cannot save its state always continues, without a vote",
         NoModules = "there are no modules",
         NoSuchType = "there are no arrays or vector sets",
         NoRdma = "there is no RDMA",

@@ -273,7 +273,7 @@ options! {
     /// The layout of the time in log lines.
     log_timestamp_format: LogTimestampFormat = LogTimestampFormat::Legacy, "log-timestamp-format", Live, NoEffect(OneLogFormat);
     /// What a node does when it cannot save the state of its cluster.
-    cluster_config_save_behavior: ClusterConfigSave = ClusterConfigSave::Sync, "cluster-config-save-behavior", Live, Works(Cluster), hook Cluster;
+    cluster_config_save_behavior: ClusterConfigSave = ClusterConfigSave::Sync, "cluster-config-save-behavior", Live, NoEffect(NodesContinue);
     /// How SIGINT stops the server, in the words of `shutdown-on-sigterm`.
     shutdown_on_sigint: ShutdownMode = ShutdownMode::default(), "shutdown-on-sigint", Live, Works(Process);
     /// How SIGTERM stops the server: `save` and `nosave` override the save points, `now` does not wait for replicas, and `force` ignores a failed
@@ -289,8 +289,8 @@ options! {
     io_threads: Int<1, 128> = Int(1), "io-threads", Fixed, NoEffect(OneThread), unit "threads";
     /// How much the file must grow, relative to its size after the last rewrite, to be rewritten automatically; 0 for never.
     auto_aof_rewrite_percentage: Natural = Int(100), "auto-aof-rewrite-percentage", Live, Works(AppendOnly), unit "percent";
-    /// How stale a cluster replica may be and still take over.
-    cluster_replica_validity_factor: Natural = Int(10), "cluster-replica-validity-factor" | "cluster-slave-validity-factor", Live, Works(Cluster), hook Cluster;
+    /// How long a cluster replica may have been without its primary and still take over. 0 is no limit.
+    cluster_replica_validity_factor: Natural = Int(10), "cluster-replica-validity-factor" | "cluster-slave-validity-factor", Live, Works(Cluster), unit "node timeouts", hook Cluster;
     /// The size of a list's chunks: a positive number counts elements, and -1 to -5 mean 4, 8, 16, 32 and 64 KiB.
     list_max_listpack_size: Int<{ i32::MIN as i64 }, { i32::MAX as i64 }> = Int(-2), "list-max-listpack-size" | "list-max-ziplist-size", Live, Works(Data);
     /// How long a new client's connection may be silent before TCP probes the peer; 0 for never.
@@ -350,7 +350,7 @@ options! {
     /// How long a forgotten node cannot rejoin.
     cluster_blacklist_ttl: Int<0, { u32::MAX as i64 }> = Int(60), "cluster-blacklist-ttl", Live, Works(Cluster), unit "seconds", hook Cluster;
     /// The share of nodes that a gossip message mentions.
-    cluster_message_gossip_perc: Int<0, 100> = Int(10), "cluster-message-gossip-perc", Hidden, Works(Cluster), unit "percent", hook Cluster;
+    cluster_message_gossip_perc: Int<0, 100> = Int(10), "cluster-message-gossip-perc", Hidden, NoEffect(FixedGossip), unit "percent";
     /// How many databases a node of a cluster has. It takes the place of `databases`.
     cluster_databases: Int<1, { i32::MAX as i64 }> = Int(1), "cluster-databases", Fixed, Works(Cluster), unit "databases";
     /// How long a manual failover in a cluster may take.

@@ -123,7 +123,9 @@ impl Engine {
     pub(crate) fn is_settled_here(&self, command: &Command, args: &Args) -> bool {
         let is_settled = |slot| self.routing.settled.contains(slot);
         match command.routed_by {
-            RoutedBy::OneKey => is_settled(self.slot_of_name(&args[usize::from(command.first_key)])),
+            RoutedBy::OneKey => {
+                args.get(usize::from(command.first_key)).is_none_or(|key| is_settled(self.slot_of_name(key)))
+            }
             RoutedBy::Nothing => true,
             RoutedBy::Keys | RoutedBy::HiddenKeys | RoutedBy::Channels | RoutedBy::Cursor | RoutedBy::Transaction => {
                 self.slot_of_request(command, args).is_ok_and(|slot| slot.is_none_or(is_settled))

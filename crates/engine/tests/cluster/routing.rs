@@ -75,6 +75,27 @@ fn a_redirection_names_the_endpoint_that_suits_the_client() {
     s.check(&[("GET {e}", "-MOVED 15363 :7001")]);
 }
 
+/// The texts of Valkey 8. Other versions have one text for all of these.
+#[test]
+fn a_script_is_told_why_its_command_does_not_run_here() {
+    let mut s = server("");
+    s.check(&[("SET {c}here 1", "+OK")]);
+    let (mut routes, other) = two_shards(node(7001));
+    routes.set_migrating(LEAVING, other);
+    s.engine.set_routes(routes);
+    for (keys, text) in [
+        ("'{b}', '{f}'", "-ERR Command 'mget' in script attempted to access keys that don't hash to the same slot"),
+        ("'{a}'", "-ERR Script attempted to access a slot not served"),
+        (
+            "'{c}here', '{c}gone'",
+            "-ERR Unable to execute command 'mget' in script because undeclared keys were accessed",
+        ),
+    ] {
+        let reply = show(&s.run(&format!(r#"EVAL "return redis.call('mget', {keys})" 0"#)));
+        assert!(reply.starts_with(text), "{reply}");
+    }
+}
+
 #[test]
 fn exec_is_redirected_when_its_slot_has_left_since_it_was_queued() {
     let mut s = server("");
