@@ -172,6 +172,20 @@ fn repair(product: Product) {
 }
 
 #[test]
+fn a_cluster_is_created_grown_and_shrunk() {
+    if have("redis-cli") {
+        grow_and_shrink(Product::Ours);
+    }
+}
+
+#[test]
+fn open_split_and_uncovered_slots_are_fixed() {
+    if have("redis-cli") {
+        repair(Product::Ours);
+    }
+}
+
+#[test]
 fn a_cluster_of_redis_is_created_grown_and_shrunk() {
     if have("redis-server") && have("redis-cli") {
         grow_and_shrink(Product::Redis);
@@ -187,8 +201,9 @@ fn open_split_and_uncovered_slots_of_redis_are_fixed() {
 
 #[test]
 fn replicas_follow_and_the_keys_of_all_databases_move() {
-    let Some(valkey) = crate::support::newest("valkey-server") else { return };
-    let nodes = [(); 4].map(|()| node(valkey, &["--cluster-databases", "3"]));
+    let other = crate::support::newest("valkey-server").unwrap_or(Product::Ours);
+    let nodes =
+        [Product::Ours, other, other, Product::Ours].map(|product| node(product, &["--cluster-databases", "3"]));
     create(&nodes, "--cluster-replicas 1 --cluster-yes");
     nodes[2..].iter().for_each(Server::wait_for_link);
     fill_first_slot(&nodes[0], 3);
