@@ -206,6 +206,11 @@ impl Cluster {
         self.cx.view.importing()
     }
 
+    /// Whether a known node is at the other end of a link.
+    pub fn knows_peer_of(&self, link: LinkId) -> bool {
+        self.cx.links.get(link).and_then(|link| link.node).is_some_and(|id| self.cx.view.member(id).is_some())
+    }
+
     /// Whether the cluster state is `fail`.
     pub fn is_down(&self) -> bool {
         self.cx.is_down

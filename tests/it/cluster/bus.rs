@@ -34,6 +34,11 @@ fn bad_packets_are_dropped_and_counted_and_a_good_one_is_still_answered() {
         link.read_to_end(&mut Vec::new()).unwrap();
         assert_eq!((node.number("cluster_bus_refused_packets"), node.number("cluster_connections")), (4, 0));
         assert!(run(&node, "CLUSTER INFO").contains("cluster_known_nodes:1\r"));
+        // The first megabyte of a message of 512 MiB.
+        let mut link = Client::tcp(node.port + BUS_OFFSET).unwrap();
+        let _ = link.raw(&[&b"RCmb\x20\0\0\0\0\x01\0\0\0\x04"[..], &vec![0; 1 << 20]].concat());
+        wait_until(PATIENCE, || node.number("cluster_bus_refused_packets") == 5);
+        assert_eq!(node.number("cluster_connections"), 0);
     }
 }
 

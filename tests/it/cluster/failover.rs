@@ -2,6 +2,7 @@
 
 use super::nodes::{KEYS, Nodes, ok, run, view, wait_for};
 use super::traffic::Writer;
+use crate::support::client::is_closing;
 use crate::support::{PATIENCE, Product, wait_until};
 
 fn epoch(nodes: &Nodes, at: usize) -> u64 {
@@ -83,6 +84,26 @@ fn force_and_takeover_replace_a_frozen_primary(other: Product) {
         nodes.wait_for_replica(old, new);
         nodes.settle();
     }
+}
+
+#[test]
+fn a_primary_that_is_replaced_during_a_script_reports_no_success_and_takes_the_new_data() {
+    let nodes = Nodes::form(Product::Ours, &[0], &["--busy-reply-threshold", "10", "--appendonly", "yes"]);
+    ok(&nodes[0], "SET b 0");
+    nodes[3].wait_for_offset_of(&nodes[0]);
+    // The script writes before and after its node has heard of the failover.
+    let script = "redis.call('incr', KEYS[1]) repeat until redis.call('cluster', 'nodes'):find('myself,slave') \
+        return redis.call('incr', KEYS[1])";
+    let mut client = nodes[0].client();
+    client.send(&["EVAL", script, "1", "b"]);
+    wait_for(&nodes[0], "PING", "BUSY");
+    ok(&nodes[3], "CLUSTER FAILOVER TAKEOVER");
+    assert!(client.try_reply().is_err_and(|error| is_closing(error.kind())));
+    wait_for(&nodes[0], "PING", "PONG");
+    nodes.wait_for_replica(0, 3);
+    assert_eq!(run(&nodes[3], "INCR b"), "1");
+    nodes[0].wait_for_offset_of(&nodes[3]);
+    assert_eq!(run(&nodes[0], "DEBUG DIGEST"), run(&nodes[3], "DEBUG DIGEST"));
 }
 
 #[test]

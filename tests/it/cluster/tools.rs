@@ -69,7 +69,9 @@ fn the_stock_tool_creates_and_checks_a_cluster(other: Product) {
         for line in ["cluster_slots_ok:16384", "cluster_known_nodes:6", "cluster_size:3"] {
             assert!(info.lines().any(|own| own == line), "{info}");
         }
-        assert_eq!((sorted(server, "CLUSTER SHARDS").len(), sorted(server, "CLUSTER LINKS").len()), (3, 10));
+        assert_eq!(sorted(server, "CLUSTER SHARDS").len(), 3);
+        // An accepted link is listed from the first ping that comes after its sender is known.
+        wait_until(2 * PATIENCE, || sorted(server, "CLUSTER LINKS").len() == 10);
     }
     for (key, slot, owner) in [("a", 15495, 2), ("c", 7365, 1)] {
         assert_eq!(cli(other, &format!("-c -p {} SET {key} v", nodes[0].port)).trim_end().lines().last(), Some("OK"));

@@ -171,6 +171,11 @@ impl Links {
         self.all.len()
     }
 
+    /// The bytes of a link's unfinished packet.
+    pub fn input_bytes(&self, id: LinkId) -> usize {
+        self.all.get(&id).map_or(0, |link| link.input.len())
+    }
+
     /// The bytes that wait to be sent on a link.
     pub fn output_bytes(&self, id: LinkId) -> usize {
         self.all.get(&id).map_or(0, |link| link.outbox.bytes() + link.sending)

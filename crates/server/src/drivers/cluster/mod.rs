@@ -7,9 +7,10 @@
 //!   threads: saved; the clock ────┘                    └─► routes, replies, messages     (the engine)
 //! ```
 //!
-//! Each call applies the core's actions to the engine and the member before it returns, so the next command sees them. Sockets are
-//! touched only in [`Driver::end_round`].
+//! Each call applies the core's actions to the engine and the member before it returns, so the next command sees them
+//! (`deferred.rs` has the exception). Sockets are touched only in [`Driver::end_round`].
 
+mod deferred;
 mod file;
 mod links;
 mod outbox;
@@ -44,6 +45,8 @@ use std::path::Path;
 const CLOCK_START_MS: i64 = 1_000_000_000;
 /// The links beyond two for each known node. They are for strangers, such as all nodes of a cluster that this one joins.
 const SPARE_LINKS: usize = 1024;
+/// The most of a packet that is kept for a stranger. It has only to introduce itself, and this holds gossip about 2,000 nodes.
+const STRANGER_INPUT_BYTES_MAX: usize = 256 << 10;
 
 /// See the module's description.
 pub struct Driver {
@@ -51,6 +54,7 @@ pub struct Driver {
     links: links::Links,
     file: file::File,
     cache: replies::Cache,
+    deferred: deferred::Deferred,
     /// The port that the bus listens on.
     bus_port: u16,
     /// What the core was last told.
@@ -143,6 +147,7 @@ impl Driver {
             links: links::Links::default(),
             file,
             cache: replies::Cache::default(),
+            deferred: deferred::Deferred::default(),
             bus_port,
             told: (settings, Data::default()),
             waiting: BTreeMap::new(),
@@ -208,7 +213,8 @@ impl Driver {
 
     fn tell_data(&mut self, engine: &mut Engine, membership: &mut Membership) {
         let data = data(membership.node());
-        if std::mem::replace(&mut self.told.1, data) != data {
+        // Until a deferred change of role is made, the offset is that of another history.
+        if self.deferred.is_empty() && std::mem::replace(&mut self.told.1, data) != data {
             self.core.handle(now(), Event::Data(data));
             self.act(engine, membership);
         }
@@ -323,6 +329,9 @@ impl Driver {
             log!(Verbose, "Closing the bus link with {}: {error}", cx.connections.addresses(conn).0);
             self.links.close(link);
             self.core.handle(now, Event::Dropped(link, DropReason::BadFrame));
+        } else if self.links.input_bytes(link) > STRANGER_INPUT_BYTES_MAX && !self.core.knows_peer_of(link) {
+            self.links.close(link);
+            self.core.handle(now, Event::Dropped(link, DropReason::BadFrame));
         }
         self.act(cx.engine, cx.membership);
     }
@@ -356,6 +365,7 @@ impl Driver {
     /// Tells the core how far the data is, and sends what it has queued.
     pub fn end_round(&mut self, cx: &mut Context) {
         cx.membership.catch_up(cx.engine);
+        self.act(cx.engine, cx.membership);
         self.tell_data(cx.engine, cx.membership);
         // A script that began before the pause still writes.
         if self.owes_offset && !cx.engine.script_suspended() {
@@ -370,33 +380,39 @@ impl Driver {
     // The core's actions.
 
     fn act(&mut self, engine: &mut Engine, membership: &mut Membership) {
-        while let Some(action) = self.core.poll() {
-            match action {
-                Action::Connect { link, ip, port } => self.links.open(link, (ip, port).into()),
-                Action::Send { link, bytes, class } => {
-                    self.links.send(link, bytes, class, engine.config.cluster_link_sendbuf_limit.get() as usize);
-                }
-                Action::Close(link) => self.links.close(link),
-                Action::Save { id, text } => self.file.save(id, text),
-                Action::Changed => engine.set_routes(routes::routes(&self.core)),
-                Action::Follow { ip, port, keeps_history } => {
-                    order(engine, membership, ClusterOrder::Follow { primary: (ip.to_string(), port), keeps_history });
-                }
-                Action::Promote => order(engine, membership, ClusterOrder::Promote),
-                Action::Flush => engine::commands::keys::empty_all(engine),
-                Action::DropSlots(slots) => engine.drop_slots(&slots),
-                Action::PauseWrites | Action::ResumeWrites => {
-                    self.owes_offset = action == Action::PauseWrites;
-                    order(engine, membership, ClusterOrder::Pause(self.owes_offset));
-                }
-                Action::Deliver { sharded, channel, message } => engine.deliver_from_bus(sharded, &channel, &message),
-                Action::Reply { client, reply } => {
-                    if let Some(key) = self.waiting.remove(&client) {
-                        engine.answer(key, |out| replies::write(out, &reply));
-                    }
-                }
-                Action::Log { level, text } => write_log(level, &text),
+        while let Some(action) = self.deferred.release(engine).or_else(|| self.core.poll()) {
+            if let Some(action) = self.deferred.hold(engine, action) {
+                self.carry_out(engine, membership, action);
             }
+        }
+    }
+
+    fn carry_out(&mut self, engine: &mut Engine, membership: &mut Membership, action: Action) {
+        match action {
+            Action::Connect { link, ip, port } => self.links.open(link, (ip, port).into()),
+            Action::Send { link, bytes, class } => {
+                self.links.send(link, bytes, class, engine.config.cluster_link_sendbuf_limit.get() as usize);
+            }
+            Action::Close(link) => self.links.close(link),
+            Action::Save { id, text } => self.file.save(id, text),
+            Action::Changed => engine.set_routes(routes::routes(&self.core)),
+            Action::Follow { ip, port, keeps_history } => {
+                order(engine, membership, ClusterOrder::Follow { primary: (ip.to_string(), port), keeps_history });
+            }
+            Action::Promote => order(engine, membership, ClusterOrder::Promote),
+            Action::Flush => engine::commands::keys::empty_all(engine),
+            Action::DropSlots(slots) => engine.drop_slots(&slots),
+            Action::PauseWrites | Action::ResumeWrites => {
+                self.owes_offset = action == Action::PauseWrites;
+                order(engine, membership, ClusterOrder::Pause(self.owes_offset));
+            }
+            Action::Deliver { sharded, channel, message } => engine.deliver_from_bus(sharded, &channel, &message),
+            Action::Reply { client, reply } => {
+                if let Some(key) = self.waiting.remove(&client) {
+                    engine.answer(key, |out| replies::write(out, &reply));
+                }
+            }
+            Action::Log { level, text } => write_log(level, &text),
         }
     }
 }
