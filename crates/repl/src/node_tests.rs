@@ -18,12 +18,12 @@ fn node(n: u8, settings: Settings) -> Node {
     node
 }
 
-fn primary(n: u8) -> Node {
+pub(crate) fn primary(n: u8) -> Node {
     node(n, Settings::default())
 }
 
 /// What is to be done, without the lines of the log.
-fn actions(node: &mut Node) -> Vec<Action> {
+pub(crate) fn actions(node: &mut Node) -> Vec<Action> {
     core::iter::from_fn(|| node.poll_action()).filter(|action| !matches!(action, Action::Log { .. })).collect()
 }
 
@@ -34,7 +34,7 @@ fn lines(node: &mut Node) -> Vec<String> {
 }
 
 /// A replica of `node` that follows its stream.
-fn attach(node: &mut Node, id: ReplicaId, now_ms: i64) {
+pub(crate) fn attach(node: &mut Node, id: ReplicaId, now_ms: i64) {
     node.contact_mut(id, "10.0.0.1").port = 7000 + id.slot as u16;
     assert_eq!(node.psync(now_ms, id, "10.0.0.1", b"?", -1), Ok(PsyncAnswer::FullSync { refused: false }));
     assert!(node.begin_transfer(now_ms, id).is_some());
