@@ -10,7 +10,7 @@ const LINES_MAX: usize = 800;
 const UNSAFE_ALLOWED: &[&str] = &["crates/keyspace/", "crates/net/", "crates/script/", "crates/sys/", "crates/tls/"];
 
 /// The crates whose imports are checked.
-const CRATES: [&str; 18] = [
+const CRATES: [&str; 19] = [
     "aof",
     "base",
     "resp",
@@ -20,6 +20,7 @@ const CRATES: [&str; 18] = [
     "engine",
     "repl",
     "sentinel",
+    "cluster",
     "sim",
     "net",
     "sys",
