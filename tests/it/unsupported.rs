@@ -182,7 +182,8 @@ fn another_value(option: &OptionSpec) -> Option<String> {
 }
 
 /// Options whose values must fit this machine or the test.
-const NOT_TRIED: [&str; 21] = [
+const NOT_TRIED: [&str; 22] = [
+    "quorum-voters",
     "cluster-enabled",
     "admin-port",
     "tls-port",
