@@ -33,8 +33,12 @@ fn a_primary_that_answers_before_it_is_asked_stops_nothing() {
         let impostor = Impostor::new();
         impostor.be_followed_by(&replica);
         let data = empty_data();
-        let full = [format!("+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+FULLRESYNC {ID} 0\r\n").as_bytes(), &data].concat();
-        for early in [&b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n"[..], b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+CONTINUE\r\n", &full] {
+        let full = [format!("+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n+FULLRESYNC {ID} 0\r\n").as_bytes(), &data].concat();
+        for early in [
+            &b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n"[..],
+            b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n+CONTINUE\r\n",
+            &full,
+        ] {
             let mut stream = impostor.accept();
             stream.write_all(early).unwrap();
             // The replica may take the answers or leave; it does not end.
@@ -322,7 +326,9 @@ fn offsets_that_no_stream_reaches_are_refused() {
     let impostor = Impostor::new();
     impostor.be_followed_by(&replica);
     let mut stream = impostor.accept();
-    stream.write_all(format!("+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+FULLRESYNC {ID} {}\r\n", i64::MAX).as_bytes()).unwrap();
+    stream
+        .write_all(format!("+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n+FULLRESYNC {ID} {}\r\n", i64::MAX).as_bytes())
+        .unwrap();
     wait_until(PATIENCE, || replica.log().contains("the offset must be between 0 and"));
     assert_eq!(replica.text(&["PING"]), "PONG");
 }
