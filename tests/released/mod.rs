@@ -240,5 +240,5 @@ fn every_released_name_is_still_there() {
         lost = texts.iter().flat_map(|text| text.lines()).filter(|name| !names.contains(*name)).collect();
         lost.is_empty()
     });
-    assert!(lost.is_empty() && texts.iter().any(|text| text.lines().count() > 1000), "{lost:#?}");
+    assert!(lost.is_empty() && texts.iter().all(|text| text.lines().count() > 1000), "{lost:#?}");
 }
