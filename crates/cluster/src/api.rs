@@ -169,6 +169,8 @@ pub enum Event<'a> {
     Settings(&'a Settings),
     /// The offset or the replication link has changed. The event is cheap enough for every round of the event loop.
     Data(Data),
+    /// A full sync has replaced the data. It came with this result of the primary's [`crate::Cluster::open_slots`], or with none.
+    Synced(&'a [u8]),
     /// [`Action::PauseWrites`] is in force: the offset stays at this value until [`Action::ResumeWrites`].
     Paused {
         /// The final offset.

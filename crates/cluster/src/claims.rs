@@ -226,11 +226,8 @@ fn redirect_migrations(cx: &mut Context, primary: NodeId) {
 
 /// Makes this node, which has no slots, a replica of another.
 pub fn follow(cx: &mut Context, primary: NodeId, is_my_shard: bool) {
-    // Only a replica that stays in its shard goes on hearing about the open slots, from a Valkey primary.
-    if !is_my_shard || cx.view.myself().is_primary() {
-        cx.view.close_all_slots();
-    }
     if !is_my_shard {
+        cx.view.close_all_slots();
         cx.has_foreign_data = true;
         cx.primary_link = crate::PrimaryLink::NeverUp;
         cx.view.set_offset(cx.view.me(), 0);

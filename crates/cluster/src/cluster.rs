@@ -12,7 +12,9 @@ use crate::file::{Endpoint, NodesFile};
 use crate::links::{Direction, Link};
 use crate::migration::Migration;
 use crate::node::{Node, Role};
+use crate::open_slots::{self, Inheritance};
 use crate::pause::Pause;
+use crate::relay::Relay;
 use crate::restart::Restart;
 use crate::saving::{Saving, Standing};
 use crate::state::State;
@@ -52,6 +54,7 @@ pub struct Cluster {
     collision: Collision,
     migration: Migration,
     restart: Restart,
+    inheritance: Inheritance,
     state: State,
     announcer: Announcer,
     held_replies: Vec<HeldReply>,
@@ -98,6 +101,7 @@ impl Cluster {
             collision: Collision::default(),
             migration: Migration::default(),
             restart: Restart::default(),
+            inheritance: Inheritance::default(),
             state: State::default(),
             announcer: Announcer::default(),
             held_replies: Vec::new(),
@@ -132,6 +136,7 @@ impl Cluster {
                     return;
                 }
             }
+            Event::Synced(list) => self.inheritance.take_list(cx, list),
             Event::Paused { offset } => cx.paused_at = self.pause.is_on().then_some(offset),
             Event::Publish { sharded, channel, message } => return self.publish(sharded, channel, message),
             Event::DropPackets(kind) => self.dropped_kind = kind,
@@ -153,6 +158,10 @@ impl Cluster {
     /// Runs a subcommand of `CLUSTER`; `words` begins with its name. A change is acknowledged when it is saved, if the caller can wait.
     pub fn command(&mut self, now: Millis, caller: Caller, words: &[&[u8]], facts: &dyn Facts) -> Answer {
         self.set_clock(now);
+        if caller.is_primary && self.inheritance.take_command(&self.cx, words) {
+            self.settle();
+            return Answer::Now(Reply::Status("OK".into()));
+        }
         let before = self.cx.view.revision();
         let reply = commands::run(&mut self.cx, &mut self.election, caller, words, facts);
         let revision = self.cx.view.revision();
@@ -166,6 +175,22 @@ impl Cluster {
         };
         self.settle();
         answer
+    }
+
+    /// Tells whether a subcommand of `CLUSTER` is a valid `SETSLOT` that the replicas are to get before it runs.
+    pub fn relay(&self, words: &[&[u8]], facts: &dyn Facts) -> Option<Relay> {
+        Relay::of(&self.cx, words, facts)
+    }
+
+    /// The subcommand to stream when a `SETSLOT` has waited, and has then run or been refused. It takes a refused change back, and
+    /// reaches the replicas whose full sync began during the wait.
+    pub fn restate(&self, relay: Relay, has_succeeded: bool) -> Option<Vec<String>> {
+        relay.restate(&self.cx, has_succeeded)
+    }
+
+    /// The open slots, for the header of a full sync.
+    pub fn open_slots(&self) -> String {
+        open_slots::write_list(&self.cx.view)
     }
 
     /// Runs `DEBUG CLUSTERLINK KILL direction id`.
@@ -265,6 +290,7 @@ impl Cluster {
                 self.detector.settle(cx);
             }
             claims::skip_intermediate_replica(cx);
+            self.inheritance.settle(cx);
             self.restart.settle(cx);
             self.election.settle(cx);
             self.voter.settle(cx);

@@ -209,6 +209,17 @@ fn a_replica_takes_setslot_only_from_its_primary() {
 }
 
 #[test]
+fn a_full_sync_replaces_the_open_slots_and_a_primary_from_redis_ends_them() {
+    let mut bench = Bench::new(&FILE.replace("myself,", "").replace("slave", "myself,slave"));
+    bench.send(Caller { is_primary: true, ..Caller::default() }, "SETSLOT 100 MIGRATING <a>");
+    bench.handle(Event::Synced(with_ids("5<<a>,6<<d>,101><a>,").as_bytes()));
+    assert_eq!(bench.core.open_slots(), with_ids("5<<a>,101><a>,"));
+    let link = bench.accept();
+    bench.receive(link, &header('b'), &Body::Ping(Rumors::default()));
+    assert_eq!(bench.core.open_slots(), "");
+}
+
+#[test]
 fn a_replica_keeps_a_primary_that_has_no_line_in_the_file() {
     let bench =
         Bench::new("<a> 192.0.2.1:7000@17000 myself,slave <d> 0 0 0 connected\nvars currentEpoch 1 lastVoteEpoch 0\n");

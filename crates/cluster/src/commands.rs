@@ -107,7 +107,7 @@ fn known<'a>(cx: &'a Context, word: &[u8]) -> Outcome<&'a Node> {
     find(cx, word).ok_or_else(|| format!("Unknown node {}", shown(word)))
 }
 
-fn slot(word: &[u8]) -> Outcome<u16> {
+pub fn slot(word: &[u8]) -> Outcome<u16> {
     let slot = parse_i64(word).filter(|slot| (0..SLOTS as i64).contains(slot));
     Ok(slot.ok_or("Invalid or out of range slot")? as u16)
 }
@@ -232,7 +232,7 @@ fn change_slots(cx: &mut Context, adds: bool, ranges: impl Iterator<Item = Outco
 }
 
 /// The action of `SETSLOT`.
-enum SlotChange {
+pub enum SlotChange {
     Open(Open),
     Stable,
     Assign(NodeId),
@@ -254,14 +254,20 @@ fn set_slot(
         Ok((slot, SlotChange::Open(open))) => cx.view.set_open(slot, Some(open)),
         Ok((slot, SlotChange::Stable)) => cx.view.set_open(slot, None),
         Ok((slot, SlotChange::Assign(id))) => assign_slot(cx, slot, id, facts),
-        // A Valkey primary replicates the command. This node's view may lag behind the primary's, and gossip catches it up.
+        // This node's view may lag behind the primary's, and gossip catches it up.
         Err(text) if caller.is_primary => cx.notice(format!("Skipped CLUSTER SETSLOT from the primary: {text}")),
         Err(text) => return Err(text),
     }
     ok()
 }
 
-fn parse_slot_change(cx: &Context, slot: u16, action: &[u8], rest: &[&[u8]], facts: &dyn Facts) -> Outcome<SlotChange> {
+pub fn parse_slot_change(
+    cx: &Context,
+    slot: u16,
+    action: &[u8],
+    rest: &[&[u8]],
+    facts: &dyn Facts,
+) -> Outcome<SlotChange> {
     const INVALID: &str = "Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP";
     let myself = cx.view.myself();
     let is_mine = myself.slots().contains(slot);
@@ -287,7 +293,7 @@ fn parse_slot_change(cx: &Context, slot: u16, action: &[u8], rest: &[&[u8]], fac
         }
         _ => return Err(INVALID.into()),
     };
-    // TIMEOUT limits Valkey's wait for its replicas. This node does not replicate the command, so it never waits for them.
+    // TIMEOUT limits the wait for the replicas (`relay.rs`).
     match options {
         [] => Ok(change),
         [name] if lowercase(name) == "timeout" => Err("Missing timeout value".into()),

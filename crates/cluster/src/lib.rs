@@ -44,7 +44,9 @@ mod links;
 mod migration;
 pub mod mutants;
 mod node;
+mod open_slots;
 mod pause;
+mod relay;
 mod restart;
 mod saving;
 mod sets;
@@ -57,3 +59,4 @@ pub use api::{Action, Answer, Caller, Class, ClientId, Counters, Data, DropReaso
 pub use api::{LinkId, LogLevel, Millis, PrimaryLink, Reply, SaveId, Settings, Summary};
 pub use cluster::Cluster;
 pub use node::Node;
+pub use relay::{Relay, Relayed, Relays};

@@ -31,6 +31,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
+/// Valkey's aux field for the open slots of a cluster's primary, in a full sync.
+const AUX_OPEN_SLOTS: &str = "cluster-slot-states";
 /// The aux field of a base whose incremental files hold no command that failed on a read-only replica.
 const AUX_CHECKED: &str = "rekindle-checked";
 /// The aux field of a snapshot that the append-only file covered when it was taken. Redis and Valkey skip it.
@@ -80,6 +82,8 @@ pub struct SaveOptions {
     pub cancel: Option<Arc<CancelToken>>,
     /// The sources of the libraries of functions.
     pub(crate) functions: Vec<Box<[u8]>>,
+    /// The value of [`AUX_OPEN_SLOTS`].
+    open_slots: String,
 }
 
 /// A save that can be cancelled up to the moment when its file takes the old one's place.
@@ -148,6 +152,7 @@ impl SaveOptions {
             decay_minutes: config.lfu_decay_time.get(),
             key_delay: config.rdb_key_save_delay.get(),
             cancel: None,
+            open_slots: String::new(),
         }
     }
 }
@@ -156,6 +161,11 @@ impl SaveOptions {
     /// The libraries of functions are not written.
     pub fn leave_functions_out(&mut self) {
         self.functions.clear();
+    }
+
+    /// The data goes to a replica, which inherits the open slots with it.
+    pub fn add_open_slots(&mut self, engine: &Engine) {
+        self.open_slots = engine.routing.routes().open_slots().into();
     }
 
     /// Call after each key, with the number written so far: sleeps for `rdb-key-save-delay`, and fails if the save is cancelled.
@@ -218,6 +228,9 @@ fn write_all(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> 
         writer.aux(b"repl-id", id.as_bytes())?;
         writer.aux(b"repl-offset", offset.to_string().as_bytes())?;
         quorum.iter().try_for_each(|record| writer.aux(AUX_RECORD, record.as_bytes()))?;
+    }
+    if !options.open_slots.is_empty() {
+        writer.aux(AUX_OPEN_SLOTS.as_bytes(), options.open_slots.as_bytes())?;
     }
     if options.is_aof_base {
         writer.aux(AUX_CHECKED.as_bytes(), b"1")?;
@@ -386,6 +399,11 @@ impl Loaded {
     /// When the snapshot was taken, Unix seconds, if the header says so.
     pub fn created_s(&self) -> Option<i64> {
         self.aux.iter().find(|(name, _)| name == "ctime")?.1.parse().ok()
+    }
+
+    /// The open slots of the primary that has sent the data.
+    pub fn open_slots(&self) -> &str {
+        self.aux.iter().find(|(name, _)| name == AUX_OPEN_SLOTS).map_or("", |(_, list)| list)
     }
 
     /// Whether the server's append-only file held the same data when the snapshot was taken.

@@ -26,7 +26,7 @@ pub enum ReplayError {
     Failed(String),
 }
 
-/// The only commands in a stream that need a server are `REPLCONF` and Valkey's `CLUSTER SETSLOT`. Neither changes data.
+/// The only commands in a stream that need a server are `REPLCONF` and `CLUSTER SETSLOT`. Neither changes data.
 struct NoServer;
 
 impl Host for NoServer {

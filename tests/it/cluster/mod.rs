@@ -38,6 +38,7 @@ macro_rules! in_each_mix {
 mod bus;
 mod failover;
 mod file;
+mod moves;
 mod nodes;
 mod serving;
 mod tools;

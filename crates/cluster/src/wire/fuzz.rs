@@ -26,6 +26,10 @@ pub fn fuzz_packet(data: &[u8]) {
 /// # Panics
 /// If not.
 pub fn fuzz_file(data: &[u8]) {
+    // The list of open slots in a full sync is made of the same words as the file.
+    if let Some(slots) = crate::open_slots::parse_list(data) {
+        assert!(slots.len() * 43 <= data.len() && slots.keys().all(|slot| usize::from(*slot) < base::slots::SLOTS));
+    }
     for tls in [false, true] {
         let Ok(file) = NodesFile::parse(data, tls) else { continue };
         let text = file.write(tls);

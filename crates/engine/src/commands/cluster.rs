@@ -64,7 +64,7 @@ pub(super) fn slot(arg: &[u8]) -> Result<Slot> {
 }
 
 fn hand_over(e: &mut Engine, host: &mut dyn Host, a: &Args) -> Result {
-    // A Valkey primary streams SETSLOT. It changes no data, so a replica outside its cluster has nothing to do.
+    // A primary streams SETSLOT. It changes no data, so a replica outside its cluster has nothing to do.
     if e.store.from_primary && !e.is_cluster() {
         return Ok(());
     }

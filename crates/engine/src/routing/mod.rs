@@ -38,6 +38,8 @@ pub(crate) struct Routing {
     settled: SlotSet,
     /// Lost slots that may still have keys.
     dropping: SlotSet,
+    /// The primary's open slots that a full sync has brought, until the server takes them.
+    synced_slots: Option<String>,
 }
 
 impl Default for Routing {
@@ -48,7 +50,7 @@ impl Default for Routing {
 
 impl Routing {
     fn new(routes: Arc<Routes>) -> Self {
-        Self { settled: routes.settled(), routes, dropping: SlotSet::default() }
+        Self { settled: routes.settled(), routes, dropping: SlotSet::default(), synced_slots: None }
     }
 
     pub(crate) fn routes(&self) -> &Routes {
@@ -101,6 +103,16 @@ impl Engine {
         for channel in self.pubsub.shard.keys().filter(|channel| is_lost(channel)).cloned().collect::<Vec<_>>() {
             self.close_shard_channel(&channel);
         }
+    }
+
+    /// A full sync has replaced the data, and has brought this list of the primary's open slots.
+    pub fn note_synced_slots(&mut self, list: String) {
+        self.routing.synced_slots = Some(list);
+    }
+
+    /// That list, once.
+    pub fn take_synced_slots(&mut self) -> Option<String> {
+        self.routing.synced_slots.take()
     }
 
     /// Delivers a message that was published on another node.

@@ -56,6 +56,8 @@ pub struct Routes {
     owners: Vec<NodeIndex>,
     migrating: BTreeMap<Slot, NodeIndex>,
     importing: SlotSet,
+    /// Both of these as a list with the nodes' ids.
+    open_slots: String,
     /// The primary of this node's shard, which may be this node.
     primary: NodeIndex,
     is_down: bool,
@@ -69,6 +71,7 @@ impl Routes {
             owners: Vec::new(),
             migrating: BTreeMap::new(),
             importing: SlotSet::default(),
+            open_slots: String::new(),
             primary: NodeIndex::MYSELF,
             is_down: false,
         }
@@ -96,6 +99,15 @@ impl Routes {
     /// The keys of a slot are moving to this shard.
     pub fn set_importing(&mut self, slot: Slot) {
         self.importing.insert(slot);
+    }
+
+    /// What a full sync tells a replica about the slots that move.
+    pub fn set_open_slots(&mut self, list: String) {
+        self.open_slots = list;
+    }
+
+    pub(crate) fn open_slots(&self) -> &str {
+        &self.open_slots
     }
 
     /// This node is a replica of that one.

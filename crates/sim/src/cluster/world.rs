@@ -216,6 +216,13 @@ impl World {
         client
     }
 
+    /// A replica reads `CLUSTER` with these words in its primary's stream.
+    pub fn stream(&mut self, machine: usize, words: &str) {
+        let (words, clock) = (words.split_whitespace().map(str::as_bytes).collect::<Vec<_>>(), self.clock());
+        self.process(machine).core.command(clock, Caller { is_primary: true, ..Caller::default() }, &words, &NoKeys);
+        self.carry_out(machine);
+    }
+
     /// The client's reply, if it has come.
     pub fn reply(&mut self, client: ClientId) -> Option<Reply> {
         self.replies.remove(&client)

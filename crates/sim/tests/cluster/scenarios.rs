@@ -61,6 +61,8 @@ scenarios![
     a_failed_manual_failover_ends_its_pause,
     a_voter_that_restarts_does_not_vote_again,
     a_candidate_gets_no_vote_for_slots_that_have_moved,
+    open_slots_follow_the_failovers_of_both_shards,
+    an_import_outlives_a_primary_that_fails_before_its_claim,
     a_failing_disk_costs_the_vote_but_not_the_service,
     a_collision_does_not_undo_an_election,
     a_primary_that_restarts_empty_stands_back,
@@ -180,6 +182,47 @@ pub fn a_candidate_gets_no_vote_for_slots_that_have_moved() -> Verdict {
     world.run_for(3 * TIMEOUT)?;
     agree(world)?;
     require(world, world.core(1).myself().slots().contains(0), "the slot stays at its target")
+}
+
+/// A cluster in which slot 0 moves from the shard of machines 0 and 3 to that of 1 and 4.
+fn cluster_with_open_slot() -> Result<World, Violation> {
+    let mut world = cluster(3)?;
+    for (primary, action, peer) in [(1, "IMPORTING", 0), (0, "MIGRATING", 1)] {
+        let words = format!("SETSLOT 0 {action} {}", world.id(peer));
+        world.stream(primary + 3, &words);
+        ok(&mut world, primary, &words)?;
+    }
+    Ok(world)
+}
+
+/// Whether these machines, each with its primary first, have slot 0 open towards the other shard's primary.
+fn is_moving(world: &World, sources: &[usize], targets: &[usize]) -> bool {
+    sources.iter().all(|&at| world.core(at).migrating().eq([(0, world.id(targets[0]))]))
+        && targets.iter().all(|&at| world.core(at).importing().eq([(0, world.id(sources[0]))]))
+}
+
+fn open_slots_follow_the_failovers_of_both_shards() -> Verdict {
+    let world = &mut cluster_with_open_slot()?;
+    ok(world, 4, "FAILOVER")?;
+    within(world, TIMEOUT, "the move has a new target", |world| is_moving(world, &[0, 3], &[4, 1]))?;
+    world.crash(0, false);
+    takes_over(world, 3, 2 * TIMEOUT)?;
+    world.start(0);
+    agree(world)?;
+    require(world, is_moving(world, &[3, 0], &[4, 1]), "the move has a new source")?;
+    let words = format!("SETSLOT 0 NODE {}", world.id(4));
+    world.stream(1, &words);
+    ok(world, 4, &words)?;
+    let is_closed = |world: &World| (0..6).all(|at| world.core(at).open_slots().is_empty());
+    within(world, TIMEOUT, "the claim closes the slot everywhere", is_closed)
+}
+
+fn an_import_outlives_a_primary_that_fails_before_its_claim() -> Verdict {
+    let world = &mut cluster_with_open_slot()?;
+    world.stream(4, &format!("SETSLOT 0 NODE {}", world.id(1)));
+    world.crash(1, false);
+    takes_over(world, 4, 2 * TIMEOUT)?;
+    within(world, TIMEOUT, "the move goes on", |world| is_moving(world, &[0, 3], &[4]))
 }
 
 fn a_failing_disk_costs_the_vote_but_not_the_service() -> Verdict {

@@ -14,6 +14,7 @@ mod deferred;
 mod file;
 mod links;
 mod outbox;
+mod relay;
 mod replies;
 mod routes;
 
@@ -27,11 +28,11 @@ use crate::os::log::{self, Level, log};
 use crate::os::worker::LoopHandle;
 use crate::os::{clock, fill_random};
 use cluster::{Action, Answer, Caller, ClientId, Cluster, Data, DropReason, Event, LinkId, LogLevel, Millis};
-use cluster::{PrimaryLink, Reply, Settings};
+use cluster::{PrimaryLink, Relayed, Reply, Settings};
 use engine::client::{ClientFlags, ClientKey};
 use engine::config::Config;
 use engine::engine::Engine;
-use engine::error::{Error, Result};
+use engine::error::{self, Error, Result};
 use member::HostPort;
 use net::{ConnId, DataSlot};
 use repl::ClusterOrder;
@@ -55,11 +56,12 @@ pub struct Driver {
     file: file::File,
     cache: replies::Cache,
     deferred: deferred::Deferred,
+    relaying: relay::Relaying,
     /// The port that the bus listens on.
     bus_port: u16,
     /// What the core was last told.
     told: (Settings, Data),
-    /// Clients whose command waits for a save.
+    /// Clients whose command waits for the replicas or a save.
     waiting: BTreeMap<ClientId, ClientKey>,
     /// Writes are paused, and the core has not heard the final offset yet.
     owes_offset: bool,
@@ -148,6 +150,7 @@ impl Driver {
             file,
             cache: replies::Cache::default(),
             deferred: deferred::Deferred::default(),
+            relaying: relay::Relaying::default(),
             bus_port,
             told: (settings, Data::default()),
             waiting: BTreeMap::new(),
@@ -199,6 +202,7 @@ impl Driver {
     /// Milliseconds until the driver needs a round. With `is_timed` false the core's timers do not count.
     pub fn wakes_in_ms(&self, is_timed: bool) -> i64 {
         let deadline = self.core.next_deadline().filter(|_| is_timed).unwrap_or(u64::MAX);
+        let deadline = deadline.min(self.relaying.next_deadline().unwrap_or(u64::MAX));
         if self.links.has_orders() { 0 } else { deadline.saturating_sub(moment(clock::steady_ms())).min(1000) as i64 }
     }
 
@@ -212,6 +216,10 @@ impl Driver {
     }
 
     fn tell_data(&mut self, engine: &mut Engine, membership: &mut Membership) {
+        if let Some(list) = engine.take_synced_slots() {
+            self.core.handle(now(), Event::Synced(list.as_bytes()));
+            self.act(engine, membership);
+        }
         let data = data(membership.node());
         // Until a deferred change of role is made, the offset is that of another history.
         if self.deferred.is_empty() && std::mem::replace(&mut self.told.1, data) != data {
@@ -248,7 +256,11 @@ impl Driver {
             engine.out.raw(bytes);
             return Ok(());
         }
-        let answer = self.core.command(now(), caller, &words, &Facts(engine, &self.links));
+        let relay = self.core.relay(&words, &Facts(engine, &self.links));
+        let waits =
+            relay.is_some_and(|relay| self.relaying.begin(engine, membership, now().monotonic, (relay, caller), args));
+        let answer =
+            if waits { Answer::Later } else { self.core.command(now(), caller, &words, &Facts(engine, &self.links)) };
         match (answer, form) {
             (Answer::Now(Reply::Error(text)), _) => {
                 self.act(engine, membership);
@@ -263,6 +275,33 @@ impl Driver {
         }
         self.act(engine, membership);
         Ok(())
+    }
+
+    /// Runs or refuses each `SETSLOT` whose wait for the replicas is over, also if its client has left.
+    fn finish_relays(&mut self, engine: &mut Engine, membership: &mut Membership) {
+        while let Some((request, end)) = self.relaying.poll(engine, membership, moment(engine.steady_ms)) {
+            let args = request.words.args();
+            let answer = match end {
+                Relayed::Acknowledged => {
+                    let words: Vec<_> = args.iter_from(1).collect();
+                    self.core.command(now(), request.caller, &words, &Facts(engine, &self.links))
+                }
+                Relayed::TimedOut => {
+                    Answer::Now(Reply::Error(String::from_utf8_lossy(error::NO_REPLICAS.text()).into()))
+                }
+            };
+            self.act(engine, membership);
+            if let Some(words) = self.core.restate(request.relay, !matches!(answer, Answer::Now(Reply::Error(_)))) {
+                relay::stream(engine, membership, &words);
+            }
+            let Answer::Now(reply) = answer else { continue };
+            let Some(key) = request.caller.client.and_then(|client| self.waiting.remove(&client)) else { continue };
+            if let Reply::Error(text) = reply {
+                engine.unblock_with(key, Some(&Error::new(text)));
+            } else {
+                engine.answer(key, |out| replies::write(out, &reply));
+            }
+        }
     }
 
     /// `DEBUG CLUSTERLINK KILL direction id`.
@@ -367,6 +406,7 @@ impl Driver {
         cx.membership.catch_up(cx.engine);
         self.act(cx.engine, cx.membership);
         self.tell_data(cx.engine, cx.membership);
+        self.finish_relays(cx.engine, cx.membership);
         // A script that began before the pause still writes.
         if self.owes_offset && !cx.engine.script_suspended() {
             self.owes_offset = false;

@@ -21,6 +21,7 @@ pub fn routes(core: &Cluster) -> Routes {
     if let Some(index) = myself.primary().and_then(|id| indexes.get(&id)) {
         routes.set_primary(*index);
     }
+    routes.set_open_slots(core.open_slots());
     routes.set_down(core.is_down());
     routes
 }

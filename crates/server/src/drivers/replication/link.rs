@@ -430,6 +430,7 @@ impl PrimaryLink {
             return None;
         }
         let (db, keys) = (loaded.stream_db, loaded.keys);
+        cx.engine.note_synced_slots(loaded.open_slots().into());
         dataset::replace_data(cx.engine, loaded, "the primary");
         let id = cx.connections.adopt(connection, Peer::Primary);
         self.conn = Some(id);
