@@ -4,8 +4,10 @@
 //! a new [`Keyspace`] on whatever thread the caller likes. Neither touches the engine.
 
 mod builders;
+mod cancel;
 
 pub use builders::Threads;
+pub use cancel::CancelToken;
 
 use crate::config::Config;
 use crate::config::values::{MaxMemoryPolicy, RdbDialect};
@@ -28,7 +30,7 @@ use persist::writer::{Sink, Writer, WriterOptions};
 use persist::{RdbError, SinkError, Source};
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 /// Valkey's aux field for the open slots of a cluster's primary, in a full sync.
@@ -84,33 +86,6 @@ pub struct SaveOptions {
     pub(crate) functions: Vec<Box<[u8]>>,
     /// The value of [`AUX_OPEN_SLOTS`].
     open_slots: String,
-}
-
-/// A save that can be cancelled up to the moment when its file takes the old one's place.
-#[derive(Debug, Default)]
-pub struct CancelToken(AtomicU8);
-
-impl CancelToken {
-    const CANCELLED: u8 = 1;
-    const COMMITTED: u8 = 2;
-
-    fn leave_open(&self, to: u8) -> bool {
-        self.0.compare_exchange(0, to, Ordering::Relaxed, Ordering::Relaxed).is_ok()
-    }
-
-    /// Ends the save; false where it is too late.
-    pub fn cancel(&self) -> bool {
-        self.leave_open(Self::CANCELLED)
-    }
-
-    /// From now on it cannot be cancelled; false where it has been.
-    pub fn commit(&self) -> bool {
-        self.leave_open(Self::COMMITTED)
-    }
-
-    fn is_cancelled(&self) -> bool {
-        self.0.load(Ordering::Relaxed) == Self::CANCELLED
-    }
 }
 
 /// The bits of an access value.
