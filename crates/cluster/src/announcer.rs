@@ -85,7 +85,7 @@ impl Announcer {
             Some((id, ip, port)) if self.replication != Replication::Follows(id, ip, port) => {
                 self.replication = Replication::Follows(id, ip, port);
                 let keeps_history = !core::mem::take(&mut cx.has_foreign_data);
-                cx.actions.push_back(Action::Follow { ip, port, keeps_history });
+                cx.actions.push_back(Action::Follow { id, ip, port, keeps_history });
             }
             None if self.replication == Replication::Primary => self.replication = Replication::Unaddressed,
             Some(_) | None => {}

@@ -5,6 +5,7 @@
 //! A *link* is one connection of the bus. Its id is never reused, and the core ignores events for a link that it has closed.
 
 use crate::file::Endpoint;
+use crate::wire::NodeId;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -246,6 +247,8 @@ pub enum Action {
     Changed,
     /// Replicate from this address.
     Follow {
+        /// The primary. Another server may take its address at any time, so each connection has to check this.
+        id: NodeId,
         /// The primary's address.
         ip: IpAddr,
         /// The primary's client port.

@@ -26,6 +26,8 @@ pub enum ClusterOrder {
     Follow {
         /// Its address.
         primary: (String, u16),
+        /// Its id in the cluster.
+        id: String,
         /// The data belongs to the primary's shard. Otherwise it has no position until a full sync has replaced it.
         keeps_history: bool,
     },
@@ -51,8 +53,11 @@ impl Node {
         match order {
             ClusterOrder::Enable | ClusterOrder::Pause(false) => self.clustered = Clustered::Yes,
             ClusterOrder::Pause(true) => self.clustered = Clustered::Paused,
-            ClusterOrder::Follow { primary, keeps_history: true } if self.primary() == Some(&primary) => {}
-            ClusterOrder::Follow { primary: (host, port), keeps_history } => {
+            ClusterOrder::Follow { primary, id, keeps_history: true } if self.primary() == Some(&primary) => {
+                self.primary_id = id
+            }
+            ClusterOrder::Follow { primary: (host, port), id, keeps_history } => {
+                self.primary_id = id;
                 self.notice(format!("Connecting to MASTER {host}:{port}"));
                 self.follow(now_ms, host, port);
                 if !keeps_history {
@@ -94,7 +99,7 @@ mod tests {
     const PLAN: StopPlan = StopPlan { deadline_ms: 10_000, hand_over: true, wait: true, abandons_change: false };
 
     fn follow(keeps_history: bool) -> ClusterOrder {
-        ClusterOrder::Follow { primary: ("10.0.0.1".into(), 7000), keeps_history }
+        ClusterOrder::Follow { primary: ("10.0.0.1".into(), 7000), id: String::new(), keeps_history }
     }
 
     fn primary_with_replica() -> Node {

@@ -5,6 +5,7 @@
 //!   PING                   ───►
 //!                          ◄───  +PONG (or NOAUTH: it speaks, that is enough)
 //!   AUTH [user] password   ───►  +OK                      only with masterauth
+//!   CLUSTER MYID           ───►  the node's id            only in a cluster, where another server may have taken the address
 //!   REPLCONF listening-port, ip-address, capa eof psync2, version
 //!                          ───►  +OK each                 an old primary's error is no obstacle
 //!   REPLCONF quorum state  ───►  +state                   the caller judges it: see `SourceVerdict`
@@ -39,6 +40,8 @@ pub struct Identity {
     pub version: String,
     /// Its state in a commit quorum; empty: none is sent.
     pub introduction: String,
+    /// The id that its primary has in a cluster; empty: the primary is not asked.
+    pub primary_id: String,
 }
 
 /// What a replica can handle, as `REPLCONF capa` tells.
@@ -80,6 +83,13 @@ pub enum HandshakeError {
     Ping(String),
     /// It refused our password.
     Auth(String),
+    /// It is not the node of the cluster that this replica belongs to.
+    Stranger {
+        /// The id of the right node.
+        expected: String,
+        /// Its reply to `CLUSTER MYID`.
+        reply: String,
+    },
     /// It cannot serve replicas now; trying again later may work.
     NotYet(String),
     /// It is asked to become a primary, and is one.
@@ -99,7 +109,7 @@ impl HandshakeError {
     pub fn is_lasting(&self) -> bool {
         match self {
             Self::Auth(_) | Self::IsPrimary(_) | Self::Psync(_) | Self::Offset(_) => true,
-            Self::NoData(_) | Self::Sync(_) => true,
+            Self::NoData(_) | Self::Sync(_) | Self::Stranger { .. } => true,
             Self::Ping(_) | Self::NotYet(_) => false,
         }
     }
@@ -113,6 +123,10 @@ impl fmt::Display for HandshakeError {
             }
             Self::Ping(line) => write!(f, "Error reply to PING from master: '{line}'"),
             Self::Auth(line) => write!(f, "Unable to AUTH to MASTER: {line} (check masterauth and masteruser)"),
+            Self::Stranger { expected, reply } => write!(
+                f,
+                "The server at the master's address is not node {expected}, so its data is not copied. It answers CLUSTER MYID with: {reply}"
+            ),
             Self::NotYet(line) => write!(f, "Master is currently unable to PSYNC but should be in the future: {line}"),
             Self::Psync(line) if line.starts_with("-NOAUTH") => {
                 write!(f, "Unexpected reply to PSYNC from master: {line} (set masterauth)")
@@ -139,6 +153,7 @@ impl core::error::Error for HandshakeError {}
 enum Await {
     Pong,
     Auth,
+    NodeId,
     ReplConf { left: u8 },
     Verdict,
     Psync,
@@ -186,6 +201,7 @@ impl Handshake {
         match self.awaiting {
             Await::Pong => "receive_ping_reply",
             Await::Auth => "receive_auth_reply",
+            Await::NodeId => "receive_node_id_reply",
             Await::ReplConf { .. } | Await::Verdict => "receive_replconf_reply",
             Await::Psync => "receive_psync_reply",
             Await::Sync => "receive_sync_reply",
@@ -200,15 +216,13 @@ impl Handshake {
         let text = || base::private::reply_of_peer(line);
         match self.awaiting {
             Await::Pong => {
-                let speaks = line.starts_with(b"+")
-                    || [&b"-NOAUTH"[..], b"-NOPERM", b"-ERR operation not permitted"]
-                        .iter()
-                        .any(|p| line.starts_with(p));
+                let speaks =
+                    line.starts_with(b"+") || is_denied(line) || line.starts_with(b"-ERR operation not permitted");
                 if !speaks {
                     return Err(HandshakeError::Ping(text()));
                 }
                 if self.identity.password.is_empty() {
-                    return Ok(Step::Send(self.replconf()));
+                    return Ok(Step::Send(self.after_login()));
                 }
                 self.awaiting = Await::Auth;
                 let mut out = Vec::new();
@@ -221,7 +235,16 @@ impl Handshake {
                 Ok(Step::Send(out))
             }
             Await::Auth if line.starts_with(b"-") => Err(HandshakeError::Auth(text())),
-            Await::Auth => Ok(Step::Send(self.replconf())),
+            Await::Auth => Ok(Step::Send(self.after_login())),
+            Await::NodeId if line == b"$40" => Ok(Step::Wait),
+            // Redis's replicas do not ask, so a user that was made for them may lack the right to.
+            Await::NodeId if line == self.identity.primary_id.as_bytes() || is_denied(line) || is_unknown(line) => {
+                Ok(Step::Send(self.replconf()))
+            }
+            Await::NodeId if is_temporary(line) || line.starts_with(b"-BUSY") => Err(HandshakeError::NotYet(text())),
+            Await::NodeId => {
+                Err(HandshakeError::Stranger { expected: self.identity.primary_id.clone(), reply: text() })
+            }
             Await::ReplConf { left } if left > 1 => {
                 self.awaiting = Await::ReplConf { left: left - 1 };
                 Ok(Step::Wait)
@@ -286,6 +309,16 @@ impl Handshake {
         }
     }
 
+    fn after_login(&mut self) -> Vec<u8> {
+        if self.identity.primary_id.is_empty() {
+            return self.replconf();
+        }
+        self.awaiting = Await::NodeId;
+        let mut out = Vec::new();
+        command(&mut out, &[b"CLUSTER", b"MYID"]);
+        out
+    }
+
     fn replconf(&mut self) -> Vec<u8> {
         let mut out = Vec::new();
         let mut left = 3;
@@ -307,6 +340,10 @@ impl Handshake {
 
 fn is_temporary(error: &[u8]) -> bool {
     error.starts_with(b"-NOMASTERLINK") || error.starts_with(b"-LOADING")
+}
+
+fn is_denied(error: &[u8]) -> bool {
+    error.starts_with(b"-NOAUTH") || error.starts_with(b"-NOPERM")
 }
 
 fn is_unknown(error: &[u8]) -> bool {
@@ -396,6 +433,30 @@ mod tests {
         }
         assert_eq!(sent(h.handle_line(b"+OK")), [alloc::format!("PSYNC {id} 51")]);
         assert_eq!(h.handle_line(b"+CONTINUE"), Ok(Step::Continue { id: None }));
+    }
+
+    #[test]
+    fn a_replica_in_a_cluster_copies_only_its_own_primary() {
+        let (own, other) = ("a".repeat(40), "b".repeat(40));
+        for (reply, is_stranger) in [
+            (own.as_str(), false),
+            ("-NOPERM User repl has no permissions to run the 'cluster|myid' command", false),
+            (other.as_str(), true),
+            ("-ERR This instance has cluster support disabled", true),
+            ("+OK", true),
+        ] {
+            let (mut h, _) = Handshake::begin(Identity { primary_id: own.clone(), ..identity("") }, None, false);
+            assert_eq!(sent(h.handle_line(b"+PONG")), ["CLUSTER MYID"]);
+            if reply.len() == 40 {
+                assert_eq!(h.handle_line(b"$40"), Ok(Step::Wait));
+            }
+            let step = h.handle_line(reply.as_bytes());
+            if is_stranger {
+                assert!(matches!(step, Err(HandshakeError::Stranger { .. })), "{reply}: {step:?}");
+            } else {
+                assert_eq!(sent(step)[0], "REPLCONF listening-port 6380");
+            }
+        }
     }
 
     #[test]

@@ -66,6 +66,8 @@ pub struct Node {
     /// The server is in a commit quorum: see `elective.rs`.
     pub(crate) is_elective: bool,
     pub(crate) clustered: Clustered,
+    /// The id of the node that the cluster has last told this one to follow.
+    pub(crate) primary_id: String,
     pub(crate) actions: VecDeque<Action>,
 }
 
@@ -94,6 +96,7 @@ impl Node {
             is_shared: false,
             is_elective: false,
             clustered: Clustered::No,
+            primary_id: String::new(),
             actions: VecDeque::new(),
         }
     }

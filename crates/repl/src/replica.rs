@@ -212,6 +212,7 @@ impl Node {
             Some((history, next)) => format!("Trying a partial resynchronization (request {history}:{next})."),
             None => "Partial resynchronization not possible (no cached master)".into(),
         });
+        let identity = Identity { primary_id: self.primary_id.clone(), ..identity };
         let (exchange, first) = Handshake::begin(identity, have, self.hands_role_over());
         let Some(link) = &mut self.link else { return };
         link.heard_ms = now_ms;
@@ -318,7 +319,7 @@ impl Node {
             | HandshakeError::NoData(_)
             | HandshakeError::Sync(_)
             | HandshakeError::NotYet(_) => true,
-            HandshakeError::Ping(_) | HandshakeError::Auth(_) => false,
+            HandshakeError::Ping(_) | HandshakeError::Auth(_) | HandshakeError::Stranger { .. } => false,
         };
         if refused && self.hands_role_over() {
             self.target_failed(now_ms, "Failover target rejected psync request");

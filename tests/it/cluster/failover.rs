@@ -3,7 +3,7 @@
 use super::nodes::{KEYS, Nodes, ok, run, view, wait_for};
 use super::traffic::Writer;
 use crate::support::client::is_closing;
-use crate::support::{PATIENCE, Product, wait_until};
+use crate::support::{PATIENCE, Product, Server, holds_within, wait_until};
 
 fn epoch(nodes: &Nodes, at: usize) -> u64 {
     view(&nodes[at], &nodes.ids[at])[6].parse().unwrap()
@@ -205,4 +205,23 @@ fn a_forgotten_replica_is_reset_and_joins_another_shard(other: Product) {
     nodes.wait_for_replica(4, 0);
     assert_eq!(run(&nodes[4], "KEYS *"), "[b]");
     nodes.running().for_each(|server| assert_eq!(view(server, &forgotten), [""; 0]));
+}
+
+#[test]
+fn a_replica_does_not_copy_a_stranger_at_the_address_of_its_primary() {
+    let mut nodes = Nodes::apart(2, Product::Ours, &[]);
+    ok(&nodes[0], "CLUSTER ADDSLOTSRANGE 0 16383");
+    ok(&nodes[0], &format!("CLUSTER MEET 127.0.0.1 {}", nodes[1].port));
+    nodes.settle();
+    ok(&nodes[1], &format!("CLUSTER REPLICATE {}", nodes.ids[0]));
+    ok(&nodes[0], "SET key own");
+    nodes.wait_for_replica(1, 0);
+    wait_for(&nodes[1], "DBSIZE", "1");
+    nodes.all[0].kill();
+    let mut stranger = Server::prepare(Product::Ours, &[]);
+    stranger.port = nodes[0].port;
+    stranger.restart();
+    let refusal = format!("is not node {}", nodes.ids[0]);
+    assert!(holds_within(PATIENCE, || nodes[1].log().contains(&refusal)), "{}", nodes[1].log());
+    assert_eq!((run(&nodes[1], "DBSIZE").as_str(), stranger.number("sync_full")), ("1", 0));
 }

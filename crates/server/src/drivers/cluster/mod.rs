@@ -436,8 +436,9 @@ impl Driver {
             Action::Close(link) => self.links.close(link),
             Action::Save { id, text } => self.file.save(id, text),
             Action::Changed => engine.set_routes(routes::routes(&self.core)),
-            Action::Follow { ip, port, keeps_history } => {
-                order(engine, membership, ClusterOrder::Follow { primary: (ip.to_string(), port), keeps_history });
+            Action::Follow { id, ip, port, keeps_history } => {
+                let (primary, id) = ((ip.to_string(), port), id.to_string());
+                order(engine, membership, ClusterOrder::Follow { primary, id, keeps_history });
             }
             Action::Promote => order(engine, membership, ClusterOrder::Promote),
             Action::Flush => engine::commands::keys::empty_all(engine),

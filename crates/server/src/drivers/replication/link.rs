@@ -216,7 +216,7 @@ impl PrimaryLink {
             user: config.primaryuser.get().to_owned(),
             password: config.primaryauth.get().to_owned(),
             version: repl::FieldFormat::ANNOUNCED.to_owned(),
-            introduction: String::new(),
+            ..Identity::default()
         };
         if let Err(error) = cx.connections.connected(id) {
             log!(Verbose, "Can't set TCP_NODELAY on the link to the primary: {error}");
