@@ -3,6 +3,7 @@
 use crate::announcer::Announcer;
 use crate::api::{Action, Answer, Caller, ClientId, Counters, Data, DropReason, Event, Facts, LinkId, Millis};
 use crate::api::{PrimaryLink, Reply, SaveId, Settings, Summary};
+use crate::blacklist::Blacklist;
 use crate::collision::Collision;
 use crate::commands::{self, EPOCH_JUMP_MAX};
 use crate::context::{Context, Random};
@@ -68,6 +69,7 @@ impl Cluster {
     /// A node with the view in `file`, or a new node. Its first action saves the file.
     pub fn new(now: Millis, settings: Settings, file: Option<NodesFile>, entropy: [u8; 32]) -> Self {
         let mut random = Random::new(entropy);
+        let blacklist = Blacklist::from_file(file.as_ref().map_or(&[], |file| &file.forgotten), now);
         let loaded = file.and_then(|file| View::from_file(&file, now.monotonic, || random.id()));
         let saving = Saving::new(loaded.as_ref().map(Standing::of));
         let greeting = if loaded.is_some() { "Node configuration loaded" } else { "No cluster configuration found" };
@@ -81,7 +83,7 @@ impl Cluster {
             view,
             saving,
             links: Default::default(),
-            blacklist: Default::default(),
+            blacklist,
             counters: Counters::default(),
             actions: Default::default(),
             deadline: None,
@@ -273,7 +275,11 @@ impl Cluster {
 
     /// The text that a save would write now.
     pub fn file_text(&self) -> String {
-        self.view_to_save().to_file().write(self.cx.settings.tls_cluster)
+        self.text_of(&self.view_to_save())
+    }
+
+    fn text_of(&self, view: &View) -> String {
+        view.to_file(self.cx.blacklist.to_file()).write(self.cx.settings.tls_cluster)
     }
 
     fn set_clock(&mut self, now: Millis) {
@@ -328,7 +334,7 @@ impl Cluster {
         let revision = self.cx.view.revision();
         if self.cx.saving.due_at(revision).is_some_and(|at| self.cx.is_due(at)) {
             let view = self.view_to_save();
-            let (standing, text) = (Standing::of(&view), view.to_file().write(self.cx.settings.tls_cluster));
+            let (standing, text) = (Standing::of(&view), self.text_of(&view));
             let id = self.cx.saving.begin(revision, standing);
             self.cx.actions.push_back(Action::Save { id, text });
         }

@@ -158,7 +158,7 @@ fn forget(cx: &mut Context, word: &[u8]) -> Outcome {
         return Err("Can't forget my master!".into());
     }
     cx.notice(format!("Forgetting node {} (user request).", cx.name(id)));
-    cx.blacklist.ban(id, cx.settings.blacklist_ttl_s, cx.clock.monotonic);
+    cx.blacklist.ban(id, cx.settings.blacklist_ttl_s, cx.clock);
     cx.remove_node(id);
     gossip::announce(cx, |node| node.contact.abilities.has(Flags::EXTENSIONS));
     ok()
@@ -197,6 +197,7 @@ fn reset(cx: &mut Context, mode: Option<&[u8]>, facts: &dyn Facts) -> Outcome {
     let others: Vec<_> = cx.view.all().map(Node::id).filter(|&id| id != me).collect();
     others.into_iter().for_each(|id| cx.remove_node(id));
     cx.blacklist = Default::default();
+    cx.view.touch();
     if was_replica {
         cx.view.set_shard(me, cx.random.id());
         cx.has_foreign_data = true;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! ID IP:PORT@BUS-PORT[,HOSTNAME[,FIELD=VALUE…]] FLAGS PRIMARY|- PING-SENT PONG-RECEIVED EPOCH connected|disconnected [SLOTS…]
-//! vars currentEpoch N lastVoteEpoch N
+//! vars currentEpoch N lastVoteEpoch N [forgotten ID:UNIX-SECONDS,…]
 //! ```
 //!
 //! The line `vars` comes last, so a file without all of it was cut. The file has no checksum, because deployment scripts
@@ -310,13 +310,15 @@ pub struct NodesFile {
     pub current_epoch: u64,
     /// The epoch in which this node last voted.
     pub last_vote_epoch: u64,
+    /// The nodes that were forgotten, each with the end of its ban in Unix seconds. Redis and Valkey skip this variable.
+    pub forgotten: Vec<(NodeId, u64)>,
 }
 
 impl NodesFile {
     /// Reads a whole file; an empty or cut one is an error. `tls_cluster` tells the kind of a port that the file leaves open.
     pub fn parse(bytes: &[u8], tls_cluster: bool) -> Result<Self, FileError> {
         let (mut nodes, mut ids, mut owned) = (Vec::new(), BTreeSet::new(), SlotSet::default());
-        let (mut epochs, mut has_myself, mut last) = (None, false, 1);
+        let (mut vars, mut has_myself, mut last) = (None, false, 1);
         for (line, bytes) in (1..).zip(bytes.split_inclusive(|byte| *byte == b'\n')) {
             let error = |(field, reason): Fault| FileError { line, field, reason };
             let refuse = |field, reason: &str| Err(error((field, reason.into())));
@@ -327,7 +329,7 @@ impl NodesFile {
                 return refuse("line", "it has no line break, so the file was cut");
             }
             if first == "vars" {
-                if epochs.replace(parse_vars(text).map_err(error)?).is_some() {
+                if vars.replace(parse_vars(text).map_err(error)?).is_some() {
                     return refuse("vars", "an earlier line has them too");
                 }
                 continue;
@@ -350,13 +352,14 @@ impl NodesFile {
             nodes.push(node);
         }
         let refuse = |field, reason: &str| Err(FileError { line: last, field, reason: reason.into() });
-        match epochs {
+        match vars {
             None if nodes.is_empty() => refuse("node id", "the file is empty"),
             None => refuse("vars", "the last line, 'vars currentEpoch …', is missing, so the file was cut"),
             Some(_) if !has_myself => refuse("flags", "no line has the flag 'myself'"),
-            Some((current_epoch, last_vote_epoch)) => {
-                let current_epoch = nodes.iter().map(|node| node.epoch).fold(current_epoch, u64::max);
-                Ok(Self { nodes, current_epoch, last_vote_epoch })
+            Some(mut vars) => {
+                let current_epoch = nodes.iter().map(|node| node.epoch).fold(vars.current_epoch, u64::max);
+                vars.forgotten.retain(|(id, _)| !ids.contains(id));
+                Ok(Self { nodes, current_epoch, ..vars })
             }
         }
     }
@@ -372,18 +375,30 @@ impl NodesFile {
             node.write_in_shard(&mut out, Form::File, tls_cluster, shard).expect("a string takes any text");
             out.push('\n');
         }
-        out + &format!("vars currentEpoch {} lastVoteEpoch {}\n", self.current_epoch, self.last_vote_epoch)
+        out += &format!("vars currentEpoch {} lastVoteEpoch {}", self.current_epoch, self.last_vote_epoch);
+        for (at, (id, until_s)) in self.forgotten.iter().enumerate() {
+            out += &format!("{}{id}:{until_s}", if at == 0 { " forgotten " } else { "," });
+        }
+        out + "\n"
     }
 }
 
-/// The current epoch and that of the last vote. Other variables are skipped, as the peers do.
-fn parse_vars(line: &str) -> Result<(u64, u64), Fault> {
+/// The line `vars`, as a file without nodes. Unknown variables are skipped, as the peers do.
+fn parse_vars(line: &str) -> Result<NodesFile, Fault> {
     let words: Vec<_> = line.split_ascii_whitespace().skip(1).collect();
-    let epoch = |field| match words.chunks(2).find(|pair| pair[0] == field) {
-        Some(&[_, text]) => Word { field, text }.epoch(),
-        _ => Err((field, "it is missing".into())),
+    let find = |field| words.chunks_exact(2).find(|pair| pair[0] == field).map(|pair| Word { field, text: pair[1] });
+    let epoch = |field| find(field).ok_or((field, "it is missing".into()))?.epoch();
+    let ban = |word: Word<'_>| {
+        let (id, time) = word.text.split_once(':').ok_or_else(|| word.is_not("ID:UNIX-SECONDS"))?;
+        Ok((word.part(id).id()?, word.part(time).parsed("a time")?))
     };
-    Ok((epoch("currentEpoch")?, epoch("lastVoteEpoch")?))
+    let bans = find("forgotten").into_iter().flat_map(|word| word.text.split(',').map(move |text| word.part(text)));
+    Ok(NodesFile {
+        nodes: Vec::new(),
+        current_epoch: epoch("currentEpoch")?,
+        last_vote_epoch: epoch("lastVoteEpoch")?,
+        forgotten: bans.map(ban).collect::<Result<_, Fault>>()?,
+    })
 }
 
 #[cfg(test)]
@@ -404,6 +419,21 @@ mod tests {
     fn spelled(text: &str) -> String {
         let ids = [("A", "a"), ("B", "b"), ("C", "c"), ("S", "5"), ("T", "7")];
         ids.iter().fold(text.into(), |text: String, (capital, letter)| text.replace(capital, &letter.repeat(40)))
+    }
+
+    #[test]
+    fn forgotten_nodes_are_read_and_written() {
+        let (me, gone) = ("a".repeat(40), "b".repeat(40));
+        let line = format!(
+            "{me} :7000@17000,,tls-port=0 myself,master - 0 0 0 connected\nvars currentEpoch 0 lastVoteEpoch 0"
+        );
+        let text = format!("{line} forgotten {gone}:5,{}:1800000000\n", "c".repeat(40));
+        let file = NodesFile::parse(text.as_bytes(), false).unwrap();
+        assert_eq!((file.forgotten[0], file.write(false)), ((NodeId::parse(gone.as_bytes()).unwrap(), 5), text));
+        for list in [gone.clone(), format!("{gone}:soon"), "b:5".into(), format!("{gone}:5,")] {
+            let error = NodesFile::parse(format!("{line} forgotten {list}\n").as_bytes(), false).unwrap_err();
+            assert_eq!((error.line, error.field), (2, "forgotten"), "{list}");
+        }
     }
 
     #[test]

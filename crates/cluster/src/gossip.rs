@@ -138,7 +138,7 @@ fn forget(cx: &mut Context, sender: NodeId, id: NodeId, ttl_s: u64) {
         return;
     }
     cx.notice(format!("Forgetting node {}, as {} has.", cx.name(id), cx.name(sender)));
-    cx.blacklist.ban(id, ttl_s, cx.clock.monotonic);
+    cx.blacklist.ban(id, ttl_s, cx.clock);
     cx.remove_node(id);
 }
 
@@ -152,11 +152,12 @@ pub fn read_gossip(cx: &mut Context, sender: NodeId, entries: &[Gossip]) {
             continue;
         }
         if cx.view.get(entry.id).is_none() {
-            let is_banned = cx.blacklist.is_banned(entry.id, cx.now()) && !breaks(Mutant::IgnoresBlacklist);
+            let is_banned = !cx.blacklist.admits(entry, cx.now()) && !breaks(Mutant::IgnoresBlacklist);
             if let Some(address) = address.filter(|_| !is_banned && cx.view.all().len() < NODES_MAX) {
                 let role = if entry.flags.has(Flags::REPLICA) { Role::Replica(None) } else { Role::Primary };
                 let node = Node::new(entry.id, cx.random.id(), address.put_in(Endpoint::default()), role, cx.now());
                 cx.view.insert(node);
+                cx.blacklist.lift(entry.id);
             }
             continue;
         }

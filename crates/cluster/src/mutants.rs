@@ -29,6 +29,8 @@ pub enum Mutant {
     StaysPaused,
     /// A primary that restarts empty serves its replicas.
     ServesEmpty,
+    /// A restart forgets the forgotten nodes.
+    ForgetsBans,
     /// Gossip brings a forgotten node back.
     IgnoresBlacklist,
 }

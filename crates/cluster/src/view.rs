@@ -77,13 +77,13 @@ impl View {
         Some(view)
     }
 
-    pub fn to_file(&self) -> NodesFile {
+    pub fn to_file(&self, forgotten: Vec<(NodeId, u64)>) -> NodesFile {
         let line = |node| {
             let line = self.line(node);
             NodeLine { flags: line.flags.without(Flags::PFAIL).without(Flags::FAIL), ..line }
         };
         let nodes = self.members().map(line).collect();
-        NodesFile { nodes, current_epoch: self.current_epoch, last_vote_epoch: self.last_vote_epoch }
+        NodesFile { nodes, current_epoch: self.current_epoch, last_vote_epoch: self.last_vote_epoch, forgotten }
     }
 
     /// A node's line, without the times of its PING and PONG.

@@ -30,6 +30,7 @@ const BY_SCENARIO: &[Directed] = &[
     (Mutant::FailsOverBehind, scenarios::a_manual_failover_waits_for_the_last_write, "no write is lost"),
     (Mutant::StaysPaused, scenarios::a_failed_manual_failover_ends_its_pause, "the pause ends"),
     (Mutant::ServesEmpty, scenarios::a_primary_that_restarts_empty_stands_back, "the replica takes writes"),
+    (Mutant::ForgetsBans, scenarios::a_node_that_missed_the_ban_does_not_bring_a_dead_node_back, "stays away"),
     (Mutant::IgnoresBlacklist, scenarios::a_forgotten_node_stays_away_until_it_is_added_again, "bring the node back"),
 ];
 

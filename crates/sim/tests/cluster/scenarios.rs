@@ -68,6 +68,7 @@ scenarios![
     a_primary_that_restarts_empty_stands_back,
     an_empty_primary_stands_back_for_a_replica_that_has_restarted_too,
     a_forgotten_node_stays_away_until_it_is_added_again,
+    a_node_that_missed_the_ban_does_not_bring_a_dead_node_back,
     a_reused_address_merges_nothing,
     a_spare_replica_moves_to_an_orphaned_primary,
     messages_reach_all_nodes_and_shard_messages_the_shard,
@@ -290,6 +291,19 @@ pub fn a_forgotten_node_stays_away_until_it_is_added_again() -> Verdict {
     ok(world, 5, "RESET")?;
     ok(world, 5, &format!("MEET {} 6379", world.machines[0].ip))?;
     agree(world)
+}
+
+pub fn a_node_that_missed_the_ban_does_not_bring_a_dead_node_back() -> Verdict {
+    let world = &mut cluster(3)?;
+    let dead = world.id(5);
+    (4..6).for_each(|machine| world.crash(machine, false));
+    ok(world, 0, &format!("FORGET {dead}"))?;
+    world.run_for(62_000)?;
+    world.crash(0, false);
+    [0, 4].into_iter().for_each(|machine| world.start(machine));
+    let is_back = |world: &World| (0..4).any(|at| world.core(at).nodes().any(|node| node.id() == dead));
+    let is_back = world.run_until(5 * TIMEOUT, is_back)?;
+    require(world, !is_back, "the node stays away, also from a node that has restarted")
 }
 
 fn a_reused_address_merges_nothing() -> Verdict {
