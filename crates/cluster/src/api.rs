@@ -166,6 +166,8 @@ pub enum Event<'a> {
     },
     /// A save has ended. `Ok` means that the text and its directory entry are synced; `Err` has the reason.
     Saved(SaveId, Result<(), String>),
+    /// The addresses of the name in [`Action::Resolve`] for this node; none if the lookup has failed.
+    Resolved(NodeId, &'a [IpAddr]),
     /// An option has changed.
     Settings(&'a Settings),
     /// The offset or the replication link has changed. The event is cheap enough for every round of the event loop.
@@ -223,6 +225,13 @@ pub enum Action {
         ip: IpAddr,
         /// The peer's bus port.
         port: u16,
+    },
+    /// Look a host name up without blocking, and report [`Event::Resolved`]. At most one lookup per node is under way.
+    Resolve {
+        /// The node that has announced the name.
+        id: NodeId,
+        /// The name.
+        name: String,
     },
     /// Send a packet on an open link.
     Send {

@@ -22,7 +22,7 @@ use crate::state::State;
 use crate::view::View;
 use crate::vote::Voter;
 use crate::wire::{self, Body, Flags, Header, NodeId, Packet, Rumors};
-use crate::{claims, describe, gossip, joining};
+use crate::{claims, describe, gossip, joining, lookup};
 use alloc::borrow::Cow;
 use alloc::format;
 use alloc::string::String;
@@ -132,6 +132,7 @@ impl Cluster {
                 }
             }
             Event::Saved(id, result) => self.finish_save(id, result),
+            Event::Resolved(id, addresses) => lookup::take_answer(cx, id, addresses),
             Event::Settings(settings) => self.change_settings(settings),
             Event::Data(data) => {
                 if !self.take_data(data) {

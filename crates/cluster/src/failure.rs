@@ -8,10 +8,11 @@
 
 use crate::api::{Action, LinkId};
 use crate::context::Context;
-use crate::gossip;
+use crate::file::Endpoint;
 use crate::links::Direction;
 use crate::node::{Health, Node, Role};
 use crate::wire::{Body, NodeId};
+use crate::{gossip, lookup};
 use alloc::format;
 use alloc::vec::Vec;
 
@@ -27,6 +28,7 @@ enum Duty {
     /// Start the node timeout for a node without an outbound link.
     Miss,
     Connect,
+    Resolve,
     /// Close a link that has brought no PONG, in case only the link is broken.
     Reconnect(LinkId),
     Ping,
@@ -98,7 +100,8 @@ impl Detector {
         let silent_since = contact.ping_sent.map(|sent| sent.max(contact.heard_at.unwrap_or(0)));
         let on_link = match (contact.outbound, contact.ping_sent) {
             (None, None) => Some((0, Duty::Miss)),
-            (None, Some(_)) => node.bus_address().map(|_| (contact.connect_at, Duty::Connect)),
+            (None, Some(_)) => (node.endpoint.ip.is_some() || contact.lookup.has_addresses())
+                .then_some((contact.connect_at, Duty::Connect)),
             (Some(id), Some(sent)) => cx.links.get(id).zip(silent_since).map(|(link, silent_since)| {
                 // Packets on the inbound link earn the outbound one more time, since it may only be busy.
                 let if_silent = (link.created_at + timeout).max(silent_since + timeout / 2);
@@ -116,7 +119,8 @@ impl Detector {
         } else {
             silent_since.filter(|_| node.is_reachable()).map(|since| ((since + timeout).max(awake), Duty::Suspect))
         };
-        on_link.into_iter().chain(verdict).min()
+        let lookup = lookup::due_at(cx, node).map(|moment| (moment, Duty::Resolve));
+        on_link.into_iter().chain(verdict).chain(lookup).min()
     }
 }
 
@@ -134,11 +138,13 @@ fn carry_out(cx: &mut Context, id: NodeId, duty: Duty) {
         }
         Duty::Miss => cx.view.contact(id).ping_sent = Some(now),
         Duty::Connect => {
-            let Some((ip, port)) = cx.view.node(id).bus_address() else { return };
+            let Endpoint { ip, bus_port: port, .. } = cx.view.node(id).endpoint;
+            let Some(ip) = cx.view.contact(id).lookup.next_address(ip) else { return };
             let link = cx.links.add(Direction::Connecting, ip, Some(id), now);
             cx.view.contact(id).outbound = Some(link);
             cx.actions.push_back(Action::Connect { link, ip, port });
         }
+        Duty::Resolve => lookup::ask(cx, id),
         Duty::Reconnect(link) => cx.close(link),
         Duty::Ping => {
             cx.view.contact(id).ping_sent = Some(now);
@@ -164,6 +170,7 @@ pub fn take_pong(cx: &mut Context, id: NodeId) {
     let contact = cx.view.contact(id);
     contact.answered_ping = contact.ping_sent.take().or(contact.answered_ping);
     (contact.pong_received, contact.failed_connects) = (Some(now), 0);
+    contact.lookup.end();
     let node = cx.view.node(id);
     match node.health {
         Health::Reachable => return,

@@ -84,10 +84,19 @@ pub fn identify(cx: &mut Context, id: LinkId, link: &Link, header: &Header, body
             false
         }
     };
-    if is_known && link.is_inbound() && matches!(body, Body::Ping(_) | Body::Meet(_)) {
+    let shows_address = || match link.direction {
+        Direction::Inbound(_) => matches!(body, Body::Ping(_) | Body::Meet(_)),
+        Direction::Connecting | Direction::Outbound => is_found_by_name(cx, link, sender),
+    };
+    if is_known && shows_address() {
         move_node(cx, sender, Address::of_sender(cx, link, header));
     }
     is_known
+}
+
+/// Whether an outbound link leads to an address of the node's host name, and not to its known one.
+fn is_found_by_name(cx: &Context, link: &Link, id: NodeId) -> bool {
+    cx.view.node(id).endpoint.ip != Some(link.peer_ip)
 }
 
 /// A node has one inbound link: the newer one stays.
@@ -134,10 +143,17 @@ fn meet_impostor(cx: &mut Context, id: LinkId, link: &Link, expected: NodeId, se
     if link.is_inbound() {
         return cx.refuse(link, format_args!("the link of node {expected} has brought a packet of node {sender}"));
     }
+    if is_found_by_name(cx, link, expected) {
+        return;
+    }
     let name = cx.name(expected);
     cx.notice(format!("PONG contains mismatching sender ID: node {sender} answers at the address of node {name}."));
-    let endpoint = cx.view.node(expected).endpoint.clone();
-    cx.view.set_endpoint(expected, Endpoint { ip: None, tcp_port: 0, tls_port: 0, bus_port: 0, ..endpoint });
+    let mut endpoint = Endpoint { ip: None, ..cx.view.node(expected).endpoint.clone() };
+    // The ports are still of use with a name.
+    if endpoint.hostname.is_empty() {
+        (endpoint.tcp_port, endpoint.tls_port, endpoint.bus_port) = (0, 0, 0);
+    }
+    cx.view.set_endpoint(expected, endpoint);
     cx.view.contact(expected).needs_meet = false;
 }
 

@@ -41,6 +41,7 @@ pub mod file;
 mod gossip;
 mod joining;
 mod links;
+mod lookup;
 mod migration;
 pub mod mutants;
 mod node;

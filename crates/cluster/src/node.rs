@@ -2,6 +2,7 @@
 
 use crate::api::LinkId;
 use crate::file::Endpoint;
+use crate::lookup::Lookup;
 use crate::sets::{difference, intersection, union};
 use crate::wire::{Flags, NodeId};
 use alloc::boxed::Box;
@@ -94,6 +95,7 @@ pub(crate) struct Contact {
     pub known_since: u64,
     pub connect_at: u64,
     pub failed_connects: u32,
+    pub lookup: Lookup,
     /// Since when a PONG is due. The loss of the outbound link counts as a PING.
     pub ping_sent: Option<u64>,
     /// The last PONG, of which gossip may have told.

@@ -40,8 +40,8 @@ pub enum WorkerEvent {
     Quorum(quorum::Resolved),
     /// Of something that a sentinel asked for.
     Sentinel(sentinel::Event),
-    /// Of saving a cluster's `nodes.conf`.
-    Cluster(cluster::Saved),
+    /// Of the cluster's driver.
+    Cluster(cluster::Report),
     /// Of TLS handshakes.
     Tls(encryption::WorkerEvent),
     /// The thread of the admin port has ended, for this reason.
@@ -423,8 +423,8 @@ impl EventLoop {
                 WorkerEvent::Sentinel(event) => {
                     self.services.mode.sentinel_mut().expect("only a sentinel asks").report(event)
                 }
-                WorkerEvent::Cluster(cluster::Saved(id, result)) => {
-                    self.tell_cluster(::cluster::Event::Saved(id, result))
+                WorkerEvent::Cluster(report) => {
+                    self.in_cluster(|driver, cx| driver.reported(cx.engine, cx.membership, report))
                 }
                 WorkerEvent::Tls(event) => self.services.encryption.report(&mut self.connections, event),
                 WorkerEvent::AdminFailed(why) => self.admin.as_mut().expect("the port is open").thread_failed(&why),

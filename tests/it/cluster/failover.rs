@@ -225,3 +225,21 @@ fn a_replica_does_not_copy_a_stranger_at_the_address_of_its_primary() {
     assert!(holds_within(PATIENCE, || nodes[1].log().contains(&refusal)), "{}", nodes[1].log());
     assert_eq!((run(&nodes[1], "DBSIZE").as_str(), stranger.number("sync_full")), ("1", 0));
 }
+
+#[test]
+fn nodes_that_all_restart_at_other_addresses_find_each_other_by_name() {
+    let mut nodes = Nodes::form(Product::Ours, &[], &["--cluster-announce-hostname", "localhost"]);
+    nodes.running().for_each(|server| ok(server, "CLUSTER SAVECONFIG"));
+    nodes.all.iter_mut().for_each(Server::kill);
+    for server in &mut nodes.all {
+        let path = server.folder.file("nodes.conf");
+        // Nobody listens at the address that the file then names.
+        std::fs::write(&path, std::fs::read_to_string(&path).unwrap().replace("127.0.0.1:", "127.0.0.2:")).unwrap();
+        server.restart();
+    }
+    for server in nodes.running() {
+        let has_found = |at: usize| view(server, &nodes.ids[at])[1].starts_with(&nodes.address(at));
+        assert!(holds_within(PATIENCE, || (0..3).all(has_found)), "{}", run(server, "CLUSTER NODES"));
+    }
+    nodes.settle();
+}

@@ -73,8 +73,8 @@ fn inject(world: &mut World, operator: &mut Operator, fault: Fault) -> Time {
             if loses_data {
                 world.machines[at].writes.clear();
             }
-            // Machine 0 keeps its address: nodes that all move cannot find each other.
-            if moves && at != 0 {
+            // Nodes that all move find each other only by name.
+            if moves && (at != 0 || world.has_names()) {
                 world.machines[at].ip = world.new_ip();
             }
             world.start_later(at, down);

@@ -76,6 +76,8 @@ pub struct Plan {
     pub node_timeout: Time,
     /// `cluster-allow-replica-migration`.
     pub allows_migration: bool,
+    /// Whether each node announces a host name, which leads to its present address.
+    pub has_names: bool,
     /// The longest way of a packet.
     pub latency: Time,
     /// The longest save on a sound disk.
@@ -95,6 +97,7 @@ impl Plan {
             starts_colliding: false,
             node_timeout,
             allows_migration: true,
+            has_names: false,
             latency: 2,
             save_time: 10,
             faults: Vec::new(),
@@ -141,6 +144,7 @@ impl Explored for Plan {
             has_tiny_shard: shards > 1 && pick(&[0, 0, 1]) == 1,
             starts_colliding: pick(&[0, 1]) == 1,
             allows_migration: pick(&[0, 1, 1]) == 1,
+            has_names: seed.is_multiple_of(3),
             latency: pick(&[1, 3, 20]),
             save_time: pick(&[1, 10, 60]),
             ..Self::quiet(shards, replicas, pick(&[1000, 2000]))

@@ -20,6 +20,8 @@ use std::sync::Arc;
 const WORK_MS: Time = 25;
 /// How long the operator waits for a reply.
 const REPLY_WAIT_MS: Time = 500;
+/// A host name is this, followed by the number of the machine.
+const NAME_PREFIX: &str = "machine-";
 
 #[derive(Debug)]
 enum Step {
@@ -27,6 +29,8 @@ enum Step {
     Tick(usize, u32),
     FinishSave(usize, u32),
     Crash(usize, u32),
+    /// A lookup ends, with the node that it is for and the machine that has the name.
+    Resolve(usize, u32, NodeId, usize),
     Start(usize),
     Arrive(End),
     Work,
@@ -95,7 +99,13 @@ impl World {
         self.numbers
     }
 
-    pub(super) fn new_ip(&mut self) -> IpAddr {
+    /// Whether the nodes announce host names.
+    pub fn has_names(&self) -> bool {
+        self.plan.has_names
+    }
+
+    /// An address that no machine has had.
+    pub fn new_ip(&mut self) -> IpAddr {
         IpAddr::V4((10 << 24 | self.number()).into())
     }
 
@@ -140,7 +150,11 @@ impl World {
         }
         let file = self.read_file(at);
         let entropy = std::array::from_fn(|_| self.rng.next_u64() as u8);
-        let core = Cluster::new(self.clock(), self.settings.clone(), file, entropy);
+        let mut settings = self.settings.clone();
+        if self.has_names() {
+            settings.endpoint.hostname = format!("{NAME_PREFIX}{at}");
+        }
+        let core = Cluster::new(self.clock(), settings, file, entropy);
         let machine = &mut self.machines[at];
         let offset = machine.writes.len() as u64;
         let slots_with_keys = if offset == 0 { SlotSet::default() } else { core.myself().slots().clone() };
@@ -270,7 +284,11 @@ impl World {
     }
 
     fn take(&mut self, step: Step) {
-        if let Step::Tick(at, start) | Step::FinishSave(at, start) | Step::Crash(at, start) = step {
+        if let Step::Tick(at, start)
+        | Step::FinishSave(at, start)
+        | Step::Crash(at, start)
+        | Step::Resolve(at, start, ..) = step
+        {
             let machine = &self.machines[at];
             if machine.starts != start || machine.process.is_none() {
                 return;
@@ -290,6 +308,9 @@ impl World {
             Step::Crash(machine, _) => {
                 self.crash(machine, false);
                 self.start_later(machine, 1);
+            }
+            Step::Resolve(machine, _, id, named) => {
+                self.handle(machine, Event::Resolved(id, &[self.machines[named].ip]))
             }
             Step::Start(machine) => self.start(machine),
             Step::Arrive(end) => self.arrive(end),
@@ -335,6 +356,10 @@ impl World {
                     self.process(at).ends.insert(link, end);
                     self.transmit(end, Segment::Connect);
                 }
+            }
+            Action::Resolve { id, name } => {
+                let named = name.trim_start_matches(NAME_PREFIX).parse().expect("a machine has announced the name");
+                self.agenda.add(self.now + self.plan.latency, Step::Resolve(at, self.machines[at].starts, id, named));
             }
             Action::Send { link, bytes, .. } => self.send_packet(at, link, bytes),
             Action::Close(link) => {

@@ -70,6 +70,7 @@ scenarios![
     a_forgotten_node_stays_away_until_it_is_added_again,
     a_node_that_missed_the_ban_does_not_bring_a_dead_node_back,
     a_reused_address_merges_nothing,
+    nodes_that_all_move_find_each_other_by_name,
     a_spare_replica_moves_to_an_orphaned_primary,
     messages_reach_all_nodes_and_shard_messages_the_shard,
 ];
@@ -319,6 +320,23 @@ fn a_reused_address_merges_nothing() -> Verdict {
     world.crash(stranger, false);
     world.start(5);
     agree(world)
+}
+
+fn nodes_that_all_move_find_each_other_by_name() -> Verdict {
+    for takes_old_addresses in [false, true] {
+        let world = &mut form(&Plan { has_names: true, ..Plan::quiet(3, 3, TIMEOUT) }, true)?;
+        let old: Vec<_> = world.machines.iter().map(|machine| machine.ip).collect();
+        (0..6).for_each(|machine| world.crash(machine, true));
+        for at in 0..6 {
+            world.machines[at].ip = if takes_old_addresses { old[(at + 1) % 6] } else { world.new_ip() };
+        }
+        (0..6).for_each(|machine| world.start(machine));
+        let is_healed = |world: &World| {
+            disagreement(&world.machines).is_none() && world.machines[..3].iter().all(|machine| machine.takes_writes())
+        };
+        within(world, 3 * TIMEOUT, "the cluster heals with its old primaries", is_healed)?;
+    }
+    Ok(())
 }
 
 fn a_spare_replica_moves_to_an_orphaned_primary() -> Verdict {

@@ -51,6 +51,7 @@ fn changes_role_or_data(action: &Action) -> bool {
         | Action::PauseWrites
         | Action::ResumeWrites => true,
         Action::Connect { .. }
+        | Action::Resolve { .. }
         | Action::Send { .. }
         | Action::Close(_)
         | Action::Save { .. }

@@ -13,12 +13,11 @@
 mod deferred;
 mod file;
 mod links;
+mod names;
 mod outbox;
 mod relay;
 mod replies;
 mod routes;
-
-pub use file::Saved;
 
 use crate::config;
 use crate::dispatch::Context;
@@ -49,11 +48,20 @@ const SPARE_LINKS: usize = 1024;
 /// The most of a packet that is kept for a stranger. It has only to introduce itself, and this holds gossip about 2,000 nodes.
 const STRANGER_INPUT_BYTES_MAX: usize = 256 << 10;
 
+/// What the driver's threads report.
+pub enum Report {
+    /// A save of `nodes.conf` has ended.
+    Saved(file::Saved),
+    /// A lookup of a host name has ended.
+    Resolved(names::Resolved),
+}
+
 /// See the module's description.
 pub struct Driver {
     core: Cluster,
     links: links::Links,
     file: file::File,
+    resolver: LoopHandle<names::Resolved>,
     cache: replies::Cache,
     deferred: deferred::Deferred,
     relaying: relay::Relaying,
@@ -127,9 +135,9 @@ impl Driver {
         config: &Config,
         bus_port: u16,
         data: Option<&Path>,
-        threads: LoopHandle<Saved>,
+        threads: LoopHandle<Report>,
     ) -> std::result::Result<Self, String> {
-        let file = file::File::lock(config, threads)?;
+        let file = file::File::lock(config, threads.map(Report::Saved))?;
         let (settings, mut entropy) = (config::cluster::settings(config, bus_port), [0; 32]);
         fill_random(&mut entropy);
         let mut core = Cluster::new(now(), settings.clone(), file.recall(config.tls_cluster, data)?, entropy);
@@ -148,6 +156,7 @@ impl Driver {
             core,
             links: links::Links::default(),
             file,
+            resolver: threads.map(Report::Resolved),
             cache: replies::Cache::default(),
             deferred: deferred::Deferred::default(),
             relaying: relay::Relaying::default(),
@@ -213,6 +222,14 @@ impl Driver {
         self.tell_data(engine, membership);
         self.core.handle(now(), event);
         self.act(engine, membership);
+    }
+
+    /// A thread has done its work.
+    pub fn reported(&mut self, engine: &mut Engine, membership: &mut Membership, report: Report) {
+        match report {
+            Report::Saved(file::Saved(id, result)) => self.handle(engine, membership, Event::Saved(id, result)),
+            Report::Resolved(names::Resolved(id, ips)) => self.handle(engine, membership, Event::Resolved(id, &ips)),
+        }
     }
 
     fn tell_data(&mut self, engine: &mut Engine, membership: &mut Membership) {
@@ -430,6 +447,7 @@ impl Driver {
     fn carry_out(&mut self, engine: &mut Engine, membership: &mut Membership, action: Action) {
         match action {
             Action::Connect { link, ip, port } => self.links.open(link, (ip, port).into()),
+            Action::Resolve { id, name } => names::resolve(self.resolver.clone(), id, name),
             Action::Send { link, bytes, class } => {
                 self.links.send(link, bytes, class, engine.config.cluster_link_sendbuf_limit.get() as usize);
             }
