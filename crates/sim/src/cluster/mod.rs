@@ -7,6 +7,7 @@
 //! All nodes are ours, and their clocks agree.
 
 mod check;
+pub mod crowd;
 mod machine;
 mod net;
 mod operator;

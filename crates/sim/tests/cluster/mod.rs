@@ -24,3 +24,13 @@ fn random_clusters_hold() {
 fn one_seed() {
     explore::show_seed::<Plan>();
 }
+
+/// `CLUSTER_NODES=n` sets the size. The figures are printed, and docs/cluster.md states them.
+#[test]
+fn news_reaches_all_nodes_of_a_large_cluster() {
+    let nodes = std::env::var("CLUSTER_NODES").map_or(30, |text| text.parse().unwrap());
+    let node_timeout = cluster::Settings::default().node_timeout_ms;
+    let figures = sim::cluster::crowd::measure(nodes, node_timeout).expect("the views converge");
+    eprintln!("{nodes} nodes: {figures:?}");
+    assert!(figures.known_after < node_timeout + 1000, "a failover is known soon after the node timeout");
+}
