@@ -84,11 +84,11 @@ fn whatever_a_client_piles_up_counts() {
     }
 }
 
-/// A name that has not been used yet.
+/// A name that has not been used yet. It is long, so that a thousand of them reach a limit.
 fn unused_name() -> String {
     use std::sync::atomic::{AtomicUsize, Ordering};
     static NEXT: AtomicUsize = AtomicUsize::new(0);
-    format!("name:{}", NEXT.fetch_add(1, Ordering::Relaxed))
+    format!("name:{:01000}", NEXT.fetch_add(1, Ordering::Relaxed))
 }
 
 #[test]

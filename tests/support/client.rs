@@ -157,8 +157,8 @@ impl Client {
             self.at = 0;
         }
         let start = self.input.len();
-        // Large replies are read in large steps, so that parsing does not start anew too often.
-        self.input.resize(start + (64 << 10).max(start), 0);
+        // Large replies are read in large steps, so that parsing does not start anew too often. Each step is zeroed first, so it has a limit.
+        self.input.resize(start + start.clamp(64 << 10, 1 << 20), 0);
         let result = self.socket.read(&mut self.input[start..]);
         self.input.truncate(start + *result.as_ref().unwrap_or(&0));
         match result? {
