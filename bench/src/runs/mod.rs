@@ -11,6 +11,7 @@ pub mod memory;
 pub mod messaging;
 pub mod quorum;
 pub mod replicas;
+mod results;
 pub mod scrapes;
 pub mod sync;
 pub mod throughput;

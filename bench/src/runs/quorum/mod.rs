@@ -3,10 +3,10 @@
 mod cost;
 mod outage;
 
+use super::results::Results;
 use super::{Plan, note};
-use crate::figure::{Better, Figure};
+use crate::figure::Figure;
 use crate::server::{Product, Server};
-use crate::table::{Table, median, spread};
 use anyhow::{Result, ensure};
 use std::time::{Duration, Instant};
 
@@ -29,52 +29,16 @@ pub enum Row {
 
 const VOTERS: [&str; 2] = ["--quorum-voters", "3"];
 
-/// The figures, which grow by one value in each round.
-#[derive(Debug)]
-struct Results {
-    products: usize,
-    figures: Vec<Figure>,
-}
-
-impl Results {
-    fn add(&mut self, case: &str, unit: &str, better: Better, product: usize, value: f64) {
-        let known = self.figures.iter().position(|figure| figure.case == case && figure.unit == unit);
-        let at = known.unwrap_or_else(|| {
-            self.figures.push(Figure { better, ..Figure::cost(case, unit, vec![Vec::new(); self.products]) });
-            self.figures.len() - 1
-        });
-        self.figures[at].rounds[product].push(value);
-    }
-
-    fn print(&self, plan: &Plan) {
-        let mut columns = plan.columns(&["case", "figure"], &[]);
-        columns.push("spread");
-        let mut table = Table::new("Commit quorum of three; the peers use WAIT 1", &columns);
-        for figure in &self.figures {
-            let cell = |values: &Vec<f64>| match median(values) {
-                value if value.is_nan() => "-".to_owned(),
-                value => format!("{value:.*}", if value.abs() < 100.0 { 3 } else { 0 }),
-            };
-            let worst = figure.rounds.iter().map(|values| spread(values)).fold(0.0, f64::max);
-            let names = [&figure.case, &figure.unit].map(|name| name.replace(',', if plan.csv { ";" } else { "," }));
-            let cells = names.into_iter().chain(figure.rounds.iter().map(cell));
-            table.row(cells.chain([format!("{:.0} %", worst * 100.0)]).collect());
-        }
-        table.print(plan.csv);
-    }
-}
-
 /// Measures these rows, or all, and prints them.
 pub fn run(plan: &Plan, only: &[Row]) -> Result<Vec<Figure>> {
     let rows = if only.is_empty() { clap::ValueEnum::value_variants() } else { only };
-    let mut results = Results { products: plan.products.len(), figures: Vec::new() };
+    let mut results = Results::new(plan);
     for round in 0..plan.rounds {
         note(&format!("quorum, round {} of {}", round + 1, plan.rounds));
         cost::measure(plan, round, rows, &mut results)?;
         outage::measure(&plan.products[0], round, rows, &mut results)?;
     }
-    results.print(plan);
-    Ok(results.figures)
+    Ok(results.print(plan, "Commit quorum of three; the peers use WAIT 1"))
 }
 
 /// Starts a primary and two replicas with these options.

@@ -1,0 +1,48 @@
+//! One table for a measurement whose rows have different units.
+
+use super::Plan;
+use crate::figure::{Better, Figure};
+use crate::table::{Table, median, spread};
+
+/// The figures, which grow by one value in each round.
+#[derive(Debug)]
+pub struct Results {
+    products: usize,
+    figures: Vec<Figure>,
+}
+
+impl Results {
+    /// No figures yet.
+    pub fn new(plan: &Plan) -> Results {
+        Results { products: plan.products.len(), figures: Vec::new() }
+    }
+
+    /// Adds a value of the product at this position.
+    pub fn add(&mut self, case: &str, unit: &str, better: Better, product: usize, value: f64) {
+        let known = self.figures.iter().position(|figure| figure.case == case && figure.unit == unit);
+        let at = known.unwrap_or_else(|| {
+            self.figures.push(Figure { better, ..Figure::cost(case, unit, vec![Vec::new(); self.products]) });
+            self.figures.len() - 1
+        });
+        self.figures[at].rounds[product].push(value);
+    }
+
+    /// Prints the table, and returns its figures.
+    pub fn print(self, plan: &Plan, title: &str) -> Vec<Figure> {
+        let mut columns = plan.columns(&["case", "figure"], &[]);
+        columns.push("spread");
+        let mut table = Table::new(title, &columns);
+        for figure in &self.figures {
+            let cell = |values: &Vec<f64>| match median(values) {
+                value if value.is_nan() => "-".to_owned(),
+                value => format!("{value:.*}", if value.abs() < 100.0 { 3 } else { 0 }),
+            };
+            let worst = figure.rounds.iter().map(|values| spread(values)).fold(0.0, f64::max);
+            let names = [&figure.case, &figure.unit].map(|name| name.replace(',', if plan.csv { ";" } else { "," }));
+            let cells = names.into_iter().chain(figure.rounds.iter().map(cell));
+            table.row(cells.chain([format!("{:.0} %", worst * 100.0)]).collect());
+        }
+        table.print(plan.csv);
+        self.figures
+    }
+}
