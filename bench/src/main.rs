@@ -111,6 +111,14 @@ enum Run {
         #[arg(long, value_delimiter = ',')]
         only: Vec<runs::quorum::Row>,
     },
+    /// What cluster mode costs, how long its failovers take, and how long moving data stalls clients
+    Cluster {
+        #[command(flatten)]
+        common: Common,
+        /// Only these rows
+        #[arg(long, value_delimiter = ',')]
+        only: Vec<runs::cluster::Row>,
+    },
     /// CPU per request over encrypted connections
     Tls(Common),
     /// What it costs a sentinel to watch 100 primaries
@@ -211,6 +219,7 @@ fn measure(run: Run) -> Result<Vec<Figure>> {
         Run::Connections(common) => runs::connections::run(&plan(common)?).map(no_figures),
         Run::Failover(common) => runs::failover::run(&plan(common)?),
         Run::Quorum { common, only } => runs::quorum::run(&plan(common)?, &only),
+        Run::Cluster { common, only } => runs::cluster::run(&plan(common)?, &only),
         Run::Growth { common, only } => runs::growth::run(&plan(common)?, &only).map(no_figures),
         Run::Instructions { common, only, copies } => {
             runs::instructions::run(&plan(common)?, &only, &copies).map(no_figures)
@@ -220,7 +229,7 @@ fn measure(run: Run) -> Result<Vec<Figure>> {
         Run::Report(options) => report::run(&options, measure_by_arguments).map(no_figures),
         Run::All(common) => {
             let plan = plan(common)?;
-            let all: [(&str, Measurement); 16] = [
+            let all: [(&str, Measurement); 17] = [
                 ("throughput", |plan| runs::throughput::run(plan, &[], &runs::throughput::PIPELINES)),
                 ("latency", |plan| runs::latency::run(plan, RATE)),
                 ("messaging", |plan| runs::messaging::run(plan, &[])),
@@ -235,6 +244,7 @@ fn measure(run: Run) -> Result<Vec<Figure>> {
                 ("connections", |plan| runs::connections::run(plan).map(no_figures)),
                 ("failover", runs::failover::run),
                 ("quorum", |plan| runs::quorum::run(plan, &[])),
+                ("cluster", |plan| runs::cluster::run(plan, &[])),
                 ("watching", |plan| runs::failover::watching(plan, DOWN_AFTER_MS)),
                 ("tls", runs::tls::run),
             ];

@@ -1,6 +1,6 @@
 //! One table for a measurement whose rows have different units.
 
-use super::Plan;
+use super::{Plan, note};
 use crate::figure::{Better, Figure};
 use crate::table::{Table, median, spread};
 
@@ -9,22 +9,37 @@ use crate::table::{Table, median, spread};
 pub struct Results {
     products: usize,
     figures: Vec<Figure>,
+    /// The cases that a product has refused, each with the position of that product.
+    refused: Vec<(String, usize)>,
 }
 
 impl Results {
     /// No figures yet.
     pub fn new(plan: &Plan) -> Results {
-        Results { products: plan.products.len(), figures: Vec::new() }
+        Results { products: plan.products.len(), figures: Vec::new(), refused: Vec::new() }
     }
 
     /// Adds a value of the product at this position.
     pub fn add(&mut self, case: &str, unit: &str, better: Better, product: usize, value: f64) {
+        self.figure(case, unit, better).rounds[product].push(value);
+    }
+
+    /// Records that the product at this position has answered a case with an error, so that it has no values in these units.
+    pub fn refuse(&mut self, plan: &Plan, case: &str, units: &[(&str, Better)], product: usize, error: &str) {
+        note(&format!("{} refuses the {case}: {error}", plan.products[product].name));
+        for (unit, better) in units {
+            self.figure(case, unit, *better);
+        }
+        self.refused.push((case.to_owned(), product));
+    }
+
+    fn figure(&mut self, case: &str, unit: &str, better: Better) -> &mut Figure {
         let known = self.figures.iter().position(|figure| figure.case == case && figure.unit == unit);
         let at = known.unwrap_or_else(|| {
             self.figures.push(Figure { better, ..Figure::cost(case, unit, vec![Vec::new(); self.products]) });
             self.figures.len() - 1
         });
-        self.figures[at].rounds[product].push(value);
+        &mut self.figures[at]
     }
 
     /// Prints the table, and returns its figures.
@@ -33,13 +48,14 @@ impl Results {
         columns.push("spread");
         let mut table = Table::new(title, &columns);
         for figure in &self.figures {
-            let cell = |values: &Vec<f64>| match median(values) {
+            let cell = |(product, values): (usize, &Vec<f64>)| match median(values) {
+                _ if self.refused.contains(&(figure.case.clone(), product)) => "refused".to_owned(),
                 value if value.is_nan() => "-".to_owned(),
                 value => format!("{value:.*}", if value.abs() < 100.0 { 3 } else { 0 }),
             };
             let worst = figure.rounds.iter().map(|values| spread(values)).fold(0.0, f64::max);
             let names = [&figure.case, &figure.unit].map(|name| name.replace(',', if plan.csv { ";" } else { "," }));
-            let cells = names.into_iter().chain(figure.rounds.iter().map(cell));
+            let cells = names.into_iter().chain(figure.rounds.iter().enumerate().map(cell));
             table.row(cells.chain([format!("{:.0} %", worst * 100.0)]).collect());
         }
         table.print(plan.csv);
