@@ -5,4 +5,5 @@
 pub mod benchmark;
 pub mod cli;
 pub mod data;
+mod listing;
 pub mod up;

@@ -1,10 +1,10 @@
 //! `create`: makes a cluster of empty nodes.
 
 use super::group::Group;
-use super::listing::Address;
 use super::node::Node;
 use super::{Failure, Result, check, complaint, confirm};
 use crate::cli::options::Options;
+use crate::listing::Address;
 use base::slots::{SLOTS, Slot};
 use std::ops::RangeInclusive;
 

@@ -1,9 +1,9 @@
 //! All nodes of a cluster that answer.
 
-use super::listing::Address;
 use super::node::Node;
 use super::{Failure, Result, joined, show_progress};
 use crate::cli::options::Options;
+use crate::listing::Address;
 use std::time::{Duration, Instant};
 
 /// How long the nodes may take to agree.

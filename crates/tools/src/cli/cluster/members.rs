@@ -1,11 +1,11 @@
 //! `add-node`, `del-node`, and the subcommands that go to every node: `call` and `set-timeout`.
 
 use super::group::Group;
-use super::listing::Address;
 use super::node::Node;
 use super::{Failure, Result, check, complaint};
 use crate::cli::format::{self, Delimiters, Style};
 use crate::cli::options::Options;
+use crate::listing::Address;
 use std::io::Write;
 
 pub fn add_node(options: &Options, address: &Address, entry: &Address) -> Result {

@@ -7,7 +7,6 @@ mod check;
 mod create;
 mod fix;
 mod group;
-mod listing;
 mod members;
 mod moving;
 mod node;
@@ -17,8 +16,8 @@ mod reshard;
 pub use options::ClusterOptions;
 
 use super::options::Options;
+use crate::listing::Address;
 use group::Group;
-use listing::Address;
 use std::io::Write;
 
 /// What `--cluster help` prints.

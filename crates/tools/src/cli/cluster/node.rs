@@ -1,8 +1,8 @@
 //! One node: a connection to it, and what it says of itself and of the others.
 
-use super::listing::{Address, Line};
 use super::{Failure, Result, complaint};
 use crate::cli::options::Options;
+use crate::listing::{Address, Line};
 use base::slots::{SLOTS, Slot, SlotSet};
 use client::uri::Target;
 use client::{Connection, Prefer, reason};
