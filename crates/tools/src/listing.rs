@@ -75,6 +75,11 @@ impl Line {
         Some(line)
     }
 
+    /// The lines of a whole reply.
+    pub fn parse_all(text: &str) -> Option<Vec<Self>> {
+        text.lines().filter(|line| !line.is_empty()).map(Self::parse).collect()
+    }
+
     pub fn has_flag(&self, flag: &str) -> bool {
         self.flags.iter().any(|own| own == flag)
     }

@@ -4,6 +4,7 @@
 //! that made it. Batches are claimed from one shared counter, so that exactly the requested number of requests is sent,
 //! however the threads are scheduled.
 
+use super::cluster::{self, Primary, Tags};
 use base::rng::Rng;
 use client::uri::Target;
 use client::{Connection, reason};
@@ -15,7 +16,12 @@ use std::time::{Duration, Instant};
 
 /// The highest latency that the histogram resolves, in microseconds.
 pub const LATENCY_MAX_US: u64 = 3_000_000;
-const PLACEHOLDER: &[u8] = b"__rand_int__";
+/// What a random number replaces.
+pub const PLACEHOLDER: &[u8] = b"__rand_int__";
+/// A thread asks for the primaries at most this often, however many of its connections are redirected.
+const REFRESH_PERIOD: Duration = Duration::from_millis(100);
+/// How long a thread waits when the cluster is down.
+const DOWN_PAUSE: Duration = Duration::from_secs(1);
 
 /// What all threads of one test share.
 pub struct Shared {
@@ -31,6 +37,8 @@ pub struct Shared {
 pub struct Plan {
     /// The server.
     pub target: Target,
+    /// The primaries of a cluster, which take the connections in turn. Empty without `--cluster`.
+    pub primaries: Vec<Primary>,
     /// Commands that each new connection sends first.
     pub prefix: Vec<Vec<Vec<u8>>>,
     /// One request.
@@ -53,6 +61,10 @@ pub struct Scanner {
     line: Vec<u8>,
     skip: usize,
     pending: u64,
+    /// Whether a redirection or a cluster that is down counts as a reply.
+    follows_slots: bool,
+    /// The latest such error.
+    detour: Option<String>,
 }
 
 /// The text of an error reply from the server.
@@ -103,7 +115,14 @@ impl Scanner {
         };
         self.pending = self.pending.saturating_sub(1);
         match line[0] {
-            b'-' => return Err(ErrorReply(String::from_utf8_lossy(&line[1..]).trim_end().to_owned())),
+            b'-' => {
+                let error = String::from_utf8_lossy(&line[1..]).trim_end().to_owned();
+                if !self.follows_slots || !["MOVED ", "ASK ", "CLUSTERDOWN "].iter().any(|code| error.starts_with(code))
+                {
+                    return Err(ErrorReply(error));
+                }
+                self.detour = Some(error);
+            }
             b'$' | b'=' | b'!' => self.skip = usize::try_from(number()?).map_or(0, |n| n.saturating_add(2)),
             b'*' | b'~' | b'>' => self.pending = self.pending.saturating_add(u64::try_from(number()?).unwrap_or(0)),
             b'%' => self.pending = self.pending.saturating_add(u64::try_from(number()?).unwrap_or(0).saturating_mul(2)),
@@ -116,7 +135,11 @@ impl Scanner {
 
 /// One connection and its batch.
 struct Client {
+    /// Its place among the connections of all threads.
+    number: usize,
     connection: Connection,
+    /// Where the connection leads.
+    target: Target,
     out: Vec<u8>,
     out_len: usize,
     written: usize,
@@ -145,39 +168,85 @@ pub fn open(target: &Target, prefix: &[Vec<Vec<u8>>]) -> Result<Connection, Stri
     Ok(connection)
 }
 
+/// The primary of the connection with this number, if there are any.
+fn primary_of(primaries: &[Primary], number: usize) -> Option<&Primary> {
+    primaries.get(number.checked_rem(primaries.len())?)
+}
+
+/// Where the connection with this number leads.
+pub fn target_of<'a>(server: &'a Target, primaries: &'a [Primary], number: usize) -> &'a Target {
+    primary_of(primaries, number).map_or(server, |primary| &primary.target)
+}
+
+/// What one thread writes into its batches.
+struct Filler {
+    rng: Rng,
+    spots: Vec<usize>,
+    tags: Tags,
+    /// The primaries as this thread has seen them last, and when it asked for them.
+    primaries: Vec<Primary>,
+    refreshed: Option<Instant>,
+}
+
+impl Filler {
+    /// Asks the node that has answered with this error for the primaries.
+    fn refresh(&mut self, plan: &Plan, node: &Target, error: &str) -> Result<(), String> {
+        if self.refreshed.is_some_and(|at| at.elapsed() < REFRESH_PERIOD) {
+            return Ok(());
+        }
+        if error.starts_with("CLUSTERDOWN") {
+            eprintln!("Error from server {}: {error}.", node.shown());
+            std::thread::sleep(DOWN_PAUSE);
+        }
+        eprintln!("WARNING: Cluster slots configuration changed, fetching new one...");
+        self.primaries = cluster::primaries(node, &plan.prefix)?;
+        self.refreshed = Some(Instant::now());
+        Ok(())
+    }
+}
+
 /// The offsets of the placeholders in a batch.
 fn placeholders(batch: &[u8]) -> Vec<usize> {
     memchr::memmem::find_iter(batch, PLACEHOLDER).collect()
 }
 
-/// Runs `clients` connections until all requests have been claimed and answered. Returns the latencies in microseconds.
+/// Runs the numbered connections until all requests have been claimed and answered. Returns the latencies in microseconds.
 ///
 /// # Errors
 /// A message if a connection fails or the server answers with an error.
-pub fn run(plan: &Plan, shared: &Shared, clients: Vec<Connection>, seed: u64) -> Result<Histogram<u64>, String> {
+pub fn run(
+    plan: &Plan,
+    shared: &Shared,
+    clients: Vec<(usize, Connection)>,
+    seed: u64,
+) -> Result<Histogram<u64>, String> {
     let mut histogram = Histogram::new_with_bounds(10, LATENCY_MAX_US, plan.figures).expect("the bounds are in order");
     let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).map_err(|e| format!("Error: {e}"))?;
     let batch = plan.request.repeat(plan.pipeline);
     let spots = if plan.random.is_some() { placeholders(&batch) } else { Vec::new() };
-    let mut rng = Rng::new(seed);
+    let tags =
+        if plan.primaries.is_empty() { Tags::default() } else { Tags::find(&plan.request, plan.random.is_some()) };
+    let mut filler = Filler { rng: Rng::new(seed), spots, tags, primaries: plan.primaries.clone(), refreshed: None };
     let mut slots = Vec::new();
     let mut live = 0;
     let fail = |e: io::Error| format!("Error: {}", reason(&e));
-    for (i, connection) in clients.into_iter().enumerate() {
+    for (i, (number, connection)) in clients.into_iter().enumerate() {
         connection.set_nonblocking(true).map_err(fail)?;
         epoll::add(&epoll, connection.fd(), epoll::EventData::new_u64(i as u64), epoll::EventFlags::IN)
             .map_err(|e| fail(e.into()))?;
         let mut client = Client {
+            number,
             connection,
+            target: target_of(&plan.target, &plan.primaries, number).clone(),
             out: batch.clone(),
             out_len: 0,
             written: 0,
             waiting: 0,
             started: Instant::now(),
-            scanner: Scanner::default(),
+            scanner: Scanner { follows_slots: !filler.tags.is_empty(), ..Scanner::default() },
             watches_writing: false,
         };
-        if next_batch(plan, shared, &mut client, &spots, &mut rng) {
+        if next_batch(plan, shared, &mut client, &mut filler) {
             push_out(&epoll, &mut client, i).map_err(fail)?;
             live += 1;
             slots.push(Some(client));
@@ -212,7 +281,10 @@ pub fn run(plan: &Plan, shared: &Shared, clients: Vec<Connection>, seed: u64) ->
             let done = client
                 .scanner
                 .feed(&input[..n])
-                .map_err(|e| format!("Error from server: {}", e.0))?
+                .map_err(|ErrorReply(error)| match plan.primaries[..] {
+                    [] => format!("Error from server: {error}"),
+                    [_, ..] => format!("Error from server {}: {error}", client.target.shown()),
+                })?
                 .min(client.waiting);
             if done > 0 {
                 let us = u64::try_from(client.started.elapsed().as_micros()).unwrap_or(u64::MAX).min(LATENCY_MAX_US);
@@ -224,13 +296,22 @@ pub fn run(plan: &Plan, shared: &Shared, clients: Vec<Connection>, seed: u64) ->
             if client.waiting > 0 {
                 continue;
             }
-            if !next_batch(plan, shared, client, &spots, &mut rng) {
+            if let Some(error) = client.scanner.detour.take() {
+                filler.refresh(plan, &client.target, &error)?;
+            }
+            if !next_batch(plan, shared, client, &mut filler) {
                 slots[i] = None;
                 live -= 1;
                 continue;
             }
-            if !plan.keep_alive {
-                let fresh = open(&plan.target, &plan.prefix)?;
+            let target = target_of(&plan.target, &filler.primaries, client.number);
+            let has_moved =
+                filler.refreshed.is_some() && (&target.host, target.port) != (&client.target.host, client.target.port);
+            if has_moved {
+                client.target = target.clone();
+            }
+            if has_moved || !plan.keep_alive {
+                let fresh = open(target, &plan.prefix)?;
                 fresh.set_nonblocking(true).map_err(fail)?;
                 client.connection = fresh;
                 client.watches_writing = false;
@@ -243,21 +324,24 @@ pub fn run(plan: &Plan, shared: &Shared, clients: Vec<Connection>, seed: u64) ->
     Ok(histogram)
 }
 
-/// Claims the next batch and fills in its random numbers. Returns false if no requests are left.
-fn next_batch(plan: &Plan, shared: &Shared, client: &mut Client, spots: &[usize], rng: &mut Rng) -> bool {
+/// Claims the next batch and fills in its random numbers and tags. Returns false if no requests are left.
+fn next_batch(plan: &Plan, shared: &Shared, client: &mut Client, filler: &mut Filler) -> bool {
     let claimed = shared.issued.fetch_add(plan.pipeline as u64, Ordering::Relaxed);
     let n = plan.requests.saturating_sub(claimed).min(plan.pipeline as u64);
     if n == 0 {
         return false;
     }
     if let Some(range) = plan.random {
-        for spot in spots {
-            let mut value = if range == 0 { 0 } else { rng.below(range) };
+        for spot in &filler.spots {
+            let mut value = if range == 0 { 0 } else { filler.rng.below(range) };
             for digit in client.out[*spot..*spot + PLACEHOLDER.len()].iter_mut().rev() {
                 *digit = b'0' + (value % 10) as u8;
                 value /= 10;
             }
         }
+    }
+    if let Some(primary) = primary_of(&filler.primaries, client.number) {
+        client.out.chunks_exact_mut(plan.request.len()).for_each(|request| filler.tags.fill(request, primary));
     }
     client.out_len = plan.request.len() * n as usize;
     client.waiting = n;

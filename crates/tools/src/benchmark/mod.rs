@@ -1,15 +1,16 @@
 //! `rekindle benchmark`: throughput and latency of any server that speaks the protocol, with redis-benchmark's options,
 //! tests and output.
 //!
-//! This file holds the options and the tests; [`load`] drives the connections, [`report`] prints.
-//! Limits: no cluster mode yet.
+//! This file holds the options and the tests; [`load`] drives the connections, [`cluster`] spreads them over primaries, [`report`] prints.
 
+mod cluster;
 mod load;
 mod report;
 
 use clap::Parser;
 use client::Connection;
 use client::uri::Target;
+use cluster::Primary;
 use hdrhistogram::Histogram;
 use load::{Plan, Shared};
 use report::{CSV_HEADER, Outcome};
@@ -59,9 +60,12 @@ pub struct Options {
     /// Speak RESP3.
     #[arg(short = '3')]
     resp3: bool,
-    /// How many threads drive the connections.
+    /// How many threads drive the connections; with --cluster the default is one for each primary.
     #[arg(long, default_value_t = 0)]
     threads: usize,
+    /// Spread the connections over the primaries of a cluster. The keys of a given command must contain {tag}.
+    #[arg(long)]
+    cluster: bool,
     /// Turn CLIENT TRACKING on first.
     #[arg(long)]
     enable_tracking: bool,
@@ -173,8 +177,11 @@ fn encoded(words: &[&[u8]]) -> Vec<u8> {
 }
 
 /// The tests: the names that select them (the last also selects a group), the title, the request.
-fn tests(data: &[u8], random: bool) -> Vec<(&'static [&'static str], &'static str, Vec<u8>)> {
-    let key: &[u8] = b"key:__rand_int__";
+fn tests(data: &[u8], random: bool, is_cluster: bool) -> Vec<(&'static [&'static str], &'static str, Vec<u8>)> {
+    let tag = if is_cluster { ":{tag}" } else { "" };
+    let names = ["key#:__rand_int__", "counter#:__rand_int__", "mylist#", "myset#", "myhash#", "myzset#"];
+    let names = names.map(|name| name.replace('#', tag));
+    let [key, counter, list, set, hash, zset] = names.each_ref().map(String::as_bytes);
     let element: &[u8] = b"element:__rand_int__";
     let score: &[u8] = if random { b"__rand_int__" } else { b"0" };
     let mut mset: Vec<&[u8]> = vec![b"MSET"];
@@ -186,25 +193,25 @@ fn tests(data: &[u8], random: bool) -> Vec<(&'static [&'static str], &'static st
         (&["ping_mbulk", "ping"], "PING_MBULK", encoded(&[b"PING"])),
         (&["set"], "SET", encoded(&[b"SET", key, data])),
         (&["get"], "GET", encoded(&[b"GET", key])),
-        (&["incr"], "INCR", encoded(&[b"INCR", b"counter:__rand_int__"])),
-        (&["lpush"], "LPUSH", encoded(&[b"LPUSH", b"mylist", data])),
-        (&["rpush"], "RPUSH", encoded(&[b"RPUSH", b"mylist", data])),
-        (&["lpop"], "LPOP", encoded(&[b"LPOP", b"mylist"])),
-        (&["rpop"], "RPOP", encoded(&[b"RPOP", b"mylist"])),
-        (&["sadd"], "SADD", encoded(&[b"SADD", b"myset", element])),
-        (&["hset"], "HSET", encoded(&[b"HSET", b"myhash", element, data])),
-        (&["spop"], "SPOP", encoded(&[b"SPOP", b"myset"])),
-        (&["zadd"], "ZADD", encoded(&[b"ZADD", b"myzset", score, element])),
-        (&["zpopmin"], "ZPOPMIN", encoded(&[b"ZPOPMIN", b"myzset"])),
+        (&["incr"], "INCR", encoded(&[b"INCR", counter])),
+        (&["lpush"], "LPUSH", encoded(&[b"LPUSH", list, data])),
+        (&["rpush"], "RPUSH", encoded(&[b"RPUSH", list, data])),
+        (&["lpop"], "LPOP", encoded(&[b"LPOP", list])),
+        (&["rpop"], "RPOP", encoded(&[b"RPOP", list])),
+        (&["sadd"], "SADD", encoded(&[b"SADD", set, element])),
+        (&["hset"], "HSET", encoded(&[b"HSET", hash, element, data])),
+        (&["spop"], "SPOP", encoded(&[b"SPOP", set])),
+        (&["zadd"], "ZADD", encoded(&[b"ZADD", zset, score, element])),
+        (&["zpopmin"], "ZPOPMIN", encoded(&[b"ZPOPMIN", zset])),
         (
             &["lrange", "lrange_100", "lrange_300", "lrange_500", "lrange_600"],
             "LPUSH (needed to benchmark LRANGE)",
-            encoded(&[b"LPUSH", b"mylist", data]),
+            encoded(&[b"LPUSH", list, data]),
         ),
-        (&["lrange_100", "lrange"], "LRANGE_100 (first 100 elements)", encoded(&[b"LRANGE", b"mylist", b"0", b"99"])),
-        (&["lrange_300", "lrange"], "LRANGE_300 (first 300 elements)", encoded(&[b"LRANGE", b"mylist", b"0", b"299"])),
-        (&["lrange_500", "lrange"], "LRANGE_500 (first 500 elements)", encoded(&[b"LRANGE", b"mylist", b"0", b"499"])),
-        (&["lrange_600", "lrange"], "LRANGE_600 (first 600 elements)", encoded(&[b"LRANGE", b"mylist", b"0", b"599"])),
+        (&["lrange_100", "lrange"], "LRANGE_100 (first 100 elements)", encoded(&[b"LRANGE", list, b"0", b"99"])),
+        (&["lrange_300", "lrange"], "LRANGE_300 (first 300 elements)", encoded(&[b"LRANGE", list, b"0", b"299"])),
+        (&["lrange_500", "lrange"], "LRANGE_500 (first 500 elements)", encoded(&[b"LRANGE", list, b"0", b"499"])),
+        (&["lrange_600", "lrange"], "LRANGE_600 (first 600 elements)", encoded(&[b"LRANGE", list, b"0", b"599"])),
         (&["mset"], "MSET (10 keys)", encoded(&mset)),
     ]
 }
@@ -214,8 +221,10 @@ struct Bench {
     options: Options,
     target: Target,
     prefix: Vec<Vec<Vec<u8>>>,
-    /// The server's `save` and `appendonly`, if it reports them.
-    config: Option<(String, String)>,
+    /// Empty without `--cluster`.
+    primaries: Vec<Primary>,
+    /// The lines that describe the servers' `save` and `appendonly`.
+    config: Vec<String>,
 }
 
 impl Bench {
@@ -250,19 +259,55 @@ impl Bench {
         if options.resp3 {
             prefix.insert(prefix.len(), vec![b"HELLO".to_vec(), b"3".to_vec()]);
         }
-        Ok(Self { options, target, prefix, config: None })
+        Ok(Self { options, target, prefix, primaries: Vec::new(), config: Vec::new() })
+    }
+
+    fn learn_server(&mut self) -> Result<(), String> {
+        match fetch_config(&mut load::open(&self.target, &self.prefix)?) {
+            Some((save, appendonly)) => {
+                self.config.push(format!("host configuration \"save\": {save}"));
+                self.config.push(format!("host configuration \"appendonly\": {appendonly}"));
+            }
+            None => eprintln!("WARNING: Could not fetch server CONFIG"),
+        }
+        Ok(())
+    }
+
+    fn learn_cluster(&mut self) -> Result<(), String> {
+        self.primaries = cluster::primaries(&self.target, &self.prefix)?;
+        let count = self.primaries.len();
+        if (self.options.clients as usize) < count {
+            return Err(format!("The cluster has {count} master nodes, so -c must be at least {count}."));
+        }
+        println!("Cluster has {count} master nodes:\n");
+        self.config.push(format!("cluster mode: yes ({count} masters)"));
+        for (number, Primary { id, target, .. }) in self.primaries.iter().enumerate() {
+            println!("Master {number}: {id} {}", target.shown());
+            match fetch_config(&mut load::open(target, &self.prefix)?) {
+                Some((save, appendonly)) => self.config.extend([
+                    format!("node [{number}] configuration:"),
+                    format!("  save: {}", if save.is_empty() { "NONE" } else { &save }),
+                    format!("  appendonly: {appendonly}"),
+                ]),
+                None => eprintln!("WARNING: Could not fetch node CONFIG {}", target.shown()),
+            }
+        }
+        println!();
+        if self.options.threads == 0 {
+            self.options.threads = count;
+        }
+        Ok(())
     }
 
     fn run(mut self) -> Result<(), String> {
+        if self.options.cluster {
+            self.learn_cluster()?;
+        } else if !self.options.idle {
+            self.learn_server()?;
+        }
         if self.options.idle {
             return self.idle();
         }
-        let mut connection = load::open(&self.target, &self.prefix)?;
-        self.config = fetch_config(&mut connection);
-        if self.config.is_none() {
-            eprintln!("WARNING: Could not fetch server CONFIG");
-        }
-        drop(connection);
         if self.options.csv {
             println!("{CSV_HEADER}");
         }
@@ -289,7 +334,7 @@ impl Bench {
         let chosen: Option<Vec<String>> =
             self.options.tests.as_ref().map(|t| t.split(',').map(|t| t.trim().to_lowercase()).collect());
         loop {
-            for (names, title, request) in tests(&data, self.options.random.is_some()) {
+            for (names, title, request) in tests(&data, self.options.random.is_some(), self.options.cluster) {
                 if chosen.as_ref().is_none_or(|chosen| names.iter().any(|n| chosen.iter().any(|c| c == n))) {
                     self.measure(title, request, self.options.size)?;
                 }
@@ -332,13 +377,14 @@ impl Bench {
     }
 
     fn connect(&self, n: usize) -> Result<Vec<Connection>, String> {
-        (0..n).map(|_| load::open(&self.target, &self.prefix)).collect()
+        (0..n).map(|number| load::open(load::target_of(&self.target, &self.primaries, number), &self.prefix)).collect()
     }
 
     fn measure(&self, title: &str, request: Vec<u8>, payload: usize) -> Result<(), String> {
         let options = &self.options;
         let plan = Plan {
             target: self.target.clone(),
+            primaries: self.primaries.clone(),
             prefix: self.prefix.clone(),
             request,
             requests: options.requests,
@@ -349,9 +395,9 @@ impl Bench {
         };
         let shared = Shared { issued: AtomicU64::new(0), finished: AtomicU64::new(0), latency_us: AtomicU64::new(0) };
         let threads = options.threads.max(1);
-        let mut shares: Vec<Vec<Connection>> = (0..threads).map(|_| Vec::new()).collect();
+        let mut shares: Vec<Vec<(usize, Connection)>> = (0..threads).map(|_| Vec::new()).collect();
         for (i, connection) in self.connect(options.clients as usize)?.into_iter().enumerate() {
-            shares[i % threads].push(connection);
+            shares[i % threads].push((i, connection));
         }
         let latencies = Mutex::new(
             Histogram::<u64>::new_with_bounds(10, load::LATENCY_MAX_US, plan.figures).expect("the bounds are in order"),
@@ -423,10 +469,7 @@ impl Bench {
             format!("{payload} bytes payload"),
             format!("keep alive: {}", self.options.keep_alive),
         ];
-        if let Some((save, appendonly)) = &self.config {
-            lines.push(format!("host configuration \"save\": {save}"));
-            lines.push(format!("host configuration \"appendonly\": {appendonly}"));
-        }
+        lines.extend(self.config.iter().cloned());
         lines.push(format!("multi-thread: {}", if self.options.threads > 0 { "yes" } else { "no" }));
         if self.options.threads > 0 {
             lines.push(format!("threads: {}", self.options.threads));

@@ -76,8 +76,7 @@ impl Link {
     /// The node's own line, and those of the nodes that it knows.
     fn listing(&mut self) -> Result<(Line, Vec<Line>)> {
         let text = self.text("CLUSTER NODES")?;
-        let lines: Option<Vec<Line>> = text.lines().filter(|line| !line.is_empty()).map(Line::parse).collect();
-        let split = lines.and_then(|mut lines| {
+        let split = Line::parse_all(&text).and_then(|mut lines| {
             let own = lines.remove(lines.iter().position(|line| line.has_flag("myself"))?);
             lines.retain(|line| !line.has_flag("handshake"));
             Some((own, lines))
