@@ -5,5 +5,6 @@
 pub mod benchmark;
 pub mod cli;
 pub mod data;
+mod jobs;
 mod listing;
 pub mod up;

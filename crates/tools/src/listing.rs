@@ -80,6 +80,10 @@ impl Line {
         text.lines().filter(|line| !line.is_empty()).map(Self::parse).collect()
     }
 
+    pub fn flags(&self) -> impl Iterator<Item = &str> {
+        self.flags.iter().map(String::as_str)
+    }
+
     pub fn has_flag(&self, flag: &str) -> bool {
         self.flags.iter().any(|own| own == flag)
     }

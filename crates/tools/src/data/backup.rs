@@ -10,9 +10,10 @@ use datafiles::disk::RealDisk;
 use datafiles::replay::Counted;
 use persist::check::check_rdb;
 use persist::disk::{Appender, Cursor, Disk};
+use persist::reader::Summary;
 use resp::Value;
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -92,31 +93,41 @@ pub fn main(args: &[String]) -> ExitCode {
         if path.exists() && !options.force {
             return Err(ToolError::Exists(path));
         }
-        let (keys, summary) = write_whole(&path, |file| {
-            let mut connection = connect(&options)?;
-            let (mark, len) = begin_sync(&mut connection).map_err(ToolError::Server)?;
-            let bar = progress_bar(mark.is_none().then_some(len));
-            let mut paced = Paced {
-                file: Appender::new(file.clone(), true),
-                bar,
-                began: Instant::now(),
-                bytes_per_s: options.rate,
-            };
-            copy_snapshot(&mut connection, mark.as_deref(), len, &mut paced).map_err(ToolError::Server)?;
-            drop((paced, connection));
-            let bar = progress_of([&file]);
-            let report =
-                check_rdb(Counted(Cursor::new(file), &|bytes| bar.inc(bytes)), Default::default(), super::now_ms());
-            let summary = report.outcome.expect("the check sets its outcome").map_err(ToolError::Received)?;
-            // A server in that folder loads this name by default. A backup under another name must not cost it its identity.
-            if path.ends_with("dump.rdb") {
-                super::remove_voter_files(persist::disk::parent(&path))?;
-            }
-            Ok((report.keys, summary))
-        })?;
+        let (keys, summary) = download(&path, || connect(&options), options.rate)?;
         let checksum = if summary.checksum.is_some() { "checksum verified" } else { "the server sent no checksum" };
         println!("Saved {keys} keys to {} ({} bytes, {checksum})", path.display(), summary.bytes);
         Ok(true)
+    })
+}
+
+/// Saves the data of a server that `connect` has logged in to. Returns the number of keys, and what the check has found.
+pub(crate) fn download(
+    path: &Path,
+    connect: impl FnOnce() -> Result<Connection, ToolError>,
+    bytes_per_s: Option<u64>,
+) -> Result<(u64, Summary), ToolError> {
+    write_whole(path, |file| {
+        let mut connection = connect()?;
+        // An older server refuses some of these and sends its data anyway. Valkey sends newer types only to a version that reads them.
+        for (option, value) in [("capa", "eof"), ("rdb-only", "1"), ("version", repl::FieldFormat::ANNOUNCED)] {
+            connection
+                .call(&[b"REPLCONF", option.as_bytes(), value.as_bytes()])
+                .map_err(|error| ToolError::Server(reason(&error)))?;
+        }
+        let (mark, len) = begin_sync(&mut connection).map_err(ToolError::Server)?;
+        let bar = progress_bar(mark.is_none().then_some(len));
+        let mut paced = Paced { file: Appender::new(file.clone(), true), bar, began: Instant::now(), bytes_per_s };
+        copy_snapshot(&mut connection, mark.as_deref(), len, &mut paced).map_err(ToolError::Server)?;
+        drop((paced, connection));
+        let bar = progress_of([&file]);
+        let report =
+            check_rdb(Counted(Cursor::new(file), &|bytes| bar.inc(bytes)), Default::default(), super::now_ms());
+        let summary = report.outcome.expect("the check sets its outcome").map_err(ToolError::Received)?;
+        // A server in that folder loads this name by default. A backup under another name must not cost it its identity.
+        if path.ends_with("dump.rdb") {
+            super::remove_voter_files(persist::disk::parent(path))?;
+        }
+        Ok((report.keys, summary))
     })
 }
 
@@ -138,10 +149,6 @@ fn connect(options: &Options) -> Result<Connection, ToolError> {
         {
             return Err(ToolError::Server(format!("AUTH failed: {}", String::from_utf8_lossy(&text))));
         }
-    }
-    // An older server refuses some of these and sends its data anyway. Valkey sends newer types only to a version that reads them.
-    for (option, value) in [("capa", "eof"), ("rdb-only", "1"), ("version", repl::FieldFormat::ANNOUNCED)] {
-        connection.call(&[b"REPLCONF", option.as_bytes(), value.as_bytes()]).map_err(failed)?;
     }
     Ok(connection)
 }

@@ -18,6 +18,12 @@ impl Problems {
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
+
+    /// How many kinds of problems there are.
+    pub fn count(&self) -> usize {
+        usize::from(self.disagrees)
+            + [&self.open, &self.uncovered, &self.shared].iter().filter(|slots| !slots.is_empty()).count()
+    }
 }
 
 pub fn info(group: &mut Group) -> Result {

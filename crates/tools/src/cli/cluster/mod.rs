@@ -1,12 +1,15 @@
 //! `rekindle cli --cluster`: creates, checks and changes a cluster, with the options, texts and exit codes of `redis-cli --cluster`.
 //!
-//! It uses only commands that Redis 7.0 has, so the nodes may be Redis, Valkey or Rekindle. [`node`] talks to one node, and [`group`] to
-//! all of them. Limits: no `import` and no `backup`; slots move key by key.
+//! It needs only commands that Redis 7.0 has, so the nodes may be Redis, Valkey or Rekindle. [`node`] talks to one node, and [`group`] to
+//! all of them.
 
+mod atomic;
+mod backup;
 mod check;
 mod create;
 mod fix;
 mod group;
+mod import;
 mod members;
 mod moving;
 mod node;
@@ -18,7 +21,9 @@ pub use options::ClusterOptions;
 use super::options::Options;
 use crate::listing::Address;
 use group::Group;
-use std::io::Write;
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use std::io::{IsTerminal, Write};
+use std::os::unix::ffi::OsStrExt;
 
 /// What `--cluster help` prints.
 const HELP: &str = "\
@@ -39,6 +44,8 @@ Cluster Manager Commands:
                  --cluster-timeout <milliseconds>
                  --cluster-pipeline <keys>
                  --cluster-replace
+                 --cluster-use-atomic-slot-migration
+                 --cluster-use-classic-slot-migration
   rebalance      host:port
                  --cluster-weight <id1=weight1 ... idN=weightN>
                  --cluster-use-empty-masters
@@ -47,6 +54,8 @@ Cluster Manager Commands:
                  --cluster-timeout <milliseconds>
                  --cluster-pipeline <keys>
                  --cluster-replace
+                 --cluster-use-atomic-slot-migration
+                 --cluster-use-classic-slot-migration
   add-node       new_host:new_port existing_host:existing_port
                  --cluster-slave
                  --cluster-master-id <id>
@@ -55,9 +64,17 @@ Cluster Manager Commands:
                  --cluster-only-masters
                  --cluster-only-replicas
   set-timeout    host:port milliseconds
+  import         host:port
+                 --cluster-from <host:port>
+                 --cluster-from-user <user>
+                 --cluster-from-pass <password>
+                 --cluster-from-askpass
+                 --cluster-copy
+                 --cluster-replace
+  backup         host:port backup_directory
   help
 
-host:port is any working node of the cluster.
+host:port is any working node of the cluster. Slots move atomically where both nodes can, and else key by key.
 
 Cluster Manager Options:
   --cluster-yes  Answer yes, except where fix asks for the owners of slots
@@ -112,14 +129,17 @@ fn dispatch(options: &Options) -> Result {
         ("del-node", [_, id]) => members::del_node(options, &address(&words[..1])?, id),
         ("call", [_, _, ..]) => members::call(&mut load(&words[..1])?, &options.command[1..]),
         ("set-timeout", [_, ms]) => members::set_timeout(options, &address(&words[..1])?, ms),
+        ("import", [_] | [_, _]) => import::import(options, &address(&words)?),
+        ("backup", [_, _]) => {
+            backup::backup(&mut load(&words[..1])?, std::ffi::OsStr::from_bytes(&options.command[1]).as_ref())
+        }
         ("help", _) => {
             print!("{HELP}");
             Ok(())
         }
-        (name @ ("import" | "backup"), _) => Err(complaint(format!("--cluster {name} is not supported"))),
         (
             "create" | "check" | "info" | "fix" | "reshard" | "rebalance" | "add-node" | "del-node" | "call"
-            | "set-timeout",
+            | "set-timeout" | "import" | "backup",
             _,
         ) => Err(complaint("[ERR] Wrong number of arguments for specified --cluster sub command")),
         _ => Err(complaint("Unknown --cluster subcommand")),
@@ -137,6 +157,26 @@ fn address(words: &[String]) -> Result<Address> {
 fn show_progress(text: &str) {
     print!("{text}");
     let _ = std::io::stdout().flush();
+}
+
+/// A bar that takes the place of the lines of progress on a terminal, and is hidden elsewhere. It disappears when it is dropped.
+fn progress_bar(count: u64, unit: &str) -> ProgressBar {
+    if !std::io::stdout().is_terminal() {
+        return ProgressBar::hidden();
+    }
+    let style = ProgressStyle::with_template(&format!("{{wide_bar}} {{pos}}/{{len}} {unit} {{elapsed}} {{msg}}"));
+    ProgressBar::new(count).with_style(style.expect("the template is valid")).with_finish(ProgressFinish::AndClear)
+}
+
+/// The words for `MIGRATE` that let it overwrite keys, if it may, and log in to a node.
+fn migrate_options(options: &Options) -> Vec<&str> {
+    let mut words = Vec::from_iter(options.manager.replaces.then_some("REPLACE"));
+    match (&options.target.user, &options.target.password) {
+        (Some(user), Some(password)) => words.extend(["AUTH2", user, password]),
+        (None, Some(password)) => words.extend(["AUTH", password]),
+        (_, None) => {}
+    }
+    words
 }
 
 /// The line that the operator types. The end of the input ends the subcommand.

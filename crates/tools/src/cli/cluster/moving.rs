@@ -1,13 +1,18 @@
-//! Moving one slot, key by key, while clients use it.
+//! Moving slots while clients use them: atomically where that works, and else one slot after the other, key by key.
 
+use super::atomic::{self, Outcome};
 use super::group::Group;
-use super::{Failure, Result, show_progress};
-use base::slots::Slot;
+use super::options::Method;
+use super::{Failure, Result, migrate_options, progress_bar, show_progress};
+use base::slots::{Slot, SlotSet};
 
-/// Whether the slot and a dot for each key are printed.
+/// What is printed of a slot that moves key by key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Progress {
+    /// A line with a dot for each key.
     Keys,
+    /// One `#`.
+    Mark,
     Silent,
 }
 
@@ -15,6 +20,44 @@ pub enum Progress {
 pub fn set_slot(group: &mut Group, at: usize, slot: Slot, state: &str, about: usize) -> Result {
     let request = format!("CLUSTER SETSLOT {slot} {state} {}", group.nodes[about].own.id);
     group.nodes[at].link.run(&request).map(drop)
+}
+
+/// Moves slots of one primary to another. On a terminal a bar takes the place of `progress`.
+pub fn move_slots(group: &mut Group, slots: &SlotSet, source: usize, target: usize, progress: Progress) -> Result {
+    let (method, bar) = (group.options.manager.method, progress_bar(slots.len() as u64, "slots"));
+    let route = format!("from {} to {}", group.nodes[source].address(), group.nodes[target].address());
+    if method != Method::KeyByKey {
+        match atomic::move_slots(group, slots, source, target, |state| bar.set_message(state.to_owned()))? {
+            Outcome::Moved => {
+                drop(bar);
+                println!("Moved {} slots {route} atomically", slots.len());
+                return Ok(());
+            }
+            Outcome::NotOffered(why) | Outcome::Failed(why) if method == Method::Atomic => {
+                return Err(Failure::Finding(format!("[ERR] Atomic slot migration failed: {why}")));
+            }
+            Outcome::NotOffered(_) => {}
+            // For example, the nodes may lack `masterauth`, while MIGRATE gets the password from this program.
+            Outcome::Failed(why) => {
+                bar.suspend(|| {
+                    println!("[WARNING] The slots move key by key, because their atomic migration failed: {why}")
+                });
+            }
+        }
+    }
+    bar.set_message(route);
+    let progress = if bar.is_hidden() { progress } else { Progress::Silent };
+    for slot in slots.iter() {
+        move_slot(group, slot, source, target, progress)?;
+        bar.inc(1);
+        if progress == Progress::Mark {
+            show_progress("#");
+        }
+    }
+    if progress == Progress::Mark {
+        println!();
+    }
+    Ok(())
 }
 
 pub fn move_slot(group: &mut Group, slot: Slot, source: usize, target: usize, progress: Progress) -> Result {
@@ -42,24 +85,19 @@ pub fn move_slot(group: &mut Group, slot: Slot, source: usize, target: usize, pr
 
 /// Moves the keys of a slot that is open on the source.
 pub fn move_keys(group: &mut Group, slot: Slot, source: usize, target: usize, progress: Progress) -> Result {
-    let (to, options, login) = (group.nodes[target].address().clone(), &group.options.manager, &group.options.target);
+    let (to, options) = (group.nodes[target].address().clone(), group.options);
     let shows = progress == Progress::Keys;
     if shows {
         show_progress(&format!("Moving slot {slot} from {} to {to}: ", group.nodes[source].address()));
     }
-    let (port, timeout) = (to.port.to_string(), options.timeout_ms.to_string());
+    let (port, timeout) = (to.port.to_string(), options.manager.timeout_ms.to_string());
     let moved = group.nodes[source].in_each_database(|link, db| {
         let db = db.to_string();
         let mut head = vec!["MIGRATE", &to.host, &port, "", &db, &timeout];
-        head.extend(options.replaces.then_some("REPLACE"));
-        match (&login.user, &login.password) {
-            (Some(user), Some(password)) => head.extend(["AUTH2", user, password]),
-            (None, Some(password)) => head.extend(["AUTH", password]),
-            (_, None) => {}
-        }
+        head.extend(migrate_options(options));
         head.push("KEYS");
         loop {
-            let keys = link.list(&format!("CLUSTER GETKEYSINSLOT {slot} {}", options.pipeline))?;
+            let keys = link.list(&format!("CLUSTER GETKEYSINSLOT {slot} {}", options.manager.pipeline))?;
             if keys.is_empty() {
                 return Ok(());
             }

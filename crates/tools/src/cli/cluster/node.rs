@@ -20,6 +20,29 @@ pub struct Link {
 }
 
 impl Link {
+    /// Connects, with the password and the encryption of `login`. Replies may take as long as connecting may, because a frozen node
+    /// still accepts connections.
+    pub fn open(options: &Options, login: &Target, address: &Address) -> Result<Self> {
+        let target = Target { host: address.host.clone(), port: address.port, socket: None, ..login.clone() };
+        let connection = Connection::target_with(&target, options.connect_timeout, options.prefer.unwrap_or_default());
+        let mut link = Link { address: address.clone(), connection: connection.map_err(complaint)? };
+        link.connection.set_read_timeout(options.connect_timeout).map_err(|error| link.broken(&error))?;
+        if let Some(password) = &target.password {
+            let words = [Some("AUTH"), target.user.as_deref(), Some(password)];
+            link.call(&words.into_iter().flatten().map(str::as_bytes).collect::<Vec<_>>())?;
+        }
+        Ok(link)
+    }
+
+    /// Lets further replies take any time.
+    pub fn wait_without_limit(&self) -> Result {
+        self.connection.set_read_timeout(None).map_err(|error| self.broken(&error))
+    }
+
+    pub fn into_connection(self) -> Connection {
+        self.connection
+    }
+
     fn broken(&self, error: &std::io::Error) -> Failure {
         complaint(format!("Error: {}: {}", self.address, reason(error)))
     }
@@ -69,7 +92,7 @@ impl Link {
         if let Value::Array(items) = self.run(line)? { Ok(items) } else { Err(self.puzzled_by(line)) }
     }
 
-    fn puzzled_by(&self, request: &str) -> Failure {
+    pub fn puzzled_by(&self, request: &str) -> Failure {
         complaint(format!("Error: {}: the reply to {request} cannot be read", self.address))
     }
 
@@ -96,15 +119,7 @@ pub struct Node {
 impl Node {
     /// Connects and logs in as the options say.
     pub fn open(options: &Options, address: &Address) -> Result<Self> {
-        let target = Target { host: address.host.clone(), port: address.port, socket: None, ..options.target.clone() };
-        let connection = Connection::target_with(&target, options.connect_timeout, options.prefer.unwrap_or_default());
-        let mut link = Link { address: address.clone(), connection: connection.map_err(complaint)? };
-        // A frozen node still accepts connections.
-        link.connection.set_read_timeout(options.connect_timeout).map_err(|error| link.broken(&error))?;
-        if let Some(password) = &target.password {
-            let words = [Some("AUTH"), target.user.as_deref(), Some(password)];
-            link.call(&words.into_iter().flatten().map(str::as_bytes).collect::<Vec<_>>())?;
-        }
+        let mut link = Link::open(options, &options.target, address)?;
         if !link.text("INFO cluster")?.contains("cluster_enabled:1") {
             return Err(Failure::Finding(format!("[ERR] Node {address} is not configured as a cluster node.")));
         }
@@ -113,7 +128,7 @@ impl Node {
         if has_several_databases {
             link.run("SELECT 0")?;
         }
-        link.connection.set_read_timeout(None).map_err(|error| link.broken(&error))?;
+        link.wait_without_limit()?;
         Ok(Self { link, own, others, has_several_databases })
     }
 

@@ -1,5 +1,14 @@
 //! The options that begin with `--cluster`.
 
+/// How `reshard` and `rebalance` move slots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Method {
+    /// Atomically where that works, and else key by key.
+    Either,
+    Atomic,
+    KeyByKey,
+}
+
 /// See the module's description. The arguments of the subcommand are the command of [`crate::cli::options::Options`].
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
@@ -10,6 +19,12 @@ pub struct ClusterOptions {
     pub(super) as_replica: bool,
     pub(super) primary_id: Option<String>,
     pub(super) from: Option<String>,
+    /// The login at the source of an import.
+    pub(super) from_user: Option<String>,
+    pub(super) from_password: Option<String>,
+    pub(super) asks_from_password: bool,
+    pub(super) copies: bool,
+    pub(super) method: Method,
     pub(super) to: Option<String>,
     pub(super) slots: usize,
     pub(super) timeout_ms: u64,
@@ -37,6 +52,11 @@ impl ClusterOptions {
             as_replica: false,
             primary_id: None,
             from: None,
+            from_user: None,
+            from_password: None,
+            asks_from_password: false,
+            copies: false,
+            method: Method::Either,
             to: None,
             slots: 0,
             timeout_ms: 60_000,
@@ -68,6 +88,10 @@ impl ClusterOptions {
             }
             "--cluster-only-masters" | "--cluster-only-primaries" => &mut self.only_primaries,
             "--cluster-only-replicas" => &mut self.only_replicas,
+            "--cluster-copy" => &mut self.copies,
+            "--cluster-from-askpass" => &mut self.asks_from_password,
+            "--cluster-use-atomic-slot-migration" => return self.take_method(Method::Atomic),
+            "--cluster-use-classic-slot-migration" => return self.take_method(Method::KeyByKey),
             "--cluster-weight" => return self.take_weights(rest),
             _ => return self.take_value(option, rest.first()?).map(|()| 1),
         };
@@ -81,6 +105,8 @@ impl ClusterOptions {
             "--cluster-replicas" => self.replicas = value.parse::<u16>().ok()?.into(),
             "--cluster-master-id" | "--cluster-primary-id" => self.primary_id = Some(value.into()),
             "--cluster-from" => self.from = Some(value.into()),
+            "--cluster-from-user" => self.from_user = Some(value.into()),
+            "--cluster-from-pass" => self.from_password = Some(value.into()),
             "--cluster-to" => self.to = Some(value.into()),
             "--cluster-slots" => self.slots = value.parse().ok()?,
             "--cluster-timeout" => self.timeout_ms = value.parse().ok()?,
@@ -89,6 +115,11 @@ impl ClusterOptions {
             _ => return None,
         }
         Some(())
+    }
+
+    /// The two methods exclude each other.
+    fn take_method(&mut self, method: Method) -> Option<usize> {
+        [Method::Either, method].contains(&std::mem::replace(&mut self.method, method)).then_some(0)
     }
 
     fn take_weights(&mut self, rest: &[String]) -> Option<usize> {

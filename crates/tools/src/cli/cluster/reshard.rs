@@ -1,9 +1,9 @@
 //! `reshard` and `rebalance`: which slots move where.
 
 use super::group::Group;
-use super::moving::{Progress, move_slot};
-use super::{Failure, Result, ask, check, complaint, show_progress};
-use base::slots::{SLOTS, Slot};
+use super::moving::{Progress, move_slots};
+use super::{Failure, Result, ask, check, complaint};
+use base::slots::{SLOTS, SlotSet};
 use std::cmp::Reverse;
 
 /// Splits `total` in proportion to the weights. The largest remainders get what rounding leaves.
@@ -44,15 +44,16 @@ pub fn reshard(group: &mut Group) -> Result {
     sources.retain(|at| !slots_of(*at).is_empty());
     sources.sort_by_key(|at| Reverse(slots_of(*at).len()));
     let parts = apportion(count, &sources.iter().map(|at| slots_of(*at).len() as f64).collect::<Vec<_>>());
-    let lowest = |(at, part): (usize, usize)| slots_of(at).iter().take(part).map(move |slot| (slot, at));
-    let plan: Vec<(Slot, usize)> = sources.into_iter().zip(parts).flat_map(lowest).collect();
-    for (slot, source) in &plan {
-        println!("    Moving slot {slot} from {}", group.nodes[*source].own.id);
+    let lowest = |(at, part): (usize, usize)| (slots_of(at).iter().take(part).collect(), at);
+    let plan: Vec<(SlotSet, usize)> =
+        sources.into_iter().zip(parts).filter(|(_, part)| *part > 0).map(lowest).collect();
+    for (slots, source) in &plan {
+        slots.iter().for_each(|slot| println!("    Moving slot {slot} from {}", group.nodes[*source].own.id));
     }
     if !options.has_agreed && ask("Do you want to proceed with the proposed reshard plan (yes/no)? ")? != "yes" {
         return Err(Failure::Quiet);
     }
-    plan.into_iter().try_for_each(|(slot, source)| move_slot(group, slot, source, target, Progress::Keys))?;
+    plan.into_iter().try_for_each(|(slots, source)| move_slots(group, &slots, source, target, Progress::Keys))?;
     // Replicas hear of the moves by gossip, and a check before that would fail.
     group.wait_for_agreement()
 }
@@ -139,13 +140,12 @@ pub fn rebalance(group: &mut Group) -> Result {
             return Err(Failure::Finding("*** Some slots have several owners: try --cluster fix".into()));
         }
         println!("Moving {count} slots from {} to {}", group.nodes[*source].address(), group.nodes[*target].address());
-        for slot in group.nodes[*source].own.slots.clone().iter().take(count as usize) {
-            if !options.simulates {
-                move_slot(group, slot, *source, *target, Progress::Silent)?;
-            }
-            show_progress("#");
+        if options.simulates {
+            println!("{}", "#".repeat(count as usize));
+        } else {
+            let slots = group.nodes[*source].own.slots.iter().take(count as usize).collect();
+            move_slots(group, &slots, *source, *target, Progress::Mark)?;
         }
-        println!();
         (*surplus, *lack) = (*surplus - count, *lack + count);
         surpluses.retain(|(surplus, _)| *surplus != 0);
     }

@@ -1,0 +1,62 @@
+//! `backup`: an RDB file of each primary, and `nodes.json` with the slots of each. Every file has its own moment.
+
+use super::group::Group;
+use super::node::{Link, Node};
+use super::{Failure, Result, check, joined};
+use crate::data::backup::download;
+use base::slots::Slot;
+use std::collections::BTreeMap;
+use std::path::Path;
+
+pub fn backup(group: &mut Group, folder: &Path) -> Result {
+    let failed = |why: String| Failure::Finding(format!("{why}\n[ERR] Failed to back cluster!"));
+    let problems = check::examine(group, true)?.count() + group.unreachable_primaries;
+    std::fs::create_dir_all(folder).map_err(|error| failed(format!("{}: {error}", folder.display())))?;
+    for node in group.nodes.iter().filter(|node| node.own.is_primary()) {
+        let address = node.address();
+        println!(">>> Node {address} -> Saving RDB...");
+        // A node's reply must not lead out of the folder.
+        let name = format!("redis-node-{}-{}-{}.rdb", address.host, address.port, node.own.id).replace('/', "_");
+        let link = Link::open(group.options, &group.options.target, address)?;
+        link.wait_without_limit()?;
+        download(&folder.join(name), || Ok(link.into_connection()), None).map_err(|error| failed(error.to_string()))?;
+    }
+    let path = folder.join("nodes.json");
+    println!("Saving cluster configuration to: {}", path.display());
+    let nodes: Vec<String> = group.nodes.iter().map(|node| json(node, problems)).collect();
+    std::fs::write(&path, format!("[\n{}\n]", nodes.join(",\n")))
+        .map_err(|error| failed(format!("Could not save nodes to: {}: {error}", path.display())))?;
+    if problems > 0 {
+        println!(
+            "*** Cluster seems to have some problems, please be aware of it if you're going to restore this backup."
+        );
+    }
+    println!("[OK] Backup created into: {}", folder.display());
+    Ok(())
+}
+
+/// A node's entry, with the fields that `redis-cli` writes.
+fn json(node: &Node, problems: usize) -> String {
+    let (own, address) = (&node.own, node.address());
+    let slots = joined(own.slots.ranges().map(|range| match range.into_inner() {
+        (first, last) if first == last => format!("[{first}]"),
+        (first, last) => format!("[{first},{last}]"),
+    }));
+    let mut fields = vec![
+        ("name", format!("{:?}", own.id)),
+        ("host", format!("{:?}", address.host)),
+        ("port", address.port.to_string()),
+        ("replicate", own.primary.as_ref().map_or("null".into(), |id| format!("{id:?}"))),
+        ("slots", format!("[{slots}]")),
+        ("slots_count", own.slots.len().to_string()),
+        ("flags", format!("{:?}", joined(own.flags().filter(|flag| *flag != "myself")))),
+        ("current_epoch", own.epoch.to_string()),
+    ];
+    fields.extend((problems > 0).then(|| ("cluster_errors", problems.to_string())));
+    let object = |open: &BTreeMap<Slot, String>| joined(open.iter().map(|(slot, id)| format!("\"{slot}\": {id:?}")));
+    for (name, open) in [("migrating", &own.migrating), ("importing", &own.importing)] {
+        fields.extend((!open.is_empty()).then(|| (name, format!("{{{}}}", object(open)))));
+    }
+    let lines: Vec<String> = fields.iter().map(|(name, value)| format!("    \"{name}\": {value}")).collect();
+    format!("  {{\n{}\n  }}", lines.join(",\n"))
+}

@@ -1,0 +1,82 @@
+//! `import`: a server outside the cluster sends each key of its database 0 to the key's owner, with `MIGRATE`.
+
+use super::group::Group;
+use super::node::Link;
+use super::{Failure, Result, check, complaint, migrate_options, progress_bar, show_progress};
+use crate::cli::options::Options;
+use crate::listing::Address;
+use base::slots::slot_of;
+use client::uri::Target;
+use resp::Value;
+
+pub fn import(options: &Options, entry: &Address) -> Result {
+    let from = options.manager.from.as_deref();
+    let from = from.ok_or(complaint("[ERR] Option '--cluster-from' is required for subcommand 'import'."))?;
+    let from = Address::parse(from).filter(|address| !address.host.is_empty()).ok_or(complaint(
+        "[ERR] Invalid --cluster-from host. You need to pass a valid address (ie. 120.0.0.1:7000).",
+    ))?;
+    println!(">>> Importing data from {from} to cluster {entry}");
+    let mut group = Group::load(options, entry)?;
+    check::require_health(&mut group)?;
+    let mut source = open_source(options, &from)?;
+    let info = client::Info::parse(&source.text("INFO")?);
+    if info.number("cluster_enabled") != 0 {
+        return Err(Failure::Finding("[ERR] The source node should not be a cluster node.".into()));
+    }
+    let count = info.part("db0", "keys").parse().unwrap_or(0);
+    println!("*** Importing {count} keys from DB 0");
+    for db in info.names().filter_map(|name| name.strip_prefix("db")?.parse::<u32>().ok()).filter(|db| *db != 0) {
+        println!("[WARNING] The keys of DB {db} are not imported.");
+    }
+    let (bar, mut cursor) = (progress_bar(count, "keys"), "0".to_owned());
+    loop {
+        let request = format!("SCAN {cursor} COUNT 1000");
+        let [Value::Bulk(next), keys] = &source.list(&request)?[..] else { return Err(source.puzzled_by("SCAN")) };
+        for key in keys.elements().iter().filter_map(Value::as_bytes) {
+            send(&group, &mut source, key, bar.is_hidden())?;
+            bar.inc(1);
+        }
+        cursor = String::from_utf8_lossy(next).into_owned();
+        if cursor == "0" {
+            return Ok(());
+        }
+    }
+}
+
+/// The source has a login of its own, and never gets the cluster's for it.
+fn open_source(options: &Options, address: &Address) -> Result<Link> {
+    let mut password = options.manager.from_password.clone();
+    if options.manager.asks_from_password {
+        let typed = crate::cli::repl::ask_password("Please input import source node password: ");
+        password = Some(typed.map_err(|error| complaint(format!("Error: {error}")))?);
+    }
+    let login = Target { user: options.manager.from_user.clone(), password, ..options.target.clone() };
+    let source = Link::open(options, &login, address)?;
+    source.wait_without_limit()?;
+    Ok(source)
+}
+
+fn send(group: &Group, source: &mut Link, key: &[u8], is_printed: bool) -> Result {
+    let slot = slot_of(key);
+    let owner = group.nodes.iter().find(|node| node.own.slots.contains(slot));
+    let to = owner.ok_or_else(|| Failure::Finding(format!("[ERR] Slot {slot} has no owner.")))?.address();
+    let name = String::from_utf8_lossy(key);
+    if is_printed {
+        show_progress(&format!("Migrating {name} to {to}: "));
+    }
+    let (port, timeout) = (to.port.to_string(), group.options.manager.timeout_ms.to_string());
+    let mut words = vec!["MIGRATE", &to.host, &port, "", "0", &timeout];
+    words.extend(group.options.manager.copies.then_some("COPY"));
+    words.extend(migrate_options(group.options));
+    match source.call(&words.into_iter().map(str::as_bytes).chain([&b"KEYS"[..], key]).collect::<Vec<_>>()) {
+        Err(Failure::Refused { by, error }) => {
+            let head = if is_printed { String::new() } else { format!("Migrating {name} to {to}: ") };
+            return Err(Failure::Finding(format!("{head}Source {by} replied with error:\n{error}")));
+        }
+        reply => reply?,
+    };
+    if is_printed {
+        println!("OK");
+    }
+    Ok(())
+}
