@@ -100,7 +100,12 @@ fn grow_and_shrink(product: Product) {
     wait_until(PATIENCE, || new.text(&["CLUSTER", "INFO"]).contains("cluster_state:ok"));
 
     let answers = format!("2\n{}\n{}\ndone\nyes\n", id(&new), id(first));
-    expect(&format!("--cluster reshard {entry}"), &answers, true, &format!("{}: {}\n", address(&new), ".".repeat(25)));
+    expect(
+        &format!("--cluster reshard {entry} --cluster-use-classic-slot-migration"),
+        &answers,
+        true,
+        &format!("{}: {}\n", address(&new), ".".repeat(25)),
+    );
     assert_eq!((keys_in(first, "0"), keys_in(&new, "0")), (0, 25));
     assert_healthy(first);
     expect(
@@ -219,7 +224,7 @@ fn wrong_requests_end_with_status_one_and_say_why() {
     let alone = crate::support::ours(&["--requirepass", PASSWORD]);
     for (line, text) in [
         (format!("--cluster check {}", address(&alone)), "is not configured as a cluster node"),
-        (format!("--cluster import {}", address(&alone)), "not supported"),
+        (format!("--cluster import {}", address(&alone)), "'--cluster-from' is required"),
         (format!("--cluster set-timeout {} 99", address(&alone)), "less than 100"),
         ("--cluster check".into(), "Wrong number of arguments"),
         ("--cluster check nonsense".into(), "Invalid arguments"),

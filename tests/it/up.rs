@@ -16,7 +16,7 @@ pub fn up(first: u16, options: &[&str]) -> Command {
 }
 
 /// `rekindle up`, or what runs it: told to stop at the end of the test, however that comes, so that it stops all others.
-struct Running(Child);
+pub struct Running(pub Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
@@ -28,7 +28,7 @@ impl Drop for Running {
 }
 
 /// Runs a line of the shell in a terminal, whose keys come from a pipe; what it shows is in the file `screen`.
-fn in_terminal(line: &str, folder: &Folder) -> Running {
+pub fn in_terminal(line: &str, folder: &Folder) -> Running {
     let mut command = Command::new("script");
     command.args(["-q", "-f", "-c", line]).arg(folder.file("screen")).env("TERM", "xterm");
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());

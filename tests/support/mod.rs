@@ -13,7 +13,7 @@ pub mod shell;
 pub mod system;
 
 pub use client::Client;
-pub use ports::{BUS_OFFSET, free_node_port, free_port, free_range};
+pub use ports::{BUS_OFFSET, free_node_port, free_node_range, free_port, free_range};
 use resp::Value;
 use std::collections::BTreeMap;
 use std::os::unix::process::CommandExt;

@@ -52,10 +52,17 @@ pub fn free_range(count: u16) -> u16 {
 
 /// A port for a node of a cluster: no other test uses it, or the port of its bus, which is 10,000 higher.
 pub fn free_node_port() -> u16 {
+    free_node_range(1)
+}
+
+/// The first of so many ports in a row, each as [`free_node_port`] gives it.
+pub fn free_node_range(count: u16) -> u16 {
+    assert!(count <= BLOCK);
+    let is_free = |port| has_no_listener(port) && has_no_listener(port + BUS_OFFSET);
     let mut reserved = FOR_NODES.lock().unwrap();
     loop {
-        match reserved.unused.next() {
-            Some(port) if has_no_listener(port) && has_no_listener(port + BUS_OFFSET) => return port,
+        match reserved.unused.nth(usize::from(count - 1)).map(|last| last + 1 - count) {
+            Some(first) if (first..first + count).all(is_free) => return first,
             Some(_) => {}
             None => {
                 let mut blocks = (reserved.unused.end..PORTS.end - BUS_OFFSET).step_by(BLOCK.into());

@@ -40,8 +40,11 @@ mod failover;
 mod file;
 mod moves;
 mod nodes;
+mod own_tools;
 mod serving;
 mod tools;
 mod traffic;
+mod up;
 
-pub use nodes::node;
+pub use nodes::{Nodes, node, ok};
+pub use own_tools::{expect, reshard};

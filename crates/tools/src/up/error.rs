@@ -16,8 +16,8 @@ pub enum Error {
     SentinelPortsTooHigh,
     /// The voters can't detect a failure that fast.
     DownAfterTooShort,
-    /// The folder belongs to an earlier run that differed in `--quorum`.
-    OtherMode { path: PathBuf, had_quorum: bool },
+    /// The folder belongs to an earlier run that differed in this option.
+    OtherMode { path: PathBuf, option: &'static str, had_it: bool },
     /// Listening on a port failed, for example because it is in use.
     Port { port: u16, option: &'static str, error: io::Error },
     /// The folder belongs to an earlier run that used other ports.
@@ -68,11 +68,11 @@ impl fmt::Display for Error {
             Self::DownAfterTooShort => {
                 write!(f, "with --quorum, --down-after must be at least {}", super::FAILOVER_AFTER_MIN)
             }
-            Self::OtherMode { path, had_quorum } => {
-                let with = if *had_quorum { "with" } else { "without" };
+            Self::OtherMode { path, option, had_it } => {
+                let with = if *had_it { "with" } else { "without" };
                 write!(
                     f,
-                    "the folder {} is from a run {with} --quorum: choose another folder with --dir",
+                    "the folder {} is from a run {with} {option}: choose another folder with --dir",
                     path.display()
                 )
             }

@@ -90,7 +90,7 @@ impl Feed {
         self.push(Source::Report, text);
     }
 
-    /// The sentinel on the port `by` has published an event.
+    /// The sentinel, or the node of a cluster, on the port `by` has reported an event.
     pub fn hear(&mut self, now: Duration, by: u16, sentence: String, importance: Importance) {
         for line in self.lines.iter_mut().rev().filter(|line| line.text == sentence) {
             if let Source::Sentinels { ports, at, .. } = &mut line.source

@@ -1,5 +1,5 @@
 //! `rekindle up`: one primary, its replicas and three sentinels on this machine, shown live, stopped together.
-//! With `--quorum` there are three voters instead, which talk to each other through `relay.rs`.
+//! With `--quorum` there are three voters instead, which talk to each other through `relay.rs`. `cluster/` has `--cluster`.
 //!
 //! Servers and sentinels are ordinary processes of this program. Threads poll and subscribe to them, and send
 //! timestamped events to one state. The state decides the actions, and the screen is drawn from it:
@@ -14,6 +14,7 @@
 //! ```
 
 mod certificates;
+mod cluster;
 mod error;
 mod failover;
 mod feed;
@@ -78,10 +79,13 @@ pub struct Options {
     /// Start three voters with a commit quorum and no sentinels. They use six ports, from the first primary's on.
     #[arg(long, conflicts_with_all = ["replicas", "sentinels", "sentinel_port"])]
     quorum: bool,
+    /// Start a cluster of three primaries with a replica each. It uses twelve ports from --port on, and the twelve that are 10000 higher.
+    #[arg(long, conflicts_with_all = ["replicas", "sentinels", "sentinel_port", "quorum", "cut_after", "verbose"])]
+    cluster: bool,
     /// Begin with a load, and after this many seconds cut the primary off from the other voters, but not from its clients.
     #[arg(long, value_name = "SECONDS", requires = "quorum")]
     cut_after: Option<u64>,
-    /// How long the primary does not answer before the sentinels, or the voters, take it for dead.
+    /// How long the primary does not answer before the sentinels, the voters or the cluster's nodes take it for dead.
     #[arg(long, value_name = "MILLISECONDS", default_value_t = 1000)]
     down_after: u64,
     /// The folder for data and logs, one folder in it for each process. Without it a temporary one is used and removed.
@@ -108,6 +112,11 @@ impl Options {
     /// The processes to start, and their ports.
     fn planned(&self) -> Result<Vec<(Service, u16)>, Error> {
         let range = |first: u16, n: u16| first.checked_add(n).map(|end| first..end);
+        if self.cluster {
+            range(self.port, cluster::BUS_OFFSET + 2 * cluster::NODES)
+                .ok_or(Error::PortsTooHigh { option: "--port" })?;
+            return Ok((self.port..self.port + cluster::NODES).map(|port| (Service::Server, port)).collect());
+        }
         if self.quorum {
             range(self.port, 2 * VOTERS).ok_or(Error::PortsTooHigh { option: "--port" })?;
             if self.down_after < FAILOVER_AFTER_MIN {
@@ -132,6 +141,11 @@ impl Options {
     /// How many sentinels must agree that the primary is dead.
     fn sentinel_quorum(&self) -> u16 {
         self.sentinels / 2 + 1
+    }
+
+    /// Whether a signal or `--seconds` ends the program.
+    fn is_over(&self, stop: &AtomicBool, now: Duration) -> bool {
+        stop.load(Ordering::Relaxed) || self.seconds.is_some_and(|seconds| now.as_secs() >= seconds)
     }
 
     fn begins_with_load(&self) -> bool {
@@ -181,12 +195,16 @@ fn run(options: &Options) -> Result<(), Error> {
         signal_hook::flag::register(signal, stop.clone()).map_err(Error::Signals)?;
     }
     let mut nodes = Vec::new();
-    let mut state = State::new(&planned, options.load.unwrap_or(LOAD_RATE), options.begins_with_load());
-    state.feed.shows_details = options.verbose;
-    state.has_quorum = options.quorum;
-    state.cut_at = options.cut_after.map(Duration::from_secs);
-    let result = run_all(options, &planned, &base, &scratch, &mut nodes, &mut state, &stop);
-    nodes::stop_all(&mut nodes, state.primary());
+    let (result, primary) = if options.cluster {
+        (cluster::run(options, &planned, &base, &scratch, &mut nodes, &stop), None)
+    } else {
+        let mut state = State::new(&planned, options.load.unwrap_or(LOAD_RATE), options.begins_with_load());
+        state.feed.shows_details = options.verbose;
+        state.has_quorum = options.quorum;
+        state.cut_at = options.cut_after.map(Duration::from_secs);
+        (run_all(options, &planned, &base, &scratch, &mut nodes, &mut state, &stop), state.primary())
+    };
+    nodes::stop_all(&mut nodes, primary);
     let _ = fs::remove_dir_all(&scratch);
     result
 }
@@ -200,7 +218,7 @@ fn run_all(
     state: &mut State,
     stop: &AtomicBool,
 ) -> Result<(), Error> {
-    let relays = options.quorum.then(|| Relays::start(options.port)).transpose()?;
+    let relays = options.quorum.then(|| Relays::start(VOTERS, &[options.port])).transpose()?;
     nodes::prepare(options, planned, base)?;
     let certificates = if options.tls { Some(Certificates::in_folder(base)?) } else { None };
     nodes::start_all(planned, base, scratch, certificates.as_ref(), nodes)?;
@@ -224,10 +242,8 @@ fn watch(
     let start = Instant::now();
     let rate = options.load.unwrap_or(LOAD_RATE);
     let events = threads::start(nodes, start, rate, &shared, on_terminal)?;
-    let is_over =
-        |now: Duration| stop.load(Ordering::Relaxed) || options.seconds.is_some_and(|seconds| now.as_secs() >= seconds);
     let mut result = Ok(true);
-    while matches!(result, Ok(true)) && !is_over(start.elapsed()) {
+    while matches!(result, Ok(true)) && !options.is_over(stop, start.elapsed()) {
         for (node, process) in nodes.iter_mut().enumerate() {
             if state.nodes[node].condition != Condition::Ended && process.has_ended() {
                 state.apply(start.elapsed(), Event::Ended { node });
@@ -284,9 +300,9 @@ impl Display {
 
     fn show(&mut self, state: &mut State, now: Duration) -> Result<(), Error> {
         match self {
-            Self::Screen(screen) => screen.draw(state, now),
+            Self::Screen(screen) => screen.draw(now, |frame, folder| view::draw(frame, state, folder, now)),
             Self::Plain { next } => {
-                plain::print_events(state)?;
+                plain::print_events(&mut state.feed)?;
                 if now < *next {
                     return Ok(());
                 }
@@ -367,12 +383,13 @@ impl Screen {
         Ok(Self { terminal, folder: base.display().to_string(), drawn: None })
     }
 
-    fn draw(&mut self, state: &State, now: Duration) -> Result<(), Error> {
+    /// `paint` is told the folder.
+    fn draw(&mut self, now: Duration, paint: impl FnOnce(&mut ratatui::Frame, &str)) -> Result<(), Error> {
         if self.drawn.is_some_and(|at| now < at + DRAW_PERIOD) {
             return Ok(());
         }
         self.drawn = Some(now);
-        let drawn = self.terminal.draw(|frame| view::draw(frame, state, &self.folder, now));
+        let drawn = self.terminal.draw(|frame| paint(frame, &self.folder));
         drawn.map(drop).map_err(Error::Terminal)
     }
 

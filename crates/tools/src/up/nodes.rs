@@ -13,8 +13,7 @@
 
 use super::certificates::Certificates;
 use super::error::Error;
-use super::relay;
-use super::{NAME, Options};
+use super::{NAME, Options, cluster, relay};
 use client::Connection;
 use client::uri::Target;
 use rustix::process::{Pid, Signal, kill_process};
@@ -96,9 +95,13 @@ impl Endpoint {
 /// Writes the files of all processes. The state of an earlier run is kept, because roles may have changed.
 pub fn prepare(options: &Options, planned: &[(Service, u16)], base: &Path) -> Result<(), Error> {
     if let Ok(earlier) = fs::read_to_string(base.join(options.port.to_string()).join("conf")) {
-        let had_quorum = earlier.lines().any(|line| line.starts_with(FAILOVER_AFTER));
-        if had_quorum != options.quorum {
-            return Err(Error::OtherMode { path: base.to_owned(), had_quorum });
+        for (option, mark, has_it) in
+            [("--quorum", FAILOVER_AFTER, options.quorum), ("--cluster", cluster::ENABLED, options.cluster)]
+        {
+            let had_it = earlier.lines().any(|line| line.starts_with(mark));
+            if had_it != has_it {
+                return Err(Error::OtherMode { path: base.to_owned(), option, had_it });
+            }
         }
     }
     check_earlier(planned, base)?;
@@ -109,6 +112,7 @@ pub fn prepare(options: &Options, planned: &[(Service, u16)], base: &Path) -> Re
             fs::create_dir_all(&folder)?;
             let text = match (fs::read_to_string(&file), service) {
                 (Ok(old), Service::Server) if options.quorum => with_setting(&old, FAILOVER_AFTER, options.down_after),
+                (Ok(old), Service::Server) if options.cluster => with_cluster_settings(old, options, *port),
                 (Ok(_), Service::Server) => return Ok(()),
                 (Ok(old), Service::Sentinel) => with_down_after(&old, options.down_after),
                 (Err(error), _) if error.kind() == io::ErrorKind::NotFound => {
@@ -151,8 +155,14 @@ fn with_down_after(file: &str, down_after_ms: u64) -> String {
     with_setting(file, &format!("sentinel down-after-milliseconds {NAME} "), down_after_ms)
 }
 
+fn with_cluster_settings(file: String, options: &Options, port: u16) -> String {
+    cluster::settings(options, port)
+        .iter()
+        .fold(file, |file, (name, value)| with_setting(&file, &format!("{name} "), value))
+}
+
 /// A file in which the line that begins with `setting` has this value.
-fn with_setting(file: &str, setting: &str, value: u64) -> String {
+fn with_setting(file: &str, setting: &str, value: impl std::fmt::Display) -> String {
     let others = file.lines().filter(|line| !line.starts_with(setting));
     others.map(|line| format!("{line}\n")).collect::<String>() + &format!("{setting}{value}\n")
 }
@@ -192,6 +202,10 @@ fn configuration(options: &Options, service: Service, port: u16, folder: &Path) 
     let (dir, log) = (quoted(folder), quoted(&folder.join("log")));
     let mut text = format!("port {port}\nbind 127.0.0.1\ndir {dir}\nlogfile {log}\n");
     match service {
+        Service::Server if options.cluster => {
+            text += &format!("repl-diskless-sync-delay 0\n{}\n", cluster::ENABLED);
+            text = with_cluster_settings(text, options, port);
+        }
         Service::Server => {
             text += "repl-diskless-sync-delay 0\n";
             let announced = |port: u16| if options.quorum { relay::port_for(port) } else { port };

@@ -1,6 +1,7 @@
 //! Plain lines, for a pipe or a log: `name=value` pairs for each process once a second, and what happens when it happens.
 
 use super::error::Error;
+use super::feed::Feed;
 use super::nodes::Service;
 use super::state::{Seen, State};
 use std::io::{self, Write};
@@ -15,8 +16,8 @@ pub fn print(line: &str) -> Result<(), Error> {
 }
 
 /// Prints what has happened since the last call.
-pub fn print_events(state: &mut State) -> Result<(), Error> {
-    for line in state.feed.take() {
+pub fn print_events(feed: &mut Feed) -> Result<(), Error> {
+    for line in feed.take() {
         let word = if line.is_report() { "failover" } else { "event" };
         print(&format!("{word} {}", line.shown(true)))?;
     }

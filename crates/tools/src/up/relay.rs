@@ -1,4 +1,4 @@
-//! The network between the voters of `--quorum`, which can be cut without root while clients still reach every server.
+//! The network between the voters of `--quorum` or the nodes of `--cluster`, which can be cut without root while clients still reach every server.
 //!
 //! ```text
 //!   client ─────────────────────────────────► 127.0.0.1:6379   server 0
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The number of servers.
+/// The number of servers with `--quorum`.
 pub const VOTERS: u16 = 3;
 /// How often a connection that has lost bytes checks whether the cut has ended.
 const HEAL_PERIOD: Duration = Duration::from_millis(50);
@@ -24,21 +24,21 @@ pub fn source(server: usize) -> IpAddr {
     Ipv4Addr::new(127, 0, 0, 2 + server as u8).into()
 }
 
-/// The port of the relay for the server on this port. The relays' ports follow the servers'.
+/// The port of the relay for the voter on this port. The relays' ports follow the servers'.
 pub fn port_for(server_port: u16) -> u16 {
     server_port + VOTERS
 }
 
 /// Which servers are cut off. The relays' threads end with the program.
-#[derive(Debug, Clone, Default)]
-pub struct Relays(Arc<[AtomicBool; VOTERS as usize]>);
+#[derive(Debug, Clone)]
+pub struct Relays(Arc<[AtomicBool]>);
 
 impl Relays {
-    /// Starts the relays for the servers on the ports from `first` on.
-    pub fn start(first: u16) -> Result<Self, Error> {
-        let relays = Self::default();
-        for (server, target) in (first..first + VOTERS).enumerate() {
-            let port = port_for(target);
+    /// Starts the relays for `count` servers, which listen on the ports from each of `firsts` on.
+    pub fn start(count: u16, firsts: &[u16]) -> Result<Self, Error> {
+        let relays = Self((0..count).map(|_| AtomicBool::new(false)).collect());
+        for (server, target) in firsts.iter().flat_map(|first| (*first..first + count).enumerate()) {
+            let port = target + count;
             let listener = TcpListener::bind(("127.0.0.1", port)).map_err(|error| Error::Port {
                 port,
                 option: "--port",

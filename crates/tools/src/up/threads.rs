@@ -17,7 +17,7 @@ use super::nodes::{Endpoint, Node, Service};
 use super::state::{BEAT_PERIOD, Event};
 use client::Connection;
 use client::Info;
-use ratatui::crossterm::event::{self, Event as TerminalEvent};
+use ratatui::crossterm::event::{self, Event as TerminalEvent, KeyEvent};
 use resp::Value;
 use std::io;
 use std::panic::AssertUnwindSafe;
@@ -37,25 +37,57 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The channel of the heartbeats.
 const CHANNEL: &[u8] = b"rekindle:up:heartbeat";
 
-/// The threads' channel. Events sent after the receiver is gone are dropped, because the program is ending.
-#[derive(Debug, Clone)]
-pub struct Sender(mpsc::Sender<Event>);
+/// The events that a run has in every mode.
+#[derive(Debug)]
+pub enum Notice {
+    Key(KeyEvent),
+    /// The size of the terminal has changed.
+    Redraw,
+    ThreadFailed {
+        what: String,
+    },
+}
 
-impl Sender {
+impl From<Notice> for Event {
+    fn from(notice: Notice) -> Self {
+        match notice {
+            Notice::Key(key) => Self::Key(key),
+            Notice::Redraw => Self::Redraw,
+            Notice::ThreadFailed { what } => Self::ThreadFailed { what },
+        }
+    }
+}
+
+/// The threads' channel. Events sent after the receiver is gone are dropped, because the program is ending.
+#[derive(Debug)]
+pub struct Sender<E = Event>(mpsc::Sender<E>);
+
+impl<E> Clone for Sender<E> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<E: From<Notice> + Send + 'static> Sender<E> {
+    pub fn channel() -> (Self, mpsc::Receiver<E>) {
+        let (sender, receiver) = mpsc::channel();
+        (Self(sender), receiver)
+    }
+
     /// Sends an event.
-    pub fn send(&self, event: Event) {
+    pub fn send(&self, event: E) {
         let _ = self.0.send(event);
     }
 
-    /// Starts a thread; `what` says what it does. A panic is sent as [`Event::ThreadFailed`].
-    fn spawn(&self, what: String, run: impl FnOnce(&Sender) + Send + 'static) -> Result<(), Error> {
+    /// Starts a thread; `what` says what it does. A panic is sent as [`Notice::ThreadFailed`].
+    pub fn spawn(&self, what: String, run: impl FnOnce(&Self) + Send + 'static) -> Result<(), Error> {
         let sender = self.clone();
         let thread = what.clone();
         std::thread::Builder::new()
             .name("rk-up".into())
             .spawn(move || {
                 if std::panic::catch_unwind(AssertUnwindSafe(|| run(&sender))).is_err() {
-                    sender.send(Event::ThreadFailed { what });
+                    sender.send(Notice::ThreadFailed { what }.into());
                 }
             })
             .map(drop)
@@ -71,8 +103,7 @@ pub fn start(
     shared: &Arc<Shared>,
     with_keys: bool,
 ) -> Result<mpsc::Receiver<Event>, Error> {
-    let (sender, receiver) = mpsc::channel();
-    let sender = Sender(sender);
+    let (sender, receiver) = Sender::channel();
     let period = if shared.relays.is_some() { VOTER_ASK_PERIOD } else { ASK_PERIOD };
     let mut servers = Vec::new();
     let mut sentinels = Vec::new();
@@ -111,7 +142,7 @@ pub fn start(
     let shared = shared.clone();
     sender.spawn("writes the load".into(), move |events| load::run(rate, &sentinels, &shared, events))?;
     if with_keys {
-        sender.spawn("reads the keys".into(), read_keys)?;
+        start_keys(&sender)?;
     }
     Ok(receiver)
 }
@@ -185,13 +216,15 @@ fn publish(servers: &[(u16, Endpoint)], start: Instant, shared: &Shared, events:
     }
 }
 
-/// Reads key presses. A read from a closed terminal may never return.
-fn read_keys(events: &Sender) {
-    while let Ok(event) = event::read() {
-        if let TerminalEvent::Key(key) = event {
-            events.send(Event::Key(key));
-        } else if let TerminalEvent::Resize(..) = event {
-            events.send(Event::Redraw);
+/// Starts the thread that reads key presses. A read from a closed terminal may never return.
+pub fn start_keys<E: From<Notice> + Send + 'static>(sender: &Sender<E>) -> Result<(), Error> {
+    sender.spawn("reads the keys".into(), |events| {
+        while let Ok(event) = event::read() {
+            if let TerminalEvent::Key(key) = event {
+                events.send(Notice::Key(key).into());
+            } else if let TerminalEvent::Resize(..) = event {
+                events.send(Notice::Redraw.into());
+            }
         }
-    }
+    })
 }

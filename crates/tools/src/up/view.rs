@@ -14,6 +14,7 @@
 //! Where there is room sentinels have a line each, and servers more columns. Limits: with fewer than [`WIDTH_MIN`] columns or [`HEIGHT_MIN`]
 //! lines it says so instead.
 
+use super::feed::Feed;
 use super::nodes::Service;
 use super::state::{Condition, Seen, State};
 use ratatui::Frame;
@@ -99,7 +100,7 @@ pub fn draw(frame: &mut Frame, state: &State, folder: &str, now: Duration) {
         frame.render_widget(Clear, room);
         frame.render_widget(Paragraph::new(text), room);
     } else {
-        draw_feed(frame, state, feed);
+        draw_feed(frame, &state.feed, state.scrolled, feed);
     }
     let keys = state.message(now).map_or(keys, |text| wrapped(text, area.width));
     frame.render_widget(Paragraph::new(keys).style(Style::new().fg(Color::Cyan)), bottom);
@@ -265,9 +266,10 @@ fn draw_voters(frame: &mut Frame, state: &State, area: Rect) {
     frame.render_widget(Paragraph::new(state.nodes.iter().map(line).collect::<Vec<_>>()), area);
 }
 
-fn draw_feed(frame: &mut Frame, state: &State, area: Rect) {
-    let feed = state.feed.lines();
-    let end = feed.len().saturating_sub(state.scrolled);
+/// The latest events but the `scrolled` last ones.
+pub fn draw_feed(frame: &mut Frame, feed: &Feed, scrolled: usize, area: Rect) {
+    let feed = feed.lines();
+    let end = feed.len().saturating_sub(scrolled);
     // The last report has a line of its own above.
     let last = feed.iter().rposition(|line| line.is_report());
     let (mut lines, mut bottom) = (Vec::new(), 0);
@@ -285,7 +287,7 @@ fn draw_feed(frame: &mut Frame, state: &State, area: Rect) {
 }
 
 /// The text in lines of at most `width` characters, broken between words; the second line and those after it are indented.
-fn wrapped(text: &str, width: u16) -> Vec<Line<'static>> {
+pub fn wrapped(text: &str, width: u16) -> Vec<Line<'static>> {
     let width = usize::from(width).max(1);
     let mut lines = Vec::new();
     let mut line = String::new();
