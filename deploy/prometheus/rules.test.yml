@@ -263,3 +263,90 @@ tests:
       - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{alertname="RekindleSlowCommits",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'redis_cluster_state{group="healthy",instance="healthy"}', values: 1x19 0 1x20}
+      - {series: 'redis_cluster_state{group="sick",instance="sick"}', values: 0x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleClusterDown",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'redis_cluster_slots_ok{group="healthy",instance="healthy"}', values: 16384x18 10923x1 16384x20}
+      - {series: 'redis_cluster_slots_ok{group="sick",instance="sick"}', values: 10923x40}
+      - {series: 'redis_cluster_state{group="healthy",instance="healthy"}', values: 1x40}
+      - {series: 'redis_cluster_state{group="sick",instance="sick"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleClusterSlotsUnserved",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'redis_connected_slaves{group="healthy",instance="healthy"}', values: 0x40}
+      - {series: 'redis_connected_slaves{group="sick",instance="sick"}', values: 0x40}
+      - {series: 'redis_cluster_enabled{group="healthy",instance="healthy"}', values: 1x40}
+      - {series: 'redis_cluster_enabled{group="sick",instance="sick"}', values: 1x40}
+      - {series: 'redis_instance_info{group="healthy",instance="healthy",role="slave"}', values: 1x40}
+      - {series: 'redis_instance_info{group="sick",instance="sick",role="master"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleClusterShardWithoutReplica",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'redis_cluster_known_nodes{group="healthy",instance="a"}', values: 6x15 7x25}
+      - {series: 'redis_cluster_known_nodes{group="healthy",instance="b"}', values: 6x21 7x19}
+      - {series: 'redis_cluster_known_nodes{group="sick",instance="c"}', values: 6x40}
+      - {series: 'redis_cluster_known_nodes{group="sick",instance="d"}', values: 7x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleClusterViewsDiffer",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_cluster_config_failed_saves_total{group="healthy",instance="healthy"}', values: 3x40}
+      - {series: 'rekindle_cluster_config_failed_saves_total{group="sick",instance="sick"}', values: 0+1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleClusterConfigSaveFails",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_cluster_bus_refused_packets_total{group="healthy",instance="healthy"}', values: 3x40}
+      - {series: 'rekindle_cluster_bus_refused_packets_total{group="sick",instance="sick"}', values: 0+1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleClusterBusRefusesPackets",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_cluster_bus_dropped_messages_total{group="healthy",instance="healthy"}', values: 3x40}
+      - {series: 'rekindle_cluster_bus_dropped_messages_total{group="sick",instance="sick"}', values: 0+1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleClusterBusDropsMessages",group="sick"}', value: 1}]
+
+  # Only a cluster may have several primaries.
+  - interval: 1m
+    input_series:
+      - {series: 'redis_instance_info{group="healthy",instance="a",job="rekindle",role="master"}', values: 1x40}
+      - {series: 'redis_cluster_enabled{group="healthy",instance="a",job="rekindle"}', values: 1x40}
+      - {series: 'redis_instance_info{group="healthy",instance="b",job="rekindle",role="master"}', values: 1x40}
+      - {series: 'redis_cluster_enabled{group="healthy",instance="b",job="rekindle"}', values: 1x40}
+      - {series: 'redis_instance_info{group="sick",instance="c",job="rekindle",role="master"}', values: 1x40}
+      - {series: 'redis_cluster_enabled{group="sick",instance="c",job="rekindle"}', values: 0x40}
+      - {series: 'redis_instance_info{group="sick",instance="d",job="rekindle",role="master"}', values: 1x40}
+      - {series: 'redis_cluster_enabled{group="sick",instance="d",job="rekindle"}', values: 0x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleSeveralPrimaries",group="sick"}', value: 1}]

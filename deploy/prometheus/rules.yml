@@ -1,5 +1,6 @@
 # Alerts for Rekindle's servers and sentinels; `promtool test rules rules.test.yml` tests them.
 # They expect jobs whose names start with "rekindle". With several primaries, give the targets of each the label `group`.
+# All nodes of a cluster are one group.
 groups:
   - name: rekindle
     rules:
@@ -33,7 +34,7 @@ groups:
           description: Check the sentinels, or promote a replica with REPLICAOF NO ONE.
 
       - alert: RekindleSeveralPrimaries
-        expr: count by (group) (redis_instance_info{job=~"rekindle.*",role="master"}) > 1
+        expr: count by (group) (redis_instance_info{job=~"rekindle.*",role="master"} unless on (job, instance) redis_cluster_enabled == 1) > 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -208,3 +209,56 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has seen a fail-over"
           description: The old primary's log tells why it was unavailable.
+
+      - alert: RekindleClusterDown
+        expr: redis_cluster_state == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} holds its cluster to be down"
+          description: A slot has no working owner, or this node reaches no majority of the primaries. CLUSTER NODES tells which.
+
+      - alert: RekindleClusterSlotsUnserved
+        expr: redis_cluster_slots_ok < 16384 unless on (job, instance) redis_cluster_state == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} knows of slots that no working node serves"
+          description: With cluster-require-full-coverage no, the other slots are still served. Run rekindle cli --cluster check.
+
+      - alert: RekindleClusterShardWithoutReplica
+        expr: redis_connected_slaves == 0 and on (job, instance) redis_instance_info{role="master"} and on (job, instance) redis_cluster_enabled == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is a primary of a cluster and has no replica"
+          description: Nobody can take over its slots. Add a replica with rekindle cli --cluster add-node.
+
+      - alert: RekindleClusterViewsDiffer
+        expr: max by (group) (redis_cluster_known_nodes) != min by (group) (redis_cluster_known_nodes)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The nodes of the cluster {{ $labels.group }} know different numbers of nodes"
+          description: A node has not joined, or only some nodes have forgotten one. Compare their CLUSTER NODES.
+
+      - alert: RekindleClusterConfigSaveFails
+        expr: increase(rekindle_cluster_config_failed_saves_total[10m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot save nodes.conf and does not vote"
+          description: Its log has the error. Check the disk.
+
+      - alert: RekindleClusterBusRefusesPackets
+        expr: increase(rekindle_cluster_bus_refused_packets_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} gets malformed packets on its cluster bus"
+          description: Its log names the peer and the cause. Keep the bus on a private network.
+
+      - alert: RekindleClusterBusDropsMessages
+        expr: increase(rekindle_cluster_bus_dropped_messages_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} drops Pub/Sub messages for another node"
+          description: CLUSTER LINKS shows the full link. SPUBLISH sends a message to one shard only.

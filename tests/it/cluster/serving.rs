@@ -126,3 +126,14 @@ fn one_node_changes_its_slots_in_a_transaction_and_reports_its_state() {
     client.send(&["CLUSTER", "SLOTS"]);
     assert!(client.reply_bytes().ends_with(b"%0\r\n"));
 }
+
+#[test]
+fn a_node_has_the_series_that_the_alerts_for_clusters_use() {
+    let port = crate::support::free_port();
+    let _node = super::nodes::start(Product::Ours, &["--admin-port", &port.to_string()]);
+    let metrics = crate::it::monitoring::get(port, "/metrics").1;
+    let rules = crate::support::session::document("deploy/prometheus/rules.yml");
+    let words = rules.split(|c: char| !c.is_alphanumeric() && c != '_');
+    let series: Vec<&str> = words.filter(|word| word.contains("_cluster_")).collect();
+    assert!(series.len() >= 7 && series.iter().all(|name| metrics.contains(&format!("\n{name} "))), "{series:?}");
+}
