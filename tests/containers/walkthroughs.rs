@@ -38,6 +38,12 @@ fn three_voters_fail_over_without_sentinels() {
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
+fn a_cluster_hands_over_and_outlives_its_containers() {
+    follow_readme("compose/cluster");
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
 fn announced_ports_lead_to_fixed_addresses() {
     follow_readme("compose/addresses");
 }
