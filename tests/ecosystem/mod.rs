@@ -4,6 +4,8 @@
 //! Node and Python are installed from their registries, once for each list of versions; where a registry cannot be reached, the tests say so and are
 //! skipped. Those of Ruby and PHP are Debian's `ruby-sidekiq` and `php-redis`.
 
+mod cluster;
+
 use crate::support::{Product, Server, have, missing};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -57,6 +59,18 @@ impl Language {
         (list, command)
     }
 
+    /// The command that runs a job against this port, for at most `limit` seconds.
+    fn job(self, packages: &Path, job: &str, port: u16, limit: &str) -> Command {
+        let mut command = Command::new("timeout");
+        command.args([limit, self.program()]);
+        match self {
+            Self::Js => command.arg(format!("{JOBS}/js/run.js")).env("NODE_PATH", packages.join("node_modules")),
+            Self::Python => command.args(["-B", &format!("{JOBS}/python/run.py")]).env("PYTHONPATH", packages),
+        };
+        command.args([job, &port.to_string()]);
+        command
+    }
+
     /// The folder with the packages; nothing where they cannot be had.
     fn packages(self) -> Option<&'static Path> {
         static FOLDERS: [OnceLock<Option<PathBuf>>; 2] = [OnceLock::new(), OnceLock::new()];
@@ -86,13 +100,7 @@ impl Language {
 /// What a job prints with a server of this maker.
 fn run(language: Language, packages: &Path, job: &str, product: Product) -> String {
     let server = Server::start(product, &[]);
-    let mut command = Command::new("timeout");
-    command.args([LIMIT, language.program()]);
-    match language {
-        Language::Js => command.arg(format!("{JOBS}/js/run.js")).env("NODE_PATH", packages.join("node_modules")),
-        Language::Python => command.args(["-B", &format!("{JOBS}/python/run.py")]).env("PYTHONPATH", packages),
-    };
-    printed(product, command.args([job, &server.port.to_string()]))
+    printed(product, &mut language.job(packages, job, server.port, LIMIT))
 }
 
 /// Runs a program that has to end well, and gives what it prints.
