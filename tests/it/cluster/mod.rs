@@ -40,6 +40,7 @@ mod failover;
 mod file;
 mod moves;
 mod nodes;
+mod operators;
 mod own_tools;
 mod serving;
 mod tools;
