@@ -311,9 +311,14 @@ impl Engine {
         let flags = &mut self.clients[key].flags;
         let is_unwanted = flags.any(ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP);
         flags.set(ClientFlags::REPLY_SKIP, false);
+        let mut bytes = 0;
         if !is_unwanted {
-            write(self.output_of(key));
+            let out = self.output_of(key);
+            let start = out.buf.len();
+            write(out);
+            bytes = out.buf.len() - start;
         }
+        self.count_unblocked_for_slot(key, bytes);
     }
 
     /// The clients that wait for the server to stop.

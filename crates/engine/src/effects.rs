@@ -114,6 +114,11 @@ impl Effects {
         }
     }
 
+    /// The length of the commands that are propagated for this request.
+    pub(crate) fn propagated_bytes(&self, request: &[u8]) -> usize {
+        self.bytes.len() + if self.takes_request() { request.len() } else { 0 }
+    }
+
     /// Forgets everything; the next step begins.
     #[inline]
     pub fn clear(&mut self) {

@@ -210,6 +210,7 @@ impl Engine {
         self.config.repl_backlog_size.0 = self.config.repl_backlog_size.get().max(BACKLOG_BYTES_MIN);
         self.stats.apply_config(&self.config);
         self.store.apply_config(&self.config);
+        self.apply_slot_stats();
         self.limit_tracked_keys();
         self.limit_client_memory();
         self.apply_users_config();
@@ -559,12 +560,8 @@ impl Engine {
                 self.command_was_slow(command, args, took_ns);
             }
         }
-        // It is shown when it first comes, and not again when it is tried again.
-        if self.gates.any(Gates::MONITORED)
-            && !command.flags.any(Flags::SKIP_MONITOR | Flags::ADMIN)
-            && !self.blocking.retries(self.current)
-        {
-            self.feed_monitors(command, args);
+        if self.gates.any(Gates::MONITORED | Gates::SLOT_STATS) {
+            self.observe(request, took_ns, reply_start);
         }
         self.propagate(db, args.raw());
         if self.origin.is_nested() {

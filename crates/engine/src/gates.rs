@@ -41,6 +41,8 @@ gates! {
     NO_QUORUM = 12;
     /// We are a node of a cluster: requests for the slots of others are redirected.
     CLUSTER = 13;
+    /// `cluster-slot-stats-enabled` is set in a cluster: each command is counted for its slot.
+    SLOT_STATS = 20;
 }
 
 impl Gates {
@@ -58,6 +60,7 @@ impl Gates {
 
 impl core::ops::BitOr for Gates {
     type Output = Self;
+    #[inline]
     fn bitor(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }

@@ -1,12 +1,29 @@
-//! What clients in `MONITOR` mode are sent.
+//! Observing each command: for clients in `MONITOR` mode, and for the statistics of slots.
 
 use crate::client::ClientFlags;
-use crate::engine::Engine;
+use crate::engine::{Engine, Gates};
 use crate::frame::Origin;
+use crate::request::Request;
+use crate::spec::Flags;
 use crate::table::Command;
 use resp::Args;
 
 impl Engine {
+    /// A command has run, and its reply begins at `reply_start`.
+    #[cold]
+    pub(crate) fn observe(&mut self, request: &Request, took_ns: u64, reply_start: usize) {
+        if self.gates.any(Gates::SLOT_STATS) {
+            self.count_for_slot(request, took_ns, reply_start);
+        }
+        // It is shown when it first comes, and not again when it is tried again.
+        if self.gates.any(Gates::MONITORED)
+            && !request.command.flags.any(Flags::SKIP_MONITOR | Flags::ADMIN)
+            && !self.blocking.retries(self.current)
+        {
+            self.feed_monitors(request.command, request.args);
+        }
+    }
+
     /// Sends a copy of a request to the clients in MONITOR mode.
     #[cold]
     pub(crate) fn feed_monitors(&mut self, command: &Command, args: &Args) {

@@ -210,11 +210,13 @@ impl Engine {
     pub fn publish_sharded(&mut self, channel: &[u8], payload: &[u8]) -> usize {
         let Some(subscribers) = self.pubsub.shard.get(channel) else { return 0 };
         let to: Vec<ClientKey> = subscribers.iter().copied().collect();
-        self.deliver(&to, &[b"smessage", channel, payload]);
+        let bytes = self.deliver(&to, &[b"smessage", channel, payload]);
+        self.count_messages_for_slot(channel, bytes * to.len());
         to.len()
     }
 
-    fn deliver(&mut self, to: &[ClientKey], parts: &[&[u8]]) {
+    /// Returns the length of the message, which is the same in both protocols.
+    fn deliver(&mut self, to: &[ClientKey], parts: &[&[u8]]) -> usize {
         let mut encoded: [Option<Vec<u8>>; 2] = [None, None];
         for &key in to {
             self.send_message(key, |out| {
@@ -227,6 +229,7 @@ impl Engine {
                 out.raw(bytes);
             });
         }
+        encoded.iter().flatten().next().map_or(0, Vec::len)
     }
 
     /// Confirms a subscription to the running client, also where it wants no replies.

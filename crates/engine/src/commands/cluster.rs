@@ -128,48 +128,64 @@ fn flushslot(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-/// Only `key-count` is kept for slots.
+/// A figure of `CLUSTER SLOT-STATS`: its name, and its value for a slot.
+type Metric = (&'static str, fn(&Engine, Slot) -> u64);
+
+/// The metrics that `cluster-slot-stats-enabled` allows.
+fn metrics(e: &Engine) -> Vec<Metric> {
+    let kinds = e.config.cluster_slot_stats_enabled;
+    let all: [(bool, Metric); 4] = [
+        (true, ("key-count", |e, slot| e.keys_in_slot(slot) as u64)),
+        (kinds.has_cpu(), ("cpu-usec", |e, slot| e.routing.meter.of(slot).cpu_us)),
+        (kinds.has_network(), ("network-bytes-in", |e, slot| e.routing.meter.of(slot).bytes_in)),
+        (kinds.has_network(), ("network-bytes-out", |e, slot| e.routing.meter.of(slot).bytes_out)),
+    ];
+    all.into_iter().filter_map(|(is_on, metric)| is_on.then_some(metric)).collect()
+}
+
 fn slot_stats(e: &mut Engine, a: &Args) -> Result {
     require_cluster(e)?;
-    let counted = |first: Slot, last: Slot| -> Vec<(Slot, usize)> {
-        let own = (first..=last).filter(|slot| e.routing.routes().is_of_shard(*slot));
-        own.map(|slot| (slot, e.keys_in_slot(slot))).collect()
+    let metrics = metrics(e);
+    let own = |first: Slot, last: Slot| -> Vec<Slot> {
+        (first..=last).filter(|slot| e.routing.routes().is_of_shard(*slot)).collect()
     };
-    let rows = if a.len() == 5 && is(&a[2], "SLOTSRANGE") {
+    let slots = if a.len() == 5 && is(&a[2], "SLOTSRANGE") {
         let (first, last) = (slot(&a[3])?, slot(&a[4])?);
         if first > last {
             return Err(Error::new(format!("ERR Start slot number {first} is greater than end slot number {last}")));
         }
-        counted(first, last)
+        own(first, last)
     } else if is(&a[2], "ORDERBY") {
+        let metric = metrics.iter().find(|(name, _)| is(&a[3], name));
+        let (_, value) = metric.ok_or(Error::fixed("ERR Unrecognized sort metric for ORDERBY."))?;
         let (limit, is_ascending) = ranking(a)?;
-        let mut rows = counted(0, LAST_SLOT);
+        let mut slots = own(0, LAST_SLOT);
         if is_ascending {
-            rows.sort_by_key(|(_, keys)| *keys);
+            slots.sort_by_cached_key(|slot| value(e, *slot));
         } else {
-            rows.sort_by_key(|(_, keys)| Reverse(*keys));
+            slots.sort_by_cached_key(|slot| Reverse(value(e, *slot)));
         }
-        rows.truncate(limit);
-        rows
+        slots.truncate(limit);
+        slots
     } else {
         return Err(Error::subcommand_use("CLUSTER", &a[1]));
     };
-    e.out.array(rows.len());
-    for (slot, keys) in rows {
+    e.out.array(slots.len());
+    for slot in slots {
         e.out.array(2);
         e.out.int(slot.into());
-        e.out.map(1);
-        e.out.bulk(b"key-count");
-        e.out.int(keys as i64);
+        e.out.map(metrics.len());
+        for (name, value) in &metrics {
+            let value = value(e, slot);
+            e.out.bulk(name.as_bytes());
+            e.out.int(value as i64);
+        }
     }
     Ok(())
 }
 
-/// What follows `ORDERBY`: how many slots are wanted, and whether the smallest come first.
+/// What follows the metric of `ORDERBY`: how many slots are wanted, and whether the smallest come first.
 fn ranking(a: &Args) -> Result<(usize, bool)> {
-    if !is(&a[3], "KEY-COUNT") {
-        return Err(Error::fixed("ERR Unrecognized sort metric for ORDERBY."));
-    }
     let (mut limit, mut is_ascending, mut words) = (None, None, a.iter_from(4));
     while let Some(word) = words.next() {
         let is_repeated = if is(word, "ASC") || is(word, "DESC") {
@@ -285,7 +301,7 @@ fn help(e: &mut Engine, _: &Args) -> Result {
             ("SET-CONFIG-EPOCH <epoch>", "Set the config epoch of a new node."),
             ("SETSLOT <slot> (IMPORTING|MIGRATING|NODE) <node-id> | STABLE", "Move a slot, step by step."),
             ("SHARDS", "The shards with their slots and nodes."),
-            ("SLOT-STATS SLOTSRANGE <first> <last> | ORDERBY key-count [LIMIT <n>] [ASC|DESC]", "The keys by slot."),
+            ("SLOT-STATS SLOTSRANGE <first> <last> | ORDERBY <metric> [LIMIT <n>] [ASC|DESC]", "The usage by slot."),
             ("SLOTS", "The ranges of slots with their nodes."),
         ],
     )

@@ -83,6 +83,16 @@ pub struct SlotStats([bool; 3]);
 
 impl SlotStats {
     const KINDS: [&str; 3] = ["cpu", "net", "mem"];
+
+    /// Whether CPU time is reported.
+    pub fn has_cpu(self) -> bool {
+        self.0[0]
+    }
+
+    /// Whether network bytes are reported.
+    pub fn has_network(self) -> bool {
+        self.0[1]
+    }
 }
 
 impl OptionValue for SlotStats {

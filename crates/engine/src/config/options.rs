@@ -142,8 +142,8 @@ options! {
     mptcp: bool = false, "mptcp", Fixed, NoEffect(NoMultipath);
     /// Whether a replica connects with Multipath TCP.
     repl_mptcp: bool = false, "repl-mptcp", Fixed, NoEffect(NoMultipath);
-    /// Which statistics a cluster keeps for each slot.
-    cluster_slot_stats_enabled: SlotStats = SlotStats::default(), "cluster-slot-stats-enabled", Live, NoEffect(NoSuchStatistics);
+    /// What `CLUSTER SLOT-STATS` reports besides keys: CPU time (`cpu`), network bytes (`net`) or both (`yes`). `mem` has no effect.
+    cluster_slot_stats_enabled: SlotStats = SlotStats::default(), "cluster-slot-stats-enabled", Live, Works(Cluster);
     /// Whether I/O threads stay active without load.
     io_threads_always_active: bool = false, "io-threads-always-active", Hidden, NoEffect(OneThread);
     /// Whether scripts get Lua functions that Redis has withdrawn.

@@ -12,6 +12,7 @@ mod decision;
 mod dropping;
 mod names;
 mod routes;
+mod usage;
 
 pub(crate) use names::RoutedBy;
 pub use routes::{Node, NodeIndex, Routes};
@@ -40,6 +41,7 @@ pub(crate) struct Routing {
     dropping: SlotSet,
     /// The primary's open slots that a full sync has brought, until the server takes them.
     synced_slots: Option<String>,
+    pub(crate) meter: usage::Meter,
 }
 
 impl Default for Routing {
@@ -50,7 +52,13 @@ impl Default for Routing {
 
 impl Routing {
     fn new(routes: Arc<Routes>) -> Self {
-        Self { settled: routes.settled(), routes, dropping: SlotSet::default(), synced_slots: None }
+        Self {
+            settled: routes.settled(),
+            routes,
+            dropping: SlotSet::default(),
+            synced_slots: None,
+            meter: usage::Meter::default(),
+        }
     }
 
     pub(crate) fn routes(&self) -> &Routes {
@@ -96,6 +104,7 @@ impl Engine {
     /// Takes over new routes. Clients that wait for keys or messages which will no longer come here are told.
     pub fn set_routes(&mut self, routes: Routes) {
         self.routing.settled = routes.settled();
+        self.routing.meter.forget_lost(&routes);
         self.routing.routes = Arc::new(routes);
         self.empty_returned_slots();
         self.redirect_blocked();

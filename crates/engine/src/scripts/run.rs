@@ -526,7 +526,7 @@ impl Engine {
         let was_debugged = run.debugged.is_some();
         // A person's time is not the command's.
         let began_ns = if was_debugged { (self.monotonic_ns)() } else { run.began_ns };
-        let command = run.command;
+        let (command, reply_start) = (run.command, run.reply_start);
         self.gates.set(Gates::SCRIPT, false);
         let result = self.end_run(run);
         if let Err(error) = &result {
@@ -545,6 +545,7 @@ impl Engine {
             }
             self.command_ended_late(exec, began_ns, false);
         }
+        self.count_resumed_for_slot(began_ns, reply_start);
         self.end_late(client, outer, unwanted_from);
         if was_debugged {
             self.close_after_reply(client);

@@ -3,6 +3,7 @@
 mod data;
 mod peers;
 mod routing;
+mod usage;
 
 use crate::support::Server;
 use base::slots::{Slot, SlotSet};

@@ -212,6 +212,7 @@ pub fn help(e: &mut Engine) -> Result {
 /// CONFIG RESETSTAT.
 pub fn reset_stat(services: &mut Services, e: &mut Engine) -> Result {
     e.stats.reset();
+    e.reset_slot_stats();
     services.membership.handle(e, member::Event::ResetStats);
     if let Some(driver) = services.mode.cluster_mut() {
         driver.reset_stats(e, &mut services.membership);

@@ -424,6 +424,7 @@ impl Driver {
         self.act(cx.engine, cx.membership);
         self.tell_data(cx.engine, cx.membership);
         self.finish_relays(cx.engine, cx.membership);
+        cx.engine.set_replica_count(cx.membership.node().replicas().len());
         // A script that began before the pause still writes.
         if self.owes_offset && !cx.engine.script_suspended() {
             self.owes_offset = false;
