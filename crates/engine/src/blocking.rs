@@ -452,7 +452,9 @@ impl Engine {
                 let mut last = None;
                 while let Some((waiter, key)) = self.store.next_to_wake(db, &name, last) {
                     last = Some(waiter);
-                    self.retry(host, key);
+                    if !self.passes_over(key) {
+                        self.retry(host, key);
+                    }
                 }
             }
         }

@@ -399,6 +399,7 @@ impl Engine {
         if let Some(command) = command {
             self.stats.commands[usize::from(command.index)].rejected += 1;
         }
+        self.end_decoding(self.current);
         let client = &mut self.clients[self.current];
         let reply_start = self.out.buf.len();
         if command.is_some_and(|c| c.flags.has(Flags::RUNS_QUEUED)) {
@@ -452,6 +453,9 @@ impl Engine {
         {
             return Some(flow);
         }
+        if self.gates.any(Gates::HELD_KEYS) && !obeyed && self.waits_for_held_key(request) {
+            return Some(Flow::Postponed);
+        }
         let request_flags = if command.flags.has(Flags::RUNS_QUEUED) {
             RequestFlags::of(command.flags).and(self.clients[self.current].queued.request_flags())
         } else if command.program.is_some() {
@@ -478,7 +482,7 @@ impl Engine {
             steady_ms: self.steady_ms,
         };
         match admission::decide(command.spec.name, command.flags, request_flags, &now) {
-            Verdict::Run => None,
+            Verdict::Run => self.waits_for_decoding(request).then_some(Flow::Postponed),
             Verdict::Refuse(error) => Some(self.refuse(Some(command), error)),
             Verdict::Postpone => Some(Flow::Postponed),
             // What our primary sends is never refused, or its data and ours would differ.
@@ -755,6 +759,7 @@ impl Engine {
         self.forget_client_memory(key);
         self.forget_blocked(key);
         self.forget_debugger(key);
+        self.end_decoding(key);
         self.monitors.retain(|&m| m != key);
         self.gates.set(Gates::MONITORED, !self.monitors.is_empty());
         if self.scripts.outlives(key) {

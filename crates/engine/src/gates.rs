@@ -43,6 +43,8 @@ gates! {
     CLUSTER = 13;
     /// `cluster-slot-stats-enabled` is set in a cluster: each command is counted for its slot.
     SLOT_STATS = 20;
+    /// A thread works on the value of a key, whose writers wait.
+    HELD_KEYS = 21;
 }
 
 impl Gates {

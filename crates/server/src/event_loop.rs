@@ -10,7 +10,7 @@ use crate::dispatch::housekeeping::{self, Timers};
 use crate::dispatch::{self, Context, Dispatcher, accept, gate};
 use crate::drivers::discovery::{self, Discovery};
 use crate::drivers::replication::Received;
-use crate::drivers::{cluster, persistence, quorum, replication};
+use crate::drivers::{cluster, migration, persistence, quorum, replication};
 use crate::io::{Connections, Departure, Peer};
 use crate::listening::encryption;
 use crate::os::log::{self, log};
@@ -42,6 +42,8 @@ pub enum WorkerEvent {
     Sentinel(sentinel::Event),
     /// Of the cluster's driver.
     Cluster(cluster::Report),
+    /// Of a big value of `MIGRATE` or `RESTORE`.
+    Migration(migration::WorkerEvent),
     /// Of TLS handshakes.
     Tls(encryption::WorkerEvent),
     /// The thread of the admin port has ended, for this reason.
@@ -229,6 +231,9 @@ impl EventLoop {
     /// Everything that follows from commands and timers. The order is what makes a reply a promise: the append-only file, then the
     /// replicas, then the clients. So an acknowledged write is on its way to the replicas even if the process is killed.
     fn end_round(&mut self) {
+        if self.engine.is_cluster() {
+            self.tend_held_keys();
+        }
         housekeeping::before_replies(&mut self.engine, &self.services.freer);
         self.settle();
         self.drive_mode();
@@ -246,8 +251,20 @@ impl EventLoop {
         self.services.replication.trim_log(context!(self));
         self.engine.uncounted_bytes = self.services.membership.uncounted_bytes(&self.engine)
             + self.engine.debug_copies_bytes()
+            + self.engine.held_bytes()
             + self.dispatcher.exempt_bytes(&self.engine, &self.connections);
         housekeeping::free_trash(&mut self.engine, &self.services.freer);
+    }
+
+    /// Starts and ends the work of threads for `MIGRATE` and `RESTORE`. A manual failover waits for the deletions of `MIGRATE`, so its
+    /// pause does not hold them back.
+    fn tend_held_keys(&mut self) {
+        let is_awaited = self.services.mode.cluster().is_some_and(cluster::Driver::owes_offset);
+        let may_write = !self.engine.script_suspended() && (self.engine.may_remove_keys() || is_awaited);
+        self.services.migration.end_round(&mut self.engine, may_write);
+        if may_write && self.engine.store.has_ready() {
+            self.engine.serve_blocked(&mut self.services);
+        }
     }
 
     /// Shows the commit gate the new replies, and appends to the file. With `waits`, until no job is left.
@@ -343,7 +360,7 @@ impl EventLoop {
         if let Some(admin) = &mut self.admin {
             admin.run_thread(&self.engine.config);
         }
-        self.services.targets.close_idle(self.engine.steady_ms);
+        self.services.migration.targets.close_idle(self.engine.steady_ms);
         process::reap_orphans();
     }
 
@@ -426,6 +443,7 @@ impl EventLoop {
                 WorkerEvent::Cluster(report) => {
                     self.in_cluster(|driver, cx| driver.reported(cx.engine, cx.membership, report))
                 }
+                WorkerEvent::Migration(event) => self.services.migration.report(&mut self.engine, event),
                 WorkerEvent::Tls(event) => self.services.encryption.report(&mut self.connections, event),
                 WorkerEvent::AdminFailed(why) => self.admin.as_mut().expect("the port is open").thread_failed(&why),
             }

@@ -29,8 +29,8 @@ pub struct Services {
     pub sockets: Sockets,
     /// What encrypted connections need.
     pub encryption: Encryption,
-    /// The connections that `MIGRATE` has made.
-    pub targets: crate::drivers::migration::Targets,
+    /// The driver of `MIGRATE`.
+    pub migration: crate::drivers::migration::Migration,
     /// Active defragmentation.
     pub defragmenter: engine::defrag::Defragmenter,
     /// The thread that frees big values.

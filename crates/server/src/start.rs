@@ -4,7 +4,7 @@ use crate::admin::AdminPort;
 use crate::dispatch::{Membership, dataset};
 use crate::drivers::cluster;
 use crate::drivers::discovery::Discovery;
-use crate::drivers::migration::Targets;
+use crate::drivers::migration::Migration;
 use crate::drivers::persistence::{self, Persistence};
 use crate::drivers::quorum::Quorum;
 use crate::drivers::replication::Replication;
@@ -246,7 +246,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
         persistence: Persistence::new(&engine, &threads.map(WorkerEvent::Persistence), &freer),
         sockets: Sockets::default(),
         encryption: Encryption::new(threads.map(WorkerEvent::Tls)),
-        targets: Targets::default(),
+        migration: Migration::new(threads.map(WorkerEvent::Migration)),
         defragmenter: engine::defrag::Defragmenter::default(),
         freer,
         facts: Facts {

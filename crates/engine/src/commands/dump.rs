@@ -2,6 +2,7 @@
 
 use super::options::{int, is};
 use crate::config::Config;
+use crate::config::values::RdbDialect;
 use crate::engine::{Action, Engine};
 use crate::error::{self, Error, Result};
 use crate::notify::Classes;
@@ -34,40 +35,92 @@ fn stream_format(entry: &Entry) -> StreamFormat {
     if let ValueRef::Stream(stream) = entry.value() { stream.format() } else { StreamFormat::Plain }
 }
 
-/// An entry's value as a payload, in the oldest version that can hold it.
-fn payload_of(entry: &Entry, config: &Config) -> Result<Vec<u8>> {
-    let version = version_for(stream_format(entry), has_expiring_fields(entry), config.rdb_dialect);
-    let options = WriterOptions { version, compress: config.rdbcompression, checksum: false };
-    let value = encode_value(options, |writer| write_value(writer, &KeyMeta::default(), entry));
-    Ok(dump_payload(value.map_err(|error| Error::new(format!("ERR {error}")))?, version))
+/// The settings that decide the bytes of a payload.
+#[derive(Clone, Copy, Debug)]
+struct Format {
+    dialect: RdbDialect,
+    compress: bool,
+}
+
+impl Format {
+    fn of(config: &Config) -> Self {
+        Self { dialect: config.rdb_dialect, compress: config.rdbcompression }
+    }
+
+    /// An entry's value as a payload, in the oldest version that can hold it.
+    fn payload(self, entry: &Entry) -> Result<Vec<u8>> {
+        let version = version_for(stream_format(entry), has_expiring_fields(entry), self.dialect);
+        let options = WriterOptions { version, compress: self.compress, checksum: false };
+        let value = encode_value(options, |writer| write_value(writer, &KeyMeta::default(), entry));
+        Ok(dump_payload(value.map_err(|error| Error::new(format!("ERR {error}")))?, version))
+    }
+}
+
+/// A key with its present value, which any thread can encode. It shares the value with the database, as a snapshot does.
+#[derive(Debug)]
+pub struct Dump(Entry, Format);
+
+impl Dump {
+    /// Reads a key of the current database.
+    pub fn of(e: &mut Engine, key: &[u8]) -> Option<Self> {
+        Some(Self(e.store.get(key)?.clone(), Format::of(&e.config)))
+    }
+
+    /// The key.
+    pub fn key(&self) -> &[u8] {
+        self.0.key()
+    }
+
+    /// When the key expires, Unix milliseconds.
+    pub fn expire_at(&self) -> Option<i64> {
+        self.0.expire_at()
+    }
+
+    /// About the size of the value. The zeros in a sparse string take no memory, and are encoded all the same.
+    pub fn bytes(&self) -> usize {
+        self.0.memory_usage().max(self.0.string(&mut [0; 20]).map_or(0, keyspace::StrRef::len))
+    }
+
+    /// The value as `DUMP` gives it.
+    ///
+    /// # Errors
+    /// The value has no place in an RDB file.
+    pub fn payload(&self) -> Result<Vec<u8>> {
+        self.1.payload(&self.0)
+    }
+}
+
+/// Why a payload is refused: the error for the client, and what the operator is told.
+#[derive(Debug)]
+pub struct Refusal(Error, Option<String>);
+
+impl Refusal {
+    fn report(self, e: &mut Engine) -> Error {
+        e.actions.extend(self.1.map(Action::Warn));
+        self.0
+    }
 }
 
 /// Checks the footer of a payload. Clients get Redis's error for any fault, so the log says when the version is the cause.
-pub(super) fn open_payload<'a>(e: &mut Engine, bytes: &'a [u8], skip_checksum: bool) -> Result<Payload<'a>> {
+fn check_footer(bytes: &[u8], skip_checksum: bool) -> std::result::Result<Payload<'_>, Refusal> {
     let payload = if skip_checksum { split_payload(bytes) } else { check_payload(bytes) };
-    if let Err(error @ PayloadError::Version(_)) = payload
-        && has_right_checksum(bytes)
-    {
-        e.actions.push_back(Action::Warn(format!("A payload was refused: {error}")));
-    }
-    payload.map_err(|_| error::BAD_DUMP)
+    payload.map_err(|error| {
+        let is_version = matches!(error, PayloadError::Version(_)) && has_right_checksum(bytes);
+        Refusal(error::BAD_DUMP, is_version.then(|| format!("A payload was refused: {error}")))
+    })
+}
+
+/// [`check_footer`] for a command.
+pub(super) fn open_payload<'a>(e: &mut Engine, bytes: &'a [u8], skip_checksum: bool) -> Result<Payload<'a>> {
+    check_footer(bytes, skip_checksum).map_err(|refusal| refusal.report(e))
 }
 
 fn dump(e: &mut Engine, a: &Args) -> Result {
-    match dumped(e, &a[1])? {
-        Some((payload, _)) => e.out.bulk(&payload),
+    match Dump::of(e, &a[1]) {
+        Some(value) => e.out.bulk(&value.payload()?),
         None => e.out.null(),
     }
     Ok(())
-}
-
-/// A key's value as DUMP gives it, and when it expires, Unix milliseconds; nothing where there is no such key.
-///
-/// # Errors
-/// The value has no place in an RDB file.
-pub fn dumped(e: &mut Engine, key: &[u8]) -> Result<Option<(Vec<u8>, Option<i64>)>> {
-    let Some(entry) = e.store.get(key) else { return Ok(None) };
-    Ok(Some((payload_of(entry, &e.config)?, entry.expire_at())))
 }
 
 /// What RESTORE is told about the key besides its value.
@@ -126,35 +179,64 @@ fn form(body: &[u8]) -> &'static str {
     }
 }
 
-/// Reads the value of a payload into an entry without expiry.
-fn decode(e: &mut Engine, key: &[u8], payload: Payload<'_>) -> Result<Entry> {
-    let bad = error::BAD_DATA;
-    let options = LoadOptions::from_config(&e.config, e.store.now_ms);
+/// What any thread needs to decode the payload of a `RESTORE`.
+#[derive(Debug)]
+pub(crate) struct Decoder {
+    options: LoadOptions,
+    skips_checksum: bool,
+    /// The format for replicas and the append-only file, if there are any.
+    propagated: Option<Format>,
+}
+
+/// The value of a payload.
+#[derive(Debug)]
+pub struct Decoded {
+    /// It has no expiry.
+    pub(crate) entry: Entry,
+    /// Newer servers label every payload with their own version, which an older replica refuses.
+    needs_relabelling: bool,
+    relabelled: Option<Vec<u8>>,
+}
+
+impl Decoder {
+    pub(crate) fn new(e: &Engine) -> Self {
+        Self {
+            options: LoadOptions::from_config(&e.config, e.store.now_ms),
+            skips_checksum: e.store.skip_checksums,
+            propagated: e.propagation.is_read().then(|| Format::of(&e.config)),
+        }
+    }
+
+    pub(crate) fn decode(self, key: &[u8], bytes: &[u8]) -> std::result::Result<Decoded, Refusal> {
+        let payload = check_footer(bytes, self.skips_checksum)?;
+        let entry = read_value(key, payload, self.options)?;
+        let needs_relabelling = payload.version > VERSION_PLAIN && !has_expiring_fields(&entry);
+        let relabelled = self.propagated.filter(|_| needs_relabelling).and_then(|format| format.payload(&entry).ok());
+        Ok(Decoded { entry, needs_relabelling, relabelled })
+    }
+}
+
+/// The client may have put a payload together itself, or it was damaged on its way, so the operator is told of each refusal.
+fn read_value(key: &[u8], payload: Payload<'_>, options: LoadOptions) -> std::result::Result<Entry, Refusal> {
+    let damaged = |why: &dyn std::fmt::Display| {
+        let what = form(payload.body);
+        Refusal(error::BAD_DATA, Some(format!("RESTORE refused a payload. {what} integrity check failed: {why}")))
+    };
     let mut loader = Loader::new(Keyspace::new(1), options);
     let meta = KeyMeta { key, ..KeyMeta::default() };
     if let Err(error) = decode_value(payload, &meta, Options::default(), &mut loader) {
-        // The client may have put it together itself, or it was damaged on its way: the operator is to know.
-        let what = form(payload.body);
-        if let Fault::Unsupported { name, .. } = &error.fault {
-            let (key, fault) = (quoted(key), &error.fault);
-            e.actions.push_back(Action::Warn(format!("RESTORE refused a payload for key {}: {fault}", Private(&key))));
-            // A number that no server uses is damage, for which Redis's error is the right one.
-            return Err(if name == "unknown" {
-                bad
-            } else {
-                Error::new(format!("ERR Bad data format for key {key}: {fault}"))
-            });
-        }
-        e.actions.push_back(Action::Warn(format!("RESTORE refused a payload. {what} integrity check failed: {error}")));
-        return Err(bad);
+        let Fault::Unsupported { name, .. } = &error.fault else { return Err(damaged(&error)) };
+        let (key, fault) = (quoted(key), &error.fault);
+        let warning = format!("RESTORE refused a payload for key {}: {fault}", Private(&key));
+        // A number that no server uses is damage, for which Redis's error is the right one.
+        let reply = if name == "unknown" {
+            error::BAD_DATA
+        } else {
+            Error::new(format!("ERR Bad data format for key {key}: {fault}"))
+        };
+        return Err(Refusal(reply, Some(warning)));
     }
-    let entry = loader.into_entry();
-    if entry.is_none() {
-        let what = form(payload.body);
-        e.actions
-            .push_back(Action::Warn(format!("RESTORE refused a payload. {what} integrity check failed: it is empty")));
-    }
-    entry.ok_or(bad)
+    loader.into_entry().ok_or_else(|| damaged(&"it is empty"))
 }
 
 /// Propagates the commands that create an entry, in place of the request.
@@ -192,6 +274,12 @@ pub(super) fn propagate_stored(e: &mut Engine, key: &[u8]) {
 }
 
 fn restore(e: &mut Engine, a: &Args) -> Result {
+    let result = store_payload(e, a);
+    e.end_decoding(e.current);
+    result
+}
+
+fn store_payload(e: &mut Engine, a: &Args) -> Result {
     let o = restore_options(a)?;
     let key = &a[1];
     if !o.replace {
@@ -204,8 +292,8 @@ fn restore(e: &mut Engine, a: &Args) -> Result {
     if ttl < 0 {
         return Err(Error::fixed("ERR Invalid TTL value, must be >= 0"));
     }
-    let payload = open_payload(e, &a[3], e.store.skip_checksums)?;
-    let entry = decode(e, key, payload)?;
+    let decoded = e.take_decoded().unwrap_or_else(|| Decoder::new(e).decode(key, &a[3]));
+    let Decoded { entry, needs_relabelling, relabelled } = decoded.map_err(|refusal| refusal.report(e))?;
     let db = e.store.db;
     let at = (ttl > 0).then(|| if o.absolute { ttl } else { ttl.saturating_add(e.store.now_ms) });
     let decides = !e.store.is_replica && !e.store.from_primary;
@@ -215,6 +303,7 @@ fn restore(e: &mut Engine, a: &Args) -> Result {
             let word = e.store.remove_word;
             e.store.fx.rewrite(db, &[word, key]);
         }
+        e.store.current_mut().discard(entry);
         e.out.ok();
         return Ok(());
     }
@@ -224,9 +313,11 @@ fn restore(e: &mut Engine, a: &Args) -> Result {
     if as_commands {
         propagate_as_commands(e, &entry, at);
     }
-    // Newer servers label every payload with their own version, which an older replica refuses.
-    let is_relabelled = !as_commands && payload.version > VERSION_PLAIN && e.propagation.is_read();
-    let older = is_relabelled.then(|| payload_of(&entry, &e.config)).transpose()?;
+    // The first replica may have come while a thread was decoding.
+    let older = match relabelled {
+        None if needs_relabelling && e.propagation.is_read() => Some(Format::of(&e.config).payload(&entry)?),
+        older => older,
+    };
     if stream_format(&entry) != StreamFormat::Plain {
         super::streams::warn_of_old_replicas(e);
     }

@@ -149,7 +149,7 @@ impl Side {
     /// Replaces `@key` with what `DUMP key` returns.
     fn insert_payload(&mut self, word: &mut Vec<u8>) {
         let Some(key) = word.strip_prefix(b"@") else { return };
-        if let Ok(Some((payload, _))) = crate::commands::dump::dumped(&mut self.engine, key) {
+        if let Some(Ok(payload)) = crate::commands::dump::Dump::of(&mut self.engine, key).map(|value| value.payload()) {
             *word = payload;
         }
         // The lookup may have removed an expired key.

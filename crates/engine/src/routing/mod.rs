@@ -10,10 +10,12 @@
 
 mod decision;
 mod dropping;
+mod holds;
 mod names;
 mod routes;
 mod usage;
 
+pub use holds::{Decoding, HoldId};
 pub(crate) use names::RoutedBy;
 pub use routes::{Node, NodeIndex, Routes};
 
@@ -42,6 +44,7 @@ pub(crate) struct Routing {
     /// The primary's open slots that a full sync has brought, until the server takes them.
     synced_slots: Option<String>,
     pub(crate) meter: usage::Meter,
+    holds: holds::Holds,
 }
 
 impl Default for Routing {
@@ -58,6 +61,7 @@ impl Routing {
             dropping: SlotSet::default(),
             synced_slots: None,
             meter: usage::Meter::default(),
+            holds: holds::Holds::default(),
         }
     }
 
@@ -148,7 +152,13 @@ impl Engine {
                 args.get(usize::from(command.first_key)).is_none_or(|key| is_settled(self.slot_of_name(key)))
             }
             RoutedBy::Nothing => true,
-            RoutedBy::Keys | RoutedBy::HiddenKeys | RoutedBy::Channels | RoutedBy::Cursor | RoutedBy::Transaction => {
+            RoutedBy::Payload if holds::is_big_restore(command, args) => false,
+            RoutedBy::Payload
+            | RoutedBy::Keys
+            | RoutedBy::HiddenKeys
+            | RoutedBy::Channels
+            | RoutedBy::Cursor
+            | RoutedBy::Transaction => {
                 self.slot_of_request(command, args).is_ok_and(|slot| slot.is_none_or(is_settled))
             }
         }
@@ -316,6 +326,11 @@ impl Engine {
     pub(crate) fn route_from_script(&self, script: &mut ScriptRoutes, request: &Request) -> Result {
         let &Request { command, args, .. } = request;
         let name = command.spec.name;
+        if self.gates.any(Gates::HELD_KEYS) && self.may_write_held_key(self.current, command, args) {
+            return Err(Error::fixed(
+                "TRYAGAIN Script attempted to write a key of another slot while it is being migrated",
+            ));
+        }
         let slot = match self.slot_of_request(command, args) {
             Ok(slot) if slot.is_none_or(|slot| self.routing.settled.contains(slot)) => Ok(slot),
             Ok(_) | Err(_) => self.route(&script.routes, command, args, command.flags),

@@ -12,6 +12,8 @@ pub(crate) enum RoutedBy {
     Nothing,
     /// By the key at [`Command::first_key`].
     OneKey,
+    /// As [`RoutedBy::OneKey`], with a payload that a thread decodes if it is big.
+    Payload,
     /// By the keys where its facts say.
     Keys,
     /// By keys that only a walk through its options finds.
@@ -31,6 +33,7 @@ impl RoutedBy {
             [] => Self::Nothing,
             _ if flags.has(Flags::PUBSUB) => Self::Channels,
             [only] if only.flags.contains(&"NOT_KEY") => Self::Cursor,
+            _ if matches!(spec.name, "restore" | "restore-asking") => Self::Payload,
             _ if spec.has_single_key() => Self::OneKey,
             _ if has_hidden_keys(spec) => Self::HiddenKeys,
             _ => Self::Keys,
@@ -38,7 +41,7 @@ impl RoutedBy {
     }
 
     pub(super) fn names_keys(self) -> bool {
-        matches!(self, Self::OneKey | Self::Keys | Self::HiddenKeys)
+        matches!(self, Self::OneKey | Self::Payload | Self::Keys | Self::HiddenKeys)
     }
 }
 
@@ -48,7 +51,7 @@ pub(super) fn each_name(command: &Command, args: &Args, mut visit: impl FnMut(&[
     match command.routed_by {
         RoutedBy::Nothing | RoutedBy::Transaction => {}
         RoutedBy::Cursor if args[1] == *b"0" => {}
-        RoutedBy::OneKey => args.get(usize::from(command.first_key)).into_iter().for_each(visit),
+        RoutedBy::OneKey | RoutedBy::Payload => args.get(usize::from(command.first_key)).into_iter().for_each(visit),
         RoutedBy::HiddenKeys => keys_of(command.spec, args).iter().filter_map(|key| args.get(key.at)).for_each(visit),
         RoutedBy::Keys | RoutedBy::Channels | RoutedBy::Cursor => {
             for spec in command.spec.keys {

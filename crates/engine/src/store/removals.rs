@@ -19,7 +19,7 @@ impl Removals {
     }
 
     /// A key, or some of its fields, went without a client's write.
-    pub(crate) fn note(&mut self, keyspace: &Keyspace, key: &[u8]) {
+    pub fn note(&mut self, keyspace: &Keyspace, key: &[u8]) {
         if self.is_recording && self.hashes.len() <= KEYS_MAX {
             self.hashes.push(keyspace.hash(key));
         }

@@ -1,6 +1,7 @@
 //! Cluster mode without a bus: the tests give the engine its routes.
 
 mod data;
+mod holds;
 mod peers;
 mod routing;
 mod usage;

@@ -38,7 +38,8 @@ pub fn wait_of(engine: &Engine, conn: &Conn, client: &Client) -> Option<Wait> {
     if client.flags.any(ClientFlags::BLOCKED) {
         // A script that waits in the debugger does not run on by itself.
         let runs_script = engine.client_of_script() == key_of(conn) && !client.flags.any(ClientFlags::DEBUGGING);
-        Some(if runs_script { Wait::Script } else { Wait::Blocked })
+        let other = if engine.is_migrating_for(client.id) { Wait::Turn } else { Wait::Blocked };
+        Some(if runs_script { Wait::Script } else { other })
     } else if client.flags.any(ClientFlags::POSTPONED) {
         let is_paused =
             [Holder::Client, Holder::Sentinel].iter().any(|by| engine.pause.is_held_by(*by, engine.steady_ms));

@@ -28,7 +28,7 @@ pub enum Wait {
     Blocked,
     /// Its script is suspended, and runs on by itself.
     Script,
-    /// It waits for its turn: for the end of another client's script, a handover or backpressure.
+    /// It waits for its turn: for the end of another client's script, a handover, backpressure, or a thread's work on a key.
     Turn,
     /// `CLIENT PAUSE` holds it.
     Pause,

@@ -208,6 +208,11 @@ impl Driver {
         &self.links
     }
 
+    /// Whether a manual failover has paused the writers, and waits for the writes that are under way.
+    pub fn owes_offset(&self) -> bool {
+        self.owes_offset
+    }
+
     /// Milliseconds until the driver needs a round. With `is_timed` false the core's timers do not count.
     pub fn wakes_in_ms(&self, is_timed: bool) -> i64 {
         let deadline = self.core.next_deadline().filter(|_| is_timed).unwrap_or(u64::MAX);
@@ -425,8 +430,8 @@ impl Driver {
         self.tell_data(cx.engine, cx.membership);
         self.finish_relays(cx.engine, cx.membership);
         cx.engine.set_replica_count(cx.membership.node().replicas().len());
-        // A script that began before the pause still writes.
-        if self.owes_offset && !cx.engine.script_suspended() {
+        // A script or a MIGRATE that began before the pause still writes.
+        if self.owes_offset && !cx.engine.script_suspended() && !cx.engine.has_migrating_keys() {
             self.owes_offset = false;
             self.handle(cx.engine, cx.membership, Event::Paused { offset: cx.membership.node().offset() });
         }

@@ -66,7 +66,7 @@ pub(super) fn stats(Source { services, e, .. }: Source, out: &mut Snapshot) {
         "latest_fork_usec" => s.last_snapshot_pause_ns / 1000,
             Gauge "redis_latest_fork_seconds" / 1e6: "Time for which the last snapshot stopped the event loop.";
         "total_forks" => 0;
-        "migrate_cached_sockets" => services.targets.len(),
+        "migrate_cached_sockets" => services.migration.targets.len(),
             Gauge "redis_migrate_cached_sockets_total": "Open connections of MIGRATE.";
         "slave_expires_tracked_keys" => e.store.own_expiring.values().map(keyspace::Db::len).sum::<usize>(),
             Gauge "redis_slave_expires_tracked_keys": "Keys with a TTL that were written on this replica.";

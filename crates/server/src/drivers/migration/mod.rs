@@ -1,0 +1,200 @@
+//! The driver of `MIGRATE`, and of the threads that decode for `RESTORE`.
+//!
+//! A key is deleted here only when the target has confirmed it. Mostly that happens on the event loop, and no other client is served
+//! meanwhile, as in Redis. In a cluster big values go to a thread, and the engine holds their keys (`engine/src/routing/holds.rs`).
+
+mod exchange;
+mod targets;
+
+pub use exchange::Exchange;
+pub use targets::Destination;
+
+use crate::dispatch::membership::{client_of, replica_id};
+use crate::os::descriptors::Lease;
+use crate::os::worker::{self, LoopHandle};
+use crate::os::{clock, process};
+use base::slots::{Slot, slot_of};
+use engine::commands::dump::{Decoded, Dump, Refusal};
+use engine::engine::Engine;
+use engine::error::{Error, Result};
+use engine::notify::Classes;
+use engine::routing::HoldId;
+use exchange::{Changes, Outcome};
+use repl::ReplicaId;
+use resp::Args;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use targets::Targets;
+
+const OVERTAKEN: Error = Error::fixed(
+    "ERR This node lost its role or the slot during MIGRATE, and deleted no key. The target may have copies",
+);
+
+/// What this driver's threads report.
+pub enum WorkerEvent {
+    /// The exchange of a `MIGRATE` has ended.
+    Sent(HoldId, Box<Outcome>),
+    /// The payload of a `RESTORE` is decoded, unless the thread has failed.
+    Decoded(HoldId, Option<std::result::Result<Decoded, Refusal>>),
+}
+
+/// A `MIGRATE` whose exchange was given to a thread. It goes on if its client leaves.
+struct Job {
+    hold: HoldId,
+    client: Option<ReplicaId>,
+    db: usize,
+    slot: Slot,
+    copy: bool,
+    changes: Arc<Changes>,
+    /// The keys that are here under these names may no longer be those that were sent.
+    is_overtaken: bool,
+    outcome: Option<Box<Outcome>>,
+    _socket: Lease,
+}
+
+impl Job {
+    /// Notes what has happened to the node's role and to the slot.
+    fn review(&mut self, engine: &Engine) {
+        let (is_replica, has_slot) = (engine.store.is_replica, engine.has_slot(self.slot));
+        let had_lost_slot = self.changes.has_lost_slot.fetch_or(!has_slot, Ordering::Relaxed);
+        self.changes.is_replaced.fetch_or(is_replica && has_slot && !had_lost_slot, Ordering::Relaxed);
+        self.is_overtaken |= is_replica || (had_lost_slot && has_slot);
+    }
+}
+
+/// See the module's description.
+pub struct Migration {
+    /// The connections that are kept for the next `MIGRATE`.
+    pub targets: Targets,
+    jobs: Vec<Job>,
+    threads: LoopHandle<WorkerEvent>,
+}
+
+impl Migration {
+    /// No connections and no threads yet.
+    pub fn new(threads: LoopHandle<WorkerEvent>) -> Self {
+        Self { targets: Targets::default(), jobs: Vec::new(), threads }
+    }
+
+    /// Carries out the running `MIGRATE`, which has at least one value. Without `copy` it deletes the keys that have moved.
+    pub fn migrate(&mut self, engine: &mut Engine, args: &Args, exchange: Exchange, copy: bool) -> Result {
+        let cached = self.targets.take(&exchange.destination);
+        let Some((hold, socket)) = hold(engine, &exchange.values) else {
+            let now_ms = engine.store.now_ms;
+            let outcome = exchange.run(cached, || now_ms);
+            return self.conclude(engine, outcome, !copy).map(|()| engine.out.ok());
+        };
+        self.jobs.push(Job {
+            hold,
+            client: replica_id(engine, engine.current),
+            db: engine.store.db,
+            slot: slot_of(exchange.values[0].key()),
+            copy,
+            changes: exchange.changes.clone(),
+            is_overtaken: false,
+            outcome: None,
+            _socket: socket,
+        });
+        engine.block_for_answer(args);
+        let work = move || WorkerEvent::Sent(hold, exchange.run(cached, clock::unix_ms).into());
+        self.start(engine, "rk-migrate", work, move |why| {
+            WorkerEvent::Sent(hold, Outcome::failure(Error::new(format!("IOERR MIGRATE has failed: {why}"))).into())
+        });
+        Ok(())
+    }
+
+    fn start(
+        &self,
+        engine: &Engine,
+        name: &str,
+        work: impl FnOnce() -> WorkerEvent + Send + 'static,
+        failed: impl FnOnce(&str) -> WorkerEvent + Send + 'static,
+    ) {
+        let nice = engine.config.background_nice.get();
+        let work = move |handle: &LoopHandle<_>| {
+            let _registered = keyspace::memory::register_thread();
+            process::lower_priority(nice);
+            handle.send(work());
+        };
+        worker::start(name, self.threads.clone(), work, |why| vec![failed(why)]);
+    }
+
+    /// Takes a thread's report.
+    pub fn report(&mut self, engine: &mut Engine, event: WorkerEvent) {
+        match event {
+            WorkerEvent::Sent(hold, outcome) => {
+                self.jobs.iter_mut().find(|job| job.hold == hold).expect("a job outlives its thread").outcome =
+                    Some(outcome);
+            }
+            WorkerEvent::Decoded(hold, result) => engine.decoded(hold, result),
+        }
+    }
+
+    /// Starts the threads that the engine has work for. If the server `may_write`, it also finishes each job whose thread has ended.
+    pub fn end_round(&mut self, engine: &mut Engine, may_write: bool) {
+        while let Some(decoding) = engine.next_decoding() {
+            let id = decoding.id;
+            let work = move || WorkerEvent::Decoded(id, Some(decoding.run()));
+            self.start(engine, "rk-restore", work, move |_| WorkerEvent::Decoded(id, None));
+        }
+        self.jobs.iter_mut().for_each(|job| job.review(engine));
+        if may_write {
+            while let Some(at) = self.jobs.iter().position(|job| job.outcome.is_some()) {
+                let job = self.jobs.remove(at);
+                self.finish(engine, job);
+            }
+            engine.wake_passed_over();
+        }
+    }
+
+    fn finish(&mut self, engine: &mut Engine, job: Job) {
+        let Some(outcome) = job.outcome else { return };
+        let outer_db = std::mem::replace(&mut engine.store.db, job.db);
+        // The client may be gone, so no reply makes the commit gate hold the readers of these keys.
+        outcome.moved.iter().for_each(|key| engine.store.removals.note(&engine.store.keyspace, key));
+        let result = self.conclude(engine, *outcome, !job.copy && !job.is_overtaken);
+        engine.propagate_apart();
+        engine.store.db = outer_db;
+        engine.release(job.hold);
+        let Some(client) = job.client.and_then(|id| client_of(engine, id)) else { return };
+        engine.clients[client].write_offset = engine.propagation.end_offset;
+        match if job.is_overtaken && !job.copy { Err(OVERTAKEN) } else { result } {
+            Ok(()) => engine.answer(client, resp::Out::ok),
+            Err(error) => _ = engine.unblock_with(client, Some(&error)),
+        }
+    }
+
+    fn conclude(&mut self, engine: &mut Engine, outcome: Outcome, deletes: bool) -> Result {
+        if let Some((destination, connection)) = outcome.connection
+            && let Some(lease) = Lease::take(&engine.config)
+            // Idle connections must leave room for one full sync.
+            && let [Some(_), Some(_)] = [Lease::take(&engine.config), Lease::take(&engine.config)]
+        {
+            self.targets.keep(destination, connection, lease, engine.steady_ms);
+        }
+        if deletes {
+            delete(engine, &outcome.moved);
+        }
+        outcome.result
+    }
+}
+
+/// Holds the keys of these values, if a thread is to send them.
+fn hold(engine: &mut Engine, values: &[Dump]) -> Option<(HoldId, Lease)> {
+    let socket = engine.is_cluster().then(|| Lease::take(&engine.config))??;
+    let bytes = values.iter().map(Dump::bytes).sum();
+    Some((engine.hold_for_migration(values.iter().map(Dump::key), bytes)?, socket))
+}
+
+fn delete(engine: &mut Engine, keys: &[Box<[u8]>]) {
+    let (store, mut words) = (&mut engine.store, vec![&b"DEL"[..]]);
+    for key in keys {
+        if store.delete(key) {
+            store.changed(Classes::GENERIC, "del", key, 1);
+            words.push(key);
+        }
+    }
+    if words.len() > 1 {
+        store.fx.rewrite(store.db, &words);
+    }
+}
