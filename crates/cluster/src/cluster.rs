@@ -193,7 +193,7 @@ impl Cluster {
 
     /// The open slots, for the header of a full sync.
     pub fn open_slots(&self) -> String {
-        open_slots::write_list(&self.cx.view)
+        open_slots::write_list(self.cx.view.open_slots())
     }
 
     /// Runs `DEBUG CLUSTERLINK KILL direction id`.

@@ -6,7 +6,7 @@
 use crate::commands;
 use crate::context::Context;
 use crate::node::Node;
-use crate::view::{Open, View};
+use crate::view::Open;
 use crate::wire::{Flags, NodeId};
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -19,10 +19,13 @@ pub(crate) fn lacks_replicated_slots(node: &Node) -> bool {
     abilities != Flags::default() && !abilities.has(Flags::LIGHT_PUBLISH)
 }
 
-/// The list of a view's open slots.
-pub(crate) fn write_list(view: &View) -> String {
-    let importing = view.importing().map(|(slot, id)| format!("{slot}<{id},"));
-    importing.chain(view.migrating().map(|(slot, id)| format!("{slot}>{id},"))).collect()
+/// The list of these open slots.
+pub(crate) fn write_list(slots: impl IntoIterator<Item = (u16, Open)>) -> String {
+    let entry = |(slot, open)| match open {
+        Open::ImportingFrom(id) => format!("{slot}<{id},"),
+        Open::MigratingTo(id) => format!("{slot}>{id},"),
+    };
+    slots.into_iter().map(entry).collect()
 }
 
 /// The open slots in a list, unless it is malformed.

@@ -92,3 +92,24 @@ fn a_redis_replica_gets_no_setslot() {
     wait_for(&nodes[3], "INFO keyspace", "keys=1");
     assert_eq!(nodes[3].number("unexpected_error_replies"), 0);
 }
+
+in_each_mix!(
+    #[ignore = "runs in .ci/nightly"]
+    a_primary_restarts_from_an_append_only_file_with_setslot
+);
+fn a_primary_restarts_from_an_append_only_file_with_setslot(other: Product) {
+    let mut nodes = Nodes::form(Product::Ours, &[0], &["--repl-diskless-sync-delay", "0"]);
+    ok(&nodes[0], "CONFIG SET appendonly yes");
+    wait_for(&nodes[0], "INFO persistence", "aof_rewrite_in_progress:0");
+    ok(&nodes[0], "SET b 1");
+    open(&nodes, 0, 1);
+    ok(&nodes[0], "SET b 2");
+    nodes.all[0].shutdown(&["NOSAVE"]);
+    let config = nodes[0].folder.file("redis.conf");
+    std::fs::write(&config, "cluster-enabled yes\nbind 127.0.0.1\nsave ''\nappendonly yes\n").unwrap();
+    nodes.all[0].product = other;
+    nodes.all[0].restart_with(&[&config]);
+    wait_for(&nodes[0], "CLUSTER INFO", "cluster_state:ok");
+    assert_eq!(run(&nodes[0], "GET b"), "2");
+    wait_for_open(&nodes, &[0], &format!("[3300->-{}]", nodes.ids[1]));
+}

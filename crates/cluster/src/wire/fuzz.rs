@@ -2,6 +2,7 @@
 
 use super::{decode, encode, frame};
 use crate::file::NodesFile;
+use crate::open_slots::{parse_list, write_list};
 
 /// A packet that is read is written back with the same content, and no part of it is a packet.
 ///
@@ -27,8 +28,8 @@ pub fn fuzz_packet(data: &[u8]) {
 /// If not.
 pub fn fuzz_file(data: &[u8]) {
     // The list of open slots in a full sync is made of the same words as the file.
-    if let Some(slots) = crate::open_slots::parse_list(data) {
-        assert!(slots.len() * 43 <= data.len() && slots.keys().all(|slot| usize::from(*slot) < base::slots::SLOTS));
+    if let Some(slots) = parse_list(data) {
+        assert_eq!(parse_list(write_list(slots.clone()).as_bytes()), Some(slots));
     }
     for tls in [false, true] {
         let Ok(file) = NodesFile::parse(data, tls) else { continue };
