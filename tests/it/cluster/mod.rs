@@ -39,6 +39,7 @@ mod big_values;
 mod bus;
 mod failover;
 mod file;
+mod maintenance;
 mod moves;
 mod nodes;
 mod operators;

@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 
 /// Runs the tool that comes with a product, or Redis 7.0's for ours. It must succeed.
 #[track_caller]
-fn cli(product: Product, line: &str) -> String {
+pub fn cli(product: Product, line: &str) -> String {
     let mut command = match product {
         Product::Ours | Product::Redis => Command::new("redis-cli"),
         Product::Newest(name) => Command::new(newest_peers().join(name.replace("server", "cli"))),
@@ -22,7 +22,7 @@ fn cli(product: Product, line: &str) -> String {
 }
 
 #[track_caller]
-fn check(other: Product, nodes: &Nodes) {
+pub fn check(other: Product, nodes: &Nodes) {
     nodes.settle();
     let printed = cli(other, &format!("--cluster check {}", nodes.address(0)));
     assert!(printed.contains("[OK] All nodes agree about slots configuration."), "{printed}");
