@@ -32,6 +32,9 @@ use core::net::IpAddr;
 
 /// How far an epoch beyond [`EPOCH_JUMP_MAX`] may be ahead of the current one.
 const EPOCH_STEP_MAX: u64 = 1 << 20;
+/// The two clocks are rounded and read apart. A smaller change of their distance is ignored, so that replies always give a past moment
+/// the same wall time.
+const JITTER_MS: u64 = 50;
 /// The values of `DEBUG DROP-CLUSTER-PACKET-FILTER` that are no types.
 const DROP_NONE: i64 = -1;
 const DROP_ALL: i64 = -2;
@@ -284,7 +287,10 @@ impl Cluster {
     }
 
     fn set_clock(&mut self, now: Millis) {
-        self.cx.clock = Millis { monotonic: now.monotonic.max(self.cx.now()), ..now };
+        let monotonic = now.monotonic.max(self.cx.now());
+        let steady = self.cx.clock.wall.saturating_add_unsigned(monotonic - self.cx.now());
+        self.cx.clock =
+            Millis { monotonic, wall: if steady.abs_diff(now.wall) < JITTER_MS { steady } else { now.wall } };
     }
 
     fn settle(&mut self) {

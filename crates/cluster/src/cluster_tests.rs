@@ -220,6 +220,18 @@ fn a_full_sync_replaces_the_open_slots_and_a_primary_from_redis_ends_them() {
 }
 
 #[test]
+fn the_time_of_a_link_changes_only_when_the_wall_clock_is_set() {
+    let mut bench = Bench::new(FILE);
+    let link = bench.accept();
+    bench.receive(link, &header('b'), &Body::Ping(Rumors::default()));
+    let links = bench.command("LINKS");
+    bench.now = Millis { monotonic: bench.now.monotonic + 10, wall: bench.now.wall + 11 };
+    assert_eq!(bench.command("LINKS"), links);
+    bench.now.wall += 5000;
+    assert_ne!(bench.command("LINKS"), links);
+}
+
+#[test]
 fn a_replica_keeps_a_primary_that_has_no_line_in_the_file() {
     let bench =
         Bench::new("<a> 192.0.2.1:7000@17000 myself,slave <d> 0 0 0 connected\nvars currentEpoch 1 lastVoteEpoch 0\n");
