@@ -15,6 +15,7 @@ fn client_through(cutter: &Cutter) -> Client {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn requests_in_pieces_are_answered_as_whole_ones_are() {
     for backend in ["io_uring", "epoll"] {
         let (cut, whole) = (ours(&["--io-backend", backend]), ours(&["--io-backend", backend]));

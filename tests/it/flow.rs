@@ -36,6 +36,7 @@ fn growth(server: &Server, act: impl FnOnce() + Send) -> u64 {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_pipeline_of_short_commands_is_not_read_faster_than_it_is_run() {
     for backend in ["io_uring", "epoll"] {
         let server = ours(&["--io-backend", backend]);
@@ -61,6 +62,7 @@ fn a_pipeline_of_short_commands_is_not_read_faster_than_it_is_run() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_stream_of_short_commands_is_not_read_faster_than_it_is_run() {
     for backend in ["io_uring", "epoll"] {
         let replica = ours(&["--io-backend", backend, "--save", "", "--repl-diskless-load", "swapdb"]);

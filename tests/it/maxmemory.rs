@@ -182,6 +182,7 @@ fn a_server_that_nobody_asks_evicts_down_to_its_limit() {
 
 /// Fields, members and elements are overwritten one by one in containers that the save still has to read.
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn containers_changed_during_a_save_take_no_memory_from_the_limit() {
     let server = ours(&["--maxmemory-policy", "noeviction"]);
     let mut client = server.client();
