@@ -1,8 +1,8 @@
 //! The packets of the cluster bus, as Redis 7.0 to 8.8 and Valkey 8 to 9.1 send them.
 //!
 //! All integers are big-endian. A packet begins with a header of 2,256 bytes that describes its sender, or, between nodes
-//! that have announced it, with a light header of 16 bytes. [`frame`] finds the end of a packet, [`decode`] checks all of it,
-//! and [`encode`] writes one.
+//! that have announced it, with a light header of 16 bytes. [`frame`] finds the end of a packet, [`decode()`] checks all of it,
+//! and [`encode()`] writes one.
 
 mod decode;
 mod encode;
@@ -104,7 +104,7 @@ pub struct Header {
     pub is_paused: bool,
     /// The sender asks for a vote although its primary is up.
     pub forces_vote: bool,
-    /// The sender reads extensions. [`encode`] also sets this in any packet that has some.
+    /// The sender reads extensions. [`encode()`] also sets this in any packet that has some.
     pub knows_extensions: bool,
 }
 
