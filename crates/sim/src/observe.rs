@@ -43,11 +43,25 @@ impl World {
         let primary = self.view(node).and_then(|view| server_at(&view.host));
         let asked_since = |at: Time| self.now > at + self.plan.info_ms * 3;
         let has_lost = |server: &Server| server.has_lost || server.regained_at.is_some_and(|at| !asked_since(at));
-        if text.contains("came back with less data") && !primary.is_some_and(|p| has_lost(&self.servers[p])) {
+        if text.contains("came back with less data")
+            && !primary.is_some_and(|p| has_lost(&self.servers[p]) || self.has_loaded_less(p))
+        {
             let what =
                 format!("sentinel {node} takes {primary:?} for one that has lost data, which it has not: {text}");
             self.checker.violations.push(Violation { at: self.now, what });
         }
+    }
+
+    /// Whether another server is further in the very history of the file that this one has started from. That happens without a loss
+    /// when a promotion never reached the disk, and the former primary took more writes. No sentinel can tell the two apart.
+    fn has_loaded_less(&self, server: usize) -> bool {
+        let Some((id, end)) = self.group.servers[server].start_file.and_then(|file| file.position) else {
+            return false;
+        };
+        let others = self.group.servers.iter().enumerate().filter(|(at, _)| *at != server);
+        others
+            .filter_map(|(_, other)| other.node()?.lineage().position())
+            .any(|(other_id, offset)| other_id == id && offset > end)
     }
 
     pub(crate) fn observe_choice(&mut self, node: NodeId, chosen: usize) {
