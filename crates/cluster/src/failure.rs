@@ -17,9 +17,9 @@ use alloc::format;
 use alloc::vec::Vec;
 
 const RANDOM_PING_MS: u64 = 1000;
-/// Waking later than this means that the process stood still.
+/// Waking later than this means that the process has stalled.
 const STALL_MS: u64 = 50;
-/// How long a process that stood still reads its links before it suspects anybody.
+/// How long a process that has stalled reads its links before it suspects anybody.
 const CATCH_UP_MS: u64 = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

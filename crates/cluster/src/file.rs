@@ -50,7 +50,7 @@ pub struct Endpoint {
     pub client_ipv6: Option<Ipv6Addr>,
 }
 
-/// Who reads a line.
+/// The reader of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
     /// A node at its start: the line has the extra fields after the host name.

@@ -25,7 +25,7 @@ pub enum Mutant {
     ResolvesCollisionAtOnce,
     /// A manual failover does not wait for the primary's offset.
     FailsOverBehind,
-    /// The pause of a failed manual failover goes on.
+    /// The pause of a failed manual failover does not end.
     StaysPaused,
     /// A primary that restarts empty serves its replicas.
     ServesEmpty,

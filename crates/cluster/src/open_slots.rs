@@ -1,4 +1,4 @@
-//! The open slots of a replica, which are those of its primary, so that a move goes on after a failover.
+//! The open slots of a replica, which are those of its primary, so that a move resumes after a failover.
 //!
 //! A replica learns them from `CLUSTER SETSLOT` in the replication stream (`relay.rs` is the primary's side), and from a list in the
 //! header of a full sync. The list has Valkey's form: `5<ID,7>ID,` imports slot 5 from a node and migrates slot 7 to one.

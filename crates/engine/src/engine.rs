@@ -91,7 +91,7 @@ pub struct Engine {
     pub leads_quorum: bool,
     /// The last record of a commit quorum that the primary's stream has brought, until the server takes it.
     pub arrived_record: Option<String>,
-    /// Who serves which slot, in cluster mode.
+    /// The owners of the slots, in cluster mode.
     pub(crate) routing: Routing,
     /// Subscriptions.
     pub pubsub: PubSub,

@@ -101,7 +101,7 @@ impl Engine {
         self.hold(keys.map(Box::from).collect(), bytes, Stage::Migrating)
     }
 
-    /// Ends a hold, and lets its writers go on.
+    /// Ends a hold, and lets its writers resume.
     pub fn release(&mut self, id: HoldId) {
         let Some(at) = self.routing.holds.all.iter().position(|hold| hold.id == id) else { return };
         if let Stage::Decoded(result) = self.routing.holds.all.remove(at).stage {
