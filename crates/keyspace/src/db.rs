@@ -13,6 +13,7 @@ use crate::memory::{Usage, drop_weighed, note_kept};
 use crate::trail::Intents;
 use crate::trie::{Even, Slot, Trie};
 use crate::value::{Value, parse_canonical_int};
+use base::slots::SlotSet;
 
 mod counts;
 mod defrag;
@@ -22,6 +23,7 @@ mod stream_index;
 
 use counts::Counts;
 use field_expiry::FieldIndex;
+pub(crate) use slots::cursors_of;
 pub use slots::slot_of_cursor;
 pub(crate) use stream_index::StreamIndex;
 
@@ -453,8 +455,19 @@ impl Db {
 
     /// Takes out up to `limit` entries whose expiry is `now` (Unix milliseconds) or earlier and gives them to `f`; returns how many.
     /// Fewer than `limit` means that none is left.
-    pub fn expire_due(&mut self, now: i64, limit: usize, mut f: impl FnMut(Entry)) -> usize {
-        self.trie.expire_due_hashed(now, limit, |hash, entry| {
+    pub fn expire_due(&mut self, now: i64, limit: usize, f: impl FnMut(Entry)) -> usize {
+        self.expire_due_sparing(now, limit, None, f)
+    }
+
+    /// As [`Db::expire_due`], but the keys of `spared` stay. That needs [`Order::BySlot`].
+    pub fn expire_due_sparing(
+        &mut self,
+        now: i64,
+        limit: usize,
+        spared: Option<&SlotSet>,
+        mut f: impl FnMut(Entry),
+    ) -> usize {
+        self.trie.expire_due_hashed(now, limit, spared, |hash, entry| {
             self.counts.removed(hash, true);
             self.indexes.forget(&entry);
             f(entry);

@@ -13,7 +13,7 @@
 //! ```
 //! Limits: any number of snapshots may be alive; each costs what has been written since, up to where its reader has come.
 
-use crate::db::{Db, StreamIndex, Trash};
+use crate::db::{Db, StreamIndex, Trash, cursors_of};
 use crate::entry::Entry;
 use crate::hasher::{KeyHash, Order};
 use crate::memory;
@@ -21,8 +21,9 @@ use crate::stream::StreamFormat;
 use crate::trie::{Drain, Trie};
 use crate::value_drain::ValueDrain;
 use base::kind::Feature;
+use base::slots::{Slot, SlotSet, slot_of};
 use std::fmt;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -38,6 +39,7 @@ pub struct Keyspace {
     /// each batch, and there may be tens of thousands of databases.
     changed: Range<usize>,
     snapshots: Arc<Snapshots>,
+    hidden: Option<Arc<SlotSet>>,
     #[cfg(debug_assertions)]
     lent: u64,
 }
@@ -55,6 +57,7 @@ impl Keyspace {
             order,
             changed: 0..0,
             snapshots: Arc::default(),
+            hidden: None,
             #[cfg(debug_assertions)]
             lent: 0,
         }
@@ -75,6 +78,28 @@ impl Keyspace {
     #[inline(always)]
     pub fn hash(&self, key: &[u8]) -> u64 {
         self.order.hash(key)
+    }
+
+    /// Notes the slots whose keys are being imported. Callers leave those keys out wherever no client has named them.
+    pub fn hide(&mut self, slots: &SlotSet) {
+        self.hidden = (!slots.is_empty()).then(|| Arc::new(slots.clone()));
+    }
+
+    /// The slots of [`Keyspace::hide`], if there are any.
+    #[inline]
+    pub fn hidden(&self) -> Option<&Arc<SlotSet>> {
+        self.hidden.as_ref()
+    }
+
+    /// Whether a key is in one of those slots.
+    #[inline]
+    pub fn is_hidden(&self, key: &[u8]) -> bool {
+        self.hidden.as_ref().is_some_and(|slots| slots.contains(slot_of(key)))
+    }
+
+    /// How many keys a database has outside of those slots, and how many of them have an expiry.
+    pub fn visible_counts(&self, number: usize) -> (usize, usize) {
+        self.dbs[number].counts_without(self.hidden.as_deref())
     }
 
     /// How many databases there are.
@@ -193,6 +218,7 @@ impl Keyspace {
             order: self.order,
             changed: 0..0,
             snapshots: Arc::default(),
+            hidden: self.hidden.clone(),
             #[cfg(debug_assertions)]
             lent: 0,
         }
@@ -281,6 +307,14 @@ pub struct DbSnapshot {
     /// Its entries.
     pub trie: Trie<Order>,
     streams: StreamIndex,
+}
+
+impl DbSnapshot {
+    /// As [`Db::scan_slots`], in [`Order::BySlot`].
+    pub fn scan_slots(&self, slots: &RangeInclusive<Slot>, cursor: u64, count: usize, f: impl FnMut(&Entry)) -> u64 {
+        let cursors = cursors_of(slots);
+        self.trie.scan_range(cursor.max(cursors.start)..cursors.end, count, f)
+    }
 }
 
 /// All databases that held anything, as they were at one moment. It may be read on any thread.

@@ -11,6 +11,7 @@ use crate::defrag::Mover;
 use crate::entry::Entry;
 use crate::hasher::hash;
 use crate::trie::Trie;
+use base::slots::{SlotSet, slot_of};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct FieldIndex(Trie);
@@ -78,13 +79,29 @@ impl Db {
 
     /// Removes fields that have expired by `now` (Unix milliseconds), and passes them to `removed` with their key. Hashes that become
     /// empty are left to the caller. Returns the work done, in fields and fruitless visits; less than `limit` means that none is due.
-    pub fn expire_due_fields(&mut self, now: i64, limit: usize, mut removed: impl FnMut(&[u8], Vec<Entry>)) -> usize {
+    pub fn expire_due_fields(&mut self, now: i64, limit: usize, removed: impl FnMut(&[u8], Vec<Entry>)) -> usize {
+        self.expire_due_fields_sparing(now, limit, None, removed)
+    }
+
+    /// As [`Db::expire_due_fields`], but the hashes in the slots of `spared` keep their fields, and come up again after `now`.
+    pub fn expire_due_fields_sparing(
+        &mut self,
+        now: i64,
+        limit: usize,
+        spared: Option<&SlotSet>,
+        mut removed: impl FnMut(&[u8], Vec<Entry>),
+    ) -> usize {
         let (mut names, mut work) = (Vec::new(), 0);
         self.indexes.fields.0.expire_due(now, limit, |name| names.push(name));
         for name in names {
             let key = name.key();
             if work == limit {
                 self.indexes.fields.0.insert(hash(key), name);
+                continue;
+            }
+            if spared.is_some_and(|slots| slots.contains(slot_of(key))) {
+                self.indexes.fields.set(key, Some(now + 1));
+                work += 1;
                 continue;
             }
             let entry = self.trie.find_mut(self.hash(key), key).expect("an indexed key exists");

@@ -4,12 +4,17 @@ use super::Db;
 use crate::entry::Entry;
 use crate::hasher::{Order, SLOT_SHIFT};
 use crate::trie::cursor_at;
-use base::slots::{Slot, slot_of};
-use std::ops::RangeInclusive;
+use base::slots::{Slot, SlotSet, slot_of};
+use std::ops::{Range, RangeInclusive};
 
 /// The cursor at which a slot begins.
 fn first_cursor(slot: Slot) -> u64 {
     u64::from(slot) * cursor_at(1 << SLOT_SHIFT)
+}
+
+/// The cursors of some slots, in [`Order::BySlot`].
+pub(crate) fn cursors_of(slots: &RangeInclusive<Slot>) -> Range<u64> {
+    first_cursor(*slots.start())..first_cursor(slots.end() + 1)
 }
 
 /// The slot in which a cursor of [`Db::scan_slots`] stands, in [`Order::BySlot`].
@@ -24,6 +29,15 @@ impl Db {
             Some(counts) => counts.of(slot),
             None => self.trie.iter().filter(|entry| slot_of(entry.key()) == slot).count(),
         }
+    }
+
+    /// How many keys there are outside of some slots, and how many of them have an expiry. That needs [`Order::BySlot`].
+    pub fn counts_without(&self, slots: Option<&SlotSet>) -> (usize, usize) {
+        let inside = |volatile| {
+            let both = slots.zip(self.counts.by_slot(volatile));
+            both.map_or(0, |(slots, counts)| slots.iter().map(|slot| counts.of(slot)).sum())
+        };
+        (self.len() - inside(false), self.expires_len() - inside(true))
     }
 
     /// As [`Db::scan`] for the keys of some slots. Unless the order is by slot, `count` includes the other keys on the way.
@@ -94,6 +108,22 @@ mod tests {
                 assert_eq!(seen, expected, "{order:?} {slots:?}");
                 assert_eq!(db.scan_slots(slots, u64::MAX, usize::MAX, |_| {}), 0);
             }
+        }
+    }
+
+    #[test]
+    fn expiry_takes_all_due_keys_but_those_of_spared_slots() {
+        let (keys, a) = (lopsided(), slot_of(b"a"));
+        let choices: [SlotSet; 4] =
+            [(a..=a).collect(), (0..a).collect(), (0..16384).step_by(2).collect(), (0..16384).collect()];
+        for spared in choices {
+            let mut db = filled(Order::BySlot, &keys, |_| Expiry::At(5));
+            let kept = keys.iter().filter(|key| spared.contains(slot_of(key.as_bytes()))).count();
+            assert_eq!(db.counts_without(Some(&spared)), (keys.len() - kept, keys.len() - kept));
+            let check = |entry: Entry| assert!(!spared.contains(slot_of(entry.key())));
+            while db.expire_due_sparing(5, 32, Some(&spared), check) == 32 {}
+            assert_eq!(db.len(), kept);
+            assert_eq!(db.expire_due(5, usize::MAX, drop), kept);
         }
     }
 

@@ -16,7 +16,9 @@
 use super::Trie;
 use super::raw::{Link, Part, bound_of, prefetch};
 use crate::entry::Entry;
-use crate::hasher::KeyHash;
+use crate::hasher::{KeyHash, slot_in};
+use base::slots::SlotSet;
+use std::ops::RangeInclusive;
 
 /// How often the search for the nearest expiry follows another bound before it is content with what it has.
 const NEAREST_TRIES: usize = 8;
@@ -48,17 +50,26 @@ impl<H: KeyHash> Trie<H> {
     /// Takes out up to `limit` entries whose expiry is `now` (Unix milliseconds) or earlier and gives them to `f`; returns how many.
     /// Fewer than `limit` means that none is left.
     pub fn expire_due(&mut self, now: i64, limit: usize, mut f: impl FnMut(Entry)) -> usize {
-        self.expire_due_hashed(now, limit, |_, entry| f(entry))
+        self.expire_due_hashed(now, limit, None, |_, entry| f(entry))
     }
 
-    /// As [`Trie::expire_due`]; `f` also gets the hash of each key.
-    pub(crate) fn expire_due_hashed(&mut self, now: i64, limit: usize, mut f: impl FnMut(u64, Entry)) -> usize {
+    /// As [`Trie::expire_due`]; `f` also gets the hash of each key. In a trie that is ordered by slot, the keys of `spared` stay.
+    pub(crate) fn expire_due_hashed(
+        &mut self,
+        now: i64,
+        limit: usize,
+        spared: Option<&SlotSet>,
+        mut f: impl FnMut(u64, Entry),
+    ) -> usize {
         let Some(root) = &self.root else { return 0 };
         if root.bound() > now {
             return 0;
         }
         let mut due = Vec::new();
-        collect_due(root, false, now, limit, &mut due);
+        match spared {
+            None => collect_due(root, false, now, limit, &mut due),
+            Some(slots) => Sparing { slots, now, limit, due: &mut due }.collect(root, false, 0, 0..=u64::MAX),
+        }
         let count = due.len();
         for entry in due {
             let (hash, key) = (self.hasher.hash(entry.key()), entry.key());
@@ -67,6 +78,52 @@ impl<H: KeyHash> Trie<H> {
             f(hash, removed);
         }
         count
+    }
+}
+
+/// A search for due entries that leaves some slots out. It does not descend into them, however many of their keys are due.
+struct Sparing<'a> {
+    slots: &'a SlotSet,
+    now: i64,
+    limit: usize,
+    due: &'a mut Vec<Entry>,
+}
+
+impl Sparing<'_> {
+    /// `hashes` are those that the part covers.
+    fn collect(&mut self, link: &Link, shared: bool, level: u32, hashes: RangeInclusive<u64>) {
+        if link.bound() > self.now || self.due.len() >= self.limit {
+            return;
+        }
+        let (first, last) = (slot_in(*hashes.start()), slot_in(*hashes.end()));
+        let is_spared = self.slots.contains(first);
+        if (first..=last).all(|slot| self.slots.contains(slot) == is_spared) {
+            if !is_spared {
+                collect_due(link, shared, self.now, self.limit, self.due);
+            }
+            return;
+        }
+        match link.part() {
+            Part::Leaf(leaf) => {
+                let is_due = |entry: &&Entry| {
+                    entry.expire_at().is_some_and(|at| at <= self.now)
+                        && !self.slots.contains(base::slots::slot_of(entry.key()))
+                };
+                let room = self.limit - self.due.len();
+                self.due.extend(leaf.entries().iter().filter(is_due).take(room).cloned());
+            }
+            Part::Node(node) => {
+                let (shift, mut byte) = (56 - 8 * level, 0);
+                let above = hashes.start() & !(u64::MAX >> (8 * level));
+                while let Ok(at) = u8::try_from(byte) {
+                    let (lo, hi) = node.range(at);
+                    let covered = above | (lo as u64) << shift..=above | (hi as u64 - 1) << shift | ((1 << shift) - 1);
+                    // SAFETY: `link` keeps the node and so the child's link.
+                    self.collect(unsafe { &*node.child(at) }, shared || !link.is_unique(), level + 1, covered);
+                    byte = hi;
+                }
+            }
+        }
     }
 }
 
