@@ -154,3 +154,6 @@ pub fn kind_name(kind: u8) -> &'static str {
         _ => "unknown",
     }
 }
+
+/// The name of the auxiliary field as which a visitor gets each [`opcode::SLOT_IMPORT`].
+pub const AUX_SLOT_IMPORT: &str = "slot-import";

@@ -14,10 +14,13 @@ use alloc::vec::Vec;
 use core::mem;
 
 pub use crate::error::{Fault, RdbError};
+use crate::format::AUX_SLOT_IMPORT;
 use crate::format::{VERSION_MAX, VERSION_VALKEY, VERSION_WITH_CHECKSUM, has_key_metadata, opcode};
 pub use crate::source::{BUFFER_LEN, Source};
 use crate::value::Decoder;
 use crate::visitor::{KeyMeta, Visitor};
+use alloc::format;
+use alloc::string::String;
 
 /// How to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,7 +131,10 @@ impl<S: Source> Reader<S> {
                 opcode::KEY_METADATA if has_key_metadata(version) => {
                     metadata_fault = metadata_fault.or(self.decoder.key_metadata()?);
                 }
-                opcode::SLOT_IMPORT => return Err(unsupported(at, "slot import of a cluster", number)),
+                opcode::SLOT_IMPORT => {
+                    let import = self.slot_import(at)?;
+                    self.decoder.visited(visitor.aux(AUX_SLOT_IMPORT.as_bytes(), import.as_bytes()))?;
+                }
                 kind => {
                     if let Some(fault) = metadata_fault {
                         let key = Some(self.decoder.string("a key")?.into_owned());
@@ -141,6 +147,20 @@ impl<S: Source> Reader<S> {
         }
         let checksum = self.checksum(version)?;
         Ok(Summary { version, bytes: self.offset(), checksum })
+    }
+
+    /// An import that a Valkey node had under way, as `NAME 0-5,7-7`.
+    fn slot_import(&mut self, at: u64) -> Result<String, Box<RdbError>> {
+        let mut text = String::from_utf8_lossy(&self.decoder.string("the name of a slot import")?).into_owned();
+        let ranges = self.decoder.len("a number of slot ranges")?;
+        if ranges > base::slots::SLOTS as u64 {
+            return Err(unsupported(at, "slot import with more ranges than slots", opcode::SLOT_IMPORT));
+        }
+        for range in 0..ranges {
+            let (first, last) = (self.decoder.len("a slot")?, self.decoder.len("a slot")?);
+            text += &format!("{}{first}-{last}", if range == 0 { ' ' } else { ',' });
+        }
+        Ok(text)
     }
 
     fn header(&mut self) -> Result<u32, Box<RdbError>> {

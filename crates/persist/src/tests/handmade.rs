@@ -258,8 +258,8 @@ fn what_is_not_supported_says_so() {
         assert!(matches!(error.fault, Fault::Unsupported { number: found, .. } if found == number));
         assert_eq!((error.offset, error.key.as_deref()), (11, Some(&b"k"[..])));
     }
-    for number in [opcode::FUNCTION_PRE_GA, opcode::SLOT_IMPORT] {
-        let error = read(&[b"REDIS0011", &[number][..]].concat()).unwrap_err();
+    for start in [&[opcode::FUNCTION_PRE_GA][..], &[opcode::SLOT_IMPORT, 1, b'n', 0x80, 0, 0, 0x40, 1]] {
+        let error = read(&[b"REDIS0011", start].concat()).unwrap_err();
         assert!(matches!(error.fault, Fault::Unsupported { .. }) && error.offset == 9);
     }
     for number in [8, 29, 100, 242] {
