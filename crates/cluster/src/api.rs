@@ -5,6 +5,7 @@
 //! A *link* is one connection of the bus. Its id is never reused, and the core ignores events for a link that it has closed.
 
 use crate::file::Endpoint;
+use crate::moves::{MoveAction, MoveEvent, MoveSettings};
 use crate::wire::NodeId;
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -95,6 +96,8 @@ pub struct Settings {
     pub blacklist_ttl_s: u64,
     /// `cluster-preferred-endpoint-type`.
     pub preferred_endpoint: EndpointType,
+    /// The options of atomic slot migration.
+    pub moves: MoveSettings,
 }
 
 impl Default for Settings {
@@ -114,6 +117,7 @@ impl Default for Settings {
             manual_failover_timeout_ms: 5000,
             blacklist_ttl_s: 60,
             preferred_endpoint: EndpointType::Ip,
+            moves: MoveSettings::default(),
         }
     }
 }
@@ -188,6 +192,8 @@ pub enum Event<'a> {
         /// The message.
         message: &'a [u8],
     },
+    /// It concerns atomic slot migration.
+    Move(MoveEvent),
     /// `DEBUG DROP-CLUSTER-PACKET-FILTER`: the type of the packets to drop; -1 means none and -2 all.
     DropPackets(i64),
     /// `DEBUG CLOSE-CLUSTER-LINK-ON-PACKET-DROP`.
@@ -276,6 +282,8 @@ pub enum Action {
     PauseWrites,
     /// End the pause.
     ResumeWrites,
+    /// Do something for atomic slot migration.
+    Move(MoveAction),
     /// Give a message from another node to this node's subscribers.
     Deliver {
         /// Whether the channel is a shard channel.

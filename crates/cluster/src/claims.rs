@@ -6,7 +6,7 @@ use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
 use crate::sets::{difference, intersection, union};
 use crate::view::Open;
-use crate::wire::{Body, Header, NodeId};
+use crate::wire::{Body, Flags, Header, NodeId};
 use alloc::format;
 use base::slots::SlotSet;
 
@@ -21,6 +21,10 @@ pub fn read_header(cx: &mut Context, link: LinkId, header: &Header, shard: NodeI
 fn read_primary(cx: &mut Context, link: LinkId, header: &Header, shard: NodeId) {
     let (sender, epoch) = (header.sender, header.config_epoch);
     let was_replica = cx.view.node(sender).is_replica();
+    // This primary may have taken an epoch that nobody heard of before its replica was elected with the same one. The election wins.
+    let myself = cx.view.myself();
+    let is_successor =
+        cx.view.node(sender).primary() == Some(myself.id) && epoch == myself.epoch && cx.elected_epoch != Some(epoch);
     cx.view.make_primary(sender);
     raise_epoch(cx, sender, epoch);
     let node = cx.view.node(sender);
@@ -29,7 +33,7 @@ fn read_primary(cx: &mut Context, link: LinkId, header: &Header, shard: NodeId) 
     let is_latest = epoch == node.epoch;
     if !node.owned.is_exactly(&header.slots) {
         cx.view.confirm(sender, &header.slots, is_latest);
-        claim(cx, sender, epoch, &header.slots, is_my_shard);
+        claim(cx, sender, epoch + u64::from(is_successor), &header.slots, is_my_shard);
         correct(cx, link, header);
         if is_latest {
             finish_imports(cx, sender, &header.slots);
@@ -120,7 +124,8 @@ fn defended(cx: &Context, owner: &Node, epoch: u64) -> SlotSet {
         shown
     } else if shown_epoch < epoch {
         // The others judge by the epoch that this node has shown. An unsaved one protects only the slots that came with it.
-        difference(owner.slots(), &shown)
+        // It does protect slots in a handover: a crash could bring them back with that epoch, after their keys are gone.
+        difference(owner.slots(), &difference(&shown, &cx.held))
     } else {
         owner.slots().clone()
     }
@@ -162,6 +167,19 @@ fn claim(cx: &mut Context, claimant: NodeId, epoch: u64, slots: &SlotSet, is_my_
             lost.len()
         ));
         cx.slots_to_drop = Some(union(&cx.slots_to_drop.take().unwrap_or_default(), &lost));
+    } else if !is_my_shard {
+        cx.departed = Some(union(&cx.departed.take().unwrap_or_default(), &lost));
+    }
+}
+
+/// A promoted replica finishes the deletion of the slots that its shard has lost.
+pub fn drop_departed(cx: &mut Context) {
+    // Redis does not tell its replicas when it imports such a slot again, and the new keys must stay.
+    let is_unsure = |primary: &Node| !primary.contact.abilities.has(Flags::LIGHT_MODULE);
+    cx.departed.take_if(|_| cx.view.my_primary().is_some_and(is_unsure));
+    if let Some(departed) = cx.departed.take_if(|_| cx.view.myself().is_primary()) {
+        let kept = union(cx.view.myself().slots(), &cx.view.importing().map(|(slot, _)| slot).collect());
+        cx.slots_to_drop = Some(union(&cx.slots_to_drop.take().unwrap_or_default(), &difference(&departed, &kept)));
     }
 }
 

@@ -12,6 +12,7 @@ use crate::failure::{self, Detector};
 use crate::file::{Endpoint, NodesFile};
 use crate::links::{Direction, Link};
 use crate::migration::Migration;
+use crate::moves::{JobId, Moves};
 use crate::node::{Node, Role};
 use crate::open_slots::{self, Inheritance};
 use crate::pause::Pause;
@@ -57,6 +58,7 @@ pub struct Cluster {
     pause: Pause,
     collision: Collision,
     migration: Migration,
+    moves: Moves,
     restart: Restart,
     inheritance: Inheritance,
     state: State,
@@ -95,6 +97,12 @@ impl Cluster {
             paused_at: None,
             has_foreign_data: false,
             slots_to_drop: None,
+            elected_epoch: None,
+            departed: None,
+            move_actions: Vec::new(),
+            held: SlotSet::default(),
+            withheld: SlotSet::default(),
+            move_in_progress: None,
         };
         cx.notice(format!("{greeting}, I'm {}", cx.view.me()));
         let mut cluster = Self {
@@ -105,6 +113,7 @@ impl Cluster {
             pause: Pause::default(),
             collision: Collision::default(),
             migration: Migration::default(),
+            moves: Moves::default(),
             restart: Restart::default(),
             inheritance: Inheritance::default(),
             state: State::default(),
@@ -145,6 +154,7 @@ impl Cluster {
             Event::Synced(list) => self.inheritance.take_list(cx, list),
             Event::Paused { offset } => cx.paused_at = self.pause.is_on().then_some(offset),
             Event::Publish { sharded, channel, message } => return self.publish(sharded, channel, message),
+            Event::Move(event) => self.moves.take(cx, event),
             Event::DropPackets(kind) => self.dropped_kind = kind,
             Event::CloseOnDrop(closes) => self.closes_on_drop = closes,
             Event::ResetCounters => cx.counters = Counters::default(),
@@ -167,6 +177,10 @@ impl Cluster {
         if caller.is_primary && self.inheritance.take_command(&self.cx, words) {
             self.settle();
             return Answer::Now(Reply::Status("OK".into()));
+        }
+        if let Some(outcome) = self.moves.command(&mut self.cx, caller.is_primary, words) {
+            self.settle();
+            return Answer::Now(outcome.unwrap_or_else(|text| commands::error(&text)));
         }
         let before = self.cx.view.revision();
         let reply = commands::run(&mut self.cx, &mut self.election, caller, words, facts);
@@ -197,6 +211,18 @@ impl Cluster {
     /// The open slots, for the header of a full sync.
     pub fn open_slots(&self) -> String {
         open_slots::write_list(self.cx.view.open_slots())
+    }
+
+    /// Runs `CLUSTER SYNCSLOTS` of a client that has no job; `words` follow that. The client is the stream of the new job from now on, and
+    /// gets its reply by [`crate::moves::MoveAction::Accept`].
+    ///
+    /// # Errors
+    /// The error line, if no import begins.
+    pub fn establish(&mut self, now: Millis, words: &[&[u8]]) -> Result<JobId, String> {
+        self.set_clock(now);
+        let job = self.moves.establish(&mut self.cx, words);
+        self.settle();
+        job.map_err(|text| format!("ERR {text}"))
     }
 
     /// Runs `DEBUG CLUSTERLINK KILL direction id`.
@@ -308,12 +334,15 @@ impl Cluster {
             self.election.settle(cx);
             self.voter.settle(cx);
             let stands_back = self.restart != Restart::Done;
-            self.collision.settle(cx, stands_back || self.pause.is_on());
+            claims::drop_departed(cx);
+            self.moves.settle(cx, stands_back || self.pause.is_on());
+            self.collision.settle(cx, stands_back || self.pause.is_on() || self.moves.fixes_epoch());
             self.state.settle(cx, stands_back);
             self.migration.settle(cx);
             let has_pause_ended = self.pause.settle(cx);
             self.announcer.tell_peers(cx);
             self.announcer.tell_driver(cx, !stands_back);
+            Moves::tell_driver(cx);
             if has_pause_ended {
                 cx.actions.push_back(Action::ResumeWrites);
             }
@@ -376,6 +405,7 @@ impl Cluster {
         if self.restart == Restart::Loading {
             self.cx.view.set_offset(self.cx.view.me(), offset);
             self.restart.finish_loading(&mut self.cx, slots_with_keys);
+            self.moves.finish_loading(&mut self.cx);
             self.state.start(self.cx.now());
         }
     }
@@ -565,6 +595,7 @@ impl Cluster {
             Body::VoteRequest => {
                 if is_my_replica {
                     self.pause.see_election();
+                    self.moves.see_election(cx);
                 }
                 self.election.read_request(cx.now(), header);
                 self.voter.read_request(cx, id, header, self.restart.has_resigned());
@@ -584,6 +615,7 @@ impl Cluster {
         gossip::read_gossip(cx, header.sender, &rumors.gossip);
         claims::read_header(cx, link, header, shard);
         self.collision.read_header(cx, header);
+        self.moves.read_header(cx, header);
     }
 }
 

@@ -44,7 +44,7 @@ fn ok() -> Outcome {
 }
 
 /// An argument as part of an error.
-fn shown(word: &[u8]) -> String {
+pub fn shown(word: &[u8]) -> String {
     String::from_utf8_lossy(&word[..word.len().min(128)]).into_owned()
 }
 
@@ -271,6 +271,10 @@ pub fn parse_slot_change(
 ) -> Outcome<SlotChange> {
     const INVALID: &str = "Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP";
     let myself = cx.view.myself();
+    let is_moving = cx.view.moving().contains(slot).then_some("Slot migration in progress.");
+    if let Some(text) = cx.move_in_progress.or(is_moving).filter(|_| myself.is_primary()) {
+        return Err(text.into());
+    }
     let is_mine = myself.slots().contains(slot);
     let primary = |node: &Node| if node.is_replica() { Err("Target node is not a master") } else { Ok(node.id) };
     let peer =

@@ -3,10 +3,11 @@
 use crate::api::{Action, Class, Counters, LinkId, LogLevel, Millis, PrimaryLink, Settings};
 use crate::blacklist::Blacklist;
 use crate::links::{Direction, Link, Links};
+use crate::moves::MoveAction;
 use crate::mutants::{Mutant, breaks};
 use crate::node::{Node, order_ports};
 use crate::saving::Saving;
-use crate::sets::intersection;
+use crate::sets::{difference, intersection};
 use crate::view::View;
 use crate::wire::{self, Body, Flags, Header, NodeId};
 use alloc::collections::VecDeque;
@@ -66,6 +67,18 @@ pub struct Context {
     pub has_foreign_data: bool,
     /// Slots whose keys the driver has yet to be told to delete.
     pub slots_to_drop: Option<SlotSet>,
+    /// The epoch of the last election that this node has won since its start.
+    pub elected_epoch: Option<u64>,
+    /// Slots that this replica has seen its shard lose. The primary may have stopped before it had deleted their keys.
+    pub departed: Option<SlotSet>,
+    /// What the jobs of atomic slot migration have yet to tell the driver.
+    pub move_actions: Vec<MoveAction>,
+    /// Slots whose writers wait, because two claims to them may be abroad.
+    pub held: SlotSet,
+    /// Imported slots whose claim only this node's replicas are shown so far.
+    pub withheld: SlotSet,
+    /// The error for `SETSLOT` while a job of atomic slot migration is undecided.
+    pub move_in_progress: Option<&'static str>,
 }
 
 impl Context {
@@ -125,8 +138,14 @@ impl Context {
         }
     }
 
-    /// The epoch and the slots that this primary may show: those that it has both in memory and on the disk.
+    /// The epoch and the slots that this primary may show to all.
     pub fn my_claim(&self) -> (u64, SlotSet) {
+        let (epoch, slots) = self.saved_claim();
+        (epoch, difference(&slots, &self.withheld))
+    }
+
+    /// The epoch and the slots that this primary has both in memory and on the disk.
+    fn saved_claim(&self) -> (u64, SlotSet) {
         let myself = self.view.myself();
         match self.saving.standing(myself.id) {
             _ if breaks(Mutant::ClaimsBeforeSave) => (myself.epoch, myself.slots().clone()),
@@ -196,7 +215,14 @@ impl Context {
     }
 
     pub fn send(&mut self, links: &[LinkId], body: &Body<'_>) {
-        self.send_with(links, Some(&self.header()), body);
+        if self.withheld.is_empty() {
+            return self.send_with(links, Some(&self.header()), body);
+        }
+        let node_of = |id| self.view.get(self.links.get(id)?.node?);
+        let (replicas, others): (Vec<_>, Vec<_>) =
+            links.iter().partition(|id| node_of(**id).is_some_and(|node| node.primary() == Some(self.view.me())));
+        self.send_with(&others, Some(&self.header()), body);
+        self.send_with(&replicas, Some(&Header { slots: self.saved_claim().1, ..self.header() }), body);
     }
 
     pub fn broadcast(&mut self, body: &Body<'_>) {

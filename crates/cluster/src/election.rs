@@ -249,6 +249,7 @@ impl Election {
                         cx.name(primary)
                     ));
                     cx.view.promote_myself(epoch);
+                    cx.elected_epoch = Some(epoch);
                     *self = Self::default();
                 }
                 None

@@ -2,13 +2,14 @@
 //!
 //! ```text
 //! ID IP:PORT@BUS-PORT[,HOSTNAME[,FIELD=VALUE…]] FLAGS PRIMARY|- PING-SENT PONG-RECEIVED EPOCH connected|disconnected [SLOTS…]
-//! vars currentEpoch N lastVoteEpoch N [forgotten ID:UNIX-SECONDS,…]
+//! vars currentEpoch N lastVoteEpoch N [forgotten ID:UNIX-SECONDS,…] [movingSlots FIRST-LAST,…]
 //! ```
 //!
 //! The line `vars` comes last, so a file without all of it was cut. The file has no checksum, because deployment scripts
 //! replace addresses in it. Redis refuses the fields that only Valkey knows, so zones and the addresses for clients are
 //! read but not written: each node announces them again in every ping.
 
+use crate::moves::Ranges;
 use crate::sets;
 use crate::wire::{Flags, MAX_EPOCH, NodeId, is_hostname, is_label};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -312,6 +313,8 @@ pub struct NodesFile {
     pub last_vote_epoch: u64,
     /// The nodes that were forgotten, each with the end of its ban in Unix seconds. Redis and Valkey skip this variable.
     pub forgotten: Vec<(NodeId, u64)>,
+    /// The slots of atomic migrations that have not ended.
+    pub moving: SlotSet,
 }
 
 impl NodesFile {
@@ -379,6 +382,7 @@ impl NodesFile {
         for (at, (id, until_s)) in self.forgotten.iter().enumerate() {
             out += &format!("{}{id}:{until_s}", if at == 0 { " forgotten " } else { "," });
         }
+        out.extend(Ranges::of(&self.moving).map(|ranges| format!(" movingSlots {}", ranges.text(","))));
         out + "\n"
     }
 }
@@ -393,11 +397,13 @@ fn parse_vars(line: &str) -> Result<NodesFile, Fault> {
         Ok((word.part(id).id()?, word.part(time).parsed("a time")?))
     };
     let bans = find("forgotten").into_iter().flat_map(|word| word.text.split(',').map(move |text| word.part(text)));
+    let ranges = |word: Word<'_>| Ranges::parse(word.text).map_err(|_| word.is_not("a list of ranges of slots"));
     Ok(NodesFile {
         nodes: Vec::new(),
         current_epoch: epoch("currentEpoch")?,
         last_vote_epoch: epoch("lastVoteEpoch")?,
         forgotten: bans.map(ban).collect::<Result<_, Fault>>()?,
+        moving: find("movingSlots").map(ranges).transpose()?.map(|ranges| ranges.slots().clone()).unwrap_or_default(),
     })
 }
 
@@ -460,6 +466,15 @@ mod tests {
         let file = NodesFile::parse(spelled(FILE).as_bytes(), false).unwrap();
         assert_eq!(file.write(false), spelled(FILE));
         assert!(file.write(true).starts_with(&spelled("A ::1:7100@17000,one.example,tcp-port=7000,")));
+    }
+
+    #[test]
+    fn the_moving_slots_are_kept() {
+        let text = spelled(FILE).replace("Epoch 13", "Epoch 13 movingSlots 0-2,200-200");
+        let error = NodesFile::parse(text.replace("0-2,", "2,").as_bytes(), false).unwrap_err();
+        assert_eq!(error.to_string(), "line 4, field 'movingSlots': '2,200-200' is not a list of ranges of slots");
+        let file = NodesFile::parse(text.as_bytes(), false).unwrap();
+        assert_eq!((file.write(false), file.moving), (text, [0, 1, 2, 200].into_iter().collect()));
     }
 
     #[test]

@@ -13,6 +13,7 @@
 //! - No timer ticks: each duty has a deadline, and suspicions and changes are announced at once (`failure.rs`, `election.rs`).
 //! - A primary confirms that it still is one before it resolves an epoch collision (`collision.rs`).
 //! - A primary that restarts empty stands back for a replica that has data (`restart.rs`).
+//! - A move of slots ends with a fence where Valkey's ends with a timeout, so that no write is lost in it (`moves/`).
 //! - Only `CLUSTER MEET` joins nodes, so neither a reused address nor a forgotten node merges anything (`joining.rs`).
 //!
 //! Sources: the Redis Cluster specification, and Valkey's BSD-licensed source for the facts that it leaves open.
@@ -43,6 +44,7 @@ mod joining;
 mod links;
 mod lookup;
 mod migration;
+pub mod moves;
 pub mod mutants;
 mod node;
 mod open_slots;

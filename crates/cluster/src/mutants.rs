@@ -33,6 +33,18 @@ pub enum Mutant {
     ForgetsBans,
     /// Gossip brings a forgotten node back.
     IgnoresBlacklist,
+    /// A source that has granted its slots resumes its writers when the stream breaks.
+    ResumesWithoutFence,
+    /// A source that restarts in a move takes writes at once.
+    ForgetsMoveAtRestart,
+    /// A target asks for the slots before its replicas have the keys.
+    ClaimsBeforeReplicasHaveData,
+    /// A target shows its claim to all before its replicas know it.
+    ShowsClaimBeforeReplicasKnow,
+    /// A target takes writes before the source's shard has yielded.
+    ServesBeforeSourceYields,
+    /// A node deletes the keys of moved slots before its replicas know the new owner.
+    DeletesBeforeReplicasKnow,
 }
 
 /// Whether this rule is broken now.

@@ -30,6 +30,8 @@ pub struct View {
     me: NodeId,
     nodes: BTreeMap<NodeId, Node>,
     open: BTreeMap<u16, Open>,
+    /// The slots of atomic migrations from or to this node's shard.
+    moving: SlotSet,
     current_epoch: u64,
     last_vote_epoch: u64,
     /// The number of changes to what the file holds.
@@ -42,7 +44,8 @@ impl View {
     /// The view of a node that knows only itself.
     pub fn new(myself: Node) -> Self {
         let (me, nodes) = (myself.id, BTreeMap::from([(myself.id, myself)]));
-        Self { me, nodes, open: BTreeMap::new(), current_epoch: 0, last_vote_epoch: 0, revision: 1, topology: 1 }
+        let (open, moving) = (BTreeMap::new(), SlotSet::default());
+        Self { me, nodes, open, moving, current_epoch: 0, last_vote_epoch: 0, revision: 1, topology: 1 }
     }
 
     /// The view that a file holds, or `None` if the file has no line for this node. Failures in the file are out of date, and are ignored.
@@ -72,6 +75,7 @@ impl View {
         let migrating = mine.migrating.iter().map(|&(slot, id)| (slot, Open::MigratingTo(id)));
         let importing = mine.importing.iter().map(|&(slot, id)| (slot, Open::ImportingFrom(id)));
         view.open = importing.chain(migrating).filter(|(_, open)| view.nodes.contains_key(&open.peer())).collect();
+        view.moving = file.moving.clone();
         view.last_vote_epoch = if breaks(Mutant::ForgetsVote) { 0 } else { file.last_vote_epoch };
         view.raise_current_epoch(file.current_epoch.max(view.last_vote_epoch));
         Some(view)
@@ -83,7 +87,13 @@ impl View {
             NodeLine { flags: line.flags.without(Flags::PFAIL).without(Flags::FAIL), ..line }
         };
         let nodes = self.members().map(line).collect();
-        NodesFile { nodes, current_epoch: self.current_epoch, last_vote_epoch: self.last_vote_epoch, forgotten }
+        NodesFile {
+            nodes,
+            current_epoch: self.current_epoch,
+            last_vote_epoch: self.last_vote_epoch,
+            forgotten,
+            moving: self.moving.clone(),
+        }
     }
 
     /// A node's line, without the times of its PING and PONG.
@@ -407,6 +417,15 @@ impl View {
         if before != open {
             self.edit(self.me);
         }
+    }
+
+    pub fn moving(&self) -> &SlotSet {
+        &self.moving
+    }
+
+    pub fn set_moving(&mut self, slots: SlotSet) {
+        self.revision += u64::from(self.moving != slots);
+        self.moving = slots;
     }
 
     pub fn close_all_slots(&mut self) {

@@ -84,6 +84,8 @@ client_flags! {
     ASKING = 27;
     /// ASKING is the running command.
     ASKING_NEXT = 28;
+    /// It is the stream of a slot import.
+    IMPORT = 31;
 }
 
 impl ClientFlags {
@@ -106,6 +108,7 @@ impl ClientFlags {
             | Self::REDIRECTED.0
             | Self::ASKING.0
             | Self::ASKING_NEXT.0
+            | Self::IMPORT.0
             | Self::CLOSING.0
             | Self::CLOSE_AFTER_REPLY.0,
     );

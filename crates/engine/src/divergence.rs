@@ -83,6 +83,9 @@ impl Engine {
     #[cold]
     pub(crate) fn report_divergence(&mut self, error: &Error, command: Option<&Command>) {
         let command = command.map_or("<unknown>", |command| command.spec.name);
+        if self.clients.get(self.current).is_some_and(|client| client.flags.any(ClientFlags::IMPORT)) {
+            return self.fail_import(error, command);
+        }
         let (us, them, outcome) = match self.clients.get(self.current).map(Client::class) {
             Some(Class::Primary) => ("replica", "master", Outcome::of(command, error, self.origin, &self.config)),
             Some(Class::Replica) => ("master", "replica", Outcome::Skip),

@@ -183,7 +183,9 @@ pub struct Stream {
     /// Only the append-only file reads the stream, so Pub/Sub messages stay out of it.
     pub drops_messages: bool,
     /// There is an append-only file that wants `local`.
-    pub keeps_local: bool,
+    keeps_local: bool,
+    /// `keeps_local`, or effects are tapped. One flag stands for both, because every write asks.
+    has_other_reader: bool,
     /// Effects that are not in the stream, each with the offset where it belongs: a replica's own writes, and [`Route::Local`].
     pub local: Vec<(u64, Vec<u8>)>,
     /// The memory of the commands in `local`, unless the server has emptied it since.
@@ -200,6 +202,8 @@ pub struct Stream {
     transaction: Option<Transaction>,
     /// For each [`Feature`]: the stream has had a command for it, which old replicas do not know.
     has_newer_commands: [bool; Feature::COUNT],
+    /// A copy of all effects while slots are exported: runs of commands, each with its database.
+    tapped: Option<Vec<(usize, Vec<u8>)>>,
 }
 
 /// A transaction's commands, kept until its end tells whether they are several.
@@ -216,10 +220,36 @@ struct Transaction {
 }
 
 impl Stream {
-    /// Whether replicas or the append-only file read effects. If not, a handler may skip building them.
+    /// Whether replicas, the append-only file or an export of slots read effects. If not, a handler may skip building them.
     #[inline]
     pub fn is_read(&self) -> bool {
-        self.enabled | self.keeps_local
+        self.enabled | self.has_other_reader
+    }
+
+    /// Whether there is an append-only file that wants `local`.
+    pub fn set_keeps_local(&mut self, keeps_local: bool) {
+        (self.keeps_local, self.has_other_reader) = (keeps_local, keeps_local || self.tapped.is_some());
+    }
+
+    /// The copied effects since the last call. Effects are copied only while `keeps` is set.
+    pub(crate) fn take_tapped(&mut self, keeps: bool) -> Vec<(usize, Vec<u8>)> {
+        self.has_other_reader = keeps || self.keeps_local;
+        std::mem::replace(&mut self.tapped, keeps.then(Vec::new)).unwrap_or_default()
+    }
+
+    /// The route does not matter here: the keys move as this server has them.
+    #[cold]
+    fn tap(&mut self, effects: &Effects, db: usize, request: &[u8]) {
+        let Some(tapped) = &mut self.tapped else { return };
+        let (before, after) = effects.commands.split_at(effects.before);
+        let encoded = |(db, range): &(usize, Range<usize>)| (*db, &effects.bytes[range.clone()]);
+        let own = effects.takes_request().then_some((db, request));
+        for (db, command) in before.iter().map(encoded).chain(own).chain(after.iter().map(encoded)) {
+            match tapped.last_mut() {
+                Some((last, bytes)) if *last == db => bytes.extend_from_slice(command),
+                Some(_) | None => tapped.push((db, command.into())),
+            }
+        }
     }
 
     /// The database that a reader at the stream's end has selected, if any.
@@ -387,6 +417,9 @@ impl Stream {
     pub fn record(&mut self, effects: &Effects, db: usize, request: &[u8]) -> bool {
         if !self.is_read() || effects.is_nothing() {
             return false;
+        }
+        if self.tapped.is_some() {
+            self.tap(effects, db, request);
         }
         let takes_request = effects.takes_request();
         if effects.commands.is_empty() && self.transaction.is_none() && self.enabled {

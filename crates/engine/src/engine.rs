@@ -482,14 +482,18 @@ impl Engine {
             steady_ms: self.steady_ms,
         };
         match admission::decide(command.spec.name, command.flags, request_flags, &now) {
-            Verdict::Run => self.waits_for_decoding(request).then_some(Flow::Postponed),
+            Verdict::Run if self.waits_for_decoding(request) => Some(Flow::Postponed),
+            Verdict::Run if self.routing.moves.is_active() => self.admit_in_move(request, request_flags),
+            Verdict::Run => None,
             Verdict::Refuse(error) => Some(self.refuse(Some(command), error)),
             Verdict::Postpone => Some(Flow::Postponed),
             // What our primary sends is never refused, or its data and ours would differ.
-            Verdict::Busy => Some(match self.busy().filter(|_| !client.any(ClientFlags::PRIMARY)) {
-                Some(error) => self.refuse(Some(command), error),
-                None => Flow::Postponed,
-            }),
+            Verdict::Busy => {
+                Some(match self.busy().filter(|_| !client.any(ClientFlags::PRIMARY | ClientFlags::IMPORT)) {
+                    Some(error) => self.refuse(Some(command), error),
+                    None => Flow::Postponed,
+                })
+            }
             Verdict::Queue => Some(self.queue(command, request_flags, args)),
             Verdict::Redirect => {
                 let (host, port) = self.config.replicaof.0.clone().unwrap_or_default();

@@ -222,6 +222,8 @@ impl Engine {
         let volatile = matches!(policy, VolatileLru | VolatileLfu | VolatileLrm | VolatileRandom | VolatileTtl);
         let databases = self.store.keyspace.databases();
         match policy {
+            // Only sampling can pass over the keys of an import.
+            _ if self.store.keyspace.hidden().is_some() => self.pick_from_pool(policy, volatile),
             VolatileTtl => {
                 let all = (0..databases).filter_map(|db| {
                     let entry = self.store.keyspace.db(db).nearest_expiry()?;
@@ -265,10 +267,14 @@ impl Engine {
                     volatile,
                     || rng.next_u64(),
                     |entry| {
+                        if store.keyspace.is_hidden(entry.key()) {
+                            return;
+                        }
                         let score = match policy {
+                            VolatileTtl => u64::MAX - entry.expire_at().unwrap_or(i64::MAX).max(0) as u64,
                             AllKeysLfu | VolatileLfu => 255 - u64::from(store.frequency(entry.access())),
                             AllKeysLru | VolatileLru | AllKeysLrm | VolatileLrm | AllKeysRandom | VolatileRandom
-                            | VolatileTtl | NoEviction => u64::from(store.idle_seconds(entry.access())),
+                            | NoEviction => u64::from(store.idle_seconds(entry.access())),
                         };
                         pool.offer(score, db, entry);
                     },
@@ -280,7 +286,7 @@ impl Engine {
             while let Some((_, db, key)) = self.evict_pool.0.pop() {
                 let there =
                     self.store.keyspace.db(db).get(&key).is_some_and(|entry| !volatile || entry.expire_at().is_some());
-                if there {
+                if there && !self.store.keyspace.is_hidden(&key) {
                     return Some((db, key));
                 }
             }

@@ -41,6 +41,8 @@ gates! {
     NO_QUORUM = 12;
     /// We are a node of a cluster: requests for the slots of others are redirected.
     CLUSTER = 13;
+    /// The writers of some slots wait for a slot migration.
+    HELD_SLOTS = 14;
     /// `cluster-slot-stats-enabled` is set in a cluster: each command is counted for its slot.
     SLOT_STATS = 20;
     /// A thread works on the value of a key, whose writers wait.

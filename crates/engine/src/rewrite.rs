@@ -12,12 +12,15 @@
 
 use crate::rdb::{Position, SaveOptions};
 use crate::types::{Commands, DataType, Written, with_type};
-use keyspace::Snapshot;
+use base::slots::SlotSet;
+use keyspace::{Entry, Snapshot};
 use persist::{Sink, SinkError};
 use resp::Out;
 
 /// The most items in one command.
 const ITEMS_MAX: usize = 64;
+/// Keys between two looks at whether the sink has failed.
+const KEYS_PER_SCAN: usize = 4096;
 /// Bytes that are collected before the sink gets them. A command takes no more items once it is this long.
 const BUFFER_LEN: usize = 64 << 10;
 
@@ -33,11 +36,7 @@ pub fn write_commands(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOpt
     while let Some(db) = entries.next_db() {
         out.command(&[b"SELECT", digits.format(db.number).as_bytes()])?;
         while let Some(entry) = entries.next_entry() {
-            with_type!(entry, value => value.rewrite(entry.key(), &mut out))?;
-            out.close()?;
-            if let Some(at) = entry.expire_at() {
-                out.command(&[b"PEXPIREAT", entry.key(), digits.format(at).as_bytes()])?;
-            }
+            out.entry(entry)?;
             keys += 1;
             options.after_key(keys)?;
         }
@@ -45,6 +44,39 @@ pub fn write_commands(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOpt
     if let Some(Position { db, quorum: Some(record), .. }) = &options.replication {
         out.command(&[b"SELECT", digits.format(*db).as_bytes()])?;
         out.command(&[b"PING", record.as_bytes()])?;
+    }
+    out.flush_from(1)
+}
+
+/// Writes the keys of some slots as commands in RESP. The snapshot is ordered by slot, so the other keys are not looked at.
+///
+/// # Errors
+/// The sink failed.
+pub fn write_slots(
+    snapshot: Snapshot,
+    slots: &SlotSet,
+    sink: &mut dyn Sink,
+    options: &SaveOptions,
+) -> Result<(), SinkError> {
+    let mut out = Encoder { sink, buffer: Out::default(), open: None, open_words: Out::default() };
+    let mut keys = 0;
+    for db in snapshot.dbs() {
+        // The target may have fewer databases, so only one with such keys is selected.
+        let mut select = Some(db.number.to_string());
+        for range in slots.ranges() {
+            let (mut cursor, mut result) = (Some(0), Ok(()));
+            while let Some(from) = cursor.filter(|_| result.is_ok()) {
+                let next = db.scan_slots(&range, from, KEYS_PER_SCAN, |entry| {
+                    if result.is_ok() {
+                        keys += 1;
+                        let selected = select.take().map_or(Ok(()), |db| out.command(&[b"SELECT", db.as_bytes()]));
+                        result = selected.and_then(|()| out.entry(entry)).and_then(|()| options.after_key(keys));
+                    }
+                });
+                cursor = (next != 0).then_some(next);
+            }
+            result?;
+        }
     }
     out.flush_from(1)
 }
@@ -65,6 +97,14 @@ struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
+    /// The commands that create a key.
+    fn entry(&mut self, entry: &Entry) -> Written {
+        with_type!(entry, value => value.rewrite(entry.key(), self))?;
+        self.close()?;
+        let Some(at) = entry.expire_at() else { return Ok(()) };
+        self.command(&[b"PEXPIREAT", entry.key(), itoa::Buffer::new().format(at).as_bytes()])
+    }
+
     /// Ends the open command, if there is one.
     fn close(&mut self) -> Written {
         let Some(open) = self.open.take() else { return Ok(()) };

@@ -177,7 +177,7 @@ const TREATMENT: [(Flags, &[&str]); 9] = [
     ),
     // What a replication stream holds beside the commands that the data depends on: the primary's heartbeat and its
     // questions, the database, transactions.
-    (Flags::STREAMED, &["ping", "replconf", "select", "multi", "exec"]),
+    (Flags::STREAMED, &["ping", "replconf", "select", "multi", "exec", "cluster|syncslots"]),
     // From primaries before Redis 7.
     (Flags::STREAMED, &["script|load", "script|flush"]),
     (Flags::WHILE_RECEIVING, &["replicaof", "slaveof"]),

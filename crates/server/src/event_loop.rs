@@ -252,6 +252,7 @@ impl EventLoop {
         self.engine.uncounted_bytes = self.services.membership.uncounted_bytes(&self.engine)
             + self.engine.debug_copies_bytes()
             + self.engine.held_bytes()
+            + self.services.mode.cluster().map_or(0, cluster::Driver::export_bytes)
             + self.dispatcher.exempt_bytes(&self.engine, &self.connections);
         housekeeping::free_trash(&mut self.engine, &self.services.freer);
     }

@@ -35,6 +35,7 @@ macro_rules! in_each_mix {
     };
 }
 
+mod atomic_moves;
 mod big_values;
 mod bus;
 mod failover;

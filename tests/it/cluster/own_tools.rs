@@ -157,6 +157,13 @@ fn fall_back_to_migrate(product: Product) {
 
 #[test]
 #[ignore = "nightly"]
+fn slots_move_atomically_or_else_key_by_key() {
+    move_atomically(Product::Ours);
+    fall_back_to_migrate(Product::Ours);
+}
+
+#[test]
+#[ignore = "nightly"]
 fn slots_move_atomically_between_nodes_of_valkey() {
     newest("valkey-server").into_iter().for_each(move_atomically);
 }

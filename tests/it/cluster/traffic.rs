@@ -2,7 +2,7 @@
 
 use super::nodes::{Nodes, flat};
 use crate::support::client::encoded;
-use crate::support::{Client, PATIENCE, wait_until};
+use crate::support::{Client, PATIENCE, holds_within, wait_until};
 use resp::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -145,9 +145,11 @@ impl Writer {
         for n in 0..count {
             assert_eq!(router.call(&step(n, &format!("written:{n}")).1), "7", "write {n} of {count} is lost");
         }
-        let primaries = nodes.running().filter(|server| server.info("role") == "master");
-        let keys = primaries.map(|server| crate::support::client::texts(&server.call(&["KEYS", "written:*"])).len());
-        assert_eq!(keys.sum::<usize>() as u64, count);
+        let primaries = || nodes.running().filter(|server| server.info("role") == "master");
+        let keys =
+            || primaries().map(|server| server.call(&["KEYS", "written:*"]).elements().len() as u64).sum::<u64>();
+        // A source deletes the keys of moved slots in steps.
+        assert!(holds_within(PATIENCE, || keys() == count), "{} keys, not {count}", keys());
     }
 }
 

@@ -19,6 +19,7 @@ pub const COMMANDS: super::Family = &[
     ("cluster|addslots", Run::Host(hand_over)),
     ("cluster|addslotsrange", Run::Host(hand_over)),
     ("cluster|bumpepoch", Run::Host(hand_over)),
+    ("cluster|cancelslotmigrations", Run::Host(hand_over)),
     ("cluster|count-failure-reports", Run::Host(hand_over)),
     ("cluster|countkeysinslot", Run::Plain(countkeysinslot)),
     ("cluster|delslots", Run::Host(hand_over)),
@@ -28,11 +29,13 @@ pub const COMMANDS: super::Family = &[
     ("cluster|flushslots", Run::Host(hand_over)),
     ("cluster|forget", Run::Host(hand_over)),
     ("cluster|getkeysinslot", Run::Plain(getkeysinslot)),
+    ("cluster|getslotmigrations", Run::Host(hand_over)),
     ("cluster|help", Run::Plain(help)),
     ("cluster|info", Run::Host(hand_over)),
     ("cluster|keyslot", Run::Plain(keyslot)),
     ("cluster|links", Run::Host(hand_over)),
     ("cluster|meet", Run::Host(hand_over)),
+    ("cluster|migrateslots", Run::Host(hand_over)),
     ("cluster|myid", Run::Host(hand_over)),
     ("cluster|myshardid", Run::Host(hand_over)),
     ("cluster|nodes", Run::Host(hand_over)),
@@ -46,6 +49,7 @@ pub const COMMANDS: super::Family = &[
     ("cluster|slaves", Run::Host(hand_over)),
     ("cluster|slot-stats", Run::Plain(slot_stats)),
     ("cluster|slots", Run::Host(hand_over)),
+    ("cluster|syncslots", Run::Host(hand_over)),
     ("clusterscan", Run::Plain(clusterscan)),
 ];
 
@@ -64,7 +68,7 @@ pub(super) fn slot(arg: &[u8]) -> Result<Slot> {
 }
 
 fn hand_over(e: &mut Engine, host: &mut dyn Host, a: &Args) -> Result {
-    // A primary streams SETSLOT. It changes no data, so a replica outside its cluster has nothing to do.
+    // A primary streams SETSLOT, and Valkey also SYNCSLOTS. They change no data, so a replica outside its cluster has nothing to do.
     if e.store.from_primary && !e.is_cluster() {
         return Ok(());
     }
@@ -122,6 +126,9 @@ fn flushslot(e: &mut Engine, a: &Args) -> Result {
     let slot = slot(&a[2])?;
     if a.get(3).is_some_and(|mode| !is(mode, "ASYNC") && !is(mode, "SYNC")) {
         return Err(error::SYNTAX);
+    }
+    if e.store.keyspace.hidden().is_some_and(|slots| slots.contains(slot)) {
+        e.note_flush();
     }
     e.delete_from_slot(slot, usize::MAX);
     e.out.ok();
@@ -278,6 +285,7 @@ fn help(e: &mut Engine, _: &Args) -> Result {
             ("ADDSLOTS <slot> [<slot> ...]", "Assign slots to this node."),
             ("ADDSLOTSRANGE <first> <last> [<first> <last> ...]", "Assign ranges of slots to this node."),
             ("BUMPEPOCH", "Give this node the greatest config epoch."),
+            ("CANCELSLOTMIGRATIONS", "End all exports of slots from this node."),
             ("COUNT-FAILURE-REPORTS <node-id>", "The number of primaries that report a node as failing."),
             ("COUNTKEYSINSLOT <slot>", "The number of keys in a slot."),
             ("DELSLOTS <slot> [<slot> ...]", "Forget the owners of slots."),
@@ -287,10 +295,12 @@ fn help(e: &mut Engine, _: &Args) -> Result {
             ("FLUSHSLOTS", "Give up all slots of this node."),
             ("FORGET <node-id>", "Remove a node from the cluster."),
             ("GETKEYSINSLOT <slot> <count>", "Up to <count> keys of a slot."),
+            ("GETSLOTMIGRATIONS", "The running and recent migrations of slots."),
             ("INFO", "The state of the cluster."),
             ("KEYSLOT <key>", "The slot of a key."),
             ("LINKS", "The connections of the cluster bus."),
             ("MEET <ip> <port> [<bus-port>]", "Join another node's cluster."),
+            ("MIGRATESLOTS SLOTSRANGE <first> <last> [...] NODE <node-id> [...]", "Move slots atomically."),
             ("MYID", "The id of this node."),
             ("MYSHARDID", "The id of this node's shard."),
             ("NODES", "All nodes, one line each."),

@@ -30,6 +30,8 @@ fn ping(e: &mut Engine, a: &Args) -> Result {
             e.actions.push_back(Action::Heartbeat(sent_ms));
         } else if let Some(record) = a.get(1).and_then(crate::quorum::record_of) {
             e.arrived_record = Some(record);
+        } else if let Some(argument) = a.get(1) {
+            e.read_imports(argument);
         }
     } else if e.fails_sentinel_pings && e.clients.get(e.current).is_some_and(|c| c.name.starts_with(b"sentinel-")) {
         return Err(error::CANNOT_COMMIT);

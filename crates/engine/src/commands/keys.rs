@@ -11,6 +11,7 @@ use crate::routing::slot_of_pattern;
 use crate::store::Store;
 use crate::table::Run;
 use base::glob::glob_matches;
+use base::slots::{SLOTS, Slot};
 use keyspace::{Entry, ValueRef};
 use resp::{Args, Out};
 
@@ -195,7 +196,11 @@ fn keys(e: &mut Engine, a: &Args) -> Result {
         // Returns whether there is room for more.
         let mut offer = |entry: &Entry| {
             let has_room = out.buf.len() <= cap;
-            if has_room && (all || glob_matches(pattern, entry.key(), false)) && !store.is_expired(entry) {
+            if has_room
+                && (all || glob_matches(pattern, entry.key(), false))
+                && !store.is_expired(entry)
+                && !store.keyspace.is_hidden(entry.key())
+            {
                 out.bulk(entry.key());
                 n += 1;
             }
@@ -217,6 +222,14 @@ fn randomkey(e: &mut Engine, _: &Args) -> Result {
     for tried in 1.. {
         let rng = &mut e.rng;
         let Some(entry) = e.store.current().random(|| rng.next_u64()) else { break };
+        if e.store.keyspace.is_hidden(entry.key()) {
+            if tried < RANDOM_TRIES {
+                continue;
+            }
+            let Some(key) = first_visible_key(&e.store) else { break };
+            e.out.bulk(&key);
+            return Ok(());
+        }
         let kept = e.store.is_replica || e.store.frozen;
         if !e.store.is_expired(entry) || (kept && tried >= RANDOM_TRIES) {
             e.out.bulk(entry.key());
@@ -230,8 +243,16 @@ fn randomkey(e: &mut Engine, _: &Args) -> Result {
     Ok(())
 }
 
+/// A key outside of the slots that are being imported, for a database in which those have nearly all keys.
+fn first_visible_key(store: &Store) -> Option<Box<[u8]>> {
+    let (db, hidden, mut key) = (store.current(), store.keyspace.hidden()?, None);
+    let slot = (0..SLOTS as Slot).find(|slot| !hidden.contains(*slot) && db.len_of_slot(*slot) > 0)?;
+    db.scan_slots(slot..=slot, 0, 1, |entry| key = Some(entry.key().into()));
+    key
+}
+
 fn dbsize(e: &mut Engine, _: &Args) -> Result {
-    e.out.int(e.store.current().len() as i64);
+    e.out.int(e.store.keyspace.visible_counts(e.store.db).0 as i64);
     Ok(())
 }
 
@@ -273,6 +294,7 @@ fn flush(e: &mut Engine, a: &Args, databases: std::ops::Range<usize>) -> Result 
 }
 
 fn empty(e: &mut Engine, databases: std::ops::Range<usize>) {
+    e.note_flush();
     for db in databases {
         e.store.touch_all_watchers(db, None);
         let n = e.store.keyspace.db_mut(db).flush();

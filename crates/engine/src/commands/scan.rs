@@ -160,7 +160,7 @@ pub(super) fn reply_keys(
     reply_spelled_portion(&mut e.out, spell, |out| {
         let mut n = 0;
         let offer = |entry: &Entry| {
-            if !options.matches(entry.key()) {
+            if !options.matches(entry.key()) || store.keyspace.is_hidden(entry.key()) {
                 return;
             }
             // Asking for its type is a look, which a key that is past its time does not outlive.

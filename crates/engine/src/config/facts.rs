@@ -58,7 +58,6 @@ with_texts! {
 with_texts! {
     /// Why an option changes nothing here.
     NoEffect {
-        NoAtomicMigration = "slots are moved only key by key",
         FixedGossip = "a gossip message always mentions a tenth of the nodes",
         NodesContinue = "a node that cannot save its state always continues, without a vote",
         NoModules = "there are no modules",

@@ -356,11 +356,11 @@ options! {
     /// How long a manual failover in a cluster may take.
     cluster_manual_failover_timeout: Int<1, { i32::MAX as i64 }> = Int(5000), "cluster-manual-failover-timeout", Live, Works(Cluster), unit "milliseconds", hook Cluster;
     /// How many finished slot migrations are remembered.
-    cluster_slot_migration_log_max_len: Count = Int(1000), "cluster-slot-migration-log-max-len", Live, NoEffect(NoAtomicMigration), unit "entries";
-    /// The lag below which a migrating slot changes its owner.
-    cluster_slot_migration_handoff_max_lag_bytes: Size = Bytes(MB), "cluster-slot-migration-handoff-max-lag-bytes", Live, NoEffect(NoAtomicMigration);
-    /// How long writes may pause while a slot changes its owner.
-    cluster_slot_migration_write_pause_timeout: Count = Int(10000), "cluster-slot-migration-write-pause-timeout", Live, NoEffect(NoAtomicMigration), unit "milliseconds";
+    cluster_slot_migration_log_max_len: Count = Int(1000), "cluster-slot-migration-log-max-len", Live, Works(Cluster), unit "entries", hook Cluster;
+    /// How many bytes of writes may wait for the target of a slot migration before the writers are slowed, and when the slots change their owner.
+    cluster_slot_migration_handoff_max_lag_bytes: Size = Bytes(MB), "cluster-slot-migration-handoff-max-lag-bytes", Live, Works(Cluster), hook Cluster;
+    /// How long the source of a slot migration waits for each of the two last steps of the target, while the writers of those slots wait.
+    cluster_slot_migration_write_pause_timeout: Count = Int(10000), "cluster-slot-migration-write-pause-timeout", Live, Works(Cluster), unit "milliseconds", hook Cluster;
     /// The share of commands that are checked for use in a cluster.
     cluster_compatibility_sample_ratio: Int<0, 100> = Int(0), "cluster-compatibility-sample-ratio", Live, NoEffect(NoSuchStatistics), unit "percent";
     /// The port to listen on for RDMA.
@@ -510,8 +510,8 @@ options! {
     repl_backlog_size: Bytes<1, { i64::MAX }> = Bytes(MB), "repl-backlog-size", Live, Works(Replication);
     /// How much of the stream a replica buffers during a full sync on two connections.
     replica_full_sync_buffer_limit: Size = Bytes(0), "replica-full-sync-buffer-limit", Live, NoEffect(OneChannel);
-    /// The lag below which a slot migration pauses writes.
-    slot_migration_max_failover_repl_bytes: Int<-1, { i64::MAX }> = Int(0), "slot-migration-max-failover-repl-bytes", Live, NoEffect(NoAtomicMigration), unit "bytes";
+    /// A slot migration hands over at this lag if it exceeds `cluster-slot-migration-handoff-max-lag-bytes`; -1 means at any lag.
+    slot_migration_max_failover_repl_bytes: Int<-1, { i64::MAX }> = Int(0), "slot-migration-max-failover-repl-bytes", Live, Works(Cluster), unit "bytes", hook Cluster;
     /// Whether the cluster bus and `MIGRATE` use TLS.
     tls_cluster: bool = false, "tls-cluster", Live, Works(Tls), hook Tls;
     /// Whether a replica connects to its primary with TLS, and a sentinel to servers and other sentinels. Both then announce `tls-port` as their

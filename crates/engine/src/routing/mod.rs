@@ -11,11 +11,13 @@
 mod decision;
 mod dropping;
 mod holds;
+mod moves;
 mod names;
 mod routes;
 mod usage;
 
 pub use holds::{Decoding, HoldId};
+pub use moves::MoveNews;
 pub(crate) use names::RoutedBy;
 pub use routes::{Node, NodeIndex, Routes};
 
@@ -39,6 +41,7 @@ pub(crate) struct Routing {
     routes: Arc<Routes>,
     /// [`Routes::settled`].
     settled: SlotSet,
+    pub(crate) moves: moves::Moves,
     /// Lost slots that may still have keys.
     dropping: SlotSet,
     /// The primary's open slots that a full sync has brought, until the server takes them.
@@ -62,6 +65,7 @@ impl Routing {
             synced_slots: None,
             meter: usage::Meter::default(),
             holds: holds::Holds::default(),
+            moves: moves::Moves::default(),
         }
     }
 
@@ -190,6 +194,9 @@ impl Engine {
     /// The error for a request of the running client that this node does not serve. `wanted` are the flags of all that it will run.
     pub(crate) fn detour_of(&self, request: &Request, wanted: Flags) -> Option<Error> {
         let &Request { command, args, .. } = request;
+        if self.clients[self.current].flags.any(ClientFlags::IMPORT) {
+            return self.refusal_of_import(command, args);
+        }
         // Such a request waits for the script, and its keys must not be looked at in the middle of one.
         let waits = self.script_suspended() && !command.flags.has(Flags::ALLOW_BUSY);
         if waits || self.is_settled_here(command, args) {
@@ -352,6 +359,10 @@ impl Engine {
             }
         })?;
         match slot {
+            // A script that has declared keys of the slot has waited instead.
+            Some(slot) if self.routing.moves.holds(slot) && command.flags.has(Flags::WRITE) => Err(Error::fixed(
+                "TRYAGAIN Script attempted to write an undeclared key of a slot that is changing its owner",
+            )),
             Some(slot) if !script.may_cross_slots && *script.slot.get_or_insert(slot) != slot => {
                 Err(Error::fixed("ERR Script attempted to access keys that do not hash to the same slot"))
             }

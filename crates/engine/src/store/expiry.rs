@@ -72,7 +72,9 @@ impl Store {
     /// Removes up to `budget` due keys and hash fields of a database. Returns less than `budget` only if nothing is due any more.
     pub fn expire_some(&mut self, db: usize, budget: usize) -> usize {
         let mut due = Vec::new();
-        self.keyspace.db_mut(db).expire_due(self.now_ms, budget, |entry| due.push(entry));
+        // The source of an import decides when those keys expire: it may have extended their time already.
+        let hidden = self.keyspace.hidden().cloned();
+        self.keyspace.db_mut(db).expire_due_sparing(self.now_ms, budget, hidden.as_deref(), |entry| due.push(entry));
         let n = due.len();
         for entry in due {
             self.gone_by_time(db, entry);

@@ -137,7 +137,8 @@ impl Store {
     pub(super) fn expire_some_fields(&mut self, db: usize, budget: usize) -> usize {
         let mut removed = Vec::new();
         let collect = |key: &[u8], fields| removed.push((key.to_vec(), fields));
-        let work = self.keyspace.db_mut(db).expire_due_fields(self.now_ms, budget, collect);
+        let hidden = self.keyspace.hidden().cloned();
+        let work = self.keyspace.db_mut(db).expire_due_fields_sparing(self.now_ms, budget, hidden.as_deref(), collect);
         for (key, fields) in removed {
             self.fields_expired(db, &key, fields.iter().map(Entry::key));
         }

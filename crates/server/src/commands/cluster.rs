@@ -3,6 +3,7 @@
 use crate::drivers::cluster::Driver;
 use crate::services::{Mode, Services};
 use cluster::Event;
+use cluster::moves::MoveEvent;
 use engine::commands::options::{int, is};
 use engine::engine::Engine;
 use engine::error::{self, Result};
@@ -21,16 +22,24 @@ pub fn cluster(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
 pub fn is_debug(a: &Args) -> bool {
     match a.len() {
         3 => is(&a[1], "drop-cluster-packet-filter") || is(&a[1], "close-cluster-link-on-packet-drop"),
+        4 => is(&a[1], "slotmigration") && (is(&a[2], "prevent-pause") || is(&a[2], "prevent-failover")),
         5 => is(&a[1], "clusterlink") && is(&a[2], "kill"),
         _ => false,
     }
 }
 
-/// DEBUG DROP-CLUSTER-PACKET-FILTER type | CLOSE-CLUSTER-LINK-ON-PACKET-DROP 0|1 | CLUSTERLINK KILL to|from|all id
+/// DEBUG DROP-CLUSTER-PACKET-FILTER type | CLOSE-CLUSTER-LINK-ON-PACKET-DROP 0|1 | CLUSTERLINK KILL to|from|all id |
+/// SLOTMIGRATION PREVENT-PAUSE|PREVENT-FAILOVER 0|1
 pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let (driver, membership) = (driver(&mut services.mode)?, &mut services.membership);
     if is(&a[1], "clusterlink") {
         return driver.kill_links(e, membership, &a[3], &a[4]);
+    }
+    if is(&a[1], "slotmigration") {
+        let event = if is(&a[2], "prevent-pause") { MoveEvent::PreventPause } else { MoveEvent::PreventFailover };
+        driver.handle(e, membership, Event::Move(event(int(&a[3])? != 0)));
+        e.out.ok();
+        return Ok(());
     }
     let (is_filter, number) = (is(&a[1], "drop-cluster-packet-filter"), int(&a[2])?);
     driver.handle(e, membership, if is_filter { Event::DropPackets(number) } else { Event::CloseOnDrop(number != 0) });

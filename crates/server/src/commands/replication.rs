@@ -233,7 +233,13 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 capabilities.eof |= is(value, "eof");
                 capabilities.psync2 |= is(value, "psync2");
             }
-            () if is(option, "version") => contact(services, e).field_format = repl::FieldFormat::of_version(value),
+            () if is(option, "version") => {
+                let (contact, format) = (contact(services, e), repl::FieldFormat::of_version(value));
+                contact.field_format = format;
+                // Every build of Rekindle announces the same version, also those that do not know the command.
+                contact.knows_syncslots =
+                    format == repl::FieldFormat::Valkey && value != repl::FieldFormat::ANNOUNCED.as_bytes();
+            }
             () if is(option, "quorum") => return super::quorum::introduce(services, e, value),
             () if is(option, "sentinel-hello") => watched(services, e, value)?,
             () if is(option, "rdb-only") => contact(services, e).data_only = number()? != 0,

@@ -1,6 +1,7 @@
 //! The options as the cluster's core knows them.
 
 use cluster::file::{BUS_PORT_OFFSET, Endpoint};
+use cluster::moves::MoveSettings;
 use cluster::{EndpointType, Settings};
 use engine::config::{Config, values};
 
@@ -46,6 +47,15 @@ pub fn settings(config: &Config, bus_port: u16) -> Settings {
         require_full_coverage: config.cluster_require_full_coverage,
         manual_failover_timeout_ms: config.cluster_manual_failover_timeout.get() as u64,
         blacklist_ttl_s: config.cluster_blacklist_ttl.get() as u64,
+        moves: MoveSettings {
+            log_max_len: config.cluster_slot_migration_log_max_len.get() as usize,
+            pause_timeout_ms: config.cluster_slot_migration_write_pause_timeout.get() as u64,
+            // Valkey's option is 0 by default, which is no shorter pause here, and -1 for any lag.
+            pause_lag_bytes: u64::try_from(config.slot_migration_max_failover_repl_bytes.get())
+                .unwrap_or(u64::MAX)
+                .max(config.cluster_slot_migration_handoff_max_lag_bytes.get() as u64),
+            silence_timeout_ms: config.repl_timeout.get() as u64 * 1000,
+        },
         preferred_endpoint: match config.cluster_preferred_endpoint_type {
             values::EndpointType::Ip => EndpointType::Ip,
             values::EndpointType::Hostname => EndpointType::Hostname,

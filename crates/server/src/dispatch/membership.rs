@@ -193,7 +193,7 @@ impl Membership {
             }
         }
         engine.propagation.drops_messages = !status.is_shared;
-        engine.propagation.keeps_local = status.appends;
+        engine.propagation.set_keeps_local(status.appends);
         engine.propagation.followed_db = self.stream_db(engine);
         engine.store.removals.set_recording(status.appends || status.leads_quorum);
         (engine.fails_sentinel_pings, engine.leads_quorum) = (status.fails_sentinel_pings, status.leads_quorum);

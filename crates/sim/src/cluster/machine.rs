@@ -1,6 +1,7 @@
 //! One machine: its disk, its data, and the process that does what the core asks.
 
 use super::net::End;
+use super::streams::Streams;
 use crate::Time;
 use cluster::{Cluster, Data, Facts, LinkId, PrimaryLink, SaveId};
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ pub struct Process {
     pub follows: Option<IpAddr>,
     pub primary_link: PrimaryLink,
     pub is_paused: bool,
+    pub streams: Streams,
     /// The earliest tick on the agenda.
     pub tick_at: Option<Time>,
 }
@@ -22,7 +24,16 @@ pub struct Process {
 impl Process {
     pub fn new(core: Cluster) -> Self {
         let (ends, primary_link) = (BTreeMap::new(), PrimaryLink::NeverUp);
-        Self { core, ends, save: None, follows: None, primary_link, is_paused: false, tick_at: None }
+        Self {
+            core,
+            ends,
+            save: None,
+            follows: None,
+            primary_link,
+            is_paused: false,
+            streams: Streams::default(),
+            tick_at: None,
+        }
     }
 }
 
@@ -81,6 +92,16 @@ impl Machine {
         self.process.as_ref().is_some_and(|process| {
             !process.core.is_down() && !process.is_paused && !process.core.myself().slots().is_empty()
         })
+    }
+
+    /// Whether a move holds the writers of a slot.
+    pub fn holds(&self, slot: u16) -> bool {
+        self.process.as_ref().is_some_and(|process| process.streams.held.contains(slot))
+    }
+
+    /// Whether the node would acknowledge a write to this slot, if it is not frozen.
+    pub fn takes_writes_to(&self, slot: u16) -> bool {
+        self.takes_writes() && !self.holds(slot) && self.core().is_some_and(|core| core.myself().slots().contains(slot))
     }
 
     /// Whether a line of the log contains these words.

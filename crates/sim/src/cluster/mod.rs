@@ -3,20 +3,25 @@
 //! A run forms a cluster, and then injects faults while an operator adds, removes, reshards and fails over. At every step the checker
 //! (`check.rs`) compares the packets with the files. Then everything heals, and all views must agree within a bound.
 //!
-//! Limits: the data is a model, a list of writes for each node that replicas copy; it has no keys, so moving a slot moves no data.
+//! Limits: the data is a model, a list of writes for each node that replicas copy; only the worlds of `moving.rs` have keys, in a
+//! few slots (`ledger.rs`), and only an atomic move moves them.
 //! All nodes are ours, and their clocks agree.
 
 mod check;
 pub mod crowd;
+mod ledger;
 mod machine;
+mod moving;
 mod net;
 mod operator;
 mod phases;
 mod plan;
+mod streams;
 mod world;
 
 pub use check::disagreement;
 pub use machine::Machine;
-pub use phases::{NO_AGREEMENT, form, run};
+pub use moving::MovingPlan;
+pub use phases::{NO_AGREEMENT, await_rest, form, run};
 pub use plan::{Fault, FaultKind, Plan};
 pub use world::World;

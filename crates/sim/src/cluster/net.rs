@@ -1,5 +1,6 @@
 //! TCP between the machines: each direction of a connection keeps its order, and holds its segments while the way is cut.
 
+use super::streams::Item;
 use crate::Time;
 use cluster::LinkId;
 use std::collections::VecDeque;
@@ -10,6 +11,8 @@ pub enum Segment {
     Connect,
     Accepted,
     Packet(Arc<[u8]>),
+    /// A part of the stream of a slot migration.
+    Item(Item),
     Closed,
 }
 
@@ -28,6 +31,8 @@ pub struct Socket {
     pub machine: usize,
     /// The link, while a process has this end open.
     pub link: Option<LinkId>,
+    /// Whether the connection is the stream of a slot migration, and no link of the bus.
+    pub is_stream: bool,
     /// The segments on their way to this end, each with its time of arrival.
     pub incoming: VecDeque<(Time, Segment)>,
 }
@@ -43,8 +48,15 @@ pub struct Net {
 impl Net {
     /// Returns the end at `from`.
     pub fn connect(&mut self, from: usize, link: LinkId, to: usize) -> End {
-        let socket = |machine, link| Socket { machine, link, incoming: VecDeque::new() };
+        let socket = |machine, link| Socket { machine, link, is_stream: false, incoming: VecDeque::new() };
         self.connections.push([socket(from, Some(link)), socket(to, None)]);
+        End(self.connections.len() - 1, 0)
+    }
+
+    /// Opens the stream of a slot migration, and returns the end at `from`.
+    pub fn open_stream(&mut self, from: usize, to: usize) -> End {
+        let socket = |machine| Socket { machine, link: None, is_stream: true, incoming: VecDeque::new() };
+        self.connections.push([socket(from), socket(to)]);
         End(self.connections.len() - 1, 0)
     }
 

@@ -84,6 +84,14 @@ impl Operator {
         Some(())
     }
 
+    pub fn move_slot(&mut self, world: &mut World, target: usize) -> Option<()> {
+        let slot = *world.ledger.slots.get(target / 10)?;
+        let from = find(world, target, |_, node| node.slots().contains(slot))?;
+        let to = find(world, target, |at, node| at != from && !node.is_replica())?;
+        world.send(from, &format!("MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {}", world.id(to)));
+        Some(())
+    }
+
     pub fn add(&mut self, world: &mut World, target: usize) -> Option<()> {
         let primary = find(world, target, |_, node| !node.slots().is_empty())?;
         let new = (world.machines.len() < MACHINES_MAX).then(|| world.add_machine())?;

@@ -3,6 +3,7 @@
 use super::check::disagreement;
 use super::operator::Operator;
 use super::plan::{Fault, FaultKind, Plan};
+use super::streams::misplacement;
 use super::world::World;
 use crate::Time;
 use crate::check::Violation;
@@ -27,6 +28,22 @@ fn await_agreement(world: &mut World, limit: Time) -> Result<(), Violation> {
         world.run_for(LOOK_MS)?;
     }
     Ok(())
+}
+
+/// Waits until the views agree, no job runs, and the keys are where they belong.
+///
+/// # Errors
+/// The first violation, or what is still wrong at the limit.
+pub fn await_rest(world: &mut World, limit: Time) -> Result<(), Violation> {
+    let end = world.now + limit;
+    loop {
+        await_agreement(world, end.saturating_sub(world.now))?;
+        match misplacement(world) {
+            None => return Ok(()),
+            Some(what) if world.now >= end => return Err(Violation { at: world.now, what }),
+            Some(_) => world.run_for(LOOK_MS)?,
+        }
+    }
 }
 
 /// Builds the plan's cluster as `redis-cli --cluster create` does, and waits until every replica has data.
@@ -60,6 +77,11 @@ pub fn form(plan: &Plan, verbose: bool) -> Result<World, Violation> {
     }
     world.run_until(limit, |world| world.machines.iter().all(|machine| !machine.writes.is_empty()))?;
     await_agreement(&mut world, limit)?;
+    if plan.has_keys {
+        world.ledger.slots =
+            (0..plan.shards).flat_map(|shard| [0, 1].map(|at| (first_of(shard) + at) as u16)).collect();
+        world.ledger.shards = plan.shards;
+    }
     Ok(world)
 }
 
@@ -93,6 +115,8 @@ fn inject(world: &mut World, operator: &mut Operator, fault: Fault) -> Time {
         FaultKind::SlowDisk(time) => world.machines[at].disk_is_slow_until = now + time,
         FaultKind::Failover(mode) => operator.fail_over(world, at, mode),
         FaultKind::Reshard => _ = operator.reshard(world, fault.target),
+        FaultKind::Move => _ = operator.move_slot(world, fault.target),
+        FaultKind::CancelMoves => _ = world.send(at, "CANCELSLOTMIGRATIONS"),
         FaultKind::Add => _ = operator.add(world, at),
         FaultKind::Remove => _ = operator.remove(world, at),
         FaultKind::Bump => _ = world.send(at, "BUMPEPOCH"),
@@ -105,7 +129,7 @@ fn duration(kind: FaultKind) -> Time {
     match kind {
         Crash { down: time, .. } | Freeze(time) | Partition(_, time) | OneWay(_, time) => time,
         Loss(time) | BadDisk(time) | SlowDisk(time) => time,
-        CrashInSave | CrashAfterVote | Failover(_) | Reshard | Add | Remove | Bump => 0,
+        CrashInSave | CrashAfterVote | Failover(_) | Reshard | Move | CancelMoves | Add | Remove | Bump => 0,
     }
 }
 
@@ -140,6 +164,6 @@ pub fn run(plan: &Plan, verbose: bool) -> Result<Outcome, Violation> {
         operator.cover_moved_slots(world)?;
     }
     // The pause of a manual failover lasts up to 6 s, and a lost election costs two node timeouts.
-    await_agreement(world, 6000 + 5 * plan.node_timeout)?;
+    await_rest(world, 6000 + 5 * plan.node_timeout)?;
     Ok(Outcome { trace: world.trace, steps: world.steps, agreed_after_ms: world.now - healed_at })
 }

@@ -40,6 +40,10 @@ pub enum FaultKind {
     Failover(&'static str),
     /// A slot moves from the target's shard to another.
     Reshard,
+    /// A slot with keys moves atomically from its shard to another.
+    Move,
+    /// `CLUSTER CANCELSLOTMIGRATIONS`.
+    CancelMoves,
     /// A new node joins as a replica of the target's shard.
     Add,
     /// A replica is stopped and forgotten.
@@ -72,6 +76,8 @@ pub struct Plan {
     pub has_tiny_shard: bool,
     /// Whether all nodes begin with config epoch 0, so that collisions set them apart.
     pub starts_colliding: bool,
+    /// Whether the first two slots of each shard get keys.
+    pub has_keys: bool,
     /// `cluster-node-timeout`.
     pub node_timeout: Time,
     /// `cluster-allow-replica-migration`.
@@ -95,6 +101,7 @@ impl Plan {
             replicas,
             has_tiny_shard: false,
             starts_colliding: false,
+            has_keys: false,
             node_timeout,
             allows_migration: true,
             has_names: false,
@@ -105,7 +112,7 @@ impl Plan {
     }
 }
 
-fn draw_fault(rng: &mut Rng, timeout: Time) -> FaultKind {
+pub(super) fn draw_fault(rng: &mut Rng, timeout: Time) -> FaultKind {
     let (time, machines) = (1 + rng.below(5 * timeout), rng.next_u64() as u16);
     let mut one_in = |n| rng.below(n) == 0;
     let crash = FaultKind::Crash { down: time, is_silent: one_in(3), loses_data: one_in(4), moves: one_in(6) };

@@ -1,15 +1,18 @@
 //! The stage: it moves time, carries out each core's actions, and models writes and replication.
 
 use super::check::Checker;
+use super::ledger::{Entry, Ledger};
 use super::machine::{Machine, NoKeys, Process};
 use super::net::{End, Net, Segment};
 use super::plan::Plan;
+use super::streams;
 use crate::Time;
 use crate::agenda::Agenda;
 use crate::check::Violation;
 use base::rng::Rng;
 use base::slots::SlotSet;
 use cluster::file::{Endpoint, NodesFile};
+use cluster::moves::MoveSettings;
 use cluster::wire::{self, Body, NodeId};
 use cluster::{Action, Answer, Caller, ClientId, Cluster, Event, LinkId, Millis, PrimaryLink, Reply, Settings};
 use std::collections::BTreeMap;
@@ -51,6 +54,7 @@ pub struct World {
     pub delivered: Vec<(usize, Vec<u8>)>,
     pub(super) rng: Rng,
     pub(super) net: Net,
+    pub(super) ledger: Ledger,
     pub(super) trace: u64,
     pub(super) steps: u64,
     plan: Plan,
@@ -70,6 +74,13 @@ impl World {
             endpoint: Endpoint { tcp_port: 6379, bus_port: 16_379, ..Endpoint::default() },
             node_timeout_ms: plan.node_timeout,
             allow_replica_migration: plan.allows_migration,
+            moves: MoveSettings {
+                pause_timeout_ms: 2 * plan.node_timeout,
+                silence_timeout_ms: 4 * plan.node_timeout,
+                ..MoveSettings::default()
+            },
+            // Otherwise most faults would stop all writers.
+            require_full_coverage: !plan.has_keys,
             ..Settings::default()
         };
         let mut agenda = Agenda::default();
@@ -82,6 +93,7 @@ impl World {
             delivered: Vec::new(),
             rng: Rng::new(!plan.seed),
             net: Net::default(),
+            ledger: Ledger::default(),
             trace: 0,
             steps: 0,
             plan: plan.clone(),
@@ -94,7 +106,7 @@ impl World {
         }
     }
 
-    fn number(&mut self) -> u32 {
+    pub(super) fn number(&mut self) -> u32 {
         self.numbers += 1;
         self.numbers
     }
@@ -109,7 +121,7 @@ impl World {
         IpAddr::V4((10 << 24 | self.number()).into())
     }
 
-    fn clock(&self) -> Millis {
+    pub(super) fn clock(&self) -> Millis {
         Millis { monotonic: self.now, wall: 1_800_000_000_000 + self.now as i64 }
     }
 
@@ -157,8 +169,10 @@ impl World {
         let core = Cluster::new(self.clock(), settings, file, entropy);
         let machine = &mut self.machines[at];
         let offset = machine.writes.len() as u64;
-        let slots_with_keys = if offset == 0 { SlotSet::default() } else { core.myself().slots().clone() };
+        let mut slots_with_keys = if offset == 0 { SlotSet::default() } else { core.myself().slots().clone() };
+        slots_with_keys.extend(self.ledger.keys(&machine.writes).into_iter().map(|(slot, _)| slot));
         (machine.process, machine.starts) = (Some(Process::new(core)), machine.starts + 1);
+        self.process(at).streams.listed = self.ledger.last_list(&self.machines[at].writes).map(|(number, _)| number);
         self.handle(at, Event::Loaded { slots_with_keys: &slots_with_keys, offset });
     }
 
@@ -180,7 +194,7 @@ impl World {
         if let Some((_, text)) = process.save.filter(|_| self.rng.below(2) == 0) {
             self.machines[machine].file = Some(text);
         }
-        for end in process.ends.into_values() {
+        for end in process.ends.into_values().chain(process.streams.ends.into_values()) {
             self.net.socket(end).link = None;
             if !is_silent {
                 self.transmit(end, Segment::Closed);
@@ -321,7 +335,7 @@ impl World {
         }
     }
 
-    fn process(&mut self, machine: usize) -> &mut Process {
+    pub(super) fn process(&mut self, machine: usize) -> &mut Process {
         self.machines[machine].process.as_mut().expect("the process runs")
     }
 
@@ -332,7 +346,7 @@ impl World {
         self.carry_out(machine);
     }
 
-    fn carry_out(&mut self, at: usize) {
+    pub(super) fn carry_out(&mut self, at: usize) {
         if let Some(core) = self.machines[at].core().filter(|core| core.myself().is_replica()) {
             self.checker.see_replica(at, core);
         }
@@ -392,6 +406,7 @@ impl World {
             }
             Action::Promote => {
                 self.process(at).follows = None;
+                self.ledger.see_promotion(at, &self.machines[at].writes, self.machines[at].starts > 1);
                 let verdict = self.checker.see_promotion(at, self.machines[at].core().expect("the process runs"));
                 self.judge(at, verdict);
             }
@@ -407,6 +422,10 @@ impl World {
                 self.say(at, &text);
                 self.machines[at].log.push(text);
             }
+            Action::DropSlots(slots) if !self.ledger.slots.is_empty() => {
+                _ = streams::append(self, at, |_| Entry::Drop(slots))
+            }
+            Action::Move(action) => streams::act(self, at, action),
             Action::Changed | Action::DropSlots(_) => {}
         }
     }
@@ -445,7 +464,7 @@ impl World {
         self.handle(at, Event::Saved(id, if fails { Err("No space left on device".into()) } else { Ok(()) }));
     }
 
-    fn transmit(&mut self, from: End, mut segment: Segment) {
+    pub(super) fn transmit(&mut self, from: End, mut segment: Segment) {
         let mut arrives_at = self.now + 1 + self.rng.below(self.plan.latency);
         if self.net.lossy_until > self.now {
             match self.rng.below(20) {
@@ -472,6 +491,9 @@ impl World {
         if let Some(&(next, _)) = socket.incoming.front() {
             self.agenda.add(next.max(self.now), Step::Arrive(end));
         }
+        if self.net.socket(end).is_stream {
+            return streams::arrive(self, at, end, segment);
+        }
         match (segment, link) {
             (Segment::Connect, _) if self.machines[at].process.is_some() => {
                 let (clock, local, peer) = (self.clock(), self.machines[at].ip, self.machines[from].ip);
@@ -489,7 +511,9 @@ impl World {
                 self.handle(at, Event::Closed(link));
             }
             (Segment::Closed, None) => {}
-            (Segment::Connect | Segment::Accepted | Segment::Packet(_), _) => self.transmit(end, Segment::Closed),
+            (Segment::Connect | Segment::Accepted | Segment::Packet(_) | Segment::Item(_), _) => {
+                self.transmit(end, Segment::Closed)
+            }
         }
     }
 
@@ -508,13 +532,15 @@ impl World {
             let source = self.machines.iter().position(|machine| machine.ip == ip).filter(is_source);
             if let Some(source) = source.filter(|_| self.replicates && self.rng.below(4) != 0) {
                 self.machines[at].writes = self.machines[source].writes.clone();
-                self.process(at).primary_link = PrimaryLink::Up;
+                let before = std::mem::replace(&mut self.process(at).primary_link, PrimaryLink::Up);
+                streams::follow(self, at, source, before != PrimaryLink::Up);
             } else if source.is_none() && self.process(at).primary_link == PrimaryLink::Up {
                 self.process(at).primary_link = PrimaryLink::DownSince(now);
             }
         } else if self.machines[at].takes_writes() {
             let write = self.number();
             self.machines[at].writes.push(write);
+            streams::write(self, at);
             // A deposed primary's data is as old as its last write.
             self.process(at).primary_link = PrimaryLink::DownSince(now);
         }

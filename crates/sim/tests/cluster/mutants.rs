@@ -1,5 +1,6 @@
 //! The worlds can fail: whichever rule of the core is broken, a seed or a scenario shows it.
 
+use super::moves;
 use super::scenarios::{self, Verdict};
 use cluster::mutants::{self, Mutant};
 use sim::cluster::{NO_AGREEMENT, Plan, run};
@@ -32,6 +33,24 @@ const BY_SCENARIO: &[Directed] = &[
     (Mutant::ServesEmpty, scenarios::a_primary_that_restarts_empty_stands_back, "the replica takes writes"),
     (Mutant::ForgetsBans, scenarios::a_node_that_missed_the_ban_does_not_bring_a_dead_node_back, "stays away"),
     (Mutant::IgnoresBlacklist, scenarios::a_forgotten_node_stays_away_until_it_is_added_again, "bring the node back"),
+    (
+        Mutant::ResumesWithoutFence,
+        moves::a_source_that_has_granted_defeats_a_late_claim_before_it_takes_writes,
+        "has lost write",
+    ),
+    (
+        Mutant::ForgetsMoveAtRestart,
+        moves::a_source_that_restarts_defeats_a_late_claim_before_it_takes_writes,
+        "has lost write",
+    ),
+    (Mutant::ClaimsBeforeReplicasHaveData, moves::a_target_waits_for_its_replica_to_have_the_keys, "has lost write"),
+    (Mutant::ShowsClaimBeforeReplicasKnow, moves::a_target_tells_its_replica_of_the_claim_first, "keeps the keys"),
+    (Mutant::ServesBeforeSourceYields, moves::a_target_takes_no_write_while_its_claim_can_lose, "has lost write"),
+    (
+        Mutant::DeletesBeforeReplicasKnow,
+        moves::a_source_deletes_the_keys_only_when_its_replica_knows_the_new_owner,
+        "has lost write",
+    ),
 ];
 
 #[test]

@@ -14,11 +14,11 @@ fn cluster(replicas: usize) -> Result<World, Violation> {
     form(&Plan::quiet(3, replicas, TIMEOUT), true)
 }
 
-fn require(world: &World, holds: bool, what: &str) -> Verdict {
+pub fn require(world: &World, holds: bool, what: &str) -> Verdict {
     if holds { Ok(()) } else { Err(Violation { at: world.now, what: format!("it is not so that {what}") }) }
 }
 
-fn within(world: &mut World, limit: u64, what: &str, holds: impl FnMut(&World) -> bool) -> Verdict {
+pub fn within(world: &mut World, limit: u64, what: &str, holds: impl FnMut(&World) -> bool) -> Verdict {
     let holds = world.run_until(limit, holds)?;
     require(world, holds, what)
 }
@@ -27,7 +27,7 @@ fn agree(world: &mut World) -> Verdict {
     within(world, 5 * TIMEOUT, "the views agree", |world| disagreement(&world.machines).is_none())
 }
 
-fn ok(world: &mut World, machine: usize, words: &str) -> Verdict {
+pub fn ok(world: &mut World, machine: usize, words: &str) -> Verdict {
     let reply = world.command(machine, words)?;
     require(world, matches!(reply, Reply::Status(_)), &format!("{words} succeeds: {reply:?}"))
 }
@@ -244,17 +244,22 @@ pub fn a_collision_does_not_undo_an_election() -> Verdict {
     let plans = (0..).map(|seed| form(&Plan { seed, ..Plan::quiet(3, 3, TIMEOUT) }, true).unwrap());
     let world = &mut plans.into_iter().find(|world| world.id(0) < world.id(1)).unwrap();
     world.cut(&[0], &[1, 2, 3, 4, 5], 3 * TIMEOUT);
-    world.cut(&[0], &[2, 3, 4, 5], 4 * TIMEOUT);
+    world.cut(&[0], &[2, 3, 4, 5], 5 * TIMEOUT);
     world.cut(&[1], &[2, 3, 4, 5], 500);
+    let heals_at = world.now + 3 * TIMEOUT;
     // Both take the next epoch, and a later one elects the replica.
     ok(world, 0, "BUMPEPOCH")?;
     ok(world, 1, "BUMPEPOCH")?;
     require(world, world.core(0).myself().epoch() == world.core(1).myself().epoch(), "the epochs collide")?;
     takes_over(world, 3, 3 * TIMEOUT - 100)?;
-    // Machine 1 is the first that the old primary hears again, in packets from before the election.
+    // Machine 1 is the first that the old primary hears again. It shows the election's epoch, but its UPDATE (type 7) is lost.
+    world.handle(0, Event::DropPackets(-2));
+    world.run_for(heals_at + 100 - world.now)?;
+    world.handle(0, Event::DropPackets(7));
     let acknowledged = world.machines[3].writes.clone();
     let is_undone = world.run_until(4 * TIMEOUT, |world| world.core(3).myself().is_replica())?;
     require(world, !is_undone && world.machines[3].writes.starts_with(&acknowledged), "the winner stays")?;
+    world.handle(0, Event::DropPackets(-1));
     agree(world)
 }
 

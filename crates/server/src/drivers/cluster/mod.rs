@@ -13,6 +13,7 @@
 mod deferred;
 mod file;
 mod links;
+mod moves;
 mod names;
 mod outbox;
 mod relay;
@@ -26,6 +27,7 @@ use crate::io::Peer;
 use crate::os::log::{self, Level, log};
 use crate::os::worker::LoopHandle;
 use crate::os::{clock, fill_random};
+use cluster::moves::{JobEvent, Message, MoveEvent};
 use cluster::{Action, Answer, Caller, ClientId, Cluster, Data, DropReason, Event, LinkId, LogLevel, Millis};
 use cluster::{PrimaryLink, Relayed, Reply, Settings};
 use engine::client::{ClientFlags, ClientKey};
@@ -60,6 +62,7 @@ pub enum Report {
 pub struct Driver {
     core: Cluster,
     links: links::Links,
+    moves: moves::Streams,
     file: file::File,
     resolver: LoopHandle<names::Resolved>,
     cache: replies::Cache,
@@ -137,6 +140,7 @@ impl Driver {
         data: Option<&Path>,
         threads: LoopHandle<Report>,
     ) -> std::result::Result<Self, String> {
+        let moves = moves::Streams::new(threads.waker());
         let file = file::File::lock(config, threads.map(Report::Saved))?;
         let (settings, mut entropy) = (config::cluster::settings(config, bus_port), [0; 32]);
         fill_random(&mut entropy);
@@ -155,6 +159,7 @@ impl Driver {
         Ok(Self {
             core,
             links: links::Links::default(),
+            moves,
             file,
             resolver: threads.map(Report::Resolved),
             cache: replies::Cache::default(),
@@ -213,11 +218,20 @@ impl Driver {
         self.owes_offset
     }
 
+    /// The memory of the writes that wait for the targets of slot migrations, in bytes.
+    pub fn export_bytes(&self) -> usize {
+        self.moves.queued_bytes()
+    }
+
     /// Milliseconds until the driver needs a round. With `is_timed` false the core's timers do not count.
     pub fn wakes_in_ms(&self, is_timed: bool) -> i64 {
         let deadline = self.core.next_deadline().filter(|_| is_timed).unwrap_or(u64::MAX);
         let deadline = deadline.min(self.relaying.next_deadline().unwrap_or(u64::MAX));
-        if self.links.has_orders() { 0 } else { deadline.saturating_sub(moment(clock::steady_ms())).min(1000) as i64 }
+        if self.links.has_orders() || self.moves.has_orders() {
+            0
+        } else {
+            deadline.saturating_sub(moment(clock::steady_ms())).min(1000) as i64
+        }
     }
 
     // Events and commands.
@@ -269,6 +283,10 @@ impl Driver {
     pub fn command(&mut self, engine: &mut Engine, membership: &mut Membership, args: &Args) -> Result {
         membership.catch_up(engine);
         self.tell_data(engine, membership);
+        self.tell_moves(engine, membership);
+        if engine::commands::options::is(&args[1], "SYNCSLOTS") && !engine.store.from_primary {
+            return self.sync_slots(engine, membership, args);
+        }
         let (is_primary, client) = (engine.store.from_primary, &engine.clients[engine.current]);
         let (id, is_tls, is_ipv6) = (ClientId(client.id), client.flags.any(ClientFlags::TLS), client.is_ipv6());
         let client = Some(id).filter(|_| !is_primary && !engine.origin.is_nested());
@@ -326,6 +344,30 @@ impl Driver {
         }
     }
 
+    /// `CLUSTER SYNCSLOTS` of a source. Only `ESTABLISH` gets a reply, when the slots are ready.
+    fn sync_slots(&mut self, engine: &mut Engine, membership: &mut Membership, args: &Args) -> Result {
+        let words: Vec<_> = args.iter_from(2).collect();
+        if let Some(job) = self.moves.job_of(engine.client().id) {
+            let unknown = |_| JobEvent::Broken("Unknown SYNCSLOTS subcommand used".into());
+            let event = Message::parse(&words).map_or_else(unknown, JobEvent::Message);
+            self.handle(engine, membership, Event::Move(MoveEvent::Job(job, event)));
+            return Ok(());
+        }
+        if engine.origin.is_nested() || engine.client().class() != engine::client::Class::Normal {
+            return Err(Error::fixed("ERR CLUSTER SYNCSLOTS needs a connection of its own"));
+        }
+        let outcome = self.core.establish(now(), &words).map(|job| self.moves.adopt(engine, job));
+        self.act(engine, membership);
+        outcome.map_err(Error::new)
+    }
+
+    /// Gives the core what has happened to the streams and the data of slot migrations.
+    fn tell_moves(&mut self, engine: &mut Engine, membership: &mut Membership) {
+        while let Some(event) = self.moves.next_event(engine) {
+            self.handle(engine, membership, Event::Move(event));
+        }
+    }
+
     /// `DEBUG CLUSTERLINK KILL direction id`.
     pub fn kill_links(
         &mut self,
@@ -346,6 +388,7 @@ impl Driver {
     /// The client with this number is gone.
     pub fn client_gone(&mut self, number: u64) {
         self.waiting.remove(&ClientId(number));
+        self.moves.client_gone(number);
     }
 
     // The sockets.
@@ -370,7 +413,7 @@ impl Driver {
 
     /// The connection of a link is made, or could not be.
     pub fn connected(&mut self, cx: &mut Context, conn: ConnId, result: io::Result<()>) {
-        let Some(link) = self.links.id_of(conn) else { return };
+        let Some(link) = self.links.id_of(conn) else { return self.moves.connected(cx, conn, result) };
         if let Err(error) = result {
             return self.lost(cx, conn, Some(error));
         }
@@ -382,7 +425,7 @@ impl Driver {
     /// Bytes have arrived on a link.
     pub fn received(&mut self, cx: &mut Context, conn: ConnId, slot: DataSlot) {
         self.tell_data(cx.engine, cx.membership);
-        let Some(link) = self.links.id_of(conn) else { return };
+        let Some(link) = self.links.id_of(conn) else { return self.moves.received(cx, conn, slot) };
         let (now, bytes) = (now(), cx.connections.net().data(slot));
         if let Err(error) =
             self.links.receive(link, bytes, |bytes| self.core.handle(now, Event::Packet { link, bytes }))
@@ -406,7 +449,7 @@ impl Driver {
 
     /// The peer has closed a link, or it broke.
     pub fn lost(&mut self, cx: &mut Context, conn: ConnId, error: Option<io::Error>) {
-        let Some(link) = self.links.id_of(conn) else { return };
+        let Some(link) = self.links.id_of(conn) else { return self.moves.lost(conn, error) };
         if let Some(error) = error {
             log!(Verbose, "A link of the cluster bus has failed: {error}");
         }
@@ -435,6 +478,8 @@ impl Driver {
             self.owes_offset = false;
             self.handle(cx.engine, cx.membership, Event::Paused { offset: cx.membership.node().offset() });
         }
+        self.tell_moves(cx.engine, cx.membership);
+        self.moves.flush(cx);
         for event in self.links.flush(cx) {
             self.handle(cx.engine, cx.membership, event);
         }
@@ -471,6 +516,7 @@ impl Driver {
                 self.owes_offset = action == Action::PauseWrites;
                 order(engine, membership, ClusterOrder::Pause(self.owes_offset));
             }
+            Action::Move(action) => self.moves.carry_out(engine, action),
             Action::Deliver { sharded, channel, message } => engine.deliver_from_bus(sharded, &channel, &message),
             Action::Reply { client, reply } => {
                 if let Some(key) = self.waiting.remove(&client) {

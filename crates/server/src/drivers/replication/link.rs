@@ -431,6 +431,8 @@ impl PrimaryLink {
         }
         let (db, keys) = (loaded.stream_db, loaded.keys);
         cx.engine.note_synced_slots(loaded.open_slots().into());
+        let imports = loaded.aux.iter().filter(|(name, _)| name == persist::format::AUX_SLOT_IMPORT);
+        cx.engine.note_imports(imports.map(|(_, import)| import.as_str()).collect::<Vec<_>>().join(" "));
         dataset::replace_data(cx.engine, loaded, "the primary");
         let id = cx.connections.adopt(connection, Peer::Primary);
         self.conn = Some(id);

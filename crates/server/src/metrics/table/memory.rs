@@ -114,14 +114,15 @@ pub(super) fn memory(source: Source, out: &mut Snapshot) {
 pub(super) fn keyspace(Source { e, .. }: Source, out: &mut Snapshot) {
     let mut rng = base::rng::Rng::new(0);
     for (i, db) in e.store.keyspace.iter().enumerate() {
-        if db.is_empty() && !(out.is_for_prometheus() && i < EMPTY_DATABASES_MAX) {
+        let (keys, expires) = e.store.keyspace.visible_counts(i);
+        if keys == 0 && !(out.is_for_prometheus() && i < EMPTY_DATABASES_MAX) {
             continue;
         }
         out.record("db", i, |out| {
             rows!(out,
-                "keys" => db.len(),
+                "keys" => keys,
                     Gauge "redis_db_keys" by DB: "Keys in a database.";
-                "expires" => db.expires_len(),
+                "expires" => expires,
                     Gauge "redis_db_keys_expiring" by DB: "Keys with a TTL in a database.";
                 "avg_ttl" => (!db.is_empty()).then(|| db.avg_ttl(e.store.now_ms, || rng.next_u64())),
                     Gauge "redis_db_avg_ttl_seconds" / 1e3 by DB: "Mean TTL of a sample of keys.";

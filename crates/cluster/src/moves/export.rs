@@ -1,0 +1,215 @@
+//! The source's side of a move.
+//!
+//! ```text
+//!   Connecting ─► Establishing ─► Streaming ─► WaitingToPause ─► Paused ─► Granted ─┬─► Releasing ─► success
+//!                                                                └─ writers wait ───┴─► Fencing ───► failed, or Releasing
+//! ```
+//! Before the grant a failure just ends the job. After it the target may have claimed the slots without this node knowing, so the writers
+//! wait until the claim arrives, or until a fence has made it void.
+
+use super::api::{JobEvent, MoveAction};
+use super::job::{Job, Leave, OUT_OF_ORDER, Share, TIMED_OUT};
+use super::message::Message;
+use super::record::Outcome;
+use super::rounds::{Fence, Release};
+use crate::context::Context;
+use crate::mutants::{Mutant, breaks};
+use crate::node::Node;
+use crate::wire::NodeId;
+use alloc::boxed::Box;
+
+const LOST_SLOTS: &str = "Slots are no longer owned by myself";
+
+#[derive(Debug)]
+enum Stage {
+    Connecting,
+    Establishing,
+    Streaming {
+        is_snapshot_sent: bool,
+    },
+    WaitingToPause,
+    Paused {
+        until: u64,
+    },
+    Granted {
+        until: u64,
+    },
+    /// The first round waits for the target until `until`, since its answer shows a claim that it has made.
+    Fencing {
+        fence: Fence,
+        until: u64,
+        outcome: Outcome,
+    },
+    Releasing(Release, Outcome),
+    Ended(Outcome),
+}
+
+#[derive(Debug)]
+pub struct Export {
+    target: NodeId,
+    stage: Stage,
+}
+
+impl Export {
+    pub fn start(cx: &mut Context, job: &mut Job, target: NodeId) -> Self {
+        let endpoint = &cx.view.node(target).endpoint;
+        let port = if cx.settings.tls_replication { endpoint.tls_port } else { endpoint.tcp_port };
+        let mut export = Self { target, stage: Stage::Connecting };
+        match endpoint.ip {
+            Some(ip) => cx.move_actions.push(MoveAction::Connect { job: job.id, ip, port }),
+            None => export.abort(cx, job, Outcome::failed("Unable to connect to target node: it has no address")),
+        }
+        export
+    }
+
+    /// The state's name in Valkey.
+    pub fn state(&self) -> &'static str {
+        match self.stage {
+            Stage::Connecting => "connecting",
+            Stage::Establishing => "reading-establish-response",
+            Stage::Streaming { is_snapshot_sent: false } => "snapshotting",
+            Stage::Streaming { is_snapshot_sent: true } => "replicating",
+            Stage::WaitingToPause => "waiting-to-pause",
+            Stage::Paused { .. } => "failover-paused",
+            Stage::Granted { .. } | Stage::Fencing { .. } | Stage::Releasing(..) | Stage::Ended(_) => {
+                "failover-granted"
+            }
+        }
+    }
+
+    pub fn holds_writers(&self) -> bool {
+        matches!(self.stage, Stage::Paused { .. } | Stage::Granted { .. } | Stage::Fencing { .. })
+    }
+
+    pub fn is_paused(&self) -> bool {
+        matches!(self.stage, Stage::Paused { .. })
+    }
+
+    /// Whether a claim of the target is expected, which a new epoch of this node would defeat.
+    pub fn awaits_claim(&self) -> bool {
+        matches!(self.stage, Stage::Granted { .. })
+    }
+
+    pub fn has_lost_slots(&self) -> bool {
+        matches!(self.stage, Stage::Releasing(..))
+    }
+
+    /// Ends the job with this outcome, unless the target turns out to have the slots.
+    pub fn abort(&mut self, cx: &mut Context, job: &mut Job, outcome: Outcome) {
+        job.close(cx);
+        self.stage = match self.stage {
+            Stage::Granted { until } if !breaks(Mutant::ResumesWithoutFence) => {
+                Stage::Fencing { fence: Fence::default(), until, outcome }
+            }
+            Stage::Fencing { .. } | Stage::Releasing(..) | Stage::Ended(_) => return,
+            Stage::Connecting
+            | Stage::Establishing
+            | Stage::Streaming { .. }
+            | Stage::WaitingToPause
+            | Stage::Paused { .. }
+            | Stage::Granted { .. } => Stage::Ended(outcome),
+        };
+    }
+
+    pub fn take(&mut self, cx: &mut Context, job: &mut Job, event: JobEvent) {
+        self.stage = match (&self.stage, event) {
+            (_, JobEvent::Broken(why)) => return self.abort(cx, job, Outcome::Failed(why)),
+            (Stage::Connecting, JobEvent::Opened) => {
+                let (source, name, ranges) = (cx.view.me(), job.record.name, job.ranges.clone());
+                job.send(cx, Message::Establish { source, name, ranges });
+                Stage::Establishing
+            }
+            (Stage::Establishing, JobEvent::Accepted) => {
+                job.send(cx, Message::Ack);
+                cx.move_actions.push(MoveAction::Snapshot(job.id, Box::new(job.slots().clone())));
+                job.send(cx, Message::SnapshotEof);
+                Stage::Streaming { is_snapshot_sent: false }
+            }
+            (stage, JobEvent::Unsent(bytes)) => {
+                job.record.unsent_bytes = bytes;
+                let Stage::Streaming { .. } = stage else { return };
+                Stage::Streaming { is_snapshot_sent: true }
+            }
+            (Stage::Streaming { .. }, JobEvent::Message(Message::RequestPause)) => Stage::WaitingToPause,
+            (&Stage::Paused { until }, JobEvent::Message(Message::RequestFailover)) if cx.now() < until => {
+                job.send(cx, Message::FailoverGranted);
+                Stage::Granted { until: cx.now().saturating_add(cx.settings.moves.pause_timeout_ms) }
+            }
+            (Stage::Paused { .. }, JobEvent::Message(Message::RequestFailover))
+            | (_, JobEvent::Message(Message::Ack | Message::Capa) | JobEvent::Heard | JobEvent::Emptied) => return,
+            (_, JobEvent::Message(_) | JobEvent::Opened | JobEvent::Accepted) => {
+                return self.abort(cx, job, Outcome::failed(OUT_OF_ORDER));
+            }
+        };
+    }
+
+    /// Returns the outcome once the job has ended.
+    pub fn settle(&mut self, cx: &mut Context, job: &mut Job, leave: Leave) -> Option<Outcome> {
+        self.follow_owner(cx, job);
+        match &self.stage {
+            Stage::WaitingToPause if may_pause(cx, job, leave) => {
+                job.send(cx, Message::Paused);
+                let until = cx.now().saturating_add(cx.settings.moves.pause_timeout_ms);
+                self.stage = Stage::Paused { until };
+                cx.is_due(until);
+            }
+            Stage::Connecting | Stage::Establishing | Stage::Streaming { .. } | Stage::WaitingToPause => {
+                if job.is_silent(cx) {
+                    self.abort(cx, job, Outcome::failed(TIMED_OUT));
+                }
+            }
+            &Stage::Paused { until } if cx.is_due(until) => {
+                self.abort(cx, job, Outcome::failed("Timed out before streaming completed"));
+            }
+            &Stage::Granted { until } if cx.is_due(until) => {
+                self.abort(cx, job, Outcome::failed("Unpaused before migration completed: the target made no claim"));
+            }
+            Stage::Paused { .. } | Stage::Granted { .. } => {}
+            Stage::Fencing { .. } | Stage::Releasing(..) | Stage::Ended(_) => {}
+        }
+        match &mut self.stage {
+            Stage::Connecting | Stage::Establishing => None,
+            Stage::Streaming { .. } | Stage::WaitingToPause | Stage::Paused { .. } | Stage::Granted { .. } => {
+                job.keep_alive(cx);
+                None
+            }
+            Stage::Fencing { fence, until, outcome } => {
+                let waits = !cx.is_due(*until);
+                let is_target = |node: &Node| waits && node.id == self.target && node.is_reachable();
+                fence.settle(cx, leave.may_fence, is_target).then(|| outcome.clone())
+            }
+            Stage::Releasing(release, outcome) => {
+                (cx.view.myself().is_replica() || release.settle(cx, job.slots())).then(|| outcome.clone())
+            }
+            Stage::Ended(outcome) => Some(outcome.clone()),
+        }
+    }
+
+    fn follow_owner(&mut self, cx: &mut Context, job: &mut Job) {
+        if matches!(self.stage, Stage::Releasing(..) | Stage::Ended(_)) {
+            return;
+        }
+        match job.share_of(cx, cx.view.me()) {
+            Share::All => {}
+            Share::None if matches!(self.stage, Stage::Granted { .. } | Stage::Fencing { .. }) => {
+                let shard = cx.view.get(self.target).map(|node| node.shard);
+                let has_moved =
+                    cx.view.voters().any(|node| Some(node.shard) == shard && job.share_of(cx, node.id) == Share::All);
+                // The target holds its writers until this node has yielded, whatever becomes of the stream.
+                job.close(cx);
+                let outcome = if has_moved { Outcome::Success } else { Outcome::failed(LOST_SLOTS) };
+                self.stage = Stage::Releasing(Release::default(), outcome);
+            }
+            Share::None | Share::Some => self.abort(cx, job, Outcome::failed(LOST_SLOTS)),
+        }
+    }
+}
+
+/// The target must be able to learn this node's epoch, and a restart of this node must know that the slots may be gone.
+fn may_pause(cx: &Context, job: &Job, leave: Leave) -> bool {
+    leave.may_pause
+        && leave.has_slots_alone
+        && job.record.unsent_bytes <= cx.settings.moves.pause_lag_bytes
+        && job.is_saved(cx)
+        && cx.my_claim().0 == cx.view.myself().epoch
+}

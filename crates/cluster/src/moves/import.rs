@@ -1,0 +1,341 @@
+//! The target's side of a move.
+//!
+//! ```text
+//!   Queued ─► Clearing ─► AwaitingAck ─► Receiving ─► Preparing ─► AwaitingPause ─► Preparing ─► Requested ─► Granted
+//!                                                                                                               │
+//!   success ◄─ Fencing, if the source is lost ◄─ Confirming ◄─ Claiming ◄───────────────────────────────────────┘
+//!              └──────────────────── writers wait ─────────────────────┘
+//! ```
+//! The target asks for the slots only when its replicas have the keys, and a majority knows the epoch that it will claim with. So every
+//! later election in the source's shard, and every fence, beats that claim. It therefore takes no write until the source's shard has yielded.
+//! Its own replicas hear the claim first, because the source deletes the keys when it hears it.
+
+use super::api::{JobEvent, MoveAction};
+use super::job::{Job, Leave, OUT_OF_ORDER, Share, TIMED_OUT};
+use super::message::Message;
+use super::record::Outcome;
+use super::rounds::{Fence, Release, Round};
+use crate::context::Context;
+use crate::gossip;
+use crate::mutants::{Mutant, breaks};
+use crate::node::Node;
+use crate::sets::{difference, intersection};
+use crate::wire::{Header, NodeId};
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::format;
+
+/// How often a replica that lags is asked for its offset.
+const POLL_MS: u64 = 2;
+
+/// Nodes with one epoch that move slots to each other all wait for their own export. After so long the smaller id goes first. Until then
+/// the other node may be saving a new epoch, which this node's would equal.
+const TIE_MS: u64 = 250;
+
+const LOST_SLOTS: &str = "Slots are no longer owned by source node";
+
+/// The wait for an epoch that beats the source's, and for replicas that have the data. It comes twice, so that the long part of it is over
+/// before writers wait.
+#[derive(Debug)]
+struct Preparation {
+    is_last: bool,
+    /// The replicas need this offset.
+    offset: u64,
+    round: Round,
+    /// The epoch that `round` spreads. Without one it only makes sure that this node is still a primary.
+    epoch: Option<u64>,
+    poll_at: u64,
+    breaks_tie_at: u64,
+    ends_at: u64,
+}
+
+impl Preparation {
+    fn new(cx: &Context, is_last: bool) -> Self {
+        let (myself, ends_at) = (cx.view.myself(), cx.now().saturating_add(cx.settings.moves.silence_timeout_ms));
+        // A replica reports 0 until its full sync is done.
+        let (offset, epoch) = (myself.offset.max(1), is_last.then_some(myself.epoch));
+        Self { is_last, offset, round: Round::default(), epoch, poll_at: 0, breaks_tie_at: cx.now() + TIE_MS, ends_at }
+    }
+
+    fn lags(&self, me: NodeId, node: &Node) -> bool {
+        node.primary() == Some(me)
+            && !node.is_failed()
+            && node.offset < self.offset
+            && !breaks(Mutant::ClaimsBeforeReplicasHaveData)
+    }
+
+    fn settle(&mut self, cx: &mut Context, source: NodeId, leave: Leave) -> bool {
+        let (me, epoch) = (cx.view.me(), cx.view.myself().epoch);
+        let is_spread = cx.my_claim().0 == epoch && {
+            if self.epoch.is_some_and(|spread| spread != epoch) {
+                (self.round, self.epoch) = (Round::default(), Some(epoch));
+            }
+            self.round.has_majority(cx, |node| node.id == source)
+        };
+        let beats_source = epoch > cx.view.node(source).epoch;
+        let goes_first = leave.may_break_tie && me < source && epoch == cx.view.node(source).epoch;
+        let may_bump = leave.may_bump || (goes_first && cx.is_due(self.breaks_tie_at));
+        if is_spread && may_bump && (self.epoch.is_none() || !beats_source) && cx.view.bump_epoch() {
+            cx.notice(format!("configEpoch set to {} for an import of slots", cx.view.myself().epoch));
+            self.epoch = Some(epoch);
+            return false;
+        }
+        if cx.view.peers().any(|node| self.lags(me, node)) {
+            if cx.is_due(self.poll_at) {
+                gossip::ping_all(cx, |node| self.lags(me, node) && node.contact.ping_sent.is_none());
+                self.poll_at = cx.now() + POLL_MS;
+                cx.is_due(self.poll_at);
+            }
+            return false;
+        }
+        is_spread && beats_source
+    }
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// An earlier job still has some of the slots.
+    Queued,
+    /// Keys that were left in the slots are deleted.
+    Clearing,
+    AwaitingAck,
+    Receiving,
+    Preparing(Preparation),
+    AwaitingPause,
+    Requested {
+        epoch: u64,
+    },
+    Granted {
+        epoch: u64,
+    },
+    /// Only this node's replicas are shown the claim, once the revision is saved.
+    Claiming {
+        revision: u64,
+        round: Round,
+    },
+    Confirming {
+        round: Round,
+        /// The nodes that have shown a header in which only this node has the slots.
+        yielded: BTreeSet<NodeId>,
+    },
+    Fencing(Fence),
+    Releasing(Release, Outcome),
+    Emptying(Outcome),
+    Ended(Outcome),
+}
+
+#[derive(Debug)]
+pub struct Import {
+    source: NodeId,
+    stage: Stage,
+}
+
+impl Import {
+    pub fn new(source: NodeId) -> Self {
+        Self { source, stage: Stage::Queued }
+    }
+
+    /// The state's name in Valkey.
+    pub fn state(&self) -> &'static str {
+        match self.stage {
+            Stage::Queued | Stage::Clearing | Stage::AwaitingAck => "waiting-for-ack",
+            Stage::Receiving => "receiving-snapshot",
+            Stage::Preparing(_) | Stage::AwaitingPause => "waiting-for-paused",
+            Stage::Requested { .. } => "failover-requested",
+            Stage::Granted { .. } | Stage::Claiming { .. } | Stage::Confirming { .. } | Stage::Fencing(_) => {
+                "failover-granted"
+            }
+            Stage::Releasing(..) | Stage::Emptying(_) | Stage::Ended(_) => "cleaning-up",
+        }
+    }
+
+    /// Whether this node has claimed the slots and may still lose them, so that writers wait.
+    pub fn has_claimed(&self) -> bool {
+        matches!(self.stage, Stage::Claiming { .. } | Stage::Confirming { .. } | Stage::Fencing(_))
+    }
+
+    pub fn withholds_claim(&self) -> bool {
+        matches!(self.stage, Stage::Claiming { .. }) && !breaks(Mutant::ShowsClaimBeforeReplicasKnow)
+    }
+
+    /// Whether the source counts on this node's present epoch. A greater one could beat the source's fence.
+    pub fn fixes_epoch(&self) -> bool {
+        matches!(self.stage, Stage::Requested { .. } | Stage::Granted { .. }) || self.has_claimed()
+    }
+
+    /// Whether a new epoch would strengthen a claim that may have lost.
+    pub fn forbids_fence(&self) -> bool {
+        matches!(self.stage, Stage::Claiming { .. } | Stage::Confirming { .. })
+    }
+
+    pub fn source(&self) -> NodeId {
+        self.source
+    }
+
+    pub fn is_queued(&self) -> bool {
+        matches!(self.stage, Stage::Queued)
+    }
+
+    pub fn has_failed(&self) -> bool {
+        matches!(self.stage, Stage::Releasing(..) | Stage::Emptying(_) | Stage::Ended(_))
+    }
+
+    /// Fails the job, unless the claim is made: then only the bus decides.
+    pub fn abort(&mut self, cx: &mut Context, job: &mut Job, why: &str) {
+        if self.has_claimed() || self.has_failed() {
+            return;
+        }
+        job.close(cx);
+        if self.is_queued() {
+            self.stage = Stage::Ended(Outcome::failed(why));
+        } else {
+            job.empty(cx);
+            self.stage = Stage::Emptying(Outcome::failed(why));
+        }
+    }
+
+    pub fn read_header(&mut self, cx: &mut Context, job: &Job, header: &Header) {
+        let (me, is_disputed) = (cx.view.me(), job.ranges.overlap(&header.slots));
+        if let Stage::Confirming { yielded, .. } = &mut self.stage
+            && (header.primary == Some(me) || !is_disputed)
+        {
+            // It stays there, because a packet with the old claim can be overtaken on the other link.
+            yielded.insert(header.sender);
+        }
+        // A successor of the source that was elected with this node's epoch already takes writes.
+        let sender = cx.view.node(header.sender);
+        let is_rival = header.primary.is_none()
+            && header.config_epoch == cx.view.myself().epoch
+            && cx.view.get(self.source).is_some_and(|source| source.shard == sender.shard);
+        if self.has_claimed() && is_disputed && is_rival {
+            cx.view.assign(&intersection(job.slots(), &header.slots), Some(header.sender));
+        }
+    }
+
+    pub fn take(&mut self, cx: &mut Context, job: &mut Job, event: JobEvent) {
+        self.stage = match (&self.stage, event) {
+            (_, JobEvent::Broken(why)) => {
+                job.close(cx);
+                return self.abort(cx, job, &why);
+            }
+            (Stage::Clearing, JobEvent::Emptied) => {
+                cx.move_actions.push(MoveAction::Accept(job.id, Box::new(job.slots().clone())));
+                job.hear(cx);
+                Stage::AwaitingAck
+            }
+            (Stage::Emptying(outcome), JobEvent::Emptied) => Stage::Ended(outcome.clone()),
+            (Stage::AwaitingAck, JobEvent::Message(Message::Ack)) => Stage::Receiving,
+            (Stage::Receiving, JobEvent::Message(Message::SnapshotEof)) => {
+                Stage::Preparing(Preparation::new(cx, false))
+            }
+            (Stage::AwaitingPause, JobEvent::Message(Message::Paused)) => Stage::Preparing(Preparation::new(cx, true)),
+            (&Stage::Requested { epoch }, JobEvent::Message(Message::FailoverGranted)) => Stage::Granted { epoch },
+            (_, JobEvent::Message(Message::Ack | Message::Capa))
+            | (_, JobEvent::Heard | JobEvent::Emptied | JobEvent::Unsent(_) | JobEvent::Opened | JobEvent::Accepted) => {
+                return;
+            }
+            (_, JobEvent::Message(_)) => return self.abort(cx, job, OUT_OF_ORDER),
+        };
+    }
+
+    /// Returns the outcome once the job has ended. This node is a primary.
+    pub fn settle(&mut self, cx: &mut Context, job: &mut Job, leave: Leave) -> Option<Outcome> {
+        self.follow_owner(cx, job);
+        while let Some(next) = self.step(cx, job, leave) {
+            self.stage = next;
+        }
+        if !matches!(self.stage, Stage::Queued | Stage::Clearing | Stage::AwaitingAck) {
+            job.keep_alive(cx);
+        }
+        if !matches!(self.stage, Stage::Clearing) && !self.has_claimed() && !self.has_failed() && job.is_silent(cx) {
+            self.abort(cx, job, TIMED_OUT);
+        }
+        if let Stage::Ended(outcome) = &self.stage { Some(outcome.clone()) } else { None }
+    }
+
+    fn follow_owner(&mut self, cx: &mut Context, job: &mut Job) {
+        let mine = job.share_of(cx, cx.view.me());
+        if self.has_claimed() && mine != Share::All {
+            job.close(cx);
+            self.stage =
+                Stage::Releasing(Release::default(), Outcome::failed("Another node's claim has won the slots"));
+        } else if mine == Share::All {
+            self.abort(cx, job, "Slots were unexpectedly assigned to myself during import");
+        } else if job.share_of(cx, self.source) != Share::All {
+            self.abort(cx, job, LOST_SLOTS);
+        }
+    }
+
+    fn step(&mut self, cx: &mut Context, job: &mut Job, leave: Leave) -> Option<Stage> {
+        let (me, source) = (cx.view.me(), self.source);
+        match &mut self.stage {
+            Stage::Queued => leave.has_slots_alone.then(|| {
+                job.empty(cx);
+                Stage::Clearing
+            }),
+            Stage::Preparing(preparation) => {
+                if preparation.settle(cx, source, leave) {
+                    let (is_last, epoch) = (preparation.is_last, cx.view.myself().epoch);
+                    job.send(cx, if is_last { Message::RequestFailover } else { Message::RequestPause });
+                    return Some(if is_last { Stage::Requested { epoch } } else { Stage::AwaitingPause });
+                }
+                if cx.is_due(preparation.ends_at) {
+                    let why = match cx.view.peers().find(|node| preparation.lags(me, node)) {
+                        Some(replica) => format!("Timed out waiting for replica {} to get the keys", replica.id),
+                        None => "Timed out waiting for the source and a majority on the cluster bus".into(),
+                    };
+                    self.abort(cx, job, &why);
+                }
+                None
+            }
+            Stage::Granted { epoch } if *epoch != cx.view.myself().epoch => {
+                self.abort(cx, job, "The config epoch of the target changed during the handover");
+                None
+            }
+            Stage::Granted { .. } => leave.may_claim.then(|| {
+                cx.view.assign(job.slots(), Some(me));
+                cx.saving.hurry();
+                Stage::Claiming { revision: cx.view.revision(), round: Round::default() }
+            }),
+            Stage::Claiming { revision, round } => {
+                let is_known = cx.saving.has(*revision) && round.has_reached(cx, |_| false);
+                is_known.then(|| {
+                    cx.withheld = difference(&cx.withheld, job.slots());
+                    // Valkey builds its answer to a PING before it reads the claim in it.
+                    gossip::announce(cx, |_| true);
+                    Stage::Confirming { round: Round::default(), yielded: BTreeSet::new() }
+                })
+            }
+            Stage::Confirming { .. } if breaks(Mutant::ServesBeforeSourceYields) => {
+                Some(Stage::Ended(Outcome::Success))
+            }
+            Stage::Confirming { round, yielded } => {
+                let shard = cx.view.get(source).map(|node| node.shard);
+                let is_peer =
+                    |node: &Node| node.is_reachable() && (node.primary() == Some(source) || Some(node.shard) == shard);
+                let has_yielded = |node: &Node| yielded.contains(&node.id);
+                if !round.has_majority(cx, is_peer) || cx.view.peers().any(|node| is_peer(node) && !has_yielded(node)) {
+                    return None;
+                }
+                // A source that is not heard may have saved a fence, and a replica may win an election.
+                let has_heard_shard = yielded.contains(&source)
+                    && cx.view.replicas_of(source).all(|node| has_yielded(node) || node.is_failed());
+                Some(if has_heard_shard { Stage::Ended(Outcome::Success) } else { Stage::Fencing(Fence::default()) })
+            }
+            Stage::Fencing(fence) => {
+                fence.settle(cx, leave.may_fence, |_| false).then_some(Stage::Ended(Outcome::Success))
+            }
+            Stage::Releasing(release, outcome) => release.settle(cx, job.slots()).then(|| {
+                job.empty(cx);
+                Stage::Emptying(outcome.clone())
+            }),
+            Stage::Clearing
+            | Stage::AwaitingAck
+            | Stage::Receiving
+            | Stage::AwaitingPause
+            | Stage::Requested { .. }
+            | Stage::Emptying(_)
+            | Stage::Ended(_) => None,
+        }
+    }
+}

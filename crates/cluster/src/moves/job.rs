@@ -1,0 +1,112 @@
+//! What the parts of a job share: its slots, its record, and the liveness of its stream.
+
+use super::api::{JobId, MoveAction};
+use super::message::{Message, Ranges};
+use super::record::{Part, Record};
+use crate::context::Context;
+use crate::sets::{difference, intersection, union};
+use crate::wire::NodeId;
+use alloc::boxed::Box;
+use base::slots::SlotSet;
+
+/// How often each side says that it is alive.
+const ACK_MS: u64 = 1000;
+
+pub const TIMED_OUT: &str = "Timed out after too long with no interaction";
+pub const OUT_OF_ORDER: &str = "Unexpected state machine transition";
+
+/// What the rest of the node allows a job just now.
+#[derive(Clone, Copy, Debug)]
+pub struct Leave {
+    /// No other unfinished job came earlier with any of its slots.
+    pub has_slots_alone: bool,
+    /// It may take a new epoch for a claim. That would defeat the claim that a paused export waits for.
+    pub may_bump: bool,
+    /// Nothing but a paused export forbids that.
+    pub may_break_tie: bool,
+    /// It may take a new epoch for a fence.
+    pub may_fence: bool,
+    pub may_pause: bool,
+    pub may_claim: bool,
+}
+
+#[derive(Debug)]
+pub struct Job {
+    pub id: JobId,
+    pub ranges: Ranges,
+    pub record: Record,
+    /// The revision of the view that first lists the slots as moving.
+    marked: u64,
+    is_open: bool,
+    heard_at: u64,
+    ack_at: u64,
+}
+
+impl Job {
+    pub fn new(cx: &mut Context, id: JobId, name: NodeId, part: Part, ranges: Ranges) -> Self {
+        cx.view.set_moving(union(cx.view.moving(), ranges.slots()));
+        let (record, now) = (Record::new(cx, name, part, &ranges), cx.now());
+        let is_open = !matches!(part, Part::Tracking);
+        Self { id, ranges, record, marked: cx.view.revision(), is_open, heard_at: now, ack_at: now + ACK_MS }
+    }
+
+    pub fn slots(&self) -> &SlotSet {
+        self.ranges.slots()
+    }
+
+    /// Whether a restart would know that the slots were moving.
+    pub fn is_saved(&self, cx: &Context) -> bool {
+        cx.saving.has(self.marked)
+    }
+
+    /// How many of the slots a node has.
+    pub fn share_of(&self, cx: &Context, id: NodeId) -> Share {
+        let owned = cx.view.get(id).map(|node| intersection(node.slots(), self.slots())).unwrap_or_default();
+        match () {
+            () if owned == *self.slots() => Share::All,
+            () if owned.is_empty() => Share::None,
+            () => Share::Some,
+        }
+    }
+
+    pub fn send(&self, cx: &mut Context, message: Message) {
+        if self.is_open {
+            cx.move_actions.push(MoveAction::Send(self.id, message));
+        }
+    }
+
+    pub fn close(&mut self, cx: &mut Context) {
+        if core::mem::take(&mut self.is_open) {
+            cx.move_actions.push(MoveAction::Close(self.id));
+        }
+    }
+
+    /// Has the keys deleted, but for those of slots that this node has got in another way.
+    pub fn empty(&self, cx: &mut Context) {
+        let kept = union(cx.view.myself().slots(), &cx.view.importing().map(|(slot, _)| slot).collect());
+        cx.move_actions.push(MoveAction::Empty(self.id, Box::new(difference(self.slots(), &kept))));
+    }
+
+    pub fn hear(&mut self, cx: &Context) {
+        self.heard_at = cx.now();
+    }
+
+    pub fn is_silent(&self, cx: &mut Context) -> bool {
+        cx.is_due(self.heard_at.saturating_add(cx.settings.moves.silence_timeout_ms))
+    }
+
+    pub fn keep_alive(&mut self, cx: &mut Context) {
+        if self.is_open && cx.is_due(self.ack_at) {
+            self.send(cx, Message::Ack);
+            self.ack_at = cx.now() + ACK_MS;
+            cx.is_due(self.ack_at);
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Share {
+    All,
+    Some,
+    None,
+}

@@ -1,0 +1,482 @@
+//! Atomic slot migration: the jobs of a node, on both sides. The stream between two nodes is Valkey's `CLUSTER SYNCSLOTS`.
+//!
+//! ```text
+//!   source                                              target
+//!   ESTABLISH ───────────────────────────────────────►  empties the slots
+//!   snapshot, SNAPSHOT-EOF, later writes ────────────►  takes a new epoch; its replicas catch up
+//!   holds the slots' writers  ◄─────────────────────── REQUEST-PAUSE
+//!   last writes, PAUSED ─────────────────────────────►  its replicas catch up
+//!                             ◄─────────────────────── REQUEST-FAILOVER
+//!   FAILOVER-GRANTED ────────────────────────────────►  saves the claim, and shows it to its replicas
+//!   yields, tells its replicas ◄──── on the bus ─────── the claim
+//!   deletes the keys ─────────────── on the bus ─────►  takes writes
+//! ```
+//! From the pause until one claim has won for good, both shards have all keys and neither takes a write. So it does not matter which claim
+//! wins. `nodes.conf` lists the moving slots, so that this also holds for a node that restarts.
+
+mod api;
+mod export;
+pub mod fuzz;
+mod import;
+mod job;
+mod message;
+mod record;
+mod requests;
+mod rounds;
+mod tracking;
+
+pub use api::{JobEvent, JobId, MoveAction, MoveEvent, MoveSettings};
+pub use message::{Message, MessageError, Ranges};
+
+use crate::api::{Action, Reply};
+use crate::context::Context;
+use crate::mutants::{Mutant, breaks};
+use crate::sets::{difference, intersection, union};
+use crate::wire::{Header, NodeId};
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::slots::SlotSet;
+use export::Export;
+use import::Import;
+use job::{Job, Leave};
+use message::is;
+use record::{Outcome, Part, Record};
+use rounds::Fence;
+use tracking::Tracking;
+
+/// The longest that a winner is expected to take from its request for votes to its claim.
+const ELECTION_MS: u64 = 5000;
+
+#[derive(Debug)]
+enum Side {
+    Export(Export),
+    Import(Import),
+    Tracking(Tracking),
+}
+
+#[derive(Debug)]
+struct Running {
+    job: Job,
+    side: Side,
+    /// Whether the replication stream has had `SYNCSLOTS ESTABLISH` for the job, and so needs `FINISH`.
+    is_replicated: bool,
+    /// Slots that another node has taken during the handover. Their keys stay until the job ends, when the replicas are ready for that.
+    lost: Box<SlotSet>,
+}
+
+impl Running {
+    fn new(job: Job, side: Side) -> Self {
+        Self { job, side, is_replicated: false, lost: Box::default() }
+    }
+
+    fn export(&self) -> Option<&Export> {
+        if let Side::Export(export) = &self.side { Some(export) } else { None }
+    }
+
+    fn import(&self) -> Option<&Import> {
+        if let Side::Import(import) = &self.side { Some(import) } else { None }
+    }
+
+    /// Whether the slots may have keys that are not this shard's yet.
+    fn has_imported_keys(&self) -> bool {
+        match &self.side {
+            Side::Export(_) => false,
+            Side::Import(import) => !import.is_queued(),
+            Side::Tracking(_) => true,
+        }
+    }
+
+    fn holds_writers(&self) -> bool {
+        self.export().is_some_and(Export::holds_writers) || self.import().is_some_and(Import::has_claimed)
+    }
+
+    /// Whether a claim has settled who has the slots.
+    fn is_decided(&self) -> bool {
+        match &self.side {
+            Side::Export(export) => export.has_lost_slots(),
+            Side::Import(import) => import.has_claimed() || import.has_failed(),
+            Side::Tracking(_) => true,
+        }
+    }
+}
+
+/// All jobs of this node.
+#[derive(Debug, Default)]
+pub(crate) struct Moves {
+    running: Vec<Running>,
+    finished: BTreeMap<JobId, Record>,
+    last_id: u64,
+    /// Slots that were moving when this node stopped or was promoted, and that it has. Their writers wait until the fence stands.
+    doubted: Option<(Box<SlotSet>, Fence)>,
+    /// The hidden slots, as the driver knows them.
+    hidden: Box<SlotSet>,
+    /// The imports as the replicas know them. `None` until there has been one, so that other clusters' streams stay as they are.
+    listed: Option<String>,
+    owes_list: bool,
+    /// Only Valkey 9 knows `SYNCSLOTS` in its replication stream. Redis logs an error for it, and earlier builds of Rekindle sync in full.
+    has_valkey_replica: bool,
+    /// Until when a replica that has asked for votes may win. A new epoch of this node would undo that.
+    challenged_until: Option<u64>,
+    prevents_pause: bool,
+    prevents_failover: bool,
+}
+
+impl Moves {
+    /// The data of the start is loaded. A primary has already ordered the deletion of keys that it was importing.
+    pub fn finish_loading(&mut self, cx: &mut Context) {
+        let Some(ranges) = Ranges::of(cx.view.moving()) else { return };
+        if cx.view.myself().is_replica() {
+            let name = cx.random.id();
+            return self.track(cx, name, ranges, false);
+        }
+        (self.listed, self.owes_list) = (Some(String::new()), true);
+        // A replica may have asked for votes just before the restart.
+        if cx.view.replicas_of(cx.view.me()).next().is_some() {
+            self.see_election(cx);
+        }
+        if !breaks(Mutant::ForgetsMoveAtRestart) {
+            self.doubt(ranges.slots());
+        }
+    }
+
+    fn doubt(&mut self, slots: &SlotSet) {
+        let earlier = self.doubted.take().map(|(slots, _)| slots).unwrap_or_default();
+        self.doubted = Some((Box::new(union(&earlier, slots)), Fence::default()));
+    }
+
+    fn add(&mut self, cx: &mut Context, name: NodeId, part: Part, ranges: Ranges) -> Job {
+        self.last_id += 1;
+        Job::new(cx, JobId(self.last_id), name, part, ranges)
+    }
+
+    fn slots_of(&self, is_wanted: impl Fn(&Running) -> bool) -> SlotSet {
+        let wanted = self.running.iter().filter(|running| is_wanted(running));
+        wanted.fold(SlotSet::default(), |all, running| union(&all, running.job.slots()))
+    }
+
+    // Commands.
+
+    /// Runs a subcommand of `CLUSTER`, if it is about moves. `SYNCSLOTS` comes here only from the primary, or from a client without a job.
+    pub fn command(&mut self, cx: &mut Context, is_primary: bool, words: &[&[u8]]) -> Option<Result<Reply, String>> {
+        let ok = |()| Reply::Status("OK".into());
+        Some(match words.split_first()? {
+            (name, rest @ [_, ..]) if is(name, "MIGRATESLOTS") => self.migrate(cx, rest).map(ok),
+            (name, []) if is(name, "CANCELSLOTMIGRATIONS") => self.cancel(cx).map(ok),
+            (name, []) if is(name, "GETSLOTMIGRATIONS") => Ok(self.describe()),
+            (name, rest) if is(name, "SYNCSLOTS") && is_primary => {
+                self.follow_primary(cx, rest);
+                Ok(ok(()))
+            }
+            _ => return None,
+        })
+    }
+
+    fn migrate(&mut self, cx: &mut Context, words: &[&[u8]]) -> Result<(), String> {
+        let busy = self.slots_of(|running| running.export().is_some());
+        for (ranges, target) in requests::exports(cx, words, &busy)? {
+            let name = cx.random.id();
+            let mut job = self.add(cx, name, Part::Export { source: cx.view.me(), target }, ranges);
+            let side = Side::Export(Export::start(cx, &mut job, target));
+            self.running.push(Running::new(job, side));
+        }
+        Ok(())
+    }
+
+    fn cancel(&mut self, cx: &mut Context) -> Result<(), String> {
+        let mut result = Err("No migrations ongoing".into());
+        for Running { job, side, .. } in &mut self.running {
+            if let Side::Export(export) = side {
+                export.abort(cx, job, Outcome::Cancelled);
+                result = Ok(());
+            }
+        }
+        result
+    }
+
+    fn describe(&self) -> Reply {
+        let running = self.running.iter().map(|running| (&running.job.id, &running.job.record));
+        let all: BTreeMap<_, _> = running.chain(&self.finished).collect();
+        Reply::Array(all.values().rev().map(|record| record.describe()).collect())
+    }
+
+    /// A client without a job has sent `SYNCSLOTS` with these words, which only `ESTABLISH` may be.
+    pub fn establish(&mut self, cx: &mut Context, words: &[&[u8]]) -> Result<JobId, String> {
+        if words.first().is_some_and(|word| is(word, "ESTABLISH")) {
+            requests::check_node(cx)?;
+        }
+        let message = Message::parse(words)?;
+        let Message::Establish { source, name, ranges } = message else {
+            let kind = &message.words()[0];
+            return Err(alloc::format!("CLUSTER SYNCSLOTS {kind} should only be used by slot migration clients"));
+        };
+        let busy = self.slots_of(|running| running.import().is_some_and(|import| !import.has_failed()));
+        requests::check_import(cx, source, &ranges, &busy)?;
+        let job = self.add(cx, name, Part::Import { source, target: cx.view.me() }, ranges);
+        let id = job.id;
+        self.running.push(Running::new(job, Side::Import(Import::new(source))));
+        Ok(id)
+    }
+
+    // What a replica hears of its primary's imports.
+
+    /// An earlier import of any of these slots must be over.
+    fn track(&mut self, cx: &mut Context, name: NodeId, ranges: Ranges, is_replicated: bool) {
+        if let Some(known) = self.running.iter_mut().find(|running| running.job.record.name == name) {
+            known.is_replicated |= is_replicated;
+            return;
+        }
+        self.end_tracking(cx, |job| job.ranges.overlap(ranges.slots()));
+        let job = self.add(cx, name, Part::Tracking, ranges);
+        self.running.push(Running { is_replicated, ..Running::new(job, Side::Tracking(Tracking::Following)) });
+    }
+
+    fn end_tracking(&mut self, cx: &Context, is_over: impl Fn(&Job) -> bool) {
+        for Running { job, side, .. } in &mut self.running {
+            if let Side::Tracking(tracking @ Tracking::Following) = side
+                && is_over(job)
+            {
+                tracking.end(cx, job);
+            }
+        }
+    }
+
+    /// A Valkey primary passes on all that it gets from the source, so most messages are not for a replica.
+    fn follow_primary(&mut self, cx: &mut Context, words: &[&[u8]]) {
+        match Message::parse(words) {
+            Ok(Message::Establish { name, ranges, .. }) => self.track(cx, name, ranges, true),
+            Ok(Message::Finish { name, failure }) => {
+                for Running { job, side, .. } in &mut self.running {
+                    if let Side::Tracking(tracking) = side
+                        && job.record.name == name
+                    {
+                        *tracking = Tracking::Ended(failure.clone().map_or(Outcome::Success, Outcome::Failed));
+                    }
+                }
+            }
+            Ok(_) | Err(_) => {}
+        }
+    }
+
+    // Events.
+
+    pub fn take(&mut self, cx: &mut Context, event: MoveEvent) {
+        match event {
+            MoveEvent::Job(id, event) => {
+                let Some(Running { job, side, .. }) = self.running.iter_mut().find(|running| running.job.id == id)
+                else {
+                    return;
+                };
+                if matches!(event, JobEvent::Message(_) | JobEvent::Heard | JobEvent::Opened | JobEvent::Accepted) {
+                    job.hear(cx);
+                }
+                if event == JobEvent::Message(Message::Ack) {
+                    job.record.note_ack(cx);
+                }
+                match side {
+                    Side::Export(export) => export.take(cx, job, event),
+                    Side::Import(import) => import.take(cx, job, event),
+                    Side::Tracking(tracking) => tracking.take(&event),
+                }
+            }
+            MoveEvent::Flushed => {
+                for Running { job, side, .. } in &mut self.running {
+                    match side {
+                        Side::Export(export) => export.abort(cx, job, Outcome::failed("Data was flushed")),
+                        Side::Import(import) => import.abort(cx, job, "Data was flushed"),
+                        Side::Tracking(_) => {}
+                    }
+                }
+            }
+            MoveEvent::ReplicasChanged { has_valkey } => {
+                (self.owes_list, self.has_valkey_replica) = (self.listed.is_some(), has_valkey);
+            }
+            MoveEvent::ImportsListed(text) if cx.view.myself().is_replica() => match tracking::read_list(&text) {
+                Some(list) => {
+                    self.end_tracking(cx, |job| list.iter().all(|(name, _)| *name != job.record.name));
+                    list.into_iter().for_each(|(name, ranges)| self.track(cx, name, ranges, false));
+                }
+                None => cx.warn("The primary's list of slot imports is damaged, and is ignored."),
+            },
+            MoveEvent::ImportsListed(_) => {}
+            MoveEvent::PreventPause(prevents) => self.prevents_pause = prevents,
+            MoveEvent::PreventFailover(prevents) => self.prevents_failover = prevents,
+        }
+    }
+
+    /// One of this node's replicas has asked for votes.
+    pub fn see_election(&mut self, cx: &Context) {
+        self.challenged_until = Some(cx.now() + cx.node_timeout().min(ELECTION_MS));
+    }
+
+    pub fn read_header(&mut self, cx: &mut Context, header: &Header) {
+        for Running { job, side, .. } in &mut self.running {
+            if let Side::Import(import) = side {
+                import.read_header(cx, job, header);
+            }
+        }
+    }
+
+    // Acting.
+
+    /// Whether a new config epoch of this node would upset a handover.
+    pub fn fixes_epoch(&self) -> bool {
+        self.running.iter().any(|running| {
+            running.import().is_some_and(Import::fixes_epoch) || running.export().is_some_and(Export::holds_writers)
+        }) || self.doubted.is_some()
+    }
+
+    fn may_fence(&self, may_be_replaced: bool) -> bool {
+        !may_be_replaced && !self.running.iter().any(|running| running.import().is_some_and(Import::forbids_fence))
+    }
+
+    fn leave_of(&self, at: usize, may_be_replaced: bool) -> Leave {
+        let own = &self.running[at];
+        let fixes_epoch = |running: &Running| {
+            running.import().is_some_and(Import::fixes_epoch) || running.export().is_some_and(Export::awaits_claim)
+        };
+        let may_break_tie = !may_be_replaced && self.doubted.is_none() && !self.running.iter().any(fixes_epoch);
+        let is_paused = self.running.iter().any(|running| running.export().is_some_and(Export::is_paused));
+        let is_doubted = self.doubted.as_ref().is_some_and(|(slots, _)| own.job.ranges.overlap(slots));
+        Leave {
+            has_slots_alone: !is_doubted
+                && !self.running[..at].iter().any(|other| own.job.ranges.overlap(other.job.slots())),
+            may_bump: may_break_tie && !is_paused,
+            may_break_tie,
+            may_fence: self.may_fence(may_be_replaced),
+            may_pause: !self.prevents_pause && !may_be_replaced,
+            may_claim: !self.prevents_failover,
+        }
+    }
+
+    /// `may_be_replaced` says that a replica is known to be taking over.
+    pub fn settle(&mut self, cx: &mut Context, may_be_replaced: bool) {
+        self.challenged_until.take_if(|_| cx.view.myself().is_replica());
+        if !self.running.is_empty() || self.doubted.is_some() || !cx.view.moving().is_empty() {
+            let may_be_replaced = may_be_replaced || self.challenged_until.is_some_and(|until| !cx.is_due(until));
+            if let Some(lost) = &mut cx.slots_to_drop {
+                for running in self.running.iter_mut().filter(|running| running.holds_writers()) {
+                    *running.lost = union(&running.lost, &intersection(lost, running.job.slots()));
+                    *lost = difference(lost, running.job.slots());
+                }
+            }
+            // The end of one job may let another go on.
+            self.settle_doubt(cx, may_be_replaced);
+            while self.settle_jobs(cx, may_be_replaced) {
+                self.settle_doubt(cx, may_be_replaced);
+            }
+            self.restrict(cx);
+            self.owes_list |= self.listed.as_deref().unwrap_or("") != self.list_imports();
+        }
+        if core::mem::take(&mut self.owes_list) && cx.view.myself().is_primary() {
+            let list = self.list_imports();
+            cx.move_actions.push(MoveAction::ListImports(self.listed.insert(list).clone()));
+        }
+        let kept = cx.settings.moves.log_max_len.saturating_sub(self.running.len());
+        while self.finished.len() > kept {
+            self.finished.pop_first();
+        }
+    }
+
+    /// The jobs' actions follow the change of routes and role that belongs to the same event.
+    pub fn tell_driver(cx: &mut Context) {
+        cx.actions.extend(cx.move_actions.drain(..).map(Action::Move));
+    }
+
+    fn list_imports(&self) -> String {
+        tracking::write_list(
+            self.running.iter().filter(|running| running.has_imported_keys()).map(|running| &running.job),
+        )
+    }
+
+    fn settle_doubt(&mut self, cx: &mut Context, may_be_replaced: bool) {
+        let may_fence = self.may_fence(may_be_replaced);
+        let Some((slots, fence)) = &mut self.doubted else { return };
+        **slots = intersection(slots, cx.view.myself().slots());
+        if slots.is_empty() || fence.settle(cx, may_fence, |_| false) {
+            self.doubted = None;
+        }
+    }
+
+    /// Returns whether a job has ended.
+    fn settle_jobs(&mut self, cx: &mut Context, may_be_replaced: bool) -> bool {
+        for at in 0..self.running.len() {
+            let leave = self.leave_of(at, may_be_replaced);
+            let Running { job, side, is_replicated, .. } = &mut self.running[at];
+            if matches!(side, Side::Import(_)) && cx.view.myself().is_replica() {
+                // The successor has the keys too, and decides what becomes of them.
+                job.close(cx);
+                (job.record.part, *side) = (Part::Tracking, Side::Tracking(Tracking::Following));
+            }
+            let (outcome, state) = match side {
+                Side::Export(export) => (export.settle(cx, job, leave), export.state()),
+                Side::Import(import) => {
+                    let was_queued = import.is_queued();
+                    let outcome = import.settle(cx, job, leave);
+                    if was_queued && !import.is_queued() && outcome.is_none() && self.has_valkey_replica {
+                        let (source, name, ranges) = (import.source(), job.record.name, job.ranges.clone());
+                        cx.move_actions
+                            .push(MoveAction::Replicate(Message::Establish { source, name, ranges }.words()));
+                        *is_replicated = true;
+                    }
+                    if import.withholds_claim() {
+                        cx.withheld = union(&cx.withheld, job.slots());
+                    }
+                    (outcome, import.state())
+                }
+                Side::Tracking(tracking) => {
+                    self.listed.get_or_insert_default();
+                    (tracking.settle(cx, job), tracking.state())
+                }
+            };
+            let Some(outcome) = outcome else {
+                job.record.set_state(cx, state);
+                continue;
+            };
+            self.finish(cx, at, outcome);
+            return true;
+        }
+        false
+    }
+
+    fn finish(&mut self, cx: &mut Context, at: usize, outcome: Outcome) {
+        let Running { mut job, side, is_replicated, lost } = self.running.remove(at);
+        job.close(cx);
+        match side {
+            Side::Export(_) if !lost.is_empty() => {
+                let lost = difference(&lost, cx.view.myself().slots());
+                let due = if cx.view.myself().is_primary() { &mut cx.slots_to_drop } else { &mut cx.departed };
+                *due = Some(union(&due.take().unwrap_or_default(), &lost));
+            }
+            // A replica that is promoted with the claim does not know whether the source has yielded.
+            Side::Tracking(Tracking::Following) => self.doubt(job.slots()),
+            Side::Export(_) | Side::Import(_) | Side::Tracking(_) => {}
+        }
+        if cx.view.myself().is_primary() && !matches!(side, Side::Export(_)) {
+            self.owes_list = true;
+            if is_replicated {
+                let failure = if let Outcome::Failed(why) = &outcome { Some(why.clone()) } else { None };
+                cx.move_actions.push(MoveAction::Replicate(Message::Finish { name: job.record.name, failure }.words()));
+            }
+        }
+        job.record.finish(cx, outcome);
+        self.finished.insert(job.id, job.record);
+    }
+
+    fn restrict(&mut self, cx: &mut Context) {
+        let doubted = self.doubted.as_ref().map(|(slots, _)| (**slots).clone()).unwrap_or_default();
+        cx.view.set_moving(union(&self.slots_of(|_| true), &doubted));
+        cx.withheld = self.slots_of(|running| running.import().is_some_and(Import::withholds_claim));
+        cx.move_in_progress = self.running.iter().find(|running| !running.is_decided()).map(|running| {
+            if running.export().is_some() { "Slot export in progress." } else { "Slot import in progress." }
+        });
+        let held = union(&self.slots_of(Running::holds_writers), &doubted);
+        let hidden = difference(&self.slots_of(Running::has_imported_keys), cx.view.head_of(cx.view.myself()).slots());
+        if (&held, &hidden) != (&cx.held, &*self.hidden) {
+            (cx.held, *self.hidden) = (held.clone(), hidden.clone());
+            // The actions of this event may count on the restrictions.
+            cx.move_actions.insert(0, MoveAction::Restrict { held: Box::new(held), hidden: Box::new(hidden) });
+        }
+    }
+}

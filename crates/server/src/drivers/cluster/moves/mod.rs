@@ -1,0 +1,257 @@
+//! The streams of atomic slot migration. The core decides (`cluster::moves`); this does what it says, and collects what it has to hear.
+//!
+//! A source's stream is a connection of its own (`export.rs`). A target's stream is a client, whose writes the engine applies.
+
+mod export;
+mod outflow;
+
+use crate::dispatch::{Context, Membership};
+use base::slots::SlotSet;
+use cluster::moves::{JobEvent, JobId, Message, MoveAction, MoveEvent};
+use engine::client::ClientKey;
+use engine::engine::Engine;
+use export::Export;
+use net::{ConnId, DataSlot, Waker};
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+
+/// How often the core is told that an import gets data.
+const HEARD_MS: i64 = 100;
+
+/// The client that is the stream of an import.
+struct Import {
+    key: ClientKey,
+    id: u64,
+    /// What it had sent when the core was last told, and when that was.
+    heard: (u64, i64),
+}
+
+impl Import {
+    fn client(&self, engine: &Engine) -> Option<ClientKey> {
+        engine.clients.get(self.key).filter(|client| client.id == self.id).map(|_| self.key)
+    }
+}
+
+/// See the module's description.
+pub struct Streams {
+    exports: BTreeMap<JobId, Export>,
+    imports: BTreeMap<JobId, Import>,
+    /// Jobs that wait until these slots are empty.
+    emptying: Vec<(JobId, Box<SlotSet>)>,
+    /// Commands for the replicas. They wait while writes are paused.
+    for_replicas: Vec<Vec<String>>,
+    /// The number of online replicas, and the sum of their ids.
+    replicas: (usize, u64),
+    closing: Vec<ConnId>,
+    events: VecDeque<MoveEvent>,
+    /// Whether [`Streams::flush`] has something to do at once.
+    has_orders: bool,
+    waker: Waker,
+}
+
+impl Streams {
+    /// The threads that encode snapshots wake the event loop with `waker`.
+    pub fn new(waker: Waker) -> Self {
+        Self {
+            exports: BTreeMap::new(),
+            imports: BTreeMap::new(),
+            emptying: Vec::new(),
+            for_replicas: Vec::new(),
+            replicas: (0, 0),
+            closing: Vec::new(),
+            events: VecDeque::new(),
+            has_orders: false,
+            waker,
+        }
+    }
+
+    /// Whether the driver needs another round at once.
+    pub fn has_orders(&self) -> bool {
+        self.has_orders || !self.events.is_empty()
+    }
+
+    /// The memory of the writes that wait to be sent, in bytes.
+    pub fn queued_bytes(&self) -> usize {
+        self.exports.values().map(|export| export.outflow.queued_bytes() as usize).sum()
+    }
+
+    /// The next thing that the core has to hear.
+    pub fn next_event(&mut self, engine: &mut Engine) -> Option<MoveEvent> {
+        if let Some(news) = engine.take_move_news() {
+            for (id, why) in news.failed {
+                self.events.extend(self.job_of(id).map(|job| MoveEvent::Job(job, JobEvent::Broken(why))));
+            }
+            self.events.extend(news.imports.map(MoveEvent::ImportsListed));
+            if news.was_flushed {
+                self.events.push_front(MoveEvent::Flushed);
+            }
+        }
+        self.events.pop_front()
+    }
+
+    // Imports.
+
+    /// The job whose stream is the client with this id.
+    pub fn job_of(&self, client: u64) -> Option<JobId> {
+        self.imports.iter().find(|(_, import)| import.id == client).map(|(job, _)| *job)
+    }
+
+    /// The running client is the stream of a new job.
+    pub fn adopt(&mut self, engine: &mut Engine, job: JobId) {
+        let (key, id) = (engine.current, engine.client().id);
+        self.imports.insert(job, Import { key, id, heard: (0, 0) });
+        engine.import_from(key, SlotSet::default());
+    }
+
+    /// The client with this id is gone.
+    pub fn client_gone(&mut self, client: u64) {
+        let why = "Connection lost to source. Check CLUSTER GETSLOTMIGRATIONS on the source node for more information.";
+        self.events.extend(self.job_of(client).map(|job| MoveEvent::Job(job, JobEvent::Broken(why.into()))));
+    }
+
+    // The connections of exports. Each method does nothing for any other connection.
+
+    fn export_of(&mut self, conn: ConnId) -> Option<(JobId, &mut Export, &mut VecDeque<MoveEvent>)> {
+        let (job, export) = self.exports.iter_mut().find(|(_, export)| export.conn() == Some(conn))?;
+        Some((*job, export, &mut self.events))
+    }
+
+    /// A connection is made, or could not be.
+    pub fn connected(&mut self, cx: &mut Context, conn: ConnId, result: io::Result<()>) {
+        if let Some((job, export, events)) = self.export_of(conn) {
+            events.extend(export.connected(cx, conn, result).map(|event| MoveEvent::Job(job, event)));
+        }
+    }
+
+    /// Bytes have arrived.
+    pub fn received(&mut self, cx: &Context, conn: ConnId, slot: DataSlot) {
+        if let Some((job, export, events)) = self.export_of(conn) {
+            export.received(cx.connections.net().data(slot), |event| events.push_back(MoveEvent::Job(job, event)));
+        }
+    }
+
+    /// The peer has closed a connection, or it broke.
+    pub fn lost(&mut self, conn: ConnId, error: Option<io::Error>) {
+        if let Some((job, export, events)) = self.export_of(conn) {
+            events.push_back(MoveEvent::Job(job, export.lost(error)));
+        }
+    }
+
+    // The core's actions.
+
+    /// Does what needs no socket, and leaves the rest to [`Streams::flush`].
+    pub fn carry_out(&mut self, engine: &mut Engine, action: MoveAction) {
+        self.has_orders = true;
+        match action {
+            MoveAction::Connect { job, ip, port } => _ = self.exports.insert(job, Export::new((ip, port).into())),
+            MoveAction::Snapshot(job, slots) => {
+                self.sort_writes(engine);
+                if let Some(export) = self.exports.get_mut(&job) {
+                    export.outflow.push_snapshot(engine, slots, &self.waker);
+                }
+                self.sort_writes(engine);
+            }
+            MoveAction::Accept(job, slots) => {
+                if let Some(key) = self.imports.get(&job).and_then(|import| import.client(engine)) {
+                    engine.import_from(key, *slots);
+                    engine.output_of(key).ok();
+                }
+            }
+            MoveAction::Send(job, message) => self.send(engine, job, &message),
+            MoveAction::Close(job) => {
+                self.closing.extend(self.exports.remove(&job).and_then(|export| export.conn()));
+                self.sort_writes(engine);
+                if let Some(import) = self.imports.remove(&job) {
+                    import.client(engine).into_iter().for_each(|key| engine.close_after_reply(key));
+                    engine.end_import(import.id);
+                }
+            }
+            MoveAction::Empty(job, slots) => {
+                engine.drop_slots(&slots);
+                self.emptying.push((job, slots));
+            }
+            MoveAction::Restrict { held, hidden } => engine.restrict_slots(&held, &hidden),
+            MoveAction::ListImports(list) => self.for_replicas.push(Engine::words_for_imports(&list)),
+            MoveAction::Replicate(words) => self.for_replicas.push(syncslots(words)),
+        }
+    }
+
+    fn send(&mut self, engine: &mut Engine, job: JobId, message: &Message) {
+        let words = syncslots(message.words());
+        self.sort_writes(engine);
+        if let Some(export) = self.exports.get_mut(&job) {
+            export.outflow.push_words(words.iter().map(String::as_bytes));
+        } else if let Some(key) = self.imports.get(&job).and_then(|import| import.client(engine)) {
+            resp::encode_command(&mut engine.output_of(key).buf, words.iter().map(String::as_bytes));
+        }
+    }
+
+    /// Gives each export the writes to its slots. The engine keeps writes only while an export wants them.
+    fn sort_writes(&mut self, engine: &mut Engine) {
+        let keeps = self.exports.values().any(|export| export.outflow.slots().is_some());
+        engine.take_slot_writes(keeps, |slot, db, command| {
+            let mut outflows = self.exports.values_mut().map(|export| &mut export.outflow);
+            if let Some(outflow) = outflows.find(|outflow| outflow.slots().is_some_and(|slots| slots.contains(slot))) {
+                outflow.push_write(db, command);
+            }
+        });
+    }
+
+    // The end of a round.
+
+    /// Closes, connects and sends, and looks at what the jobs wait for.
+    pub fn flush(&mut self, cx: &mut Context) {
+        self.watch_replicas(cx.membership);
+        let has_orders = std::mem::take(&mut self.has_orders);
+        if has_orders || !self.exports.is_empty() {
+            self.closing.drain(..).for_each(|conn| cx.discard(conn));
+            self.flush_exports(cx);
+        }
+        let engine = &mut *cx.engine;
+        for (job, import) in &mut self.imports {
+            let bytes = import.client(engine).map_or(0, |key| engine.clients[key].traffic.received_bytes);
+            if bytes > import.heard.0 && engine.steady_ms >= import.heard.1 + HEARD_MS {
+                import.heard = (bytes, engine.steady_ms);
+                self.events.push_back(MoveEvent::Job(*job, JobEvent::Heard));
+            }
+        }
+        let emptied = self.emptying.extract_if(.., |(_, slots)| !engine.is_dropping(slots));
+        self.events.extend(emptied.map(|(job, _)| MoveEvent::Job(job, JobEvent::Emptied)));
+        if engine.store.is_replica {
+            self.for_replicas.clear();
+        } else if !self.for_replicas.is_empty() && engine.may_remove_keys() && !engine.script_suspended() {
+            for words in self.for_replicas.drain(..) {
+                engine.tell_replicas(&words.iter().map(String::as_bytes).collect::<Vec<_>>());
+            }
+        }
+    }
+
+    fn flush_exports(&mut self, cx: &mut Context) {
+        self.sort_writes(cx.engine);
+        let config = &cx.engine.config;
+        let lag = config.cluster_slot_migration_handoff_max_lag_bytes.get() as u64;
+        let (limit, mut slowed) = (config.client_output_buffer_limit.0[1].hard_bytes as u64, SlotSet::default());
+        for (job, export) in &mut self.exports {
+            self.has_orders |= export.flush(cx, |event| self.events.push_back(MoveEvent::Job(*job, event)));
+            if let Some(slots) = export.outflow.slots().filter(|_| export.outflow.is_behind(lag, limit)) {
+                slowed = SlotSet::from_bytes(&std::array::from_fn(|at| slowed.as_bytes()[at] | slots.as_bytes()[at]));
+            }
+        }
+        cx.engine.slow_slots(&slowed);
+    }
+
+    /// A replica that comes online may have missed the list of imports in a full sync or a restart.
+    fn watch_replicas(&mut self, membership: &Membership) {
+        let replicas = membership.node().replicas();
+        let online = || replicas.iter().filter(|(_, progress)| progress.is_online()).map(|(id, _)| id);
+        let now = online().fold((0, 0), |(count, sum), id| (count + 1, sum + id.number));
+        if std::mem::replace(&mut self.replicas, now) != now {
+            let has_valkey = online().any(|id| replicas.contact(id).is_some_and(|contact| contact.knows_syncslots));
+            self.events.push_back(MoveEvent::ReplicasChanged { has_valkey });
+        }
+    }
+}
+
+fn syncslots(words: Vec<String>) -> Vec<String> {
+    ["CLUSTER".into(), "SYNCSLOTS".into()].into_iter().chain(words).collect()
+}

@@ -1,0 +1,96 @@
+//! The keys of a few slots, and which of them an owner must have whatever has happened to its moves.
+//!
+//! A machine's data is a log of entries. An acknowledged write may be lost only as in any failover: the promoted replica of the shard that
+//! took it lacks it, or was known to have failed when the shard imported it.
+
+use base::slots::SlotSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A write of a client, by its slot and its number.
+pub type Key = (u16, u32);
+
+#[derive(Debug)]
+pub enum Entry {
+    /// A client's write, or a part of an import.
+    Put(Vec<Key>),
+    Drop(Box<SlotSet>),
+    /// The primary lists its imports.
+    List(String),
+}
+
+#[derive(Debug, Default)]
+pub struct Ledger {
+    /// The slots that get keys. Without any, the world has no moves.
+    pub slots: Vec<u16>,
+    /// The number of shards. A machine stays in the shard of its number modulo this.
+    pub shards: usize,
+    /// The entries of all logs, by number. A number without an entry is a write to some other slot.
+    pub entries: BTreeMap<u32, Entry>,
+    /// The writes that must survive, each with the shard that took it.
+    owed: BTreeMap<Key, usize>,
+    /// The last machine that was promoted in each shard.
+    promoted: BTreeMap<usize, usize>,
+    /// Shards with a primary that has restarted as a replica, and so may not know which slots have left.
+    forgetful: BTreeSet<usize>,
+    /// The imports that did not wait for a machine: the keys, and the last entry of the log that had them.
+    skipped: Vec<(usize, BTreeSet<Key>, u32)>,
+}
+
+impl Ledger {
+    /// The keys that a log leaves.
+    pub fn keys(&self, log: &[u32]) -> BTreeSet<Key> {
+        let mut keys = BTreeSet::new();
+        for entry in log.iter().filter_map(|number| self.entries.get(number)) {
+            match entry {
+                Entry::Put(new) => keys.extend(new),
+                Entry::Drop(slots) => keys.retain(|(slot, _): &Key| !slots.contains(*slot)),
+                Entry::List(_) => {}
+            }
+        }
+        keys
+    }
+
+    /// The last list of imports in a log, with its number.
+    pub fn last_list(&self, log: &[u32]) -> Option<(u32, &str)> {
+        log.iter().rev().find_map(|number| match self.entries.get(number)? {
+            Entry::List(text) => Some((*number, text.as_str())),
+            Entry::Put(_) | Entry::Drop(_) => None,
+        })
+    }
+
+    /// A machine has acknowledged a write. A primary that has been replaced promises nothing.
+    pub fn see_write(&mut self, machine: usize, key: Key) {
+        let shard = machine % self.shards;
+        if self.promoted.get(&shard).is_none_or(|primary| *primary == machine) {
+            self.owed.insert(key, shard);
+        }
+    }
+
+    /// A target with this log asks for slots without waiting for this machine of its shard.
+    pub fn see_skipped(&mut self, machine: usize, log: &[u32]) {
+        self.skipped.push((machine, self.keys(log), log.last().copied().unwrap_or(0)));
+    }
+
+    pub fn see_promotion(&mut self, machine: usize, log: &[u32], has_restarted: bool) {
+        let (shard, has) = (machine % self.shards.max(1), log.iter().collect::<BTreeSet<_>>());
+        self.promoted.insert(shard, machine);
+        self.forgetful.extend(has_restarted.then_some(shard));
+        self.owed.retain(|(_, number), taken_by| *taken_by != shard || has.contains(number));
+        for (_, keys, _) in self.skipped.iter().filter(|(skipped, _, last)| *skipped == machine && !has.contains(last))
+        {
+            self.owed.retain(|key, _| !keys.contains(key));
+        }
+    }
+
+    /// A write that the primary with this log and these slots must have, and lacks.
+    pub fn lost_write(&self, log: &[u32], slots: &SlotSet) -> Option<Key> {
+        let keys = self.keys(log);
+        self.owed.keys().copied().find(|key| slots.contains(key.0) && !keys.contains(key))
+    }
+
+    /// A key that a machine should have deleted, if its shard has these slots.
+    pub fn stray_key(&self, machine: usize, log: &[u32], slots: &SlotSet) -> Option<Key> {
+        let is_excused = self.forgetful.contains(&(machine % self.shards));
+        self.keys(log).into_iter().find(|(slot, _)| !slots.contains(*slot) && !is_excused)
+    }
+}

@@ -1,0 +1,175 @@
+//! Atomic slot migration. `MOVES_SEEDS=n` runs n random worlds, from seed `MOVES_FIRST` on; `MOVES_SEED=s` runs one and shows it.
+
+use super::scenarios::{Verdict, ok, require, within};
+use cluster::moves::MoveEvent;
+use cluster::{Event, Reply};
+use sim::cluster::{MovingPlan, Plan, World, await_rest, form};
+use sim::{Violation, explore};
+
+/// How many seeds a plain `cargo test` runs.
+const SEEDS: u64 = 30;
+const TIMEOUT: u64 = 1000;
+/// Slot 0 moves from the shard of the first two machines to that of the other two.
+const SOURCE: usize = 0;
+const SOURCE_REPLICA: usize = 3;
+const TARGET: usize = 1;
+const TARGET_REPLICA: usize = 4;
+
+#[test]
+fn random_moves_are_all_or_nothing() {
+    explore::seeds_must_hold::<MovingPlan>(SEEDS);
+}
+
+#[test]
+fn seeds_of_past_bugs_hold() {
+    explore::past_bugs_must_hold::<MovingPlan>(include_str!("past_move_bugs.txt"));
+}
+
+/// Prints a world and what happens in it.
+#[test]
+fn one_seed() {
+    explore::show_seed::<MovingPlan>();
+}
+
+fn cluster() -> Result<World, Violation> {
+    let mut world = form(&Plan { has_keys: true, allows_migration: false, ..Plan::quiet(3, 3, TIMEOUT) }, true)?;
+    world.run_for(200)?;
+    Ok(world)
+}
+
+fn begin(world: &mut World) -> Verdict {
+    ok(world, SOURCE, &format!("MIGRATESLOTS SLOTSRANGE 0 0 NODE {}", world.id(TARGET)))
+}
+
+fn has_slot(world: &World, at: usize) -> bool {
+    world.machines[at].core().is_some_and(|core| core.myself().slots().contains(0))
+}
+
+fn prevent_claim(world: &mut World, prevents: bool) {
+    world.handle(TARGET, Event::Move(MoveEvent::PreventFailover(prevents)));
+}
+
+/// A cluster in which the target has got the grant, and has not claimed yet.
+fn granted() -> Result<World, Violation> {
+    let mut world = cluster()?;
+    prevent_claim(&mut world, true);
+    begin(&mut world)?;
+    within(&mut world, TIMEOUT, "the target gets the grant", |world| {
+        world.machines[TARGET].has_logged("in the state failover-granted")
+    })?;
+    // The source's replica gets the last writes.
+    world.run_for(200)?;
+    Ok(world)
+}
+
+fn all_but(machines: &[usize]) -> Vec<usize> {
+    (0..6).filter(|at| !machines.contains(at)).collect()
+}
+
+fn rest(world: &mut World) -> Verdict {
+    (0..6).for_each(|at| world.start(at));
+    world.run_for(5 * TIMEOUT)?;
+    await_rest(world, 5 * TIMEOUT)
+}
+
+#[test]
+fn moves_in_all_directions_at_once_succeed() -> Verdict {
+    for seed in 1..=SEEDS / 3 {
+        let plan = Plan { seed, has_keys: true, latency: 1 + seed % 4, ..Plan::quiet(3, 3, TIMEOUT) };
+        let world = &mut form(&plan, true)?;
+        for (from, to) in [(0, 1), (1, 0), (1, 2), (2, 0), (2, 1)] {
+            let slot = world.core(from).myself().slots().iter().nth(to).expect("a shard has many slots");
+            ok(world, from, &format!("MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {}", world.id(to)))?;
+        }
+        await_rest(world, 2 * TIMEOUT)?;
+        for (at, count) in [(0, 3), (1, 4), (2, 3)] {
+            let Reply::Array(jobs) = world.command(at, "GETSLOTMIGRATIONS")? else { panic!("the reply is a list") };
+            let successes = jobs.iter().filter(|job| format!("{job:?}").contains("success")).count();
+            require(world, successes == count, &format!("all jobs of machine {at} succeed with seed {seed}"))?;
+        }
+    }
+    Ok(())
+}
+
+pub fn a_source_that_has_granted_defeats_a_late_claim_before_it_takes_writes() -> Verdict {
+    let world = &mut granted()?;
+    world.cut(&[TARGET, TARGET_REPLICA], &all_but(&[TARGET, TARGET_REPLICA]), 4 * TIMEOUT);
+    prevent_claim(world, false);
+    within(world, 4 * TIMEOUT, "the source takes writes", |world| !world.machines[SOURCE].holds(0))?;
+    rest(world)?;
+    require(world, has_slot(world, SOURCE), "the source keeps the slot")
+}
+
+pub fn a_source_that_restarts_defeats_a_late_claim_before_it_takes_writes() -> Verdict {
+    let world = &mut granted()?;
+    world.cut(&[TARGET, TARGET_REPLICA], &all_but(&[TARGET, TARGET_REPLICA]), 4 * TIMEOUT);
+    prevent_claim(world, false);
+    world.crash(SOURCE, false);
+    world.start(SOURCE);
+    rest(world)
+}
+
+pub fn a_target_waits_for_its_replica_to_have_the_keys() -> Verdict {
+    let world = &mut cluster()?;
+    world.replicates = false;
+    begin(world)?;
+    world.run_for(TIMEOUT / 2)?;
+    world.crash(TARGET, false);
+    world.replicates = true;
+    within(world, 5 * TIMEOUT, "the replica takes over", |world| world.machines[TARGET_REPLICA].takes_writes())?;
+    rest(world)
+}
+
+pub fn a_target_tells_its_replica_of_the_claim_first() -> Verdict {
+    let world = &mut granted()?;
+    // Only the source could hear the claim, and the replica is elected without it.
+    world.cut(&[TARGET], &all_but(&[TARGET, SOURCE, SOURCE_REPLICA]), TIMEOUT / 2);
+    world.cut(&[TARGET_REPLICA], &[SOURCE, SOURCE_REPLICA], TIMEOUT / 2);
+    prevent_claim(world, false);
+    world.run_for(TIMEOUT / 4)?;
+    require(world, has_slot(world, SOURCE), "the source keeps the keys while the target's replica knows nothing")?;
+    world.crash(TARGET, false);
+    rest(world)
+}
+
+pub fn a_target_takes_no_write_while_its_claim_can_lose() -> Verdict {
+    let world = &mut granted()?;
+    world.cut(&[TARGET, TARGET_REPLICA], &all_but(&[TARGET, TARGET_REPLICA]), 4 * TIMEOUT);
+    prevent_claim(world, false);
+    rest(world)
+}
+
+pub fn a_source_deletes_the_keys_only_when_its_replica_knows_the_new_owner() -> Verdict {
+    let world = &mut granted()?;
+    // The replica gets the replication stream, and nothing from the bus.
+    world.handle(SOURCE_REPLICA, Event::DropPackets(-2));
+    prevent_claim(world, false);
+    within(world, TIMEOUT, "the source yields", |world| !has_slot(world, SOURCE))?;
+    world.run_for(TIMEOUT / 4)?;
+    world.crash(SOURCE, false);
+    // TAKEOVER stands for an election among voters that have not heard the claim.
+    ok(world, SOURCE_REPLICA, "FAILOVER TAKEOVER")?;
+    within(world, TIMEOUT, "the replica takes over", |world| has_slot(world, SOURCE_REPLICA))?;
+    world.handle(SOURCE_REPLICA, Event::DropPackets(-1));
+    rest(world)
+}
+
+mod hold {
+    macro_rules! scenarios {
+        ($($name:ident),* $(,)?) => {
+            $(#[test]
+            fn $name() {
+                super::$name().unwrap();
+            })*
+        };
+    }
+
+    scenarios![
+        a_source_that_has_granted_defeats_a_late_claim_before_it_takes_writes,
+        a_source_that_restarts_defeats_a_late_claim_before_it_takes_writes,
+        a_target_waits_for_its_replica_to_have_the_keys,
+        a_target_tells_its_replica_of_the_claim_first,
+        a_target_takes_no_write_while_its_claim_can_lose,
+        a_source_deletes_the_keys_only_when_its_replica_knows_the_new_owner,
+    ];
+}
