@@ -34,6 +34,13 @@ pub struct Node {
 }
 
 impl Node {
+    fn new(net: &Net, host: usize, product: Product, sentinel: bool, text: &str) -> Self {
+        let folder = Folder::new();
+        let first_configuration = format!("dir {}\n{text}", folder.path().display());
+        std::fs::write(folder.file("conf"), &first_configuration).unwrap();
+        Self { product, sentinel, namespace: net.namespace(host), folder, first_configuration, child: None }
+    }
+
     /// Starts it, for the first time or again: its file is as it was last rewritten.
     pub fn start(&mut self) {
         assert!(self.child.is_none(), "it still runs");
@@ -60,13 +67,13 @@ impl Node {
         }
     }
 
-    /// Deletes everything but its log and restores its first configuration, as on a new machine.
+    /// Deletes everything but its log and its place in a cluster, and restores its first configuration, as on a new machine.
     pub fn empty_folder(&self) {
         assert!(self.child.is_none(), "it still runs");
         for entry in std::fs::read_dir(self.folder.path()).unwrap().map(Result::unwrap) {
             if entry.path().is_dir() {
                 std::fs::remove_dir_all(entry.path()).unwrap();
-            } else if entry.file_name() != "log" {
+            } else if entry.file_name() != "log" && entry.file_name() != "nodes.conf" {
                 std::fs::remove_file(entry.path()).unwrap();
             }
         }
@@ -117,7 +124,13 @@ impl Drop for Node {
 pub struct World {
     pub servers: Vec<Node>,
     pub sentinels: Vec<Node>,
+    /// The nodes of a cluster that are not in the shard of `servers`.
+    _other_shards: Vec<Node>,
     pub net: Net,
+}
+
+fn network() -> Option<Net> {
+    Net::new(5).map_err(|why| missing(&format!("network namespaces ({})", why.trim()))).ok()
 }
 
 impl World {
@@ -135,26 +148,14 @@ impl World {
 
     /// Starts the servers without waiting for them, and prepares three sentinels or none.
     pub fn with_servers(servers: [Product; 3], sentinels: &[Product], options: &[&str]) -> Option<Self> {
-        let net = match Net::new(5) {
-            Ok(net) => net,
-            Err(why) => {
-                missing(&format!("network namespaces ({})", why.trim()));
-                return None;
-            }
-        };
-        let node = |host: usize, product: Product, sentinel: bool, text: String| {
-            let folder = Folder::new();
-            let first_configuration = format!("dir {}\n{text}", folder.path().display());
-            std::fs::write(folder.file("conf"), &first_configuration).unwrap();
-            Node { product, sentinel, namespace: net.namespace(host), folder, first_configuration, child: None }
-        };
+        let net = network()?;
         let servers = (0..3).map(|host| {
             let follows = if host == 0 { String::new() } else { format!("replicaof {} {SERVER}\n", ip(0)) };
             let options = options.join("\n");
             let text = format!(
                 "port {SERVER}\nprotected-mode no\nsave \"\"\nrepl-diskless-sync-delay 0\n{options}\n{follows}"
             );
-            node(host, servers[host], false, text)
+            Node::new(&net, host, servers[host], false, &text)
         });
         let servers: Vec<Node> = servers.collect();
         // Redis's sentinels ask once a second: less than two would be one late answer on a busy machine.
@@ -165,11 +166,52 @@ impl World {
                  sentinel down-after-milliseconds {NAME} {down_after}\nsentinel failover-timeout {NAME} 3000\n",
                 ip(0)
             );
-            node(host, sentinels[host], true, text)
+            Node::new(&net, host, sentinels[host], true, &text)
         });
         let sentinels: Vec<Node> = sentinels.collect();
-        let mut world = Self { servers, sentinels, net };
+        let mut world = Self { servers, sentinels, _other_shards: Vec::new(), net };
         world.servers.iter_mut().for_each(Node::start);
+        Some(world)
+    }
+
+    /// A cluster of three shards, each with one node on each host and its primary on a host of its own. `servers` is the shard that has
+    /// the slots up to 5460, and its primary is on host 0.
+    pub fn with_cluster(options: &[&str]) -> Option<Self> {
+        const SLOTS: [[&str; 2]; 3] = [["0", "5460"], ["5461", "10922"], ["10923", "16383"]];
+        let (net, options) = (network()?, options.join("\n"));
+        let places = || (0..3).flat_map(|shard| (0..3).map(move |host| (shard, host, SERVER + shard as u16)));
+        let node = |(_, host, port)| {
+            let text = format!(
+                "port {port}\nprotected-mode no\nsave \"\"\nrepl-diskless-sync-delay 0\ncluster-enabled yes\n{options}\n"
+            );
+            Node::new(&net, host, Product::Ours, false, &text)
+        };
+        let mut servers: Vec<Node> = places().map(node).collect();
+        servers.iter_mut().for_each(Node::start);
+        let world = Self { _other_shards: servers.split_off(3), servers, sentinels: Vec::new(), net };
+        let reply = |host, port, words: &[&str]| {
+            world.call(host, port, words).map_or(String::new(), |reply| client::text(&reply))
+        };
+        // A node answers late while it starts, and knows its primary only when gossip has brought it.
+        let until_ok = |host, port, words: &[&str]| wait_until(PATIENCE, || reply(host, port, words) == "OK");
+        for (shard, host, port) in places() {
+            until_ok(host, port, &["CLUSTER", "MEET", &ip(0).to_string(), &SERVER.to_string()]);
+            if shard == host {
+                let has_slots = || {
+                    reply(host, port, &["CLUSTER", "ADDSLOTSRANGE", SLOTS[shard][0], SLOTS[shard][1]])
+                        .contains("already busy")
+                };
+                wait_until(PATIENCE, has_slots);
+            }
+        }
+        for (shard, host, port) in places().filter(|(shard, host, _)| shard != host) {
+            let replicates =
+                || reply(host, port, &["CLUSTER", "REPLICATE", &reply(shard, port, &["CLUSTER", "MYID"])]) == "OK";
+            wait_until(PATIENCE, replicates);
+        }
+        for (_, host, port) in places() {
+            wait_until(PATIENCE, || reply(host, port, &["INFO", "replication"]).contains("quorum_is_voter:1"));
+        }
         Some(world)
     }
 

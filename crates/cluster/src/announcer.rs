@@ -58,12 +58,17 @@ impl Announcer {
             cx.actions.push_back(Action::Changed);
         }
         self.tell_role(cx);
-        if let Some(slots) = cx.slots_to_drop.take().filter(|_| cx.view.myself().is_primary()) {
+        if let Some(slots) =
+            cx.slots_to_drop.take().filter(|_| cx.view.myself().is_primary() && !cx.group.stands_back())
+        {
             cx.actions.push_back(Action::DropSlots(Box::new(slots)));
         }
     }
 
     fn tell_role(&mut self, cx: &mut Context) {
+        if core::mem::take(&mut cx.has_left_group) {
+            self.replication = Replication::Unaddressed;
+        }
         if cx.view.myself().is_primary() {
             if core::mem::take(&mut self.replication) != Replication::Primary {
                 cx.actions.push_back(Action::Promote);

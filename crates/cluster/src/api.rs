@@ -141,6 +141,62 @@ pub struct Data {
     pub offset: u64,
     /// The link to the primary.
     pub link: PrimaryLink,
+    /// The node's place in a commit quorum, if it is in one.
+    pub seat: Option<Seat>,
+}
+
+/// A node's place in the commit quorum of its shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Seat {
+    /// It does not lead.
+    Follows,
+    /// It has won or founded an epoch of the group.
+    Leads {
+        /// That epoch, which is no config epoch.
+        epoch: u64,
+        /// The number of the last [`GroupOrder::Record`] of that epoch that is committed, or 0.
+        committed: u64,
+    },
+}
+
+/// A replica as the bus knows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Successor {
+    /// Its address and its host name.
+    pub hosts: Vec<String>,
+    /// The port that replicas would connect to.
+    pub port: u16,
+}
+
+/// What the commit quorum of this node's shard has to do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum GroupOrder {
+    /// Append a record with a new deed, before any further write.
+    Record {
+        /// The order holds only while this node leads this epoch of the group.
+        epoch: u64,
+        /// The deed's number within that epoch.
+        number: u64,
+        /// The deed: one word.
+        deed: String,
+    },
+    /// Stand for election.
+    Stand {
+        /// The epoch of the group whose primary has failed on the bus. Without one, an operator asks.
+        against: Option<u64>,
+    },
+    /// Hand the role over.
+    HandOver {
+        /// To this replica, or to the best one.
+        to: Option<Successor>,
+        /// How long writers may wait.
+        timeout_ms: u64,
+    },
+    /// Leave the group. [`Action::Follow`] or [`Action::Promote`] comes next.
+    Leave {
+        /// The node becomes a primary, and is to serve only in a group.
+        founds_anew: bool,
+    },
 }
 
 /// What happened outside.
@@ -176,6 +232,8 @@ pub enum Event<'a> {
     Settings(&'a Settings),
     /// The offset or the replication link has changed. The event is cheap enough for every round of the event loop.
     Data(Data),
+    /// The last record of a commit quorum in the data now has this deed, or none. It precedes the [`Event::Data`] that it belongs to.
+    Deed(Option<&'a str>),
     /// A full sync has replaced the data. It came with this result of the primary's [`crate::Cluster::open_slots`], or with none.
     Synced(&'a [u8]),
     /// [`Action::PauseWrites`] is in force: the offset stays at this value until [`Action::ResumeWrites`].
@@ -282,6 +340,8 @@ pub enum Action {
     PauseWrites,
     /// End the pause.
     ResumeWrites,
+    /// Tell the commit quorum.
+    Group(GroupOrder),
     /// Do something for atomic slot migration.
     Move(MoveAction),
     /// Give a message from another node to this node's subscribers.

@@ -2,6 +2,7 @@
 
 use crate::api::LinkId;
 use crate::context::Context;
+use crate::group;
 use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
 use crate::sets::{difference, intersection, union};
@@ -42,7 +43,8 @@ fn read_primary(cx: &mut Context, link: LinkId, header: &Header, shard: NodeId) 
     if was_replica {
         redirect_migrations(cx, sender);
         let head = cx.view.head_of(cx.view.myself());
-        if is_my_shard && head.id != sender && !head.is_voter() && head.epoch < epoch && header.slots.is_empty() {
+        let is_replaced = is_my_shard && head.id != sender && !head.is_voter() && head.epoch < epoch;
+        if is_replaced && header.slots.is_empty() && cx.group.may_follow(true) {
             cx.notice(format!("Node {} has taken over this empty shard.", cx.name(sender)));
             follow(cx, sender, true);
         }
@@ -138,6 +140,9 @@ fn claim(cx: &mut Context, claimant: NodeId, epoch: u64, slots: &SlotSet, is_my_
             won = difference(&won, &defended(cx, owner, epoch));
         }
     }
+    if cx.group.is_member() {
+        won = difference(&won, &group::refused(cx, claimant, epoch, slots));
+    }
     if won.is_empty() {
         return;
     }
@@ -186,7 +191,7 @@ pub fn drop_departed(cx: &mut Context) {
 /// This node's shard has lost its last slot to `winner`.
 pub fn lose_last_slot(cx: &mut Context, winner: NodeId, is_my_shard: bool) {
     let name = cx.name(winner);
-    if is_my_shard || cx.settings.allow_replica_migration {
+    if cx.group.may_follow(is_my_shard) && (is_my_shard || cx.settings.allow_replica_migration) {
         cx.notice(format!("Configuration change detected. Reconfiguring myself as a replica of node {name}"));
         follow(cx, winner, is_my_shard);
     } else if cx.view.myself().is_primary() {
@@ -222,7 +227,8 @@ fn finish_imports(cx: &mut Context, source: NodeId, claimed: &SlotSet) {
     let bound = cx.view.node(source).slots();
     let is_given_up = |&(slot, from): &(u16, NodeId)| from == source && bound.contains(slot) && !claimed.contains(slot);
     let slots: SlotSet = cx.view.importing().filter(is_given_up).map(|(slot, _)| slot).collect();
-    if slots.is_empty() || !cx.view.myself().is_primary() {
+    // A source in a commit quorum may show a release that is never committed.
+    if slots.is_empty() || !cx.view.myself().is_primary() || cx.group.is_member() {
         return;
     }
     cx.notice(format!("Taking {} imported slots that node {} no longer claims.", slots.len(), cx.name(source)));
@@ -264,6 +270,9 @@ pub fn skip_intermediate_replica(cx: &mut Context) {
 }
 
 fn skip(cx: &mut Context, replica: NodeId, primary: NodeId, is_my_shard: bool) {
+    if !cx.group.may_follow(is_my_shard) {
+        return;
+    }
     cx.notice(format!("I'm a sub-replica! Reconfiguring myself as a replica of {primary} from {replica}"));
     follow(cx, primary, is_my_shard);
 }

@@ -2,7 +2,7 @@
 
 use crate::announcer::Announcer;
 use crate::api::{Action, Answer, Caller, ClientId, Counters, Data, DropReason, Event, Facts, LinkId, Millis};
-use crate::api::{PrimaryLink, Reply, SaveId, Settings, Summary};
+use crate::api::{PrimaryLink, Reply, SaveId, Seat, Settings, Summary};
 use crate::blacklist::Blacklist;
 use crate::collision::Collision;
 use crate::commands::{self, EPOCH_JUMP_MAX};
@@ -10,6 +10,7 @@ use crate::context::{Context, Random};
 use crate::election::Election;
 use crate::failure::{self, Detector};
 use crate::file::{Endpoint, NodesFile};
+use crate::group::{self, Fate, Group, Ticket};
 use crate::links::{Direction, Link};
 use crate::migration::Migration;
 use crate::moves::{JobId, Moves};
@@ -40,10 +41,11 @@ const JITTER_MS: u64 = 50;
 const DROP_NONE: i64 = -1;
 const DROP_ALL: i64 = -2;
 
-/// A reply that waits until a revision is saved.
+/// A reply that waits until a revision is saved, and until a commit quorum has the deed that the command has changed.
 #[derive(Debug)]
 struct HeldReply {
     revision: u64,
+    ticket: Option<Ticket>,
     client: ClientId,
     reply: Reply,
 }
@@ -64,6 +66,8 @@ pub struct Cluster {
     state: State,
     announcer: Announcer,
     held_replies: Vec<HeldReply>,
+    /// What the driver has last said.
+    seat: Option<Seat>,
     /// Whether a link has shown this node's address since the start. The address in the file may be an old one.
     has_seen_own_ip: bool,
     dropped_kind: i64,
@@ -96,6 +100,8 @@ impl Cluster {
             is_down: true,
             paused_at: None,
             has_foreign_data: false,
+            group: Group::default(),
+            has_left_group: false,
             slots_to_drop: None,
             elected_epoch: None,
             departed: None,
@@ -119,6 +125,7 @@ impl Cluster {
             state: State::default(),
             announcer: Announcer::default(),
             held_replies: Vec::new(),
+            seat: None,
             has_seen_own_ip: false,
             dropped_kind: DROP_NONE,
             closes_on_drop: false,
@@ -151,6 +158,7 @@ impl Cluster {
                     return;
                 }
             }
+            Event::Deed(text) => group::take_deed(cx, text),
             Event::Synced(list) => self.inheritance.take_list(cx, list),
             Event::Paused { offset } => cx.paused_at = self.pause.is_on().then_some(offset),
             Event::Publish { sharded, channel, message } => return self.publish(sharded, channel, message),
@@ -182,13 +190,18 @@ impl Cluster {
             self.settle();
             return Answer::Now(outcome.unwrap_or_else(|text| commands::error(&text)));
         }
-        let before = self.cx.view.revision();
+        let (before, old_ticket) = (self.cx.view.revision(), self.cx.group.ticket());
         let reply = commands::run(&mut self.cx, &mut self.election, caller, words, facts);
-        let revision = self.cx.view.revision();
-        let answer = match caller.client.filter(|_| revision != before && commands::waits_for_save(&self.cx, words)) {
+        group::settle_deed(&mut self.cx);
+        let (revision, ticket) = (self.cx.view.revision(), self.cx.group.ticket());
+        // A primary that leaves its group closes its clients, so that reply cannot wait.
+        let has_left = old_ticket.is_some() && ticket.is_none();
+        let ticket = ticket.filter(|_| ticket != old_ticket);
+        let waits = revision != before && !has_left && (ticket.is_some() || commands::waits_for_save(&self.cx, words));
+        let answer = match caller.client.filter(|_| waits) {
             Some(client) => {
                 self.cx.saving.hurry();
-                self.held_replies.push(HeldReply { revision, client, reply });
+                self.held_replies.push(HeldReply { revision, ticket, client, reply });
                 Answer::Later
             }
             None => Answer::Now(reply),
@@ -275,7 +288,7 @@ impl Cluster {
 
     /// Whether replicas may sync from this node. A primary that has restarted empty refuses them until it knows that none has data.
     pub fn serves_replicas(&self) -> bool {
-        self.restart == Restart::Done
+        self.restart == Restart::Done || self.cx.group.is_member()
     }
 
     /// A number that changes whenever the reply of `CLUSTER SLOTS` does.
@@ -328,18 +341,21 @@ impl Cluster {
             if cx.has_saved_id() {
                 self.detector.settle(cx);
             }
+            group::settle_role(cx);
             claims::skip_intermediate_replica(cx);
             self.inheritance.settle(cx);
             self.restart.settle(cx);
             self.election.settle(cx);
             self.voter.settle(cx);
-            let stands_back = self.restart != Restart::Done;
+            let stands_back =
+                self.restart != Restart::Done || (cx.group.stands_back() && cx.view.myself().is_primary());
             claims::drop_departed(cx);
             self.moves.settle(cx, stands_back || self.pause.is_on());
             self.collision.settle(cx, stands_back || self.pause.is_on() || self.moves.fixes_epoch());
             self.state.settle(cx, stands_back);
             self.migration.settle(cx);
             let has_pause_ended = self.pause.settle(cx);
+            group::settle_deed(cx);
             self.announcer.tell_peers(cx);
             self.announcer.tell_driver(cx, !stands_back);
             Moves::tell_driver(cx);
@@ -351,8 +367,11 @@ impl Cluster {
                 self.detector.watch(cx);
             }
         }
-        for held in self.held_replies.extract_if(.., |held| cx.saving.has(held.revision)) {
-            cx.actions.push_back(Action::Reply { client: held.client, reply: held.reply });
+        let fate = |held: &HeldReply| held.ticket.map_or(Fate::Committed, |ticket| cx.group.fate_of(ticket));
+        for held in self.held_replies.extract_if(.., |held| cx.saving.has(held.revision) && fate(held) != Fate::Pending)
+        {
+            let reply = if fate(&held) == Fate::InDoubt { commands::error(commands::IN_DOUBT) } else { held.reply };
+            cx.actions.push_back(Action::Reply { client: held.client, reply });
         }
         self.save_if_due();
     }
@@ -363,6 +382,7 @@ impl Cluster {
         if let Some(epoch) = self.election.won_epoch() {
             view.to_mut().promote_myself(epoch);
         }
+        self.cx.group.amend(&mut view);
         view
     }
 
@@ -413,13 +433,22 @@ impl Cluster {
     /// Returns whether any part has to look at the change.
     fn take_data(&mut self, data: Data) -> bool {
         let cx = &mut self.cx;
+        let has_new_seat = core::mem::replace(&mut self.seat, data.seat) != data.seat;
+        if has_new_seat {
+            // A group can end while the bus takes one of its replicas for the primary.
+            if data.seat.is_none() && cx.group.stands_back() {
+                cx.has_left_group = true;
+                self.restart.resign_if_primary(cx);
+            }
+            group::take_seat(cx, data.seat);
+        }
         if cx.has_foreign_data {
-            return false;
+            return has_new_seat;
         }
         let topology = cx.view.topology();
         self.announcer.set_offset(cx, cx.view.me(), data.offset);
         let link = core::mem::replace(&mut cx.primary_link, data.link);
-        link != data.link || topology != cx.view.topology() || self.election.waits_for_offset()
+        has_new_seat || link != data.link || topology != cx.view.topology() || self.election.waits_for_offset()
     }
 
     fn change_settings(&mut self, settings: &Settings) {
@@ -602,6 +631,7 @@ impl Cluster {
             }
             Body::Vote => self.election.read_vote(header),
             Body::Update { epoch, id, slots } => claims::read_update(cx, *id, *epoch, slots),
+            Body::StartFailover if is_my_replica && cx.group.is_member() => group::hand_over(cx, sender),
             Body::StartFailover if is_my_replica => self.pause.start(cx, sender),
             Body::StartFailover | Body::Publish { .. } | Body::Module => {}
         }

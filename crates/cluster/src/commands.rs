@@ -9,7 +9,7 @@ use crate::joining::{self, Address};
 use crate::node::Node;
 use crate::view::Open;
 use crate::wire::{Flags, NodeId};
-use crate::{claims, failure, gossip};
+use crate::{claims, failure, gossip, group};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -19,6 +19,9 @@ use core::net::IpAddr;
 
 /// Other nodes accept any epoch up to this one, and beyond it only small steps, so that the epochs never run out.
 pub const EPOCH_JUMP_MAX: u64 = 1 << 62;
+
+/// The error for a change of slots whose primary was replaced before the commit.
+pub const IN_DOUBT: &str = "This node no longer leads the commit quorum of its shard, so the change may not last";
 
 /// An error's text without its code.
 type Outcome<T = Reply> = Result<T, String>;
@@ -54,7 +57,13 @@ fn lowercase(word: &[u8]) -> String {
 
 fn dispatch(cx: &mut Context, election: &mut Election, caller: Caller, words: &[&[u8]], facts: &dyn Facts) -> Outcome {
     let (name, arguments) = words.split_first().ok_or("wrong number of arguments for 'cluster' command")?;
-    match (lowercase(name).as_str(), arguments) {
+    let subcommand = lowercase(name);
+    let changes_claim =
+        subcommand.contains("slots") && subcommand != "slots" || ["setslot", "bumpepoch"].contains(&&*subcommand);
+    if changes_claim && cx.group.stands_back() && cx.view.myself().is_primary() && !caller.is_primary {
+        return Err("This node does not lead the commit quorum of its shard.".into());
+    }
+    match (subcommand.as_str(), arguments) {
         ("myid", []) => Ok(bulk(cx.view.me())),
         ("myshardid", []) => Ok(bulk(cx.view.myself().shard)),
         ("info", []) => Ok(describe::info(cx)),
@@ -176,7 +185,11 @@ fn replicate(cx: &mut Context, id: &[u8], facts: &dyn Facts) -> Outcome {
         return Err("To set a master the node must be empty and without assigned slots.".into());
     }
     if myself.primary() != Some(primary.id) {
-        claims::follow(cx, primary.id, false);
+        let is_my_shard = cx.group.is_member() && !cx.group.is_serving() && primary.shard == myself.shard;
+        claims::follow(cx, primary.id, is_my_shard);
+        if !is_my_shard {
+            group::leave(cx);
+        }
     }
     ok()
 }
@@ -198,7 +211,9 @@ fn reset(cx: &mut Context, mode: Option<&[u8]>, facts: &dyn Facts) -> Outcome {
     others.into_iter().for_each(|id| cx.remove_node(id));
     cx.blacklist = Default::default();
     cx.view.touch();
-    if was_replica {
+    let was_member = cx.group.is_member();
+    group::leave(cx);
+    if was_replica || was_member {
         cx.view.set_shard(me, cx.random.id());
         cx.has_foreign_data = true;
     }
@@ -363,7 +378,11 @@ fn failover(cx: &mut Context, election: &mut Election, caller: Caller, arguments
     if mode == Mode::Plain && (primary.is_failed() || cx.link_to(primary).is_none()) {
         return Err("Master is down or failed, please use CLUSTER FAILOVER FORCE".into());
     }
-    election.start_manual(cx, mode);
+    if cx.group.is_member() {
+        group::start_failover(cx, mode)
+    } else {
+        election.start_manual(cx, mode)
+    }
     ok()
 }
 

@@ -2,6 +2,7 @@
 
 use crate::api::{Action, Class, Counters, LinkId, LogLevel, Millis, PrimaryLink, Settings};
 use crate::blacklist::Blacklist;
+use crate::group::Group;
 use crate::links::{Direction, Link, Links};
 use crate::moves::MoveAction;
 use crate::mutants::{Mutant, breaks};
@@ -65,6 +66,9 @@ pub struct Context {
     pub paused_at: Option<u64>,
     /// Whether this node has moved to another shard, and the driver has not been told yet.
     pub has_foreign_data: bool,
+    pub group: Group,
+    /// Whether this node has left a commit quorum, so that the driver needs to be told its role again.
+    pub has_left_group: bool,
     /// Slots whose keys the driver has yet to be told to delete.
     pub slots_to_drop: Option<SlotSet>,
     /// The epoch of the last election that this node has won since its start.
@@ -141,7 +145,13 @@ impl Context {
     /// The epoch and the slots that this primary may show to all.
     pub fn my_claim(&self) -> (u64, SlotSet) {
         let (epoch, slots) = self.saved_claim();
-        (epoch, difference(&slots, &self.withheld))
+        let slots = difference(&slots, &self.withheld);
+        (epoch, self.group.committed_slots().map(|committed| intersection(&slots, committed)).unwrap_or(slots))
+    }
+
+    /// The config epoch that this primary shows.
+    pub fn my_saved_epoch(&self) -> u64 {
+        self.saving.standing(self.view.me()).map_or(0, |saved| saved.config_epoch)
     }
 
     /// The epoch and the slots that this primary has both in memory and on the disk.

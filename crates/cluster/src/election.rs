@@ -183,10 +183,10 @@ impl Election {
     }
 
     pub fn settle(&mut self, cx: &mut Context) {
-        if self.primary != cx.view.myself().primary() {
+        if self.primary != cx.view.myself().primary() || cx.group.is_member() {
             self.start_over(cx);
         }
-        let Some(primary) = self.primary else { return };
+        let Some(primary) = self.primary.filter(|_| !cx.group.is_member()) else { return };
         self.settle_manual(cx);
         while self.step(cx, primary) {}
     }
@@ -352,6 +352,11 @@ fn rivals(cx: &Context, primary: NodeId) -> impl Iterator<Item = &Node> {
 fn rank(cx: &Context, primary: NodeId) -> u64 {
     let myself = cx.view.myself();
     rivals(cx, primary).filter(|node| (node.offset, myself.id) > (myself.offset, node.id)).count() as u64
+}
+
+/// How long this replica waits so that each better one has had its turn, and one more has passed.
+pub fn turn_after_others(cx: &Context, primary: NodeId) -> u64 {
+    (1 + rank(cx, primary)) * RANK_DELAY_MS
 }
 
 fn start_time(cx: &Context, primary: NodeId, since: u64) -> u64 {

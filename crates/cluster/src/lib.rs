@@ -14,6 +14,7 @@
 //! - A primary confirms that it still is one before it resolves an epoch collision (`collision.rs`).
 //! - A primary that restarts empty stands back for a replica that has data (`restart.rs`).
 //! - A move of slots ends with a fence where Valkey's ends with a timeout, so that no write is lost in it (`moves/`).
+//! - A shard can be a commit quorum, which then decides its primary and its slots (`group/`).
 //! - Only `CLUSTER MEET` joins nodes, so neither a reused address nor a forgotten node merges anything (`joining.rs`).
 //!
 //! Sources: the Redis Cluster specification, and Valkey's BSD-licensed source for the facts that it leaves open.
@@ -40,6 +41,7 @@ mod election;
 mod failure;
 pub mod file;
 mod gossip;
+mod group;
 mod joining;
 mod links;
 mod lookup;
@@ -59,7 +61,8 @@ mod vote;
 pub mod wire;
 
 pub use api::{Action, Answer, Caller, Class, ClientId, Counters, Data, DropReason, EndpointType, Event, Facts};
-pub use api::{LinkId, LogLevel, Millis, PrimaryLink, Reply, SaveId, Settings, Summary};
+pub use api::{GroupOrder, LinkId, LogLevel, Millis, PrimaryLink, Reply, SaveId, Seat, Settings, Successor, Summary};
 pub use cluster::Cluster;
+pub use group::fuzz as fuzz_deed;
 pub use node::Node;
 pub use relay::{Relay, Relayed, Relays};

@@ -20,7 +20,7 @@ impl Migration {
     pub fn settle(&mut self, cx: &mut Context) {
         let before = self.orphan.take();
         let Some(primary) = cx.view.myself().primary() else { return };
-        if cx.is_down || !cx.settings.allow_replica_migration {
+        if cx.is_down || cx.group.is_member() || !cx.settings.allow_replica_migration {
             return;
         }
         let spare = cx.view.replicas_of(primary).filter(|node| node.is_reachable()).count();

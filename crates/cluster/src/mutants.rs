@@ -27,6 +27,10 @@ pub enum Mutant {
     FailsOverBehind,
     /// The pause of a failed manual failover does not end.
     StaysPaused,
+    /// The winner in a commit quorum takes the slots of its view, not those of the deed.
+    TrustsViewOverDeed,
+    /// The primary of a commit quorum yields its slots to a greater claim.
+    YieldsDeededSlots,
     /// A primary that restarts empty serves its replicas.
     ServesEmpty,
     /// A restart forgets the forgotten nodes.

@@ -36,7 +36,8 @@ impl Relay {
         let myself = cx.view.myself();
         // All replicas read one stream, and Redis reports the command as a critical error.
         let has_redis = || cx.view.replicas_of(myself.id).any(|node| !node.is_failed() && lacks_replicated_slots(node));
-        if !name.eq_ignore_ascii_case(b"setslot") || !myself.is_primary() || has_redis() {
+        // In a commit quorum the deed tells the replicas.
+        if !name.eq_ignore_ascii_case(b"setslot") || !myself.is_primary() || cx.group.is_member() || has_redis() {
             return None;
         }
         let slot = commands::slot(slot).ok()?;

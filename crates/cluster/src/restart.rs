@@ -37,8 +37,16 @@ impl Restart {
         let myself = cx.view.myself();
         let is_empty = slots_with_keys.is_empty() && myself.offset == 0;
         *self = if is_empty && !breaks(Mutant::ServesEmpty) { Self::Listening } else { Self::Done };
-        if myself.is_primary() {
+        // In a commit quorum the deed says which keys stay.
+        if myself.is_primary() && !cx.group.is_member() {
             reconcile(cx, slots_with_keys);
+        }
+    }
+
+    /// This node may have less data than its replicas, as after a restart.
+    pub fn resign_if_primary(&mut self, cx: &Context) {
+        if *self == Self::Done && cx.view.myself().is_primary() {
+            *self = Self::Listening;
         }
     }
 
@@ -53,7 +61,7 @@ impl Restart {
         let me = cx.view.me();
         let successor = cx.view.replicas_of(me).find(|node| node.offset > 0).map(Node::name);
         let has_heard_all = cx.view.replicas_of(me).all(|node| node.contact.heard_at.is_some() || !node.is_reachable());
-        if !cx.view.myself().is_voter() || (successor.is_none() && has_heard_all) {
+        if !cx.view.myself().is_voter() || cx.group.is_serving() || (successor.is_none() && has_heard_all) {
             *self = Self::Done;
             return;
         }

@@ -17,6 +17,7 @@ enum Outage {
     /// The node has not heard from a majority since its start.
     Unheard,
     StandsBack,
+    Deposed,
 }
 
 impl fmt::Display for Outage {
@@ -26,6 +27,7 @@ impl fmt::Display for Outage {
             Self::FailedOwner(slot) => write!(f, "the owner of slot {slot} has failed"),
             Self::Minority | Self::Unheard => f.write_str("this node reaches no majority of the primaries"),
             Self::StandsBack => f.write_str("this primary has restarted without data"),
+            Self::Deposed => f.write_str("this primary does not lead the commit quorum of its shard"),
         }
     }
 }
@@ -81,7 +83,7 @@ fn outage(cx: &Context, stands_back: bool) -> Option<Outage> {
     } else if heard <= size / 2 {
         Some(Outage::Unheard)
     } else if stands_back {
-        Some(Outage::StandsBack)
+        Some(if cx.group.is_member() { Outage::Deposed } else { Outage::StandsBack })
     } else if !cx.settings.require_full_coverage {
         None
     } else if assigned < SLOTS {

@@ -2,8 +2,8 @@
 //!
 //! A record is the argument of a `PING` in the replication stream, and an aux field of RDB files. The engine passes its text on unread.
 
-/// The longest record, bytes.
-pub const RECORD_BYTES_MAX: usize = 4096;
+/// The longest record, bytes. That of a shard lists its slots, and with whom each is moving.
+pub const RECORD_BYTES_MAX: usize = 1 << 20;
 
 /// The aux field of an RDB file that holds the record.
 pub(crate) const AUX_RECORD: &[u8] = b"quorum";

@@ -7,7 +7,7 @@ use crate::discovery::{Discovery, Verdict};
 use crate::durability::{Durability, aof_context};
 use crate::feeder::Feeder;
 use crate::files::{self, Keep, StartFile};
-use crate::quorum::{self, CommandError, Introduction, PeerAnswer, PeerError, PeerRequest, Quorum};
+use crate::quorum::{self, CommandError, Introduction, PeerAnswer, PeerError, PeerRequest, Quorum, ShardSeat, shard};
 use crate::restart::{LastRun, Restart};
 use crate::sentinels::{Recalled, Sentinels};
 use crate::status::{Loading, Status};
@@ -15,6 +15,7 @@ use crate::stop::{self, Stop, StopAction, StopEvent};
 use aof::Aof;
 use base::kind::Feature;
 use repl::{Contact, FailoverError, FailoverRequest, Link, Node, OldData, PsyncAnswer, ReplicaId, Transfer};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// One data server's part in its group. A round of its driver is:
@@ -130,6 +131,7 @@ impl Member {
                 quorum.seat.obey(now, cx);
                 cx.node.follow(now.ms, host, port);
             }
+            Event::Replication(repl::Event::Cluster(order)) if !shard::obeys(&quorum.seat, &order) => {}
             Event::Replication(mut event) => {
                 if let repl::Event::LinkOpened { attempt, identity } = &mut event
                     && *attempt == cx.node.attempt()
@@ -276,6 +278,13 @@ impl Member {
     /// The last record of a commit quorum, which a snapshot with a position must carry.
     pub fn record_text(&self) -> Option<String> {
         self.quorum.seat.record_text()
+    }
+
+    /// The server's place in the commit quorum of its shard, and the deed in its data.
+    #[inline]
+    pub fn shard(&self) -> (Option<ShardSeat>, Option<&Arc<str>>) {
+        let seat = &self.quorum.seat;
+        (shard::seat_of(seat), seat.own.affiliation.record().and_then(|record| record.deed.as_ref()))
     }
 
     /// Whether the server is to stand for election, or does. It may have left the primary that it names.

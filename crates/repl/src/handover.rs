@@ -256,7 +256,7 @@ impl Node {
     /// The server is to stop. All that was written before is in the log.
     pub fn begin_stop(&mut self, now_ms: i64, plan: StopPlan) -> StopAdvice {
         if plan.hand_over {
-            let step = if self.is_clustered() {
+            let step = if self.is_clustered() && !self.is_elective {
                 // If no replica takes over, the other half of the time lets the replicas catch up.
                 self.ask_successor().map(|()| StopStep::AwaitsDemotion { until_ms: now_ms.midpoint(plan.deadline_ms) })
             } else {

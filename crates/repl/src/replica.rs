@@ -212,7 +212,9 @@ impl Node {
             Some((history, next)) => format!("Trying a partial resynchronization (request {history}:{next})."),
             None => "Partial resynchronization not possible (no cached master)".into(),
         });
-        let identity = Identity { primary_id: self.primary_id.clone(), ..identity };
+        // A member of a commit quorum chooses its source by itself, and checks that one's group.
+        let primary_id = if self.is_elective { String::new() } else { self.primary_id.clone() };
+        let identity = Identity { primary_id, ..identity };
         let (exchange, first) = Handshake::begin(identity, have, self.hands_role_over());
         let Some(link) = &mut self.link else { return };
         link.heard_ms = now_ms;

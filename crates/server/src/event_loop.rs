@@ -154,7 +154,9 @@ impl EventLoop {
         let mode_ms = match &self.services.mode {
             Mode::Standalone => None,
             Mode::Sentinel(driver, _) => Some(now.ms + driver.wakes_in_ms()),
-            Mode::Cluster(driver) => Some(now.ms + driver.wakes_in_ms(!self.services.cron_paused)),
+            Mode::Cluster(driver) => {
+                Some(now.ms + driver.wakes_in_ms(&self.services.membership, !self.services.cron_paused))
+            }
         };
         let others = self.engine.blocking.next_deadline_ms().into_iter().chain(mode_ms);
         let timeout =

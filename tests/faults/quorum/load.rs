@@ -103,8 +103,9 @@ fn is_primary(client: &mut Client) -> bool {
     matches!(reply, Ok(Value::Array(role)) if role[0].as_bytes() == Some(b"master"))
 }
 
+/// All keys are in slot 3300.
 fn key_name(key: usize) -> String {
-    format!("key:{key}")
+    format!("{{b}}{key}")
 }
 
 /// Reads every key on this host; nothing unless its server is a primary that answers.

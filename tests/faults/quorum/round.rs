@@ -21,6 +21,8 @@ pub enum Failover {
     Voters,
     OurSentinels,
     RedisSentinels,
+    /// The group is a shard of a cluster.
+    Cluster,
 }
 
 /// A group under load. The clients stop before the servers do.
@@ -45,12 +47,12 @@ pub struct Verdict {
 }
 
 /// Runs a fault in each of the chosen rounds, and checks the promise. The fault must leave all servers running and connected.
-/// It returns a further check of the history.
+/// It returns a further check of the history. `QUORUM_FIRST`, `QUORUM_STEP` and `QUORUM_ROUNDS` choose the rounds.
 pub fn rounds<Check: FnOnce(&History)>(name: &str, options: &[&str], fault: impl Fn(&mut Round) -> Check) {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse::<usize>().expect(name));
     let first = number("QUORUM_FIRST", 0);
-    for n in first..first + number("QUORUM_ROUNDS", 1) {
-        let failover = [Failover::Voters, Failover::OurSentinels, Failover::RedisSentinels][n % 3];
+    for n in (first..).step_by(number("QUORUM_STEP", 1)).take(number("QUORUM_ROUNDS", 1)) {
+        let failover = [Failover::Voters, Failover::OurSentinels, Failover::RedisSentinels, Failover::Cluster][n % 4];
         let name = format!("{name}, round {n}, {failover:?}");
         let Some(mut round) = Round::start(&name, true, failover, options) else { continue };
         let check = fault(&mut round);
@@ -118,8 +120,16 @@ impl Round {
             }
             Failover::OurSentinels => &[Ours; 3],
             Failover::RedisSentinels => &[Redis; 3],
+            Failover::Cluster => {
+                options.push("cluster-node-timeout 1000");
+                &[]
+            }
         };
-        let mut world = World::with_servers([Ours; 3], sentinels, &options)?;
+        let mut world = if failover == Failover::Cluster {
+            World::with_cluster(&options)?
+        } else {
+            World::with_servers([Ours; 3], sentinels, &options)?
+        };
         let is_linked = |host: &usize| world.info(*host, "master_link_status").as_deref() == Some("up");
         let is_complete = || if has_quorum { leader_of_all(&world).is_some() } else { others(0).iter().all(is_linked) };
         wait_for(&world, "a complete group", || is_complete().then_some(()));

@@ -45,6 +45,7 @@ mod moves;
 mod nodes;
 mod operators;
 mod own_tools;
+mod quorum;
 mod serving;
 mod tools;
 mod traffic;

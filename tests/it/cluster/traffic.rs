@@ -86,7 +86,7 @@ impl Router {
                     }
                     sent_to = Some((port, kind == "ASK"));
                 }
-                "IO" | "TRYAGAIN" | "CLUSTERDOWN" | "LOADING" => thread::sleep(Duration::from_millis(5)),
+                "IO" | "TRYAGAIN" | "CLUSTERDOWN" | "LOADING" | "MASTERDOWN" => thread::sleep(Duration::from_millis(5)),
                 _ => panic!("{words:?} on port {port}: {problem}"),
             }
         }

@@ -13,6 +13,7 @@ use base::slots::SlotSet;
 pub fn check_node(cx: &Context) -> Result<(), String> {
     match () {
         () if !cx.view.myself().is_primary() => Err("Slot migration can only be used on primary nodes.".into()),
+        () if cx.group.is_member() => Err("A shard with a commit quorum moves slots only key by key.".into()),
         () if cx.view.importing().next().is_some() => Err("Slots are being manually imported".into()),
         () if cx.view.migrating().next().is_some() => Err("Slots are being manually migrated".into()),
         () => Ok(()),

@@ -1,5 +1,6 @@
 //! Commands whose work is the server's: they are handed to the [`Host`].
 
+use super::options::is;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::host::{Host, HostCommand};
@@ -59,7 +60,9 @@ fn failover(e: &mut Engine, host: &mut dyn Host, a: &Args) -> Result {
 }
 
 fn replicaof(e: &mut Engine, host: &mut dyn Host, a: &Args) -> Result {
-    if e.is_cluster() {
+    // Nothing else revives a shard that has lost the majority of its commit quorum.
+    let founds_again = a.len() == 4 && is(&a[1], "NO") && is(&a[2], "ONE") && e.config.quorum_voters.get() > 0;
+    if e.is_cluster() && !founds_again {
         return Err(Error::fixed("ERR REPLICAOF not allowed in cluster mode."));
     }
     host.command(HostCommand::ReplicaOf, e, a)

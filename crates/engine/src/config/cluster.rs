@@ -53,11 +53,6 @@ impl Config {
         const LABEL: &str = "The name must have fewer than 256 characters, and only letters, digits and - . _ : /";
         let is_cluster = self.is_cluster();
         [
-            (
-                self.quorum_voters.get() == 0,
-                "quorum-voters",
-                "quorum-voters cannot be combined with 'cluster-enabled yes'",
-            ),
             (self.replicaof.0.is_none(), "replicaof", "replicaof directive not allowed in cluster mode"),
             (
                 self.cluster_databases.get() <= DATABASES_MAX,

@@ -190,7 +190,6 @@ fn a_script_that_is_put_aside_ends_before_its_slot_is_dropped() {
 #[test]
 fn settings_that_a_node_cannot_have_conflict_only_in_cluster_mode() {
     for line in [
-        "quorum-voters 3",
         "replicaof 127.0.0.1 1",
         "cluster-databases 65537",
         "cluster-announce-ip a.example",

@@ -1,5 +1,6 @@
 //! Everything of a commit quorum that goes into a [`Member`](crate::Member) and comes out of it.
 
+use super::shard::ShardOrder;
 use super::voter_file::{Claim, VoterFile};
 use crate::api::HostPort;
 use repl::ReplicaId;
@@ -96,6 +97,8 @@ pub enum Event {
         /// The cause, for the log.
         why: String,
     },
+    /// The cluster asks for something.
+    Shard(ShardOrder),
     /// [`Action::Store`] or [`PeerAnswer::AfterStore`] is done.
     Stored {
         /// The change is on the disk.

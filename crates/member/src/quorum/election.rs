@@ -38,6 +38,8 @@ pub const LIVE_MS: i64 = 1000;
 pub enum Order {
     /// `REPLICAOF NO ONE`.
     Command,
+    /// The other shards of a cluster have found the primary failed.
+    Verdict,
     /// The primary of this epoch has stepped down for it.
     Handover(u64),
     /// `REPLICAOF NO ONE FORCE`.
@@ -236,7 +238,7 @@ impl Election {
                     poll.majority_ms.get_or_insert(now_ms);
                 }
                 let patience_ms = match self.order.map(|ordered| ordered.order) {
-                    Some(Order::Command | Order::Handover(_)) => 0,
+                    Some(Order::Command | Order::Verdict | Order::Handover(_)) => 0,
                     Some(Order::Force) => POLL_MS,
                     None => STRAGGLERS_MS,
                 };
@@ -386,7 +388,9 @@ impl Election {
     /// Why the server stands, if it does. A majority has answered, and no later primary or candidate is among it.
     fn reason(&mut self, at: Circumstances, poll: &Poll, record: &Record, own: &Own, cx: &Context) -> Option<String> {
         match self.order.map(|ordered| ordered.order) {
+            Some(Order::Command) if cx.node.is_clustered() => return Some("it was told CLUSTER FAILOVER".into()),
             Some(Order::Command | Order::Force) => return Some("it was told REPLICAOF NO ONE".into()),
+            Some(Order::Verdict) => return Some("the cluster has marked the primary as failed".into()),
             Some(Order::Handover(_)) => return Some("the primary has handed its role over".into()),
             None if !at.is_fit => return None,
             None => {}

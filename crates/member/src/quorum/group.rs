@@ -12,6 +12,7 @@ use super::leader::Origin;
 use super::own::{Own, fresh_ms};
 use super::record::{Position, RECORD_FORM, Record, Voter, is_address};
 use super::seat::{Intent, Part, Seat};
+use super::shard;
 use super::voter_file::Claim;
 use super::voters::Voters;
 use super::wire::{PeerState, Reply, Request, Role, SEEN_HOST, STATE_FORM};
@@ -229,6 +230,7 @@ impl Quorum {
                 }
             }
             Event::Closed { link, why } => self.seat.own.peers.closed(cx, link, &why),
+            Event::Shard(order) => shard::carry_out(&mut self.seat, now, order, cx),
             Event::Stored { is_stored } => {
                 if self.seat.own.identity.end_store(now_ms, is_stored) && self.life == Life::Running {
                     self.seat.own.store(cx, None);
@@ -658,7 +660,7 @@ impl Quorum {
         if !unproven.is_empty() {
             return;
         }
-        let record = Record { group: self.seat.own.random_id(), epoch: 1, size: self.seat.size, voters };
+        let record = Record { group: self.seat.own.random_id(), epoch: 1, size: self.seat.size, voters, deed: None };
         cx.notice(format!("Commit quorum: founding a group, since enough replicas have caught up: {record}"));
         self.seat.own.identity.forget_epochs();
         self.seat.lead(now_ms, Origin::Founded { was_serving: self.seat.intent == Intent::Serve }, record, cx);
@@ -683,7 +685,7 @@ impl Quorum {
         if cx.node.failover_stage() == Stage::None
             && let Some((record, why)) = self.voters.next_record(now_ms, self.seat.size, leader, &self.seat.own, cx)
         {
-            cx.notice(format!("Commit quorum: {why}: {record}"));
+            cx.notice(format!("Commit quorum: {why}: {}", record.without_deed()));
             leader.append(now_ms, record, &mut self.seat.own, cx);
         }
     }

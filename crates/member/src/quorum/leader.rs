@@ -54,6 +54,8 @@ pub struct Leader {
     is_overdue: bool,
     /// What [`Leader::count`] has last seen, unless an acknowledgement has come since.
     counted: Option<(u64, Option<u64>)>,
+    /// The numbers of the last deed that was appended, and of the last one that is committed.
+    deeds: (u64, u64),
 }
 
 impl Leader {
@@ -72,6 +74,7 @@ impl Leader {
             stall: None,
             is_overdue: false,
             counted: None,
+            deeds: (0, 0),
         };
         own.identity.meet_primary(record.epoch);
         leader.append(now_ms, record, own, cx);
@@ -86,6 +89,15 @@ impl Leader {
         self.probes.count(now_ms, &record, own.id());
         self.probes.retry();
         own.affiliation = Affiliation::member(record, self.record_end);
+    }
+
+    /// The last record has the deed with this number.
+    pub fn note_deed(&mut self, number: u64) {
+        self.deeds.0 = number;
+    }
+
+    pub fn committed_deed(&self) -> u64 {
+        self.deeds.1
     }
 
     pub fn commit(&self) -> Option<u64> {
@@ -205,7 +217,7 @@ impl Leader {
                     record.epoch
                 ));
             }
-            self.commit = self.commit.max(Some(reached));
+            (self.commit, self.deeds.1) = (self.commit.max(Some(reached)), self.deeds.0);
         }
         let commit = self.commit.unwrap_or(0);
         self.behind = self.behind.filter(|(target, _)| commit < *target).or((commit < end).then_some((end, now_ms)));

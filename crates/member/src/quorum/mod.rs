@@ -10,6 +10,7 @@
 //! | `leader.rs`, `probes.rs`, `voters.rs` | a primary: the commit offset, leases, the list |
 //! | `follower.rs`, `election.rs`, `ballot.rs` | a replica: its link and acknowledgements; when it stands; one candidacy |
 //! | `seat.rs` | the changes between these roles |
+//! | `shard.rs` | what a cluster asks of the group of one of its shards |
 //! | `group.rs`, `peers.rs` | what comes in, and the steps of a round; the connections to other members |
 
 mod affiliation;
@@ -27,6 +28,7 @@ mod peers;
 mod probes;
 mod record;
 mod seat;
+pub(crate) mod shard;
 mod voter_file;
 mod voters;
 mod wire;
@@ -36,3 +38,4 @@ pub use api::{
     Start, State,
 };
 pub(crate) use group::{Process, Quorum};
+pub use shard::{ShardOrder, ShardSeat};

@@ -1,12 +1,14 @@
 //! The record, which says in the stream who the voters are (rule 1), and positions in a group's data (rule 2).
 //!
 //! ```text
-//!   quorum <group> <epoch> <size> <id>@<host>:<port> …
+//!   quorum <group> <epoch> <size> <id>@<host>:<port> … [deed=<word>]
 //! ```
-//! The size is `quorum-voters`. A size of 0 ends the group. An empty list, which `FORCE` writes, can neither commit nor elect.
+//! The size is `quorum-voters`. A size of 0 ends the group. An empty list, which `FORCE` writes, can neither commit nor elect. Only a shard
+//! of a cluster has a deed, which each record inherits until the cluster changes it.
 
 use crate::api::HostPort;
 use std::fmt;
+use std::sync::Arc;
 
 /// The form of a record, for the log.
 pub const RECORD_FORM: &str = "quorum <group> <epoch> <0|3|5> <id>@<host>:<port> ...";
@@ -87,15 +89,20 @@ pub struct Record {
     pub epoch: u64,
     pub size: u8,
     pub voters: Vec<Voter>,
+    pub deed: Option<Arc<str>>,
 }
 
 impl Record {
     pub fn parse(text: &str) -> Option<Self> {
+        let (text, deed) = text.split_once(" deed=").map_or((text, None), |(text, deed)| (text, Some(deed)));
+        if deed.is_some_and(|deed| !deed.bytes().all(|byte| byte.is_ascii_graphic())) {
+            return None;
+        }
         let mut words = text.strip_prefix("quorum ")?.split(' ');
         let group = Id::parse(words.next()?)?;
         let epoch = parse_number(words.next()?).filter(|epoch| *epoch > 0)?;
         let size = parse_number(words.next()?).filter(|size| [0, 3, 5].contains(size))? as u8;
-        let mut record = Self { group, epoch, size, voters: Vec::new() };
+        let mut record = Self { group, epoch, size, voters: Vec::new(), deed: deed.map(Arc::from) };
         for word in words {
             let (id, address) = word.split_once('@')?;
             let id = Id::parse(id).filter(|id| !record.lists(*id) && record.voters.len() < VOTERS_MAX)?;
@@ -109,6 +116,11 @@ impl Record {
     pub fn encode(&self) -> Vec<u8> {
         let text = self.to_string();
         format!("*2\r\n$4\r\nPING\r\n${}\r\n{text}\r\n", text.len()).into_bytes()
+    }
+
+    /// For the log, where a deed would be too long.
+    pub fn without_deed(&self) -> Self {
+        Self { deed: None, ..self.clone() }
     }
 
     pub fn is_closing(&self) -> bool {
@@ -141,6 +153,7 @@ impl Record {
 impl fmt::Display for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "quorum {} {} {}", self.group, self.epoch, self.size)?;
-        self.voters.iter().try_for_each(|voter| write!(f, " {voter}"))
+        self.voters.iter().try_for_each(|voter| write!(f, " {voter}"))?;
+        self.deed.iter().try_for_each(|deed| write!(f, " deed={deed}"))
     }
 }

@@ -521,7 +521,7 @@ impl Seat {
                 self.size = self.size.max(3);
                 (
                     Origin::Forced { peers: own.affiliation.addresses() },
-                    Record { group, epoch, size: self.size, voters: Vec::new() },
+                    Record { group, epoch, size: self.size, voters: Vec::new(), deed: None },
                 )
             }
         };

@@ -49,10 +49,19 @@ fn quorum(config: &Config) -> quorum::Settings {
             QuorumReads::Confirm => quorum::Reads::Confirm,
         },
         votes: config.replica_votes,
-        failover_after_ms: config.quorum_failover_after.get(),
-        priority: u32::try_from(config.replica_priority.get()).unwrap_or(u32::MAX),
+        failover_after_ms: match config.quorum_failover_after.get() {
+            0 if config.is_cluster() => config.cluster_node_timeout.get().clamp(500, i64::from(i32::MAX)),
+            after_ms => after_ms,
+        },
+        priority: priority(config),
         is_exact: config.applies_stream_exactly(),
     }
+}
+
+/// How much a replica wants to take over; 0 means never.
+pub fn priority(config: &Config) -> u32 {
+    let is_barred = config.is_cluster() && config.cluster_replica_no_failover;
+    if is_barred { 0 } else { u32::try_from(config.replica_priority.get()).unwrap_or(u32::MAX) }
 }
 
 fn replication(config: &Config) -> repl::Settings {

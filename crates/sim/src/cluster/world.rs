@@ -425,6 +425,7 @@ impl World {
             Action::DropSlots(slots) if !self.ledger.slots.is_empty() => {
                 _ = streams::append(self, at, |_| Entry::Drop(slots))
             }
+            Action::Group(_) => unreachable!("no node of this world is in a commit quorum"),
             Action::Move(action) => streams::act(self, at, action),
             Action::Changed | Action::DropSlots(_) => {}
         }

@@ -48,6 +48,7 @@ fn changes_role_or_data(action: &Action) -> bool {
         | Action::Promote
         | Action::Flush
         | Action::DropSlots(_)
+        | Action::Group(_)
         | Action::Move(_)
         | Action::PauseWrites
         | Action::ResumeWrites => true,

@@ -10,6 +10,7 @@
 //! Each call applies the core's actions to the engine and the member before it returns, so the next command sees them
 //! (`deferred.rs` has the exception). Sockets are touched only in [`Driver::end_round`].
 
+mod data;
 mod deferred;
 mod file;
 mod links;
@@ -29,7 +30,7 @@ use crate::os::worker::LoopHandle;
 use crate::os::{clock, fill_random};
 use cluster::moves::{JobEvent, Message, MoveEvent};
 use cluster::{Action, Answer, Caller, ClientId, Cluster, Data, DropReason, Event, LinkId, LogLevel, Millis};
-use cluster::{PrimaryLink, Relayed, Reply, Settings};
+use cluster::{Relayed, Reply, Settings};
 use engine::client::{ClientFlags, ClientKey};
 use engine::config::Config;
 use engine::engine::Engine;
@@ -42,6 +43,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 
 /// The core's clock is this far ahead of the steady clock, so that "long ago" is distinct from "never".
 const CLOCK_START_MS: i64 = 1_000_000_000;
@@ -72,6 +74,7 @@ pub struct Driver {
     bus_port: u16,
     /// What the core was last told.
     told: (Settings, Data),
+    deed: Option<Arc<str>>,
     /// Clients whose command waits for the replicas or a save.
     waiting: BTreeMap<ClientId, ClientKey>,
     /// Writes are paused, and the core has not heard the final offset yet.
@@ -87,14 +90,6 @@ fn now() -> Millis {
 /// A time of the steady clock, on the core's clock.
 fn moment(steady_ms: i64) -> u64 {
     (CLOCK_START_MS + steady_ms).max(0) as u64
-}
-
-/// What replication knows about the data. A replica's data counts only while it has a position in its shard's history.
-fn data(node: &repl::Node) -> Data {
-    let Some(link) = node.link() else { return Data { offset: node.offset(), link: PrimaryLink::NeverUp } };
-    let Some((_, offset)) = node.lineage().position() else { return Data::default() };
-    let down = || link.down_since_ms().map_or(PrimaryLink::NeverUp, |ms| PrimaryLink::DownSince(moment(ms)));
-    Data { offset, link: if link.is_up() { PrimaryLink::Up } else { down() } }
 }
 
 fn order(engine: &mut Engine, membership: &mut Membership, order: ClusterOrder) {
@@ -167,6 +162,7 @@ impl Driver {
             relaying: relay::Relaying::default(),
             bus_port,
             told: (settings, Data::default()),
+            deed: None,
             waiting: BTreeMap::new(),
             owes_offset: false,
             has_refused: false,
@@ -189,7 +185,7 @@ impl Driver {
 
     /// The data of the start is installed, so the node may join the bus.
     pub fn loaded(&mut self, engine: &mut Engine, membership: &mut Membership) {
-        let (slots_with_keys, offset) = (&engine.slots_with_keys(), data(membership.node()).offset);
+        let (slots_with_keys, offset) = (&engine.slots_with_keys(), data::of(membership).offset);
         self.handle(engine, membership, Event::Loaded { slots_with_keys, offset });
     }
 
@@ -224,10 +220,12 @@ impl Driver {
     }
 
     /// Milliseconds until the driver needs a round. With `is_timed` false the core's timers do not count.
-    pub fn wakes_in_ms(&self, is_timed: bool) -> i64 {
+    pub fn wakes_in_ms(&self, membership: &Membership, is_timed: bool) -> i64 {
         let deadline = self.core.next_deadline().filter(|_| is_timed).unwrap_or(u64::MAX);
         let deadline = deadline.min(self.relaying.next_deadline().unwrap_or(u64::MAX));
-        if self.links.has_orders() || self.moves.has_orders() {
+        // A commit or an election ends after the driver's part of a round.
+        let has_new_seat = data::seat(membership) != self.told.1.seat && self.deferred.is_empty();
+        if has_new_seat || self.links.has_orders() || self.moves.has_orders() {
             0
         } else {
             deadline.saturating_sub(moment(clock::steady_ms())).min(1000) as i64
@@ -256,12 +254,19 @@ impl Driver {
             self.core.handle(now(), Event::Synced(list.as_bytes()));
             self.act(engine, membership);
         }
-        let data = data(membership.node());
+        let data = data::of(membership);
         // Until a deferred change of role is made, the offset is that of another history.
-        if self.deferred.is_empty() && std::mem::replace(&mut self.told.1, data) != data {
-            self.core.handle(now(), Event::Data(data));
-            self.act(engine, membership);
+        if !self.deferred.is_empty() {
+            return;
         }
+        if membership.shard().1 != self.deed.as_ref() {
+            self.deed = membership.shard().1.cloned();
+            self.core.handle(now(), Event::Deed(self.deed.as_deref()));
+        }
+        if std::mem::replace(&mut self.told.1, data) != data {
+            self.core.handle(now(), Event::Data(data));
+        }
+        self.act(engine, membership);
     }
 
     /// The options may have changed.
@@ -516,6 +521,7 @@ impl Driver {
                 self.owes_offset = action == Action::PauseWrites;
                 order(engine, membership, ClusterOrder::Pause(self.owes_offset));
             }
+            Action::Group(order) => membership.handle(engine, data::event_for(order)),
             Action::Move(action) => self.moves.carry_out(engine, action),
             Action::Deliver { sharded, channel, message } => engine.deliver_from_bus(sharded, &channel, &message),
             Action::Reply { client, reply } => {

@@ -274,12 +274,13 @@ impl PrimaryLink {
         let (Some(id), Some(key), node) = (self.conn, cx.membership.stream_client(), cx.membership.node()) else {
             return;
         };
-        let ((offset, epoch), priority) = (cx.membership.acknowledgement(), cx.engine.config.replica_priority.get());
+        let ((offset, epoch), priority) =
+            (cx.membership.acknowledgement(), crate::config::member::priority(&cx.engine.config));
         // Primaries of other products read no further than FACK.
         let options = [
             ("ACK", Some(offset as i64)),
             ("FACK", cx.membership.aof().synced_offset_in(node).map(|offset| offset as i64)),
-            ("PRIORITY", (priority != i64::from(repl::PRIORITY)).then_some(priority)),
+            ("PRIORITY", (priority != repl::PRIORITY).then_some(priority.into())),
             ("EPOCH", epoch.map(|epoch| epoch as i64)),
         ];
         // A voter acknowledges each batch, so this allocates nothing.

@@ -111,6 +111,7 @@ impl Replication {
             // With its old file a restarted server would take back a role that it gave away, or follow the server that gave it one.
             Action::SaveRole => {
                 if cx.engine.config.file.is_some()
+                    && !cx.engine.is_cluster()
                     && let Err(error) = crate::config::rewrite_file(cx.engine, false)
                 {
                     log!(Warning, "The configuration file still has the role from before the fail-over: {error}");

@@ -1,0 +1,145 @@
+//! The deed: what a shard owns, as a part of its data.
+//!
+//! ```text
+//!   <epoch>/<holder>/<shard>/<slots>[/>ID=<slots>][/<ID=<slots>]…        <slots> is 0-5,9 or empty
+//! ```
+//! The primary of the group's `epoch`, whose id on the bus is `holder`, has written it. `>` lists the slots that migrate to a node, and
+//! `<` those that are imported from one. The text is one word of the group's record, so it is a stored format.
+
+use crate::commands;
+use crate::sets::insert_range;
+use crate::view::{Open, View};
+use crate::wire::NodeId;
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use base::slots::SlotSet;
+use core::fmt;
+
+/// See the module's description.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Deed {
+    pub epoch: u64,
+    pub holder: NodeId,
+    pub shard: NodeId,
+    pub slots: Box<SlotSet>,
+    pub open: BTreeMap<u16, Open>,
+}
+
+fn parse_slots(text: &str) -> Option<SlotSet> {
+    let mut slots = SlotSet::default();
+    for range in text.split(',').filter(|_| !text.is_empty()) {
+        let (first, last) = range.split_once('-').unwrap_or((range, range));
+        let range = commands::slot(first.as_bytes()).ok()?..=commands::slot(last.as_bytes()).ok()?;
+        insert_range(&mut slots, Some(range).filter(|range| !range.is_empty())?);
+    }
+    Some(slots)
+}
+
+fn write_slots(f: &mut fmt::Formatter<'_>, slots: &SlotSet) -> fmt::Result {
+    slots.ranges().enumerate().try_for_each(|(at, range)| {
+        write!(f, "{}{}", if at == 0 { "" } else { "," }, range.start())?;
+        if range.start() == range.end() { Ok(()) } else { write!(f, "-{}", range.end()) }
+    })
+}
+
+impl Deed {
+    /// What this node's shard has in its view, with this node as the holder.
+    pub fn of(view: &View, epoch: u64) -> Self {
+        let (myself, open) = (view.myself(), view.open_slots().into_iter().collect());
+        let slots = Box::new(view.head_of(myself).slots().clone());
+        Self { epoch, holder: myself.id, shard: myself.shard, slots, open }
+    }
+
+    pub fn parse(text: &str) -> Option<Self> {
+        let (mut fields, id) = (text.split('/'), |word: &str| NodeId::parse(word.as_bytes()));
+        let epoch = u64::try_from(base::num::parse_i64(fields.next()?.as_bytes())?).ok()?;
+        let (holder, shard) = (id(fields.next()?)?, id(fields.next()?)?);
+        let mut deed =
+            Self { epoch, holder, shard, slots: Box::new(parse_slots(fields.next()?)?), open: BTreeMap::new() };
+        for field in fields {
+            let (peer, slots) = field.split_once('=')?;
+            let open = match peer.split_at_checked(1)? {
+                (">", peer) => Open::MigratingTo(id(peer)?),
+                ("<", peer) => Open::ImportingFrom(id(peer)?),
+                _ => return None,
+            };
+            for slot in parse_slots(slots)?.iter() {
+                deed.open.insert(slot, open).is_none().then_some(())?;
+            }
+        }
+        Some(deed)
+    }
+
+    /// Makes this node the primary of exactly what the deed lists, with this config epoch.
+    pub fn install(&self, view: &mut View, config_epoch: u64) {
+        let (me, mut slots) = (view.me(), (*self.slots).clone());
+        view.make_primary(me);
+        view.set_shard(me, self.shard);
+        view.raise_epoch(me, config_epoch);
+        view.close_all_slots();
+        for (&slot, &open) in &self.open {
+            // The deed may be older than a failover at the other end.
+            let Some(peer) = view.member(open.peer()).map(|peer| view.head_of(peer)) else { continue };
+            match open {
+                // The move has ended since.
+                Open::MigratingTo(_) if peer.slots().contains(slot) => _ = slots.remove(slot),
+                Open::MigratingTo(_) => view.set_open(slot, Some(Open::MigratingTo(peer.id))),
+                Open::ImportingFrom(_) => view.set_open(slot, Some(Open::ImportingFrom(peer.id))),
+            }
+        }
+        view.assign(&view.myself().slots().clone(), None);
+        view.assign(&slots, Some(me));
+    }
+}
+
+impl fmt::Display for Deed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}/{}/", self.epoch, self.holder, self.shard)?;
+        write_slots(f, &self.slots)?;
+        let mut lists = BTreeMap::<_, SlotSet>::new();
+        for (&slot, open) in &self.open {
+            let sign = if matches!(open, Open::MigratingTo(_)) { '>' } else { '<' };
+            lists.entry((sign, open.peer())).or_default().insert(slot);
+        }
+        lists.iter().try_for_each(|((sign, peer), slots)| {
+            write!(f, "/{sign}{peer}=")?;
+            write_slots(f, slots)
+        })
+    }
+}
+
+/// The fuzz target: whatever is read is written in a form that reads the same.
+pub fn fuzz(input: &[u8]) {
+    if let Some(deed) = str::from_utf8(input).ok().and_then(Deed::parse) {
+        assert_eq!(Deed::parse(&alloc::format!("{deed}")), Some(deed));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::string::{String, ToString};
+
+    fn text(form: &str) -> String {
+        form.replace('A', &"a".repeat(40)).replace('B', &"b".repeat(40))
+    }
+
+    #[test]
+    fn a_deed_lists_slots_and_their_moves() {
+        let (written, b) = (text("7/A/B/0-2,9/<B=16383/>B=1-2"), NodeId::parse(&[b'b'; 40]).unwrap());
+        let deed = Deed::parse(&written).unwrap();
+        assert_eq!((deed.epoch, deed.shard, &*deed.slots), (7, b, &SlotSet::from_iter([0, 1, 2, 9])));
+        let open = [(1, Open::MigratingTo(b)), (2, Open::MigratingTo(b)), (16383, Open::ImportingFrom(b))];
+        assert_eq!((&deed.open, deed.to_string()), (&open.into(), written));
+        assert!(Deed::parse(&text("1/A/A/")).unwrap().slots.is_empty());
+    }
+
+    #[test]
+    fn a_damaged_deed_is_refused_whole() {
+        let forms =
+            ["", "1/A/A", "-1/A/A/", "1/Aa/A/", "1/A/A/16384", "1/A/A/2-1", "1/A/A/1,", "1/A/A/1/", "1/A/A/1/é=1"];
+        for form in forms.into_iter().chain(["1/A/A/1/>B", "1/A/A/1/B=1", "1/A/A/1/>B=1/<B=1"]) {
+            assert_eq!(Deed::parse(&text(form)), None, "{form}");
+        }
+    }
+}

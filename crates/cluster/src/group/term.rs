@@ -1,0 +1,200 @@
+//! What the primary of a group does on the bus during one of the group's epochs.
+//!
+//! ```text
+//!   Elected ─────────────────► Saving ─────────────────────► Serving ◄─┐ a greater claim: it commits a deed
+//!   until its own deed commits   until the file has the deed's slots  └──┘ again, and takes a greater epoch
+//! ```
+
+use super::deed::Deed;
+use crate::api::{Action, GroupOrder};
+use crate::context::Context;
+use crate::mutants::{Mutant, breaks};
+use crate::node::Node;
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::ToString;
+use base::slots::SlotSet;
+
+/// The least time between two new epochs. Two shards can both have a slot only by an operator's commands, and then neither yields.
+const DEFENCE_MS: u64 = 1000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Elected,
+    Saving { config_epoch: u64, revision: u64 },
+    Serving,
+}
+
+/// A claim that would displace this primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Challenge {
+    Heard,
+    /// The commit of the deed with this number shows that this node still led after it had heard the claim.
+    Proving(u64),
+}
+
+#[derive(Debug)]
+pub struct Term {
+    stage: Stage,
+    /// The last deed that was written, and its number.
+    deed: Deed,
+    number: u64,
+    committed: u64,
+    /// The slots of the last deed that is known to be committed.
+    committed_slots: Box<SlotSet>,
+    challenge: Option<Challenge>,
+    defends_at: u64,
+    hands_over_at: u64,
+    /// The revision of the view that the deed was last compared with.
+    seen_revision: u64,
+}
+
+impl Term {
+    /// This node has won `epoch`. `inherited` is the last deed in its data; a group that was just founded has none.
+    pub fn begin(cx: &mut Context, epoch: u64, inherited: Option<&Deed>) -> Self {
+        let (own, inherited) = (Deed::of(&cx.view, epoch), inherited.filter(|_| !breaks(Mutant::TrustsViewOverDeed)));
+        // The founder keeps serving, with the claim that it has shown so far.
+        let is_founder = inherited.is_none() && cx.view.myself().is_primary() && epoch == 1;
+        let deed = inherited.map_or(own, |deed| Deed { epoch, holder: cx.view.me(), ..deed.clone() });
+        let mut term = Self {
+            stage: if is_founder { Stage::Serving } else { Stage::Elected },
+            committed_slots: deed.slots.clone(),
+            deed,
+            number: 0,
+            committed: 0,
+            challenge: None,
+            defends_at: 0,
+            hands_over_at: 0,
+            seen_revision: 0,
+        };
+        term.write(cx);
+        term
+    }
+
+    pub fn epoch(&self) -> u64 {
+        self.deed.epoch
+    }
+
+    pub fn is_serving(&self) -> bool {
+        self.stage == Stage::Serving
+    }
+
+    /// The number of the last deed that was written.
+    pub fn number(&self) -> u64 {
+        self.number
+    }
+
+    pub fn has_committed(&self, number: u64) -> bool {
+        self.committed >= number
+    }
+
+    pub fn committed_slots(&self) -> &SlotSet {
+        &self.committed_slots
+    }
+
+    /// The deed and the config epoch that the file has to show before this node acts on them.
+    pub fn unsaved(&self) -> Option<(&Deed, u64)> {
+        if let Stage::Saving { config_epoch, .. } = self.stage { Some((&self.deed, config_epoch)) } else { None }
+    }
+
+    pub fn see_commit(&mut self, number: u64) {
+        self.committed = number;
+        if number == self.number {
+            self.committed_slots.clone_from(&self.deed.slots);
+        }
+    }
+
+    pub fn see_challenge(&mut self) {
+        self.challenge.get_or_insert(Challenge::Heard);
+    }
+
+    /// Appends the deed to the stream. Its commit implies that of all earlier writes.
+    pub fn write(&mut self, cx: &mut Context) -> u64 {
+        self.number += 1;
+        let (epoch, number, deed) = (self.epoch(), self.number, self.deed.to_string());
+        cx.actions.push_back(Action::Group(GroupOrder::Record { epoch, number, deed }));
+        number
+    }
+
+    /// Brings a winner to the point where it serves.
+    pub fn take_office(&mut self, cx: &mut Context) {
+        if self.stage == Stage::Elected && self.has_committed(self.number) && !is_alone(cx) {
+            cx.saving.hurry();
+            self.stage = Stage::Saving { config_epoch: cx.view.next_epoch(), revision: cx.view.touch() };
+        }
+        if let Stage::Saving { config_epoch, revision } = self.stage
+            && cx.saving.has(revision)
+        {
+            cx.notice(format!(
+                "Failover completed: this node leads the commit quorum of its shard, with configEpoch {config_epoch}."
+            ));
+            self.deed.install(&mut cx.view, config_epoch);
+            (self.stage, cx.elected_epoch) = (Stage::Serving, Some(config_epoch));
+            // An earlier primary may have stopped before it had deleted the keys of slots that it gave away.
+            let others = cx.view.voters().filter(|node| node.id != cx.view.me() && node.shard != self.deed.shard);
+            cx.departed = Some(others.fold(SlotSet::default(), |all, node| crate::sets::union(&all, node.slots())));
+        }
+    }
+
+    /// Follows all other parts, so that the deed has their changes before the driver hears of them.
+    pub fn keep_office(&mut self, cx: &mut Context) {
+        self.hand_over_if_unable(cx);
+        if !self.is_serving() {
+            return;
+        }
+        if self.seen_revision != cx.view.revision() {
+            self.seen_revision = cx.view.revision();
+            let (deed, myself) = (Deed::of(&cx.view, self.epoch()), cx.view.myself());
+            // A shard without slots has no claim that could be contested.
+            let is_rival = |node: &Node| node.is_primary() && node.shard == myself.shard && node.epoch > myself.epoch;
+            if !myself.is_voter() && cx.view.peers().any(|node| is_rival(node) && !node.is_voter()) {
+                self.see_challenge();
+            }
+            if deed != self.deed {
+                self.deed = deed;
+                self.write(cx);
+            }
+        }
+        match self.challenge {
+            Some(Challenge::Heard) if cx.is_due(self.defends_at) => {
+                self.challenge = Some(Challenge::Proving(self.write(cx)));
+            }
+            Some(Challenge::Proving(number)) if self.has_committed(number) => {
+                let epoch = cx.view.next_epoch();
+                cx.view.raise_epoch(cx.view.me(), epoch);
+                cx.warn(format!(
+                    "Another node claims what this shard's commit quorum owns: configEpoch set to {epoch}. If this repeats, two \
+                     shards have one slot: run CLUSTER DELSLOTS on the primary that is to lose it."
+                ));
+                (self.challenge, self.defends_at) = (None, cx.now() + DEFENCE_MS);
+            }
+            Some(Challenge::Heard | Challenge::Proving(_)) | None => {}
+        }
+    }
+
+    /// A winner that can show no claim leaves the shard to another voter.
+    fn hand_over_if_unable(&mut self, cx: &mut Context) {
+        let why = match self.stage {
+            Stage::Elected if self.has_committed(self.number) => {
+                "this node knows no other on the bus: it needs CLUSTER MEET"
+            }
+            Stage::Serving if cx.my_saved_epoch() >= cx.view.myself().epoch => return,
+            Stage::Saving { .. } | Stage::Serving if cx.saving.is_failing() => {
+                "the cluster configuration cannot be saved"
+            }
+            Stage::Elected | Stage::Saving { .. } | Stage::Serving => return,
+        };
+        if cx.is_due(self.hands_over_at) {
+            cx.warn(format!("Handing the shard over, because {why}."));
+            let timeout_ms = cx.manual_failover_timeout();
+            cx.actions.push_back(Action::Group(GroupOrder::HandOver { to: None, timeout_ms }));
+            self.hands_over_at = cx.now() + timeout_ms + cx.node_timeout();
+            cx.is_due(self.hands_over_at);
+        }
+    }
+}
+
+/// A server that has lost its folder rejoins the group at its old address, but is a new node to the bus.
+fn is_alone(cx: &Context) -> bool {
+    cx.view.peers().next().is_none()
+}

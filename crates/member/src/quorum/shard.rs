@@ -1,0 +1,123 @@
+//! What the cluster asks of a group that is one of its shards. The rules of the group stay as they are.
+
+use super::election::Order;
+use super::own::fresh_ms;
+use super::record::Record;
+use super::seat::{Intent, Part, Seat};
+use crate::api::Now;
+use crate::context::Context;
+use repl::{ClusterOrder, FailoverRequest};
+
+/// A server's place in the group of its shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ShardSeat {
+    /// It does not lead.
+    Follows,
+    /// It has won or founded this epoch.
+    Leads {
+        /// The group's epoch.
+        epoch: u64,
+        /// The number of its last deed that is committed, or 0.
+        committed: u64,
+    },
+}
+
+/// What the cluster asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ShardOrder {
+    /// Append a record with this deed, if the server still leads that epoch.
+    Record {
+        /// The group's epoch.
+        epoch: u64,
+        /// The deed's number within the epoch.
+        number: u64,
+        /// One word, which the group keeps unread.
+        deed: String,
+    },
+    /// Stand for election. With an epoch, the order holds only while that is the latest, and only for a voter with a priority.
+    Stand(Option<u64>),
+    /// Hand the role over, as `FAILOVER` does.
+    HandOver {
+        /// The names and the port of the successor; otherwise the priorities decide.
+        to: Option<(Vec<String>, u16)>,
+        /// How long writers may wait.
+        timeout_ms: u64,
+    },
+    /// Leave the group. If the server `founds_anew`, it serves again only in a group of the same size.
+    Leave {
+        /// It is a primary next.
+        founds_anew: bool,
+    },
+}
+
+pub(crate) fn seat_of(seat: &Seat) -> Option<ShardSeat> {
+    Some(match (&seat.part, seat.own.affiliation.record()) {
+        _ if !seat.is_bound() => return None,
+        (Part::Leader(leader), Some(record)) => {
+            ShardSeat::Leads { epoch: record.epoch, committed: leader.committed_deed() }
+        }
+        (Part::Leader(_) | Part::Replica(..), _) => ShardSeat::Follows,
+    })
+}
+
+/// Whether an order of the bus applies. A member finds its primary by the group's rules, unless it has none of the group's data.
+pub(crate) fn obeys(seat: &Seat, order: &ClusterOrder) -> bool {
+    match order {
+        ClusterOrder::Follow { .. } => seat.own.affiliation.record().is_none(),
+        ClusterOrder::Promote => !seat.is_bound(),
+        ClusterOrder::Enable | ClusterOrder::Pause(_) => true,
+    }
+}
+
+pub(crate) fn carry_out(seat: &mut Seat, now: Now, order: ShardOrder, cx: &mut Context) {
+    match order {
+        ShardOrder::Record { epoch, number, deed } => {
+            let record = seat.own.affiliation.record().filter(|record| record.epoch == epoch && !record.is_closing());
+            if let (Part::Leader(leader), Some(record)) = (&mut seat.part, record) {
+                leader.append(fresh_ms(now), Record { deed: Some(deed.into()), ..record.clone() }, &mut seat.own, cx);
+                leader.note_deed(number);
+            }
+        }
+        ShardOrder::Stand(None) => {
+            if let Err(error) = seat.stand(now, false, cx) {
+                cx.warn(format!("Commit quorum: no candidate, since {error}"));
+            }
+        }
+        ShardOrder::Stand(Some(epoch)) => {
+            let own = &seat.own;
+            let is_fit = own.is_listed() && own.has_data(cx) && cx.settings.quorum.priority > 0;
+            if let Part::Replica(_, election) = &mut seat.part
+                && is_fit
+                && own.identity.promised() == epoch
+            {
+                election.order(fresh_ms(now), now.ms, Order::Verdict, own, cx);
+            }
+        }
+        ShardOrder::HandOver { to, timeout_ms } => {
+            let target = to.map(|(hosts, port)| (host_of_replica(&hosts, port, cx), i64::from(port)));
+            let request = FailoverRequest { target, timeout_ms: Some(timeout_ms as i64), force: false };
+            if let Err(error) = cx.node.request_failover(now.ms, request) {
+                cx.warn(format!(
+                    "Commit quorum: the role is not handed over: {error}. CLUSTER FAILOVER FORCE is safe here"
+                ));
+            }
+        }
+        ShardOrder::Leave { founds_anew } => {
+            let size = seat.size;
+            seat.force_out(now, cx);
+            if founds_anew && size > 0 {
+                (seat.size, seat.intent) = (size, Intent::AwaitGroup);
+            }
+        }
+    }
+}
+
+/// A replica may announce another address to its primary than on the bus. Then its port identifies it, if no other has the same.
+fn host_of_replica(hosts: &[String], port: u16, cx: &Context) -> String {
+    let replicas = cx.node.replicas();
+    let contacts = replicas.iter().filter_map(|(id, _)| replicas.contact(id));
+    let at_port: Vec<_> = contacts.filter(|contact| contact.port == port).collect();
+    let named =
+        at_port.iter().find(|contact| hosts.iter().any(|host| [contact.ip(), &contact.seen_ip].contains(&&**host)));
+    named.or(at_port.first().filter(|_| at_port.len() == 1)).map_or_else(String::new, |contact| contact.ip().into())
+}

@@ -1,0 +1,192 @@
+//! Shards that are commit quorums, with real processes. `tests/faults/quorum/` has the partitions.
+
+use super::nodes::{KEYS, Nodes, ok, run, view, wait_for};
+use super::tools::{check, cli};
+use super::traffic::{Load, Writer};
+use crate::support::{PATIENCE, Product, have, holds_within, wait_until};
+
+const OPTIONS: [&str; 6] = ["--quorum-voters", "3", "--repl-diskless-sync-delay", "0", "--quorum-timeout", "60000"];
+
+/// The primary and the replicas of a shard of [`shards`] at its start.
+fn members(shard: usize) -> [usize; 3] {
+    [shard, 3 + shard, 6 + shard]
+}
+
+#[track_caller]
+fn wait_for_voters(nodes: &Nodes, primary: usize) {
+    wait_for(&nodes[primary], "INFO replication", "quorum_state:leading");
+    wait_for(&nodes[primary], "INFO replication", "quorum_voters_up:3");
+}
+
+/// Three shards of three voters.
+fn shards(more: &[&str]) -> Nodes {
+    let nodes = Nodes::form(Product::Ours, &[0, 1, 2, 0, 1, 2], &[&OPTIONS, more].concat());
+    (0..3).for_each(|primary| wait_for_voters(&nodes, primary));
+    nodes.set("cluster-manual-failover-timeout", "60000");
+    nodes
+}
+
+/// A cluster that is one shard: node 0 has all slots.
+fn one_shard(more: &[&str]) -> Nodes {
+    let nodes = Nodes::apart(3, Product::Ours, &[&OPTIONS, more].concat());
+    ok(&nodes[0], "CLUSTER ADDSLOTSRANGE 0 16383");
+    for replica in [1, 2] {
+        ok(&nodes[replica], &format!("CLUSTER MEET 127.0.0.1 {}", nodes[0].port));
+        wait_for(&nodes[replica], &format!("CLUSTER REPLICATE {}", nodes.ids[0]), "OK");
+    }
+    wait_for_voters(&nodes, 0);
+    nodes.set("cluster-manual-failover-timeout", "60000");
+    nodes.settle();
+    nodes
+}
+
+#[track_caller]
+fn fail_over(nodes: &Nodes, shard: [usize; 3], successor: usize, mode: &str) {
+    ok(&nodes[successor], &format!("CLUSTER FAILOVER{mode}"));
+    nodes.wait_for_primary(successor);
+    let is_other = |at: &usize| *at != successor && nodes[*at].launched();
+    shard.into_iter().filter(is_other).for_each(|replica| nodes.wait_for_replica(replica, successor));
+}
+
+#[test]
+fn each_kind_of_manual_failover_is_an_election_of_the_voters() {
+    let nodes = one_shard(&[]);
+    let writer = Writer::start(&nodes);
+    for (successor, mode) in [(1, ""), (2, " FORCE"), (0, " TAKEOVER")] {
+        let epoch = nodes[successor].number("quorum_epoch");
+        fail_over(&nodes, [0, 1, 2], successor, mode);
+        wait_for_voters(&nodes, successor);
+        assert!(nodes[successor].number("quorum_epoch") > epoch);
+        writer.wait_for_more();
+    }
+    writer.finish(&nodes);
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_lone_voter_takes_nothing_over_until_it_is_forced_and_has_replicas() {
+    let mut nodes = one_shard(&[]);
+    wait_for(&nodes[0], "SET k v", "OK");
+    nodes[2].wait_for_offset_of(&nodes[0]);
+    [0, 1].into_iter().for_each(|at| nodes.all[at].kill());
+    ok(&nodes[2], "CLUSTER FAILOVER TAKEOVER");
+    wait_until(PATIENCE, || nodes[2].log().contains("no majority of the voters answers"));
+    assert!(run(&nodes[2], "SET k other").starts_with("MOVED"));
+    assert!(run(&nodes[2], "REPLICAOF NO ONE").contains("not allowed in cluster mode"));
+    ok(&nodes[2], "REPLICAOF NO ONE FORCE");
+    [0, 1].into_iter().for_each(|at| nodes.all[at].restart());
+    nodes.wait_for_primary(2);
+    wait_for(&nodes[2], "GET k", "v");
+    nodes.settle();
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_winner_takes_its_slots_from_the_data_and_not_from_an_old_file() {
+    let mut nodes = shards(&["--appendonly", "yes", "--cluster-require-full-coverage", "no"]);
+    // Every second slot of a range makes the deed longer than any record of a group outside a cluster.
+    let slots: Vec<String> = (0..3000).step_by(2).map(|slot| slot.to_string()).collect();
+    let file = nodes[3].folder.file("nodes.conf");
+    let old = std::fs::read(&file).unwrap();
+    ok(&nodes[0], &format!("CLUSTER DELSLOTS {}", slots.join(" ")));
+    ok(&nodes[0], &format!("CLUSTER SETSLOT 3300 MIGRATING {}", nodes.ids[1]));
+    nodes[3].wait_for_offset_of(&nodes[0]);
+    nodes[3].call(&["BGREWRITEAOF"]);
+    wait_for(&nodes[3], "INFO persistence", "aof_rewrites:1");
+    wait_for(&nodes[3], "INFO persistence", "aof_rewrite_in_progress:0");
+    let owned = view(&nodes[0], &nodes.ids[0]).split_off(8);
+    [0, 3].into_iter().for_each(|at| nodes.all[at].kill());
+    std::fs::write(&file, old).unwrap();
+    nodes.all[3].restart();
+    wait_for(&nodes[3], "CLUSTER FAILOVER FORCE", "OK");
+    nodes.wait_for_primary(3);
+    assert_eq!(view(&nodes[3], &nodes.ids[3]).split_off(8), owned);
+    wait_for(&nodes[3], &format!("GET {}", KEYS[0]), &format!("ASK 3300 {}", nodes.address(1)));
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_claim_of_another_shard_deletes_no_key() {
+    let nodes = shards(&[]);
+    wait_for(&nodes[0], &format!("SET {} kept", KEYS[0]), "OK");
+    ok(&nodes[1], &format!("CLUSTER SETSLOT 3300 IMPORTING {}", nodes.ids[0]));
+    ok(&nodes[1], &format!("CLUSTER SETSLOT 3300 NODE {}", nodes.ids[1]));
+    wait_until(PATIENCE, || nodes[0].log().contains("Another node claims what this shard's commit quorum owns"));
+    ok(&nodes[1], "CLUSTER DELSLOTS 3300");
+    nodes.settle();
+    assert_eq!(run(&nodes[0], &format!("GET {}", KEYS[0])), "kept");
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_winner_that_the_bus_does_not_know_hands_the_shard_back() {
+    let mut nodes = one_shard(&["--quorum-failover-after", "1000"]);
+    wait_for(&nodes[0], "SET k v", "OK");
+    nodes.all[2].kill();
+    std::fs::remove_file(nodes[2].folder.file("nodes.conf")).unwrap();
+    nodes.all[2].restart();
+    wait_for(&nodes[2], "INFO replication", "quorum_is_voter:1");
+    ok(&nodes[2], "CONFIG SET replica-priority 1");
+    wait_for_voters(&nodes, 0);
+    nodes[0].signal("STOP");
+    let has_won = holds_within(PATIENCE, || nodes[1].info("role") == "master" && run(&nodes[1], "GET k") == "v");
+    nodes[0].signal("CONT");
+    assert!(has_won);
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn the_stock_tool_creates_grows_and_shrinks_a_cluster_of_quorums_under_load() {
+    if !have("redis-cli") {
+        return;
+    }
+    let mut nodes = Nodes::apart(9, Product::Ours, &OPTIONS);
+    let addresses: Vec<String> = (0..9).map(|at| nodes.address(at)).collect();
+    cli(Product::Ours, &format!("--cluster create {} --cluster-replicas 2 --cluster-yes", addresses.join(" ")));
+    (0..3).for_each(|primary| wait_for_voters(&nodes, primary));
+    let load = Load::start(&nodes);
+    let new = [(); 3].map(|()| nodes.add(&[]));
+    for at in new {
+        let role = if at == new[0] {
+            String::new()
+        } else {
+            format!(" --cluster-slave --cluster-master-id {}", nodes.ids[new[0]])
+        };
+        cli(Product::Ours, &format!("--cluster add-node {} {}{role}", nodes.address(at), nodes.address(0)));
+        wait_for(&nodes[at], "CLUSTER INFO", "cluster_state:ok");
+        (0..at).for_each(|old| wait_for(&nodes[old], "CLUSTER NODES", &nodes.ids[at]));
+        (0..at).for_each(|old| wait_for(&nodes[at], "CLUSTER NODES", &nodes.ids[old]));
+    }
+    wait_for_voters(&nodes, new[0]);
+    for (from, to) in [(0, new[0]), (new[0], 0)] {
+        let route = format!("--cluster-from {} --cluster-to {}", nodes.ids[from], nodes.ids[to]);
+        nodes.settle();
+        cli(Product::Ours, &format!("--cluster reshard {} {route} --cluster-slots 10 --cluster-yes", nodes.address(2)));
+        load.wait_for_more();
+    }
+    for at in new.into_iter().rev() {
+        nodes.settle();
+        cli(Product::Ours, &format!("--cluster del-node {} {}", nodes.address(0), nodes.ids[at]));
+        assert_eq!(nodes[at].info("quorum_state"), "founding");
+        nodes.all[at].kill();
+    }
+    check(Product::Ours, &nodes);
+    load.finish(&nodes);
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_rolling_restart_of_quorums_under_load_loses_no_write() {
+    let mut nodes = shards(&["--shutdown-on-sigterm", "failover", "--shutdown-timeout", "60", "--appendonly", "yes"]);
+    let load = Load::start(&nodes);
+    for at in members(0).into_iter().chain([1]) {
+        nodes[at].signal("TERM");
+        assert!(nodes.all[at].wait_for_end().success());
+        load.wait_for_more();
+        nodes.all[at].restart();
+        wait_for(&nodes[at], "INFO replication", "quorum_state:following");
+        wait_for(&nodes[at], "INFO replication", "master_link_status:up");
+        nodes.settle();
+    }
+    load.finish(&nodes);
+}
