@@ -92,7 +92,7 @@ fn a_winner_takes_its_slots_from_the_data_and_not_from_an_old_file() {
     ok(&nodes[0], &format!("CLUSTER SETSLOT 3300 MIGRATING {}", nodes.ids[1]));
     nodes[3].wait_for_offset_of(&nodes[0]);
     nodes[3].call(&["BGREWRITEAOF"]);
-    wait_for(&nodes[3], "INFO persistence", "aof_rewrites:1");
+    wait_for(&nodes[3], "INFO persistence", "aof_rewrite_scheduled:0");
     wait_for(&nodes[3], "INFO persistence", "aof_rewrite_in_progress:0");
     let owned = view(&nodes[0], &nodes.ids[0]).split_off(8);
     [0, 3].into_iter().for_each(|at| nodes.all[at].kill());

@@ -395,7 +395,7 @@ impl Quorum {
             self.voters.forget(client);
             return Ok(self.seat.state(fresh_ms(now), cx).to_string());
         } else if let Some(group) = theirs.filter(|_| {
-            self.seat.intent == Intent::AwaitGroup
+            self.seat.may_be_claimed(cx)
                 && ours.is_none()
                 && !cx.node.is_replica()
                 && !breaks(Mutant::QuorumFoundsBesideGroup)
@@ -479,7 +479,7 @@ impl Quorum {
             let was_reopened =
                 self.seat.own.affiliation.last_record().is_some_and(|last| last.group == group && last.epoch < epoch);
             if was_reopened && cx.node.is_replica()
-                || self.seat.intent == Intent::AwaitGroup && cx.node.link().and_then(repl::Link::receiving).is_none()
+                || self.seat.may_be_claimed(cx) && cx.node.link().and_then(repl::Link::receiving).is_none()
             {
                 self.seat.leave("", cx);
                 self.seat.meet_group(now, group, cx);

@@ -209,6 +209,12 @@ impl Seat {
         }
     }
 
+    /// Whether a server outside any group joins one that has its address. A node of a cluster joins only that of the primary which the bus
+    /// names, since the address may have been that of another cluster.
+    pub fn may_be_claimed(&self, cx: &Context) -> bool {
+        self.intent == Intent::AwaitGroup && !cx.node.is_clustered()
+    }
+
     /// A server outside any group has met one.
     pub fn meet_group(&mut self, now: Now, group: Id, cx: &mut Context) {
         cx.notice(format!(
