@@ -75,7 +75,8 @@ fn whatever_a_client_piles_up_counts() {
         }
         let before = server.number("evicted_clients");
         let mut rounds = 0;
-        while pile(&mut client) && server.number("evicted_clients") == before {
+        // INFO costs far more than a round.
+        while pile(&mut client) && (rounds % 100 != 0 || server.number("evicted_clients") == before) {
             rounds += 1;
             assert!(rounds < 20_000, "{name}: {:?}", field(&server, name, "tot-mem"));
         }
