@@ -53,6 +53,7 @@ mod open_slots;
 mod pause;
 mod relay;
 mod restart;
+mod round;
 mod saving;
 mod sets;
 mod state;
