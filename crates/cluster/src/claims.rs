@@ -27,7 +27,7 @@ fn read_primary(cx: &mut Context, link: LinkId, header: &Header, shard: NodeId) 
     let is_successor =
         cx.view.node(sender).primary() == Some(myself.id) && epoch == myself.epoch && cx.elected_epoch != Some(epoch);
     cx.view.make_primary(sender);
-    raise_epoch(cx, sender, epoch);
+    let has_grown = raise_epoch(cx, sender, epoch);
     let node = cx.view.node(sender);
     let is_my_shard = [shard, node.shard].contains(&cx.view.myself().shard);
     // A packet can be overtaken on the sender's other link. An older claim says nothing about the slots that it lacks.
@@ -38,6 +38,9 @@ fn read_primary(cx: &mut Context, link: LinkId, header: &Header, shard: NodeId) 
         correct(cx, link, header);
         if is_latest {
             finish_imports(cx, sender, &header.slots);
+        }
+        if has_grown {
+            unbind_disowned(cx, sender);
         }
     }
     if was_replica {
@@ -100,8 +103,28 @@ pub fn read_update(cx: &mut Context, id: NodeId, epoch: u64, slots: &SlotSet) {
     if raise_epoch(cx, id, epoch) {
         cx.view.confirm(id, slots, true);
         redirect_migrations(cx, id);
+        claim(cx, id, epoch, slots, is_my_shard);
+        unbind_disowned(cx, id);
+    } else {
+        // Redis and Valkey may name slots that the node gave up before it took this epoch. Only a handover needs their word at once.
+        let settled = difference(cx.view.myself().slots(), cx.view.moving());
+        claim(cx, id, epoch, &difference(slots, &settled), is_my_shard);
     }
-    claim(cx, id, epoch, slots, is_my_shard);
+}
+
+/// A node has taken a new epoch, which must not count for the slots that it has given up. Neither `nodes.conf` nor a replica's header can
+/// say that it does not, so a restart or an election would make the new owner delete their keys.
+fn unbind_disowned(cx: &mut Context, id: NodeId) {
+    let node = cx.view.node(id);
+    let awaited = cx.view.importing().map(|(slot, _)| slot).collect();
+    let disowned = difference(node.slots(), &union(&node.owned.claimed(), &awaited));
+    if disowned.is_empty() || breaks(Mutant::KeepsDisownedSlots) {
+        return;
+    }
+    if cx.view.myself().primary() == Some(id) {
+        cx.departed = Some(union(&cx.departed.take().unwrap_or_default(), &disowned));
+    }
+    cx.view.assign(&disowned, None);
 }
 
 fn raise_epoch(cx: &mut Context, id: NodeId, epoch: u64) -> bool {
@@ -212,7 +235,11 @@ pub fn newer_owner(cx: &Context, slots: &SlotSet, epoch: u64, except: NodeId) ->
 
 /// Tells a primary with an old claim who has its slots now.
 fn correct(cx: &mut Context, link: LinkId, header: &Header) {
-    if let Some(owner) = newer_owner(cx, &header.slots, header.config_epoch, header.sender) {
+    // The source of an import deletes the keys when it hears the claim, so the target decides when that is.
+    let is_discreet =
+        cx.view.myself().is_replica() && !cx.view.moving().is_empty() && !breaks(Mutant::PassesOnWithheldClaim);
+    let slots = if is_discreet { &difference(&header.slots, cx.view.moving()) } else { &header.slots };
+    if let Some(owner) = newer_owner(cx, slots, header.config_epoch, header.sender) {
         send_update(cx, link, owner);
     }
 }

@@ -24,7 +24,7 @@ use crate::state::State;
 use crate::view::View;
 use crate::vote::Voter;
 use crate::wire::{self, Body, Flags, Header, NodeId, Packet, Rumors};
-use crate::{claims, describe, gossip, joining, lookup};
+use crate::{claims, describe, epoch, gossip, joining, lookup};
 use alloc::borrow::Cow;
 use alloc::format;
 use alloc::string::String;
@@ -104,6 +104,7 @@ impl Cluster {
             has_left_group: false,
             slots_to_drop: None,
             elected_epoch: None,
+            epochs: Default::default(),
             departed: None,
             move_actions: Vec::new(),
             held: SlotSet::default(),
@@ -350,6 +351,7 @@ impl Cluster {
             let stands_back =
                 self.restart != Restart::Done || (cx.group.stands_back() && cx.view.myself().is_primary());
             claims::drop_departed(cx);
+            epoch::settle(cx);
             self.moves.settle(cx, stands_back || self.pause.is_on());
             self.collision.settle(cx, stands_back || self.pause.is_on() || self.moves.fixes_epoch());
             self.state.settle(cx, stands_back);
@@ -612,6 +614,7 @@ impl Cluster {
         match body {
             Body::Ping(rumors) | Body::Meet(rumors) => {
                 self.read_rumors(id, header, rumors);
+                self.election.tell_primary(&mut self.cx, id, header);
                 gossip::pong(&mut self.cx, id);
             }
             Body::Pong(rumors) => {
@@ -624,10 +627,13 @@ impl Cluster {
             Body::VoteRequest => {
                 if is_my_replica {
                     self.pause.see_election();
-                    self.moves.see_election(cx);
+                    epoch::see_election(cx);
                 }
                 self.election.read_request(cx.now(), header);
-                self.voter.read_request(cx, id, header, self.restart.has_resigned());
+                // On the other link it is a repetition that goes with the answer to a PING.
+                if link.is_inbound() || !is_my_replica {
+                    self.voter.read_request(cx, id, header, self.restart.has_resigned());
+                }
             }
             Body::Vote => self.election.read_vote(header),
             Body::Update { epoch, id, slots } => claims::read_update(cx, *id, *epoch, slots),

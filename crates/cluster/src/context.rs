@@ -2,6 +2,7 @@
 
 use crate::api::{Action, Class, Counters, LinkId, LogLevel, Millis, PrimaryLink, Settings};
 use crate::blacklist::Blacklist;
+use crate::epoch::Epochs;
 use crate::group::Group;
 use crate::links::{Direction, Link, Links};
 use crate::moves::MoveAction;
@@ -73,6 +74,7 @@ pub struct Context {
     pub slots_to_drop: Option<SlotSet>,
     /// The epoch of the last election that this node has won since its start.
     pub elected_epoch: Option<u64>,
+    pub epochs: Epochs,
     /// Slots that this replica has seen its shard lose. The primary may have stopped before it had deleted their keys.
     pub departed: Option<SlotSet>,
     /// What the jobs of atomic slot migration have yet to tell the driver.

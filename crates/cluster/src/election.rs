@@ -122,6 +122,10 @@ impl Election {
         if let Some(manual) = self.manual.as_mut().filter(|_| header.is_paused && Some(header.sender) == self.primary) {
             manual.final_offset = Some(header.offset);
         }
+        // The primary may have reserved the epoch for itself.
+        if matches!(self.phase, Phase::Saving { .. }) && Some(header.sender) == self.primary {
+            self.contested_epoch = self.contested_epoch.max(header.current_epoch);
+        }
     }
 
     pub fn read_vote(&mut self, header: &Header) {
@@ -147,6 +151,17 @@ impl Election {
             && !ballot.votes.contains(&id)
         {
             self.ask(cx, &[link], ballot.epoch);
+        }
+    }
+
+    /// Repeats the request ahead of the answer to the primary's PING, so that the primary takes no epoch that would undo the election.
+    pub fn tell_primary(&self, cx: &mut Context, link: LinkId, ping: &Header) {
+        let asked_in = if let Phase::Asking(ballot) = &self.phase { Some(ballot.epoch) } else { None };
+        // `TAKEOVER` wins without an attempt.
+        let epoch = asked_in.or(self.won_epoch().filter(|_| self.attempts > 0));
+        let is_primary = Some(ping.sender) == self.primary && self.primary == cx.view.myself().primary();
+        if let Some(epoch) = epoch.filter(|_| is_primary && !breaks(Mutant::HidesCandidacy)) {
+            self.ask(cx, &[link], epoch);
         }
     }
 

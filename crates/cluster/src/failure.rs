@@ -168,7 +168,7 @@ fn choose_for_random_ping(cx: &mut Context) -> Option<NodeId> {
 pub fn take_pong(cx: &mut Context, id: NodeId) {
     let now = cx.now();
     let contact = cx.view.contact(id);
-    contact.answered_ping = contact.ping_sent.take().or(contact.answered_ping);
+    contact.ping_sent = None;
     (contact.pong_received, contact.failed_connects) = (Some(now), 0);
     contact.lookup.end();
     let node = cx.view.node(id);

@@ -11,7 +11,7 @@
 //!
 //! - Packets show only the votes, epochs and claims that are saved, and a failing save does not stop the node (`saving.rs`).
 //! - No timer ticks: each duty has a deadline, and suspicions and changes are announced at once (`failure.rs`, `election.rs`).
-//! - A primary confirms that it still is one before it resolves an epoch collision (`collision.rs`).
+//! - A primary confirms that it still is one before it takes an epoch for a collision or a move (`epoch.rs`).
 //! - A primary that restarts empty stands back for a replica that has data (`restart.rs`).
 //! - A move of slots ends with a fence where Valkey's ends with a timeout, so that no write is lost in it (`moves/`).
 //! - A shard can be a commit quorum, which then decides its primary and its slots (`group/`).
@@ -38,6 +38,7 @@ mod commands;
 mod context;
 mod describe;
 mod election;
+mod epoch;
 mod failure;
 pub mod file;
 mod gossip;

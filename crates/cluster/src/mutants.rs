@@ -21,8 +21,12 @@ pub enum Mutant {
     IgnoresEpochOfOwner,
     /// Equal epochs stay equal.
     IgnoresCollision,
-    /// A primary resolves a collision without confirming that it still is one.
-    ResolvesCollisionAtOnce,
+    /// A primary takes an epoch without confirming that it still is one.
+    TakesEpochAtOnce,
+    /// A candidate answers its primary's PING as any replica does.
+    HidesCandidacy,
+    /// A slot stays bound to a node that has given it up and taken a new epoch.
+    KeepsDisownedSlots,
     /// A manual failover does not wait for the primary's offset.
     FailsOverBehind,
     /// The pause of a failed manual failover does not end.
@@ -39,6 +43,10 @@ pub enum Mutant {
     IgnoresBlacklist,
     /// A source that has granted its slots resumes its writers when the stream breaks.
     ResumesWithoutFence,
+    /// A source grants its slots without asking whether a replica is being elected.
+    GrantsDuringElection,
+    /// A replica of the target passes on a claim that the other replicas may not know.
+    PassesOnWithheldClaim,
     /// A source that restarts in a move takes writes at once.
     ForgetsMoveAtRestart,
     /// A target asks for the slots before its replicas have the keys.

@@ -100,8 +100,6 @@ pub(crate) struct Contact {
     pub ping_sent: Option<u64>,
     /// The last PONG, of which gossip may have told.
     pub pong_received: Option<u64>,
-    /// When the last PING that the node has answered was sent.
-    pub answered_ping: Option<u64>,
     /// The last packet of any type.
     pub heard_at: Option<u64>,
     /// When the node's config epoch last grew.

@@ -13,6 +13,7 @@ use super::message::Message;
 use super::record::Outcome;
 use super::rounds::{Fence, Release};
 use crate::context::Context;
+use crate::epoch::Canvass;
 use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
 use crate::wire::NodeId;
@@ -30,6 +31,8 @@ enum Stage {
     WaitingToPause,
     Paused {
         until: u64,
+        /// Whether the target has asked for the slots.
+        is_asked: bool,
     },
     Granted {
         until: u64,
@@ -48,13 +51,14 @@ enum Stage {
 pub struct Export {
     target: NodeId,
     stage: Stage,
+    canvass: Option<Canvass>,
 }
 
 impl Export {
     pub fn start(cx: &mut Context, job: &mut Job, target: NodeId) -> Self {
         let endpoint = &cx.view.node(target).endpoint;
         let port = if cx.settings.tls_replication { endpoint.tls_port } else { endpoint.tcp_port };
-        let mut export = Self { target, stage: Stage::Connecting };
+        let mut export = Self { target, stage: Stage::Connecting, canvass: None };
         match endpoint.ip {
             Some(ip) => cx.move_actions.push(MoveAction::Connect { job: job.id, ip, port }),
             None => export.abort(cx, job, Outcome::failed("Unable to connect to target node: it has no address")),
@@ -131,12 +135,10 @@ impl Export {
                 Stage::Streaming { is_snapshot_sent: true }
             }
             (Stage::Streaming { .. }, JobEvent::Message(Message::RequestPause)) => Stage::WaitingToPause,
-            (&Stage::Paused { until }, JobEvent::Message(Message::RequestFailover)) if cx.now() < until => {
-                job.send(cx, Message::FailoverGranted);
-                Stage::Granted { until: cx.now().saturating_add(cx.settings.moves.pause_timeout_ms) }
+            (&Stage::Paused { until, .. }, JobEvent::Message(Message::RequestFailover)) => {
+                Stage::Paused { until, is_asked: true }
             }
-            (Stage::Paused { .. }, JobEvent::Message(Message::RequestFailover))
-            | (_, JobEvent::Message(Message::Ack | Message::Capa) | JobEvent::Heard | JobEvent::Emptied) => return,
+            (_, JobEvent::Message(Message::Ack | Message::Capa) | JobEvent::Heard | JobEvent::Emptied) => return,
             (_, JobEvent::Message(_) | JobEvent::Opened | JobEvent::Accepted) => {
                 return self.abort(cx, job, Outcome::failed(OUT_OF_ORDER));
             }
@@ -146,11 +148,12 @@ impl Export {
     /// Returns the outcome once the job has ended.
     pub fn settle(&mut self, cx: &mut Context, job: &mut Job, leave: Leave) -> Option<Outcome> {
         self.follow_owner(cx, job);
+        let is_unopposed = matches!(self.stage, Stage::WaitingToPause | Stage::Paused { .. }) && self.canvass(cx);
         match &self.stage {
-            Stage::WaitingToPause if may_pause(cx, job, leave) => {
+            Stage::WaitingToPause if is_unopposed && may_pause(cx, job, leave) => {
                 job.send(cx, Message::Paused);
                 let until = cx.now().saturating_add(cx.settings.moves.pause_timeout_ms);
-                self.stage = Stage::Paused { until };
+                self.stage = Stage::Paused { until, is_asked: false };
                 cx.is_due(until);
             }
             Stage::Connecting | Stage::Establishing | Stage::Streaming { .. } | Stage::WaitingToPause => {
@@ -158,8 +161,14 @@ impl Export {
                     self.abort(cx, job, Outcome::failed(TIMED_OUT));
                 }
             }
-            &Stage::Paused { until } if cx.is_due(until) => {
+            &Stage::Paused { until, .. } if cx.is_due(until) => {
                 self.abort(cx, job, Outcome::failed("Timed out before streaming completed"));
+            }
+            Stage::Paused { is_asked: true, .. } if is_unopposed => {
+                job.send(cx, Message::FailoverGranted);
+                let until = cx.now().saturating_add(cx.settings.moves.pause_timeout_ms);
+                self.stage = Stage::Granted { until };
+                cx.is_due(until);
             }
             &Stage::Granted { until } if cx.is_due(until) => {
                 self.abort(cx, job, Outcome::failed("Unpaused before migration completed: the target made no claim"));
@@ -183,6 +192,16 @@ impl Export {
             }
             Stage::Ended(outcome) => Some(outcome.clone()),
         }
+    }
+
+    /// Whether any replica that replaces this node will beat the target's claim. One with a lower epoch would take writes and lose them.
+    fn canvass(&mut self, cx: &mut Context) -> bool {
+        if cx.view.replicas_of(cx.view.me()).next().is_none() || breaks(Mutant::GrantsDuringElection) {
+            return true;
+        }
+        let claimed_in = cx.view.get(self.target).map_or(0, |target| target.epoch);
+        self.canvass.take_if(|canvass| canvass.epoch() < claimed_in);
+        self.canvass.get_or_insert_with(|| Canvass::new(cx)).settle(cx, false)
     }
 
     fn follow_owner(&mut self, cx: &mut Context, job: &mut Job) {

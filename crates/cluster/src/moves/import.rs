@@ -16,6 +16,7 @@ use super::message::Message;
 use super::record::Outcome;
 use super::rounds::{Fence, Release};
 use crate::context::Context;
+use crate::epoch::{self, Canvass};
 use crate::gossip;
 use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
@@ -45,6 +46,8 @@ struct Preparation {
     round: Round,
     /// The epoch that `round` spreads. Without one it only makes sure that this node is still a primary.
     epoch: Option<u64>,
+    /// The epoch above which this node is taking a new one.
+    floor: Option<u64>,
     poll_at: u64,
     breaks_tie_at: u64,
     ends_at: u64,
@@ -55,7 +58,8 @@ impl Preparation {
         let (myself, ends_at) = (cx.view.myself(), cx.now().saturating_add(cx.settings.moves.silence_timeout_ms));
         // A replica reports 0 until its full sync is done.
         let (offset, epoch) = (myself.offset.max(1), is_last.then_some(myself.epoch));
-        Self { is_last, offset, round: Round::default(), epoch, poll_at: 0, breaks_tie_at: cx.now() + TIE_MS, ends_at }
+        let (round, breaks_tie_at) = (Round::default(), cx.now() + TIE_MS);
+        Self { is_last, offset, round, epoch, floor: None, poll_at: 0, breaks_tie_at, ends_at }
     }
 
     fn lags(&self, me: NodeId, node: &Node) -> bool {
@@ -76,9 +80,18 @@ impl Preparation {
         let beats_source = epoch > cx.view.node(source).epoch;
         let goes_first = leave.may_break_tie && me < source && epoch == cx.view.node(source).epoch;
         let may_bump = leave.may_bump || (goes_first && cx.is_due(self.breaks_tie_at));
-        if is_spread && may_bump && (self.epoch.is_none() || !beats_source) && cx.view.bump_epoch() {
-            cx.notice(format!("configEpoch set to {} for an import of slots", cx.view.myself().epoch));
-            self.epoch = Some(epoch);
+        let wants_epoch = may_bump && (self.epoch.is_none() || !beats_source);
+        self.floor.take_if(|_| !wants_epoch);
+        if is_spread && wants_epoch && !epoch::is_greatest(cx) {
+            self.floor.get_or_insert(cx.view.current_epoch());
+        }
+        if let Some(floor) = self.floor {
+            if epoch::rise_above(cx, floor, false) {
+                let taken = cx.view.myself().epoch;
+                cx.notice(format!("configEpoch set to {taken} for an import of slots"));
+                (self.round, self.epoch, self.floor) = (Round::default(), Some(taken), None);
+                return self.settle(cx, source, leave);
+            }
             return false;
         }
         if cx.view.peers().any(|node| self.lags(me, node)) {
@@ -109,11 +122,8 @@ enum Stage {
     Granted {
         epoch: u64,
     },
-    /// Only this node's replicas are shown the claim, once the revision is saved.
-    Claiming {
-        revision: u64,
-        round: Round,
-    },
+    /// Only this node's replicas are shown the claim, once it is saved. One that stands for election may have saved its slots already.
+    Claiming(Canvass),
     Confirming {
         round: Round,
         /// The nodes that have shown a header in which only this node has the slots.
@@ -143,7 +153,7 @@ impl Import {
             Stage::Receiving => "receiving-snapshot",
             Stage::Preparing(_) | Stage::AwaitingPause => "waiting-for-paused",
             Stage::Requested { .. } => "failover-requested",
-            Stage::Granted { .. } | Stage::Claiming { .. } | Stage::Confirming { .. } | Stage::Fencing(_) => {
+            Stage::Granted { .. } | Stage::Claiming(_) | Stage::Confirming { .. } | Stage::Fencing(_) => {
                 "failover-granted"
             }
             Stage::Releasing(..) | Stage::Emptying(_) | Stage::Ended(_) => "cleaning-up",
@@ -152,11 +162,11 @@ impl Import {
 
     /// Whether this node has claimed the slots and may still lose them, so that writers wait.
     pub fn has_claimed(&self) -> bool {
-        matches!(self.stage, Stage::Claiming { .. } | Stage::Confirming { .. } | Stage::Fencing(_))
+        matches!(self.stage, Stage::Claiming(_) | Stage::Confirming { .. } | Stage::Fencing(_))
     }
 
     pub fn withholds_claim(&self) -> bool {
-        matches!(self.stage, Stage::Claiming { .. }) && !breaks(Mutant::ShowsClaimBeforeReplicasKnow)
+        matches!(self.stage, Stage::Claiming(_)) && !breaks(Mutant::ShowsClaimBeforeReplicasKnow)
     }
 
     /// Whether the source counts on this node's present epoch. A greater one could beat the source's fence.
@@ -166,7 +176,7 @@ impl Import {
 
     /// Whether a new epoch would strengthen a claim that may have lost.
     pub fn forbids_fence(&self) -> bool {
-        matches!(self.stage, Stage::Claiming { .. } | Stage::Confirming { .. })
+        matches!(self.stage, Stage::Claiming(_) | Stage::Confirming { .. })
     }
 
     pub fn source(&self) -> NodeId {
@@ -296,11 +306,10 @@ impl Import {
             Stage::Granted { .. } => leave.may_claim.then(|| {
                 cx.view.assign(job.slots(), Some(me));
                 cx.saving.hurry();
-                Stage::Claiming { revision: cx.view.revision(), round: Round::default() }
+                Stage::Claiming(Canvass::new(cx))
             }),
-            Stage::Claiming { revision, round } => {
-                let is_known = cx.saving.has(*revision) && round.has_reached(cx, |_| false);
-                is_known.then(|| {
+            Stage::Claiming(canvass) => {
+                canvass.settle(cx, false).then(|| {
                     cx.withheld = difference(&cx.withheld, job.slots());
                     // Valkey builds its answer to a PING before it reads the claim in it.
                     gossip::announce(cx, |_| true);

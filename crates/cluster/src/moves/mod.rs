@@ -30,6 +30,7 @@ pub use message::{Message, MessageError, Ranges};
 
 use crate::api::{Action, Reply};
 use crate::context::Context;
+use crate::epoch;
 use crate::mutants::{Mutant, breaks};
 use crate::sets::{difference, intersection, union};
 use crate::wire::{Header, NodeId};
@@ -45,9 +46,6 @@ use message::is;
 use record::{Outcome, Part, Record};
 use rounds::Fence;
 use tracking::Tracking;
-
-/// The longest that a winner is expected to take from its request for votes to its claim.
-const ELECTION_MS: u64 = 5000;
 
 #[derive(Debug)]
 enum Side {
@@ -117,8 +115,6 @@ pub(crate) struct Moves {
     owes_list: bool,
     /// Only Valkey 9 knows `SYNCSLOTS` in its replication stream. Redis logs an error for it, and earlier builds of Rekindle sync in full.
     has_valkey_replica: bool,
-    /// Until when a replica that has asked for votes may win. A new epoch of this node would undo that.
-    challenged_until: Option<u64>,
     prevents_pause: bool,
     prevents_failover: bool,
 }
@@ -134,7 +130,7 @@ impl Moves {
         (self.listed, self.owes_list) = (Some(String::new()), true);
         // A replica may have asked for votes just before the restart.
         if cx.view.replicas_of(cx.view.me()).next().is_some() {
-            self.see_election(cx);
+            epoch::see_election(cx);
         }
         if !breaks(Mutant::ForgetsMoveAtRestart) {
             self.doubt(ranges.slots());
@@ -305,11 +301,6 @@ impl Moves {
         }
     }
 
-    /// One of this node's replicas has asked for votes.
-    pub fn see_election(&mut self, cx: &Context) {
-        self.challenged_until = Some(cx.now() + cx.node_timeout().min(ELECTION_MS));
-    }
-
     pub fn read_header(&mut self, cx: &mut Context, header: &Header) {
         for Running { job, side, .. } in &mut self.running {
             if let Side::Import(import) = side {
@@ -352,9 +343,8 @@ impl Moves {
 
     /// `may_be_replaced` says that a replica is known to be taking over.
     pub fn settle(&mut self, cx: &mut Context, may_be_replaced: bool) {
-        self.challenged_until.take_if(|_| cx.view.myself().is_replica());
         if !self.running.is_empty() || self.doubted.is_some() || !cx.view.moving().is_empty() {
-            let may_be_replaced = may_be_replaced || self.challenged_until.is_some_and(|until| !cx.is_due(until));
+            let may_be_replaced = may_be_replaced || epoch::is_challenged(cx);
             if let Some(lost) = &mut cx.slots_to_drop {
                 for running in self.running.iter_mut().filter(|running| running.holds_writers()) {
                     *running.lost = union(&running.lost, &intersection(lost, running.job.slots()));

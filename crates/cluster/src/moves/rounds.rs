@@ -1,13 +1,16 @@
 //! The two ends of a handover that need answers on the bus: a claim that must win, and keys that must go.
 
-use crate::claims;
 use crate::context::Context;
 use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
 use crate::round::Round;
+use crate::{claims, epoch};
 use alloc::format;
 use alloc::vec::Vec;
 use base::slots::SlotSet;
+
+/// The longest first pause before a fence is repeated.
+const PAUSE_MS: u64 = 60;
 
 /// Takes a config epoch that beats every claim to this node's slots which is still on its way, or waits on some disk.
 ///
@@ -15,33 +18,61 @@ use base::slots::SlotSet;
 /// epoch, and so denies its vote to any replica that stands with the other claim.
 #[derive(Clone, Debug, Default)]
 pub struct Fence {
-    round: Round,
-    /// The revision with the new epoch, once that is taken.
-    revision: Option<u64>,
-    is_repeated: bool,
+    stage: Stage,
+    repetitions: u32,
+    not_before: u64,
+}
+
+#[derive(Clone, Debug)]
+enum Stage {
+    Asking(Round),
+    Rising { floor: u64 },
+    Spreading { revision: u64, round: Round },
+}
+
+impl Default for Stage {
+    fn default() -> Self {
+        Self::Asking(Round::default())
+    }
 }
 
 impl Fence {
     /// Returns whether the fence stands. The first round also waits for the nodes that `is_needed` chooses.
     pub fn settle(&mut self, cx: &mut Context, may_bump: bool, is_needed: impl Fn(&Node) -> bool) -> bool {
-        let Some(revision) = self.revision else {
-            if self.round.has_majority(cx, is_needed) && may_bump {
-                let epoch = cx.view.next_epoch();
-                cx.view.raise_epoch(cx.view.me(), epoch);
-                cx.notice(format!("configEpoch set to {epoch} to settle an interrupted move of slots"));
-                (self.round, self.revision) = (Round::default(), Some(cx.view.revision()));
-            }
-            return false;
-        };
-        if !cx.saving.has(revision) || !self.round.has_majority(cx, |_| false) {
-            return false;
+        while cx.is_due(self.not_before) {
+            self.stage = match &mut self.stage {
+                Stage::Asking(round) => {
+                    if !round.has_majority(cx, &is_needed) || !may_bump {
+                        break;
+                    }
+                    Stage::Rising { floor: cx.view.current_epoch() }
+                }
+                Stage::Rising { .. } if !may_bump => Stage::default(),
+                &mut Stage::Rising { floor } => {
+                    if !epoch::rise_above(cx, floor, true) {
+                        break;
+                    }
+                    let epoch = cx.view.myself().epoch;
+                    cx.notice(format!("configEpoch set to {epoch} to settle an interrupted move of slots"));
+                    Stage::Spreading { revision: cx.view.revision(), round: Round::default() }
+                }
+                Stage::Spreading { revision, round } => {
+                    if !cx.saving.has(*revision) || !round.has_majority(cx, |_| false) {
+                        break;
+                    }
+                    if cx.view.current_epoch() == cx.view.myself().epoch {
+                        return true;
+                    }
+                    // An election or the other side's fence may have got the later epoch before the voters heard this claim. Growing
+                    // pauses keep two fences from overtaking each other for ever.
+                    let pause = (cx.node_timeout() / 16).min(PAUSE_MS) << self.repetitions.min(5);
+                    self.not_before = cx.now() + cx.random.below(pause);
+                    self.repetitions = self.repetitions.saturating_add(1);
+                    Stage::default()
+                }
+            };
         }
-        // An election may have got its votes before the voters heard the new epoch. No later one can, so one repetition is enough.
-        if self.is_repeated || cx.view.current_epoch() == cx.view.myself().epoch {
-            return true;
-        }
-        *self = Self { is_repeated: true, ..Self::default() };
-        self.settle(cx, may_bump, is_needed)
+        false
     }
 }
 

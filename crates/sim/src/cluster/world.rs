@@ -220,6 +220,11 @@ impl World {
         self.net.cut(bits(others), bits(some), self.now + time);
     }
 
+    /// Delays what one machine sends to another for a time.
+    pub fn cut_one_way(&mut self, from: usize, to: usize, time: Time) {
+        self.net.cut(1 << from, 1 << to, self.now + time);
+    }
+
     fn is_awake(&self, machine: usize) -> bool {
         self.machines[machine].process.is_some() && self.machines[machine].frozen_until <= self.now
     }

@@ -154,6 +154,68 @@ pub fn a_source_deletes_the_keys_only_when_its_replica_knows_the_new_owner() -> 
     rest(world)
 }
 
+/// A replica stands for election. Its primary does not hear the request, and the votes take longer than a move.
+fn stand_unheard(world: &mut World, replica: usize, primary: usize) -> Verdict {
+    // The type of a request for votes.
+    world.handle(primary, Event::DropPackets(5));
+    ok(world, replica, "FAILOVER FORCE")?;
+    let voters: Vec<_> = (0..3).filter(|at| *at != primary).collect();
+    voters.iter().for_each(|&voter| world.cut_one_way(voter, replica, TIMEOUT / 3));
+    within(world, TIMEOUT / 8, "the replica gets the votes", |world| {
+        voters.iter().all(|&voter| world.machines[voter].has_logged("Failover auth granted"))
+    })?;
+    world.run_for(10)?;
+    world.handle(primary, Event::DropPackets(-1));
+    Ok(())
+}
+
+pub fn a_target_takes_no_epoch_during_a_slow_election() -> Verdict {
+    let world = &mut cluster()?;
+    stand_unheard(world, TARGET_REPLICA, TARGET)?;
+    begin(world)?;
+    within(world, TIMEOUT, "the replica takes over", |world| world.machines[TARGET_REPLICA].takes_writes())?;
+    require(world, !world.machines[TARGET].has_logged("for an import of slots"), "no epoch is taken")?;
+    rest(world)
+}
+
+pub fn a_source_grants_nothing_during_a_slow_election() -> Verdict {
+    let world = &mut cluster()?;
+    stand_unheard(world, SOURCE_REPLICA, SOURCE)?;
+    begin(world)?;
+    within(world, TIMEOUT, "the replica takes over", |world| world.machines[SOURCE_REPLICA].takes_writes())?;
+    require(world, !world.machines[SOURCE].has_logged("in the state failover-granted"), "no grant is given")?;
+    rest(world)
+}
+
+pub fn a_new_epoch_of_the_source_does_not_count_for_a_moved_slot() -> Verdict {
+    let world = &mut granted()?;
+    // The witness hears the source's new epoch and not the target's claim. The target hears that epoch first from the witness.
+    let witness = 5;
+    world.cut(&[witness], &all_but(&[witness, SOURCE]), TIMEOUT / 2);
+    prevent_claim(world, false);
+    within(world, TIMEOUT / 4, "the target takes writes", |world| world.machines[TARGET].takes_writes_to(0))?;
+    world.cut(&[SOURCE], &all_but(&[witness, SOURCE]), TIMEOUT * 3 / 4);
+    ok(world, SOURCE, "BUMPEPOCH")?;
+    world.run_for(TIMEOUT / 8)?;
+    world.cut(&[SOURCE], &[witness], TIMEOUT * 3 / 4);
+    world.crash(witness, false);
+    rest(world)
+}
+
+pub fn a_target_tells_all_its_replicas_of_the_claim_first() -> Verdict {
+    let world = &mut form(&Plan { has_keys: true, allows_migration: false, ..Plan::quiet(3, 6, TIMEOUT) }, true)?;
+    prevent_claim(world, true);
+    begin(world)?;
+    within(world, TIMEOUT, "the target gets the grant", |world| {
+        world.machines[TARGET].has_logged("in the state failover-granted")
+    })?;
+    world.freeze(TARGET_REPLICA + 3, TIMEOUT * 7 / 8);
+    prevent_claim(world, false);
+    world.run_for(TIMEOUT * 3 / 4)?;
+    require(world, has_slot(world, SOURCE), "the source keeps the keys while a replica of the target knows nothing")?;
+    rest(world)
+}
+
 mod hold {
     macro_rules! scenarios {
         ($($name:ident),* $(,)?) => {
@@ -167,6 +229,10 @@ mod hold {
     scenarios![
         a_source_that_has_granted_defeats_a_late_claim_before_it_takes_writes,
         a_source_that_restarts_defeats_a_late_claim_before_it_takes_writes,
+        a_source_grants_nothing_during_a_slow_election,
+        a_target_takes_no_epoch_during_a_slow_election,
+        a_new_epoch_of_the_source_does_not_count_for_a_moved_slot,
+        a_target_tells_all_its_replicas_of_the_claim_first,
         a_target_waits_for_its_replica_to_have_the_keys,
         a_target_tells_its_replica_of_the_claim_first,
         a_target_takes_no_write_while_its_claim_can_lose,

@@ -1,0 +1,102 @@
+//! Taking a config epoch without a vote, and without undoing an election.
+//!
+//! ```text
+//!   reserve: current epoch = e ─► save ─► each replica and a majority answer a PING ─► config epoch = e
+//! ```
+//! A replica that has heard of `e` stands only in later epochs, so its claim beats `e` however late that is shown. One that stands already
+//! repeats its request for votes ahead of its answer, and one that has won answers with its claim. A replica that has failed is not asked:
+//! the majority denies it the votes of an earlier epoch.
+//!
+//! Redis and Valkey do not repeat their requests. For them a primary also lets some time pass after each request.
+
+use crate::context::Context;
+use crate::mutants::{Mutant, breaks};
+use crate::round::Round;
+
+/// The longest that a winner is expected to take from its request for votes to its claim.
+const ELECTION_MS: u64 = 5000;
+
+/// Makes sure that no replica of this node can win an election in the current epoch or an earlier one.
+#[derive(Clone, Debug)]
+pub struct Canvass {
+    epoch: u64,
+    /// Headers show the epoch once this revision is saved.
+    revision: u64,
+    round: Round,
+    is_done: bool,
+}
+
+impl Canvass {
+    pub fn new(cx: &Context) -> Self {
+        Self { epoch: cx.view.current_epoch(), revision: cx.view.revision(), round: Round::default(), is_done: false }
+    }
+
+    pub fn epoch(&self) -> u64 {
+        self.epoch
+    }
+
+    /// Returns whether the replicas have answered, and with `needs_majority` most primaries too.
+    pub fn settle(&mut self, cx: &mut Context, needs_majority: bool) -> bool {
+        if self.is_done || !cx.saving.has(self.revision) || !cx.is_due(cx.epochs.challenged_until) {
+            return self.is_done;
+        }
+        if self.round.began().is_some_and(|began| began < cx.epochs.challenged_until) {
+            self.round = Round::default();
+        }
+        self.is_done =
+            if needs_majority { self.round.has_majority(cx, |_| false) } else { self.round.has_reached(cx, |_| false) };
+        self.is_done
+    }
+}
+
+/// What all parts that want a new epoch share, so that they take one together.
+#[derive(Debug, Default)]
+pub struct Epochs {
+    reserved: Option<Canvass>,
+    /// No canvass begins before this moment, because a replica has asked for votes.
+    challenged_until: u64,
+}
+
+/// One of this node's replicas has asked for votes, or may have.
+pub fn see_election(cx: &mut Context) {
+    cx.epochs.challenged_until = cx.now() + cx.node_timeout().min(ELECTION_MS);
+}
+
+/// Whether an election may replace this node in a moment.
+pub fn is_challenged(cx: &mut Context) -> bool {
+    !cx.is_due(cx.epochs.challenged_until)
+}
+
+pub fn settle(cx: &mut Context) {
+    if cx.view.myself().is_replica() {
+        cx.epochs = Epochs::default();
+    }
+}
+
+/// Whether this node's epoch is the greatest, and no other primary has it.
+pub fn is_greatest(cx: &Context) -> bool {
+    let epoch = cx.view.myself().epoch;
+    epoch != 0
+        && epoch == cx.view.current_epoch()
+        && !cx.view.peers().any(|node| node.is_voter() && node.epoch == epoch)
+}
+
+/// Takes the next step towards a config epoch above `floor`, and returns whether this node has one. `is_disputed` says that another shard
+/// may claim some of its slots, so that the majority is asked even if there is no replica.
+pub fn rise_above(cx: &mut Context, floor: u64, is_disputed: bool) -> bool {
+    let (me, own) = (cx.view.me(), cx.view.myself().epoch);
+    if own > floor {
+        return true;
+    }
+    let mut canvass = cx.epochs.reserved.take().filter(|canvass| canvass.epoch > floor).unwrap_or_else(|| {
+        cx.view.next_epoch();
+        Canvass::new(cx)
+    });
+    let can_be_replaced = cx.view.myself().is_voter() && cx.view.replicas_of(me).next().is_some();
+    if (is_disputed || can_be_replaced) && !breaks(Mutant::TakesEpochAtOnce) && !canvass.settle(cx, true) {
+        cx.epochs.reserved = Some(canvass);
+        return false;
+    }
+    cx.view.raise_epoch(me, canvass.epoch);
+    true
+}
