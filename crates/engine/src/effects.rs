@@ -204,6 +204,8 @@ pub struct Stream {
     has_newer_commands: [bool; Feature::COUNT],
     /// A copy of all effects while slots are exported: runs of commands, each with its database.
     tapped: Option<Vec<(usize, Vec<u8>)>>,
+    /// There is a transaction, or effects are tapped. One flag stands for both, because every write asks.
+    is_diverted: bool,
 }
 
 /// A transaction's commands, kept until its end tells whether they are several.
@@ -234,11 +236,11 @@ impl Stream {
     /// The copied effects since the last call. Effects are copied only while `keeps` is set.
     pub(crate) fn take_tapped(&mut self, keeps: bool) -> Vec<(usize, Vec<u8>)> {
         self.has_other_reader = keeps || self.keeps_local;
+        self.is_diverted = keeps || self.transaction.is_some();
         std::mem::replace(&mut self.tapped, keeps.then(Vec::new)).unwrap_or_default()
     }
 
     /// The route does not matter here: the keys move as this server has them.
-    #[cold]
     fn tap(&mut self, effects: &Effects, db: usize, request: &[u8]) {
         let Some(tapped) = &mut self.tapped else { return };
         let (before, after) = effects.commands.split_at(effects.before);
@@ -315,6 +317,7 @@ impl Stream {
 
     /// Everything until [`Stream::end_transaction`] is one atomic step, or a part of one that has begun already.
     pub fn begin_transaction(&mut self) {
+        self.is_diverted = true;
         match &mut self.transaction {
             Some(outer) => outer.inner += 1,
             none => *none = Some(Transaction::default()),
@@ -328,6 +331,7 @@ impl Stream {
             return false;
         }
         let Some(transaction) = self.transaction.take() else { return false };
+        self.is_diverted = self.tapped.is_some();
         let is_wrapped = transaction.commands > 1;
         let is_wrapped_locally = !is_wrapped && transaction.commands + transaction.local.len() > 1;
         let wrap = |stream: &mut Self, word: &[u8]| {
@@ -418,11 +422,8 @@ impl Stream {
         if !self.is_read() || effects.is_nothing() {
             return false;
         }
-        if self.tapped.is_some() {
-            self.tap(effects, db, request);
-        }
         let takes_request = effects.takes_request();
-        if effects.commands.is_empty() && self.transaction.is_none() && self.enabled {
+        if effects.commands.is_empty() && !self.is_diverted && self.enabled {
             self.command(db, request);
             return true;
         }
@@ -432,6 +433,7 @@ impl Stream {
 
     #[cold]
     fn record_many(&mut self, effects: &Effects, db: usize, request: &[u8], takes_request: bool) {
+        self.tap(effects, db, request);
         let several = effects.commands.len() + usize::from(takes_request) > 1;
         let wrap = several && self.transaction.is_none();
         if wrap {
