@@ -222,8 +222,8 @@ impl Engine {
         let volatile = matches!(policy, VolatileLru | VolatileLfu | VolatileLrm | VolatileRandom | VolatileTtl);
         let databases = self.store.keyspace.databases();
         match policy {
-            // Only sampling can pass over the keys of an import.
-            _ if self.store.keyspace.hidden().is_some() => self.pick_from_pool(policy, volatile),
+            // Only sampling can pass over the keys of a move.
+            _ if self.store.keyspace.spared().is_some() => self.pick_from_pool(policy, volatile),
             VolatileTtl => {
                 let all = (0..databases).filter_map(|db| {
                     let entry = self.store.keyspace.db(db).nearest_expiry()?;
@@ -267,7 +267,7 @@ impl Engine {
                     volatile,
                     || rng.next_u64(),
                     |entry| {
-                        if store.keyspace.is_hidden(entry.key()) {
+                        if store.keyspace.is_spared(entry.key()) {
                             return;
                         }
                         let score = match policy {
@@ -286,7 +286,7 @@ impl Engine {
             while let Some((_, db, key)) = self.evict_pool.0.pop() {
                 let there =
                     self.store.keyspace.db(db).get(&key).is_some_and(|entry| !volatile || entry.expire_at().is_some());
-                if there && !self.store.keyspace.is_hidden(&key) {
+                if there && !self.store.keyspace.is_spared(&key) {
                     return Some((db, key));
                 }
             }

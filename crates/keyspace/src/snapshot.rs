@@ -40,6 +40,7 @@ pub struct Keyspace {
     changed: Range<usize>,
     snapshots: Arc<Snapshots>,
     hidden: Option<Arc<SlotSet>>,
+    spared: Option<Arc<SlotSet>>,
     #[cfg(debug_assertions)]
     lent: u64,
 }
@@ -58,6 +59,7 @@ impl Keyspace {
             changed: 0..0,
             snapshots: Arc::default(),
             hidden: None,
+            spared: None,
             #[cfg(debug_assertions)]
             lent: 0,
         }
@@ -97,7 +99,24 @@ impl Keyspace {
         self.hidden.as_ref().is_some_and(|slots| slots.contains(slot_of(key)))
     }
 
-    /// How many keys a database has outside of those slots, and how many of them have an expiry.
+    /// Notes the slots whose keys another node has too. Callers neither expire nor evict them, so that both copies stay the same.
+    pub fn spare(&mut self, slots: &SlotSet) {
+        self.spared = (!slots.is_empty()).then(|| Arc::new(slots.clone()));
+    }
+
+    /// The slots of [`Keyspace::spare`], if there are any.
+    #[inline]
+    pub fn spared(&self) -> Option<&Arc<SlotSet>> {
+        self.spared.as_ref()
+    }
+
+    /// Whether a key is in one of those slots.
+    #[inline]
+    pub fn is_spared(&self, key: &[u8]) -> bool {
+        self.spared.as_ref().is_some_and(|slots| slots.contains(slot_of(key)))
+    }
+
+    /// How many keys a database has outside of the hidden slots, and how many of them have an expiry.
     pub fn visible_counts(&self, number: usize) -> (usize, usize) {
         self.dbs[number].counts_without(self.hidden.as_deref())
     }
@@ -219,6 +238,7 @@ impl Keyspace {
             changed: 0..0,
             snapshots: Arc::default(),
             hidden: self.hidden.clone(),
+            spared: self.spared.clone(),
             #[cfg(debug_assertions)]
             lent: 0,
         }

@@ -2,8 +2,9 @@
 
 use super::nodes::{Nodes, flat, ok, run, view, wait_for};
 use super::traffic::{PASSWORD, Writer};
-use crate::support::client::{encoded, text};
-use crate::support::{Client, PATIENCE, Product, Server, have, holds_within, newest, wait_until};
+use crate::support::certificates::Certificates;
+use crate::support::client::{encoded, text, texts};
+use crate::support::{BUS_OFFSET, Client, PATIENCE, Product, Server, have, holds_within, newest, wait_until};
 use resp::Value;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{TryRecvError, channel};
@@ -133,6 +134,73 @@ fn slots_move_with_their_keys_or_not_at_all() {
     move_slots(&nodes, 0, 1, "0 3000 4000 5000");
     move_slots(&nodes, 1, 0, "0 3000");
     writer.finish(&nodes);
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_source_neither_expires_nor_evicts_the_keys_that_it_has_granted() {
+    let nodes = Nodes::form(Product::Ours, &[], &PATIENT);
+    let (source, target) = (&nodes[0], &nodes[1]);
+    ok(source, "DEBUG SET-ACTIVE-EXPIRE 0");
+    for line in ["SET {b}kept 1", "SET {b}due 1 PX 1", "HSET {b}hash due 1 kept 1", "HPEXPIRE {b}hash 1 FIELDS 1 due"] {
+        run(source, line);
+    }
+    ok(target, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 1");
+    begin(&nodes, 0, 1, SLOT);
+    wait_for_state(source, "failover-granted");
+    wait_for(source, "GET {b}due", "nil");
+    wait_for(source, "HLEN {b}hash", "1");
+    // The keys of slot 3168 show that expiry and eviction have run.
+    ["DEBUG SET-ACTIVE-EXPIRE 1", "SET {f}due 1 PX 1"].into_iter().for_each(|line| ok(source, line));
+    wait_for(source, "CLUSTER COUNTKEYSINSLOT 3168", "0");
+    ok(source, "SET {f}evicted 1");
+    ok(source, "CONFIG SET maxmemory-policy allkeys-random maxmemory 1");
+    wait_for(source, "CLUSTER COUNTKEYSINSLOT 3168", "0");
+    assert_eq!(["expired_keys", "expired_subkeys", "evicted_keys"].map(|name| source.number(name)), [1, 0, 1]);
+    ok(target, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 0");
+    wait_for_state(target, "success");
+    assert_eq!(["GET {b}kept", "GET {b}due", "HKEYS {b}hash"].map(|line| run(target, line)), ["1", "nil", "[kept]"]);
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_handover_waits_for_a_migrate_that_is_under_way() {
+    let nodes = Nodes::form(Product::Ours, &[], &PATIENT);
+    let (source, target, outside) = (&nodes[0], &nodes[1], Server::start(Product::Ours, &[]));
+    source.ok(&["SET", "{b}big", &"v".repeat(1 << 20)]);
+    ok(&outside, "CLIENT PAUSE 600000 WRITE");
+    let mut migrating = source.client();
+    migrating.send(&words(&format!("MIGRATE 127.0.0.1 {} {{b}}big 0 600000", outside.port)));
+    wait_for(source, "CLIENT LIST", "cmd=migrate");
+    begin(&nodes, 0, 1, SLOT);
+    wait_for_state(source, "failover-paused");
+    // A move of another slot passes it meanwhile.
+    move_slots(&nodes, 0, 2, "0 0");
+    assert_eq!(job(target, "state"), "waiting-for-paused");
+    ok(&outside, "CLIENT UNPAUSE");
+    assert_eq!(flat(&migrating.reply()), "OK");
+    wait_for_state(target, "success");
+    assert_eq!([target, &outside].map(|server| run(server, "EXISTS {b}big")), ["0", "1"]);
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn slots_move_over_tls() {
+    let (certificates, mut nodes) = (Certificates::new(), Nodes::apart(0, Product::Ours, &PATIENT));
+    for _ in 0..3 {
+        nodes.add(&certificates.options().0.iter().map(String::as_str).collect::<Vec<_>>());
+    }
+    nodes.join(&[], |server| server.port + BUS_OFFSET);
+    fill(&nodes[0]);
+    nodes[0].ok(&["SET", "{b}big", &"v".repeat(1 << 20)]);
+    let (before, tls_port) = (contents(&nodes[0]), texts(&nodes[1].call(&["CONFIG", "GET", "tls-port"])).remove(1));
+    ok(&nodes[0], "DEBUG SLOTMIGRATION PREVENT-PAUSE 1");
+    begin(&nodes, 0, 1, SLOT);
+    wait_for_state(&nodes[0], "waiting-to-pause");
+    wait_for(&nodes[1], "CLIENT LIST", &format!("laddr=127.0.0.1:{tls_port} "));
+    ok(&nodes[0], "DEBUG SLOTMIGRATION PREVENT-PAUSE 0");
+    wait_for_state(&nodes[1], "success");
+    assert_eq!((contents(&nodes[1]), run(&nodes[1], "STRLEN {b}big")), (before, (1 << 20).to_string()));
 }
 
 /// A scripted source: a client that has begun an import of [`SLOT`] at node 1.

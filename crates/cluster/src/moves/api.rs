@@ -93,7 +93,7 @@ pub enum MoveAction {
     Empty(JobId, Box<SlotSet>),
     /// These restrictions replace the earlier ones.
     Restrict {
-        /// Writers to these slots wait.
+        /// Writers to these slots wait, and their keys are neither expired nor evicted.
         held: Box<SlotSet>,
         /// The keys of these slots are neither listed, counted, expired nor evicted.
         hidden: Box<SlotSet>,

@@ -230,7 +230,7 @@ fn randomkey(e: &mut Engine, _: &Args) -> Result {
             e.out.bulk(&key);
             return Ok(());
         }
-        let kept = e.store.is_replica || e.store.frozen;
+        let kept = e.store.is_replica || e.store.frozen || e.store.keyspace.is_spared(entry.key());
         if !e.store.is_expired(entry) || (kept && tried >= RANDOM_TRIES) {
             e.out.bulk(entry.key());
             return Ok(());

@@ -12,7 +12,7 @@ use crate::engine::{Action, Engine, Gates};
 use crate::request::Request;
 use crate::spec::Flags;
 use crate::table::Command;
-use base::slots::{Slot, slot_of};
+use base::slots::{Slot, SlotSet, slot_of};
 use resp::Args;
 use std::collections::BTreeSet;
 
@@ -118,6 +118,11 @@ impl Engine {
     /// Whether any `MIGRATE` has yet to delete its keys.
     pub fn has_migrating_keys(&self) -> bool {
         self.migrations().next().is_some()
+    }
+
+    /// The same for the keys of some slots.
+    pub fn has_migrating_keys_in(&self, slots: &SlotSet) -> bool {
+        self.migrations().any(|hold| slots.contains(hold.slot))
     }
 
     /// Whether the client with this id waits for its `MIGRATE`.

@@ -65,10 +65,12 @@ impl Host for NoServer {
 impl Engine {
     // Restrictions.
 
-    /// Writers to `held` wait from now on. The keys of `hidden` are neither listed, counted, expired nor evicted.
+    /// Writers to `held` wait from now on. The keys of `hidden` are neither listed nor counted. No key of either expires or is
+    /// evicted.
     pub fn restrict_slots(&mut self, held: &SlotSet, hidden: &SlotSet) {
         self.routing.moves.held = held.clone();
         self.store.keyspace.hide(hidden);
+        self.store.keyspace.spare(&held.iter().chain(hidden.iter()).collect());
         self.update_waiting();
     }
 

@@ -37,7 +37,7 @@ impl Store {
 
     #[cold]
     pub(super) fn expire(&mut self, key: &[u8], writes: bool) {
-        if (self.frozen || self.is_replica) && !writes {
+        if (self.frozen || self.is_replica || self.keyspace.is_spared(key)) && !writes {
             return;
         }
         let hash = self.keyspace.hash(key);
@@ -73,8 +73,8 @@ impl Store {
     pub fn expire_some(&mut self, db: usize, budget: usize) -> usize {
         let mut due = Vec::new();
         // The source of an import decides when those keys expire: it may have extended their time already.
-        let hidden = self.keyspace.hidden().cloned();
-        self.keyspace.db_mut(db).expire_due_sparing(self.now_ms, budget, hidden.as_deref(), |entry| due.push(entry));
+        let spared = self.keyspace.spared().cloned();
+        self.keyspace.db_mut(db).expire_due_sparing(self.now_ms, budget, spared.as_deref(), |entry| due.push(entry));
         let n = due.len();
         for entry in due {
             self.gone_by_time(db, entry);

@@ -116,7 +116,7 @@ impl Store {
         let stored = self.kept(key).filter(|entry| !self.is_expired(entry)).and_then(|entry| hash_of(entry).ok());
         let Some(hash) = stored.filter(|hash| is_due(hash.expiry_bound())) else { return };
         let mut fields: Vec<&[u8]> = written.filter(|field| is_due(hash.expire_at(field))).collect();
-        let limit = if self.is_replica || self.frozen { 0 } else { limit(hash, now) };
+        let limit = if self.is_replica || self.frozen || self.keyspace.is_spared(key) { 0 } else { limit(hash, now) };
         if fields.is_empty() && limit == 0 {
             return;
         }
@@ -137,8 +137,8 @@ impl Store {
     pub(super) fn expire_some_fields(&mut self, db: usize, budget: usize) -> usize {
         let mut removed = Vec::new();
         let collect = |key: &[u8], fields| removed.push((key.to_vec(), fields));
-        let hidden = self.keyspace.hidden().cloned();
-        let work = self.keyspace.db_mut(db).expire_due_fields_sparing(self.now_ms, budget, hidden.as_deref(), collect);
+        let spared = self.keyspace.spared().cloned();
+        let work = self.keyspace.db_mut(db).expire_due_fields_sparing(self.now_ms, budget, spared.as_deref(), collect);
         for (key, fields) in removed {
             self.fields_expired(db, &key, fields.iter().map(Entry::key));
         }

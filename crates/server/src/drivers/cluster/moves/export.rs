@@ -31,6 +31,8 @@ pub struct Export {
     input: Vec<u8>,
     /// The queue's length as the core knows it.
     told_bytes: Option<u64>,
+    /// `PAUSED` waits for a `MIGRATE` that began before the writers were held, and has yet to delete its keys.
+    pub owes_paused: bool,
     /// What is to be sent.
     pub outflow: Outflow,
 }
@@ -43,7 +45,7 @@ impl Export {
     /// [`Export::flush`] connects.
     pub fn new(address: SocketAddr) -> Self {
         let (awaited, outflow) = (Awaited::Connection, Outflow::default());
-        Self { address, conn: None, awaited, input: Vec::new(), told_bytes: None, outflow }
+        Self { address, conn: None, awaited, input: Vec::new(), told_bytes: None, owes_paused: false, outflow }
     }
 
     /// The connection, once there is one.

@@ -180,7 +180,12 @@ impl Streams {
         let words = syncslots(message.words());
         self.sort_writes(engine);
         if let Some(export) = self.exports.get_mut(&job) {
-            export.outflow.push_words(words.iter().map(String::as_bytes));
+            let is_busy = || export.outflow.slots().is_some_and(|slots| engine.has_migrating_keys_in(slots));
+            if *message == Message::Paused && is_busy() {
+                export.owes_paused = true;
+            } else {
+                export.outflow.push_words(words.iter().map(String::as_bytes));
+            }
         } else if let Some(key) = self.imports.get(&job).and_then(|import| import.client(engine)) {
             resp::encode_command(&mut engine.output_of(key).buf, words.iter().map(String::as_bytes));
         }
@@ -228,6 +233,11 @@ impl Streams {
 
     fn flush_exports(&mut self, cx: &mut Context) {
         self.sort_writes(cx.engine);
+        let owing =
+            self.exports.iter_mut().filter_map(|(job, export)| std::mem::take(&mut export.owes_paused).then_some(*job));
+        for job in owing.collect::<Vec<_>>() {
+            self.send(cx.engine, job, &Message::Paused);
+        }
         let config = &cx.engine.config;
         let lag = config.cluster_slot_migration_handoff_max_lag_bytes.get() as u64;
         let (limit, mut slowed) = (config.client_output_buffer_limit.0[1].hard_bytes as u64, SlotSet::default());
