@@ -65,8 +65,8 @@ fn whatever_a_client_piles_up_counts() {
         // Commands of a transaction.
         ("queued", Box::new(move |c| c.try_call(&["SET", "q", &long]).is_ok())),
         // Keys watched and channels subscribed to.
-        ("watched", Box::new(|c| c.try_call(&["WATCH", &unused_name()]).is_ok())),
-        ("channels", Box::new(|c| c.try_call(&["SUBSCRIBE", &unused_name()]).is_ok())),
+        ("watched", Box::new(|c| call_with_new_names(c, "WATCH"))),
+        ("channels", Box::new(|c| call_with_new_names(c, "SUBSCRIBE") && (1..NAMES).all(|_| c.try_reply().is_ok()))),
     ];
     for (name, pile) in piles {
         let mut client = named(&server, name);
@@ -75,21 +75,24 @@ fn whatever_a_client_piles_up_counts() {
         }
         let before = server.number("evicted_clients");
         let mut rounds = 0;
-        // INFO costs far more than a round.
-        while pile(&mut client) && (rounds % 100 != 0 || server.number("evicted_clients") == before) {
+        while pile(&mut client) && server.number("evicted_clients") == before {
             rounds += 1;
-            assert!(rounds < 20_000, "{name}: {:?}", field(&server, name, "tot-mem"));
+            assert!(rounds < 200, "{name}: {:?}", field(&server, name, "tot-mem"));
         }
         wait_until(PATIENCE, || field(&server, name, "tot-mem").is_none());
         assert!(server.number("evicted_clients") > before, "{name}");
     }
 }
 
-/// A name that has not been used yet. It is long, so that a thousand of them reach a limit.
-fn unused_name() -> String {
+const NAMES: usize = 100;
+
+/// Sends a command with [`NAMES`] names that have not been used yet. Returns whether it got a reply.
+fn call_with_new_names(client: &mut Client, command: &str) -> bool {
     use std::sync::atomic::{AtomicUsize, Ordering};
     static NEXT: AtomicUsize = AtomicUsize::new(0);
-    format!("name:{:01000}", NEXT.fetch_add(1, Ordering::Relaxed))
+    let first = NEXT.fetch_add(NAMES, Ordering::Relaxed);
+    let names: Vec<String> = (first..first + NAMES).map(|n| format!("name:{n}")).collect();
+    client.try_call(&[command].into_iter().chain(names.iter().map(String::as_str)).collect::<Vec<_>>()).is_ok()
 }
 
 #[test]
