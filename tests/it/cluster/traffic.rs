@@ -46,8 +46,17 @@ impl Router {
         Ok(reply)
     }
 
-    /// Appends each value by a command of its own: in one pipeline to the list's last home, and what fails there one by one.
+    /// Appends each value by a command of its own: in one pipeline to the list's last home. If that fails, one command finds the new home.
     fn push_all(&mut self, list: &str, mut values: Vec<String>) {
+        loop {
+            self.push_at_home(list, &mut values);
+            let Some(value) = values.pop() else { return };
+            self.call(&["RPUSH", list, &value]);
+        }
+    }
+
+    /// Leaves the values that were not acknowledged.
+    fn push_at_home(&mut self, list: &str, values: &mut Vec<String>) {
         if let Some((port, mut client)) = self.homes.get(list).and_then(|port| self.clients.remove_entry(port)) {
             let request = |value: &String| encoded(&[b"RPUSH", list.as_bytes(), value.as_bytes()]);
             let mut is_open = client.raw(&values.iter().flat_map(request).collect::<Vec<_>>()).is_ok();
@@ -58,7 +67,6 @@ impl Router {
             });
             self.clients.extend(is_open.then_some((port, client)));
         }
-        values.iter().for_each(|value| _ = self.call(&["RPUSH", list, value]));
     }
 
     /// Repeats a command until a node runs it. Errors that a cluster's client would show end the test.
