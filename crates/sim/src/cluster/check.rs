@@ -6,6 +6,7 @@ use cluster::file::NodesFile;
 use cluster::wire::{Body, Flags, Header, NodeId};
 use cluster::{Cluster, Node};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 /// What a node's last synced file says about the node.
 #[derive(Debug)]
@@ -116,19 +117,45 @@ impl Checker {
     }
 }
 
+/// A machine whose process runs, as it really is.
+#[derive(Clone, Copy, Debug)]
+pub struct Running<'a> {
+    pub at: usize,
+    pub core: &'a Cluster,
+    pub ip: IpAddr,
+    /// The address that it replicates from.
+    pub follows: Option<IpAddr>,
+    /// A manual failover holds its writers.
+    pub is_paused: bool,
+}
+
 /// Why the running machines are not yet one sound cluster, if they are not.
 pub fn disagreement(machines: &[Machine]) -> Option<String> {
-    let running = || machines.iter().enumerate().filter_map(|(at, machine)| Some((at, machine, machine.core()?)));
-    let truth: BTreeMap<NodeId, (&Machine, &Node)> =
-        running().map(|(_, machine, core)| (core.myself().id(), (machine, core.myself()))).collect();
+    let running = machines.iter().enumerate().filter_map(|(at, machine)| {
+        let process = machine.process.as_ref()?;
+        Some(Running {
+            at,
+            core: &process.core,
+            ip: machine.ip,
+            follows: process.follows,
+            is_paused: process.is_paused,
+        })
+    });
+    disagreement_of(&running.collect::<Vec<_>>())
+}
+
+/// The same for the machines of any world.
+pub fn disagreement_of(running: &[Running]) -> Option<String> {
+    let truth: BTreeMap<NodeId, (&Running, &Node)> =
+        running.iter().map(|machine| (machine.core.myself().id(), (machine, machine.core.myself()))).collect();
     let mut epochs = BTreeSet::new();
-    for (at, machine, core) in running() {
+    for &Running { at, core, follows, is_paused, .. } in running {
         let complain = |what: &str| Some(format!("machine {at} {what}"));
         let myself = core.myself();
         if core.summary().slots_assigned != SLOTS || core.is_down() {
             return complain("is down");
         }
-        if machine.is_paused() || !core.serves_replicas() || core.has_unsaved_changes() {
+        if is_paused || !core.serves_replicas() || core.has_unsaved_changes() {
             return complain("is paused, stands back or has not saved");
         }
         if core.summary().known_nodes != truth.len() {
@@ -138,7 +165,6 @@ pub fn disagreement(machines: &[Machine]) -> Option<String> {
             return complain("has the epoch of another primary");
         }
         let primary = myself.primary().and_then(|id| truth.get(&id)).filter(|(_, node)| !node.is_replica());
-        let follows = machine.process.as_ref().and_then(|process| process.follows);
         if myself.is_replica() != primary.is_some() || follows != primary.map(|(machine, _)| machine.ip) {
             return complain("replicates from no primary, or from the wrong one");
         }

@@ -7,13 +7,13 @@
 //! few slots (`ledger.rs`), and only an atomic move moves them.
 //! All nodes are ours, and their clocks agree.
 
-mod check;
+pub(crate) mod check;
 pub mod crowd;
 mod ledger;
 mod machine;
 mod moving;
 mod net;
-mod operator;
+pub(crate) mod operator;
 mod phases;
 mod plan;
 mod streams;

@@ -115,7 +115,10 @@ fn inject(world: &mut World, operator: &mut Operator, fault: Fault) -> Time {
         FaultKind::SlowDisk(time) => world.machines[at].disk_is_slow_until = now + time,
         FaultKind::Failover(mode) => operator.fail_over(world, at, mode),
         FaultKind::Reshard => _ = operator.reshard(world, fault.target),
-        FaultKind::Move => _ = operator.move_slot(world, fault.target),
+        FaultKind::Move => {
+            let slot = world.ledger.slots.get(fault.target / 10).copied();
+            slot.and_then(|slot| operator.move_slot(world, fault.target, slot));
+        }
         FaultKind::CancelMoves => _ = world.send(at, "CANCELSLOTMIGRATIONS"),
         FaultKind::Add => _ = operator.add(world, at),
         FaultKind::Remove => _ = operator.remove(world, at),

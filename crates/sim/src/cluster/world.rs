@@ -4,6 +4,7 @@ use super::check::Checker;
 use super::ledger::{Entry, Ledger};
 use super::machine::{Machine, NoKeys, Process};
 use super::net::{End, Net, Segment};
+use super::operator::Site;
 use super::plan::Plan;
 use super::streams;
 use crate::Time;
@@ -551,5 +552,52 @@ impl World {
             self.process(at).primary_link = PrimaryLink::DownSince(now);
         }
         self.handle(at, Event::Data(self.machines[at].data()));
+    }
+}
+
+impl Site for World {
+    fn time(&self) -> Time {
+        self.now
+    }
+
+    fn rng(&mut self) -> &mut Rng {
+        &mut self.rng
+    }
+
+    fn machine_count(&self) -> usize {
+        self.machines.len()
+    }
+
+    fn running(&self, machine: usize) -> Option<&Cluster> {
+        self.machines[machine].core()
+    }
+
+    fn ip(&self, machine: usize) -> IpAddr {
+        self.machines[machine].ip
+    }
+
+    fn is_removed(&self, machine: usize) -> bool {
+        self.machines[machine].is_removed
+    }
+
+    fn add(&mut self) -> usize {
+        self.add_machine()
+    }
+
+    fn remove(&mut self, machine: usize) {
+        self.crash(machine, false);
+        self.machines[machine].is_removed = true;
+    }
+
+    fn request(&mut self, machine: usize, words: &str) -> ClientId {
+        self.send(machine, words)
+    }
+
+    fn take_reply(&mut self, client: ClientId) -> Option<Reply> {
+        self.reply(client)
+    }
+
+    fn ask(&mut self, machine: usize, words: &str) -> Result<Reply, Violation> {
+        self.command(machine, words)
     }
 }
