@@ -14,7 +14,8 @@
 
 use super::history::{End, History};
 use super::store::{Command, KEYS, Store, Value, Version};
-use crate::replication::{Tree, server_at};
+use super::wire::locate;
+use crate::replication::Tree;
 use crate::{Time, Violation};
 use std::collections::BTreeMap;
 
@@ -180,7 +181,7 @@ impl Checker {
         let (name, epoch, size) = (words[1], words[2].parse().expect("an epoch"), words[3].parse().expect("a size"));
         let voter = |word: &&str| {
             let (id, address) = word.split_once('@').expect("an id and an address");
-            (id.to_owned(), address.split(':').next().and_then(server_at).expect("a server of this world"))
+            (id.to_owned(), locate(address.split_once(':').expect("a host and a port").0).0)
         };
         let voters: Vec<_> = words[4..].iter().map(voter).collect();
         let before = store.record.filter(|before| self.groups[self.records[*before].group].name == name);
@@ -383,7 +384,9 @@ impl Checker {
                 calls().find(|(call, is_kept)| call.end == End::Refused && **is_kept).map(|(call, _)| call.command);
             if let Some(command) = refused {
                 self.fail(format!("{command:?} got an error, and has changed the data"));
-            } else if let Some(key) = self.history.first_wrong_key(group, inherited, &is_kept) {
+            } else if let Some(key) =
+                self.history.first_wrong_key(|call| call.group == Some(group), inherited, &is_kept)
+            {
                 self.fail(format!("the history of key {key} is not linearizable"));
             }
         }

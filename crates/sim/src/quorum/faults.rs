@@ -3,7 +3,7 @@
 //! The deep faults of a consensus protocol need a second blow at the right time, so a fault may wait for a [`Moment`] and strike there.
 
 use super::driver::{Input, Order, Point};
-use super::plan::{Plan, Sentinels, between, pick};
+use super::plan::{Plan, SERVERS_MAX, Sentinels, between, pick};
 use super::wire::{FIRST_SENTINEL, Happening, NODES};
 use super::world::World;
 use crate::{Time, disk};
@@ -162,10 +162,11 @@ pub fn draw_faults(rng: &mut Rng, plan: &Plan) -> Vec<Fault> {
 fn draw_kind(rng: &mut Rng, plan: &Plan) -> FaultKind {
     let (way, other) = (pick(rng, &[Way::Both, Way::Both, Way::Out, Way::In]), 1 + rng.below(4) as usize);
     let loss = pick(rng, &[Loss::Process, Loss::Process, Loss::Process, Loss::Power, Loss::Power, Loss::Disk]);
-    let servers = (1 << FIRST_SENTINEL) - 1;
+    let servers = (1 << SERVERS_MAX) - 1;
+    let nodes = |bits: u32| bits & servers | bits >> SERVERS_MAX << FIRST_SENTINEL;
     match rng.below(100) {
-        0..14 => FaultKind::Isolate(rng.next_u64() as u32 & !servers, way),
-        14..20 => FaultKind::Isolate(rng.next_u64() as u32 & (rng.next_u64() as u32 | !servers), way),
+        0..14 => FaultKind::Isolate(nodes(rng.next_u64() as u32 & !servers), way),
+        14..20 => FaultKind::Isolate(nodes(rng.next_u64() as u32 & (rng.next_u64() as u32 | !servers)), way),
         20..26 => FaultKind::Cut(other, way),
         26..32 => FaultKind::Lag,
         32..36 => FaultKind::Reset,

@@ -88,9 +88,14 @@ impl History {
         self.calls[number as usize].end = answer.map_or(End::Refused, |value| End::Answered(value, self.instant));
     }
 
-    /// The first key whose calls in `group` are not linearizable. The group began with `inherited`, and its data holds the calls for which
-    /// `is_kept` is true.
-    pub fn first_wrong_key(&self, group: usize, inherited: [Value; KEYS], is_kept: &[bool]) -> Option<usize> {
+    /// The first key whose covered calls are not linearizable. The data began with `inherited`, and holds the calls for which `is_kept`
+    /// is true.
+    pub fn first_wrong_key(
+        &self,
+        is_covered: impl Fn(&Call) -> bool,
+        inherited: [Value; KEYS],
+        is_kept: &[bool],
+    ) -> Option<usize> {
         let operation = |op, call_time, return_time| Operation::<Register> {
             client_id: None,
             call_time,
@@ -102,7 +107,7 @@ impl History {
             let mut operations = vec![operation(Step::Inherited(inherited[*key]), -1, 0)];
             for (number, call) in (0..).zip(&self.calls) {
                 let (answer, ended) = match call.end {
-                    _ if call.group != Some(group) || call.command.key() != Some(*key) => continue,
+                    _ if !is_covered(call) || call.command.key() != Some(*key) => continue,
                     End::Answered(value, ended) => (Some(value), ended),
                     End::Unknown if is_kept[number as usize] => (None, i64::MAX),
                     End::Unknown | End::Refused => continue,
@@ -123,12 +128,11 @@ mod tests {
         let mut history = History::default();
         for (command, answer) in calls {
             let number = history.begin(*command);
-            history.calls[number as usize].group = Some(0);
             if answer.is_some() {
                 history.end(number, *answer);
             }
         }
-        history.first_wrong_key(0, [7; KEYS], &vec![true; calls.len()]).is_none()
+        history.first_wrong_key(|_| true, [7; KEYS], &vec![true; calls.len()]).is_none()
     }
 
     #[test]

@@ -10,6 +10,8 @@ use repl::DataPolicy;
 
 /// How many sentinels a world has, if it has any.
 pub const SENTINELS: usize = 3;
+/// How many servers a group has at most over a run, with those that replace others.
+pub const SERVERS_MAX: usize = 8;
 
 /// What a server keeps on its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

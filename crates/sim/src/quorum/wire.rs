@@ -10,13 +10,20 @@ use crate::Time;
 use crate::agenda::Agenda;
 use crate::net::{Network, NodeId};
 use base::rng::Rng;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// Servers are the nodes below this number.
-pub const FIRST_SENTINEL: NodeId = 8;
+pub const FIRST_SENTINEL: NodeId = 16;
 /// Sentinels are the nodes from [`FIRST_SENTINEL`] to this number, and clients the rest.
-pub const FIRST_CLIENT: NodeId = 11;
+pub const FIRST_CLIENT: NodeId = 19;
 /// How many nodes there can be.
-pub const NODES: usize = 16;
+pub const NODES: usize = 24;
+
+/// The node that has or had the address `10.0.moves.node+1`, and how often it had moved by then.
+pub fn locate(host: &str) -> (NodeId, u8) {
+    let [.., moves, last] = host.parse::<Ipv4Addr>().expect("an address of this world").octets();
+    (usize::from(last) - 1, moves)
+}
 
 /// One end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,6 +102,8 @@ pub enum Happening {
 #[derive(Debug)]
 struct End {
     node: NodeId,
+    /// How often the node had moved when it had the address of this end.
+    moves: u8,
     is_open: bool,
     /// When the last parcel arrives here.
     last_at: Time,
@@ -110,13 +119,15 @@ pub struct Wire {
     pub agenda: Agenda<Happening>,
     pub net: Network,
     ends: Vec<End>,
+    /// How often each node has got another address.
+    moves: [u8; NODES],
     /// Print what happens.
     pub verbose: bool,
 }
 
 impl Wire {
     pub fn new(rng: Rng, net: Network, verbose: bool) -> Self {
-        Self { now: 0, rng, agenda: Agenda::default(), net, ends: Vec::new(), verbose }
+        Self { now: 0, rng, agenda: Agenda::default(), net, ends: Vec::new(), moves: [0; NODES], verbose }
     }
 
     pub fn tell(&self, text: impl FnOnce() -> String) {
@@ -138,6 +149,27 @@ impl Wire {
         self.ends[socket.0].is_open
     }
 
+    /// The present address of a node.
+    pub fn ip(&self, node: NodeId) -> IpAddr {
+        [10, 0, self.moves[node], node as u8 + 1].into()
+    }
+
+    /// The address of an end.
+    pub fn ip_at(&self, socket: Socket) -> IpAddr {
+        let End { node, moves, .. } = self.ends[socket.0];
+        [10, 0, moves, node as u8 + 1].into()
+    }
+
+    /// Gives a node an address that nobody has had.
+    pub fn readdress(&mut self, node: NodeId) {
+        self.moves[node] += 1;
+    }
+
+    /// Whether nobody has the address of this end any more, so that it swallows all.
+    pub fn is_void(&self, socket: Socket) -> bool {
+        self.ends[socket.0].moves != self.moves[self.node(socket)]
+    }
+
     /// The open ends of a node.
     pub fn sockets(&self, node: NodeId) -> Vec<Socket> {
         (0..self.ends.len()).map(Socket).filter(|socket| self.node(*socket) == node && self.is_open(*socket)).collect()
@@ -145,9 +177,18 @@ impl Wire {
 
     /// Begins to connect. Parcels may follow at once.
     pub fn connect(&mut self, from: NodeId, to: NodeId) -> Socket {
+        self.open(from, (to, self.moves[to]))
+    }
+
+    /// The same to an address, which may be a former one.
+    pub fn dial(&mut self, from: NodeId, host: &str) -> Socket {
+        self.open(from, locate(host))
+    }
+
+    fn open(&mut self, from: NodeId, to: (NodeId, u8)) -> Socket {
         let socket = Socket(self.ends.len());
-        let end = |node, is_open| End { node, is_open, last_at: 0, stalled: Vec::new() };
-        self.ends.extend([end(from, true), end(to, false)]);
+        let end = |(node, moves), is_open| End { node, moves, is_open, last_at: 0, stalled: Vec::new() };
+        self.ends.extend([end((from, self.moves[from]), true), end(to, false)]);
         self.send(socket, Parcel::Syn);
         socket
     }

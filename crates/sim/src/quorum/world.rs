@@ -6,7 +6,7 @@ use super::driver::{Driver, Input, Order, Process};
 use super::faults::{Loss, Mend};
 use super::history::End;
 use super::machine::Machine;
-use super::plan::{Plan, SENTINELS, Sentinels};
+use super::plan::{Plan, SENTINELS, SERVERS_MAX, Sentinels};
 use super::sentinels::Watcher;
 use super::store::{Command, KEYS, Value};
 use super::wire::{FIRST_CLIENT, FIRST_SENTINEL, Happening, NODES, Parcel, Socket, Wire};
@@ -21,7 +21,7 @@ pub const RETRANSMIT_MS: u64 = 400;
 
 /// A machine, and its process if that runs.
 #[derive(Debug)]
-pub(super) struct Server {
+pub(crate) struct Server {
     pub machine: Machine,
     pub process: Option<Box<Process>>,
 }
@@ -29,19 +29,19 @@ pub(super) struct Server {
 /// Everything.
 #[derive(Debug)]
 pub struct World {
-    pub(super) plan: Plan,
-    pub(super) wire: Wire,
-    pub(super) check: Checker,
-    pub(super) servers: Vec<Server>,
-    pub(super) sentinels: Vec<Watcher>,
+    pub(crate) plan: Plan,
+    pub(crate) wire: Wire,
+    pub(crate) check: Checker,
+    pub(crate) servers: Vec<Server>,
+    pub(crate) sentinels: Vec<Watcher>,
     clients: Vec<Client>,
     /// The faults that wait for their moments.
-    pub(super) lurking: Vec<usize>,
+    pub(crate) lurking: Vec<usize>,
     /// Clients read each key that no call from this number on has read.
-    pub(super) reads_from: Option<u32>,
+    pub(crate) reads_from: Option<u32>,
     /// A hash of all that happened; equal for equal runs.
-    pub(super) trace: u64,
-    pub(super) steps: u64,
+    pub(crate) trace: u64,
+    pub(crate) steps: u64,
 }
 
 fn mask(servers: &[usize]) -> u32 {
@@ -51,13 +51,16 @@ fn mask(servers: &[usize]) -> u32 {
 impl World {
     /// The world of a plan at its beginning. With `verbose` it prints what happens.
     pub fn new(plan: Plan, verbose: bool) -> Self {
+        let voters = if plan.founds_at.is_some() { 0 } else { plan.voters };
+        let machine = |(s, options): (usize, &_)| Machine::new(*options, (s > 0).then_some(0), voters);
+        let machines = plan.servers.iter().enumerate().map(machine).collect();
+        Self::of(machines, plan, verbose)
+    }
+
+    /// The same with these machines in place of the plan's.
+    pub(crate) fn of(machines: Vec<Machine>, plan: Plan, verbose: bool) -> Self {
         let net = Network::new(NODES, plan.delay_ms, plan.lost_per_mille, RETRANSMIT_MS);
         let mut wire = Wire::new(Rng::new(plan.seed.wrapping_mul(0x9E37_79B9_7F4A_7C15)), net, verbose);
-        let voters = if plan.founds_at.is_some() { 0 } else { plan.voters };
-        let server = |(s, options): (usize, &_)| Server {
-            machine: Machine::new(*options, (s > 0).then_some(0), voters),
-            process: None,
-        };
         let watchers = if plan.sentinels == Sentinels::None { 0 } else { SENTINELS };
         let sentinels = (0..watchers).map(|index| Watcher::start(index, &plan, &mut wire)).collect();
         (0..plan.clients.len()).for_each(|client| wire.after(1, Happening::ClientDue(client)));
@@ -66,7 +69,7 @@ impl World {
         let mut world = Self {
             wire,
             check: Checker::default(),
-            servers: plan.servers.iter().enumerate().map(server).collect(),
+            servers: machines.into_iter().map(|machine| Server { machine, process: None }).collect(),
             sentinels,
             clients: (0..NODES - FIRST_CLIENT).map(Client::new).collect(),
             lurking: Vec::new(),
@@ -89,16 +92,23 @@ impl World {
     /// Lets time pass, unless an invariant is broken.
     pub fn run_for(&mut self, ms: u64) {
         let end = self.wire.now + ms;
-        while self.check.violations.is_empty() {
-            let Some((at, what)) = self.wire.agenda.next_until(end) else {
-                (self.wire.now, self.check.now) = (end, end);
-                return;
-            };
-            (self.wire.now, self.check.now, self.steps) = (at, at, self.steps + 1);
-            self.trace =
-                (self.trace ^ at ^ (self.check.history.calls.len() as u64) << 32).wrapping_mul(0x0100_0000_01B3);
+        while let Some(what) = self.advance(end) {
             self.happen(what);
         }
+    }
+
+    /// Moves time to the next thing that happens and returns that, or else to `end`. Time stands still once an invariant is broken.
+    pub(crate) fn advance(&mut self, end: Time) -> Option<Happening> {
+        if !self.check.violations.is_empty() {
+            return None;
+        }
+        let Some((at, what)) = self.wire.agenda.next_until(end) else {
+            (self.wire.now, self.check.now) = (end, end);
+            return None;
+        };
+        (self.wire.now, self.check.now, self.steps) = (at, at, self.steps + 1);
+        self.trace = (self.trace ^ at ^ (self.check.history.calls.len() as u64) << 32).wrapping_mul(0x0100_0000_01B3);
+        Some(what)
     }
 
     /// Lets time pass until something is so, for at most `ms`, and looks every `step_ms`. Returns whether it is so.
@@ -113,7 +123,7 @@ impl World {
         true
     }
 
-    fn happen(&mut self, what: Happening) {
+    pub(crate) fn happen(&mut self, what: Happening) {
         match what {
             Happening::Arrive(socket, parcel) => self.arrive(socket, parcel),
             Happening::Round(s) => self.round(s),
@@ -142,11 +152,15 @@ impl World {
     }
 
     /// A key that the final reads still lack.
-    pub(super) fn unread_key(&self) -> Option<usize> {
+    pub(crate) fn unread_key(&self) -> Option<usize> {
         self.reads_from.and_then(|from| (0..KEYS).find(|key| self.check.last_reads[*key] < Some(from)))
     }
 
-    fn arrive(&mut self, socket: Socket, parcel: Parcel) {
+    /// Does the kernel's part for a parcel, and returns whether a process gets it.
+    pub(crate) fn admits(&mut self, socket: Socket, parcel: &Parcel) -> bool {
+        if self.wire.is_void(socket) {
+            return false;
+        }
         let node = self.wire.node(socket);
         let (runs, is_off) = match node {
             ..FIRST_SENTINEL => (self.servers[node].process.is_some(), self.servers[node].machine.is_off),
@@ -157,12 +171,21 @@ impl World {
         if runs && matches!(parcel, Parcel::Syn) {
             self.wire.accept(socket);
         } else if !self.wire.is_open(socket) {
-            return if !is_off && !is_end {
-                self.wire.reset(socket)
-            };
+            if !is_off && !is_end {
+                self.wire.reset(socket);
+            }
+            return false;
         } else if is_end {
             self.wire.abandon(socket);
         }
+        true
+    }
+
+    fn arrive(&mut self, socket: Socket, parcel: Parcel) {
+        if !self.admits(socket, &parcel) {
+            return;
+        }
+        let node = self.wire.node(socket);
         match node {
             ..FIRST_SENTINEL => self.give(node, Input::Parcel(socket, parcel)),
             FIRST_SENTINEL..FIRST_CLIENT => {
@@ -174,12 +197,12 @@ impl World {
 
     // Servers.
 
-    pub(super) fn processes(&self) -> impl Iterator<Item = (usize, &Process)> {
+    pub(crate) fn processes(&self) -> impl Iterator<Item = (usize, &Process)> {
         self.servers.iter().enumerate().filter_map(|(s, server)| Some((s, server.process.as_deref()?)))
     }
 
     /// Wakes a server's event loop. All that arrives in one millisecond is one batch.
-    pub(super) fn give(&mut self, s: usize, input: Input) {
+    pub(crate) fn give(&mut self, s: usize, input: Input) {
         if let Some(process) = &mut self.servers[s].process {
             process.inbox.push(input);
             self.wake(s, 0);
@@ -228,12 +251,12 @@ impl World {
     }
 
     /// Ends a server's process. It starts again, or is replaced, after `down_ms`.
-    pub(super) fn crash(&mut self, s: usize, mut loss: Loss, down_ms: u64) {
+    pub(crate) fn crash(&mut self, s: usize, mut loss: Loss, down_ms: u64) {
         if self.servers[s].machine.is_retired {
             return;
         }
         let promised = self.servers.len().max(self.plan.servers.len() + self.retired());
-        if loss == Loss::Machine && promised == FIRST_SENTINEL {
+        if loss == Loss::Machine && promised == SERVERS_MAX {
             loss = Loss::Disk;
         }
         self.wire.tell(|| format!("server {s}: ENDS, and loses {loss:?}"));
@@ -252,7 +275,7 @@ impl World {
     }
 
     /// Starts a new machine like a retired one, as a replica of the last primary.
-    pub(super) fn replace(&mut self, s: usize) {
+    pub(crate) fn replace(&mut self, s: usize) {
         let Machine { options, voters, .. } = self.servers[s].machine;
         self.servers
             .push(Server { machine: Machine::new(options, Some(self.check.last_winner), voters), process: None });

@@ -4,7 +4,7 @@ use super::{Driver, Input, Snapshot};
 use crate::quorum::faults::Moment;
 use crate::quorum::store::{Command, Store, record_in};
 use crate::quorum::wire::{Parcel, Socket};
-use crate::replication::{PORT, server_at};
+use crate::replication::PORT;
 use member::{Event, quorum};
 use repl::{Action, Identity, OldData};
 
@@ -47,7 +47,7 @@ impl Driver<'_> {
             Action::Log { text, .. } => self.tell(|| text),
             Action::Connect { attempt } => {
                 let Some((host, _)) = self.p.member.node().primary() else { return };
-                let socket = self.wire.connect(self.s, server_at(host).expect("a server of this world"));
+                let socket = self.wire.dial(self.s, host);
                 let (reader, input) = (Reader::Handshake, Vec::new());
                 self.p.link = Some(Link { socket, attempt, reader, snapshot: None, input, has_ended: false });
             }

@@ -20,7 +20,7 @@ use super::store::{Parser, Store, record_in};
 use super::wire::{Happening, Parcel, Socket, Wire};
 use crate::Time;
 use crate::disk::Image;
-use crate::replication::{PORT, address, server_at};
+use crate::replication::{PORT, address};
 use follow::Link;
 use member::{Action, EngineState, Event, Loaded, Member, Now, Status, quorum};
 pub use orders::Order;
@@ -547,8 +547,7 @@ impl Driver<'_> {
     fn work_for_quorum(&mut self, action: quorum::Action) {
         match action {
             quorum::Action::Open { link, address: (host, _) } => {
-                let peer = server_at(&host).expect("every peer is a server of this world");
-                self.p.peers.push((link, self.wire.connect(self.s, peer)));
+                self.p.peers.push((link, self.wire.dial(self.s, &host)));
             }
             quorum::Action::Send { link, words } => {
                 if let Some(&(_, socket)) = self.p.peers.iter().find(|(other, _)| *other == link) {

@@ -3,7 +3,6 @@
 use super::{Driver, Input, Snapshot};
 use crate::quorum::faults::Moment;
 use crate::quorum::wire::{Parcel, Socket};
-use crate::replication::address;
 use member::quorum::{self, Introduction, PeerAnswer, PeerRequest};
 use member::{Event, SyncRequest};
 use repl::{Feed, PsyncAnswer, ReplicaId, TransferError};
@@ -82,7 +81,7 @@ impl Driver<'_> {
 
     fn seen_ip(&mut self, slot: usize) -> String {
         let socket = self.session(slot).socket;
-        address(self.wire.node(socket.peer()))
+        self.wire.ip_at(socket.peer()).to_string()
     }
 
     // Peers.
@@ -132,7 +131,7 @@ impl Driver<'_> {
             ["PING" | "PSYNC", ..] if self.p.member.loading().hides_data() => "-LOADING the data is not there".into(),
             ["PING"] => "+PONG".into(),
             ["REPLCONF", "quorum", state] => {
-                let own_ip = &address(self.s);
+                let own_ip = &self.wire.ip(self.s).to_string();
                 let introduction = Introduction { state: state.as_bytes(), seen_ip, own_ip, has_right: true };
                 let answer = self.change(|member, now| member.introduce(now, client, introduction));
                 let is_of_group = !state.starts_with('-') && !state.contains("closed");
