@@ -60,7 +60,10 @@ impl Restart {
         }
         let me = cx.view.me();
         let successor = cx.view.replicas_of(me).find(|node| node.offset > 0).map(Node::name);
-        let has_heard_all = cx.view.replicas_of(me).all(|node| node.contact.heard_at.is_some() || !node.is_reachable());
+        // The file of a winner that has ended soon after its election names the old primary as a primary, or as its siblings' primary.
+        let may_follow = |node: &&Node| node.primary() == Some(me) || node.shard == cx.view.myself().shard;
+        let has_heard_all =
+            cx.view.peers().filter(may_follow).all(|node| node.contact.heard_at.is_some() || !node.is_reachable());
         if !cx.view.myself().is_voter() || cx.group.is_serving() || (successor.is_none() && has_heard_all) {
             *self = Self::Done;
             return;

@@ -59,7 +59,12 @@ impl Node {
             ClusterOrder::Follow { primary: (host, port), id, keeps_history } => {
                 self.primary_id = id;
                 self.notice(format!("Connecting to MASTER {host}:{port}"));
+                let has_handed_over = keeps_history && self.is_paused_by_cluster() && !self.is_replica();
                 self.follow(now_ms, host, port);
+                // It has all that its successor began with, so it may stand again if that fails before the first sync.
+                if let Some(link) = self.link.as_mut().filter(|_| has_handed_over) {
+                    link.down_since_ms = Some(now_ms);
+                }
                 if !keeps_history {
                     self.lineage.lose_data();
                 }
