@@ -216,6 +216,15 @@ impl Cluster {
         Relay::of(&self.cx, words, facts)
     }
 
+    /// Runs a `SETSLOT` that the replicas have acknowledged. A primary that was replaced meanwhile refuses it, but its successor has it
+    /// from the stream, so it takes it as a replica does. If the successor lacks it, a full sync replaces the open slots.
+    pub fn run_relayed(&mut self, now: Millis, caller: Caller, words: &[&[u8]], facts: &dyn Facts) -> Answer {
+        if self.myself().is_replica() {
+            self.command(now, Caller { client: None, is_primary: true, ..caller }, words, facts);
+        }
+        self.command(now, caller, words, facts)
+    }
+
     /// The subcommand to stream when a `SETSLOT` has waited, and has then run or been refused. It takes a refused change back, and
     /// reaches the replicas whose full sync began during the wait.
     pub fn restate(&self, relay: Relay, has_succeeded: bool) -> Option<Vec<String>> {

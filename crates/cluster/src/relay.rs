@@ -4,7 +4,7 @@
 //! they are earlier in the stream. `open_slots.rs` is the replica's side.
 //!
 //! ```text
-//!   Cluster::relay ─► the driver streams the command ─► Relays ─► Cluster::command ─► Cluster::restate ─► the driver streams that
+//!   Cluster::relay ─► the driver streams the command ─► Relays ─► Cluster::run_relayed ─► Cluster::restate ─► the driver streams that
 //! ```
 
 use crate::api::Facts;

@@ -329,7 +329,7 @@ impl Driver {
             let answer = match end {
                 Relayed::Acknowledged => {
                     let words: Vec<_> = args.iter_from(1).collect();
-                    self.core.command(now(), request.caller, &words, &Facts(engine, &self.links))
+                    self.core.run_relayed(now(), request.caller, &words, &Facts(engine, &self.links))
                 }
                 Relayed::TimedOut => {
                     Answer::Now(Reply::Error(String::from_utf8_lossy(error::NO_REPLICAS.text()).into()))
