@@ -60,10 +60,11 @@ pub(crate) fn seat_of(seat: &Seat) -> Option<ShardSeat> {
     })
 }
 
-/// Whether an order of the bus applies. A member finds its primary by the group's rules, unless it has none of the group's data.
+/// Whether an order of the bus applies. A voter finds its primary by the group's rules. Other members get no probes, and would stay
+/// behind a primary that has become a replica.
 pub(crate) fn obeys(seat: &Seat, order: &ClusterOrder) -> bool {
     match order {
-        ClusterOrder::Follow { .. } => seat.own.affiliation.record().is_none(),
+        ClusterOrder::Follow { .. } => !seat.own.is_listed() && !seat.leads() && !seat.is_candidate(),
         ClusterOrder::Promote => !seat.is_bound(),
         ClusterOrder::Enable | ClusterOrder::Pause(_) => true,
     }
