@@ -3,7 +3,8 @@
 //! ```text
 //!   SIM_SEEDS=n  seeds that are run      SIM_FIRST=s  the first of them      SIM_SEED=s  one seed that is run and shown
 //! ```
-//! The worlds of commit quorum and of cluster mode have `QUORUM_` and `CLUSTER_` in place of `SIM_`, because their seeds are counted apart.
+//! The worlds of commit quorum, of the cluster's bus and of whole clusters have `QUORUM_`, `CLUSTER_` and `SHARDS_` in place of `SIM_`,
+//! because their seeds are counted apart.
 
 use crate::Time;
 use crate::check::Violation;

@@ -1,6 +1,6 @@
 //! Worlds to test sentinels and replication in, in virtual time and from one seed. This is the world of sentinels; that of replication is
-//! in [`replication`], that of the append-only file in [`durability`], that of commit quorum in [`quorum`], that of cluster mode
-//! in [`mod@cluster`].
+//! in [`replication`], that of the append-only file in [`durability`], that of commit quorum in [`quorum`], that of the cluster's bus
+//! in [`mod@cluster`], and that of whole clusters in [`shards`].
 //!
 //! ```text
 //!   seed ─► Plan: sizes, tunables, a list of faults ─► World: sentinels, servers, clients,  ─► trace
@@ -39,6 +39,7 @@ pub mod quorum;
 pub mod replication;
 mod serve;
 pub mod server;
+pub mod shards;
 pub mod world;
 
 pub use check::Violation;

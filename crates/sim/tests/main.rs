@@ -7,4 +7,5 @@ mod durability;
 mod quorum;
 mod replication;
 mod scenarios;
+mod shards;
 mod simulation;

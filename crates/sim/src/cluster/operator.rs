@@ -75,6 +75,10 @@ impl Operator {
         self.jobs.push(Job { commands: commands.into_iter().collect(), pace, ..Job::default() });
     }
 
+    pub fn abandon_jobs(&mut self) {
+        self.jobs.clear();
+    }
+
     pub fn is_busy(&self) -> bool {
         !self.jobs.is_empty()
     }
@@ -103,10 +107,11 @@ impl Operator {
         }
     }
 
-    pub fn reshard(&mut self, world: &mut impl Site, target: usize) -> Option<()> {
+    /// Moves the first slot of a shard that is none of those `with_keys`.
+    pub fn reshard(&mut self, world: &mut impl Site, target: usize, with_keys: &[u16]) -> Option<()> {
         let from = find(world, target, |_, node| !node.slots().is_empty())?;
         let to = find(world, target / 2, |at, node| at != from && !node.is_replica() && !self.added.contains(&at))?;
-        let slot = core_of(world, from).myself().slots().iter().next()?;
+        let slot = core_of(world, from).myself().slots().iter().find(|slot| !with_keys.contains(slot))?;
         self.moved_slots.insert(slot);
         let (source, target) = (id_of(world, from), id_of(world, to));
         let steps =
@@ -148,7 +153,7 @@ impl Operator {
 
     /// Repeats what faults have interrupted, and closes the open slots, as `redis-cli --cluster fix` would.
     pub fn finish(&mut self, world: &mut impl Site) -> Result<(), Violation> {
-        self.jobs.clear();
+        self.abandon_jobs();
         for at in running(world) {
             let core = core_of(world, at);
             let open = core.migrating().chain(core.importing()).map(|(slot, _)| format!("SETSLOT {slot} STABLE"));

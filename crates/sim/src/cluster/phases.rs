@@ -114,7 +114,7 @@ fn inject(world: &mut World, operator: &mut Operator, fault: Fault) -> Time {
         FaultKind::BadDisk(time) => world.break_disk(at, time),
         FaultKind::SlowDisk(time) => world.machines[at].disk_is_slow_until = now + time,
         FaultKind::Failover(mode) => operator.fail_over(world, at, mode),
-        FaultKind::Reshard => _ = operator.reshard(world, fault.target),
+        FaultKind::Reshard => _ = operator.reshard(world, fault.target, &[]),
         FaultKind::Move => {
             let slot = world.ledger.slots.get(fault.target / 10).copied();
             slot.and_then(|slot| operator.move_slot(world, fault.target, slot));

@@ -16,6 +16,7 @@ use super::history::{End, History};
 use super::store::{Command, KEYS, Store, Value, Version};
 use super::wire::locate;
 use crate::replication::Tree;
+use crate::shards::check::NodeChecker;
 use crate::{Time, Violation};
 use std::collections::BTreeMap;
 
@@ -42,6 +43,16 @@ pub struct Counts {
     pub unknown_writes: u64,
     /// Runs in which the group had to serve again.
     pub recoveries: u64,
+    /// Replicas that took over the slots of their primaries.
+    pub promotions: u64,
+    /// Nodes that went to another shard.
+    pub shard_changes: u64,
+    /// Keys that `MIGRATE` has moved.
+    pub migrated_keys: u64,
+    /// `MOVED` replies that clients followed.
+    pub moved_replies: u64,
+    /// `ASK` replies that they followed.
+    pub ask_replies: u64,
 }
 
 impl std::ops::AddAssign for Counts {
@@ -56,6 +67,11 @@ impl std::ops::AddAssign for Counts {
         self.reads += other.reads;
         self.unknown_writes += other.unknown_writes;
         self.recoveries += other.recoveries;
+        self.promotions += other.promotions;
+        self.shard_changes += other.shard_changes;
+        self.migrated_keys += other.migrated_keys;
+        self.moved_replies += other.moved_replies;
+        self.ask_replies += other.ask_replies;
     }
 }
 
@@ -135,6 +151,8 @@ pub struct Checker {
     pub last_reads: [Option<u32>; KEYS],
     /// The calls that a founder has answered by calling its founding off. No promise covers them, so they count as unknown.
     pub called_off: Vec<u32>,
+    /// What is checked only in a cluster.
+    pub nodes: NodeChecker,
     pub counts: Counts,
     pub violations: Vec<Violation>,
 }
@@ -151,6 +169,11 @@ impl Checker {
             Some(last) if !is_replaced => *last = version,
             Some(_) | None => self.had[server].push(version),
         }
+    }
+
+    /// The writes that have made a key's value in this data, in whichever shard they ran.
+    pub fn trail_of(&self, store: &Store, key: usize) -> Version {
+        self.tree.writes(store.changed[key]).next().map_or(Version::EMPTY, |number| self.nodes.trails.of(number))
     }
 
     fn has_had(&self, server: usize, version: Version) -> bool {
@@ -183,7 +206,7 @@ impl Checker {
             let (id, address) = word.split_once('@').expect("an id and an address");
             (id.to_owned(), locate(address.split_once(':').expect("a host and a port").0).0)
         };
-        let voters: Vec<_> = words[4..].iter().map(voter).collect();
+        let voters: Vec<_> = words[4..].iter().take_while(|word| !word.starts_with("deed=")).map(voter).collect();
         let before = store.record.filter(|before| self.groups[self.records[*before].group].name == name);
         let before = before.filter(|_| !voters.is_empty() || size == 0);
         // A list can return to an earlier one, and replicas know a record by its text alone.
@@ -300,7 +323,7 @@ impl Checker {
             Command::Set(_) | Command::Increment(_) => {
                 (self.counts.writes, self.last_write) = (self.counts.writes + 1, Some(number));
             }
-            Command::SetIfAbsent(_) | Command::Expire(_) | Command::Publish => {}
+            Command::SetIfAbsent(_) | Command::Expire(_) | Command::Restore(..) | Command::Publish => {}
         }
     }
 

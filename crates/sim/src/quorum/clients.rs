@@ -112,6 +112,7 @@ impl Client {
             | Parcel::Command(_)
             | Parcel::Reply(_)
             | Parcel::AskRole
+            | Parcel::Cluster(_)
             | Parcel::Call(_) => unreachable!("nobody sends a client {parcel:?}"),
         }
     }

@@ -22,6 +22,16 @@ pub enum Moment {
     Change,
     /// A server has begun to receive a full sync.
     FullSync,
+    /// A node of a cluster has begun to save `nodes.conf`.
+    Save,
+    /// It has sent a vote on the bus.
+    Vote,
+    /// It has taken over its primary's slots.
+    Promotion,
+    /// It has paused its writers for a manual failover.
+    Pause,
+    /// It has taken a step in the move of a slot.
+    Move,
 }
 
 /// Whom a fault strikes.

@@ -1,7 +1,7 @@
 //! What outlives a server's process: its configuration, its files and its clocks.
 
 use super::check::Checker;
-use super::driver::Snapshot;
+use super::driver::{NodeDisk, Snapshot};
 use super::faults::{Clocks, Loss};
 use super::plan::{Persistence, Plan, ServerPlan};
 use super::store::{Command, Store, record_in};
@@ -27,6 +27,8 @@ pub struct Machine {
     rdb: Option<(Snapshot, SnapshotHeader)>,
     pub voter_file: Option<String>,
     pub sentinels_file: Option<String>,
+    /// It is a node of a cluster. No loss takes this away, so that a node can come back with its id and without its data.
+    pub node: Option<NodeDisk>,
     disk_fault: disk::Fault,
     /// The process has tried to change its voter file and could not, or has had no time for it.
     pub is_claim_stuck: bool,
@@ -81,6 +83,7 @@ impl Machine {
             rdb: None,
             voter_file: None,
             sentinels_file: None,
+            node: None,
             disk_fault: disk::Fault::None,
             is_claim_stuck: false,
             slow_job_ms: None,
@@ -91,6 +94,15 @@ impl Machine {
             down_ms: 0,
             stood_ms: (0, 0),
         }
+    }
+
+    /// `replica-announce-ip`. The voters of a cluster announce their names, if they have any.
+    pub fn announced_host(&self) -> String {
+        self.node
+            .as_ref()
+            .filter(|_| self.voters > 0)
+            .map(|node| node.settings.endpoint.hostname.clone())
+            .unwrap_or_default()
     }
 
     // Clocks. Each has its own origin, so that mixing two shows.
@@ -137,14 +149,19 @@ impl Machine {
         self.slow_job_ms = None;
     }
 
-    /// Replaces or removes the voter file, and returns whether that is known to have worked. An I/O error may come after the change.
-    pub fn store_voter_file(&mut self, text: Option<String>, rng: &mut Rng) -> bool {
-        let (is_changed, is_stored) = match self.disk_fault {
+    /// Whether a small file is replaced, and whether that is known to have worked. An I/O error may come after the change.
+    pub fn try_write(&self, rng: &mut Rng) -> (bool, bool) {
+        match self.disk_fault {
             disk::Fault::None => (true, true),
-            disk::Fault::Full => (text.is_none(), text.is_none()),
-            disk::Fault::ReadOnly => (false, false),
+            disk::Fault::Full | disk::Fault::ReadOnly => (false, false),
             disk::Fault::ErrorAfter(_) => [(true, true), (true, false), (false, false)][rng.below(3) as usize],
-        };
+        }
+    }
+
+    /// Replaces or removes the voter file, and returns whether that is known to have worked.
+    pub fn store_voter_file(&mut self, text: Option<String>, rng: &mut Rng) -> bool {
+        let needs_no_room = text.is_none() && self.disk_fault == disk::Fault::Full;
+        let (is_changed, is_stored) = if needs_no_room { (true, true) } else { self.try_write(rng) };
         if is_changed {
             self.voter_file = text;
         }
@@ -168,6 +185,7 @@ impl Machine {
         let must_reboot = std::mem::take(&mut self.is_claim_stuck) && self.aof.disk.image().has_failed_sync();
         self.boots += u32::from(must_reboot);
         self.aof.kill();
+        self.node.iter_mut().for_each(|node| node.interrupt(rng));
         self.mend_disk();
         match loss {
             Loss::Process => return,

@@ -19,20 +19,22 @@
 //! | `clients.rs`, `sentinels.rs` | the other processes |
 //! | `history.rs`, `check.rs` | linearizability, by `porcupine-rs`; the invariants that fail earlier |
 //!
+//! The world of [`crate::shards`] runs on the same stage, with a node of a cluster in each server (`driver/cluster/`).
+//!
 //! Limits: there are no transactions, scripts or evictions, socket buffers never fill, and a round takes no time unless it is frozen.
 
-mod check;
+pub(crate) mod check;
 mod clients;
-mod driver;
-mod faults;
-mod history;
-mod machine;
+pub(crate) mod driver;
+pub(crate) mod faults;
+pub(crate) mod history;
+pub(crate) mod machine;
 mod phases;
-mod plan;
+pub(crate) mod plan;
 mod sentinels;
-mod store;
-mod wire;
-mod world;
+pub(crate) mod store;
+pub(crate) mod wire;
+pub(crate) mod world;
 
 pub use check::Counts;
 pub use driver::{Order, Point};

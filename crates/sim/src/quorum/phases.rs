@@ -1,6 +1,6 @@
 //! The two phases of a run: anything may fail, then the faults end and the group must serve again if it can.
 
-use super::check::Counts;
+use super::check::{Counts, Record};
 use super::driver::{Order, Process};
 use super::faults::Loss;
 use super::plan::{Plan, Sentinels};
@@ -34,24 +34,33 @@ const REFILL_BOUND_MS: u64 = 5000 + 2 * (3000 + 1000);
 const PATIENCE_MS: u64 = ELECTION_MS;
 
 impl World {
-    /// Whether every list that may still count has a majority with its ids and data, and a voter among them that may stand.
+    /// Whether each list of a group that may still count has a majority with its ids and data, and a voter among them that may stand.
+    pub(crate) fn has_majority(&self, group: usize) -> bool {
+        let members: Vec<_> =
+            self.processes().filter(|(_, p)| has_position(p)).map(|(s, p)| (s, p.report().id)).collect();
+        let records = || self.held_records().filter(|record| record.group == group);
+        let Some(latest) = records().map(|record| record.epoch).max() else { return false };
+        let kept = |id: &String| members.iter().find(|(_, own)| own == id).map(|(s, _)| *s);
+        records().filter(|record| record.epoch == latest).all(|record| {
+            let kept: Vec<usize> = record.voters.iter().filter_map(|(id, _)| kept(id)).collect();
+            kept.len() > record.voters.len() / 2 && kept.iter().any(|s| self.servers[*s].machine.options.priority > 0)
+        })
+    }
+
+    /// The last record of each running server that has one.
+    fn held_records(&self) -> impl Iterator<Item = &Record> {
+        self.processes().filter_map(|(_, process)| Some(&self.check.records[process.store.record?]))
+    }
+
+    /// Whether the group has to serve again.
     fn can_recover(&self) -> bool {
-        let members: Vec<_> = self.processes().map(|(s, process)| (s, process, process.report())).collect();
-        let records: Vec<_> =
-            members.iter().filter_map(|(_, p, _)| Some(&self.check.records[p.store.record?])).collect();
-        let Some(latest) = records.iter().map(|record| record.epoch).max() else { return false };
-        let kept = |id: &String| members.iter().find(|(_, p, report)| report.id == *id && has_position(p));
+        let Some(group) = self.check.groups.len().checked_sub(1) else { return false };
         // The promise begins when the founding is committed, and a closing record ends it. Only an operator can join two groups.
-        let group = self.check.groups.len() - 1;
         self.check.groups[group].has_answered()
             && !self.check.records.iter().any(|record| record.group == group && record.size == 0)
-            && records.iter().all(|record| record.group == group)
-            && members.iter().all(|(_, _, report)| report.group == "-" || report.group == self.check.groups[group].name)
-            && records.iter().filter(|record| record.epoch == latest).all(|record| {
-                let kept: Vec<usize> = record.voters.iter().filter_map(|(id, _)| Some(kept(id)?.0)).collect();
-                kept.len() > record.voters.len() / 2
-                    && kept.iter().any(|s| self.servers[*s].machine.options.priority > 0)
-            })
+            && self.held_records().all(|record| record.group == group)
+            && self.processes().all(|(_, p)| ["-", &self.check.groups[group].name].contains(&&*p.report().group))
+            && self.has_majority(group)
     }
 
     /// The operator promotes the replica with the latest data.

@@ -25,6 +25,8 @@ pub enum Command {
     Increment(usize),
     /// The key's time is up.
     Expire(usize),
+    /// The key arrives from another shard, with this value.
+    Restore(usize, Value),
     /// A message to all clients.
     Publish,
 }
@@ -36,6 +38,7 @@ impl Command {
             Self::Get(key) | Self::Set(key) | Self::SetIfAbsent(key) | Self::Increment(key) | Self::Expire(key) => {
                 Some(key)
             }
+            Self::Restore(key, _) => Some(key),
             Self::Publish => None,
         }
     }
@@ -52,6 +55,10 @@ impl Command {
             Self::Increment(_) => b"INCR",
             Self::Expire(_) => b"DEL",
             Self::Publish => b"PUBLISH",
+            Self::Restore(key, value) => {
+                let words = [&b"RESTORE"[..], &[key as u8], &number.to_le_bytes(), &value.to_le_bytes()];
+                return resp::encode_command(out, words.into_iter());
+            }
             Self::Get(_) => unreachable!("a read changes nothing"),
         };
         let key = [self.key().unwrap_or(0) as u8];
@@ -66,6 +73,7 @@ impl Command {
             b"INCR" => Self::Increment(key),
             b"DEL" => Self::Expire(key),
             b"PUBLISH" => Self::Publish,
+            b"RESTORE" => Self::Restore(key, Value::from_le_bytes(args[3].try_into().ok()?)),
             _ => return None,
         };
         Some((command, number))
@@ -92,6 +100,11 @@ impl Store {
     pub const EMPTY: Self =
         Self { values: [0; KEYS], changed: [Version::EMPTY; KEYS], version: Version::EMPTY, record: None };
 
+    /// Whether a command would have an effect.
+    pub fn is_changed_by(&self, command: Command) -> bool {
+        command.is_write() && !matches!(command, Command::SetIfAbsent(key) if self.values[key] != 0)
+    }
+
     /// Runs a command, and returns its answer.
     pub fn run(&mut self, tree: &mut Tree, command: Command, number: u32) -> Value {
         let old = command.key().map_or(0, |key| self.values[key]);
@@ -100,6 +113,7 @@ impl Store {
             Command::SetIfAbsent(_) if old != 0 => return old,
             Command::Set(_) | Command::SetIfAbsent(_) => (value_of(number), 0),
             Command::Increment(_) => (old + 1, old + 1),
+            Command::Restore(_, value) => (value, 0),
             Command::Expire(_) | Command::Publish => (0, 0),
         };
         self.version = tree.after(self.version, number);

@@ -3,7 +3,7 @@
 //! A connection is like TCP. What is sent into a cut waits there; when the cut heals it comes through, or the connection turns out to be
 //! dead. An end whose process is gone answers with a reset, unless its machine is off: then nobody hears anything.
 
-use super::driver::{Input, Snapshot};
+use super::driver::{Input, Note, Snapshot};
 use super::faults::{Mend, Moment};
 use super::store::Value;
 use crate::Time;
@@ -19,10 +19,16 @@ pub const FIRST_CLIENT: NodeId = 19;
 /// How many nodes there can be.
 pub const NODES: usize = 24;
 
-/// The node that has or had the address `10.0.moves.node+1`, and how often it had moved by then.
-pub fn locate(host: &str) -> (NodeId, u8) {
+/// A host name is this, followed by the number of the node.
+pub const NAME_PREFIX: &str = "machine-";
+
+/// The node that has this name, or that has or had the address `10.0.moves.node+1`. An address tells how often it had moved by then.
+pub fn locate(host: &str) -> (NodeId, Option<u8>) {
+    if let Some(number) = host.strip_prefix(NAME_PREFIX) {
+        return (number.parse().expect("a name of this world"), None);
+    }
     let [.., moves, last] = host.parse::<Ipv4Addr>().expect("an address of this world").octets();
-    (usize::from(last) - 1, moves)
+    (usize::from(last) - 1, Some(moves))
 }
 
 /// One end of a connection.
@@ -72,6 +78,8 @@ pub enum Parcel {
     Answer(u32, Option<Value>),
     /// A published message.
     Message,
+    /// It belongs to cluster mode.
+    Cluster(Note),
 }
 
 /// What will happen.
@@ -104,6 +112,8 @@ struct End {
     node: NodeId,
     /// How often the node had moved when it had the address of this end.
     moves: u8,
+    /// The connection goes to the port of a cluster's bus.
+    is_bus: bool,
     is_open: bool,
     /// When the last parcel arrives here.
     last_at: Time,
@@ -180,14 +190,31 @@ impl Wire {
         self.open(from, (to, self.moves[to]))
     }
 
-    /// The same to an address, which may be a former one.
+    /// The address of a host, which may be a former one.
+    pub fn resolve(&self, host: &str) -> IpAddr {
+        host.parse().unwrap_or_else(|_| self.ip(locate(host).0))
+    }
+
+    /// Begins to connect to a host.
     pub fn dial(&mut self, from: NodeId, host: &str) -> Socket {
-        self.open(from, locate(host))
+        let (to, moves) = locate(host);
+        self.open(from, (to, moves.unwrap_or(self.moves[to])))
+    }
+
+    /// The same to the port of the bus.
+    pub fn dial_bus(&mut self, from: NodeId, ip: IpAddr) -> Socket {
+        let socket = self.dial(from, &ip.to_string());
+        [socket, socket.peer()].iter().for_each(|end| self.ends[end.0].is_bus = true);
+        socket
+    }
+
+    pub fn is_bus(&self, socket: Socket) -> bool {
+        self.ends[socket.0].is_bus
     }
 
     fn open(&mut self, from: NodeId, to: (NodeId, u8)) -> Socket {
         let socket = Socket(self.ends.len());
-        let end = |(node, moves), is_open| End { node, moves, is_open, last_at: 0, stalled: Vec::new() };
+        let end = |(node, moves), is_open| End { node, moves, is_bus: false, is_open, last_at: 0, stalled: Vec::new() };
         self.ends.extend([end((from, self.moves[from]), true), end(to, false)]);
         self.send(socket, Parcel::Syn);
         socket

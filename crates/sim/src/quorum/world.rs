@@ -2,7 +2,7 @@
 
 use super::check::{Checker, Counts};
 use super::clients::Client;
-use super::driver::{Driver, Input, Order, Process};
+use super::driver::{Driver, Input, Node, Order, Process};
 use super::faults::{Loss, Mend};
 use super::history::End;
 use super::machine::Machine;
@@ -243,8 +243,9 @@ impl World {
         });
         machine.mend_disk();
         (machine.runs, machine.is_off) = (machine.runs + 1, false);
+        let node = Node::open(s, machine, &mut self.wire, &mut self.check.nodes);
         match machine.load(&self.plan, &mut self.check) {
-            Ok(files) => *process = Some(Box::new(Process::new(s, &self.plan, &mut self.wire, machine, files))),
+            Ok(files) => *process = Some(Box::new(Process::new(s, &self.plan, &mut self.wire, machine, files, node))),
             Err(error) => self.check.fail(format!("the files of server {s} do not load: {error}")),
         }
         self.wake(s, 0);

@@ -2,6 +2,7 @@
 
 use super::moves;
 use super::scenarios::{self, Verdict};
+use crate::shards::scenarios as whole;
 use cluster::mutants::{self, Mutant};
 use sim::cluster::{NO_AGREEMENT, Plan, run};
 use sim::explore::Explored;
@@ -57,6 +58,14 @@ const BY_SCENARIO: &[Directed] = &[
     ),
 ];
 
+/// The same in the world of whole clusters, where clients notice.
+const WITH_CLIENTS: &[Directed] = &[
+    (Mutant::TrustsViewOverDeed, whole::a_winner_goes_on_with_the_move_of_its_predecessor, "has lost write"),
+    (Mutant::YieldsDeededSlots, whole::a_winner_keeps_its_slots_against_a_greater_epoch, NO_AGREEMENT),
+    (Mutant::FailsOverBehind, whole::a_manual_failover_waits_for_a_lagging_replica, "has lost write"),
+    (Mutant::ServesEmpty, whole::a_primary_that_restarts_empty_wipes_no_replica, "has lost write"),
+];
+
 #[test]
 fn random_worlds_find_broken_rules() {
     let is_missed = |&&(rule, words, first): &&(Mutant, &str, u64)| {
@@ -71,7 +80,10 @@ fn random_worlds_find_broken_rules() {
 
 #[test]
 fn scenarios_find_broken_rules() {
-    let verdicts = BY_SCENARIO.iter().map(|&(rule, scenario, words)| (rule, words, mutants::with(rule, scenario)));
+    let verdicts = BY_SCENARIO
+        .iter()
+        .chain(WITH_CLIENTS)
+        .map(|&(rule, scenario, words)| (rule, words, mutants::with(rule, scenario)));
     let missed: Vec<_> = verdicts
         .filter(|(_, words, verdict)| !verdict.as_ref().is_err_and(|found| found.what.contains(words)))
         .collect();
@@ -82,9 +94,11 @@ fn scenarios_find_broken_rules() {
 fn no_broken_rule_is_left_out() {
     let lines = include_str!("../../../cluster/src/mutants.rs").lines();
     let mut all: Vec<_> = lines.filter_map(|line| line.trim().strip_suffix(',')).collect();
-    let rules = BY_SEED.iter().map(|(rule, ..)| rule).chain(BY_SCENARIO.iter().map(|(rule, ..)| rule));
+    let rules =
+        BY_SEED.iter().map(|(rule, ..)| rule).chain(BY_SCENARIO.iter().chain(WITH_CLIENTS).map(|(rule, ..)| rule));
     let mut found: Vec<_> = rules.map(|rule| format!("{rule:?}")).collect();
     all.sort_unstable();
     found.sort();
+    found.dedup();
     assert_eq!(found, all);
 }

@@ -1,6 +1,6 @@
 //! The link to the primary: the handshake, a full sync, the stream and its acknowledgements.
 
-use super::{Driver, Input, Snapshot};
+use super::{Driver, Input, Note, Snapshot};
 use crate::quorum::faults::Moment;
 use crate::quorum::store::{Command, Store, record_in};
 use crate::quorum::wire::{Parcel, Socket};
@@ -27,6 +27,8 @@ pub struct Link {
     attempt: u64,
     reader: Reader,
     snapshot: Option<Box<Snapshot>>,
+    /// The open slots that come with it in a cluster.
+    open_slots: String,
     /// The stream as far as it has not run.
     input: Vec<u8>,
     /// The connection has ended behind that input.
@@ -49,7 +51,15 @@ impl Driver<'_> {
                 let Some((host, _)) = self.p.member.node().primary() else { return };
                 let socket = self.wire.dial(self.s, host);
                 let (reader, input) = (Reader::Handshake, Vec::new());
-                self.p.link = Some(Link { socket, attempt, reader, snapshot: None, input, has_ended: false });
+                self.p.link = Some(Link {
+                    socket,
+                    attempt,
+                    reader,
+                    snapshot: None,
+                    open_slots: String::new(),
+                    input,
+                    has_ended: false,
+                });
             }
             Action::Send { attempt, bytes } => {
                 if let Some(socket) = self.link_of(attempt).map(|link| link.socket) {
@@ -68,7 +78,7 @@ impl Driver<'_> {
             Action::CloseReplica(id) | Action::CutOff(id) => self.close_replica(id),
             Action::Transfer => self.begin_transfers(),
             Action::Append(signal) => self.record(&signal.encode(1_700_000_000_000)),
-            Action::AskToTakeOver(..) => unreachable!("no server of this world is in a cluster"),
+            Action::AskToTakeOver(host, _) => self.ask_successor(&host),
             Action::SaveRole => self.rewrite_configuration(),
             Action::KeepAlive(_) => {}
         }
@@ -80,7 +90,8 @@ impl Driver<'_> {
         let attempt = link.attempt;
         match (parcel, link.reader) {
             (Parcel::SynAck, _) => {
-                let identity = Identity { port: PORT, version: "7.2.4".into(), ..Identity::default() };
+                let announce_ip = self.machine.announced_host();
+                let identity = Identity { port: PORT, announce_ip, version: "7.2.4".into(), ..Identity::default() };
                 self.give(repl::Event::LinkOpened { attempt, identity });
             }
             (Parcel::Bytes(bytes), Reader::Handshake) => self.give(repl::Event::LinkData { attempt, bytes }),
@@ -89,6 +100,7 @@ impl Driver<'_> {
                 return reader == Reader::Stream;
             }
             (Parcel::Snapshot(snapshot), _) => link.snapshot = Some(snapshot),
+            (Parcel::Cluster(Note::OpenSlots(list)), _) => link.open_slots = list,
             (Parcel::End, Reader::Handshake) => self.give(repl::Event::LinkFailed { attempt }),
             (Parcel::End, _) => link.has_ended = true,
             (parcel, _) => unreachable!("no primary sends {parcel:?}"),
@@ -145,7 +157,10 @@ impl Driver<'_> {
         let (now, record) = (self.now(), snapshot.store.record.map(|record| self.check.records[record].text.as_str()));
         if self.p.member.data_is_built(now, attempt, record) {
             self.replace_data(snapshot.store);
-            self.link_of(attempt).expect("the attempt is wanted").reader = Reader::Stream;
+            let link = self.link_of(attempt).expect("the attempt is wanted");
+            link.reader = Reader::Stream;
+            let open_slots = std::mem::take(&mut link.open_slots);
+            self.note_synced(open_slots);
         }
     }
 
@@ -169,6 +184,8 @@ impl Driver<'_> {
                 self.p.store.take_record(&mut self.check.tree, record);
                 self.record_applies();
                 self.handle(Event::Quorum(quorum::Event::Record(text.to_owned())));
+            } else if &args[0] == b"CLUSTER" {
+                self.obey_stream(&args);
             } else if let Some((command, number)) = Command::decode(&args) {
                 self.p.store.run(&mut self.check.tree, command, number);
             }

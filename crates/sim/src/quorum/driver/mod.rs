@@ -6,6 +6,7 @@
 //! ```
 //! As there, the member's actions wait for the end of the batch, and replies for the end of the round.
 
+mod cluster;
 mod follow;
 mod orders;
 mod replies;
@@ -21,6 +22,7 @@ use super::wire::{Happening, Parcel, Socket, Wire};
 use crate::Time;
 use crate::disk::Image;
 use crate::replication::{PORT, address};
+pub use cluster::{Detour, Node, NodeDisk, Note, reply_in};
 use follow::Link;
 use member::{Action, EngineState, Event, Loaded, Member, Now, Status, quorum};
 pub use orders::Order;
@@ -75,6 +77,8 @@ pub enum Input {
     Built(u64),
     /// The operator gives an order.
     Order(Order),
+    /// A thread or a timer of the cluster's node reports.
+    Cluster(cluster::Report),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -99,6 +103,8 @@ pub struct Exit {
 #[derive(Debug)]
 pub struct Process {
     pub member: Member,
+    /// Its part in a cluster, if it is in one.
+    pub node: Option<Box<Node>>,
     pub store: Store,
     /// The data of the start, until the member asks for it.
     loaded: Store,
@@ -220,11 +226,21 @@ pub struct Driver<'a> {
 
 impl Process {
     /// A process that has not run a round yet. Its files are read, and the member gets them after a while.
-    pub fn new(s: usize, plan: &Plan, wire: &mut Wire, machine: &Machine, (loaded, files): (Store, Loaded)) -> Self {
+    pub fn new(
+        s: usize,
+        plan: &Plan,
+        wire: &mut Wire,
+        machine: &Machine,
+        (loaded, files): (Store, Loaded),
+        node: Option<Box<Node>>,
+    ) -> Self {
         let now_ms = machine.steady_ms(wire.now);
         let read = |text: &String| member::KnownSentinels::read(text, &address(s), now_ms);
+        let configured = || machine.follows.map(|primary| (address(primary), PORT));
+        let follows = node.as_ref().map_or_else(configured, |node| node.primary());
+        let was_replica = follows.is_some();
         let start = member::Start {
-            follows: machine.follows.map(|primary| (address(primary), PORT)),
+            follows,
             hint: None,
             recalled: machine
                 .sentinels_file
@@ -238,10 +254,13 @@ impl Process {
                 boot_id: Some(format!("boot-{}", machine.boots)),
             },
         };
-        let announced = Event::Quorum(quorum::Event::Address { host: String::new(), port: PORT });
+        let announced = Event::Quorum(quorum::Event::Address { host: machine.announced_host(), port: PORT });
         let (load_ms, input) = (files.position.map_or(0, |_| plan.snapshot_ms), Event::Loaded(Box::new(files)));
         wire.after(load_ms + 1, Happening::Report { server: s, run: machine.runs, input: Input::Member(input.into()) });
+        let enable = node.as_ref().map(|_| Event::Replication(repl::Event::Cluster(repl::ClusterOrder::Enable)));
+        let events = [Event::Start(Box::new(start))].into_iter().chain(enable).chain([announced]);
         Self {
+            node,
             member: Member::new(std::array::from_fn(|_| wire.rng.below(256) as u8), settings(plan, machine)),
             store: Store::EMPTY,
             loaded,
@@ -251,7 +270,7 @@ impl Process {
             has_answered: false,
             closed_with: None,
             applied: 0,
-            inbox: [Event::Start(Box::new(start)), announced].map(|event| Input::Member(event.into())).into(),
+            inbox: events.map(|event| Input::Member(event.into())).collect(),
             round_at: Time::MAX,
             now_ms,
             now_ns: machine.steady_ns(wire.now),
@@ -265,7 +284,7 @@ impl Process {
             changes: Vec::new(),
             outbox: Vec::new(),
             paused_until_ms: 0,
-            was_replica: machine.follows.is_some(),
+            was_replica,
             parser: Parser::default(),
             buffer: Vec::new(),
         }
@@ -309,7 +328,9 @@ impl Driver<'_> {
         let now = Now { ms: self.machine.steady_ms(self.wire.now), ..self.now() };
         let tick = Duration::from_millis((self.p.next_tick_ms - now.ms).max(0) as u64);
         let wait = self.p.member.next_deadline(now).map_or(tick, |wait| wait.min(tick));
-        if self.p.inbox.is_empty() { self.machine.world_ms(wait).max(1) } else { 0 }
+        let node_ms = self.p.node.as_ref().and_then(|node| node.wakes_in_ms(&self.p.member, now.ms));
+        let wait = node_ms.map_or(wait, |ms| wait.min(Duration::from_millis(ms)));
+        if self.p.inbox.is_empty() && !self.can_resume() { self.machine.world_ms(wait).max(1) } else { 0 }
     }
 
     fn freezes_at(&mut self, point: Point) -> bool {
@@ -336,10 +357,12 @@ impl Driver<'_> {
                 Input::Sent(socket, snapshot) => self.end_transfer(socket, snapshot),
                 Input::Built(attempt) => self.install_full_sync(attempt),
                 Input::Order(_) => batch.push(input),
+                Input::Cluster(report) => self.take_report(report),
             }
             self.run_actions();
         }
         self.p.inbox = inbox;
+        self.run_core_timers();
         self.begin_reception();
         if self.p.exit.is_some() {
             return;
@@ -350,7 +373,12 @@ impl Driver<'_> {
                 Input::Parcel(socket, _) if self.p.link_socket() == Some(socket) => self.run_stream(),
                 Input::Parcel(socket, parcel) => self.serve(socket, parcel),
                 Input::Order(order) => self.obey(order),
-                Input::Member(_) | Input::JobDone | Input::BaseWritten | Input::Sent(..) | Input::Built(_) => {
+                Input::Member(_)
+                | Input::JobDone
+                | Input::BaseWritten
+                | Input::Sent(..)
+                | Input::Built(_)
+                | Input::Cluster(_) => {
                     unreachable!("it is no command")
                 }
             }
@@ -360,6 +388,7 @@ impl Driver<'_> {
 
     /// Handles a parcel, or returns it if it belongs to the batch.
     fn read(&mut self, socket: Socket, parcel: Parcel) -> Option<Parcel> {
+        let parcel = self.read_for_node(socket, parcel)?;
         if self.p.link_socket() == Some(socket) {
             return self.read_link(parcel).then_some(Parcel::SynAck);
         }
@@ -382,6 +411,7 @@ impl Driver<'_> {
 
     fn end_batch(&mut self) {
         self.run_actions();
+        self.end_node_batch();
         self.handle(Event::BatchDone);
         self.run_actions();
     }
@@ -537,7 +567,8 @@ impl Driver<'_> {
                 Action::Replication(action) => self.replicate(action),
                 Action::Aof(action) => self.work_on_aof(action),
                 Action::Quorum(action) => self.work_for_quorum(action),
-                Action::Ready | Action::AofSynced | Action::AofFailed | Action::Release(_) => {}
+                Action::Ready => self.join_bus(),
+                Action::AofSynced | Action::AofFailed | Action::Release(_) => {}
                 Action::Refuse(refused) => self.refuse(refused),
                 Action::Stop(action) => self.continue_stop(action),
             }

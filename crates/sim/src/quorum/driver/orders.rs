@@ -120,6 +120,7 @@ impl Driver<'_> {
                 self.handle(Event::Stop(StopEvent::Saved { is_saved }));
             }
             StopAction::Exit { .. } => {
+                self.leave_bus();
                 self.p.exit.get_or_insert(Exit { loss: Loss::Process, down_ms: self.machine.down_ms, disk: None });
             }
         }

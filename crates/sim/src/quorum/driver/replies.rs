@@ -1,6 +1,6 @@
 //! Clients' calls, and the way of their replies through the commit gate. A reply counts as one byte of output.
 
-use super::Driver;
+use super::{Driver, Note};
 use crate::quorum::store::{Command, KEYS, Version};
 use crate::quorum::wire::{Parcel, Socket};
 use member::{Access, Event, Output, Reason, Refused, Writes};
@@ -26,6 +26,8 @@ pub struct Session {
     pub is_server: bool,
     pub is_sentinel: bool,
     pub hears_hellos: bool,
+    /// Its last command was `ASKING`.
+    pub is_asking: bool,
     /// A sentinel's open transaction.
     pub queued: Option<Vec<Vec<Vec<u8>>>>,
     /// The commands that wait for the end of a pause.
@@ -65,6 +67,7 @@ impl Driver<'_> {
             is_server: false,
             is_sentinel: false,
             hears_hellos: false,
+            is_asking: false,
             queued: None,
             postponed: VecDeque::new(),
             is_client: false,
@@ -125,6 +128,11 @@ impl Driver<'_> {
 
     pub(super) fn run_call(&mut self, slot: usize, number: u32) {
         let (command, status) = (self.check.history.calls[number as usize].command, self.status());
+        let (key, is_asking) = (command.key().map(|key| key as u64), std::mem::take(&mut self.session(slot).is_asking));
+        if let Some(detour) = command.key().and_then(|key| self.detour(key, is_asking)) {
+            let access = if command.is_write() { Access::Write(key) } else { Access::Read(key) };
+            return self.answer_through_gate(slot, Note::Detour(number, detour), access);
+        }
         if [Reason::Loading, Reason::NoQuorum].iter().any(|reason| status.has(*reason))
             || command.is_write() && matches!(status.writes(), Writes::Refuse(_))
         {
@@ -139,16 +147,22 @@ impl Driver<'_> {
         if let Command::Get(key) = command {
             self.may_expire(key);
         }
-        let (key, is_covered) = (command.key().map(|key| key as u64), self.session(slot).is_covered);
+        let is_covered = self.session(slot).is_covered;
+        if let Some(key) = command.key().filter(|_| self.p.node.is_some()) {
+            let (before, has_effect) = (self.check.trail_of(&self.p.store, key), self.p.store.is_changed_by(command));
+            self.check.nodes.trails.extend(before, number, has_effect);
+        }
         let answer = self.run(command, number, is_covered);
         let shown = command.key().filter(|_| !command.is_write()).map(|key| self.p.store.changed[key]);
         let shows = if is_covered { self.shows(shown) } else { Shows::Nothing };
         self.session(slot).output.push_back((Parcel::Answer(number, Some(answer)), shows));
         let access = match command {
             Command::Get(_) => Access::Read(key),
-            Command::Set(_) | Command::SetIfAbsent(_) | Command::Increment(_) | Command::Expire(_) => {
-                Access::Write(key)
-            }
+            Command::Set(_)
+            | Command::SetIfAbsent(_)
+            | Command::Increment(_)
+            | Command::Expire(_)
+            | Command::Restore(..) => Access::Write(key),
             Command::Publish => {
                 for session in self.p.sessions.iter_mut().flatten().filter(|session| session.is_client) {
                     session.output.push_back((Parcel::Message, shows));
@@ -157,6 +171,12 @@ impl Driver<'_> {
                 Access::Nothing
             }
         };
+        self.p.changes.push(Change::Request(slot, access));
+    }
+
+    /// Answers a request of a cluster's client that shows no data.
+    pub(super) fn answer_through_gate(&mut self, slot: usize, note: Note, access: Access) {
+        self.session(slot).output.push_back((Parcel::Cluster(note), Shows::Nothing));
         self.p.changes.push(Change::Request(slot, access));
     }
 
@@ -169,7 +189,7 @@ impl Driver<'_> {
         }
     }
 
-    fn run(&mut self, command: Command, number: u32, is_covered: bool) -> u64 {
+    pub(super) fn run(&mut self, command: Command, number: u32, is_covered: bool) -> u64 {
         self.check.history.calls[number as usize].group = self.group().filter(|_| is_covered);
         let before = self.p.store.version;
         let answer = self.p.store.run(&mut self.check.tree, command, number);
@@ -256,9 +276,16 @@ impl Driver<'_> {
         let Some(session) = self.p.sessions[slot].as_mut() else { return };
         let stays_in_step = !closes && output.is_one_reply && output.end == session.output.len();
         let mut refused = session.output.split_off(output.start.min(session.output.len()));
-        if let Some((Parcel::Answer(number, _), _)) = refused.pop_front().filter(|_| !closes) {
-            session.output.push_back((Parcel::Answer(number, None), Shows::Nothing));
-        }
+        let error = match refused.pop_front().filter(|_| !closes) {
+            Some((Parcel::Answer(number, _) | Parcel::Cluster(Note::Detour(number, _)), _)) => {
+                Some(Parcel::Answer(number, None))
+            }
+            Some((Parcel::Cluster(Note::Reply(_)), _)) => {
+                Some(Parcel::Cluster(Note::Reply(::cluster::Reply::Error("NOQUORUM".into()))))
+            }
+            Some(_) | None => None,
+        };
+        session.output.extend(error.map(|error| (error, Shows::Nothing)));
         session.seen = session.output.len();
         if !stays_in_step {
             self.send_output(slot);

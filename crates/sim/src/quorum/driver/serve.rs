@@ -1,6 +1,6 @@
 //! The commands of other servers: replicas with their handshakes, full syncs and streams, and peers.
 
-use super::{Driver, Input, Snapshot};
+use super::{Driver, Input, Note, Snapshot};
 use crate::quorum::faults::Moment;
 use crate::quorum::wire::{Parcel, Socket};
 use member::quorum::{self, Introduction, PeerAnswer, PeerRequest};
@@ -25,9 +25,19 @@ impl Driver<'_> {
     }
 
     fn must_wait(&self, parcel: &Parcel) -> bool {
-        let is_write = matches!(parcel, Parcel::Call(number) if self.check.history.calls[*number as usize].command.is_write())
-            || matches!(parcel, Parcel::Command(args) if args[0] == b"PUBLISH");
+        if let Parcel::Call(number) = parcel {
+            let command = self.check.history.calls[*number as usize].command;
+            return command.is_write() && (self.is_paused() || command.key().is_some_and(|key| self.holds_key(key)));
+        }
+        let is_write = matches!(parcel, Parcel::Command(args) if args[0] == b"PUBLISH")
+            || matches!(parcel, Parcel::Cluster(note) if note.is_write());
         is_write && self.is_paused()
+    }
+
+    /// Whether a command of a cluster's client need wait no longer. A node may end that wait at the end of its round.
+    pub(super) fn can_resume(&self) -> bool {
+        let mut waiting = self.p.sessions.iter().flatten().filter_map(|session| session.postponed.front());
+        self.p.node.is_some() && waiting.any(|parcel| !self.must_wait(parcel))
     }
 
     pub(super) fn resume_postponed(&mut self) {
@@ -44,6 +54,7 @@ impl Driver<'_> {
             Parcel::AskRole => self.tell_role(slot),
             Parcel::Call(number) => self.run_call(slot, number),
             Parcel::Command(args) => self.serve_sentinel(slot, args),
+            Parcel::Cluster(note) => self.serve_note(slot, note),
             Parcel::Peer(words) => self.answer_peer(slot, &words),
             Parcel::Ack { offset, epoch, priority } => {
                 let replica = self.session(slot).id(slot);
@@ -130,6 +141,10 @@ impl Driver<'_> {
         Some(match words {
             ["PING" | "PSYNC", ..] if self.p.member.loading().hides_data() => "-LOADING the data is not there".into(),
             ["PING"] => "+PONG".into(),
+            ["CLUSTER", "MYID"] => format!("$40\r\n{}", self.p.node.as_ref()?.core.myself().id()),
+            ["PSYNC", ..] if self.p.node.as_ref().is_some_and(|node| !node.core.serves_replicas()) => {
+                format!("-{}", member::SyncError::StartedEmpty)
+            }
             ["REPLCONF", "quorum", state] => {
                 let own_ip = &self.wire.ip(self.s).to_string();
                 let introduction = Introduction { state: state.as_bytes(), seen_ip, own_ip, has_right: true };
@@ -143,6 +158,7 @@ impl Driver<'_> {
                 for option in options.chunks(2) {
                     match option {
                         ["listening-port", port] => contact.port = number(port),
+                        ["ip-address", host] => contact.announced_ip = (*host).into(),
                         ["capa", "eof"] => contact.capabilities.eof = true,
                         ["capa", "psync2"] => contact.capabilities.psync2 = true,
                         _ => {}
@@ -187,6 +203,9 @@ impl Driver<'_> {
             let Some(socket) = self.socket_of(replica) else { continue };
             if let Some(transfer) = self.change(|member, now| member.begin_transfer(now, replica)) {
                 self.send(socket, Parcel::Bytes(transfer.line.into_bytes()));
+                if let Some(list) = self.p.node.as_ref().map(|node| node.core.open_slots()) {
+                    self.send(socket, Parcel::Cluster(Note::OpenSlots(list)));
+                }
                 self.later(self.plan.snapshot_ms, Input::Sent(socket, Box::new(self.snapshot())));
             }
         }

@@ -1,0 +1,36 @@
+//! Translates between the member and the core, as the file of this name in the server does.
+
+use super::moment;
+use cluster::{Data, GroupOrder, PrimaryLink, Seat};
+use member::Member;
+use member::quorum::{self, ShardOrder, ShardSeat};
+
+/// The node's place in a commit quorum.
+pub fn seat(member: &Member) -> Option<Seat> {
+    member.shard().0.map(|seat| match seat {
+        ShardSeat::Follows => Seat::Follows,
+        ShardSeat::Leads { epoch, committed } => Seat::Leads { epoch, committed },
+    })
+}
+
+/// A replica's data counts only while it has a position in its shard's history.
+pub fn of(member: &Member) -> Data {
+    let seat = seat(member);
+    let (node, without_link) = (member.node(), Data { seat, ..Data::default() });
+    let Some(link) = node.link() else { return Data { offset: node.offset(), ..without_link } };
+    let Some((_, offset)) = node.lineage().position() else { return without_link };
+    let down = || link.down_since_ms().map_or(PrimaryLink::NeverUp, |ms| PrimaryLink::DownSince(moment(ms)));
+    Data { offset, link: if link.is_up() { PrimaryLink::Up } else { down() }, seat }
+}
+
+/// The order as the member takes it.
+pub fn event_for(order: GroupOrder) -> member::Event {
+    member::Event::Quorum(quorum::Event::Shard(match order {
+        GroupOrder::Record { epoch, number, deed } => ShardOrder::Record { epoch, number, deed },
+        GroupOrder::Stand { against } => ShardOrder::Stand(against),
+        GroupOrder::HandOver { to, timeout_ms } => {
+            ShardOrder::HandOver { to: to.map(|successor| (successor.hosts, successor.port)), timeout_ms }
+        }
+        GroupOrder::Leave { founds_anew } => ShardOrder::Leave { founds_anew },
+    }))
+}

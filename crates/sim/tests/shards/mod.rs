@@ -1,0 +1,34 @@
+//! Many random worlds of whole clusters. `SHARDS_SEEDS=n` runs n of them, from seed `SHARDS_FIRST` on; `SHARDS_SEED=s` shows one.
+
+pub mod scenarios;
+
+use sim::explore;
+use sim::quorum::Counts;
+use sim::shards::{Plan, run};
+
+/// How many seeds a plain `cargo test` runs.
+const SEEDS: u64 = 2000;
+
+#[test]
+fn random_clusters_with_data_hold() {
+    explore::seeds_must_hold::<Plan>(SEEDS);
+}
+
+/// Prints a world and what happens in it.
+#[test]
+fn one_seed() {
+    explore::show_seed::<Plan>();
+}
+
+/// A check that is never made proves nothing.
+#[test]
+fn the_worlds_fail_over_move_keys_and_redirect_their_clients() {
+    let mut all = Counts::default();
+    for seed in 1..=100 {
+        all += run(&Plan::from_seed(seed), false).expect("it holds").1;
+    }
+    eprintln!("{all:?}");
+    assert!(all.writes >= 1500 && all.reads >= 1000 && all.promotions >= 40, "{all:?}");
+    assert!(all.moved_replies >= 500 && all.ask_replies >= 5 && all.migrated_keys >= 10, "{all:?}");
+    assert!(all.foundings >= 25 && all.elections >= 10 && all.recoveries >= 15, "{all:?}");
+}

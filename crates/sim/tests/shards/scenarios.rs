@@ -1,0 +1,88 @@
+//! Directed plans: races that random worlds meet too seldom. Each runs at several timings.
+
+use sim::Violation;
+use sim::quorum::{FaultKind, Loss, Moment, Way};
+use sim::shards::{Fault, Kind, Plan, Promise, Target, run};
+
+pub type Verdict = Result<(), Violation>;
+
+/// The cluster serves by then, and clients have written.
+const BEGIN: u64 = 2400;
+
+fn fault(after_ms: u64, target: Target, kind: Kind) -> Fault {
+    Fault { at: BEGIN + after_ms, waits_for: None, ms: 0, key: 0, target, kind }
+}
+
+fn hold(mut plan: Plan, faults: &[Fault]) -> Verdict {
+    plan.faults = faults.into();
+    plan.stage.heal_at = faults.iter().map(|fault| fault.at + fault.ms).max().unwrap() + 300;
+    run(&plan, false).map(drop)
+}
+
+#[test]
+fn a_winner_that_restarts_empty_at_once_leaves_the_shard_to_the_old_primary() {
+    for ms in 1..4 {
+        let restart =
+            Fault { waits_for: Some((Moment::Promotion, ms)), ms: 100, ..fault(0, Target::Owner, Kind::RestartEmpty) };
+        let plan = Plan { promise: Promise::Replicated, ..Plan::quiet(&[2, 1, 1], 0) };
+        hold(plan, &[restart, fault(0, Target::Any(1), Kind::Failover(""))]).unwrap();
+    }
+}
+
+#[test]
+fn a_primary_that_is_replaced_while_it_relays_setslot_keeps_the_open_slot() {
+    for seed in 1..=8 {
+        let mut plan = Plan::quiet(&[2, 1], 0);
+        plan.stage.seed = seed;
+        // The keys do not exist yet, so clients create them at the target.
+        let early = |ms: u64, kind| Fault { at: 1900 + ms, ..fault(0, Target::Sibling(0), kind) };
+        let lag = Fault { at: 1895, ms: 60, ..fault(0, Target::Owner, Kind::Strike(FaultKind::Lag)) };
+        hold(plan, &[lag, early(0, Kind::MigrateKeys), early(50, Kind::Failover("")), early(700, Kind::Failover(""))])
+            .unwrap();
+    }
+}
+
+#[test]
+fn a_member_that_does_not_vote_follows_the_winner() {
+    hold(Plan::quiet(&[4], 3), &[fault(0, Target::Any(1), Kind::Failover("FORCE"))]).unwrap();
+}
+
+/// The old primary is cut off with the other shard, and the two raise the epoch beyond the winner's.
+pub fn a_winner_keeps_its_slots_against_a_greater_epoch() -> Verdict {
+    let cut = Fault { ms: 2500, ..fault(0, Target::Any(1), Kind::Strike(FaultKind::Isolate(1 << 2, Way::Both))) };
+    let bumps = [(10, 0), (50, 3), (90, 0)].map(|(ms, s)| fault(ms, Target::Any(s), Kind::Bump));
+    hold(Plan::quiet(&[3, 3], 3), &[&[cut], &bumps[..]].concat())
+}
+
+/// One end of a move crashes in the middle of it. The bus tells replicas nothing of open slots.
+pub fn a_winner_goes_on_with_the_move_of_its_predecessor() -> Verdict {
+    (0..4).try_for_each(|step| {
+        let crash = Kind::Strike(FaultKind::Crash(Loss::Process));
+        let crash =
+            Fault { waits_for: Some((Moment::Move, 4 + 2 * step)), ms: 2500, ..fault(0, Target::Any(0), crash) };
+        hold(Plan::quiet(&[3, 3], 3), &[crash, fault(0, Target::Any(3), Kind::MigrateKeys)])
+    })
+}
+
+#[test]
+fn winners_in_a_quorum_keep_slots_and_moves() {
+    a_winner_keeps_its_slots_against_a_greater_epoch().unwrap();
+    a_winner_goes_on_with_the_move_of_its_predecessor().unwrap();
+}
+
+/// Clients rush when the failover begins, and the replica's stream stands still.
+pub fn a_manual_failover_waits_for_a_lagging_replica() -> Verdict {
+    let lag = Fault { ms: 200, ..fault(0, Target::Owner, Kind::Strike(FaultKind::Lag)) };
+    hold(Plan::quiet(&[2, 1], 0), &[lag, fault(40, Target::Any(1), Kind::Failover(""))])
+}
+
+pub fn a_primary_that_restarts_empty_wipes_no_replica() -> Verdict {
+    let plan = Plan { promise: Promise::Replicated, ..Plan::quiet(&[2, 1, 1], 0) };
+    hold(plan, &[Fault { ms: 20, ..fault(0, Target::Owner, Kind::RestartEmpty) }])
+}
+
+#[test]
+fn failovers_and_empty_restarts_keep_the_writes() {
+    a_manual_failover_waits_for_a_lagging_replica().unwrap();
+    a_primary_that_restarts_empty_wipes_no_replica().unwrap();
+}
