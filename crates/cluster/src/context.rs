@@ -128,6 +128,11 @@ impl Context {
         self.log(LogLevel::Warning, text.into());
     }
 
+    /// Whether this node is a primary whose commit quorum, if it has one, agrees.
+    pub fn leads(&self) -> bool {
+        self.view.myself().is_primary() && !self.group.stands_back()
+    }
+
     /// A node's name in the log.
     pub fn name(&self, id: NodeId) -> String {
         self.view.node(id).name()

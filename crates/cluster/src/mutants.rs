@@ -57,6 +57,16 @@ pub enum Mutant {
     ServesBeforeSourceYields,
     /// A node deletes the keys of moved slots before its replicas know the new owner.
     DeletesBeforeReplicasKnow,
+    /// A target in a commit quorum asks for the slots before the keys are committed.
+    AsksBeforeCommit,
+    /// A source in a commit quorum tells of its grant before that is committed.
+    TellsBeforeCommit,
+    /// A target in a commit quorum answers before it has committed the outcome.
+    AnswersBeforeCommit,
+    /// The next primary of a source takes a grant for an offer.
+    WinnerWithdrawsGrant,
+    /// A source in a commit quorum serves reads of the slots that it has granted.
+    ReadsAfterGrant,
 }
 
 /// Whether this rule is broken now.

@@ -11,29 +11,29 @@ use std::sync::mpsc::{TryRecvError, channel};
 use std::thread;
 
 /// The slot of the keys with the tag `{b}`, which node 0 has at first.
-const SLOT: &str = "3300 3300";
+pub const SLOT: &str = "3300 3300";
 /// No limit of a move is the subject unless a test says so, and a busy machine may exceed the default.
-const PATIENT: [&str; 2] = ["--cluster-slot-migration-write-pause-timeout", "60000"];
+pub const PATIENT: [&str; 2] = ["--cluster-slot-migration-write-pause-timeout", "60000"];
 
-fn begin(nodes: &Nodes, from: usize, to: usize, slots: &str) {
+pub fn begin(nodes: &Nodes, from: usize, to: usize, slots: &str) {
     ok(&nodes[from], &format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slots} NODE {}", nodes.ids[to]));
 }
 
 /// A field of the node's newest job.
-fn job(server: &Server, field: &str) -> String {
+pub fn job(server: &Server, field: &str) -> String {
     let jobs = server.call(&["CLUSTER", "GETSLOTMIGRATIONS"]);
     let pairs = jobs.elements().first().map(Value::pairs).unwrap_or_default();
     pairs.iter().find(|(name, _)| text(name) == field).map(|(_, value)| flat(value)).unwrap_or_default()
 }
 
 #[track_caller]
-fn wait_for_state(server: &Server, state: &str) {
+pub fn wait_for_state(server: &Server, state: &str) {
     let is_there = holds_within(PATIENCE, || job(server, "state") == state);
     assert!(is_there, "no job is {state}: {}\n{}", run(server, "CLUSTER GETSLOTMIGRATIONS"), server.log());
 }
 
 #[track_caller]
-fn move_slots(nodes: &Nodes, from: usize, to: usize, slots: &str) {
+pub fn move_slots(nodes: &Nodes, from: usize, to: usize, slots: &str) {
     begin(nodes, from, to, slots);
     wait_for_state(&nodes[from], "success");
     wait_for_state(&nodes[to], "success");
@@ -42,15 +42,15 @@ fn move_slots(nodes: &Nodes, from: usize, to: usize, slots: &str) {
 
 /// Waits until a node has so many keys in [`SLOT`], hidden ones included.
 #[track_caller]
-fn wait_for_keys(server: &Server, count: usize) {
+pub fn wait_for_keys(server: &Server, count: usize) {
     let keys = || run(server, "CLUSTER COUNTKEYSINSLOT 3300");
     assert!(holds_within(PATIENCE, || keys() == count.to_string()), "{} keys, not {count}:\n{}", keys(), server.log());
 }
 
-const FILLED: usize = 6;
+pub const FILLED: usize = 6;
 
 /// Puts a key of each type into [`SLOT`].
-fn fill(server: &Server) {
+pub fn fill(server: &Server) {
     let many: String = (0..200).map(|n| format!(" {n} m{n}")).collect();
     let lines = [
         "SET {b}string text PX 100000000",
@@ -69,7 +69,7 @@ fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
-fn contents(server: &Server) -> Vec<String> {
+pub fn contents(server: &Server) -> Vec<String> {
     let lines =
         ["GET {b}string", "PEXPIRETIME {b}string", "LRANGE {b}list 0 -1", "SORT {b}set ALPHA", "HGET {b}hash 199"];
     let more = ["ZRANGE {b}zset 0 -1 WITHSCORES", "XRANGE {b}stream - +", "XPENDING {b}stream group"];

@@ -46,6 +46,7 @@ mod nodes;
 mod operators;
 mod own_tools;
 mod quorum;
+mod quorum_moves;
 mod serving;
 mod tools;
 mod traffic;

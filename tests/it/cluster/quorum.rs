@@ -8,18 +8,18 @@ use crate::support::{PATIENCE, Product, have, holds_within, wait_until};
 const OPTIONS: [&str; 6] = ["--quorum-voters", "3", "--repl-diskless-sync-delay", "0", "--quorum-timeout", "60000"];
 
 /// The primary and the replicas of a shard of [`shards`] at its start.
-fn members(shard: usize) -> [usize; 3] {
+pub fn members(shard: usize) -> [usize; 3] {
     [shard, 3 + shard, 6 + shard]
 }
 
 #[track_caller]
-fn wait_for_voters(nodes: &Nodes, primary: usize) {
+pub fn wait_for_voters(nodes: &Nodes, primary: usize) {
     wait_for(&nodes[primary], "INFO replication", "quorum_state:leading");
     wait_for(&nodes[primary], "INFO replication", "quorum_voters_up:3");
 }
 
 /// Three shards of three voters.
-fn shards(more: &[&str]) -> Nodes {
+pub fn shards(more: &[&str]) -> Nodes {
     let nodes = Nodes::form(Product::Ours, &[0, 1, 2, 0, 1, 2], &[&OPTIONS, more].concat());
     (0..3).for_each(|primary| wait_for_voters(&nodes, primary));
     nodes.set("cluster-manual-failover-timeout", "60000");
@@ -41,7 +41,7 @@ fn one_shard(more: &[&str]) -> Nodes {
 }
 
 #[track_caller]
-fn fail_over(nodes: &Nodes, shard: [usize; 3], successor: usize, mode: &str) {
+pub fn fail_over(nodes: &Nodes, shard: [usize; 3], successor: usize, mode: &str) {
     ok(&nodes[successor], &format!("CLUSTER FAILOVER{mode}"));
     nodes.wait_for_primary(successor);
     let is_other = |at: &usize| *at != successor && nodes[*at].launched();

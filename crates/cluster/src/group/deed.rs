@@ -1,13 +1,14 @@
 //! The deed: what a shard owns, as a part of its data.
 //!
 //! ```text
-//!   <epoch>/<holder>/<shard>/<slots>[/>ID=<slots>][/<ID=<slots>]…        <slots> is 0-5,9 or empty
+//!   <epoch>/<holder>/<shard>/<slots>[/>ID=<slots>][/<ID=<slots>]…[/<step>:JOB:SHARD=<slots>]…
 //! ```
 //! The primary of the group's `epoch`, whose id on the bus is `holder`, has written it. `>` lists the slots that migrate to a node, and
-//! `<` those that are imported from one. The text is one word of the group's record, so it is a stored format.
+//! `<` those that are imported from one. The last fields are pledges, whose step is `offered`, `granted` or `prepared`. `<slots>` is like
+//! `0-5,9`, or empty. The text is one word of the group's record, so it is a stored format.
 
 use crate::commands;
-use crate::sets::insert_range;
+use crate::sets::{insert_range, union};
 use crate::view::{Open, View};
 use crate::wire::NodeId;
 use alloc::boxed::Box;
@@ -23,6 +24,45 @@ pub struct Deed {
     pub shard: NodeId,
     pub slots: Box<SlotSet>,
     pub open: BTreeMap<u16, Open>,
+    /// By the name of the job.
+    pub pledges: BTreeMap<NodeId, Pledge>,
+}
+
+/// What a shard has promised in an atomic move of slots. It binds every later primary.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pledge {
+    pub step: Step,
+    /// The shard at the other end.
+    pub shard: NodeId,
+    pub slots: Box<SlotSet>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// The source will tell the target the outcome.
+    Offered,
+    /// The source never serves the slots again.
+    Granted,
+    /// The target keeps the keys until it is told the outcome.
+    Prepared,
+}
+
+impl Step {
+    fn word(self) -> &'static str {
+        match self {
+            Self::Offered => "offered",
+            Self::Granted => "granted",
+            Self::Prepared => "prepared",
+        }
+    }
+}
+
+fn parse_pledge(label: &str, slots: &str) -> Option<(NodeId, Pledge)> {
+    let (step, ids) = label.split_once(':')?;
+    let (name, shard) = ids.split_once(':')?;
+    let step = [Step::Offered, Step::Granted, Step::Prepared].into_iter().find(|known| known.word() == step)?;
+    let slots = Box::new(parse_slots(slots).filter(|slots| !slots.is_empty())?);
+    Some((NodeId::parse(name.as_bytes())?, Pledge { step, shard: NodeId::parse(shard.as_bytes())?, slots }))
 }
 
 fn parse_slots(text: &str) -> Option<SlotSet> {
@@ -43,25 +83,41 @@ fn write_slots(f: &mut fmt::Formatter<'_>, slots: &SlotSet) -> fmt::Result {
 }
 
 impl Deed {
-    /// What this node's shard has in its view, with this node as the holder.
+    /// What this node's shard has in its view, with this node as the holder. The view knows no pledges.
     pub fn of(view: &View, epoch: u64) -> Self {
         let (myself, open) = (view.myself(), view.open_slots().into_iter().collect());
         let slots = Box::new(view.head_of(myself).slots().clone());
-        Self { epoch, holder: myself.id, shard: myself.shard, slots, open }
+        Self { epoch, holder: myself.id, shard: myself.shard, slots, open, pledges: BTreeMap::new() }
+    }
+
+    /// The slots of the pledges with this step.
+    pub fn pledged(&self, step: Step) -> SlotSet {
+        let pledges = self.pledges.values().filter(|pledge| pledge.step == step);
+        pledges.fold(SlotSet::default(), |all, pledge| union(&all, &pledge.slots))
     }
 
     pub fn parse(text: &str) -> Option<Self> {
         let (mut fields, id) = (text.split('/'), |word: &str| NodeId::parse(word.as_bytes()));
         let epoch = u64::try_from(base::num::parse_i64(fields.next()?.as_bytes())?).ok()?;
         let (holder, shard) = (id(fields.next()?)?, id(fields.next()?)?);
-        let mut deed =
-            Self { epoch, holder, shard, slots: Box::new(parse_slots(fields.next()?)?), open: BTreeMap::new() };
+        let mut deed = Self {
+            epoch,
+            holder,
+            shard,
+            slots: Box::new(parse_slots(fields.next()?)?),
+            open: BTreeMap::new(),
+            pledges: BTreeMap::new(),
+        };
         for field in fields {
             let (peer, slots) = field.split_once('=')?;
             let open = match peer.split_at_checked(1)? {
                 (">", peer) => Open::MigratingTo(id(peer)?),
                 ("<", peer) => Open::ImportingFrom(id(peer)?),
-                _ => return None,
+                _ => {
+                    let (name, pledge) = parse_pledge(peer, slots)?;
+                    deed.pledges.insert(name, pledge).is_none().then_some(())?;
+                    continue;
+                }
             };
             for slot in parse_slots(slots)?.iter() {
                 deed.open.insert(slot, open).is_none().then_some(())?;
@@ -104,6 +160,10 @@ impl fmt::Display for Deed {
         lists.iter().try_for_each(|((sign, peer), slots)| {
             write!(f, "/{sign}{peer}=")?;
             write_slots(f, slots)
+        })?;
+        self.pledges.iter().try_for_each(|(name, pledge)| {
+            write!(f, "/{}:{name}:{}=", pledge.step.word(), pledge.shard)?;
+            write_slots(f, &pledge.slots)
         })
     }
 }
@@ -132,6 +192,18 @@ mod tests {
         let open = [(1, Open::MigratingTo(b)), (2, Open::MigratingTo(b)), (16383, Open::ImportingFrom(b))];
         assert_eq!((&deed.open, deed.to_string()), (&open.into(), written));
         assert!(Deed::parse(&text("1/A/A/")).unwrap().slots.is_empty());
+    }
+
+    #[test]
+    fn a_deed_lists_pledges() {
+        let written = text("7/A/A/0-9/granted:A:B=1-2,4/prepared:B:B=20");
+        let deed = Deed::parse(&written).unwrap();
+        let steps = [Step::Offered, Step::Granted, Step::Prepared].map(|step| deed.pledged(step));
+        assert_eq!(steps, [SlotSet::default(), SlotSet::from_iter([1, 2, 4]), SlotSet::from_iter([20])]);
+        assert_eq!(deed.to_string(), written);
+        for pledges in ["taken:A:B=1", "granted:A=1", "granted:A:B=", "granted:A:B=1/offered:A:B=2"] {
+            assert_eq!(Deed::parse(&text(&alloc::format!("1/A/A/1/{pledges}"))), None, "{pledges}");
+        }
     }
 
     #[test]

@@ -7,7 +7,7 @@
 mod deed;
 mod term;
 
-pub use deed::fuzz;
+pub use deed::{Pledge, Step, fuzz};
 
 use crate::api::{Action, GroupOrder, PrimaryLink, Seat, Successor};
 use crate::claims;
@@ -91,6 +91,35 @@ impl Group {
         self.term().map(|term| Ticket { epoch: term.epoch(), number: term.number() })
     }
 
+    /// The epoch of the group in which this node serves.
+    pub fn office(&self) -> Option<u64> {
+        self.term().filter(|term| term.is_serving()).map(Term::epoch)
+    }
+
+    fn last_deed(&self) -> Option<&Deed> {
+        self.term().map(Term::deed).or(self.deed.as_ref()).filter(|_| self.is_member())
+    }
+
+    /// The shard's slots by the last deed in the data.
+    pub fn deeded_slots(&self) -> Option<&SlotSet> {
+        self.last_deed().map(|deed| &*deed.slots)
+    }
+
+    /// The pledges of that deed, each with the name of its job.
+    pub fn pledges(&self) -> impl Iterator<Item = (&NodeId, &Pledge)> {
+        self.last_deed().into_iter().flat_map(|deed| &deed.pledges)
+    }
+
+    /// The slots of those with this step.
+    pub fn pledged(&self, step: Step) -> SlotSet {
+        self.last_deed().map(|deed| deed.pledged(step)).unwrap_or_default()
+    }
+
+    /// Whether the deed of [`pledge`] has yet to commit. The primary of a group that has ended waits for nothing.
+    pub fn awaits(&self, ticket: Option<Ticket>) -> bool {
+        self.is_member() && ticket.is_some_and(|ticket| self.fate_of(ticket) != Fate::Committed)
+    }
+
     pub fn fate_of(&self, ticket: Ticket) -> Fate {
         match self.term().filter(|term| term.epoch() == ticket.epoch) {
             Some(term) if term.has_committed(ticket.number) => Fate::Committed,
@@ -114,6 +143,13 @@ fn with_term<T>(cx: &mut Context, step: impl FnOnce(&mut Term, &mut Context) -> 
     let result = if let Part::Leader(term) = &mut part { Some(step(term, cx)) } else { None };
     cx.group.part = part;
     result
+}
+
+/// Writes a deed in which a job has this pledge, or none. Its commit shows that this node still leads, and covers all writes so far.
+pub fn pledge(cx: &mut Context, name: NodeId, pledge: Option<Pledge>) -> Option<Ticket> {
+    cx.group.office()?;
+    with_term(cx, |term, cx| term.pledge(cx, name, pledge));
+    cx.group.ticket()
 }
 
 /// The last record in the data has this deed.
@@ -167,7 +203,8 @@ pub fn refused(cx: &mut Context, claimant: NodeId, epoch: u64, slots: &SlotSet) 
     let is_on_its_way = |slot: &u16| matches!(view.open(*slot), Some(Open::MigratingTo(target)) if view.node(target).shard == view.node(claimant).shard);
     let contested = intersection(slots, myself.slots());
     let kept = difference(&contested, &view.migrating().map(|(slot, _)| slot).filter(is_on_its_way).collect());
-    if !kept.is_empty()
+    // Granted slots stay until the target has answered, but are not fought for.
+    if !difference(&kept, &cx.group.pledged(Step::Granted)).is_empty()
         && epoch >= myself.epoch
         && let Part::Leader(term) = &mut cx.group.part
     {

@@ -5,11 +5,13 @@
 //!   until its own deed commits   until the file has the deed's slots  └──┘ again, and takes a greater epoch
 //! ```
 
-use super::deed::Deed;
+use super::deed::{Deed, Pledge, Step};
 use crate::api::{Action, GroupOrder};
 use crate::context::Context;
 use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
+use crate::sets::difference;
+use crate::wire::NodeId;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::ToString;
@@ -40,7 +42,7 @@ pub struct Term {
     deed: Deed,
     number: u64,
     committed: u64,
-    /// The slots of the last deed that is known to be committed.
+    /// The slots of the last deed that is known to be committed, without those that it has granted.
     committed_slots: Box<SlotSet>,
     challenge: Option<Challenge>,
     defends_at: u64,
@@ -58,7 +60,7 @@ impl Term {
         let deed = inherited.map_or(own, |deed| Deed { epoch, holder: cx.view.me(), ..deed.clone() });
         let mut term = Self {
             stage: if is_founder { Stage::Serving } else { Stage::Elected },
-            committed_slots: deed.slots.clone(),
+            committed_slots: Box::new(difference(&deed.slots, &deed.pledged(Step::Granted))),
             deed,
             number: 0,
             committed: 0,
@@ -77,6 +79,11 @@ impl Term {
 
     pub fn is_serving(&self) -> bool {
         self.stage == Stage::Serving
+    }
+
+    /// The last deed that was written.
+    pub fn deed(&self) -> &Deed {
+        &self.deed
     }
 
     /// The number of the last deed that was written.
@@ -100,7 +107,7 @@ impl Term {
     pub fn see_commit(&mut self, number: u64) {
         self.committed = number;
         if number == self.number {
-            self.committed_slots.clone_from(&self.deed.slots);
+            *self.committed_slots = difference(&self.deed.slots, &self.deed.pledged(Step::Granted));
         }
     }
 
@@ -114,6 +121,19 @@ impl Term {
         let (epoch, number, deed) = (self.epoch(), self.number, self.deed.to_string());
         cx.actions.push_back(Action::Group(GroupOrder::Record { epoch, number, deed }));
         number
+    }
+
+    /// The deed with what has changed in the view.
+    fn amended(&self, cx: &Context) -> Deed {
+        Deed { pledges: self.deed.pledges.clone(), ..Deed::of(&cx.view, self.epoch()) }
+    }
+
+    /// Writes one deed with both the changes of the view and the job's new pledge.
+    pub fn pledge(&mut self, cx: &mut Context, name: NodeId, pledge: Option<Pledge>) {
+        self.deed = self.amended(cx);
+        self.deed.pledges.remove(&name);
+        self.deed.pledges.extend(pledge.map(|pledge| (name, pledge)));
+        self.write(cx);
     }
 
     /// Brings a winner to the point where it serves.
@@ -144,7 +164,7 @@ impl Term {
         }
         if self.seen_revision != cx.view.revision() {
             self.seen_revision = cx.view.revision();
-            let (deed, myself) = (Deed::of(&cx.view, self.epoch()), cx.view.myself());
+            let (deed, myself) = (self.amended(cx), cx.view.myself());
             // A shard without slots has no claim that could be contested.
             let is_rival = |node: &Node| node.is_primary() && node.shard == myself.shard && node.epoch > myself.epoch;
             if !myself.is_voter() && cx.view.peers().any(|node| is_rival(node) && !node.is_voter()) {

@@ -35,7 +35,7 @@ impl Default for MoveSettings {
 pub enum JobEvent {
     /// The stream of [`MoveAction::Connect`] is open and logged in.
     Opened,
-    /// The target has answered `ESTABLISH` with OK.
+    /// The target has answered `ESTABLISH` or `SETTLE` with OK.
     Accepted,
     /// The other node has sent this.
     Message(Message),
@@ -83,7 +83,7 @@ pub enum MoveAction {
     },
     /// Send the keys of these slots as they are now, and then each write to them.
     Snapshot(JobId, Box<SlotSet>),
-    /// Answer `ESTABLISH` with OK, and from now on apply the stream's writes to these slots.
+    /// Answer `ESTABLISH` or `SETTLE` with OK, and from now on apply the stream's writes to these slots.
     Accept(JobId, Box<SlotSet>),
     /// Send a message, behind the snapshot and all writes so far.
     Send(JobId, Message),
@@ -95,6 +95,8 @@ pub enum MoveAction {
     Restrict {
         /// Writers to these slots wait, and their keys are neither expired nor evicted.
         held: Box<SlotSet>,
+        /// Readers of these slots wait too. They are among the held ones.
+        sealed: Box<SlotSet>,
         /// The keys of these slots are neither listed, counted, expired nor evicted.
         hidden: Box<SlotSet>,
     },

@@ -5,15 +5,16 @@
 //!                                                                └─ writers wait ───┴─► Fencing ───► failed, or Releasing
 //! ```
 //! Before the grant a failure just ends the job. After it the target may have claimed the slots without this node knowing, so the writers
-//! wait until the claim arrives, or until a fence has made it void.
+//! wait until the claim arrives, or until a fence has made it void. In a commit quorum `courier.rs` takes over in place of `Granted`.
 
 use super::api::{JobEvent, MoveAction};
-use super::job::{Job, Leave, OUT_OF_ORDER, Share, TIMED_OUT};
+use super::job::{Job, Leave, OUT_OF_ORDER, QUORUM_CHANGED, Share, TIMED_OUT};
 use super::message::Message;
 use super::record::Outcome;
 use super::rounds::{Fence, Release};
 use crate::context::Context;
 use crate::epoch::Canvass;
+use crate::group::{self, Pledge, Step, Ticket};
 use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
 use crate::wire::NodeId;
@@ -47,9 +48,30 @@ enum Stage {
     Ended(Outcome),
 }
 
+/// What a source in a commit quorum has of a job in its deed.
+#[derive(Clone, Copy, Debug)]
+struct Offer {
+    /// The target's shard.
+    shard: NodeId,
+    /// The deed with the offer, once that is written.
+    ticket: Option<Ticket>,
+}
+
+impl Offer {
+    /// Returns whether the offer is committed, so that the target may pledge itself.
+    fn settle(&mut self, cx: &mut Context, job: &Job) -> bool {
+        if self.ticket.is_none() {
+            let pledge = Pledge { step: Step::Offered, shard: self.shard, slots: Box::new(job.slots().clone()) };
+            self.ticket = group::pledge(cx, job.record.name, Some(pledge));
+        }
+        !cx.group.awaits(self.ticket)
+    }
+}
+
 #[derive(Debug)]
 pub struct Export {
     target: NodeId,
+    offer: Option<Offer>,
     stage: Stage,
     canvass: Option<Canvass>,
 }
@@ -58,7 +80,8 @@ impl Export {
     pub fn start(cx: &mut Context, job: &mut Job, target: NodeId) -> Self {
         let endpoint = &cx.view.node(target).endpoint;
         let port = if cx.settings.tls_replication { endpoint.tls_port } else { endpoint.tcp_port };
-        let mut export = Self { target, stage: Stage::Connecting, canvass: None };
+        let offer = cx.group.is_member().then(|| Offer { shard: cx.view.node(target).shard, ticket: None });
+        let mut export = Self { target, offer, stage: Stage::Connecting, canvass: None };
         match endpoint.ip {
             Some(ip) => cx.move_actions.push(MoveAction::Connect { job: job.id, ip, port }),
             None => export.abort(cx, job, Outcome::failed("Unable to connect to target node: it has no address")),
@@ -83,6 +106,11 @@ impl Export {
 
     pub fn holds_writers(&self) -> bool {
         matches!(self.stage, Stage::Paused { .. } | Stage::Granted { .. } | Stage::Fencing { .. })
+    }
+
+    /// The shard that has to be told the outcome, if this node's deed has an offer to one.
+    pub fn offered_to(&self) -> Option<NodeId> {
+        self.offer.filter(|offer| offer.ticket.is_some()).map(|offer| offer.shard)
     }
 
     pub fn is_paused(&self) -> bool {
@@ -120,7 +148,7 @@ impl Export {
             (_, JobEvent::Broken(why)) => return self.abort(cx, job, Outcome::Failed(why)),
             (Stage::Connecting, JobEvent::Opened) => {
                 let (source, name, ranges) = (cx.view.me(), job.record.name, job.ranges.clone());
-                job.send(cx, Message::Establish { source, name, ranges });
+                job.send(cx, Message::Establish { source, name, ranges, shard: self.offer.map(|offer| offer.shard) });
                 Stage::Establishing
             }
             (Stage::Establishing, JobEvent::Accepted) => {
@@ -148,7 +176,14 @@ impl Export {
     /// Returns the outcome once the job has ended.
     pub fn settle(&mut self, cx: &mut Context, job: &mut Job, leave: Leave) -> Option<Outcome> {
         self.follow_owner(cx, job);
-        let is_unopposed = matches!(self.stage, Stage::WaitingToPause | Stage::Paused { .. }) && self.canvass(cx);
+        if self.offer.is_some() != cx.group.is_member() {
+            self.abort(cx, job, Outcome::failed(QUORUM_CHANGED));
+        }
+        let is_unopposed = matches!(self.stage, Stage::WaitingToPause | Stage::Paused { .. })
+            && match &mut self.offer {
+                Some(offer) => offer.settle(cx, job),
+                None => self.canvass(cx),
+            };
         match &self.stage {
             Stage::WaitingToPause if is_unopposed && may_pause(cx, job, leave) => {
                 job.send(cx, Message::Paused);
@@ -164,6 +199,7 @@ impl Export {
             &Stage::Paused { until, .. } if cx.is_due(until) => {
                 self.abort(cx, job, Outcome::failed("Timed out before streaming completed"));
             }
+            Stage::Paused { is_asked: true, .. } if self.offer.is_some() => self.stage = Stage::Ended(Outcome::Success),
             Stage::Paused { is_asked: true, .. } if is_unopposed => {
                 job.send(cx, Message::FailoverGranted);
                 let until = cx.now().saturating_add(cx.settings.moves.pause_timeout_ms);

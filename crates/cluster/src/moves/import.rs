@@ -9,15 +9,18 @@
 //! The target asks for the slots only when its replicas have the keys, and a majority knows the epoch that it will claim with. So every
 //! later election in the source's shard, and every fence, beats that claim. It therefore takes no write until the source's shard has yielded.
 //! Its own replicas hear the claim first, because the source deletes the keys when it hears it.
+//!
+//! In a commit quorum the first preparation is a commit, and `prepared.rs` takes over in place of the second.
 
 use super::api::{JobEvent, MoveAction};
-use super::job::{Job, Leave, OUT_OF_ORDER, Share, TIMED_OUT};
+use super::job::{Job, Leave, OUT_OF_ORDER, QUORUM_CHANGED, Share, TIMED_OUT};
 use super::message::Message;
 use super::record::Outcome;
 use super::rounds::{Fence, Release};
 use crate::context::Context;
 use crate::epoch::{self, Canvass};
 use crate::gossip;
+use crate::group::{self, Ticket};
 use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
 use crate::round::Round;
@@ -115,7 +118,11 @@ enum Stage {
     AwaitingAck,
     Receiving,
     Preparing(Preparation),
+    /// A commit quorum gets the snapshot before writers wait.
+    Committing(Option<Ticket>),
     AwaitingPause,
+    /// A commit quorum has got the last write.
+    Complete,
     Requested {
         epoch: u64,
     },
@@ -138,12 +145,13 @@ enum Stage {
 #[derive(Debug)]
 pub struct Import {
     source: NodeId,
+    has_quorum: bool,
     stage: Stage,
 }
 
 impl Import {
-    pub fn new(source: NodeId) -> Self {
-        Self { source, stage: Stage::Queued }
+    pub fn new(source: NodeId, has_quorum: bool) -> Self {
+        Self { source, has_quorum, stage: Stage::Queued }
     }
 
     /// The state's name in Valkey.
@@ -151,7 +159,7 @@ impl Import {
         match self.stage {
             Stage::Queued | Stage::Clearing | Stage::AwaitingAck => "waiting-for-ack",
             Stage::Receiving => "receiving-snapshot",
-            Stage::Preparing(_) | Stage::AwaitingPause => "waiting-for-paused",
+            Stage::Preparing(_) | Stage::Committing(_) | Stage::AwaitingPause | Stage::Complete => "waiting-for-paused",
             Stage::Requested { .. } => "failover-requested",
             Stage::Granted { .. } | Stage::Claiming(_) | Stage::Confirming { .. } | Stage::Fencing(_) => {
                 "failover-granted"
@@ -181,6 +189,10 @@ impl Import {
 
     pub fn source(&self) -> NodeId {
         self.source
+    }
+
+    pub fn is_complete(&self) -> bool {
+        matches!(self.stage, Stage::Complete)
     }
 
     pub fn is_queued(&self) -> bool {
@@ -236,6 +248,10 @@ impl Import {
             }
             (Stage::Emptying(outcome), JobEvent::Emptied) => Stage::Ended(outcome.clone()),
             (Stage::AwaitingAck, JobEvent::Message(Message::Ack)) => Stage::Receiving,
+            (Stage::Receiving, JobEvent::Message(Message::SnapshotEof)) if self.has_quorum => {
+                Stage::Committing(group::pledge(cx, job.record.name, None))
+            }
+            (Stage::AwaitingPause, JobEvent::Message(Message::Paused)) if self.has_quorum => Stage::Complete,
             (Stage::Receiving, JobEvent::Message(Message::SnapshotEof)) => {
                 Stage::Preparing(Preparation::new(cx, false))
             }
@@ -252,6 +268,9 @@ impl Import {
     /// Returns the outcome once the job has ended. This node is a primary.
     pub fn settle(&mut self, cx: &mut Context, job: &mut Job, leave: Leave) -> Option<Outcome> {
         self.follow_owner(cx, job);
+        if self.has_quorum != cx.group.is_member() {
+            self.abort(cx, job, QUORUM_CHANGED);
+        }
         while let Some(next) = self.step(cx, job, leave) {
             self.stage = next;
         }
@@ -299,6 +318,14 @@ impl Import {
                 }
                 None
             }
+            Stage::Committing(ticket) => (!cx.group.awaits(*ticket)).then(|| {
+                // The epoch is only for the routes of other nodes, and is saved by the time that the claim is shown.
+                if cx.view.myself().epoch <= cx.view.node(source).epoch {
+                    cx.view.bump_epoch();
+                }
+                job.send(cx, Message::RequestPause);
+                Stage::AwaitingPause
+            }),
             Stage::Granted { epoch } if *epoch != cx.view.myself().epoch => {
                 self.abort(cx, job, "The config epoch of the target changed during the handover");
                 None
@@ -343,6 +370,7 @@ impl Import {
             | Stage::AwaitingAck
             | Stage::Receiving
             | Stage::AwaitingPause
+            | Stage::Complete
             | Stage::Requested { .. }
             | Stage::Emptying(_)
             | Stage::Ended(_) => None,

@@ -4,6 +4,8 @@ use super::api::{JobId, MoveAction};
 use super::message::{Message, Ranges};
 use super::record::{Part, Record};
 use crate::context::Context;
+use crate::group::Step;
+use crate::node::Node;
 use crate::sets::{difference, intersection, union};
 use crate::wire::NodeId;
 use alloc::boxed::Box;
@@ -13,6 +15,7 @@ use base::slots::SlotSet;
 const ACK_MS: u64 = 1000;
 
 pub const TIMED_OUT: &str = "Timed out after too long with no interaction";
+pub const QUORUM_CHANGED: &str = "The commit quorum of this shard has begun or ended";
 pub const OUT_OF_ORDER: &str = "Unexpected state machine transition";
 
 /// What the rest of the node allows a job just now.
@@ -32,7 +35,10 @@ pub struct Leave {
 
 #[derive(Debug)]
 pub struct Job {
+    /// The id of its present stream.
     pub id: JobId,
+    /// The id of its first stream, which orders the list of jobs.
+    pub first_id: JobId,
     pub ranges: Ranges,
     pub record: Record,
     /// The revision of the view that first lists the slots as moving.
@@ -47,7 +53,16 @@ impl Job {
         cx.view.set_moving(union(cx.view.moving(), ranges.slots()));
         let (record, now) = (Record::new(cx, name, part, &ranges), cx.now());
         let is_open = !matches!(part, Part::Tracking);
-        Self { id, ranges, record, marked: cx.view.revision(), is_open, heard_at: now, ack_at: now + ACK_MS }
+        Self {
+            id,
+            first_id: id,
+            ranges,
+            record,
+            marked: cx.view.revision(),
+            is_open,
+            heard_at: now,
+            ack_at: now + ACK_MS,
+        }
     }
 
     pub fn slots(&self) -> &SlotSet {
@@ -81,9 +96,19 @@ impl Job {
         }
     }
 
-    /// Has the keys deleted, but for those of slots that this node has got in another way.
+    pub fn without_stream(self) -> Self {
+        Self { is_open: false, ..self }
+    }
+
+    /// The job goes on with another stream.
+    pub fn reopen(&mut self, id: JobId) {
+        (self.id, self.is_open) = (id, true);
+    }
+
+    /// Has the keys deleted, but for those of slots that this node has got in another way, or has pledged to keep.
     pub fn empty(&self, cx: &mut Context) {
         let kept = union(cx.view.myself().slots(), &cx.view.importing().map(|(slot, _)| slot).collect());
+        let kept = union(&kept, &cx.group.pledged(Step::Prepared));
         cx.move_actions.push(MoveAction::Empty(self.id, Box::new(difference(self.slots(), &kept))));
     }
 
@@ -102,6 +127,12 @@ impl Job {
             cx.is_due(self.ack_at);
         }
     }
+}
+
+/// The node that is most likely to lead another shard.
+pub fn primary_of(cx: &Context, shard: NodeId) -> Option<&Node> {
+    let primaries = cx.view.peers().filter(|node| node.is_primary() && node.shard == shard);
+    primaries.max_by_key(|node| (node.is_reachable(), node.epoch))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -114,6 +114,17 @@ pub enum Message {
         name: NodeId,
         /// The slots.
         ranges: Ranges,
+        /// The target's shard, if the source is a commit quorum. Valkey refuses this field.
+        shard: Option<NodeId>,
+    },
+    /// A source that is a commit quorum tells the outcome of a job, as the only message of a stream. Valkey does not know it.
+    Settle {
+        /// The job's name.
+        name: NodeId,
+        /// The target's shard.
+        shard: NodeId,
+        /// Whether the target gets the slots.
+        is_granted: bool,
     },
     /// The sender is alive.
     Ack,
@@ -164,12 +175,14 @@ impl Message {
         }
         let is_establish = is(kind, "ESTABLISH");
         let (mut source, mut name, mut ranges, mut state, mut text) = (None, None, None, None, None);
+        let mut shard = None;
         while let Some((field, values)) = rest.split_first() {
             rest = values;
             let mut value = || rest.split_off_first().copied().ok_or(MessageError::Syntax);
             let id = |word| NodeId::parse(word).ok_or(MessageError::Syntax);
             let is_wrong = match is_establish {
                 _ if is(field, "NAME") => name.replace(id(value()?)?).is_some(),
+                _ if is(field, "SHARD") => shard.replace(id(value()?)?).is_some(),
                 true if is(field, "SOURCE") => source.replace(id(value()?)?).is_some(),
                 true if is(field, "SLOTSRANGE") => {
                     ranges.is_some() || ranges.replace(Ranges::take(&mut rest)?).is_some()
@@ -182,8 +195,13 @@ impl Message {
                 return Err(MessageError::Syntax);
             }
         }
-        match (name, source.zip(ranges), state.filter(|_| is(kind, "FINISH"))) {
-            (Some(name), Some((source, ranges)), _) => Ok(Self::Establish { source, name, ranges }),
+        if let (true, Some(name), Some(shard), Some(state), None) = (is(kind, "SETTLE"), name, shard, state, text)
+            && (is(state, "granted") || is(state, "withdrawn"))
+        {
+            return Ok(Self::Settle { name, shard, is_granted: is(state, "granted") });
+        }
+        match (name, source.zip(ranges), state.filter(|_| is(kind, "FINISH") && shard.is_none())) {
+            (Some(name), Some((source, ranges)), _) => Ok(Self::Establish { source, name, ranges, shard }),
             (Some(name), _, Some(state)) if is(state, "success") => Ok(Self::Finish { name, failure: None }),
             (Some(name), _, Some(state)) if is(state, "failed") => {
                 let text = String::from_utf8_lossy(text.unwrap_or_default()).chars().take(FAILURE_MAX).collect();
@@ -196,10 +214,14 @@ impl Message {
     /// The words after `CLUSTER SYNCSLOTS`.
     pub fn words(&self) -> Vec<String> {
         let owned = |words: &[&str]| words.iter().map(|word| String::from(*word)).collect::<Vec<_>>();
-        if let Self::Establish { source, name, ranges } = self {
+        if let Self::Establish { source, name, ranges, shard } = self {
             let mut words = owned(&["ESTABLISH", "SOURCE", source.as_str(), "NAME", name.as_str(), "SLOTSRANGE"]);
             words.extend(ranges.list.iter().flat_map(|(first, last)| [first.to_string(), last.to_string()]));
+            words.extend(shard.iter().flat_map(|shard| owned(&["SHARD", shard.as_str()])));
             words
+        } else if let Self::Settle { name, shard, is_granted } = self {
+            let state = if *is_granted { "granted" } else { "withdrawn" };
+            owned(&["SETTLE", "NAME", name.as_str(), "SHARD", shard.as_str(), "STATE", state])
         } else if let Self::Finish { name, failure } = self {
             match failure {
                 None => owned(&["FINISH", "STATE", "success", "NAME", name.as_str()]),
@@ -240,6 +262,8 @@ mod tests {
             ("ESTABLISH SLOTSRANGE 1 0", "Start slot number 1 is greater than end slot number 0."),
             ("ESTABLISH SLOTSRANGE 0 5 3 6", "Slot range 3-6 overlaps with previous range 0-5."),
             ("FINISH STATE unknown NAME #", "syntax error"),
+            ("SETTLE NAME # STATE granted", "syntax error"),
+            ("SETTLE NAME # SHARD # STATE success", "syntax error"),
             ("OTHER STATE failed NAME #", "syntax error"),
         ] {
             assert_eq!(parse(line), Err(error.into()), "{line}");

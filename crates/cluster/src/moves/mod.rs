@@ -13,13 +13,17 @@
 //! ```
 //! From the pause until one claim has won for good, both shards have all keys and neither takes a write. So it does not matter which claim
 //! wins. `nodes.conf` lists the moving slots, so that this also holds for a node that restarts.
+//!
+//! Between commit quorums the handover is a two-phase commit in their deeds, and the bus decides nothing (`courier.rs`, `prepared.rs`).
 
 mod api;
+mod courier;
 mod export;
 pub mod fuzz;
 mod import;
 mod job;
 mod message;
+mod prepared;
 mod record;
 mod requests;
 mod rounds;
@@ -31,6 +35,7 @@ pub use message::{Message, MessageError, Ranges};
 use crate::api::{Action, Reply};
 use crate::context::Context;
 use crate::epoch;
+use crate::group::{self, Step};
 use crate::mutants::{Mutant, breaks};
 use crate::sets::{difference, intersection, union};
 use crate::wire::{Header, NodeId};
@@ -39,18 +44,25 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::slots::SlotSet;
+use courier::Courier;
 use export::Export;
 use import::Import;
-use job::{Job, Leave};
+use job::{Job, Leave, primary_of};
 use message::is;
+use prepared::{Prepared, Receipt};
 use record::{Outcome, Part, Record};
 use rounds::Fence;
 use tracking::Tracking;
+
+const DEPOSED: &str =
+    "This node no longer leads its shard. If it has granted the slots, its successor completes the move";
 
 #[derive(Debug)]
 enum Side {
     Export(Export),
     Import(Import),
+    Courier(Courier),
+    Prepared(Prepared),
     Tracking(Tracking),
 }
 
@@ -80,14 +92,35 @@ impl Running {
     /// Whether the slots may have keys that are not this shard's yet.
     fn has_imported_keys(&self) -> bool {
         match &self.side {
-            Side::Export(_) => false,
+            Side::Export(_) | Side::Courier(_) => false,
             Side::Import(import) => !import.is_queued(),
-            Side::Tracking(_) => true,
+            Side::Prepared(_) | Side::Tracking(_) => true,
         }
     }
 
+    fn is_source(&self) -> bool {
+        matches!(self.side, Side::Export(_) | Side::Courier(_))
+    }
+
+    /// Whether a commit quorum has granted the slots, so that the target may be taking writes.
+    fn is_sealed(&self) -> bool {
+        matches!(&self.side, Side::Courier(courier) if courier.is_granted())
+    }
+
+    /// Whether the job has only to tell its target of a failure.
+    fn is_withdrawn(&self) -> bool {
+        matches!(&self.side, Side::Courier(courier) if !courier.is_granted())
+    }
+
+    fn is_in_doubt(&self) -> bool {
+        matches!(&self.side, Side::Prepared(prepared) if prepared.is_in_doubt())
+    }
+
     fn holds_writers(&self) -> bool {
-        self.export().is_some_and(Export::holds_writers) || self.import().is_some_and(Import::has_claimed)
+        self.export().is_some_and(Export::holds_writers)
+            || self.import().is_some_and(Import::has_claimed)
+            || self.is_sealed()
+            || self.is_in_doubt()
     }
 
     /// Whether a claim has settled who has the slots.
@@ -95,6 +128,7 @@ impl Running {
         match &self.side {
             Side::Export(export) => export.has_lost_slots(),
             Side::Import(import) => import.has_claimed() || import.has_failed(),
+            Side::Courier(_) | Side::Prepared(_) => !self.holds_writers(),
             Side::Tracking(_) => true,
         }
     }
@@ -108,8 +142,12 @@ pub(crate) struct Moves {
     last_id: u64,
     /// Slots that were moving when this node stopped or was promoted, and that it has. Their writers wait until the fence stands.
     doubted: Option<(Box<SlotSet>, Fence)>,
-    /// The hidden slots, as the driver knows them.
+    receipts: Vec<Receipt>,
+    /// The epoch of the commit quorum whose pledges have their jobs.
+    office: Option<u64>,
+    /// The hidden and the sealed slots, as the driver knows them.
     hidden: Box<SlotSet>,
+    sealed: Box<SlotSet>,
     /// The imports as the replicas know them. `None` until there has been one, so that other clusters' streams stay as they are.
     listed: Option<String>,
     owes_list: bool,
@@ -120,9 +158,10 @@ pub(crate) struct Moves {
 }
 
 impl Moves {
-    /// The data of the start is loaded. A primary has already ordered the deletion of keys that it was importing.
+    /// The data of the start is loaded. A primary has already ordered the deletion of keys that it was importing. A commit
+    /// quorum goes by its deed.
     pub fn finish_loading(&mut self, cx: &mut Context) {
-        let Some(ranges) = Ranges::of(cx.view.moving()) else { return };
+        let Some(ranges) = Ranges::of(cx.view.moving()).filter(|_| !cx.group.is_member()) else { return };
         if cx.view.myself().is_replica() {
             let name = cx.random.id();
             return self.track(cx, name, ranges, false);
@@ -170,7 +209,7 @@ impl Moves {
     }
 
     fn migrate(&mut self, cx: &mut Context, words: &[&[u8]]) -> Result<(), String> {
-        let busy = self.slots_of(|running| running.export().is_some());
+        let busy = self.slots_of(|running| running.is_source() && !running.is_withdrawn());
         for (ranges, target) in requests::exports(cx, words, &busy)? {
             let name = cx.random.id();
             let mut job = self.add(cx, name, Part::Export { source: cx.view.me(), target }, ranges);
@@ -186,33 +225,97 @@ impl Moves {
             if let Side::Export(export) = side {
                 export.abort(cx, job, Outcome::Cancelled);
                 result = Ok(());
+            } else if let Side::Courier(courier) = side
+                && courier.cancel(cx)
+            {
+                result = Ok(());
             }
         }
         result
     }
 
     fn describe(&self) -> Reply {
-        let running = self.running.iter().map(|running| (&running.job.id, &running.job.record));
+        let running = self.running.iter().map(|running| (&running.job.first_id, &running.job.record));
         let all: BTreeMap<_, _> = running.chain(&self.finished).collect();
         Reply::Array(all.values().rev().map(|record| record.describe()).collect())
     }
 
-    /// A client without a job has sent `SYNCSLOTS` with these words, which only `ESTABLISH` may be.
+    /// A client without a job has sent `SYNCSLOTS` with these words, which only `ESTABLISH` or `SETTLE` may be.
     pub fn establish(&mut self, cx: &mut Context, words: &[&[u8]]) -> Result<JobId, String> {
         if words.first().is_some_and(|word| is(word, "ESTABLISH")) {
             requests::check_node(cx)?;
         }
         let message = Message::parse(words)?;
-        let Message::Establish { source, name, ranges } = message else {
+        if let Message::Settle { name, shard, is_granted } = message {
+            requests::check_shard(cx, shard)?;
+            return self.resolve(cx, name, is_granted);
+        }
+        let Message::Establish { source, name, ranges, shard } = message else {
             let kind = &message.words()[0];
             return Err(alloc::format!("CLUSTER SYNCSLOTS {kind} should only be used by slot migration clients"));
         };
-        let busy = self.slots_of(|running| running.import().is_some_and(|import| !import.has_failed()));
+        requests::check_quorums(cx, shard.is_some())?;
+        shard.map_or(Ok(()), |shard| requests::check_shard(cx, shard))?;
+        if shard.is_some() && self.running.iter().any(|running| running.job.record.name == name) {
+            return Err("A slot migration with this name is running".into());
+        }
+        let is_busy = |running: &Running| running.import().is_some_and(|import| !import.has_failed());
+        let busy = self.slots_of(|running| is_busy(running) || running.is_in_doubt());
         requests::check_import(cx, source, &ranges, &busy)?;
         let job = self.add(cx, name, Part::Import { source, target: cx.view.me() }, ranges);
         let id = job.id;
-        self.running.push(Running::new(job, Side::Import(Import::new(source))));
+        self.running.push(Running::new(job, Side::Import(Import::new(source, shard.is_some()))));
         Ok(id)
+    }
+
+    // Between commit quorums.
+
+    /// The source tells the outcome of a job, perhaps not for the first time. Returns the stream that waits for the answer.
+    fn resolve(&mut self, cx: &mut Context, name: NodeId, is_granted: bool) -> Result<JobId, String> {
+        if is_granted && self.prevents_failover {
+            return Err("The target is told to prevent the failover".into());
+        }
+        let running = self.running.iter_mut().find(|running| running.job.record.name == name && !running.is_source());
+        let ticket = match running {
+            Some(Running { job, side: Side::Prepared(prepared), .. }) if prepared.is_in_doubt() => {
+                prepared.resolve(cx, job, is_granted)
+            }
+            running => {
+                // Only a commit can show that the shard has nothing of the job.
+                requests::check_quorums(cx, true)?;
+                if cx.group.pledges().any(|(pledged, _)| *pledged == name) {
+                    return Err("This node is the source of the slot migration".into());
+                }
+                if let Some(Running { job, side: Side::Import(import), .. }) = running {
+                    import.abort(cx, job, "The source has withdrawn the slots");
+                }
+                group::pledge(cx, name, None)
+            }
+        };
+        self.last_id += 1;
+        self.receipts.push(Receipt { stream: JobId(self.last_id), ticket });
+        Ok(JobId(self.last_id))
+    }
+
+    /// This node has begun to serve in a commit quorum, and goes on with what its predecessors have pledged.
+    fn inherit(&mut self, cx: &mut Context) {
+        let pledges: Vec<_> = cx.group.pledges().map(|(name, pledge)| (*name, pledge.clone())).collect();
+        for (name, pledge) in pledges {
+            let Some(ranges) = Ranges::of(&pledge.slots) else { continue };
+            let (me, peer) = (cx.view.me(), primary_of(cx, pledge.shard).map_or(pledge.shard, |node| node.id));
+            let (part, side) = match pledge.step {
+                Step::Prepared => (Part::Import { source: peer, target: me }, Side::Prepared(Prepared::Waiting)),
+                Step::Offered | Step::Granted => {
+                    (Part::Export { source: me, target: peer }, Side::Courier(Courier::inherit(&pledge)))
+                }
+            };
+            let is_replicated = self
+                .running
+                .extract_if(.., |running| running.job.record.name == name)
+                .any(|tracked| tracked.is_replicated);
+            let job = self.add(cx, name, part, ranges).without_stream();
+            self.running.push(Running { is_replicated, ..Running::new(job, side) });
+        }
     }
 
     // What a replica hears of its primary's imports.
@@ -273,6 +376,8 @@ impl Moves {
                 match side {
                     Side::Export(export) => export.take(cx, job, event),
                     Side::Import(import) => import.take(cx, job, event),
+                    Side::Courier(courier) => courier.take(cx, job, event),
+                    Side::Prepared(prepared) => prepared.take(cx, job, &event),
                     Side::Tracking(tracking) => tracking.take(&event),
                 }
             }
@@ -281,14 +386,14 @@ impl Moves {
                     match side {
                         Side::Export(export) => export.abort(cx, job, Outcome::failed("Data was flushed")),
                         Side::Import(import) => import.abort(cx, job, "Data was flushed"),
-                        Side::Tracking(_) => {}
+                        Side::Courier(_) | Side::Prepared(_) | Side::Tracking(_) => {}
                     }
                 }
             }
             MoveEvent::ReplicasChanged { has_valkey } => {
                 (self.owes_list, self.has_valkey_replica) = (self.listed.is_some(), has_valkey);
             }
-            MoveEvent::ImportsListed(text) if cx.view.myself().is_replica() => match tracking::read_list(&text) {
+            MoveEvent::ImportsListed(text) if !cx.leads() => match tracking::read_list(&text) {
                 Some(list) => {
                     self.end_tracking(cx, |job| list.iter().all(|(name, _)| *name != job.record.name));
                     list.into_iter().for_each(|(name, ranges)| self.track(cx, name, ranges, false));
@@ -332,7 +437,9 @@ impl Moves {
         let is_doubted = self.doubted.as_ref().is_some_and(|(slots, _)| own.job.ranges.overlap(slots));
         Leave {
             has_slots_alone: !is_doubted
-                && !self.running[..at].iter().any(|other| own.job.ranges.overlap(other.job.slots())),
+                && !self.running[..at]
+                    .iter()
+                    .any(|other| !other.is_withdrawn() && own.job.ranges.overlap(other.job.slots())),
             may_bump: may_break_tie && !is_paused,
             may_break_tie,
             may_fence: self.may_fence(may_be_replaced),
@@ -343,6 +450,11 @@ impl Moves {
 
     /// `may_be_replaced` says that a replica is known to be taking over.
     pub fn settle(&mut self, cx: &mut Context, may_be_replaced: bool) {
+        let office = cx.group.office();
+        if core::mem::replace(&mut self.office, office) != office && office.is_some() {
+            self.inherit(cx);
+        }
+        self.receipts.retain(|receipt| !receipt.settle(cx));
         if !self.running.is_empty() || self.doubted.is_some() || !cx.view.moving().is_empty() {
             let may_be_replaced = may_be_replaced || epoch::is_challenged(cx);
             if let Some(lost) = &mut cx.slots_to_drop {
@@ -359,7 +471,7 @@ impl Moves {
             self.restrict(cx);
             self.owes_list |= self.listed.as_deref().unwrap_or("") != self.list_imports();
         }
-        if core::mem::take(&mut self.owes_list) && cx.view.myself().is_primary() {
+        if core::mem::take(&mut self.owes_list) && cx.leads() {
             let list = self.list_imports();
             cx.move_actions.push(MoveAction::ListImports(self.listed.insert(list).clone()));
         }
@@ -389,25 +501,44 @@ impl Moves {
         }
     }
 
-    /// Returns whether a job has ended.
+    /// Returns whether a job has ended, or has begun its next part.
     fn settle_jobs(&mut self, cx: &mut Context, may_be_replaced: bool) -> bool {
         for at in 0..self.running.len() {
             let leave = self.leave_of(at, may_be_replaced);
             let Running { job, side, is_replicated, .. } = &mut self.running[at];
-            if matches!(side, Side::Import(_)) && cx.view.myself().is_replica() {
+            if matches!(side, Side::Import(_) | Side::Prepared(_)) && !cx.leads() {
                 // The successor has the keys too, and decides what becomes of them.
                 job.close(cx);
                 (job.record.part, *side) = (Part::Tracking, Side::Tracking(Tracking::Following));
             }
             let (outcome, state) = match side {
-                Side::Export(export) => (export.settle(cx, job, leave), export.state()),
+                Side::Export(_) | Side::Courier(_) if cx.group.stands_back() => (Some(Outcome::failed(DEPOSED)), ""),
+                Side::Courier(_) if !cx.leads() => (Some(Outcome::failed(DEPOSED)), ""),
+                Side::Export(export) => match (export.settle(cx, job, leave), export.offered_to()) {
+                    (Some(outcome), Some(shard)) => {
+                        *side = Side::Courier(Courier::begin(cx, job, shard, outcome));
+                        return true;
+                    }
+                    (outcome, _) => (outcome, export.state()),
+                },
+                Side::Courier(courier) => {
+                    let outcome = courier.settle(cx, job, JobId(self.last_id + 1));
+                    self.last_id = self.last_id.max(job.id.0);
+                    (outcome, courier.state())
+                }
+                Side::Prepared(prepared) => (prepared.settle(cx, job), prepared.state()),
                 Side::Import(import) => {
                     let was_queued = import.is_queued();
                     let outcome = import.settle(cx, job, leave);
+                    if import.is_complete() {
+                        *side = Side::Prepared(Prepared::begin(cx, job, cx.view.node(import.source()).shard));
+                        return true;
+                    }
                     if was_queued && !import.is_queued() && outcome.is_none() && self.has_valkey_replica {
                         let (source, name, ranges) = (import.source(), job.record.name, job.ranges.clone());
-                        cx.move_actions
-                            .push(MoveAction::Replicate(Message::Establish { source, name, ranges }.words()));
+                        cx.move_actions.push(MoveAction::Replicate(
+                            Message::Establish { source, name, ranges, shard: None }.words(),
+                        ));
                         *is_replicated = true;
                     }
                     if import.withholds_claim() {
@@ -440,10 +571,10 @@ impl Moves {
                 *due = Some(union(&due.take().unwrap_or_default(), &lost));
             }
             // A replica that is promoted with the claim does not know whether the source has yielded.
-            Side::Tracking(Tracking::Following) => self.doubt(job.slots()),
-            Side::Export(_) | Side::Import(_) | Side::Tracking(_) => {}
+            Side::Tracking(Tracking::Following) if !cx.group.is_member() => self.doubt(job.slots()),
+            Side::Export(_) | Side::Import(_) | Side::Courier(_) | Side::Prepared(_) | Side::Tracking(_) => {}
         }
-        if cx.view.myself().is_primary() && !matches!(side, Side::Export(_)) {
+        if cx.leads() && !matches!(side, Side::Export(_) | Side::Courier(_)) {
             self.owes_list = true;
             if is_replicated {
                 let failure = if let Outcome::Failed(why) = &outcome { Some(why.clone()) } else { None };
@@ -451,22 +582,26 @@ impl Moves {
             }
         }
         job.record.finish(cx, outcome);
-        self.finished.insert(job.id, job.record);
+        self.finished.insert(job.first_id, job.record);
     }
 
     fn restrict(&mut self, cx: &mut Context) {
         let doubted = self.doubted.as_ref().map(|(slots, _)| (**slots).clone()).unwrap_or_default();
         cx.view.set_moving(union(&self.slots_of(|_| true), &doubted));
         cx.withheld = self.slots_of(|running| running.import().is_some_and(Import::withholds_claim));
-        cx.move_in_progress = self.running.iter().find(|running| !running.is_decided()).map(|running| {
-            if running.export().is_some() { "Slot export in progress." } else { "Slot import in progress." }
-        });
+        cx.move_in_progress =
+            self.running.iter().find(|running| !running.is_decided()).map(|running| {
+                if running.is_source() { "Slot export in progress." } else { "Slot import in progress." }
+            });
         let held = union(&self.slots_of(Running::holds_writers), &doubted);
         let hidden = difference(&self.slots_of(Running::has_imported_keys), cx.view.head_of(cx.view.myself()).slots());
-        if (&held, &hidden) != (&cx.held, &*self.hidden) {
-            (cx.held, *self.hidden) = (held.clone(), hidden.clone());
+        let sealed = self.slots_of(|running| running.is_sealed() && !breaks(Mutant::ReadsAfterGrant));
+        let hidden = union(&hidden, &sealed);
+        if (&held, &hidden, &sealed) != (&cx.held, &*self.hidden, &*self.sealed) {
+            (cx.held, *self.hidden, *self.sealed) = (held.clone(), hidden, sealed);
+            let (held, hidden, sealed) = (Box::new(held), self.hidden.clone(), self.sealed.clone());
             // The actions of this event may count on the restrictions.
-            cx.move_actions.insert(0, MoveAction::Restrict { held: Box::new(held), hidden: Box::new(hidden) });
+            cx.move_actions.insert(0, MoveAction::Restrict { held, sealed, hidden });
         }
     }
 }

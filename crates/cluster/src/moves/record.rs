@@ -72,6 +72,15 @@ impl Record {
         }
     }
 
+    /// Says why the job does not go on, unless that is said already.
+    pub fn note_obstacle(&mut self, cx: &mut Context, why: &str) {
+        let why = why.replace(char::is_control, " ");
+        if self.message != why {
+            cx.warn(format!("Slot migration {} waits. {why}", self.title()));
+            self.message = why;
+        }
+    }
+
     pub fn finish(&mut self, cx: &mut Context, outcome: Outcome) {
         let level = if matches!(outcome, Outcome::Failed(_)) { LogLevel::Warning } else { LogLevel::Notice };
         (self.state, self.message) = match outcome {

@@ -10,10 +10,12 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::slots::SlotSet;
 
+const NOT_LEADING: &str = "This node does not lead the commit quorum of its shard.";
+
 pub fn check_node(cx: &Context) -> Result<(), String> {
     match () {
         () if !cx.view.myself().is_primary() => Err("Slot migration can only be used on primary nodes.".into()),
-        () if cx.group.is_member() => Err("A shard with a commit quorum moves slots only key by key.".into()),
+        () if !cx.leads() => Err(NOT_LEADING.into()),
         () if cx.view.importing().next().is_some() => Err("Slots are being manually imported".into()),
         () if cx.view.migrating().next().is_some() => Err("Slots are being manually migrated".into()),
         () => Ok(()),
@@ -64,6 +66,26 @@ pub fn exports(cx: &Context, mut words: &[&[u8]], busy: &SlotSet) -> Result<Vec<
         exports.push((ranges, target));
     }
     Ok(exports)
+}
+
+/// Whether this node may answer for the shard that a source in a commit quorum names.
+pub fn check_shard(cx: &Context, shard: NodeId) -> Result<(), String> {
+    match () {
+        () if !cx.leads() => Err(NOT_LEADING.into()),
+        () if cx.view.myself().shard != shard => {
+            Err("Target node is not in the shard that the source node names".into())
+        }
+        () => Ok(()),
+    }
+}
+
+/// Neither end keeps its promise if the other follows different rules.
+pub fn check_quorums(cx: &Context, source_has_quorum: bool) -> Result<(), String> {
+    match (source_has_quorum, cx.group.is_member()) {
+        (true, false) => Err("The source is in a commit quorum, and the target is not".into()),
+        (false, true) => Err("The target is in a commit quorum, and the source is not".into()),
+        (true, true) | (false, false) => Ok(()),
+    }
 }
 
 /// `busy` are the slots that are being imported.

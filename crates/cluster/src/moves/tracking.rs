@@ -5,6 +5,7 @@ use super::job::{Job, Share};
 use super::message::Ranges;
 use super::record::Outcome;
 use crate::context::Context;
+use crate::sets::difference;
 use crate::wire::NodeId;
 use alloc::format;
 use alloc::string::String;
@@ -25,7 +26,8 @@ impl Tracking {
 
     /// The primary no longer imports the slots, and has not said why.
     pub fn end(&mut self, cx: &Context, job: &Job) {
-        let has_succeeded = job.share_of(cx, cx.view.head_of(cx.view.myself()).id) == Share::All;
+        let slots = cx.group.deeded_slots().unwrap_or(cx.view.head_of(cx.view.myself()).slots());
+        let has_succeeded = difference(job.slots(), slots).is_empty();
         *self =
             Self::Ended(if has_succeeded { Outcome::Success } else { Outcome::failed("The primary ended the import") });
     }
@@ -38,7 +40,7 @@ impl Tracking {
 
     /// Returns the outcome once the job has ended.
     pub fn settle(&mut self, cx: &mut Context, job: &Job) -> Option<Outcome> {
-        let is_primary = cx.view.myself().is_primary();
+        let is_primary = cx.leads();
         match self {
             Self::Following if is_primary && job.share_of(cx, cx.view.me()) == Share::All => Some(Outcome::Success),
             Self::Following | Self::Emptying => {

@@ -363,6 +363,9 @@ impl Engine {
             Some(slot) if self.routing.moves.holds(slot) && command.flags.has(Flags::WRITE) => Err(Error::fixed(
                 "TRYAGAIN Script attempted to write an undeclared key of a slot that is changing its owner",
             )),
+            Some(slot) if self.routing.moves.seals(slot) && command.routed_by.names_keys() => Err(Error::fixed(
+                "TRYAGAIN Script attempted to read an undeclared key of a slot that is changing its owner",
+            )),
             Some(slot) if !script.may_cross_slots && *script.slot.get_or_insert(slot) != slot => {
                 Err(Error::fixed("ERR Script attempted to access keys that do not hash to the same slot"))
             }

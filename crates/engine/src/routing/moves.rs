@@ -32,7 +32,10 @@ pub struct MoveNews {
 pub(crate) struct Moves {
     /// Slots that no write may change.
     held: SlotSet,
-    /// Those, and the slots whose writers wait only until the target has caught up.
+    /// Some of those, which no command may read either.
+    sealed: SlotSet,
+    has_sealed: bool,
+    /// The held slots, and those whose writers wait only until the target has caught up.
     waiting: SlotSet,
     slowed: SlotSet,
     /// The slots that each import stream may write to, by the id of its client. They are none until the import is accepted.
@@ -51,6 +54,10 @@ impl Moves {
     pub(super) fn holds(&self, slot: Slot) -> bool {
         self.held.contains(slot)
     }
+
+    pub(super) fn seals(&self, slot: Slot) -> bool {
+        self.sealed.contains(slot)
+    }
 }
 
 /// The commands of an import need no server.
@@ -65,9 +72,10 @@ impl Host for NoServer {
 impl Engine {
     // Restrictions.
 
-    /// Writers to `held` wait from now on. The keys of `hidden` are neither listed nor counted. No key of either expires or is
-    /// evicted.
-    pub fn restrict_slots(&mut self, held: &SlotSet, hidden: &SlotSet) {
+    /// Writers to `held` wait from now on, and so do readers of its part `sealed`. The keys of `hidden` are neither listed nor counted.
+    /// No key of any of them expires or is evicted.
+    pub fn restrict_slots(&mut self, held: &SlotSet, sealed: &SlotSet, hidden: &SlotSet) {
+        (self.routing.moves.sealed, self.routing.moves.has_sealed) = (sealed.clone(), !sealed.is_empty());
         self.routing.moves.held = held.clone();
         self.store.keyspace.hide(hidden);
         self.store.keyspace.spare(&held.iter().chain(hidden.iter()).collect());
@@ -101,19 +109,20 @@ impl Engine {
         if client.any(ClientFlags::IMPORT) {
             return self.run_imported(request);
         }
-        if client.any(ClientFlags::PRIMARY) || !wanted.any.any(Flags::WRITE | Flags::MAY_REPLICATE) {
+        let (moves, writes) = (&self.routing.moves, wanted.any.any(Flags::WRITE | Flags::MAY_REPLICATE));
+        if client.any(ClientFlags::PRIMARY) || (!writes && !moves.has_sealed) {
             return None;
         }
-        let (moves, mut waits) = (&self.routing.moves, false);
+        let (closed, mut waits) = (if writes { &moves.waiting } else { &moves.sealed }, false);
         self.each_request(request.command, request.args, |command, args| {
             let mut has_slot = false;
             each_name(command, args, |name| {
                 has_slot = true;
-                waits |= command.routed_by.names_keys() && moves.waiting.contains(self.slot_of_name(name));
+                waits |= command.routed_by.names_keys() && closed.contains(self.slot_of_name(name));
             });
             let may_reach_any =
                 command.program.is_some() || matches!(command.spec.name, "flushall" | "flushdb" | "cluster|flushslot");
-            waits |= !has_slot && may_reach_any && !moves.held.is_empty();
+            waits |= writes && !has_slot && may_reach_any && !moves.held.is_empty();
         });
         waits.then_some(Flow::Postponed)
     }

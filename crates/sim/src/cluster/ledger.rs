@@ -16,6 +16,8 @@ pub enum Entry {
     Drop(Box<SlotSet>),
     /// The primary lists its imports.
     List(String),
+    /// The primary of a commit quorum writes a deed.
+    Deed(String),
 }
 
 #[derive(Debug, Default)]
@@ -44,7 +46,7 @@ impl Ledger {
             match entry {
                 Entry::Put(new) => keys.extend(new),
                 Entry::Drop(slots) => keys.retain(|(slot, _): &Key| !slots.contains(*slot)),
-                Entry::List(_) => {}
+                Entry::List(_) | Entry::Deed(_) => {}
             }
         }
         keys
@@ -54,8 +56,25 @@ impl Ledger {
     pub fn last_list(&self, log: &[u32]) -> Option<(u32, &str)> {
         log.iter().rev().find_map(|number| match self.entries.get(number)? {
             Entry::List(text) => Some((*number, text.as_str())),
-            Entry::Put(_) | Entry::Drop(_) => None,
+            Entry::Put(_) | Entry::Drop(_) | Entry::Deed(_) => None,
         })
+    }
+
+    /// The last deed in a log, with its number.
+    pub fn last_deed(&self, log: &[u32]) -> Option<(u32, &str)> {
+        log.iter().rev().find_map(|number| match self.entries.get(number)? {
+            Entry::Deed(text) => Some((*number, text.as_str())),
+            Entry::Put(_) | Entry::Drop(_) | Entry::List(_) => None,
+        })
+    }
+
+    /// A commit quorum has committed these entries, so its clients' writes among them must survive everything.
+    pub fn see_commit(&mut self, machine: usize, entries: &[u32]) {
+        for number in entries {
+            if let Some(Entry::Put(keys)) = self.entries.get(number) {
+                self.owed.extend(keys.iter().filter(|key| key.1 == *number).map(|key| (*key, machine % self.shards)));
+            }
+        }
     }
 
     /// A machine has acknowledged a write. A primary that has been replaced promises nothing.

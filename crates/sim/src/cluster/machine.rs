@@ -1,5 +1,6 @@
 //! One machine: its disk, its data, and the process that does what the core asks.
 
+use super::groups::Voter;
 use super::net::End;
 use super::streams::Streams;
 use crate::Time;
@@ -51,6 +52,7 @@ pub struct Machine {
     pub(super) process: Option<Process>,
     /// The number of starts, which tells the steps of an ended process from those of the present one.
     pub(super) starts: u32,
+    pub(super) voter: Voter,
     pub(super) is_removed: bool,
     pub(super) frozen_until: Time,
     pub(super) disk_fails_until: Time,
@@ -68,6 +70,7 @@ impl Machine {
             file: None,
             process: None,
             starts: 0,
+            voter: Voter::default(),
             is_removed: false,
             frozen_until: 0,
             disk_fails_until: 0,
@@ -104,6 +107,13 @@ impl Machine {
         self.takes_writes() && !self.holds(slot) && self.core().is_some_and(|core| core.myself().slots().contains(slot))
     }
 
+    /// Whether the node would answer a read of this slot, if it is not frozen.
+    pub fn serves_reads_of(&self, slot: u16) -> bool {
+        self.process.as_ref().is_some_and(|Process { core, streams, .. }| {
+            !core.is_down() && core.myself().slots().contains(slot) && !streams.sealed.contains(slot)
+        })
+    }
+
     /// Whether a line of the log contains these words.
     pub fn has_logged(&self, words: &str) -> bool {
         self.log.iter().any(|line| line.contains(words))
@@ -111,7 +121,7 @@ impl Machine {
 
     pub(super) fn data(&self) -> Data {
         let link = self.process.as_ref().map_or(PrimaryLink::NeverUp, |process| process.primary_link);
-        Data { offset: self.writes.len() as u64, link, seat: None }
+        Data { offset: self.writes.len() as u64, link, seat: self.voter.seat }
     }
 }
 

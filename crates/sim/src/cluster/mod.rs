@@ -9,6 +9,7 @@
 
 pub(crate) mod check;
 pub mod crowd;
+mod groups;
 mod ledger;
 mod machine;
 mod moving;
@@ -21,7 +22,7 @@ mod world;
 
 pub use check::disagreement;
 pub use machine::Machine;
-pub use moving::MovingPlan;
+pub use moving::{GroupPlan, MovingPlan};
 pub use phases::{NO_AGREEMENT, await_rest, form, run};
 pub use plan::{Fault, FaultKind, Plan};
 pub use world::World;

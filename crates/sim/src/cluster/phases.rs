@@ -82,6 +82,9 @@ pub fn form(plan: &Plan, verbose: bool) -> Result<World, Violation> {
             (0..plan.shards).flat_map(|shard| [0, 1].map(|at| (first_of(shard) + at) as u16)).collect();
         world.ledger.shards = plan.shards;
     }
+    if plan.has_groups {
+        super::groups::found(&mut world);
+    }
     Ok(world)
 }
 

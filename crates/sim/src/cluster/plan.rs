@@ -78,6 +78,8 @@ pub struct Plan {
     pub starts_colliding: bool,
     /// Whether the first two slots of each shard get keys.
     pub has_keys: bool,
+    /// Whether each shard is a commit quorum. That needs keys, and two replicas for each shard.
+    pub has_groups: bool,
     /// `cluster-node-timeout`.
     pub node_timeout: Time,
     /// `cluster-allow-replica-migration`.
@@ -102,6 +104,7 @@ impl Plan {
             has_tiny_shard: false,
             starts_colliding: false,
             has_keys: false,
+            has_groups: false,
             node_timeout,
             allows_migration: true,
             has_names: false,

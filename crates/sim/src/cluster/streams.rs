@@ -23,6 +23,7 @@ pub struct Streams {
     /// The slots whose writes each export passes on.
     exported: BTreeMap<JobId, SlotSet>,
     pub held: SlotSet,
+    pub sealed: SlotSet,
     /// The number of the last list of imports that this replica has applied.
     pub listed: Option<u32>,
 }
@@ -77,7 +78,8 @@ pub fn act(world: &mut World, at: usize, action: MoveAction) {
             append(world, at, |_| Entry::Drop(slots));
             report(world, at, job, JobEvent::Emptied);
         }
-        MoveAction::Restrict { held, .. } => {
+        MoveAction::Restrict { held, sealed, .. } => {
+            world.process(at).streams.sealed = *sealed;
             world.process(at).streams.held = *held;
             // The writers that have waited go on at once.
             write(world, at);
@@ -115,7 +117,7 @@ pub fn arrive(world: &mut World, at: usize, end: End, segment: Segment) {
             world.process(at).streams.ends.remove(&job);
             report(world, at, job, JobEvent::Broken("the stream is closed".into()));
         }
-        (Segment::Item(Item::Message(message @ Message::Establish { .. })), None)
+        (Segment::Item(Item::Message(message @ (Message::Establish { .. } | Message::Settle { .. }))), None)
             if world.machines[at].process.is_some() =>
         {
             let (words, clock) = (message.words(), world.clock());
@@ -137,7 +139,9 @@ pub fn write(world: &mut World, at: usize) {
             continue;
         }
         let key = (slot, append(world, at, |number| Entry::Put(vec![(slot, number)])));
-        world.ledger.see_write(at, key);
+        if world.machines[at].voter.seat.is_none() {
+            world.ledger.see_write(at, key);
+        }
         let exported = world.process(at).streams.exported.iter().find(|(_, slots)| slots.contains(slot));
         if let Some((&job, _)) = exported {
             send(world, at, job, Item::Keys(vec![key]));

@@ -6,7 +6,7 @@ use super::machine::{Machine, NoKeys, Process};
 use super::net::{End, Net, Segment};
 use super::operator::Site;
 use super::plan::Plan;
-use super::streams;
+use super::{groups, streams};
 use crate::Time;
 use crate::agenda::Agenda;
 use crate::check::Violation;
@@ -132,7 +132,7 @@ impl World {
         }
     }
 
-    fn judge(&mut self, machine: usize, verdict: Result<(), String>) {
+    pub(super) fn judge(&mut self, machine: usize, verdict: Result<(), String>) {
         if let Err(what) = verdict {
             self.violation.get_or_insert(Violation { at: self.now, what: format!("machine {machine} {what}") });
         }
@@ -174,6 +174,7 @@ impl World {
         slots_with_keys.extend(self.ledger.keys(&machine.writes).into_iter().map(|(slot, _)| slot));
         (machine.process, machine.starts) = (Some(Process::new(core)), machine.starts + 1);
         self.process(at).streams.listed = self.ledger.last_list(&self.machines[at].writes).map(|(number, _)| number);
+        groups::restart(self, at);
         self.handle(at, Event::Loaded { slots_with_keys: &slots_with_keys, offset });
     }
 
@@ -226,7 +227,7 @@ impl World {
         self.net.cut(1 << from, 1 << to, self.now + time);
     }
 
-    fn is_awake(&self, machine: usize) -> bool {
+    pub(super) fn is_awake(&self, machine: usize) -> bool {
         self.machines[machine].process.is_some() && self.machines[machine].frozen_until <= self.now
     }
 
@@ -410,6 +411,7 @@ impl World {
                 }
                 self.handle(at, Event::Data(self.machines[at].data()));
             }
+            Action::Promote if self.plan.has_groups => self.process(at).follows = None,
             Action::Promote => {
                 self.process(at).follows = None;
                 self.ledger.see_promotion(at, &self.machines[at].writes, self.machines[at].starts > 1);
@@ -431,7 +433,7 @@ impl World {
             Action::DropSlots(slots) if !self.ledger.slots.is_empty() => {
                 _ = streams::append(self, at, |_| Entry::Drop(slots))
             }
-            Action::Group(_) => unreachable!("no node of this world is in a commit quorum"),
+            Action::Group(order) => groups::obey(self, at, order),
             Action::Move(action) => streams::act(self, at, action),
             Action::Changed | Action::DropSlots(_) => {}
         }
@@ -528,6 +530,9 @@ impl World {
     fn work(&mut self, at: usize) {
         if !self.is_awake(at) {
             return;
+        }
+        if self.machines[at].voter.seat.is_some() {
+            return groups::work(self, at);
         }
         let now = self.now;
         if let Some(ip) = self.process(at).follows {

@@ -1,7 +1,7 @@
 //! The worlds can fail: whichever rule of the core is broken, a seed or a scenario shows it.
 
-use super::moves;
 use super::scenarios::{self, Verdict};
+use super::{group_moves, moves};
 use crate::shards::scenarios as whole;
 use cluster::mutants::{self, Mutant};
 use sim::cluster::{NO_AGREEMENT, Plan, run};
@@ -56,6 +56,15 @@ const BY_SCENARIO: &[Directed] = &[
         moves::a_source_deletes_the_keys_only_when_its_replica_knows_the_new_owner,
         "has lost write",
     ),
+    (Mutant::AsksBeforeCommit, group_moves::a_target_that_cannot_commit_the_keys_gets_no_grant, "is down"),
+    (
+        Mutant::TellsBeforeCommit,
+        group_moves::a_grant_that_is_not_committed_is_withdrawn_by_the_next_source,
+        "two shards",
+    ),
+    (Mutant::AnswersBeforeCommit, group_moves::the_next_target_takes_the_granted_slots, "is down"),
+    (Mutant::WinnerWithdrawsGrant, group_moves::the_next_source_completes_a_committed_grant, "two shards"),
+    (Mutant::ReadsAfterGrant, group_moves::a_move_does_not_wait_for_a_dead_voter, "two shards"),
 ];
 
 /// The same in the world of whole clusters, where clients notice.

@@ -349,7 +349,7 @@ impl Driver {
         }
     }
 
-    /// `CLUSTER SYNCSLOTS` of a source. Only `ESTABLISH` gets a reply, when the slots are ready.
+    /// `CLUSTER SYNCSLOTS` of a source. Only the first message of a stream gets a reply, when the core is ready.
     fn sync_slots(&mut self, engine: &mut Engine, membership: &mut Membership, args: &Args) -> Result {
         let words: Vec<_> = args.iter_from(2).collect();
         if let Some(job) = self.moves.job_of(engine.client().id) {

@@ -170,7 +170,7 @@ impl Streams {
                 engine.drop_slots(&slots);
                 self.emptying.push((job, slots));
             }
-            MoveAction::Restrict { held, hidden } => engine.restrict_slots(&held, &hidden),
+            MoveAction::Restrict { held, sealed, hidden } => engine.restrict_slots(&held, &sealed, &hidden),
             MoveAction::ListImports(list) => self.for_replicas.push(Engine::words_for_imports(&list)),
             MoveAction::Replicate(words) => self.for_replicas.push(syncslots(words)),
         }

@@ -1,0 +1,158 @@
+//! The source's side of a move between commit quorums, once the outcome is decided.
+//!
+//! ```text
+//!   source's deed                                         target's deed
+//!   offered ───────── last writes, PAUSED ─────────────►  prepared
+//!   granted ◄──────── REQUEST-FAILOVER ─────────────────
+//!           ───────── SETTLE, on a new connection ─────►  with the slots
+//!   without them ◄─── OK ───────────────────────────────
+//! ```
+//! Each message leaves when the deed before it is committed. The source alone decides, and each of its primaries repeats `SETTLE` until
+//! the target answers. An offer whose job has ended, or whose primary was replaced, can never be granted, and is withdrawn.
+//! `model/move/` checks these rules.
+
+use super::api::{JobEvent, JobId, MoveAction};
+use super::job::{Job, Share, primary_of};
+use super::message::Message;
+use super::record::Outcome;
+use crate::context::Context;
+use crate::group::{self, Pledge, Step, Ticket};
+use crate::mutants::{Mutant, breaks};
+use crate::sets::{intersection, union};
+use crate::wire::NodeId;
+use alloc::boxed::Box;
+use alloc::format;
+
+/// The first pause between two calls. It doubles four times.
+const RETRY_MS: u64 = 50;
+
+#[derive(Debug)]
+enum Stage {
+    Committing(Option<Ticket>),
+    Resting { until: u64 },
+    Calling { to: NodeId, until: u64 },
+    Answered { by: NodeId },
+    Abandoned,
+}
+
+#[derive(Debug)]
+pub struct Courier {
+    /// The target's shard.
+    shard: NodeId,
+    outcome: Outcome,
+    stage: Stage,
+    failures: u32,
+}
+
+impl Courier {
+    /// An export that has made an offer has ended. A success is the decision to grant.
+    pub fn begin(cx: &mut Context, job: &mut Job, shard: NodeId, outcome: Outcome) -> Self {
+        job.close(cx);
+        let pledge = Pledge { step: Step::Granted, shard, slots: Box::new(job.slots().clone()) };
+        let ticket = if outcome == Outcome::Success { group::pledge(cx, job.record.name, Some(pledge)) } else { None };
+        Self { shard, outcome, stage: Stage::Committing(ticket), failures: 0 }
+    }
+
+    /// This node has won, and has committed its predecessor's pledge.
+    pub fn inherit(pledge: &Pledge) -> Self {
+        let is_granted = pledge.step == Step::Granted && !breaks(Mutant::WinnerWithdrawsGrant);
+        let outcome =
+            if is_granted { Outcome::Success } else { Outcome::failed("A failover occurred during slot export") };
+        Self { shard: pledge.shard, outcome, stage: Stage::Committing(None), failures: 0 }
+    }
+
+    pub fn is_granted(&self) -> bool {
+        self.outcome == Outcome::Success
+    }
+
+    /// The state's name in Valkey.
+    pub fn state(&self) -> &'static str {
+        if self.is_granted() { "failover-granted" } else { "cleaning-up" }
+    }
+
+    /// Takes the slots back, if the operator has made this node forget the target's whole shard. Returns whether it does.
+    pub fn cancel(&mut self, cx: &Context) -> bool {
+        let is_gone = cx.view.peers().all(|node| node.shard != self.shard);
+        if is_gone {
+            (self.outcome, self.stage) = (Outcome::Cancelled, Stage::Abandoned);
+        }
+        is_gone
+    }
+
+    pub fn take(&mut self, cx: &mut Context, job: &mut Job, event: JobEvent) {
+        let Stage::Calling { to, .. } = self.stage else { return };
+        match event {
+            JobEvent::Opened => {
+                job.send(
+                    cx,
+                    Message::Settle { name: job.record.name, shard: self.shard, is_granted: self.is_granted() },
+                );
+            }
+            JobEvent::Accepted => self.stage = Stage::Answered { by: to },
+            JobEvent::Broken(why) => self.hang_up(cx, job, &why),
+            JobEvent::Message(_) | JobEvent::Heard | JobEvent::Unsent(_) | JobEvent::Emptied => {}
+        }
+    }
+
+    fn hang_up(&mut self, cx: &mut Context, job: &mut Job, why: &str) {
+        job.close(cx);
+        job.record.note_obstacle(cx, &format!("The target's shard has not confirmed the outcome yet: {why}"));
+        self.stage = Stage::Resting { until: cx.now() + (RETRY_MS << self.failures.min(4)) };
+        self.failures = self.failures.saturating_add(1);
+    }
+
+    /// Returns the outcome once the job has ended. This node leads. `spare` is an id that no stream has had.
+    pub fn settle(&mut self, cx: &mut Context, job: &mut Job, spare: JobId) -> Option<Outcome> {
+        // When its group has ended, a source goes by the bus as any other does.
+        let is_moot = if self.is_granted() { job.share_of(cx, cx.view.me()) == Share::None } else { self.failures > 0 };
+        if is_moot && !cx.group.is_member() {
+            return Some(self.outcome.clone());
+        }
+        loop {
+            match self.stage {
+                Stage::Committing(ticket) if cx.group.awaits(ticket) && !breaks(Mutant::TellsBeforeCommit) => {
+                    return None;
+                }
+                Stage::Resting { until } if !cx.is_due(until) => return None,
+                Stage::Committing(_) | Stage::Resting { .. } => self.call(cx, job, spare),
+                Stage::Calling { to, until } => {
+                    if !cx.is_due(until) && primary_of(cx, self.shard).is_some_and(|node| node.id == to) {
+                        return None;
+                    }
+                    self.hang_up(cx, job, "its primary does not answer");
+                }
+                Stage::Answered { by } => {
+                    if self.is_granted() {
+                        self.give_up_slots(cx, job, by);
+                    }
+                    break;
+                }
+                Stage::Abandoned => break,
+            }
+        }
+        group::pledge(cx, job.record.name, None);
+        Some(self.outcome.clone())
+    }
+
+    fn call(&mut self, cx: &mut Context, job: &mut Job, spare: JobId) {
+        let address = primary_of(cx, self.shard).and_then(|node| {
+            let endpoint = &node.endpoint;
+            Some((
+                node.id,
+                endpoint.ip?,
+                if cx.settings.tls_replication { endpoint.tls_port } else { endpoint.tcp_port },
+            ))
+        });
+        let Some((to, ip, port)) = address else { return self.hang_up(cx, job, "this node knows no primary of it") };
+        job.reopen(spare);
+        cx.move_actions.push(MoveAction::Connect { job: job.id, ip, port });
+        self.stage = Stage::Calling { to, until: cx.now() + cx.node_timeout().max(1000) };
+    }
+
+    fn give_up_slots(&self, cx: &mut Context, job: &Job, heir: NodeId) {
+        let slots = intersection(job.slots(), cx.view.myself().slots());
+        let heir = cx.view.member(heir).filter(|node| node.is_primary()).map(|node| node.id);
+        cx.view.assign(&slots, heir);
+        cx.slots_to_drop = Some(union(&cx.slots_to_drop.take().unwrap_or_default(), &slots));
+    }
+}

@@ -1,0 +1,107 @@
+//! The target's side of a move between commit quorums, once it has all keys. `courier.rs` shows the messages.
+//!
+//! The source may have granted the slots and deleted its own keys, so nothing but its `SETTLE` ends the wait: no timer, no broken stream,
+//! no claim on the bus and no failover.
+
+use super::api::{JobEvent, JobId, MoveAction};
+use super::job::Job;
+use super::message::Message;
+use super::record::Outcome;
+use crate::context::Context;
+use crate::group::{self, Pledge, Step, Ticket};
+use crate::mutants::{Mutant, breaks};
+use crate::wire::NodeId;
+use alloc::boxed::Box;
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Prepared {
+    Committing(Option<Ticket>),
+    Waiting,
+    Taking(Option<Ticket>),
+    Emptying,
+    Emptied,
+}
+
+impl Prepared {
+    /// The stream has brought the last write of a source in `shard`.
+    pub fn begin(cx: &mut Context, job: &Job, shard: NodeId) -> Self {
+        let pledge = Pledge { step: Step::Prepared, shard, slots: Box::new(job.slots().clone()) };
+        Self::Committing(group::pledge(cx, job.record.name, Some(pledge)))
+    }
+
+    /// The state's name in Valkey.
+    pub fn state(&self) -> &'static str {
+        match self {
+            Self::Committing(_) => "waiting-for-paused",
+            Self::Waiting => "failover-requested",
+            Self::Taking(_) => "failover-granted",
+            Self::Emptying | Self::Emptied => "cleaning-up",
+        }
+    }
+
+    pub fn is_in_doubt(&self) -> bool {
+        matches!(self, Self::Committing(_) | Self::Waiting)
+    }
+
+    pub fn take(&mut self, cx: &mut Context, job: &mut Job, event: &JobEvent) {
+        if matches!(event, JobEvent::Broken(_)) {
+            job.close(cx);
+        } else if *event == JobEvent::Emptied && *self == Self::Emptying {
+            *self = Self::Emptied;
+        }
+    }
+
+    /// The source has told the outcome. Returns the deed that has it.
+    pub fn resolve(&mut self, cx: &mut Context, job: &mut Job, is_granted: bool) -> Option<Ticket> {
+        job.close(cx);
+        if is_granted {
+            // The epoch is only for the routes of other nodes.
+            let epoch = cx.view.myself().epoch;
+            if cx.view.voters().any(|node| node.epoch >= epoch && job.ranges.overlap(node.slots())) {
+                cx.view.bump_epoch();
+            }
+            cx.view.assign(job.slots(), Some(cx.view.me()));
+        }
+        let ticket = group::pledge(cx, job.record.name, None);
+        *self = if is_granted { Self::Taking(ticket) } else { Self::Emptying };
+        if !is_granted {
+            job.empty(cx);
+        }
+        ticket
+    }
+
+    /// Returns the outcome once the job has ended. This node leads.
+    pub fn settle(&mut self, cx: &mut Context, job: &Job) -> Option<Outcome> {
+        match *self {
+            Self::Committing(ticket) if !cx.group.awaits(ticket) || breaks(Mutant::AsksBeforeCommit) => {
+                job.send(cx, Message::RequestFailover);
+                *self = Self::Waiting;
+                None
+            }
+            Self::Taking(ticket) if !cx.group.awaits(ticket) => Some(Outcome::Success),
+            Self::Emptied => Some(Outcome::failed("The source has withdrawn the slots")),
+            Self::Committing(_) | Self::Waiting | Self::Taking(_) | Self::Emptying => None,
+        }
+    }
+}
+
+/// The answer to a `SETTLE`, which waits for a deed. Its commit shows that no other primary of this shard still waits for the outcome.
+#[derive(Debug)]
+pub struct Receipt {
+    pub stream: JobId,
+    pub ticket: Option<Ticket>,
+}
+
+impl Receipt {
+    /// Returns whether the stream is closed.
+    pub fn settle(&self, cx: &mut Context) -> bool {
+        if cx.leads() {
+            if cx.group.awaits(self.ticket) && !breaks(Mutant::AnswersBeforeCommit) {
+                return false;
+            }
+            cx.move_actions.push(MoveAction::Accept(self.stream, Box::default()));
+        }
+        cx.move_actions.push(MoveAction::Close(self.stream));
+        true
+    }
+}

@@ -1,0 +1,106 @@
+//! Atomic slot migration between commit quorums. The variables are those of `moves.rs`, with `GROUP_` in front.
+
+use super::scenarios::{Verdict, ok, require, within};
+use sim::cluster::{GroupPlan, Plan, World, await_rest, form};
+use sim::{Violation, explore};
+
+/// How many seeds a plain `cargo test` runs.
+const SEEDS: u64 = 8;
+const TIMEOUT: u64 = 1000;
+/// The first primaries of two shards. Slot 0 moves from one to the other.
+const SOURCE: usize = 0;
+const TARGET: usize = 1;
+
+#[test]
+fn random_moves_between_groups_lose_no_acknowledged_write() {
+    explore::seeds_must_hold::<GroupPlan>(SEEDS);
+}
+
+/// Prints a world and what happens in it.
+#[test]
+fn one_seed() {
+    explore::show_seed::<GroupPlan>();
+}
+
+fn cluster() -> Result<World, Violation> {
+    let mut world = form(&Plan { has_keys: true, has_groups: true, ..Plan::quiet(3, 6, TIMEOUT) }, true)?;
+    world.run_for(200)?;
+    Ok(world)
+}
+
+fn begin(world: &mut World) -> Verdict {
+    ok(world, SOURCE, &format!("MIGRATESLOTS SLOTSRANGE 0 0 NODE {}", world.id(TARGET)))
+}
+
+/// When `witness` reaches a state, `victim` loses its voters and is replaced, and goes on talking to the other shard.
+fn depose(witness: usize, state: &str, victim: usize, owner: usize) -> Verdict {
+    let world = &mut cluster()?;
+    begin(world)?;
+    within(world, TIMEOUT, state, |world| world.machines[witness].has_logged(&format!("in the state {state}")))?;
+    world.cut(&[victim], &[victim + 3, victim + 6], 2 * TIMEOUT);
+    world.run_for(2 * TIMEOUT)?;
+    await_rest(world, 3 * TIMEOUT)?;
+    let takes_writes = |world: &World| (owner..9).step_by(3).any(|at| world.machines[at].takes_writes_to(0));
+    require(world, takes_writes(world), &format!("the shard of machine {owner} has the slot"))
+}
+
+pub fn a_target_that_cannot_commit_the_keys_gets_no_grant() -> Verdict {
+    depose(SOURCE, "failover-paused", TARGET, SOURCE)
+}
+
+pub fn a_grant_that_is_not_committed_is_withdrawn_by_the_next_source() -> Verdict {
+    depose(TARGET, "failover-requested", SOURCE, SOURCE)
+}
+
+pub fn the_next_target_takes_the_granted_slots() -> Verdict {
+    depose(SOURCE, "failover-granted", TARGET, TARGET)
+}
+
+pub fn the_next_source_completes_a_committed_grant() -> Verdict {
+    depose(TARGET, "failover-granted", SOURCE, TARGET)
+}
+
+pub fn a_move_does_not_wait_for_a_dead_voter() -> Verdict {
+    let world = &mut cluster()?;
+    [SOURCE + 3, TARGET + 3].into_iter().for_each(|at| world.crash(at, true));
+    begin(world)?;
+    within(world, TIMEOUT / 2, "the move succeeds", |world| world.machines[SOURCE].has_logged("State: success"))?;
+    [SOURCE + 3, TARGET + 3].into_iter().for_each(|at| world.start(at));
+    await_rest(world, 3 * TIMEOUT)
+}
+
+#[test]
+fn a_source_takes_granted_slots_back_only_from_a_forgotten_shard() -> Verdict {
+    let (world, lost) = (&mut cluster()?, [TARGET, TARGET + 3, TARGET + 6]);
+    let ids = lost.map(|at| world.id(at));
+    begin(world)?;
+    within(world, TIMEOUT, "the grant", |world| world.machines[SOURCE].has_logged("in the state failover-granted"))?;
+    lost.into_iter().for_each(|at| world.crash(at, false));
+    for id in ids {
+        world.command(SOURCE, "CANCELSLOTMIGRATIONS")?;
+        world.run_for(TIMEOUT)?;
+        require(world, !world.machines[SOURCE].serves_reads_of(0), "the slot stays granted")?;
+        ok(world, SOURCE, &format!("FORGET {id}"))?;
+    }
+    ok(world, SOURCE, "CANCELSLOTMIGRATIONS")?;
+    within(world, TIMEOUT, "the source takes writes", |world| world.machines[SOURCE].takes_writes_to(0))
+}
+
+mod hold {
+    macro_rules! scenarios {
+        ($($name:ident),* $(,)?) => {
+            $(#[test]
+            fn $name() {
+                super::$name().unwrap();
+            })*
+        };
+    }
+
+    scenarios![
+        a_target_that_cannot_commit_the_keys_gets_no_grant,
+        a_grant_that_is_not_committed_is_withdrawn_by_the_next_source,
+        the_next_target_takes_the_granted_slots,
+        the_next_source_completes_a_committed_grant,
+        a_move_does_not_wait_for_a_dead_voter,
+    ];
+}
