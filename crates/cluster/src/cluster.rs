@@ -623,7 +623,7 @@ impl Cluster {
         match body {
             Body::Ping(rumors) | Body::Meet(rumors) => {
                 self.read_rumors(id, header, rumors);
-                self.election.tell_primary(&mut self.cx, id, header);
+                self.election.repeat_request(&mut self.cx, id, header);
                 gossip::pong(&mut self.cx, id);
             }
             Body::Pong(rumors) => {
@@ -638,9 +638,10 @@ impl Cluster {
                     self.pause.see_election();
                     epoch::see_election(cx);
                 }
+                self.moves.read_request(header);
                 self.election.read_request(cx.now(), header);
                 // On the other link it is a repetition that goes with the answer to a PING.
-                if link.is_inbound() || !is_my_replica {
+                if link.is_inbound() {
                     self.voter.read_request(cx, id, header, self.restart.has_resigned());
                 }
             }

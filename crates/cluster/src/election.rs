@@ -154,13 +154,15 @@ impl Election {
         }
     }
 
-    /// Repeats the request ahead of the answer to the primary's PING, so that the primary takes no epoch that would undo the election.
-    pub fn tell_primary(&self, cx: &mut Context, link: LinkId, ping: &Header) {
+    /// Repeats the request ahead of the answer to a PING. The primary then takes no epoch that would undo the election. And the target
+    /// of a move learns that a winner's file may have slots that its header lacks.
+    pub fn repeat_request(&self, cx: &mut Context, link: LinkId, ping: &Header) {
+        let is_from_primary = Some(ping.sender) == self.primary;
         let asked_in = if let Phase::Asking(ballot) = &self.phase { Some(ballot.epoch) } else { None };
         // `TAKEOVER` wins without an attempt.
-        let epoch = asked_in.or(self.won_epoch().filter(|_| self.attempts > 0));
-        let is_primary = Some(ping.sender) == self.primary && self.primary == cx.view.myself().primary();
-        if let Some(epoch) = epoch.filter(|_| is_primary && !breaks(Mutant::HidesCandidacy)) {
+        let epoch = asked_in.filter(|_| is_from_primary).or(self.won_epoch().filter(|_| self.attempts > 0));
+        let is_current = self.primary == cx.view.myself().primary();
+        if let Some(epoch) = epoch.filter(|_| is_current && !breaks(Mutant::HidesCandidacy)) {
             self.ask(cx, &[link], epoch);
         }
     }

@@ -55,6 +55,8 @@ pub enum Mutant {
     ShowsClaimBeforeReplicasKnow,
     /// A target takes writes before the source's shard has yielded.
     ServesBeforeSourceYields,
+    /// A target takes writes without a fence, though a silent replica of the source may have won an election.
+    IgnoresSilentWinner,
     /// A node deletes the keys of moved slots before its replicas know the new owner.
     DeletesBeforeReplicasKnow,
     /// A target in a commit quorum asks for the slots before the keys are committed.

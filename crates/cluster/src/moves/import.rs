@@ -146,12 +146,14 @@ enum Stage {
 pub struct Import {
     source: NodeId,
     has_quorum: bool,
+    /// Whether a replica of the source has asked for votes.
+    has_seen_election: bool,
     stage: Stage,
 }
 
 impl Import {
     pub fn new(source: NodeId, has_quorum: bool) -> Self {
-        Self { source, has_quorum, stage: Stage::Queued }
+        Self { source, has_quorum, has_seen_election: false, stage: Stage::Queued }
     }
 
     /// The state's name in Valkey.
@@ -215,6 +217,10 @@ impl Import {
             job.empty(cx);
             self.stage = Stage::Emptying(Outcome::failed(why));
         }
+    }
+
+    pub fn read_request(&mut self, request: &Header) {
+        self.has_seen_election |= request.primary == Some(self.source);
     }
 
     pub fn read_header(&mut self, cx: &mut Context, job: &Job, header: &Header) {
@@ -348,15 +354,16 @@ impl Import {
             }
             Stage::Confirming { round, yielded } => {
                 let shard = cx.view.get(source).map(|node| node.shard);
-                let is_peer =
-                    |node: &Node| node.is_reachable() && (node.primary() == Some(source) || Some(node.shard) == shard);
+                let is_kin = |node: &Node| node.primary() == Some(source) || Some(node.shard) == shard;
+                let is_peer = |node: &Node| node.is_reachable() && is_kin(node);
                 let has_yielded = |node: &Node| yielded.contains(&node.id);
                 if !round.has_majority(cx, is_peer) || cx.view.peers().any(|node| is_peer(node) && !has_yielded(node)) {
                     return None;
                 }
-                // A source that is not heard may have saved a fence, and a replica may win an election.
+                // A source that is not heard may have saved a fence, and a replica of it a victory with these slots.
                 let has_heard_shard = yielded.contains(&source)
-                    && cx.view.replicas_of(source).all(|node| has_yielded(node) || node.is_failed());
+                    && (breaks(Mutant::IgnoresSilentWinner)
+                        || (!self.has_seen_election && cx.view.peers().all(|node| !is_kin(node) || has_yielded(node))));
                 Some(if has_heard_shard { Stage::Ended(Outcome::Success) } else { Stage::Fencing(Fence::default()) })
             }
             Stage::Fencing(fence) => {

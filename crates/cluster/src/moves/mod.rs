@@ -406,6 +406,15 @@ impl Moves {
         }
     }
 
+    /// A node has asked for votes.
+    pub fn read_request(&mut self, request: &Header) {
+        for running in &mut self.running {
+            if let Side::Import(import) = &mut running.side {
+                import.read_request(request);
+            }
+        }
+    }
+
     pub fn read_header(&mut self, cx: &mut Context, header: &Header) {
         for Running { job, side, .. } in &mut self.running {
             if let Side::Import(import) = side {

@@ -187,6 +187,16 @@ pub fn a_source_grants_nothing_during_a_slow_election() -> Verdict {
     rest(world)
 }
 
+pub fn a_target_defeats_a_replica_of_the_source_that_has_won_and_stalls() -> Verdict {
+    let world = &mut granted()?;
+    ok(world, SOURCE_REPLICA, "FAILOVER FORCE")?;
+    within(world, TIMEOUT, "the replica wins", |world| world.machines[SOURCE_REPLICA].has_logged("election won"))?;
+    world.freeze(SOURCE_REPLICA, 4 * TIMEOUT);
+    prevent_claim(world, false);
+    within(world, 3 * TIMEOUT, "the target takes writes", |world| world.machines[TARGET].takes_writes_to(0))?;
+    rest(world)
+}
+
 pub fn a_new_epoch_of_the_source_does_not_count_for_a_moved_slot() -> Verdict {
     let world = &mut granted()?;
     // The witness hears the source's new epoch and not the target's claim. The target hears that epoch first from the witness.
@@ -231,6 +241,7 @@ mod hold {
         a_source_that_restarts_defeats_a_late_claim_before_it_takes_writes,
         a_source_grants_nothing_during_a_slow_election,
         a_target_takes_no_epoch_during_a_slow_election,
+        a_target_defeats_a_replica_of_the_source_that_has_won_and_stalls,
         a_new_epoch_of_the_source_does_not_count_for_a_moved_slot,
         a_target_tells_all_its_replicas_of_the_claim_first,
         a_target_waits_for_its_replica_to_have_the_keys,
