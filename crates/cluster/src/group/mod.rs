@@ -172,6 +172,12 @@ pub fn take_seat(cx: &mut Context, seat: Option<Seat>) {
                 // The file may already name this node as primary.
                 cx.view.touch();
             }
+            // Its claim has no limit from now on, and a source would yield a slot to it that the group may never get.
+            if let (Part::Leader(term), Some(_)) = (&*part, seat)
+                && term.is_serving()
+            {
+                cx.view.assign(&intersection(&term.uncommitted_gains(), cx.view.myself().slots()), None);
+            }
             cx.group.part = match seat {
                 None => Part::Outside,
                 Some(Seat::Follows) => Part::Follower(None),

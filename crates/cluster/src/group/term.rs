@@ -99,6 +99,11 @@ impl Term {
         &self.committed_slots
     }
 
+    /// The slots that only deeds in doubt have added.
+    pub fn uncommitted_gains(&self) -> SlotSet {
+        difference(&difference(&self.deed.slots, &self.committed_slots), &self.deed.pledged(Step::Granted))
+    }
+
     /// The deed and the config epoch that the file has to show before this node acts on them.
     pub fn unsaved(&self) -> Option<(&Deed, u64)> {
         if let Stage::Saving { config_epoch, .. } = self.stage { Some((&self.deed, config_epoch)) } else { None }

@@ -61,7 +61,7 @@ const BY_SCENARIO: &[Directed] = &[
         moves::a_source_deletes_the_keys_only_when_its_replica_knows_the_new_owner,
         "has lost write",
     ),
-    (Mutant::AsksBeforeCommit, group_moves::a_target_that_cannot_commit_the_keys_gets_no_grant, "is down"),
+    (Mutant::AsksBeforeCommit, group_moves::a_target_that_cannot_commit_the_keys_gets_no_grant, NO_AGREEMENT),
     (
         Mutant::TellsBeforeCommit,
         group_moves::a_grant_that_is_not_committed_is_withdrawn_by_the_next_source,
