@@ -250,7 +250,11 @@ impl Node {
 
     /// Whether writes wait for a stop.
     pub fn stop_holds_writes(&self) -> bool {
-        self.stop.is_some_and(|stop| stop.step == StopStep::CatchUp && stop.plan.wait)
+        self.stop.is_some_and(|stop| {
+            // The cluster may elect it again in its last moments, and no replica would get those writes.
+            let is_back = matches!(stop.step, StopStep::HandedOver { .. }) && self.is_clustered() && !self.is_replica();
+            is_back || (stop.step == StopStep::CatchUp && stop.plan.wait)
+        })
     }
 
     /// The server is to stop. All that was written before is in the log.
