@@ -49,6 +49,8 @@ pub struct Counts {
     pub shard_changes: u64,
     /// Keys that `MIGRATE` has moved.
     pub migrated_keys: u64,
+    /// Atomic moves in which the target has asked for the slots.
+    pub handoffs: u64,
     /// `MOVED` replies that clients followed.
     pub moved_replies: u64,
     /// `ASK` replies that they followed.
@@ -70,6 +72,7 @@ impl std::ops::AddAssign for Counts {
         self.promotions += other.promotions;
         self.shard_changes += other.shard_changes;
         self.migrated_keys += other.migrated_keys;
+        self.handoffs += other.handoffs;
         self.moved_replies += other.moved_replies;
         self.ask_replies += other.ask_replies;
     }

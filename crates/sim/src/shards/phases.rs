@@ -65,6 +65,12 @@ fn lagging_replica(world: &World) -> Option<String> {
     })
 }
 
+fn endless_job(world: &World) -> Option<String> {
+    let is_moving = |core: &cluster::Cluster| !core.myself().is_replica() && core.file_text().contains("movingSlots");
+    let busy = (0..world.machine_count()).find(|s| world.running(*s).is_some_and(is_moving));
+    busy.map(|s| format!("server {s} has a job that does not end"))
+}
+
 /// Why the keys are not where they belong, if they are not.
 fn misplacement(world: &World) -> Option<String> {
     let check = &world.stage.check;
@@ -148,6 +154,7 @@ fn recover(world: &mut World) -> Result<(), Violation> {
             .or_else(|| disagreement(world))
             .or_else(|| leaderless_shard(world))
             .or_else(|| misplacement(world))
+            .or_else(|| endless_job(world))
     };
     wait(world, aftermath_ms + agreement_ms, unrest)?;
     world.stage.check.counts.recoveries += u64::from(world.plan.stage.voters > 0 && !is_stranded(world));

@@ -54,6 +54,10 @@ pub enum Kind {
     Reshard,
     /// The slot of the fault's key moves key by key.
     MigrateKeys,
+    /// It moves atomically.
+    Move,
+    /// `CLUSTER CANCELSLOTMIGRATIONS`.
+    CancelMoves,
     /// A new node joins as a replica.
     Add,
     /// A replica is stopped and forgotten.
@@ -162,12 +166,12 @@ impl Plan {
             let waits_for = (may_wait && rng.below(3) == 0).then(|| (pick(rng, &moments), pick(rng, &[0, 0, 2, 20])));
             let target = match kind {
                 Kind::Failover(_) => Target::Sibling(near),
-                Kind::RestartEmpty => Target::Owner,
+                Kind::RestartEmpty | Kind::CancelMoves => Target::Owner,
                 Kind::Strike(_) if waits_for.is_some() && rng.below(3) > 0 => Target::Cause,
                 Kind::Strike(_) | Kind::Handover | Kind::Readdress | Kind::Bump => {
                     pick(rng, &[Target::Owner, Target::Owner, Target::Sibling(near), Target::Any(near)])
                 }
-                Kind::Reshard | Kind::MigrateKeys | Kind::Add | Kind::Remove => Target::Any(near),
+                Kind::Reshard | Kind::MigrateKeys | Kind::Move | Kind::Add | Kind::Remove => Target::Any(near),
             };
             let longest = pick(rng, &[50, self.node_timeout, 2 * self.node_timeout]);
             let (ms, key) = (between(rng, longest / 2, longest), rng.below(KEYS as u64) as usize);
@@ -194,7 +198,16 @@ impl Plan {
         plan.stage.reads = pick(rng, &[Reads::Lease, Reads::Lease, Reads::Confirm]);
         plan.stage.timeout_ms = pick(rng, &[200, 700, 5000]);
         plan.stage.lost_per_mille = pick(rng, &[0, 0, 0, 3]);
-        plan.draw_faults(rng, count, draw_any);
+        if shards.len() > 1 && rng.below(2) == 0 {
+            plan.draw_faults(rng, 1, |rng| pick(rng, &[Kind::Move, Kind::Move, Kind::MigrateKeys]));
+            // A move takes about twenty trips and a few saves.
+            let duration = 12 * plan.stage.delay_ms.1 + 2 * plan.stage.sync_ms;
+            let waits_for = Some((Moment::Move, rng.below(duration)));
+            plan.draw_faults(rng, 1, draw_any);
+            let (at, target) = (plan.faults[0].at, pick(rng, &[Target::Owner, Target::Cause, plan.faults[0].target]));
+            plan.faults[1] = Fault { at, waits_for, target, key: plan.faults[0].key, ..plan.faults[1] };
+        }
+        plan.draw_faults(rng, count.saturating_sub(plan.faults.len() as u64), draw_any);
         plan
     }
 
@@ -243,7 +256,8 @@ fn draw_planned(rng: &mut Rng) -> Kind {
     match rng.below(16) {
         0..5 => Kind::Failover(""),
         5..9 => Kind::Handover,
-        9..14 => Kind::MigrateKeys,
+        9..11 => Kind::MigrateKeys,
+        11..14 => Kind::Move,
         14 => Kind::Reshard,
         _ => Kind::Add,
     }
@@ -285,7 +299,8 @@ fn draw_any(rng: &mut Rng) -> Kind {
         18..20 => Kind::Readdress,
         20..25 => Kind::Failover(pick(rng, &["", "", "FORCE", "FORCE", "TAKEOVER"])),
         25 => Kind::Reshard,
-        26..29 => Kind::MigrateKeys,
+        26..28 => Kind::MigrateKeys,
+        28 => pick(rng, &[Kind::Move, Kind::Move, Kind::CancelMoves]),
         29 => Kind::Add,
         30 => Kind::Remove,
         _ => Kind::Bump,

@@ -29,9 +29,14 @@ pub fn reshard(world: &World, key: usize, near: usize) -> Option<Steps> {
 /// Finishes a move that has stopped half-way, if there is one. The views must agree.
 pub fn fix(world: &World) -> Option<Steps> {
     (0..KEYS).find_map(|key| {
-        let (slot, from) = (world.slots[key], world.owner(key)?);
+        let (slot, from) = (world.slots[key], world.owner(key));
         let imports = |at| world.running(at).is_some_and(|core| core.importing().any(|(open, _)| open == slot));
-        let to = find(world, 0, |at, node| at != from && !node.is_replica() && imports(at))?;
-        Some(steps(world, slot, from, to))
+        let to = find(world, 0, |at, node| Some(at) != from && !node.is_replica() && imports(at))?;
+        if let Some(from) = from {
+            return Some(steps(world, slot, from, to));
+        }
+        // A target that restarts may claim the slot by its file, though its group has not committed that. Then nobody owns it.
+        let has_restarts = world.stage.servers.iter().any(|server| server.machine.runs > 1);
+        has_restarts.then(|| vec![(to, format!("SETSLOT {slot} NODE {}", id_of(world, to)))])
     })
 }

@@ -282,6 +282,8 @@ impl World {
                 let (steps, pace) = (resharding::reshard(self, key, s), self.rng().below(20));
                 steps.into_iter().for_each(|steps| self.operator.begin(pace, steps));
             }
+            Kind::Move => _ = self.operate(|operator, world| operator.move_slot(world, s, world.slots[key])),
+            Kind::CancelMoves => _ = self.request(s, "CANCELSLOTMIGRATIONS"),
             Kind::Add => _ = self.operate(|operator, world| operator.add(world, s)),
             Kind::Remove => _ = self.operate(|operator, world| operator.remove(world, s)),
             Kind::Bump => _ = self.request(s, "BUMPEPOCH"),

@@ -14,6 +14,11 @@ fn random_clusters_with_data_hold() {
     explore::seeds_must_hold::<Plan>(SEEDS);
 }
 
+#[test]
+fn seeds_of_past_bugs_hold() {
+    explore::past_bugs_must_hold::<Plan>(include_str!("past_bugs.txt"));
+}
+
 /// Prints a world and what happens in it.
 #[test]
 fn one_seed() {
@@ -29,6 +34,6 @@ fn the_worlds_fail_over_move_keys_and_redirect_their_clients() {
     }
     eprintln!("{all:?}");
     assert!(all.writes >= 1500 && all.reads >= 1000 && all.promotions >= 40, "{all:?}");
-    assert!(all.moved_replies >= 500 && all.ask_replies >= 5 && all.migrated_keys >= 10, "{all:?}");
-    assert!(all.foundings >= 25 && all.elections >= 10 && all.recoveries >= 15, "{all:?}");
+    assert!(all.moved_replies >= 500 && all.ask_replies >= 5 && all.migrated_keys >= 5, "{all:?}");
+    assert!(all.foundings >= 25 && all.elections >= 10 && all.recoveries >= 15 && all.handoffs >= 5, "{all:?}");
 }

@@ -52,7 +52,7 @@ impl Session {
 pub enum Change {
     /// The client in this slot has made a request.
     Request(usize, Access),
-    /// This key has expired.
+    /// This key has expired, or has changed without a request that gets a reply.
     Removal(u64),
     /// Clients have output that answers no request.
     Message,
@@ -92,6 +92,7 @@ impl Driver<'_> {
     pub(super) fn close_session(&mut self, slot: usize) {
         if let Some(session) = self.p.sessions[slot].take() {
             self.wire.close(session.socket);
+            self.client_gone(session.socket);
             self.handle(Event::ClientGone(session.id(slot)));
         }
     }
@@ -153,6 +154,7 @@ impl Driver<'_> {
             self.check.nodes.trails.extend(before, number, has_effect);
         }
         let answer = self.run(command, number, is_covered);
+        command.key().filter(|_| command.is_write()).into_iter().for_each(|key| self.export_write(key));
         let shown = command.key().filter(|_| !command.is_write()).map(|key| self.p.store.changed[key]);
         let shows = if is_covered { self.shows(shown) } else { Shows::Nothing };
         self.session(slot).output.push_back((Parcel::Answer(number, Some(answer)), shows));

@@ -27,7 +27,8 @@ impl Driver<'_> {
     fn must_wait(&self, parcel: &Parcel) -> bool {
         if let Parcel::Call(number) = parcel {
             let command = self.check.history.calls[*number as usize].command;
-            return command.is_write() && (self.is_paused() || command.key().is_some_and(|key| self.holds_key(key)));
+            let is_held = command.key().is_some_and(|key| self.holds_key(key, command.is_write()));
+            return is_held || (command.is_write() && self.is_paused());
         }
         let is_write = matches!(parcel, Parcel::Command(args) if args[0] == b"PUBLISH")
             || matches!(parcel, Parcel::Cluster(note) if note.is_write());

@@ -1,9 +1,11 @@
 //! `CLUSTER` of clients and of the primary's stream. `SETSLOT` waits for the replicas, as `cluster/src/relay.rs` describes.
 
+use super::moves::{IMPORTS, Item};
 use super::{Driver, Note, moment};
 use crate::quorum::store::{KEYS, Value};
 use crate::quorum::wire::{Parcel, Socket};
 use base::slots::Slot;
+use cluster::moves::MoveEvent;
 use cluster::{Answer, Caller, ClientId, Cluster, Facts, LinkId, Relay, Relayed, Reply};
 use member::Event;
 
@@ -39,7 +41,7 @@ fn words_of(text: &str) -> Vec<&[u8]> {
 impl Note {
     /// Whether it is a command that makes the stream grow.
     pub fn is_write(&self) -> bool {
-        matches!(self, Self::Restore(_))
+        matches!(self, Self::Restore(_) | Self::Move(Item::Keys(_)))
             || matches!(self, Self::Command(text) if text.starts_with("SETSLOT") || text.starts_with("MIGRATE "))
     }
 }
@@ -54,11 +56,12 @@ impl Driver<'_> {
         let socket = self.session(slot).socket;
         match note {
             Note::Asking => self.session(slot).is_asking = true,
-            Note::Command(_) | Note::Restore(_) if self.p.member.is_starting() => {
+            Note::Command(_) | Note::Restore(_) | Note::Move(_) if self.p.member.is_starting() => {
                 self.reply(socket, Reply::Error("LOADING".into()))
             }
             Note::Command(text) if text.starts_with("MIGRATE ") => self.begin_migrate(socket, &text),
             Note::Command(text) => self.run_command(socket, text),
+            Note::Move(item) => self.import(socket, item),
             Note::Restore(keys) => self.restore(slot, &keys),
             Note::Packet(_) | Note::Reply(_) | Note::Detour(..) | Note::OpenSlots(_) => {
                 unreachable!("{note:?} is no command")
@@ -79,7 +82,9 @@ impl Driver<'_> {
     fn run_command(&mut self, socket: Socket, text: String) {
         self.tell(|| format!("CLUSTER {text}"));
         self.tell_data();
-        if text.contains("TAKEOVER") {
+        self.tell_moves();
+        // A replica keeps the epoch of `BUMPEPOCH` if it then wins with a smaller one.
+        if text.contains("TAKEOVER") || (text == "BUMPEPOCH" && self.node().core.myself().is_replica()) {
             self.check.nodes.bus.see_takeover(self.s);
         }
         let (client, keys) = (ClientId(socket.number()), self.keys());
@@ -139,6 +144,10 @@ impl Driver<'_> {
 
     /// Runs `CLUSTER` of the primary's stream.
     pub(in crate::quorum::driver) fn obey_stream(&mut self, args: &resp::Args) {
+        if &args[1] == IMPORTS.as_bytes() {
+            let words: Vec<_> = args.iter_from(2).map(String::from_utf8_lossy).collect();
+            return self.node().streams.report(MoveEvent::ImportsListed(words.join(" ")));
+        }
         self.tell_data();
         let (now, keys, caller) = (self.clock(), self.keys(), Caller { is_primary: true, ..Caller::default() });
         self.node().core.command(now, caller, &args.iter_from(1).collect::<Vec<_>>(), &keys);

@@ -41,10 +41,12 @@ impl Driver<'_> {
         self.p.node.as_ref()?.routes.detour(key, is_present, is_asking)
     }
 
-    /// Whether the writers of this key wait for its move.
-    pub(in crate::quorum::driver) fn holds_key(&self, key: usize) -> bool {
-        let migrate = self.p.node.as_ref().and_then(|node| node.migrate.as_ref());
-        migrate.is_some_and(|migrate| migrate.keys.contains(&key))
+    /// Whether a call for this key waits for its move.
+    pub(in crate::quorum::driver) fn holds_key(&self, key: usize, is_write: bool) -> bool {
+        self.p.node.as_ref().is_some_and(|node| {
+            let is_migrating = node.migrate.as_ref().is_some_and(|migrate| migrate.keys.contains(&key));
+            (is_write && is_migrating) || node.streams.holds(key, is_write)
+        })
     }
 
     /// The keys that exist in these slots.

@@ -7,6 +7,7 @@ mod commands;
 mod data;
 mod disk;
 mod keys;
+mod moves;
 mod routes;
 
 use super::{Driver, Input};
@@ -15,6 +16,7 @@ use crate::quorum::machine::Machine;
 use crate::quorum::store::KEYS;
 use crate::quorum::wire::{Parcel, Socket, Wire, locate};
 use crate::shards::check::NodeChecker;
+use cluster::moves::MoveEvent;
 use cluster::wire::NodeId;
 use cluster::{Action, ClientId, Cluster, Data, Event, LinkId, Millis, Relays, Reply, SaveId};
 use commands::Request;
@@ -46,6 +48,8 @@ pub enum Note {
     Restore(Vec<Copied>),
     /// The open slots in the header of a full sync.
     OpenSlots(String),
+    /// A part of the stream of an atomic move.
+    Move(moves::Item),
 }
 
 /// What a thread or a timer of the node reports.
@@ -77,6 +81,7 @@ pub struct Node {
     /// Clients whose command waits for the replicas or a save.
     waiting: Vec<(ClientId, Socket)>,
     migrate: Option<Migrate>,
+    streams: moves::Streams,
     /// The connection on which a replica is asked to take over.
     successor: Option<Socket>,
 }
@@ -117,6 +122,7 @@ impl Node {
             relays: Relays::default(),
             waiting: Vec::new(),
             migrate: None,
+            streams: moves::Streams::default(),
             successor: None,
         }))
     }
@@ -131,7 +137,7 @@ impl Node {
     /// Milliseconds of the steady clock until the node needs a round.
     pub fn wakes_in_ms(&self, member: &Member, steady_ms: i64) -> Option<u64> {
         // A commit or an election ends after the node's part of a round.
-        if data::seat(member) != self.told.seat {
+        if data::seat(member) != self.told.seat || self.streams.has_events() {
             return Some(0);
         }
         let deadline = self.core.next_deadline().into_iter().chain(self.relays.next_deadline()).min();
@@ -211,7 +217,10 @@ impl Driver<'_> {
 
     /// A full sync has replaced the data, and came with these open slots.
     pub(super) fn note_synced(&mut self, open_slots: String) {
-        self.p.node.iter_mut().for_each(|node| node.synced = Some(open_slots.clone()));
+        if let Some(node) = &mut self.p.node {
+            node.synced = Some(open_slots);
+            node.streams.report(MoveEvent::ImportsListed(String::new()));
+        }
     }
 
     pub(super) fn take_report(&mut self, report: Report) {
@@ -242,6 +251,8 @@ impl Driver<'_> {
         let Some(node) = &mut self.p.node else { return Some(parcel) };
         if self.wire.is_bus(socket) {
             self.read_bus(socket, parcel);
+        } else if node.streams.is_export(socket) {
+            self.read_export(socket, parcel);
         } else if node.successor == Some(socket) {
             self.hear_successor(parcel);
         } else if node.migrate.as_ref().is_some_and(|migrate| migrate.socket == socket) {
@@ -312,6 +323,8 @@ impl Driver<'_> {
         if node.migrate.is_none() && std::mem::take(&mut node.owes_offset) {
             self.tell_core(Event::Paused { offset: self.p.member.node().offset() });
         }
+        self.tell_moves();
+        self.flush_moves();
     }
 
     // The core's actions.
@@ -376,7 +389,7 @@ impl Driver<'_> {
                 }
             }
             Action::Group(order) => self.handle(data::event_for(order)),
-            Action::Move(_) => {}
+            Action::Move(action) => self.carry_out_move(action),
             Action::Deliver { .. } => unreachable!("no client of a cluster publishes"),
             Action::Reply { client, reply } => self.answer_later(client, reply),
             Action::Log { text, .. } => self.tell(|| text),
