@@ -472,7 +472,7 @@ impl Engine {
         // Nothing is evicted in the middle of a script.
         let memory_fits = obeyed || !self.gates.any(Gates::MEMORY) || self.script_suspended() || self.make_room();
         let mut gates = self.gates;
-        if gates.any(Gates::NO_QUORUM) && self.is_cluster() && !self.leads_quorum && !self.store.is_replica {
+        if self.awaits_quorum() {
             // The tools give a new node the cluster's functions before it has the replicas to found its group.
             gates.set(Gates::NO_QUORUM, !command.spec.name.starts_with("function|"));
         }

@@ -1,6 +1,7 @@
 //! Shards that are commit quorums, with real processes. `tests/faults/quorum/` has the partitions.
 
 use super::nodes::{KEYS, Nodes, ok, run, view, wait_for};
+use super::own_tools::{expect, reshard};
 use super::tools::{check, cli};
 use super::traffic::{Load, Writer};
 use crate::support::{PATIENCE, Product, have, holds_within, wait_until};
@@ -74,10 +75,38 @@ fn a_lone_voter_takes_nothing_over_until_it_is_forced_and_has_replicas() {
     assert!(run(&nodes[2], "SET k other").starts_with("MOVED"));
     assert!(run(&nodes[2], "REPLICAOF NO ONE").contains("not allowed in cluster mode"));
     ok(&nodes[2], "REPLICAOF NO ONE FORCE");
-    [0, 1].into_iter().for_each(|at| nodes.all[at].restart());
     nodes.wait_for_primary(2);
+    // One old node has only its place in the cluster left, and a new machine replaces the other.
+    let voter_file = nodes[0].folder.file(&format!("quorum-{}.voter", nodes[0].port));
+    std::fs::remove_file(voter_file).unwrap();
+    nodes.all[0].restart();
+    nodes.wait_for_replica(0, 2);
+    let new = nodes.add(&[]);
+    let line = format!("cli --cluster add-node {} {} --cluster-slave", nodes.address(new), nodes.address(2));
+    expect(&line, true, "[OK] New node added correctly.");
     wait_for(&nodes[2], "GET k", "v");
-    nodes.settle();
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn our_tool_leaves_no_shard_without_its_voters() {
+    let mut nodes = Nodes::apart(3, Product::Ours, &OPTIONS);
+    let create = format!("cli --cluster create {} --cluster-yes", [0, 1, 2].map(|at| nodes.address(at)).join(" "));
+    expect(&create, false, "use --cluster-replicas 2");
+    expect(&format!("{create} --cluster-replicas 2"), true, "[OK] All 16384 slots covered.");
+    ok(&nodes[0], "SET k v");
+    let new = nodes.add(&[]);
+    expect(&format!("cli --cluster add-node {} {}", nodes.address(new), nodes.address(0)), true, "[OK] New node");
+    expect(&reshard(&nodes, 0, new, 1), false, "add its replicas before it gets slots");
+    let check = format!("cli --cluster check {}", nodes.address(0));
+    expect(&check, true, "[OK] All 16384 slots covered.");
+    let remove = |at: usize| format!("cli --cluster del-node {} {}", nodes.address(0), nodes.ids[at]);
+    expect(&remove(1), true, "CLUSTER RESET");
+    expect(&remove(2), false, "no majority of voters");
+    ok(&nodes[0], "CONFIG SET quorum-timeout 100");
+    nodes.all[2].kill();
+    wait_for(&nodes[0], "INFO replication", "quorum_state:no-quorum");
+    expect(&check, false, "its quorum_state is no-quorum");
 }
 
 #[test]

@@ -23,7 +23,12 @@ const DEFENCE_MS: u64 = 1000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Elected,
-    Saving { config_epoch: u64, revision: u64 },
+    /// The data has no deed, as after `FORCE`. The node shows its claim before any commit, since its voters may have yet to join it.
+    Forced,
+    Saving {
+        config_epoch: u64,
+        revision: u64,
+    },
     Serving,
 }
 
@@ -55,11 +60,15 @@ impl Term {
     /// This node has won `epoch`. `inherited` is the last deed in its data; a group that was just founded has none.
     pub fn begin(cx: &mut Context, epoch: u64, inherited: Option<&Deed>) -> Self {
         let (own, inherited) = (Deed::of(&cx.view, epoch), inherited.filter(|_| !breaks(Mutant::TrustsViewOverDeed)));
-        // The founder keeps serving, with the claim that it has shown so far.
-        let is_founder = inherited.is_none() && cx.view.myself().is_primary() && epoch == 1;
+        let stage = match inherited {
+            Some(_) => Stage::Elected,
+            // The founder keeps serving, with the claim that it has shown so far.
+            None if cx.view.myself().is_primary() && epoch == 1 => Stage::Serving,
+            None => Stage::Forced,
+        };
         let deed = inherited.map_or(own, |deed| Deed { epoch, holder: cx.view.me(), ..deed.clone() });
         let mut term = Self {
-            stage: if is_founder { Stage::Serving } else { Stage::Elected },
+            stage,
             committed_slots: Box::new(difference(&deed.slots, &deed.pledged(Step::Granted))),
             deed,
             number: 0,
@@ -143,7 +152,9 @@ impl Term {
 
     /// Brings a winner to the point where it serves.
     pub fn take_office(&mut self, cx: &mut Context) {
-        if self.stage == Stage::Elected && self.has_committed(self.number) && !is_alone(cx) {
+        let may_claim =
+            self.stage == Stage::Forced || (self.stage == Stage::Elected && self.has_committed(self.number));
+        if may_claim && !is_alone(cx) {
             cx.saving.hurry();
             self.stage = Stage::Saving { config_epoch: cx.view.next_epoch(), revision: cx.view.touch() };
         }
@@ -207,7 +218,7 @@ impl Term {
             Stage::Saving { .. } | Stage::Serving if cx.saving.is_failing() => {
                 "the cluster configuration cannot be saved"
             }
-            Stage::Elected | Stage::Saving { .. } | Stage::Serving => return,
+            Stage::Elected | Stage::Forced | Stage::Saving { .. } | Stage::Serving => return,
         };
         if cx.is_due(self.hands_over_at) {
             cx.warn(format!("Handing the shard over, because {why}."));

@@ -104,6 +104,12 @@ impl Engine {
         self.gates.any(Gates::CLUSTER)
     }
 
+    /// Whether it is a primary in a cluster that has yet to found its commit quorum.
+    #[inline]
+    pub fn awaits_quorum(&self) -> bool {
+        self.gates.any(Gates::NO_QUORUM) && self.is_cluster() && !self.leads_quorum && !self.store.is_replica
+    }
+
     /// Whether it is a node of a cluster that has one database, as those of Redis do. Their errors apply then.
     pub(crate) fn has_only_cluster_db(&self) -> bool {
         self.is_cluster() && self.store.keyspace.databases() == 1

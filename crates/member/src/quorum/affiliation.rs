@@ -12,7 +12,8 @@ use crate::api::HostPort;
 use repl::mutants::{Mutant, breaks};
 use repl::{Node, SourceVerdict};
 
-const LEAVE: &str = "To leave the group and give up its data here, run REPLICAOF <host> <port> FORCE";
+const LEAVE: &str =
+    "To leave the group and give up its data here, run REPLICAOF <host> <port> FORCE, or in a cluster CLUSTER RESET";
 
 /// See the module's description.
 #[derive(Debug, Default)]

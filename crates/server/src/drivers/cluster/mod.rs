@@ -32,6 +32,7 @@ use cluster::moves::{JobEvent, Message, MoveEvent};
 use cluster::{Action, Answer, Caller, ClientId, Cluster, Data, DropReason, Event, LinkId, LogLevel, Millis};
 use cluster::{Relayed, Reply, Settings};
 use engine::client::{ClientFlags, ClientKey};
+use engine::commands::options::is;
 use engine::config::Config;
 use engine::engine::Engine;
 use engine::error::{self, Error, Result};
@@ -289,8 +290,13 @@ impl Driver {
         membership.catch_up(engine);
         self.tell_data(engine, membership);
         self.tell_moves(engine, membership);
-        if engine::commands::options::is(&args[1], "SYNCSLOTS") && !engine.store.from_primary {
+        if is(&args[1], "SYNCSLOTS") && !engine.store.from_primary {
             return self.sync_slots(engine, membership, args);
+        }
+        let imports = is(&args[1], "SETSLOT") && args.get(3).is_some_and(|action| is(action, "IMPORTING"));
+        if imports && engine.awaits_quorum() {
+            // It would refuse the first key, and leave the slot open.
+            return Err(Error::fixed("ERR This node has no commit quorum yet: add its replicas before it gets slots"));
         }
         let (is_primary, client) = (engine.store.from_primary, &engine.clients[engine.current]);
         let (id, is_tls, is_ipv6) = (ClientId(client.id), client.flags.any(ClientFlags::TLS), client.is_ipv6());

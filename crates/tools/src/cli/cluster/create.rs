@@ -2,7 +2,7 @@
 
 use super::group::Group;
 use super::node::Node;
-use super::{Failure, Result, check, complaint, confirm};
+use super::{Failure, Result, check, complaint, confirm, quorum};
 use crate::cli::options::Options;
 use crate::listing::Address;
 use base::slots::{SLOTS, Slot};
@@ -74,6 +74,10 @@ pub fn create(options: &Options, addresses: &[String]) -> Result {
     }
     let meeting = group.nodes[0].meeting(options.prefer)?;
     let plan = propose(&mut group)?;
+    for &primary in &plan.primaries {
+        let replicas = plan.replicas.iter().filter(|(_, of)| *of == primary).count();
+        quorum::require_replicas(&mut group.nodes[primary], replicas)?;
+    }
     confirm("Can I set the above configuration?", options.manager.has_agreed)?;
 
     for (number, at) in plan.primaries.iter().enumerate() {
@@ -96,6 +100,7 @@ pub fn create(options: &Options, addresses: &[String]) -> Result {
         group.replicate(replica, primary)?;
     }
     group.wait_until_up()?;
+    quorum::wait_for_service(&mut group)?;
     check::require_health(&mut group)
 }
 

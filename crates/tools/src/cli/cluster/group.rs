@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 /// How long the nodes may take to agree.
 const PATIENCE: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(100);
+const BUS_HINT: &str = "Each must reach the bus ports of all others: see CLUSTER NODES.";
 
 /// See the module's description. Subcommands name nodes by their place in `nodes`.
 pub struct Group<'a> {
@@ -96,7 +97,7 @@ impl<'a> Group<'a> {
 
     /// Waits until all nodes know each other and agree.
     pub fn wait_for_agreement(&mut self) -> Result {
-        self.wait("agree", |group| {
+        self.wait("agree", BUS_HINT, |group| {
             group.nodes.iter_mut().try_for_each(Node::refresh)?;
             let knows_all = |node: &Node| group.nodes.iter().all(|other| node.knows(&other.own.id));
             Ok(group.agrees() && group.nodes.iter().all(knows_all))
@@ -105,19 +106,19 @@ impl<'a> Group<'a> {
 
     /// Waits until all nodes serve their keys.
     pub fn wait_until_up(&mut self) -> Result {
-        self.wait("report cluster_state:ok", |group| {
+        self.wait("report cluster_state:ok", BUS_HINT, |group| {
             let is_up = |node: &mut Node| Ok(node.link.text("CLUSTER INFO")?.contains("cluster_state:ok"));
             Ok(!group.nodes.iter_mut().map(is_up).collect::<Result<Vec<_>>>()?.contains(&false))
         })
     }
 
     /// Prints a dot for each second.
-    fn wait(&mut self, what: &str, mut holds: impl FnMut(&mut Self) -> Result<bool>) -> Result {
+    pub fn wait(&mut self, what: &str, hint: &str, mut holds: impl FnMut(&mut Self) -> Result<bool>) -> Result {
         let (began, mut dots) = (Instant::now(), 0);
         while !holds(self)? {
             if began.elapsed() > PATIENCE {
                 return Err(Failure::Finding(format!(
-                    "\n[ERR] The nodes do not {what} after {} seconds. Each must reach the bus ports of all others: see CLUSTER NODES.",
+                    "\n[ERR] The nodes do not {what} after {} seconds. {hint}",
                     PATIENCE.as_secs()
                 )));
             }

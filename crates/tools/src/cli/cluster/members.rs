@@ -2,7 +2,7 @@
 
 use super::group::Group;
 use super::node::Node;
-use super::{Failure, Result, check, complaint};
+use super::{Failure, Result, check, complaint, quorum};
 use crate::cli::format::{self, Delimiters, Style};
 use crate::cli::options::Options;
 use crate::listing::Address;
@@ -64,6 +64,7 @@ pub fn del_node(options: &Options, entry: &Address, id: &str) -> Result {
     println!(">>> Removing node {id} from cluster {entry}");
     let mut group = Group::load(options, entry)?;
     let leaving = group.find(id).ok_or_else(|| Failure::Finding(format!("[ERR] No such node ID {id}")))?;
+    quorum::require_majority_without(&mut group, leaving)?;
     let node = &mut group.nodes[leaving];
     // A primary with keys would refuse the reset, after all others have forgotten it.
     if !node.own.slots.is_empty() || (node.own.is_primary() && !node.used_databases()?.is_empty()) {

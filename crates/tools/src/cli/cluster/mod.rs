@@ -14,6 +14,7 @@ mod members;
 mod moving;
 mod node;
 mod options;
+mod quorum;
 mod reshard;
 
 pub use options::ClusterOptions;
