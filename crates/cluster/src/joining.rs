@@ -53,6 +53,32 @@ pub fn start_handshake(cx: &mut Context, address: Address) -> NodeId {
     id
 }
 
+/// What a node's changes of address say about a second node with its id, as a copied `nodes.conf` makes one.
+#[derive(Clone, Debug, Default)]
+pub struct Doubles {
+    /// The last bus address that the node has left, and when.
+    left: Option<((IpAddr, u16), u64)>,
+    /// The address from which the node has come back at once.
+    double: Option<(IpAddr, u16)>,
+}
+
+impl Doubles {
+    fn see_move(&mut self, from: Option<(IpAddr, u16)>, to: (IpAddr, u16), now: u64, soon_ms: u64) {
+        let has_returned = self.left.is_some_and(|(address, at)| address == to && now < at + soon_ms);
+        (self.double, self.left) = (from.filter(|_| has_returned), from.map(|address| (address, now)));
+    }
+}
+
+/// Whether a new link comes from the double of a node that still answers at its own address.
+fn is_double(cx: &Context, link: &Link, header: &Header) -> bool {
+    let (address, node) = (Address::of_sender(cx, link, header), cx.view.member(header.sender));
+    node.is_some_and(|node| {
+        node.contact.doubles.double == Some((address.ip, address.bus_port))
+            && node.is_reachable()
+            && node.contact.failed_connects < 4
+    })
+}
+
 pub fn move_node(cx: &mut Context, id: NodeId, address: Address) {
     let node = cx.view.node(id);
     let endpoint = address.put_in(node.endpoint.clone());
@@ -60,8 +86,11 @@ pub fn move_node(cx: &mut Context, id: NodeId, address: Address) {
         return;
     }
     if node.bus_address() != Some((address.ip, address.bus_port)) {
+        let (from, now, soon_ms) = (node.bus_address(), cx.now(), cx.node_timeout());
         node.contact.outbound.into_iter().for_each(|link| cx.close(link));
-        cx.view.contact(id).connect_at = 0;
+        let contact = cx.view.contact(id);
+        contact.connect_at = 0;
+        contact.doubles.see_move(from, (address.ip, address.bus_port), now, soon_ms);
     }
     cx.view.set_endpoint(id, endpoint);
     let (port, _) = order_ports(cx.settings.tls_cluster, (address.tcp_port, address.tls_port));
@@ -76,6 +105,11 @@ pub fn identify(cx: &mut Context, id: LinkId, link: &Link, header: &Header, body
         Some(node) if cx.view.node(node).role == Role::Handshake => finish_handshake(cx, id, link, node, header),
         Some(node) => {
             meet_impostor(cx, id, link, node, sender);
+            false
+        }
+        None if is_double(cx, link, header) => {
+            cx.refuse(link, format_args!("a second node has the id {sender}; give each node a nodes.conf of its own"));
+            cx.close(id);
             false
         }
         None if sender != cx.view.me() && cx.view.member(sender).is_some() => bind_inbound(cx, id, sender),

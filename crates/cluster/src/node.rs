@@ -100,6 +100,7 @@ pub(crate) struct Contact {
     pub ping_sent: Option<u64>,
     /// The last PONG, of which gossip may have told.
     pub pong_received: Option<u64>,
+    pub doubles: crate::joining::Doubles,
     /// The last packet of any type.
     pub heard_at: Option<u64>,
     /// When the node's config epoch last grew.

@@ -34,7 +34,9 @@ pub fn move_slots(group: &mut Group, slots: &SlotSet, source: usize, target: usi
                 return Ok(());
             }
             Outcome::NotOffered(why) | Outcome::Failed(why) if method == Method::Atomic => {
-                return Err(Failure::Finding(format!("[ERR] Atomic slot migration failed: {why}")));
+                return Err(Failure::Finding(format!(
+                    "[ERR] Atomic slot migration failed: {why}\nWithout --cluster-use-atomic-slot-migration the slots move key by key."
+                )));
             }
             Outcome::NotOffered(_) => {}
             // For example, the nodes may lack `masterauth`, while MIGRATE gets the password from this program.
