@@ -73,11 +73,14 @@ pub struct SlotSet([u8; SLOTS / 8]);
 
 impl Default for SlotSet {
     fn default() -> Self {
-        SlotSet([0; SLOTS / 8])
+        Self::EMPTY
     }
 }
 
 impl SlotSet {
+    /// The set without slots.
+    pub const EMPTY: Self = SlotSet([0; SLOTS / 8]);
+
     /// The set that a packet of the bus holds.
     pub fn from_bytes(bytes: &[u8; SLOTS / 8]) -> Self {
         SlotSet(*bytes)
@@ -115,7 +118,7 @@ impl SlotSet {
 
     /// Whether it has no slot.
     pub fn is_empty(&self) -> bool {
-        self.next_with(true, 0).is_none()
+        *self == Self::EMPTY
     }
 
     /// The slots in ascending order.
@@ -140,15 +143,13 @@ impl SlotSet {
     /// The first slot at or after `from` whose bit has the given value.
     fn next_with(&self, bit: bool, from: usize) -> Option<usize> {
         let flip = if bit { 0 } else { u64::MAX };
-        let mut mask = u64::MAX << (from % 64);
-        for (at, word) in self.words().iter().enumerate().skip(from / 64) {
-            let found = (u64::from_le_bytes(*word) ^ flip) & mask;
-            if found != 0 {
-                return Some(at * 64 + found.trailing_zeros() as usize);
-            }
-            mask = u64::MAX;
-        }
-        None
+        let bits = |word: &[u8; 8]| u64::from_le_bytes(*word) ^ flip;
+        let (first, rest) = self.words().get(from / 64..)?.split_first()?;
+        let (distance, found) = match bits(first) & (u64::MAX << (from % 64)) {
+            0 => rest.iter().position(|word| bits(word) != 0).map(|at| (at + 1, bits(&rest[at])))?,
+            found => (0, found),
+        };
+        Some((from / 64 + distance) * 64 + found.trailing_zeros() as usize)
     }
 }
 

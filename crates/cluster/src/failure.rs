@@ -40,6 +40,10 @@ pub struct Detector {
     random_ping_at: u64,
     /// When the present series of stalls began, and when the reading after the last one ends.
     stalls: (u64, u64),
+    /// The node timeout, the ping interval and the end of the stalls with which the alarms were set.
+    basis: (u64, u64, u64),
+    /// The moment of the earliest duty.
+    next_at: Option<u64>,
 }
 
 impl Detector {
@@ -54,8 +58,7 @@ impl Detector {
     pub fn settle(&mut self, cx: &mut Context) {
         let mut suspects = Vec::new();
         loop {
-            let due: Vec<_> =
-                self.duties(cx).filter(|(moment, ..)| *moment <= cx.now()).map(|(_, id, duty)| (id, duty)).collect();
+            let due = self.due_duties(cx);
             if due.is_empty() {
                 break;
             }
@@ -83,18 +86,33 @@ impl Detector {
     }
 
     /// Asks to be woken for the next duty.
-    pub fn watch(&self, cx: &mut Context) {
-        if let Some(moment) = self.duties(cx).map(|(moment, ..)| moment).min() {
+    pub fn watch(&mut self, cx: &mut Context) {
+        self.due_duties(cx);
+        if let Some(moment) = self.next_at {
             cx.is_due(moment.max(cx.now() + 1));
         }
     }
 
-    /// The next duty towards each other node.
-    fn duties<'a>(&'a self, cx: &'a Context) -> impl Iterator<Item = (u64, NodeId, Duty)> {
-        let others = cx.view.all().filter(|node| node.id != cx.view.me());
-        others.filter_map(|node| self.next_duty(cx, node).map(|(moment, duty)| (moment, node.id, duty)))
+    /// The duties that are due, at most one for each node. Afterwards each node's alarm is the moment of its next duty.
+    fn due_duties(&mut self, cx: &mut Context) -> Vec<(NodeId, Duty)> {
+        let basis = (cx.node_timeout(), cx.ping_interval(), self.stalls.1);
+        if core::mem::replace(&mut self.basis, basis) != basis {
+            cx.view.set_off_alarms();
+        }
+        let (mut due, mut from) = (Vec::new(), 0);
+        while let Some(place) = cx.view.roster().next_ringing(from, cx.now()) {
+            let node = cx.view.roster().at(place);
+            let next = if node.id == cx.view.me() { None } else { self.next_duty(cx, node) };
+            due.extend(next.filter(|(moment, _)| *moment <= cx.now()).map(|(_, duty)| (node.id, duty)));
+            cx.view.set_alarm(place, next.map_or(u64::MAX, |(moment, _)| moment));
+            from = place + 1;
+        }
+        self.next_at = cx.view.earliest_alarm();
+        due
     }
 
+    /// The result is kept in the node's alarm. So it may depend only on the basis, the node, and the node's outbound link, whose opening
+    /// and closing change the node too.
     fn next_duty(&self, cx: &Context, node: &Node) -> Option<(u64, Duty)> {
         let (contact, timeout, awake) = (&node.contact, cx.node_timeout(), self.stalls.1);
         let silent_since = contact.ping_sent.map(|sent| sent.max(contact.heard_at.unwrap_or(0)));

@@ -348,10 +348,12 @@ impl NodesFile {
             if node.flags.has(Flags::MYSELF) && node.flags.has(Flags::REPLICA) && !names_primary {
                 return refuse("primary", "this node is a replica, but the line names no other node as its primary");
             }
-            if let Some(slot) = sets::intersection(&owned, &node.slots).iter().next() {
-                return refuse("slots", &format!("an earlier line has slot {slot} too"));
+            if !node.slots.is_empty() {
+                if let Some(slot) = sets::intersection(&owned, &node.slots).iter().next() {
+                    return refuse("slots", &format!("an earlier line has slot {slot} too"));
+                }
+                owned = sets::union(&owned, &node.slots);
             }
-            owned = sets::union(&owned, &node.slots);
             nodes.push(node);
         }
         let refuse = |field, reason: &str| Err(FileError { line: last, field, reason: reason.into() });

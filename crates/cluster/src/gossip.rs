@@ -4,7 +4,8 @@ use crate::api::LinkId;
 use crate::context::Context;
 use crate::file::Endpoint;
 use crate::mutants::{Mutant, breaks};
-use crate::node::{Health, Node, Role, order_ports};
+use crate::node::{Node, Role, order_ports};
+use crate::roster::Topics;
 use crate::wire::{Body, Extension, Flags, Gossip, Header, NodeId, Rumors};
 use crate::{failure, joining};
 use alloc::format;
@@ -45,17 +46,14 @@ pub fn announce(cx: &mut Context, is_wanted: impl Fn(&Node) -> bool) {
 
 fn rumors(cx: &mut Context, receiver: Option<NodeId>) -> Rumors {
     let Context { view, random, clock, settings, .. } = cx;
-    let is_urgent = |node: &Node| node.health == Health::Suspected || (node.is_failed() && node.is_voter());
-    let is_of_use = |node: &Node| node.endpoint.ip.is_some() && (node.contact.outbound.is_some() || node.is_voter());
-    let others = || view.peers().filter(|node| Some(node.id) != receiver);
-    let mut chosen: Vec<_> = others().filter(|node| !is_urgent(node) && is_of_use(node)).collect();
+    let Topics { ordinary: mut chosen, urgent } = view.topics_for(receiver);
     let wanted = (view.all().len() / 10).max(3).min(chosen.len());
     for at in 0..wanted {
         let other = at + random.below((chosen.len() - at) as u64) as usize;
         chosen.swap(at, other);
     }
     chosen.truncate(wanted);
-    chosen.extend(others().filter(|node| is_urgent(node)));
+    chosen.extend(urgent);
     let seconds = |moment: Option<u64>| moment.map_or(0, |moment| (clock.wall_at(moment) / 1000) as u32);
     let entry = |node: &Node| {
         let Endpoint { ip, tcp_port, tls_port, bus_port, .. } = node.endpoint;
@@ -63,7 +61,7 @@ fn rumors(cx: &mut Context, receiver: Option<NodeId>) -> Rumors {
         let (ping_sent_s, pong_received_s) = (seconds(node.contact.ping_sent), seconds(node.contact.pong_received));
         Gossip { id: node.id, ping_sent_s, pong_received_s, ip, port, other_port, bus_port, flags: node.flags(false) }
     };
-    let gossip = chosen.into_iter().map(entry).collect();
+    let gossip = chosen.into_iter().map(|place| entry(view.roster().at(place))).collect();
     Rumors { gossip, extensions: extensions(cx, receiver) }
 }
 
@@ -151,7 +149,7 @@ pub fn read_gossip(cx: &mut Context, sender: NodeId, entries: &[Gossip]) {
         if entry.id == cx.view.me() || entry.id == sender {
             continue;
         }
-        if cx.view.get(entry.id).is_none() {
+        let Some(mut node) = cx.view.get(entry.id) else {
             let is_banned = !cx.blacklist.admits(entry, cx.now()) && !breaks(Mutant::IgnoresBlacklist);
             if let Some(address) = address.filter(|_| !is_banned && cx.view.all().len() < NODES_MAX) {
                 let role = if entry.flags.has(Flags::REPLICA) { Role::Replica(None) } else { Role::Primary };
@@ -160,10 +158,12 @@ pub fn read_gossip(cx: &mut Context, sender: NodeId, entries: &[Gossip]) {
                 cx.blacklist.lift(entry.id);
             }
             continue;
-        }
+        };
         let is_reported = entry.flags.has(Flags::PFAIL.with(Flags::FAIL));
-        failure::take_report(cx, sender, entry.id, is_reported);
-        let node = cx.view.node(entry.id);
+        if is_reported || !node.contact.reports.is_empty() {
+            failure::take_report(cx, sender, entry.id, is_reported);
+            node = cx.view.node(entry.id);
+        }
         if is_reported {
             continue;
         }
@@ -173,8 +173,9 @@ pub fn read_gossip(cx: &mut Context, sender: NodeId, entries: &[Gossip]) {
             // Another node's recent PONG saves this node a PING.
             let age = cx.clock.wall.saturating_sub(i64::from(entry.pong_received_s) * 1000);
             let moment = cx.now().checked_sub(age.max(0) as u64).filter(|_| age >= -CLOCK_SKEW_MS);
-            let contact = cx.view.contact(entry.id);
-            contact.pong_received = contact.pong_received.max(moment);
+            if moment > node.contact.pong_received {
+                cx.view.contact(entry.id).pong_received = moment;
+            }
         }
     }
 }

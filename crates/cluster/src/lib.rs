@@ -54,6 +54,7 @@ mod open_slots;
 mod pause;
 mod relay;
 mod restart;
+mod roster;
 mod round;
 mod saving;
 mod sets;

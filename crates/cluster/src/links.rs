@@ -3,6 +3,7 @@
 use crate::api::LinkId;
 use crate::wire::NodeId;
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 use core::net::IpAddr;
 
 /// How many peers are remembered as reported, and for how long.
@@ -40,6 +41,8 @@ impl Link {
 pub struct Links {
     links: BTreeMap<LinkId, Link>,
     count: u64,
+    /// The links that have begun without a node. Some may have got one since, or be closed.
+    strangers: Vec<LinkId>,
     reported: BTreeMap<(IpAddr, Option<NodeId>), u64>,
 }
 
@@ -48,6 +51,7 @@ impl Links {
         self.count += 1;
         let id = LinkId(self.count);
         self.links.insert(id, Link { direction, peer_ip, node, created_at: now, heard_at: now, is_introduced: false });
+        self.strangers.extend(node.is_none().then_some(id));
         id
     }
 
@@ -64,8 +68,9 @@ impl Links {
     }
 
     /// The inbound links that belong to no node.
-    pub fn of_strangers(&self) -> impl Iterator<Item = (LinkId, &Link)> {
-        self.links.iter().filter(|(_, link)| link.node.is_none()).map(|(&id, link)| (id, link))
+    pub fn of_strangers(&mut self) -> impl Iterator<Item = (LinkId, &Link)> {
+        self.strangers.retain(|id| self.links.get(id).is_some_and(|link| link.node.is_none()));
+        self.strangers.iter().map(|id| (*id, &self.links[id]))
     }
 
     /// Whether bad input on this link is the peer's first for a long time, and so worth a line in the log.

@@ -14,6 +14,8 @@ const ORPHANED_MS: u64 = 5000;
 pub struct Migration {
     /// The primary without replicas, and since when this node knows that.
     orphan: Option<(NodeId, u64)>,
+    /// The last topology in which this replica was not spare, or no primary was without replicas.
+    idle_in: Option<u64>,
 }
 
 impl Migration {
@@ -21,6 +23,9 @@ impl Migration {
         let before = self.orphan.take();
         let Some(primary) = cx.view.myself().primary() else { return };
         if cx.is_down || cx.group.is_member() || !cx.settings.allow_replica_migration {
+            return;
+        }
+        if self.idle_in.replace(cx.view.topology()) == Some(cx.view.topology()) {
             return;
         }
         let spare = cx.view.replicas_of(primary).filter(|node| node.is_reachable()).count();
@@ -38,7 +43,7 @@ impl Migration {
             |node: &&Node| node.contact.deserves_replica && !node.is_failed() && !shards.contains_key(&node.id);
         let Some(orphan) = cx.view.voters().find(is_orphan).map(Node::id) else { return };
         let since = before.filter(|(id, _)| *id == orphan).map_or(cx.now(), |(_, since)| since);
-        self.orphan = Some((orphan, since));
+        (self.orphan, self.idle_in) = (Some((orphan, since)), None);
         let mover = shards.values().min_by_key(|(count, id)| (core::cmp::Reverse(*count), *id));
         if mover.is_some_and(|(_, id)| *id == cx.view.me()) && cx.is_due(since + ORPHANED_MS) {
             cx.notice(format!("Migrating to orphaned primary {}", cx.name(orphan)));

@@ -3,7 +3,7 @@
 use crate::api::LinkId;
 use crate::file::Endpoint;
 use crate::lookup::Lookup;
-use crate::sets::{difference, intersection, union};
+use crate::sets::{difference, overlap, union};
 use crate::wire::{Flags, NodeId};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -33,36 +33,44 @@ pub(crate) enum Health {
 /// The slots that are bound to a node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Owned {
-    all: Box<SlotSet>,
+    /// `None` for a node without slots, since a set has 2 kB.
+    all: Option<Box<SlotSet>>,
     count: usize,
     /// The slots of `all` that the node no longer claims. They stay bound to it, so that clients are sent somewhere, and any claim takes them.
     disowned: Option<Box<SlotSet>>,
 }
 
 impl Owned {
+    fn all(&self) -> &SlotSet {
+        self.all.as_deref().unwrap_or(&SlotSet::EMPTY)
+    }
+
+    fn set_all(&mut self, slots: SlotSet) {
+        self.count = slots.len();
+        self.all = (self.count > 0).then(|| Box::new(slots));
+    }
+
     pub fn count(&self) -> usize {
         self.count
     }
 
     /// The slots that the node claims, as far as this node knows.
     pub fn claimed(&self) -> SlotSet {
-        self.disowned.as_ref().map_or_else(|| (*self.all).clone(), |disowned| difference(&self.all, disowned))
+        self.disowned.as_ref().map_or_else(|| self.all().clone(), |disowned| difference(self.all(), disowned))
     }
 
     /// Whether the node has exactly these slots, and claims all of them.
     pub fn is_exactly(&self, slots: &SlotSet) -> bool {
-        self.disowned.is_none() && *self.all == *slots
+        self.disowned.is_none() && self.all() == slots
     }
 
     pub fn add(&mut self, slots: &SlotSet) {
-        *self.all = union(&self.all, slots);
-        self.count = self.all.len();
+        self.set_all(union(self.all(), slots));
         self.confirm(slots);
     }
 
     pub fn remove(&mut self, slots: &SlotSet) {
-        *self.all = difference(&self.all, slots);
-        self.count = self.all.len();
+        self.set_all(difference(self.all(), slots));
         self.confirm(slots);
     }
 
@@ -75,7 +83,7 @@ impl Owned {
 
     /// The node claims these slots and no others.
     pub fn confirm_only(&mut self, slots: &SlotSet) {
-        self.disown(difference(&self.all, slots));
+        self.disown(difference(self.all(), slots));
     }
 
     fn disown(&mut self, slots: SlotSet) {
@@ -83,7 +91,7 @@ impl Owned {
     }
 
     pub fn overlaps(&self, slots: &SlotSet) -> bool {
-        self.count > 0 && !intersection(&self.all, slots).is_empty()
+        self.all.as_ref().is_some_and(|all| overlap(all, slots))
     }
 }
 
@@ -163,7 +171,7 @@ impl Node {
 
     /// The slots that are bound to the node. A replica has none.
     pub fn slots(&self) -> &SlotSet {
-        &self.owned.all
+        self.owned.all()
     }
 
     /// The primary of a replica, if it is a known node.

@@ -21,6 +21,10 @@ pub fn difference(a: &SlotSet, b: &SlotSet) -> SlotSet {
     combine(a, b, |a, b| a & !b)
 }
 
+pub fn overlap(a: &SlotSet, b: &SlotSet) -> bool {
+    a.as_bytes().iter().zip(b.as_bytes()).fold(0, |common, (a, b)| common | (a & b)) != 0
+}
+
 /// Inserts a range that is not empty. Whole bytes are filled at once, since a range may have thousands of slots.
 pub fn insert_range(set: &mut SlotSet, range: RangeInclusive<u16>) {
     let (first, last) = (usize::from(*range.start()), usize::from(*range.end()));

@@ -2,6 +2,7 @@
 
 use crate::context::Context;
 use crate::node::Node;
+use crate::roster::Census;
 use alloc::format;
 use base::slots::SLOTS;
 use core::fmt;
@@ -67,14 +68,10 @@ impl State {
     }
 }
 
-fn outage(cx: &Context, stands_back: bool) -> Option<Outage> {
-    let (mut size, mut reachable, mut heard, mut assigned) = (0, 0, 0, 0);
-    for node in cx.view.voters() {
-        size += 1;
-        assigned += node.owned.count();
-        reachable += usize::from(node.is_reachable());
-        heard += usize::from(node.contact.heard_at.is_some() || node.id == cx.view.me());
-    }
+fn outage(cx: &mut Context, stands_back: bool) -> Option<Outage> {
+    let Census { voters: size, reachable, failed, heard, slots: assigned } = cx.view.census();
+    // No packet of this node itself ever comes.
+    let heard = heard + usize::from(cx.view.myself().is_voter());
     let failed_slot = |node: &Node| node.is_failed().then(|| node.slots().iter().next()).flatten();
     if size == 0 {
         Some(Outage::Unassigned(SLOTS))
@@ -88,7 +85,9 @@ fn outage(cx: &Context, stands_back: bool) -> Option<Outage> {
         None
     } else if assigned < SLOTS {
         Some(Outage::Unassigned(SLOTS - assigned))
-    } else {
+    } else if failed > 0 {
         cx.view.voters().find_map(failed_slot).map(Outage::FailedOwner)
+    } else {
+        None
     }
 }

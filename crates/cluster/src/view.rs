@@ -6,6 +6,7 @@
 use crate::file::{Endpoint, NodeLine, NodesFile};
 use crate::mutants::{Mutant, breaks};
 use crate::node::{Contact, Health, Node, Role};
+use crate::roster::{Census, Place, Roster, Topics};
 use crate::wire::{Flags, NodeId};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -28,7 +29,8 @@ impl Open {
 #[derive(Clone, Debug)]
 pub struct View {
     me: NodeId,
-    nodes: BTreeMap<NodeId, Node>,
+    my_place: Place,
+    nodes: Roster,
     open: BTreeMap<u16, Open>,
     /// The slots of atomic migrations from or to this node's shard.
     moving: SlotSet,
@@ -43,9 +45,10 @@ pub struct View {
 impl View {
     /// The view of a node that knows only itself.
     pub fn new(myself: Node) -> Self {
-        let (me, nodes) = (myself.id, BTreeMap::from([(myself.id, myself)]));
+        let (me, mut nodes) = (myself.id, Roster::default());
+        nodes.insert(myself);
         let (open, moving) = (BTreeMap::new(), SlotSet::default());
-        Self { me, nodes, open, moving, current_epoch: 0, last_vote_epoch: 0, revision: 1, topology: 1 }
+        Self { me, my_place: 0, nodes, open, moving, current_epoch: 0, last_vote_epoch: 0, revision: 1, topology: 1 }
     }
 
     /// The view that a file holds, or `None` if the file has no line for this node. Failures in the file are out of date, and are ignored.
@@ -74,7 +77,7 @@ impl View {
         }
         let migrating = mine.migrating.iter().map(|&(slot, id)| (slot, Open::MigratingTo(id)));
         let importing = mine.importing.iter().map(|&(slot, id)| (slot, Open::ImportingFrom(id)));
-        view.open = importing.chain(migrating).filter(|(_, open)| view.nodes.contains_key(&open.peer())).collect();
+        view.open = importing.chain(migrating).filter(|(_, open)| view.get(open.peer()).is_some()).collect();
         view.moving = file.moving.clone();
         view.last_vote_epoch = if breaks(Mutant::ForgetsVote) { 0 } else { file.last_vote_epoch };
         view.raise_current_epoch(file.current_epoch.max(view.last_vote_epoch));
@@ -139,11 +142,11 @@ impl View {
     }
 
     pub fn myself(&self) -> &Node {
-        self.node(self.me)
+        self.nodes.at(self.my_place)
     }
 
     pub fn get(&self, id: NodeId) -> Option<&Node> {
-        self.nodes.get(&id)
+        self.nodes.place_of(&id).map(|place| self.nodes.at(place))
     }
 
     /// A node that is past its handshake.
@@ -153,12 +156,49 @@ impl View {
 
     /// A node that the caller knows to be in the view.
     pub fn node(&self, id: NodeId) -> &Node {
-        &self.nodes[&id]
+        self.nodes.at(self.place_of(id))
+    }
+
+    fn place_of(&self, id: NodeId) -> Place {
+        self.nodes.place_of(&id).expect("the caller has looked the node up")
+    }
+
+    pub fn roster(&self) -> &Roster {
+        &self.nodes
+    }
+
+    pub fn census(&mut self) -> Census {
+        self.nodes.census()
+    }
+
+    /// The nodes that gossip to `receiver` may tell of.
+    pub fn topics_for(&mut self, receiver: Option<NodeId>) -> Topics {
+        let mut topics = self.nodes.topics().clone();
+        for place in receiver.map(|id| self.place_of(id)).into_iter().chain([self.my_place]) {
+            for places in [&mut topics.ordinary, &mut topics.urgent] {
+                if let Ok(at) = places.binary_search(&place) {
+                    places.remove(at);
+                }
+            }
+        }
+        topics
+    }
+
+    pub fn earliest_alarm(&mut self) -> Option<u64> {
+        Some(self.nodes.earliest_alarm()).filter(|&moment| moment != u64::MAX)
+    }
+
+    pub fn set_alarm(&mut self, place: Place, moment: u64) {
+        self.nodes.set_alarm(place, moment);
+    }
+
+    pub fn set_off_alarms(&mut self) {
+        self.nodes.set_off_alarms();
     }
 
     /// All nodes, including this one and handshakes.
     pub fn all(&self) -> impl ExactSizeIterator<Item = &Node> {
-        self.nodes.values()
+        self.nodes.iter()
     }
 
     /// All nodes that are past their handshake, including this one.
@@ -198,7 +238,7 @@ impl View {
     }
 
     fn node_mut(&mut self, id: NodeId) -> &mut Node {
-        self.nodes.get_mut(&id).expect("the caller has looked the node up")
+        self.nodes.at_mut(self.place_of(id))
     }
 
     fn edit(&mut self, id: NodeId) -> &mut Node {
@@ -213,7 +253,8 @@ impl View {
 
     pub fn insert(&mut self, node: Node) {
         let (id, role) = (node.id, node.role);
-        self.nodes.insert(id, node);
+        self.nodes.insert(node);
+        self.my_place = self.place_of(self.me);
         if role != Role::Handshake {
             self.edit(id);
         }
@@ -225,14 +266,11 @@ impl View {
             self.leave_primary(id);
             self.edit(id);
         }
-        self.nodes.remove(&id);
+        self.nodes.remove(self.place_of(id));
+        self.my_place = self.place_of(self.me);
         self.open.retain(|_, open| open.peer() != id);
-        for node in self.nodes.values_mut() {
-            node.contact.reports.remove(&id);
-            if node.primary() == Some(id) {
-                node.role = Role::Replica(None);
-            }
-        }
+        self.nodes.change_where(|node| !node.contact.reports.is_empty(), |node| _ = node.contact.reports.remove(&id));
+        self.nodes.change_where(|node| node.primary() == Some(id), |node| node.role = Role::Replica(None));
     }
 
     /// Gives this node a new id and sets all epochs to 0. The node must be alone.
@@ -270,7 +308,7 @@ impl View {
     pub fn set_shard(&mut self, id: NodeId, shard: NodeId) {
         if self.node(id).shard != shard {
             self.edit(id).shard = shard;
-            self.nodes.values_mut().filter(|node| node.primary() == Some(id)).for_each(|node| node.shard = shard);
+            self.nodes.change_where(|node| node.primary() == Some(id), |node| node.shard = shard);
         }
     }
 
@@ -321,7 +359,7 @@ impl View {
             return;
         }
         let gets_first_slot = owner.is_some_and(|id| !self.node(id).is_voter());
-        self.nodes.values_mut().filter(|node| node.is_voter()).for_each(|node| node.owned.remove(slots));
+        self.nodes.change_where(|node| node.owned.overlaps(slots), |node| node.owned.remove(slots));
         self.revision += 1;
         self.topology += 1;
         if let Some(id) = owner {

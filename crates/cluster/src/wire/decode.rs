@@ -7,6 +7,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::slots::SlotSet;
 use core::fmt;
+use core::net::IpAddr;
 use core::str::FromStr;
 
 /// The longest packet that carries no message of a client or a module. It has room for all that a header can count.
@@ -168,6 +169,11 @@ impl<'a> Reader<'a> {
         NodeId::parse(self.take(NodeId::LEN)?).ok_or(PacketError::Id(field))
     }
 
+    fn ip(&mut self) -> Result<Option<IpAddr>, PacketError> {
+        let field = self.take(IP_LEN)?;
+        Ok(ipv4(field).or_else(|| parsed(field)))
+    }
+
     fn slots(&mut self) -> Result<SlotSet, PacketError> {
         Ok(SlotSet::from_bytes(self.array()?))
     }
@@ -180,7 +186,7 @@ impl<'a> Reader<'a> {
             id if id == [0; NodeId::LEN] => None,
             id => Some(NodeId::parse(id).ok_or(PacketError::Id("sender's primary"))?),
         };
-        let (ip, extensions) = (parsed(self.take(IP_LEN)?), self.u16()?);
+        let (ip, extensions) = (self.ip()?, self.u16()?);
         self.take(RESERVED_LEN)?;
         let (other_port, bus_port, flags) = (self.u16()?, self.u16()?, Flags(self.u16()?));
         let &[state, marks, _, _] = self.array()?;
@@ -225,7 +231,7 @@ impl<'a> Reader<'a> {
 
     fn gossip(&mut self) -> Result<Gossip, PacketError> {
         let (id, ping_sent_s, pong_received_s) = (self.id("node in the gossip")?, self.u32()?, self.u32()?);
-        let (ip, port, bus_port) = (parsed(self.take(IP_LEN)?), self.u16()?, self.u16()?);
+        let (ip, port, bus_port) = (self.ip()?, self.u16()?, self.u16()?);
         let (flags, other_port, _unused) = (Flags(self.u16()?), self.u16()?, self.u16()?);
         Ok(Gossip { id, ping_sent_s, pong_received_s, ip, port, other_port, bus_port, flags })
     }
@@ -251,6 +257,23 @@ impl<'a> Reader<'a> {
 /// The text before the first NUL of `field`, which must have one.
 fn text(field: &[u8]) -> Option<&str> {
     core::str::from_utf8(&field[..field.iter().position(|byte| *byte == 0)?]).ok()
+}
+
+/// What [`parsed`] gives for an IPv4 address, in a fraction of the time.
+fn ipv4(mut field: &[u8]) -> Option<IpAddr> {
+    let mut octets = [0; 4];
+    for (octet, end) in octets.iter_mut().zip(*b"...\0") {
+        let digit = |byte: u8| u16::from(byte - b'0');
+        let (value, len) = match *field {
+            [a @ b'1'..=b'9', b @ b'0'..=b'9', c @ b'0'..=b'9', ..] => (100 * digit(a) + 10 * digit(b) + digit(c), 3),
+            [a @ b'1'..=b'9', b @ b'0'..=b'9', ..] => (10 * digit(a) + digit(b), 2),
+            [a @ b'0'..=b'9', ..] => (digit(a), 1),
+            _ => return None,
+        };
+        *octet = value.try_into().ok()?;
+        field = field[len..].strip_prefix(&[end])?;
+    }
+    Some(octets.into())
 }
 
 fn parsed<T: FromStr>(field: &[u8]) -> Option<T> {

@@ -66,12 +66,25 @@ fn put_shorts(out: &mut Vec<u8>, values: &[u16]) {
     out.extend(values.iter().flat_map(|value| value.to_be_bytes()));
 }
 
-fn put_ip(out: &mut Vec<u8>, ip: Option<IpAddr>) {
-    let end = out.len() + IP_LEN;
-    if let Some(ip) = ip {
-        out.extend_from_slice(ip.to_string().as_bytes());
+/// An address as text, padded with NULs.
+fn ip_field(ip: Option<IpAddr>) -> [u8; IP_LEN] {
+    let mut field = [0; IP_LEN];
+    match ip {
+        // A packet has up to hundreds of addresses, and `to_string` would take most of the time.
+        Some(IpAddr::V4(ip)) => {
+            let mut len = 0;
+            for octet in ip.octets() {
+                let text = u32::from_le_bytes([b'0' + octet / 100, b'0' + octet / 10 % 10, b'0' + octet % 10, b'.']);
+                let zeros = usize::from(octet < 100) + usize::from(octet < 10);
+                field[len..len + 4].copy_from_slice(&(text >> (8 * zeros)).to_le_bytes());
+                len += 4 - zeros;
+            }
+            field[len - 1] = 0;
+        }
+        Some(IpAddr::V6(ip)) => field.iter_mut().zip(ip.to_string().bytes()).for_each(|(place, byte)| *place = byte),
+        None => {}
     }
-    out.resize(end, 0);
+    field
 }
 
 fn put_header(out: &mut Vec<u8>, header: &Header, extensions: u16) {
@@ -81,7 +94,7 @@ fn put_header(out: &mut Vec<u8>, header: &Header, extensions: u16) {
     out.extend(header.sender.as_bytes());
     out.extend_from_slice(header.slots.as_bytes());
     out.extend(header.primary.as_ref().map_or(&[0; NodeId::LEN], NodeId::as_bytes));
-    put_ip(out, header.ip);
+    out.extend(ip_field(header.ip));
     put_shorts(out, &[extensions]);
     out.extend([0; RESERVED_LEN]);
     put_shorts(out, &[header.other_port, header.bus_port, header.flags.0]);
@@ -93,11 +106,14 @@ fn put_header(out: &mut Vec<u8>, header: &Header, extensions: u16) {
 }
 
 fn put_gossip(out: &mut Vec<u8>, gossip: &Gossip) {
-    out.extend(gossip.id.as_bytes());
-    out.extend(gossip.ping_sent_s.to_be_bytes());
-    out.extend(gossip.pong_received_s.to_be_bytes());
-    put_ip(out, gossip.ip);
-    put_shorts(out, &[gossip.port, gossip.bus_port, gossip.flags.0, gossip.other_port, 0]);
+    let shorts = [gossip.port, gossip.bus_port, gossip.flags.0, gossip.other_port].map(u16::to_be_bytes);
+    let mut entry = [0; GOSSIP_LEN];
+    entry[..40].copy_from_slice(gossip.id.as_bytes());
+    entry[40..44].copy_from_slice(&gossip.ping_sent_s.to_be_bytes());
+    entry[44..48].copy_from_slice(&gossip.pong_received_s.to_be_bytes());
+    entry[48..94].copy_from_slice(&ip_field(gossip.ip));
+    entry[94..102].copy_from_slice(shorts.as_flattened());
+    out.extend_from_slice(&entry);
 }
 
 fn put_extension(out: &mut Vec<u8>, entry: &Extension) {

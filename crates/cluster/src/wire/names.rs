@@ -2,10 +2,25 @@
 
 use alloc::string::String;
 use core::fmt;
+use core::hash::{Hash, Hasher};
 
 /// The id of a node or of a shard: 40 characters of `[0-9a-z]`.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Eq, PartialOrd, Ord)]
 pub struct NodeId([u8; Self::LEN]);
+
+/// Compares word by word. The derived comparison calls `memcmp`, several times for each entry of gossip.
+impl PartialEq for NodeId {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        self.0.as_chunks::<8>().0.iter().zip(other.0.as_chunks::<8>().0).all(|(a, b)| a == b)
+    }
+}
+
+impl Hash for NodeId {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.0.hash(hasher);
+    }
+}
 
 impl NodeId {
     /// The number of characters in an id.
@@ -14,7 +29,9 @@ impl NodeId {
     /// The id that `text` spells, if it is one.
     pub fn parse(text: &[u8]) -> Option<Self> {
         let id: [u8; Self::LEN] = text.try_into().ok()?;
-        id.iter().all(|byte| byte.is_ascii_digit() || byte.is_ascii_lowercase()).then_some(Self(id))
+        // Without an early exit, the compiler checks many bytes at once.
+        let is_valid = id.iter().fold(true, |all, byte| all & (byte.is_ascii_digit() | byte.is_ascii_lowercase()));
+        is_valid.then_some(Self(id))
     }
 
     /// The id that spells `random` in hexadecimal.
@@ -23,6 +40,12 @@ impl NodeId {
             let digit = if at % 2 == 0 { random[at / 2] >> 4 } else { random[at / 2] & 15 };
             b"0123456789abcdef"[usize::from(digit)]
         }))
+    }
+
+    /// The first eight characters, as a number that sorts like them.
+    #[inline]
+    pub(crate) fn prefix(&self) -> u64 {
+        u64::from_be_bytes(self.0.as_chunks().0[0])
     }
 
     /// The 40 characters.
@@ -143,5 +166,5 @@ pub fn is_hostname(text: &str) -> bool {
 /// Whether a node may announce `text` as its name or zone: it breaks no line of `nodes.conf`, here or in a peer.
 pub fn is_label(text: &str) -> bool {
     let breaks = |c: char| c.is_control() || c.is_whitespace() || "!#$%&()*+;<>?@[]^{|}~,=\"'\\".contains(c);
-    text.len() <= MAX_TEXT && !text.contains(breaks)
+    text.len() <= MAX_TEXT && text.chars().all(|c| c.is_ascii_alphanumeric() || !breaks(c))
 }

@@ -183,3 +183,18 @@ proptest! {
         fuzz_packet(&bytes);
     }
 }
+
+#[test]
+fn addresses_are_written_and_read_as_the_standard_library_does() {
+    let mut bytes = pong_of("valkey-9.1");
+    let at = bytes.windows(9).position(|text| text == b"127.0.0.1").unwrap();
+    let valid = ["0.9.10.99", "100.199.200.255", "255.255.255.255", "0.0.0.0", "::1", "::ffff:1.2.3.4"];
+    let invalid = ["", "1.2.3", "1.2.3.", "1.2.3.4.", "1.2.3.4x", "01.2.3.4", "1.2.3.256", "1.2.3.1000", "1..3.4"];
+    for text in valid.into_iter().chain(invalid) {
+        bytes[at..at + IP_LEN].fill(0);
+        bytes[at..at + text.len()].copy_from_slice(text.as_bytes());
+        let Packet { header, body } = decode(&bytes).unwrap();
+        assert_eq!(header.as_ref().unwrap().ip, text.parse().ok(), "{text}");
+        assert_eq!(encode(header.as_ref(), &body) == bytes, valid.contains(&text) || text.is_empty(), "{text}");
+    }
+}
