@@ -83,7 +83,7 @@ impl Crowd {
         Millis { monotonic: self.now, wall: 1_800_000_000_000 + self.now as i64 }
     }
 
-    fn cores(&self) -> impl Iterator<Item = &Cluster> {
+    fn cores(&self) -> impl DoubleEndedIterator<Item = &Cluster> {
         self.processes.iter().flatten().map(|process| &process.core)
     }
 
@@ -187,7 +187,7 @@ impl Crowd {
     }
 }
 
-/// Runs an even number of nodes, half of them replicas: in quiet, through a failover, and while a node joins. Returns `None` if some news
+/// Runs an even number of nodes, half of them replicas: through a failover, and while a node joins. Returns `None` if some news
 /// has not reached all nodes after four node timeouts.
 pub fn measure(nodes: usize, node_timeout: Time) -> Option<Figures> {
     let crowd = &mut Crowd { now: 0, processes: Vec::new(), agenda: Agenda::default(), rng: Rng::new(1) };
@@ -205,14 +205,15 @@ pub fn measure(nodes: usize, node_timeout: Time) -> Option<Figures> {
     crowd.run_for(OPENING_MS + node_timeout / 2);
     crowd.time_until(limit, |crowd| crowd.cores().all(|core| !core.is_down()))?;
 
+    // Nobody suspects the dead node for a node timeout, so the cluster is quiet during that time.
+    crowd.crash(0);
     let sent = |crowd: &Crowd| crowd.cores().map(|core| core.counters().bytes_sent).sum::<u64>();
     let before = sent(crowd);
     crowd.run_for(node_timeout);
-    let bytes_per_second = (sent(crowd) - before) * 1000 / node_timeout / nodes as u64;
+    let bytes_per_second = (sent(crowd) - before) * 1000 / node_timeout / (nodes as u64 - 1);
 
-    crowd.crash(0);
     let knows = |core: &Cluster| core.nodes().any(|node| node.id() == ids[1] && node.slots().contains(0));
-    let replaced_after = crowd.time_until(limit, |crowd| crowd.cores().next().is_some_and(knows))?;
+    let replaced_after = node_timeout + crowd.time_until(limit, |crowd| crowd.cores().next().is_some_and(knows))?;
     let known_after = replaced_after + crowd.time_until(limit, |crowd| crowd.cores().all(knows))?;
 
     let (new, clock, address) = (crowd.start(&settings, None), crowd.clock(), ip(1).to_string());
@@ -220,6 +221,6 @@ pub fn measure(nodes: usize, node_timeout: Time) -> Option<Figures> {
     crowd.carry_out(new);
     // Nobody tells the new node of the dead one.
     let knows_all = |core: &Cluster| core.nodes().filter(|node| node.id() != ids[0]).count() == nodes;
-    let joined_after = crowd.time_until(limit, |crowd| crowd.cores().all(knows_all))?;
+    let joined_after = crowd.time_until(limit, |crowd| crowd.cores().rev().all(knows_all))?;
     Some(Figures { bytes_per_second, replaced_after, known_after, joined_after })
 }
