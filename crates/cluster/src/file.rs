@@ -2,19 +2,19 @@
 //!
 //! ```text
 //! ID IP:PORT@BUS-PORT[,HOSTNAME[,FIELD=VALUE…]] FLAGS PRIMARY|- PING-SENT PONG-RECEIVED EPOCH connected|disconnected [SLOTS…]
-//! vars currentEpoch N lastVoteEpoch N [forgotten ID:UNIX-SECONDS,…] [movingSlots FIRST-LAST,…]
+//! vars currentEpoch N lastVoteEpoch N [forgotten ID:UNIX-SECONDS,…] [movingSlots FIRST-LAST,…] [forClients ID,FIELD=VALUE…;…]
 //! ```
 //!
 //! The line `vars` comes last, so a file without all of it was cut. The file has no checksum, because deployment scripts
 //! replace addresses in it. Redis refuses the fields that only Valkey knows, so zones and the addresses for clients are
-//! read but not written: each node announces them again in every ping.
+//! written to the variable `forClients`, which the peers skip. Without them, a restarted node would send clients to wrong addresses.
 
 use crate::moves::Ranges;
 use crate::sets;
 use crate::wire::{Flags, MAX_EPOCH, NodeId, is_hostname, is_label};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use base::slots::{SLOTS, SlotSet};
 use core::fmt::{self, Write};
@@ -49,6 +49,21 @@ pub struct Endpoint {
     pub client_ipv4: Option<Ipv4Addr>,
     /// The address that clients with IPv6 are told.
     pub client_ipv6: Option<Ipv6Addr>,
+}
+
+impl Endpoint {
+    /// The fields that only clients are told, each after a comma.
+    fn fields_for_clients(&self) -> String {
+        let port = |port: u16| (port != 0).then(|| port.to_string());
+        let fields = [
+            ("client-tcp-port", port(self.client_port)),
+            ("client-tls-port", port(self.client_tls_port)),
+            ("client-ipv4", self.client_ipv4.map(|ip| ip.to_string())),
+            ("client-ipv6", self.client_ipv6.map(|ip| ip.to_string())),
+            ("availability-zone", Some(self.zone.clone()).filter(|zone| !zone.is_empty() && is_label(zone))),
+        ];
+        fields.into_iter().filter_map(|(name, value)| Some(format!(",{name}={}", value?))).collect()
+    }
 }
 
 /// The reader of a line.
@@ -237,6 +252,30 @@ impl<'a> Word<'a> {
         }
     }
 
+    fn label(self) -> String {
+        if is_label(self.text) { self.text.into() } else { String::new() }
+    }
+
+    fn name_and_value(self) -> Result<(&'a str, Self), Fault> {
+        let (name, text) = self.text.split_once('=').ok_or_else(|| self.is_not("FIELD=VALUE"))?;
+        Ok((name, self.part(text)))
+    }
+
+    /// Takes the value of a field that only clients are told.
+    fn put_for_clients(self, name: &str, endpoint: &mut Endpoint) -> Result<(), Fault> {
+        match name {
+            "client-tcp-port" => endpoint.client_port = self.port()?,
+            "client-tls-port" => endpoint.client_tls_port = self.port()?,
+            // Valkey takes a secret in the pings of Redis 8 for this address, and saves it.
+            "client-ipv4" => endpoint.client_ipv4 = self.text.parse().ok(),
+            "client-ipv6" => endpoint.client_ipv6 = self.text.parse().ok(),
+            "availability-zone" => endpoint.zone = self.label(),
+            // Later versions of the peers add fields, and what a node announces comes again by the bus.
+            _ => {}
+        }
+        Ok(())
+    }
+
     /// The endpoint and the shard.
     fn endpoint(self, tls: bool) -> Result<(Endpoint, Option<NodeId>), Fault> {
         let mut parts = self.text.split(',');
@@ -259,21 +298,13 @@ impl<'a> Word<'a> {
         };
         let (mut shard, mut tcp_port, mut tls_port) = (None, None, None);
         for part in parts {
-            let (name, text) = part.split_once('=').ok_or_else(|| self.part(part).is_not("FIELD=VALUE"))?;
-            let (value, label) = (self.part(text), if is_label(text) { text } else { "" });
+            let (name, value) = self.part(part).name_and_value()?;
             match name {
                 "shard-id" => shard = Some(value.id()?),
                 "tcp-port" => tcp_port = Some(value.port()?),
                 "tls-port" => tls_port = Some(value.port()?),
-                "client-tcp-port" => endpoint.client_port = value.port()?,
-                "client-tls-port" => endpoint.client_tls_port = value.port()?,
-                // Valkey takes a secret in the pings of Redis 8 for this address, and saves it.
-                "client-ipv4" => endpoint.client_ipv4 = text.parse().ok(),
-                "client-ipv6" => endpoint.client_ipv6 = text.parse().ok(),
-                "nodename" => endpoint.human_name = label.into(),
-                "availability-zone" => endpoint.zone = label.into(),
-                // Later versions of the peers add fields, and what a node announces comes again by the bus.
-                _ => {}
+                "nodename" => endpoint.human_name = value.label(),
+                _ => value.put_for_clients(name, &mut endpoint)?,
             }
         }
         (endpoint.tcp_port, endpoint.tls_port) = match (tcp_port, tls_port) {
@@ -332,7 +363,7 @@ impl NodesFile {
                 return refuse("line", "it has no line break, so the file was cut");
             }
             if first == "vars" {
-                if vars.replace(parse_vars(text).map_err(error)?).is_some() {
+                if vars.replace(parse_vars(text, &mut nodes).map_err(error)?).is_some() {
                     return refuse("vars", "an earlier line has them too");
                 }
                 continue;
@@ -385,12 +416,17 @@ impl NodesFile {
             out += &format!("{}{id}:{until_s}", if at == 0 { " forgotten " } else { "," });
         }
         out.extend(Ranges::of(&self.moving).map(|ranges| format!(" movingSlots {}", ranges.text(","))));
+        let fields = self.nodes.iter().map(|node| (node.id, node.endpoint.fields_for_clients()));
+        for (at, (id, fields)) in fields.filter(|(_, fields)| !fields.is_empty()).enumerate() {
+            out += &format!("{}{id}{fields}", if at == 0 { " forClients " } else { ";" });
+        }
         out + "\n"
     }
 }
 
 /// The line `vars`, as a file without nodes. Unknown variables are skipped, as the peers do.
-fn parse_vars(line: &str) -> Result<NodesFile, Fault> {
+/// Reads the last line, and completes the endpoints of `nodes` from it.
+fn parse_vars(line: &str, nodes: &mut [NodeLine]) -> Result<NodesFile, Fault> {
     let words: Vec<_> = line.split_ascii_whitespace().skip(1).collect();
     let find = |field| words.chunks_exact(2).find(|pair| pair[0] == field).map(|pair| Word { field, text: pair[1] });
     let epoch = |field| find(field).ok_or((field, "it is missing".into()))?.epoch();
@@ -400,6 +436,16 @@ fn parse_vars(line: &str) -> Result<NodesFile, Fault> {
     };
     let bans = find("forgotten").into_iter().flat_map(|word| word.text.split(',').map(move |text| word.part(text)));
     let ranges = |word: Word<'_>| Ranges::parse(word.text).map_err(|_| word.is_not("a list of ranges of slots"));
+    for word in find("forClients").into_iter().flat_map(|word| word.text.split(';').map(move |text| word.part(text))) {
+        let mut parts = word.text.split(',').map(|text| word.part(text));
+        let id = parts.next().unwrap_or(word).id()?;
+        // An operator may have deleted the node's line.
+        let Some(node) = nodes.iter_mut().find(|node| node.id == id) else { continue };
+        for part in parts {
+            let (name, value) = part.name_and_value()?;
+            value.put_for_clients(name, &mut node.endpoint)?;
+        }
+    }
     Ok(NodesFile {
         nodes: Vec::new(),
         current_epoch: epoch("currentEpoch")?,
@@ -413,7 +459,6 @@ fn parse_vars(line: &str) -> Result<NodesFile, Fault> {
 mod tests {
     use super::*;
     use crate::wire::fuzz::fuzz_file;
-    use alloc::string::ToString;
     use proptest::prelude::*;
     use proptest::sample::Index;
 
@@ -477,6 +522,24 @@ mod tests {
         assert_eq!(error.to_string(), "line 4, field 'movingSlots': '2,200-200' is not a list of ranges of slots");
         let file = NodesFile::parse(text.as_bytes(), false).unwrap();
         assert_eq!((file.write(false), file.moving), (text, [0, 1, 2, 200].into_iter().collect()));
+    }
+
+    #[test]
+    fn what_only_clients_are_told_is_kept_in_a_variable() {
+        let with = |list: &str| spelled(FILE).replace("Epoch 13", &format!("Epoch 13 forClients {}", spelled(list)));
+        let text =
+            with("A,client-tcp-port=1,client-tls-port=2;B,client-ipv4=192.0.2.9,client-ipv6=::9,availability-zone=z");
+        let file = NodesFile::parse(text.as_bytes(), false).unwrap();
+        let (a, b) = (&file.nodes[0].endpoint, &file.nodes[1].endpoint);
+        assert_eq!((a.client_port, a.client_tls_port, b.zone.as_str()), (1, 2, "z"));
+        assert_eq!((b.client_ipv4, b.client_ipv6), ("192.0.2.9".parse().ok(), "::9".parse().ok()));
+        assert_eq!(file.write(false), text);
+        assert_eq!(
+            NodesFile::parse(with("T,client-tcp-port=1").as_bytes(), false).unwrap().write(false),
+            spelled(FILE)
+        );
+        let error = NodesFile::parse(with("A,client-tcp-port=x").as_bytes(), false).unwrap_err();
+        assert_eq!(error.to_string(), "line 4, field 'forClients': 'x' is not a port");
     }
 
     #[test]

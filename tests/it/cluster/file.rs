@@ -50,6 +50,17 @@ fn an_empty_file_without_data_is_a_new_node_and_no_second_node_shares_it() {
 }
 
 #[test]
+fn a_restarted_node_knows_the_addresses_for_clients_before_it_hears_of_them() {
+    let mut nodes = Nodes::form(Product::Ours, &[], &[]);
+    ok(&nodes[2], "CONFIG SET cluster-announce-client-ipv4 192.0.2.2 cluster-announce-client-port 4321");
+    wait_for(&nodes[0], "CLUSTER NODES", " 192.0.2.2:4321@");
+    ok(&nodes[0], "CLUSTER SAVECONFIG");
+    nodes.all.iter_mut().for_each(Server::kill);
+    nodes.all[0].restart();
+    assert!(view(&nodes[0], &nodes.ids[2])[1].starts_with("192.0.2.2:4321@"));
+}
+
+#[test]
 fn a_save_that_fails_is_reported_and_the_node_goes_on() {
     let server = start(Product::Ours, &[]);
     ok(&server, "CLUSTER SAVECONFIG");
@@ -75,6 +86,8 @@ in_each_mix!(
 fn a_replica_restarts_as_another_product_with_the_same_files(other: Product) {
     let mut nodes = Nodes::form(Product::Ours, &[0], &["--cluster-announce-hostname", "node.example"]);
     ok(&nodes[0], "SET b 1");
+    // The other product has to skip the variable in which the file keeps this.
+    ok(&nodes[3], "CONFIG SET cluster-announce-client-ipv4 127.0.0.1");
     let config = nodes[3].folder.file("redis.conf");
     fs::write(&config, "cluster-enabled yes\nbind 127.0.0.1\nsave ''\n").unwrap();
     for product in [other, Product::Ours] {

@@ -40,6 +40,7 @@ pub fn fuzz_file(data: &[u8]) {
         for (new, old) in again.nodes.iter().zip(&file.nodes) {
             assert_eq!((new.id, new.flags, new.primary, new.epoch), (old.id, old.flags, old.primary, old.epoch));
             assert_eq!((new.endpoint.tcp_port, new.endpoint.tls_port), (old.endpoint.tcp_port, old.endpoint.tls_port));
+            assert_eq!((new.endpoint.client_port, &new.endpoint.zone), (old.endpoint.client_port, &old.endpoint.zone));
             assert_eq!(new.slots, old.slots);
         }
         let cut = data.iter().map(|byte| usize::from(*byte)).sum::<usize>() % text.len();
