@@ -12,7 +12,31 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::slots::SlotSet;
+use core::fmt;
 use core::net::IpAddr;
+
+/// Why a save has failed. The texts are the system's, for the log and for the client that waits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SaveError {
+    /// The file could not be written, synced or renamed.
+    Disk {
+        /// The file.
+        path: String,
+        /// The system's error.
+        cause: String,
+    },
+    /// The thread that saves could not start or has panicked.
+    Thread(String),
+}
+
+impl fmt::Display for SaveError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Disk { path, cause } => write!(f, "{path}: {cause}"),
+            Self::Thread(cause) => f.write_str(cause),
+        }
+    }
+}
 
 /// The moment of an event, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -224,8 +248,8 @@ pub enum Event<'a> {
         /// The packet.
         bytes: &'a [u8],
     },
-    /// A save has ended. `Ok` means that the text and its directory entry are synced; `Err` has the reason.
-    Saved(SaveId, Result<(), String>),
+    /// A save has ended. `Ok` means that the text and its directory entry are synced.
+    Saved(SaveId, Result<(), SaveError>),
     /// The addresses of the name in [`Action::Resolve`] for this node; none if the lookup has failed.
     Resolved(NodeId, &'a [IpAddr]),
     /// An option has changed.

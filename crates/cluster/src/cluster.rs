@@ -2,7 +2,7 @@
 
 use crate::announcer::Announcer;
 use crate::api::{Action, Answer, Caller, ClientId, Counters, Data, DropReason, Event, Facts, LinkId, Millis};
-use crate::api::{PrimaryLink, Reply, SaveId, Seat, Settings, Summary};
+use crate::api::{PrimaryLink, Reply, SaveError, SaveId, Seat, Settings, Summary};
 use crate::blacklist::Blacklist;
 use crate::collision::Collision;
 use crate::commands::{self, EPOCH_JUMP_MAX};
@@ -407,7 +407,7 @@ impl Cluster {
         }
     }
 
-    fn finish_save(&mut self, id: SaveId, result: Result<(), String>) {
+    fn finish_save(&mut self, id: SaveId, result: Result<(), SaveError>) {
         let cx = &mut self.cx;
         let was_failing = cx.saving.is_failing();
         let Some(revision) = cx.saving.finish(id, result.is_ok(), cx.clock.monotonic) else { return };

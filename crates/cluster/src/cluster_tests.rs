@@ -168,8 +168,9 @@ fn wrong_commands_get_the_errors_of_redis_and_change_nothing() {
 fn a_change_is_acknowledged_when_it_is_saved_and_a_failed_save_is_an_error() {
     let mut bench = Bench::new(FILE);
     let client = ClientId(1);
-    let failure = Reply::Error("ERR error saving the cluster node config: disk full".into());
-    for (result, reply) in [(Err("disk full".into()), failure), (Ok(()), ok())] {
+    let failure = Reply::Error("ERR error saving the cluster node config: nodes.conf: disk full".into());
+    let error = crate::SaveError::Disk { path: "nodes.conf".into(), cause: "disk full".into() };
+    for (result, reply) in [(Err(error), failure), (Ok(()), ok())] {
         assert_eq!(bench.send(Caller { client: Some(client), ..Caller::default() }, "SAVECONFIG"), Answer::Later);
         let Some(Action::Save { id, .. }) = bench.core.poll() else { panic!("no save") };
         assert_eq!(bench.core.poll(), None);

@@ -157,7 +157,7 @@ fn apply_outside(services: &mut Services, hook: Hook, next: &mut config::Config)
         }
         Hook::Tls => {
             if next.is_cluster() {
-                crate::config::cluster::own_port(next)?;
+                crate::config::cluster::own_port(next).map_err(|error| error.to_string())?;
             }
             services.encryption.change(next).map_err(|e| format!("Unable to update TLS configuration: {e}"))?;
             if next.is_cluster() {

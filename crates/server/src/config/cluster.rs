@@ -4,15 +4,40 @@ use cluster::file::{BUS_PORT_OFFSET, Endpoint};
 use cluster::moves::MoveSettings;
 use cluster::{EndpointType, Settings};
 use engine::config::{Config, values};
+use std::fmt;
+
+/// Why the options give a node no ports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PortError {
+    /// The bus is not encrypted, and `port` is 0.
+    NoPort,
+    /// The bus is encrypted, and `tls-port` is 0.
+    NoTlsPort,
+    /// This port for clients leaves no room for the bus above it.
+    TooHigh(u16),
+}
+
+impl fmt::Display for PortError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoPort => f.write_str("a cluster node needs a `port`, or `tls-cluster yes` and a `tls-port`"),
+            Self::NoTlsPort => f.write_str("a cluster node with `tls-cluster yes` needs a `tls-port`"),
+            Self::TooHigh(port) => write!(
+                f,
+                "The port {port} is too high for a cluster node, whose bus listens {BUS_PORT_OFFSET} above it. Choose a port up to 55535, or set `cluster-port`."
+            ),
+        }
+    }
+}
 
 /// The port for clients in the bus's own mode.
 ///
 /// # Errors
 /// If that port is off: other nodes and their clients need it.
-pub fn own_port(config: &Config) -> Result<u16, String> {
+pub fn own_port(config: &Config) -> Result<u16, PortError> {
     match (config.tls_cluster, config.port.get(), config.tls_port.get()) {
-        (true, _, 0) => Err("a cluster node with `tls-cluster yes` needs a `tls-port`".into()),
-        (false, 0, _) => Err("a cluster node needs a `port`, or `tls-cluster yes` and a `tls-port`".into()),
+        (true, _, 0) => Err(PortError::NoTlsPort),
+        (false, 0, _) => Err(PortError::NoPort),
         (true, _, port) | (false, port, _) => Ok(port as u16),
     }
 }
@@ -21,12 +46,10 @@ pub fn own_port(config: &Config) -> Result<u16, String> {
 ///
 /// # Errors
 /// If the options give none.
-pub fn bus_port(config: &Config) -> Result<u16, String> {
+pub fn bus_port(config: &Config) -> Result<u16, PortError> {
     let port = own_port(config)?;
     match config.cluster_port.get() {
-        0 => port.checked_add(BUS_PORT_OFFSET).ok_or(format!(
-            "The port {port} is too high for a cluster node, whose bus listens {BUS_PORT_OFFSET} above it. Choose a port up to 55535, or set `cluster-port`."
-        )),
+        0 => port.checked_add(BUS_PORT_OFFSET).ok_or(PortError::TooHigh(port)),
         given => Ok(given as u16),
     }
 }

@@ -93,7 +93,8 @@ impl Sockets {
         connections: &mut Connections,
         encryption: &Encryption,
     ) -> Result<(), String> {
-        self.bus_port = config.is_cluster().then(|| cluster::bus_port(config)).transpose()?;
+        self.bus_port =
+            config.is_cluster().then(|| cluster::bus_port(config)).transpose().map_err(|error| error.to_string())?;
         let backlog = config.tcp_backlog.get() as i32;
         let port = config.any_port();
         for Wanted { endpoint, optional } in wanted(config, self.bus_port)? {
@@ -311,7 +312,7 @@ fn wanted(config: &Config, bus_port: Option<u16>) -> Result<Vec<Wanted>, String>
         add_wanted(&config.bind.0, port, is_secure, &mut all)?;
     }
     if let Some(bus_port) = bus_port {
-        cluster::own_port(config)?;
+        cluster::own_port(config).map_err(|error| error.to_string())?;
         if ports.iter().any(|(port, _)| *port == bus_port) {
             return Err(format!(
                 "the cluster bus needs the port {bus_port} for itself: change `port`, `tls-port` or `cluster-port`"

@@ -470,7 +470,8 @@ impl World {
         if !fails {
             self.read_file(at);
         }
-        self.handle(at, Event::Saved(id, if fails { Err("No space left on device".into()) } else { Ok(()) }));
+        let error = || cluster::SaveError::Disk { path: "nodes.conf".into(), cause: "No space left on device".into() };
+        self.handle(at, Event::Saved(id, if fails { Err(error()) } else { Ok(()) }));
     }
 
     pub(super) fn transmit(&mut self, from: End, mut segment: Segment) {

@@ -4,8 +4,8 @@
 
 use crate::os::log::log;
 use crate::os::worker::{self, LoopHandle};
-use cluster::SaveId;
 use cluster::file::NodesFile;
+use cluster::{SaveError, SaveId};
 use datafiles::disk::RealDisk;
 use datafiles::files;
 use engine::config::Config;
@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// A save has ended.
-pub struct Saved(pub SaveId, pub Result<(), String>);
+pub struct Saved(pub SaveId, pub Result<(), SaveError>);
 
 /// See the module's description.
 pub struct File {
@@ -98,14 +98,16 @@ impl File {
                 handle.send(Saved(id, write(&path, &text)));
             }
         };
-        worker::start("rk-nodes", self.threads.clone(), work, move |why| vec![Saved(id, Err(why.to_owned()))]);
+        worker::start("rk-nodes", self.threads.clone(), work, move |why| {
+            vec![Saved(id, Err(SaveError::Thread(why.into())))]
+        });
     }
 
     /// Saves on this thread, while no other save is under way.
     ///
     /// # Errors
     /// The path and the system's error.
-    pub fn save_first(&self, text: &str) -> Result<(), String> {
+    pub fn save_first(&self, text: &str) -> Result<(), SaveError> {
         write(&self.path, text)
     }
 
@@ -113,7 +115,7 @@ impl File {
     ///
     /// # Errors
     /// The path and the system's error.
-    pub fn save_last(&self, text: &str) -> Result<(), String> {
+    pub fn save_last(&self, text: &str) -> Result<(), SaveError> {
         *self.is_final.lock().unwrap_or_else(PoisonError::into_inner) = true;
         write(&self.path, text)
     }
@@ -128,6 +130,7 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, String> {
     }
 }
 
-fn write(path: &Path, text: &str) -> Result<(), String> {
-    files::replace(path, text.as_bytes()).map_err(|error| format!("{}: {error}", path.display()))
+fn write(path: &Path, text: &str) -> Result<(), SaveError> {
+    files::replace(path, text.as_bytes())
+        .map_err(|error| SaveError::Disk { path: path.display().to_string(), cause: error.to_string() })
 }

@@ -226,7 +226,8 @@ impl Driver<'_> {
     pub(super) fn take_report(&mut self, report: Report) {
         match report {
             Report::Saved(id) => {
-                let result = if self.finish_save() { Ok(()) } else { Err("the disk fails".into()) };
+                let error = || cluster::SaveError::Disk { path: "nodes.conf".into(), cause: "the disk fails".into() };
+                let result = if self.finish_save() { Ok(()) } else { Err(error()) };
                 self.tell_core(Event::Saved(id, result));
             }
             Report::Resolved(id, named) => self.tell_core(Event::Resolved(id, &[self.wire.ip(named)])),
