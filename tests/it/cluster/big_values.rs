@@ -76,6 +76,55 @@ fn writers_of_a_big_key_wait_for_its_move_and_others_do_not() {
 }
 
 #[test]
+fn a_big_move_goes_on_when_its_key_expires_or_is_evicted() {
+    let nodes = cluster();
+    let (source, target, ask) = (&nodes[0], &nodes[1], format!("ASK 3300 {}", nodes.address(1)));
+    ok(target, "CLIENT PAUSE 600000 WRITE");
+    // In a transaction the move would get no thread. One write lets the key expire only after the move has begun.
+    let mut mover = source.client();
+    mover
+        .raw(format!("PEXPIRE {{b}}1 1000\r\nMIGRATE 127.0.0.1 {} {{b}}1 0 600000\r\n", target.port).as_bytes())
+        .unwrap();
+    assert_eq!(flat(&mover.reply()), "1");
+    wait_for(source, "DBSIZE", "4");
+    // A writer that was sent to the target now would be ahead of the value.
+    let mut writer = send(&nodes, &["append", "{b}1", "y"]);
+    assert_eq!(source.number("blocked_clients"), 2);
+    ok(target, "CLIENT UNPAUSE");
+    assert_eq!([flat(&mover.reply()), flat(&writer.reply())], ["OK", &ask]);
+    wait_for(target, "INFO stats", "expired_keys:1\r");
+
+    let mut mover = begin_move(&nodes, 0, "{b}2");
+    ok(source, "CONFIG SET maxmemory-policy allkeys-random maxmemory 1");
+    wait_for(source, "DBSIZE", "0");
+    ok(source, "CONFIG SET maxmemory 0");
+    ok(target, "CLIENT UNPAUSE");
+    assert_eq!([flat(&mover.reply()), length_at_target(&nodes, "{b}2")], ["OK", LEN]);
+    nodes[3].wait_for_offset_of(source);
+    assert_eq!([run(&nodes[3], "DBSIZE"), run(target, "DBSIZE")], ["0", "1"]);
+}
+
+#[test]
+fn a_big_value_that_is_on_its_way_arrives_when_the_source_loses_the_slot() {
+    let nodes = cluster();
+    let (source, target, moved) = (&nodes[0], &nodes[1], format!("MOVED 3300 {}", nodes.address(1)));
+    let mut mover = begin_move(&nodes, 0, "{b}1");
+    let mut writer = send(&nodes, &["append", "{b}1", "y"]);
+    // `SETSLOT` would wait for the end of the pause.
+    for line in ["MULTI", "CLUSTER DELSLOTS 3300", "CLUSTER ADDSLOTS 3300", "CLUSTER BUMPEPOCH"] {
+        run(target, line);
+    }
+    assert!(run(target, "EXEC").starts_with("[OK OK BUMPED "));
+    wait_for(source, "STRLEN {b}1", &moved);
+    wait_for(source, "DBSIZE", "0");
+    ok(target, "CLIENT UNPAUSE");
+    assert_eq!([flat(&mover.reply()), flat(&writer.reply())], ["OK", &moved]);
+    assert_eq!([run(target, "STRLEN {b}1"), run(target, "DBSIZE")], [LEN, "1"]);
+    nodes[3].wait_for_offset_of(source);
+    assert_eq!(run(&nodes[3], "DBSIZE"), "0");
+}
+
+#[test]
 fn a_planned_failover_waits_for_a_big_move_and_a_takeover_keeps_its_key() {
     let nodes = cluster();
     let mut mover = begin_move(&nodes, 0, "{b}1");
