@@ -34,8 +34,10 @@ fn rides_through(language: Language, job: &str) {
         nodes.wait_for_replica(replica, primary);
         nodes.settle();
         await_writes();
-        let method = if round % 4 < 2 { "" } else { " --cluster-use-classic-slot-migration" };
-        expect(&(reshard(&nodes, primary, shards[to][0], 5) + method), true, "Moving slot 0 from");
+        let (method, report) =
+            if round % 4 < 2 { ("atomic", " atomically") } else { ("classic", "Moving slot 0 from 127.0.0.1") };
+        let command = reshard(&nodes, primary, shards[to][0], 5);
+        expect(&format!("{command} --cluster-use-{method}-slot-migration"), true, report);
     }
     await_writes();
     drop(writer.stdin.take());
