@@ -5,6 +5,7 @@
 //! skipped. Those of Ruby and PHP are Debian's `ruby-sidekiq` and `php-redis`.
 
 mod cluster;
+mod suites;
 
 use crate::support::{Product, Server, have, missing};
 use std::path::{Path, PathBuf};

@@ -1,0 +1,30 @@
+//! The cluster tests that redis-py and redis-rs publish with their packages. What passes with Redis has to pass with Rekindle.
+//!
+//! `compare.py` fetches and runs them. Each suite takes minutes.
+
+use super::JOBS;
+use crate::support::{have, program};
+use std::path::Path;
+use std::process::Command;
+
+fn passes_as_with_redis(suite: &str) {
+    if !["python3", "redis-server", "redis-cli", "unshare", "ip"].into_iter().all(have) {
+        return;
+    }
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("suite-{suite}"));
+    let mut command = Command::new("timeout");
+    command.args(["3600", "python3", &format!("{JOBS}/suites/compare.py"), suite]).arg(folder).arg(program());
+    assert!(command.status().unwrap().success());
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn the_cluster_tests_of_redis_py_pass() {
+    passes_as_with_redis("redis-py");
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn the_cluster_tests_of_redis_rs_pass() {
+    passes_as_with_redis("redis-rs");
+}
