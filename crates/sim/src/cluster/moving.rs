@@ -7,6 +7,9 @@ use crate::check::Violation;
 use crate::explore::{Explored, Outcome};
 use base::rng::Rng;
 
+/// From this seed on each move meets an election, and a fault strikes the candidate or its primary in the middle of that.
+const STORMS_FROM: u64 = 1_000_000;
+
 /// A plan with moves. It leaves out what may lose any data by itself: empty restarts, `TAKEOVER`, `BUMPEPOCH` and changes of the shards.
 #[derive(Clone, Debug)]
 pub struct MovingPlan(pub Plan);
@@ -27,6 +30,19 @@ fn draw(rng: &mut Rng, timeout: u64) -> FaultKind {
     }
 }
 
+/// A fault of one machine.
+fn draw_blow(rng: &mut Rng, timeout: u64) -> FaultKind {
+    let (time, is_silent) = (1 + rng.below(4 * timeout), rng.below(2) == 0);
+    match rng.below(6) {
+        0 => FaultKind::Freeze(time),
+        1 => FaultKind::Crash { down: time, is_silent, loses_data: false, moves: false },
+        2 => FaultKind::CrashInSave,
+        3 => FaultKind::Partition(0, time),
+        4 => FaultKind::OneWay(rng.next_u64() as u16, time),
+        _ => FaultKind::SlowDisk(time),
+    }
+}
+
 fn draw_plan(seed: u64, has_groups: bool) -> Plan {
     let rng = &mut Rng::new(seed);
     let mut pick = |values: &[u64]| values[rng.below(values.len() as u64) as usize];
@@ -41,6 +57,16 @@ fn draw_plan(seed: u64, has_groups: bool) -> Plan {
         for _ in 0..rng.below(4) {
             let (at, target) = (at + rng.below(duration), rng.below(60) as usize);
             plan.faults.push(Fault { at, target, kind: draw(rng, plan.node_timeout) });
+        }
+        if seed >= STORMS_FROM {
+            let (at, candidate) = (at + rng.below(duration), 3 + rng.below(3) as usize);
+            let kind = FaultKind::Failover(["", "FORCE"][rng.below(2) as usize]);
+            plan.faults.push(Fault { at, target: candidate, kind });
+            for _ in 0..1 + rng.below(2) {
+                let (at, target) =
+                    (at + rng.below(4 * latency + 2 * save_time + 10), candidate - 3 * rng.below(2) as usize);
+                plan.faults.push(Fault { at, target, kind: draw_blow(rng, plan.node_timeout) });
+            }
         }
         at += rng.below(4 * plan.node_timeout);
     }
