@@ -32,6 +32,8 @@ pub struct Ledger {
     owed: BTreeMap<Key, usize>,
     /// The last machine that was promoted in each shard.
     promoted: BTreeMap<usize, usize>,
+    /// The machines whose last process ended as a replica. One that has saved a victory is promoted by its start.
+    pub ended_as_replica: BTreeSet<usize>,
     /// Shards with a primary that has restarted as a replica, and so may not know which slots have left.
     forgetful: BTreeSet<usize>,
     /// The imports that did not wait for a machine: the keys, and the last entry of the log that had them.

@@ -174,6 +174,9 @@ impl World {
         slots_with_keys.extend(self.ledger.keys(&machine.writes).into_iter().map(|(slot, _)| slot));
         (machine.process, machine.starts) = (Some(Process::new(core)), machine.starts + 1);
         self.process(at).streams.listed = self.ledger.last_list(&self.machines[at].writes).map(|(number, _)| number);
+        if self.ledger.ended_as_replica.remove(&at) && !self.core(at).myself().is_replica() && !self.plan.has_groups {
+            self.ledger.see_promotion(at, &self.machines[at].writes, true);
+        }
         groups::restart(self, at);
         self.handle(at, Event::Loaded { slots_with_keys: &slots_with_keys, offset });
     }
@@ -192,6 +195,7 @@ impl World {
     pub fn crash(&mut self, machine: usize, is_silent: bool) {
         let Some(process) = self.machines[machine].process.take() else { return };
         self.say(machine, "crashes");
+        self.ledger.ended_as_replica.extend(process.follows.map(|_| machine));
         self.machines[machine].frozen_until = 0;
         if let Some((_, text)) = process.save.filter(|_| self.rng.below(2) == 0) {
             self.machines[machine].file = Some(text);
