@@ -105,6 +105,7 @@ impl Cluster {
             slots_to_drop: None,
             elected_epoch: None,
             epochs: Default::default(),
+            late_victory: None,
             departed: None,
             move_actions: Vec::new(),
             held: SlotSet::default(),

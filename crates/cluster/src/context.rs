@@ -8,6 +8,7 @@ use crate::links::{Direction, Link, Links};
 use crate::moves::MoveAction;
 use crate::mutants::{Mutant, breaks};
 use crate::node::{Node, order_ports};
+use crate::round::Round;
 use crate::saving::Saving;
 use crate::sets::{difference, intersection};
 use crate::view::View;
@@ -75,6 +76,8 @@ pub struct Context {
     /// The epoch of the last election that this node has won since its start.
     pub elected_epoch: Option<u64>,
     pub epochs: Epochs,
+    /// An election took so long that the others may have gone on without this node. It serves once a majority has answered.
+    pub late_victory: Option<Round>,
     /// Slots that this replica has seen its shard lose. The primary may have stopped before it had deleted their keys.
     pub departed: Option<SlotSet>,
     /// What the jobs of atomic slot migration have yet to tell the driver.

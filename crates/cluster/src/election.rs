@@ -78,6 +78,8 @@ pub struct Election {
     primary: Option<NodeId>,
     phase: Phase,
     attempts: u32,
+    /// When the last attempt began.
+    asked_at: Option<u64>,
     manual: Option<Manual>,
     /// The greatest epoch in which another candidate has asked.
     contested_epoch: u64,
@@ -267,6 +269,8 @@ impl Election {
                     ));
                     cx.view.promote_myself(epoch);
                     cx.elected_epoch = Some(epoch);
+                    let is_late = self.asked_at.is_some_and(|at| cx.now() > at + cx.node_timeout() / 2);
+                    cx.late_victory = (is_late && !breaks(Mutant::ServesAfterLateVictory)).then(Default::default);
                     *self = Self::default();
                 }
                 None
@@ -274,6 +278,9 @@ impl Election {
         };
         let Some(next) = next else { return false };
         self.attempts = self.attempts.saturating_add(u32::from(matches!(next, Phase::Asking(_))));
+        if let Phase::Asking(ballot) = &next {
+            self.asked_at = Some(ballot.asked_at);
+        }
         self.phase = next;
         true
     }

@@ -57,6 +57,8 @@ pub enum Mutant {
     ServesBeforeSourceYields,
     /// A target takes writes without a fence, though a silent replica of the source may have won an election.
     IgnoresSilentWinner,
+    /// A winner that has stalled takes writes before a majority has heard its claim.
+    ServesAfterLateVictory,
     /// A node deletes the keys of moved slots before its replicas know the new owner.
     DeletesBeforeReplicasKnow,
     /// A target in a commit quorum asks for the slots before the keys are committed.

@@ -15,7 +15,7 @@ enum Outage {
     Unassigned(usize),
     FailedOwner(u16),
     Minority,
-    /// The node has not heard from a majority since its start.
+    /// The node has not heard from a majority since its start, or since a late victory.
     Unheard,
     StandsBack,
     Deposed,
@@ -46,7 +46,10 @@ impl State {
     }
 
     pub fn settle(&mut self, cx: &mut Context, stands_back: bool) {
-        let outage = outage(cx, stands_back);
+        if let Some(mut round) = cx.late_victory.take() {
+            cx.late_victory = (cx.view.myself().is_primary() && !round.has_majority(cx, |_| false)).then_some(round);
+        }
+        let outage = outage(cx, stands_back).or(cx.late_victory.as_ref().map(|_| Outage::Unheard));
         // The majority may have replaced this primary, and gets time to say so.
         if core::mem::replace(&mut self.is_in_minority, outage == Some(Outage::Minority)) {
             self.writable_at = self.writable_at.max(cx.now() + cx.node_timeout().clamp(500, 5000));

@@ -194,6 +194,8 @@ pub fn a_target_defeats_a_replica_of_the_source_that_has_won_and_stalls() -> Ver
     world.freeze(SOURCE_REPLICA, 4 * TIMEOUT);
     prevent_claim(world, false);
     within(world, 3 * TIMEOUT, "the target takes writes", |world| world.machines[TARGET].takes_writes_to(0))?;
+    // The winner wakes with the slot in its view, and hears nothing at first.
+    world.cut(&[SOURCE_REPLICA], &all_but(&[SOURCE_REPLICA]), 4 * TIMEOUT);
     rest(world)
 }
 

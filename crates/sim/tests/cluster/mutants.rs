@@ -53,6 +53,11 @@ const BY_SCENARIO: &[Directed] = &[
         moves::a_target_defeats_a_replica_of_the_source_that_has_won_and_stalls,
         "has lost write",
     ),
+    (
+        Mutant::ServesAfterLateVictory,
+        moves::a_target_defeats_a_replica_of_the_source_that_has_won_and_stalls,
+        "has lost write",
+    ),
     (Mutant::ClaimsBeforeReplicasHaveData, moves::a_target_waits_for_its_replica_to_have_the_keys, "has lost write"),
     (Mutant::ShowsClaimBeforeReplicasKnow, moves::a_target_tells_its_replica_of_the_claim_first, "keeps the keys"),
     (Mutant::ServesBeforeSourceYields, moves::a_target_takes_no_write_while_its_claim_can_lose, "has lost write"),
