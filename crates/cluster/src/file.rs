@@ -424,8 +424,7 @@ impl NodesFile {
     }
 }
 
-/// The line `vars`, as a file without nodes. Unknown variables are skipped, as the peers do.
-/// Reads the last line, and completes the endpoints of `nodes` from it.
+/// The line `vars`, as a file without nodes. It completes the endpoints of `nodes`. Unknown variables are skipped, as the peers do.
 fn parse_vars(line: &str, nodes: &mut [NodeLine]) -> Result<NodesFile, Fault> {
     let words: Vec<_> = line.split_ascii_whitespace().skip(1).collect();
     let find = |field| words.chunks_exact(2).find(|pair| pair[0] == field).map(|pair| Word { field, text: pair[1] });

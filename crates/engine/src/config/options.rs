@@ -600,8 +600,8 @@ options! {
     quorum_reads: QuorumReads = QuorumReads::Lease, "quorum-reads", Live, Works(Quorum), marks [Own];
     /// Whether this server offers to be a voter. Use `no` for a distant replica, which would slow commits down.
     replica_votes: bool = true, "replica-votes", Live, Works(Quorum), marks [Own];
-    /// How long the primary may be silent before the voters replace it themselves; 0 leaves that to sentinels. Do not combine it with
-    /// Redis's sentinels, which would undo the result. In a cluster, 0 means `cluster-node-timeout`.
+    /// How long the primary may be silent before the voters replace it themselves; 0 leaves that to sentinels, and in a cluster means
+    /// `cluster-node-timeout`. Do not combine it with Redis's sentinels, which would undo the result.
     quorum_failover_after: FailoverAfter = FailoverAfter(0), "quorum-failover-after", Live, Works(Quorum), marks [Own];
     /// The percentiles that `INFO latencystats` shows for each command.
     latency_tracking_info_percentiles: Percentiles = Percentiles(vec![50.0, 99.0, 99.9]), "latency-tracking-info-percentiles", Live, Works(Monitoring);

@@ -16,6 +16,8 @@ const LATENCY_MS: Time = 1;
 const SAVE_MS: Time = 5;
 /// The first links open within this time. Opened at once, their first packets would take more memory than the cores.
 const OPENING_MS: Time = 1000;
+/// Gossip tells times in whole seconds. With equal clocks nearly all pings would fall into one millisecond, and into memory at once.
+const CLOCKS_APART_MS: Time = 400;
 /// How often the views are compared.
 const LOOK_MS: Time = 50;
 const FIRST_IP: u32 = 10 << 24;
@@ -79,8 +81,9 @@ fn first_file(ids: &[NodeId]) -> NodesFile {
 }
 
 impl Crowd {
-    fn clock(&self) -> Millis {
-        Millis { monotonic: self.now, wall: 1_800_000_000_000 + self.now as i64 }
+    fn clock(&self, at: usize) -> Millis {
+        let ahead = (at as Time * 37) % CLOCKS_APART_MS;
+        Millis { monotonic: self.now, wall: 1_800_000_000_000 + (self.now + ahead) as i64 }
     }
 
     fn cores(&self) -> impl DoubleEndedIterator<Item = &Cluster> {
@@ -93,7 +96,7 @@ impl Crowd {
 
     fn start(&mut self, settings: &Settings, file: Option<NodesFile>) -> usize {
         let entropy = std::array::from_fn(|_| self.rng.next_u64() as u8);
-        let core = Cluster::new(self.clock(), settings.clone(), file, entropy);
+        let core = Cluster::new(self.clock(self.processes.len()), settings.clone(), file, entropy);
         let (at, link) =
             (self.processes.len(), if core.myself().is_replica() { PrimaryLink::Up } else { PrimaryLink::NeverUp });
         self.processes.push(Some(Process { core, ends: HashMap::new(), tick_at: None }));
@@ -109,7 +112,7 @@ impl Crowd {
     }
 
     fn handle(&mut self, at: usize, event: Event<'_>) {
-        let clock = self.clock();
+        let clock = self.clock(at);
         self.process(at).core.handle(clock, event);
         self.carry_out(at);
     }
@@ -140,7 +143,7 @@ impl Crowd {
     }
 
     fn take(&mut self, at: usize, step: Step) {
-        let (clock, now) = (self.clock(), self.now);
+        let (clock, now) = (self.clock(at), self.now);
         let Some(process) = &mut self.processes[at] else {
             if let Step::Connect(from, link) = step {
                 self.agenda.add(now + LATENCY_MS, (from, Step::Closed(link)));
@@ -216,7 +219,7 @@ pub fn measure(nodes: usize, node_timeout: Time) -> Option<Figures> {
     let replaced_after = node_timeout + crowd.time_until(limit, |crowd| crowd.cores().next().is_some_and(knows))?;
     let known_after = replaced_after + crowd.time_until(limit, |crowd| crowd.cores().all(knows))?;
 
-    let (new, clock, address) = (crowd.start(&settings, None), crowd.clock(), ip(1).to_string());
+    let (new, clock, address) = (crowd.start(&settings, None), crowd.clock(nodes), ip(1).to_string());
     crowd.process(new).core.command(clock, Caller::default(), &[b"MEET", address.as_bytes(), b"6379"], &NoKeys);
     crowd.carry_out(new);
     // Nobody tells the new node of the dead one.

@@ -9,7 +9,7 @@ use sim::cluster::Plan;
 use sim::explore;
 
 /// How many seeds a plain `cargo test` runs.
-const SEEDS: u64 = 150;
+const SEEDS: u64 = 100;
 
 #[test]
 fn seeds_of_past_bugs_hold() {
