@@ -209,7 +209,7 @@ mod tests {
     /// A server that loaded the file would call the voters that it lists, so only the deed is read.
     #[test]
     fn the_deed_of_a_released_build_is_read_whole() {
-        let file = String::from_utf8_lossy(include_bytes!("../../../../tests/fixtures/released/614d8c1/deed.rdb"));
+        let file = String::from_utf8_lossy(include_bytes!("../../../../tests/fixtures/released/f223e30/deed.rdb"));
         let written = file.split_once(" deed=").unwrap().1.split(|c: char| !c.is_ascii_graphic()).next().unwrap();
         let deed = Deed::parse(written).unwrap();
         let steps = [Step::Offered, Step::Granted, Step::Prepared].map(|step| deed.pledged(step));
