@@ -5,10 +5,9 @@ use crate::blacklist::Blacklist;
 use crate::epoch::Epochs;
 use crate::group::Group;
 use crate::links::{Direction, Link, Links};
-use crate::moves::MoveAction;
+use crate::moves::{Fence, MoveAction};
 use crate::mutants::{Mutant, breaks};
 use crate::node::{Node, order_ports};
-use crate::round::Round;
 use crate::saving::Saving;
 use crate::sets::{difference, intersection};
 use crate::view::View;
@@ -76,8 +75,9 @@ pub struct Context {
     /// The epoch of the last election that this node has won since its start.
     pub elected_epoch: Option<u64>,
     pub epochs: Epochs,
-    /// An election took so long that the others may have gone on without this node. It serves once a majority has answered.
-    pub late_victory: Option<Round>,
+    /// An election took so long that the others may have gone on without this node. It serves once no claim that is on its way can
+    /// beat its own.
+    pub late_victory: Option<Fence>,
     /// Slots that this replica has seen its shard lose. The primary may have stopped before it had deleted their keys.
     pub departed: Option<SlotSet>,
     /// What the jobs of atomic slot migration have yet to tell the driver.

@@ -46,8 +46,8 @@ impl State {
     }
 
     pub fn settle(&mut self, cx: &mut Context, stands_back: bool) {
-        if let Some(mut round) = cx.late_victory.take() {
-            cx.late_victory = (cx.view.myself().is_primary() && !round.has_majority(cx, |_| false)).then_some(round);
+        if let Some(mut fence) = cx.late_victory.take() {
+            cx.late_victory = (cx.view.myself().is_primary() && !fence.settle(cx, true, |_| false)).then_some(fence);
         }
         let outage = outage(cx, stands_back).or(cx.late_victory.as_ref().map(|_| Outage::Unheard));
         // The majority may have replaced this primary, and gets time to say so.

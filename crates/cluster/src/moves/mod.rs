@@ -51,7 +51,7 @@ use job::{Job, Leave, primary_of};
 use message::is;
 use prepared::{Prepared, Receipt};
 use record::{Outcome, Part, Record};
-use rounds::Fence;
+pub(crate) use rounds::Fence;
 use tracking::Tracking;
 
 const DEPOSED: &str =

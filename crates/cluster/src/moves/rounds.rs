@@ -53,7 +53,7 @@ impl Fence {
                         break;
                     }
                     let epoch = cx.view.myself().epoch;
-                    cx.notice(format!("configEpoch set to {epoch} to settle an interrupted move of slots"));
+                    cx.notice(format!("configEpoch set to {epoch} to beat any claim that is still on its way"));
                     Stage::Spreading { revision: cx.view.revision(), round: Round::default() }
                 }
                 Stage::Spreading { revision, round } => {
