@@ -1,11 +1,13 @@
 //! Two primaries with the same config epoch: the one with the smaller id takes a new epoch.
 //!
 //! The new epoch makes every claim of that primary win. If a replica has replaced it meanwhile, it would undo the election and lose
-//! the writes since. `epoch.rs` prevents that.
+//! the writes since. `epoch.rs` prevents that for the replicas that answer. One that has failed may have won unheard, so the collision
+//! waits for it, unless the two primaries claim the same slot: equal epochs do no other harm.
 
 use crate::context::Context;
 use crate::epoch;
 use crate::mutants::{Mutant, breaks};
+use crate::node::Node;
 use crate::wire::{Header, NodeId};
 use alloc::format;
 
@@ -13,6 +15,8 @@ use alloc::format;
 pub struct Collision {
     /// The other primary, and the current epoch when it was heard.
     open: Option<(NodeId, u64)>,
+    /// Whether both claim some slot.
+    is_contested: bool,
 }
 
 impl Collision {
@@ -20,6 +24,7 @@ impl Collision {
         let collides = header.primary.is_none() && header.config_epoch == cx.view.myself().epoch;
         if collides && cx.view.me() < header.sender && self.open.is_none() && !breaks(Mutant::IgnoresCollision) {
             self.open = Some((header.sender, cx.view.current_epoch()));
+            self.is_contested = cx.view.myself().owned.overlaps(&header.slots);
         }
     }
 
@@ -28,7 +33,12 @@ impl Collision {
         let Some((rival, floor)) = self.open.take() else { return };
         let myself = cx.view.myself();
         let collides = cx.view.get(rival).is_some_and(|rival| rival.is_primary() && rival.epoch == myself.epoch);
-        if !collides || !myself.is_primary() || may_be_replaced {
+        let misses_replica = || {
+            myself.is_voter()
+                && cx.view.replicas_of(myself.id).any(Node::is_failed)
+                && !breaks(Mutant::CollidesPastFailedReplica)
+        };
+        if !collides || !myself.is_primary() || may_be_replaced || (!self.is_contested && misses_replica()) {
             return;
         }
         if epoch::rise_above(cx, floor, false) {

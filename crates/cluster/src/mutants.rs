@@ -23,6 +23,8 @@ pub enum Mutant {
     IgnoresCollision,
     /// A primary takes an epoch without confirming that it still is one.
     TakesEpochAtOnce,
+    /// A primary resolves a collision while one of its replicas has failed.
+    CollidesPastFailedReplica,
     /// A candidate answers its primary's PING as any replica does.
     HidesCandidacy,
     /// A slot stays bound to a node that has given it up and taken a new epoch.

@@ -29,6 +29,11 @@ const BY_SCENARIO: &[Directed] = &[
     (Mutant::ForgetsVote, scenarios::a_voter_that_restarts_does_not_vote_again, "second vote"),
     (Mutant::VotesForStaleClaim, scenarios::a_candidate_gets_no_vote_for_slots_that_have_moved, "denied"),
     (Mutant::TakesEpochAtOnce, scenarios::a_collision_does_not_undo_an_election, "the winner stays"),
+    (
+        Mutant::CollidesPastFailedReplica,
+        scenarios::a_collision_waits_for_a_failed_replica_that_may_have_won,
+        "the winner stays",
+    ),
     (Mutant::FailsOverBehind, scenarios::a_manual_failover_waits_for_the_last_write, "no write is lost"),
     (Mutant::StaysPaused, scenarios::a_failed_manual_failover_ends_its_pause, "the pause ends"),
     (Mutant::ServesEmpty, scenarios::a_primary_that_restarts_empty_stands_back, "the replica takes writes"),

@@ -65,6 +65,7 @@ scenarios![
     an_import_outlives_a_primary_that_fails_before_its_claim,
     a_failing_disk_costs_the_vote_but_not_the_service,
     a_collision_does_not_undo_an_election,
+    a_collision_waits_for_a_failed_replica_that_may_have_won,
     a_primary_that_restarts_empty_stands_back,
     an_empty_primary_stands_back_for_a_replica_that_has_restarted_too,
     a_forgotten_node_stays_away_until_it_is_added_again,
@@ -260,6 +261,24 @@ pub fn a_collision_does_not_undo_an_election() -> Verdict {
     let is_undone = world.run_until(4 * TIMEOUT, |world| world.core(3).myself().is_replica())?;
     require(world, !is_undone && world.machines[3].writes.starts_with(&acknowledged), "the winner stays")?;
     world.handle(0, Event::DropPackets(-1));
+    agree(world)
+}
+
+pub fn a_collision_waits_for_a_failed_replica_that_may_have_won() -> Verdict {
+    let plans = (0..).map(|seed| form(&Plan { seed, ..Plan::quiet(3, 3, TIMEOUT) }, true).unwrap());
+    let with_newcomer = plans.map(|mut world| (world.add_machine(), world));
+    let (new, world) = &mut with_newcomer.into_iter().find(|(new, world)| world.id(0) < world.id(*new)).unwrap();
+    // The primary hears no request for votes, and nobody hears the winner's claim.
+    world.cut(&[3], &[0], 5 * TIMEOUT);
+    ok(world, 3, "FAILOVER FORCE")?;
+    within(world, TIMEOUT, "the replica wins", |world| world.machines[3].has_logged("Failover election won"))?;
+    world.cut(&[3], &[0, 1, 2, 4, 5, *new], 5 * TIMEOUT);
+    let has_failed = |world: &World| world.core(0).nodes().any(|node| node.id() == world.id(3) && node.is_failed());
+    within(world, 2 * TIMEOUT, "the winner is marked as failed", has_failed)?;
+    ok(world, *new, &format!("SET-CONFIG-EPOCH {}", world.core(0).myself().epoch()))?;
+    ok(world, *new, &format!("MEET {} 6379", world.machines[0].ip))?;
+    let is_undone = world.run_until(6 * TIMEOUT, |world| world.core(3).myself().is_replica())?;
+    require(world, !is_undone, "the winner stays")?;
     agree(world)
 }
 
