@@ -124,7 +124,7 @@ fn a_record_comes_only_from_the_primary_and_has_a_limit() {
     let mut s = Server::new();
     let primary = s.client();
     s.engine.clients[primary].flags.set(ClientFlags::PRIMARY, true);
-    let longest = format!("quorum {}", "x".repeat(4089));
+    let longest = format!("quorum {}", "x".repeat((1 << 20) - "quorum ".len()));
     for (client, text, arrives) in [
         (primary, "quorum g 1 3", true),
         (s.first, "quorum g 1 3", false),

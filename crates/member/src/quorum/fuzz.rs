@@ -16,7 +16,7 @@ const GROUP: &str = "00000000000000aa";
 pub fn fuzz_record(data: &[u8]) {
     let Some(record) = str::from_utf8(data).ok().and_then(Record::parse) else { return };
     assert_eq!(record.to_string().as_bytes(), data);
-    assert!(data.len() <= 4096 && record.encode().ends_with(&[data, b"\r\n"].concat()));
+    assert!(record.without_deed().to_string().len() <= 4096 && record.encode().ends_with(&[data, b"\r\n"].concat()));
     assert!(record.voters.is_empty() || record.majority() >= 2);
 }
 
