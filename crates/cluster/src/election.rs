@@ -212,7 +212,9 @@ impl Election {
 
     fn settle_manual(&mut self, cx: &mut Context) {
         let Some(manual) = &mut self.manual else { return };
-        let is_in_step = |offset| offset == cx.view.myself().offset || breaks(Mutant::FailsOverBehind);
+        // A replica in its first full sync reports offset 0, and so may a primary that has data.
+        let is_linked = cx.primary_link == PrimaryLink::Up;
+        let is_in_step = |offset| (is_linked && offset == cx.view.myself().offset) || breaks(Mutant::FailsOverBehind);
         if !manual.may_start && manual.final_offset.is_some_and(is_in_step) {
             cx.notice("All primary replication stream processed, manual failover can start.");
             manual.may_start = true;
