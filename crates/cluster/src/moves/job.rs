@@ -100,7 +100,7 @@ impl Job {
         Self { is_open: false, ..self }
     }
 
-    /// The job goes on with another stream.
+    /// The job resumes on another stream.
     pub fn reopen(&mut self, id: JobId) {
         (self.id, self.is_open) = (id, true);
     }

@@ -297,7 +297,7 @@ impl Moves {
         Ok(JobId(self.last_id))
     }
 
-    /// This node has begun to serve in a commit quorum, and goes on with what its predecessors have pledged.
+    /// This node has begun to serve in a commit quorum, and resumes the jobs that its predecessors have pledged.
     fn inherit(&mut self, cx: &mut Context) {
         let pledges: Vec<_> = cx.group.pledges().map(|(name, pledge)| (*name, pledge.clone())).collect();
         for (name, pledge) in pledges {
@@ -472,7 +472,7 @@ impl Moves {
                     *lost = difference(lost, running.job.slots());
                 }
             }
-            // The end of one job may let another go on.
+            // The end of one job may unblock another.
             self.settle_doubt(cx, may_be_replaced);
             while self.settle_jobs(cx, may_be_replaced) {
                 self.settle_doubt(cx, may_be_replaced);

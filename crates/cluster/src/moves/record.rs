@@ -72,7 +72,7 @@ impl Record {
         }
     }
 
-    /// Says why the job does not go on, unless that is said already.
+    /// Says why the job is stalled, unless that is said already.
     pub fn note_obstacle(&mut self, cx: &mut Context, why: &str) {
         let why = why.replace(char::is_control, " ");
         if self.message != why {

@@ -1,7 +1,7 @@
 //! Shards as commit quorums of three voters, reduced to what a move can see of them: a log that commits, and primaries that change.
 //!
 //! A voter copies the whole log of the latest primary that it reaches, which commits it. Two voters that reach each other may elect one of
-//! them at any time. A deposed primary goes on until it meets one of the two. Logs and promises survive a crash.
+//! them at any time. A deposed primary keeps serving until it meets one of the two. Logs and promises survive a crash.
 
 use super::ledger::Entry;
 use super::streams;

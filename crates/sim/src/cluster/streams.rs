@@ -81,7 +81,7 @@ pub fn act(world: &mut World, at: usize, action: MoveAction) {
         MoveAction::Restrict { held, sealed, .. } => {
             world.process(at).streams.sealed = *sealed;
             world.process(at).streams.held = *held;
-            // The writers that have waited go on at once.
+            // The writers that have waited resume at once.
             write(world, at);
         }
         MoveAction::ListImports(text) => _ = append(world, at, |_| Entry::List(text)),

@@ -97,7 +97,7 @@ impl World {
         }
     }
 
-    /// Moves time to the next thing that happens and returns that, or else to `end`. Time stands still once an invariant is broken.
+    /// Moves time to the next thing that happens and returns that, or else to `end`. Time stops once an invariant is broken.
     pub(crate) fn advance(&mut self, end: Time) -> Option<Happening> {
         if !self.check.violations.is_empty() {
             return None;

@@ -1,6 +1,6 @@
 //! Keys that leave or enter a shard: the deletion of lost slots, and `MIGRATE`.
 //!
-//! `MIGRATE` works as it does for big values, which lets more happen meanwhile: writers of its keys wait, and all else goes on.
+//! `MIGRATE` works as it does for big values, which lets more happen meanwhile: writers of its keys wait, and other clients are served.
 
 use super::{Detour, Driver, Input, Note, Report};
 use crate::quorum::driver::replies::Change;
