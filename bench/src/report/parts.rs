@@ -27,6 +27,7 @@ pub const PARTS: &[Part] = &[
     part("snapshot", 3, &["snapshot", "--quick"]),
     part("failover", 3, &["failover"]),
     part("quorum", 5, &["quorum"]),
+    part("cluster", 3, &["cluster"]),
     part("families", 3, &["families", "--quick", "--only", FAMILIES]),
     part("watching", 1, &["watching", "--quick", "--down-after", "1000"]),
     part("messaging", 3, &["messaging", "--quick", "--only", "XADD,XREAD,PUBLISH"]),

@@ -137,6 +137,18 @@ pub const SECTIONS: &[Section] = &[
          is 20 ms. A measurement fails if an acknowledged write is lost.",
     ),
     section(
+        "cluster",
+        "Cluster mode",
+        "CPU and memory are those of one node that owns all slots, with 1 million keys and 50 connections, beside a\n\
+         standalone server of the same product. The failovers happen among three primaries with a replica each, under one\n\
+         client that writes up to 5,000 times a second (1,000 around `kill -9`) and follows redirections.\n\n\
+         An atomic move (`CLUSTER MIGRATESLOTS`) takes all slots but one to an empty primary; a product with a dash refuses\n\
+         that command. The stall is the longest time without an answer, until a second after the move, for any of three clients:\n\
+         one writes to a moving slot, one to the slot that stays, and one pings the target. It includes their pause of 0.5 ms\n\
+         between requests. During `MIGRATE` nobody writes to the moving slot. The writer at full speed overwrites 100,000\n\
+         keys over one connection, in pipelines of 1,000. A measurement fails if a move or `CLUSTER FAILOVER` loses a counted write.",
+    ),
+    section(
         "watching",
         "The cost of a sentinel",
         "One sentinel watches 100 primaries without replicas, with `down-after-milliseconds 1000`. Rekindle's sentinel\n\
