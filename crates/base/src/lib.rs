@@ -19,4 +19,5 @@ pub mod rng;
 pub mod slots;
 pub mod stream;
 pub mod text;
+pub mod turns;
 pub mod words;

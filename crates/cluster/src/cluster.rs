@@ -249,6 +249,30 @@ impl Cluster {
         job.map_err(|text| format!("ERR {text}"))
     }
 
+    /// A `MIGRATE` in a commit quorum has its turn at the target. Its keys may leave when the ticket is committed. Without a ticket they
+    /// may not: this node does not lead, the slot is not migrating, or another `MIGRATE` is under way in it.
+    pub fn begin_migrate(&mut self, now: Millis, slot: u16) -> Option<Ticket> {
+        self.set_clock(now);
+        group::begin_copy(&mut self.cx, slot)
+    }
+
+    /// What has become of that ticket.
+    pub fn fate_of(&self, ticket: Ticket) -> Fate {
+        self.cx.group.fate_of(ticket)
+    }
+
+    /// That `MIGRATE` has ended, and its deletions are in the stream. `is_sure`: no key that is still here has arrived, or ever will.
+    pub fn end_migrate(&mut self, now: Millis, ticket: Ticket, slot: u16, is_sure: bool) {
+        self.set_clock(now);
+        group::end_copy(&mut self.cx, ticket, slot, is_sure);
+        self.settle();
+    }
+
+    /// The migrating slots that must take no write, because a `MIGRATE` was interrupted.
+    pub fn slots_in_doubt(&self) -> impl Iterator<Item = u16> {
+        self.cx.group.slots_in_doubt()
+    }
+
     /// Runs `DEBUG CLUSTERLINK KILL direction id`.
     pub fn kill_links(&mut self, now: Millis, direction: &[u8], id: &[u8]) -> Reply {
         self.set_clock(now);

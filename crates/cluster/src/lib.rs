@@ -67,6 +67,6 @@ pub use api::{Action, Answer, Caller, Class, ClientId, Counters, Data, DropReaso
 pub use api::{GroupOrder, LinkId, LogLevel, Millis, PrimaryLink, Reply, SaveError, SaveId, Seat, Settings};
 pub use api::{Successor, Summary};
 pub use cluster::Cluster;
-pub use group::fuzz as fuzz_deed;
+pub use group::{Fate, Ticket, fuzz as fuzz_deed};
 pub use node::Node;
 pub use relay::{Relay, Relayed, Relays};

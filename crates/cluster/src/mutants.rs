@@ -73,6 +73,8 @@ pub enum Mutant {
     WinnerWithdrawsGrant,
     /// A source in a commit quorum serves reads of the slots that it has granted.
     ReadsAfterGrant,
+    /// A target in a commit quorum takes the keys of a `MIGRATE` that has missed its turn.
+    TakesLateKeys,
 }
 
 /// Whether this rule is broken now.

@@ -247,6 +247,8 @@ pub struct Client {
     pub lib_version: Box<[u8]>,
     /// The selected database.
     pub db: usize,
+    /// The turn that its last `ASKING` has taken.
+    pub turn: Option<base::turns::Turn>,
     /// State that changes how commands are treated.
     pub flags: ClientFlags,
     /// It has given a password, or needed none when it connected.
@@ -335,6 +337,7 @@ impl Clients {
             name: Box::default(),
             lib_name: Box::default(),
             lib_version: Box::default(),
+            turn: None,
             db: 0,
             flags: ClientFlags::default(),
             logged_in: true,

@@ -264,7 +264,9 @@ impl EventLoop {
     fn tend_held_keys(&mut self) {
         let is_awaited = self.services.mode.cluster().is_some_and(cluster::Driver::owes_offset);
         let may_write = !self.engine.script_suspended() && (self.engine.may_remove_keys() || is_awaited);
-        self.services.migration.end_round(&mut self.engine, may_write);
+        for ended in self.services.migration.end_round(&mut self.engine, may_write) {
+            self.in_cluster(|driver, cx| driver.end_migrate(cx.engine, cx.membership, ended));
+        }
         if may_write && self.engine.store.has_ready() {
             self.engine.serve_blocked(&mut self.services);
         }
@@ -688,7 +690,10 @@ impl EventLoop {
         match &mut self.services.mode {
             Mode::Standalone => {}
             Mode::Sentinel(driver, threads) => driver.run(context!(self), threads),
-            Mode::Cluster(driver) => driver.end_round(context!(self)),
+            Mode::Cluster(driver) => {
+                driver.end_round(context!(self));
+                self.services.migration.confirm_turns(&mut self.engine, &mut self.services.membership, driver);
+            }
         }
     }
 

@@ -1,10 +1,10 @@
 //! Shards that are commit quorums, with real processes. `tests/faults/quorum/` has the partitions.
 
-use super::nodes::{KEYS, Nodes, ok, run, view, wait_for};
+use super::nodes::{KEYS, Nodes, flat, ok, run, view, wait_for};
 use super::own_tools::{expect, reshard};
 use super::tools::{check, cli};
 use super::traffic::{Load, Writer};
-use crate::support::{PATIENCE, Product, have, holds_within, wait_until};
+use crate::support::{Client, PATIENCE, Product, have, holds_within, wait_until};
 
 const OPTIONS: [&str; 6] = ["--quorum-voters", "3", "--repl-diskless-sync-delay", "0", "--quorum-timeout", "60000"];
 
@@ -201,6 +201,84 @@ fn the_stock_tool_creates_grows_and_shrinks_a_cluster_of_quorums_under_load() {
     }
     check(Product::Ours, &nodes);
     load.finish(&nodes);
+}
+
+/// Slot 3300, with the keys `{b}1` to `{b}3`, is open from shard 0 to shard 1.
+fn open_slot() -> Nodes {
+    let nodes = shards(&[]);
+    (1..=3).for_each(|n| wait_for(&nodes[0], &format!("SET {{b}}{n} old"), "OK"));
+    wait_for(&nodes[1], &format!("CLUSTER SETSLOT 3300 IMPORTING {}", nodes.ids[0]), "OK");
+    ok(&nodes[0], &format!("CLUSTER SETSLOT 3300 MIGRATING {} TIMEOUT 0", nodes.ids[1]));
+    nodes
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_key_that_may_have_a_copy_at_the_target_cannot_be_deleted() {
+    const IN_DOUBT: &str = "TRYAGAIN Slot 3300 takes no write";
+    let nodes = open_slot();
+    let migrate = |key: &str, ms: u32| format!("MIGRATE 127.0.0.1 {} {key} 0 {ms}", nodes[1].port);
+    ok(&nodes[0], &migrate("{b}1", 60_000));
+    // A refusal is sure, and so is a failure before any key has left.
+    assert!(run(&nodes[0], &format!("{} AUTH2 nobody wrong", migrate("{b}2", 60_000))).contains("WRONGPASS"));
+    let mut client = nodes[0].client();
+    let replies = ["MULTI", &migrate("{b}2", 60_000), "EXEC"]
+        .map(|line| flat(&client.call(&line.split(' ').collect::<Vec<_>>())));
+    assert!(replies[2].contains("has to wait for the commit quorum"), "{replies:?}");
+    fail_over(&nodes, members(0), 3, "");
+    wait_for(&nodes[3], "SET {b}2 new", "OK");
+
+    // The target reads the key, but runs the command only after the source has given up.
+    ok(&nodes[1], "CLIENT PAUSE 600000 WRITE");
+    wait_until(PATIENCE, || {
+        assert!(run(&nodes[3], &migrate("{b}2", 300)).starts_with("IOERR"));
+        run(&nodes[3], "SET {b}2 new").starts_with(IN_DOUBT)
+    });
+    ok(&nodes[1], "CLIENT UNPAUSE");
+    assert!(run(&nodes[3], "DEL {b}2").starts_with(IN_DOUBT));
+    assert!(run(&nodes[3], "EVAL return(redis.call('del',KEYS[1])) 1 {b}2").starts_with(IN_DOUBT));
+    fail_over(&nodes, members(0), 6, "");
+    wait_for(&nodes[6], "GET {b}2", "new");
+    assert!(run(&nodes[6], "DEL {b}2").starts_with(IN_DOUBT));
+    assert!(nodes[6].log().contains("A MIGRATE of slot 3300 was interrupted"));
+
+    // Whether or not the key has arrived, a copy is what the source must expect.
+    ok(&nodes[6], &format!("{} COPY REPLACE", migrate("{b}2", 60_000)));
+    expect(&format!("cli --cluster fix {} --cluster-replace --cluster-yes", nodes.address(2)), true, "");
+    assert_eq!(["GET {b}2", "DEL {b}2", "GET {b}3"].map(|line| run(&nodes[1], line)), ["new", "1", "old"]);
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_target_refuses_the_keys_of_a_turn_that_is_over() {
+    let nodes = open_slot();
+    let resp::Value::Bulk(payload) = nodes[0].call(&["DUMP", "{b}1"]) else { panic!("the key exists") };
+    let take_turn = || {
+        let mut source = nodes[1].client();
+        source.ok(&["ASKING"]);
+        source
+    };
+    let restore = |source: &mut Client| {
+        let mut request = Vec::new();
+        resp::encode_command(&mut request, [&b"RESTORE-ASKING"[..], b"{b}1", b"0", &payload, b"REPLACE"].into_iter());
+        source.raw(&request).unwrap();
+        flat(&source.reply())
+    };
+    let mut overtaken = take_turn();
+    assert_eq!(restore(&mut overtaken), "OK");
+    // Several MIGRATEs of one slot wait for each other.
+    let mut movers = ["{b}1", "{b}2", "{b}3"].map(|key| {
+        let mut mover = nodes[0].client();
+        mover.send(&["MIGRATE", "127.0.0.1", &nodes[1].port.to_string(), key, "0", "60000", "REPLACE"]);
+        mover
+    });
+    assert_eq!(movers.each_mut().map(|mover| flat(&mover.reply())), ["OK"; 3]);
+    assert!(restore(&mut overtaken).starts_with("TRYAGAIN The key comes too late"));
+    let mut too_late = take_turn();
+    ok(&nodes[1], &format!("CLUSTER SETSLOT 3300 NODE {} TIMEOUT 0", nodes.ids[1]));
+    ok(&nodes[1], "SET {b}1 new");
+    assert!(restore(&mut too_late).starts_with("TRYAGAIN The key comes too late"));
+    assert_eq!(run(&nodes[1], "GET {b}1"), "new");
 }
 
 #[test]

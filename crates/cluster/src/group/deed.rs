@@ -1,18 +1,18 @@
 //! The deed: what a shard owns, as a part of its data.
 //!
 //! ```text
-//!   <epoch>/<holder>/<shard>/<slots>[/>ID=<slots>][/<ID=<slots>]…[/<step>:JOB:SHARD=<slots>]…
+//!   <epoch>/<holder>/<shard>/<slots>[/>ID=<slots>][/<ID=<slots>]…[/<step>:JOB:SHARD=<slots>]…[/copied=<slots>]
 //! ```
 //! The primary of the group's `epoch`, whose id on the bus is `holder`, has written it. `>` lists the slots that migrate to a node, and
-//! `<` those that are imported from one. The last fields are pledges, whose step is `offered`, `granted` or `prepared`. `<slots>` is like
-//! `0-5,9`, or empty. The text is one word of the group's record, so it is a stored format.
+//! `<` those that are imported from one. Then come the pledges, whose step is `offered`, `granted` or `prepared`, and the slots of
+//! `copies.rs`. `<slots>` is like `0-5,9`, or empty. The text is one word of the group's record, so it is a stored format.
 
 use crate::commands;
 use crate::sets::{insert_range, union};
 use crate::view::{Open, View};
 use crate::wire::NodeId;
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use base::slots::SlotSet;
 use core::fmt;
 
@@ -26,6 +26,8 @@ pub struct Deed {
     pub open: BTreeMap<u16, Open>,
     /// By the name of the job.
     pub pledges: BTreeMap<NodeId, Pledge>,
+    /// The slots of which a target may have copies of keys.
+    pub copied: BTreeSet<u16>,
 }
 
 /// What a shard has promised in an atomic move of slots. It binds every later primary.
@@ -83,11 +85,19 @@ fn write_slots(f: &mut fmt::Formatter<'_>, slots: &SlotSet) -> fmt::Result {
 }
 
 impl Deed {
-    /// What this node's shard has in its view, with this node as the holder. The view knows no pledges.
+    /// What this node's shard has in its view, with this node as the holder. The view knows no pledges and no copies.
     pub fn of(view: &View, epoch: u64) -> Self {
         let (myself, open) = (view.myself(), view.open_slots().into_iter().collect());
         let slots = Box::new(view.head_of(myself).slots().clone());
-        Self { epoch, holder: myself.id, shard: myself.shard, slots, open, pledges: BTreeMap::new() }
+        Self {
+            epoch,
+            holder: myself.id,
+            shard: myself.shard,
+            slots,
+            open,
+            pledges: BTreeMap::new(),
+            copied: BTreeSet::new(),
+        }
     }
 
     /// The slots of the pledges with this step.
@@ -107,12 +117,17 @@ impl Deed {
             slots: Box::new(parse_slots(fields.next()?)?),
             open: BTreeMap::new(),
             pledges: BTreeMap::new(),
+            copied: BTreeSet::new(),
         };
         for field in fields {
             let (peer, slots) = field.split_once('=')?;
             let open = match peer.split_at_checked(1)? {
                 (">", peer) => Open::MigratingTo(id(peer)?),
                 ("<", peer) => Open::ImportingFrom(id(peer)?),
+                _ if peer == "copied" && deed.copied.is_empty() => {
+                    deed.copied = parse_slots(slots).filter(|slots| !slots.is_empty())?.iter().collect();
+                    continue;
+                }
                 _ => {
                     let (name, pledge) = parse_pledge(peer, slots)?;
                     deed.pledges.insert(name, pledge).is_none().then_some(())?;
@@ -164,7 +179,12 @@ impl fmt::Display for Deed {
         self.pledges.iter().try_for_each(|(name, pledge)| {
             write!(f, "/{}:{name}:{}=", pledge.step.word(), pledge.shard)?;
             write_slots(f, &pledge.slots)
-        })
+        })?;
+        if !self.copied.is_empty() {
+            f.write_str("/copied=")?;
+            write_slots(f, &self.copied.iter().copied().collect())?;
+        }
+        Ok(())
     }
 }
 
@@ -203,6 +223,16 @@ mod tests {
         assert_eq!(deed.to_string(), written);
         for pledges in ["taken:A:B=1", "granted:A=1", "granted:A:B=", "granted:A:B=1/offered:A:B=2"] {
             assert_eq!(Deed::parse(&text(&alloc::format!("1/A/A/1/{pledges}"))), None, "{pledges}");
+        }
+    }
+
+    #[test]
+    fn a_deed_lists_the_slots_with_copies() {
+        let written = text("7/A/A/0-9/>B=1-3/copied=1,3");
+        let deed = Deed::parse(&written).unwrap();
+        assert_eq!((&deed.copied, deed.to_string()), (&[1, 3].into(), written));
+        for copies in ["copied=", "copied", "copied=1/copied=2"] {
+            assert_eq!(Deed::parse(&text(&alloc::format!("1/A/A/1/{copies}"))), None, "{copies}");
         }
     }
 

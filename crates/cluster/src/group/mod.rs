@@ -4,6 +4,7 @@
 //! says. Hence its claim is right, and needs no vote of other shards (`term.rs`). No claim on the bus takes a slot from it, unless the slot is
 //! on its way to the claimant. Any other member serves no slot, deletes no key, takes no epoch, and stays in its shard.
 
+mod copies;
 mod deed;
 mod term;
 
@@ -43,7 +44,9 @@ pub struct Ticket {
 /// What has become of a [`Ticket`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
+    /// A majority lacks the deed so far.
     Pending,
+    /// A majority has the deed, and all writes before it.
     Committed,
     /// This node no longer leads, and does not know.
     InDoubt,
@@ -115,6 +118,11 @@ impl Group {
         self.last_deed().map(|deed| deed.pledged(step)).unwrap_or_default()
     }
 
+    /// The slots that take no write, because a target may have copies of their keys.
+    pub fn slots_in_doubt(&self) -> impl Iterator<Item = u16> {
+        self.term().into_iter().flat_map(Term::slots_in_doubt)
+    }
+
     /// Whether the deed of [`pledge`] has yet to commit. The primary of a group that has ended waits for nothing.
     pub fn awaits(&self, ticket: Option<Ticket>) -> bool {
         self.is_member() && ticket.is_some_and(|ticket| self.fate_of(ticket) != Fate::Committed)
@@ -150,6 +158,20 @@ pub fn pledge(cx: &mut Context, name: NodeId, pledge: Option<Pledge>) -> Option<
     cx.group.office()?;
     with_term(cx, |term, cx| term.pledge(cx, name, pledge));
     cx.group.ticket()
+}
+
+/// Writes the deed that has to commit before keys of a migrating slot leave (`copies.rs`).
+pub fn begin_copy(cx: &mut Context, slot: u16) -> Option<Ticket> {
+    let epoch = cx.group.office()?;
+    let number = with_term(cx, |term, cx| term.begin_copy(cx, slot))??;
+    Some(Ticket { epoch, number })
+}
+
+/// The `MIGRATE` of this ticket has ended. In a later term its slot is in doubt anyway.
+pub fn end_copy(cx: &mut Context, ticket: Ticket, slot: u16, is_sure: bool) {
+    if cx.group.office() == Some(ticket.epoch) {
+        with_term(cx, |term, cx| term.end_copy(cx, slot, is_sure));
+    }
 }
 
 /// The last record in the data has this deed.

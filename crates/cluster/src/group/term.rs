@@ -5,6 +5,7 @@
 //!   until its own deed commits   until the file has the deed's slots  └──┘ again, and takes a greater epoch
 //! ```
 
+use super::copies::Copies;
 use super::deed::{Deed, Pledge, Step};
 use crate::api::{Action, GroupOrder};
 use crate::context::Context;
@@ -49,6 +50,7 @@ pub struct Term {
     committed: u64,
     /// The slots of the last deed that is known to be committed, without those that it has granted.
     committed_slots: Box<SlotSet>,
+    copies: Copies,
     challenge: Option<Challenge>,
     defends_at: u64,
     hands_over_at: u64,
@@ -70,6 +72,7 @@ impl Term {
         let mut term = Self {
             stage,
             committed_slots: Box::new(difference(&deed.slots, &deed.pledged(Step::Granted))),
+            copies: Copies::inherit(&deed.copied),
             deed,
             number: 0,
             committed: 0,
@@ -139,7 +142,7 @@ impl Term {
 
     /// The deed with what has changed in the view.
     fn amended(&self, cx: &Context) -> Deed {
-        Deed { pledges: self.deed.pledges.clone(), ..Deed::of(&cx.view, self.epoch()) }
+        Deed { pledges: self.deed.pledges.clone(), copied: self.copies.listed(), ..Deed::of(&cx.view, self.epoch()) }
     }
 
     /// Writes one deed with both the changes of the view and the job's new pledge.
@@ -148,6 +151,35 @@ impl Term {
         self.deed.pledges.remove(&name);
         self.deed.pledges.extend(pledge.map(|pledge| (name, pledge)));
         self.write(cx);
+    }
+
+    /// The slots that take no write, because a target may have copies of their keys.
+    pub fn slots_in_doubt(&self) -> impl Iterator<Item = u16> {
+        self.copies.in_doubt().iter().copied()
+    }
+
+    /// Writes a deed that lists the slot, unless no `MIGRATE` may begin in it.
+    pub fn begin_copy(&mut self, cx: &mut Context, slot: u16) -> Option<u64> {
+        self.copies.begin(&cx.view, slot).then(|| {
+            self.deed = self.amended(cx);
+            self.write(cx)
+        })
+    }
+
+    pub fn end_copy(&mut self, cx: &mut Context, slot: u16, is_sure: bool) {
+        if self.copies.end(&cx.view, slot, is_sure) {
+            cx.view.touch_topology();
+            warn_of_doubt(cx, slot);
+        }
+        self.write_changes(cx);
+    }
+
+    fn write_changes(&mut self, cx: &mut Context) {
+        let deed = self.amended(cx);
+        if deed != self.deed {
+            self.deed = deed;
+            self.write(cx);
+        }
     }
 
     /// Brings a winner to the point where it serves.
@@ -166,6 +198,8 @@ impl Term {
             ));
             self.deed.install(&mut cx.view, config_epoch);
             (self.stage, cx.elected_epoch) = (Stage::Serving, Some(config_epoch));
+            self.copies.follow(&cx.view);
+            self.slots_in_doubt().for_each(|slot| warn_of_doubt(cx, slot));
             // An earlier primary may have stopped before it had deleted the keys of slots that it gave away.
             let others = cx.view.voters().filter(|node| node.id != cx.view.me() && node.shard != self.deed.shard);
             cx.departed = Some(others.fold(SlotSet::default(), |all, node| crate::sets::union(&all, node.slots())));
@@ -180,16 +214,14 @@ impl Term {
         }
         if self.seen_revision != cx.view.revision() {
             self.seen_revision = cx.view.revision();
-            let (deed, myself) = (self.amended(cx), cx.view.myself());
+            self.copies.follow(&cx.view);
+            let myself = cx.view.myself();
             // A shard without slots has no claim that could be contested.
             let is_rival = |node: &Node| node.is_primary() && node.shard == myself.shard && node.epoch > myself.epoch;
             if !myself.is_voter() && cx.view.peers().any(|node| is_rival(node) && !node.is_voter()) {
                 self.see_challenge();
             }
-            if deed != self.deed {
-                self.deed = deed;
-                self.write(cx);
-            }
+            self.write_changes(cx);
         }
         match self.challenge {
             Some(Challenge::Heard) if cx.is_due(self.defends_at) => {
@@ -228,6 +260,13 @@ impl Term {
             cx.is_due(self.hands_over_at);
         }
     }
+}
+
+fn warn_of_doubt(cx: &mut Context, slot: u16) {
+    cx.warn(format!(
+        "A MIGRATE of slot {slot} was interrupted, so the target may have copies of its keys. The slot takes no write here \
+         until its move is finished: run `rekindle cli --cluster fix --cluster-replace`."
+    ));
 }
 
 /// A server that has lost its folder rejoins the group at its old address, but is a new node to the bus.

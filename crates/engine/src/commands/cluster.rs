@@ -80,6 +80,7 @@ fn asking(e: &mut Engine, _: &Args) -> Result {
     require_cluster(e)?;
     if !e.origin.is_nested() {
         e.client().flags.set(ClientFlags::ASKING_NEXT, true);
+        e.client().turn = Some(e.routing.turns.take());
     }
     e.out.ok();
     Ok(())

@@ -25,7 +25,7 @@ use resp::Args;
 
 /// The handlers of this family.
 pub const COMMANDS: super::Family =
-    &[("dump", Run::Plain(dump)), ("restore", Run::Plain(restore)), ("restore-asking", Run::Plain(restore))];
+    &[("dump", Run::Plain(dump)), ("restore", Run::Plain(restore)), ("restore-asking", Run::Plain(restore_asking))];
 
 fn has_expiring_fields(entry: &Entry) -> bool {
     matches!(entry.value(), ValueRef::Hash(hash) if hash.expiry_bound().is_some())
@@ -277,6 +277,16 @@ fn restore(e: &mut Engine, a: &Args) -> Result {
     let result = store_payload(e, a);
     e.end_decoding(e.current);
     result
+}
+
+fn restore_asking(e: &mut Engine, a: &Args) -> Result {
+    if e.has_missed_turn(&a[1]) {
+        e.end_decoding(e.current);
+        return Err(Error::fixed(
+            "TRYAGAIN The key comes too late: its move has gone on, or this node was elected since",
+        ));
+    }
+    restore(e, a)
 }
 
 fn store_payload(e: &mut Engine, a: &Args) -> Result {

@@ -16,6 +16,8 @@ pub(super) enum Detour {
     DownForWrites,
     /// Some of its keys have moved, and some have not.
     TryAgain,
+    /// It writes, and the target may have copies of its keys.
+    InDoubt(Slot),
     /// Its keys have moved to this node, which does not own the slot yet.
     Ask(Slot, NodeIndex),
     /// This node owns the slot.
@@ -75,6 +77,9 @@ pub(super) fn decide(
     if may_serve && (target.is_some() || routes.is_importing(slot)) {
         if wish.is_migrate {
             return Ok(());
+        }
+        if wish.writes && target.is_some() && routes.is_in_doubt(slot) {
+            return Err(Detour::InDoubt(slot));
         }
         let keys = presence();
         match target {

@@ -46,7 +46,10 @@ impl Decoding {
 
 #[derive(Debug)]
 enum Stage {
-    Migrating,
+    /// With a turn, it keeps other `MIGRATE`s out of its slot: their later turn would end this one.
+    Migrating {
+        has_turn: bool,
+    },
     Decoding,
     /// `None`: the thread has failed, so the command decodes the payload itself.
     Decoded(Option<Result<Decoded, Refusal>>),
@@ -93,12 +96,17 @@ impl Engine {
         Some(id)
     }
 
-    /// Holds the keys of the running `MIGRATE`, if their values of `bytes` are worth a thread and the client can wait.
-    pub fn hold_for_migration<'a>(&mut self, keys: impl Iterator<Item = &'a [u8]>, bytes: usize) -> Option<HoldId> {
-        if bytes < BIG_VALUES_BYTES || !self.is_cluster() || self.origin.is_nested() {
+    /// Holds the keys of the running `MIGRATE`, if it takes a turn or its values of `bytes` are worth a thread, and the client can wait.
+    pub fn hold_for_migration<'a>(
+        &mut self,
+        keys: impl Iterator<Item = &'a [u8]>,
+        bytes: usize,
+        has_turn: bool,
+    ) -> Option<HoldId> {
+        if (bytes < BIG_VALUES_BYTES && !has_turn) || !self.is_cluster() || self.origin.is_nested() {
             return None;
         }
-        self.hold(keys.map(Box::from).collect(), bytes, Stage::Migrating)
+        self.hold(keys.map(Box::from).collect(), bytes, Stage::Migrating { has_turn })
     }
 
     /// Ends a hold, and lets its writers resume.
@@ -112,7 +120,7 @@ impl Engine {
     }
 
     fn migrations(&self) -> impl Iterator<Item = &Hold> {
-        self.routing.holds.all.iter().filter(|hold| matches!(hold.stage, Stage::Migrating))
+        self.routing.holds.all.iter().filter(|hold| matches!(hold.stage, Stage::Migrating { .. }))
     }
 
     /// Whether any `MIGRATE` has yet to delete its keys.
@@ -154,7 +162,10 @@ impl Engine {
         // A write without keys, such as FLUSHALL, may concern any.
         let names = |hold: &Hold| {
             let mut is_named = !command.routed_by.names_keys();
-            each_name(command, args, |name| is_named |= hold.keys.contains(name));
+            let is_rival = matches!(hold.stage, Stage::Migrating { has_turn: true }) && command.spec.name == "migrate";
+            each_name(command, args, |name| {
+                is_named |= hold.keys.contains(name) || (is_rival && slot_of(name) == hold.slot)
+            });
             is_named
         };
         command.flags.has(Flags::WRITE) && holds.any(names)
@@ -191,7 +202,11 @@ impl Engine {
 
     fn restore_of(&mut self, client: ClientKey) -> Option<&mut Hold> {
         let id = self.clients.get(client)?.id;
-        self.routing.holds.all.iter_mut().find(|hold| hold.client == id && !matches!(hold.stage, Stage::Migrating))
+        self.routing
+            .holds
+            .all
+            .iter_mut()
+            .find(|hold| hold.client == id && !matches!(hold.stage, Stage::Migrating { .. }))
     }
 
     /// Whether a request that could run now is a `RESTORE` that waits for a thread.
@@ -234,7 +249,7 @@ impl Engine {
     pub(crate) fn take_decoded(&mut self) -> Option<Result<Decoded, Refusal>> {
         match &mut self.restore_of(self.current)?.stage {
             Stage::Decoded(result) => result.take(),
-            Stage::Migrating | Stage::Decoding => None,
+            Stage::Migrating { .. } | Stage::Decoding => None,
         }
     }
 

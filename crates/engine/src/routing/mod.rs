@@ -29,6 +29,7 @@ use crate::request::Request;
 use crate::spec::Flags;
 use crate::table::Command;
 use base::slots::{Slot, SlotSet, slot_of};
+use base::turns::Turns;
 use decision::{Detour, Presence, WhenDown, Wish, decide};
 use keyspace::{Order, slot_in};
 use names::each_name;
@@ -48,6 +49,7 @@ pub(crate) struct Routing {
     synced_slots: Option<String>,
     pub(crate) meter: usage::Meter,
     holds: holds::Holds,
+    pub(crate) turns: Turns,
 }
 
 impl Default for Routing {
@@ -65,6 +67,7 @@ impl Routing {
             synced_slots: None,
             meter: usage::Meter::default(),
             holds: holds::Holds::default(),
+            turns: Turns::default(),
             moves: moves::Moves::default(),
         }
     }
@@ -97,6 +100,10 @@ pub(crate) fn slot_of_pattern(pattern: &[u8]) -> Option<Slot> {
     }
 }
 
+fn error_of_doubt(slot: Slot) -> Error {
+    Error::new(format!("TRYAGAIN Slot {slot} takes no write until its interrupted move is finished"))
+}
+
 impl Engine {
     /// Whether the server is a node of a cluster.
     #[inline]
@@ -110,6 +117,24 @@ impl Engine {
         self.gates.any(Gates::NO_QUORUM) && self.is_cluster() && !self.leads_quorum && !self.store.is_replica
     }
 
+    /// Whether the server leads a commit quorum from now on.
+    pub fn set_leads_quorum(&mut self, leads: bool) {
+        if std::mem::replace(&mut self.leads_quorum, leads) != leads {
+            self.routing.turns.end_all();
+        }
+    }
+
+    /// Whether a `MIGRATE` that moves this key has to take a turn at its target ([`base::turns`]).
+    pub fn migrates_in_turns(&self, key: &[u8]) -> bool {
+        self.leads_quorum && self.routing.routes.migrating_to(slot_of(key)).is_some()
+    }
+
+    /// Whether the running `RESTORE-ASKING` of this key is out of date. Only a source in a commit quorum sends `ASKING` before it.
+    pub(crate) fn has_missed_turn(&mut self, key: &[u8]) -> bool {
+        let turn = self.clients[self.current].turn.filter(|_| self.leads_quorum);
+        turn.is_some_and(|turn| !self.routing.turns.admit(slot_of(key), turn))
+    }
+
     /// Whether it is a node of a cluster that has one database, as those of Redis do. Their errors apply then.
     pub(crate) fn has_only_cluster_db(&self) -> bool {
         self.is_cluster() && self.store.keyspace.databases() == 1
@@ -119,6 +144,9 @@ impl Engine {
     pub fn set_routes(&mut self, routes: Routes) {
         self.routing.settled = routes.settled();
         self.routing.meter.forget_lost(&routes);
+        for slot in self.routing.routes.imports().filter(|slot| !routes.is_importing(*slot)) {
+            self.routing.turns.end_in(slot);
+        }
         self.routing.routes = Arc::new(routes);
         self.empty_returned_slots();
         self.redirect_blocked();
@@ -296,6 +324,7 @@ impl Engine {
             Detour::Down => "CLUSTERDOWN The cluster is down",
             Detour::DownForWrites => "CLUSTERDOWN The cluster is down and only accepts read commands",
             Detour::TryAgain => "TRYAGAIN Multiple keys request during rehashing of slot",
+            Detour::InDoubt(slot) => return error_of_doubt(slot),
             Detour::Ask(slot, node) => return redirection("ASK", slot, node),
             Detour::Moved(slot, node) => return redirection("MOVED", slot, node),
         })
@@ -360,6 +389,7 @@ impl Engine {
             Detour::TryAgain => Error::new(format!(
                 "ERR Unable to execute command '{name}' in script because undeclared keys were accessed during rehashing of the slot"
             )),
+            Detour::InDoubt(slot) => error_of_doubt(slot),
             Detour::Ask(..) | Detour::Moved(..) => {
                 Error::fixed("ERR Script attempted to access a non local key in a cluster node")
             }

@@ -2,7 +2,7 @@
 
 use crate::config::values::EndpointType;
 use base::slots::{SLOTS, Slot, SlotSet};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// Where clients find a node.
@@ -58,6 +58,7 @@ pub struct Routes {
     importing: SlotSet,
     /// Both of these as a list with the nodes' ids.
     open_slots: String,
+    in_doubt: BTreeSet<Slot>,
     /// The primary of this node's shard, which may be this node.
     primary: NodeIndex,
     is_down: bool,
@@ -72,6 +73,7 @@ impl Routes {
             migrating: BTreeMap::new(),
             importing: SlotSet::default(),
             open_slots: String::new(),
+            in_doubt: BTreeSet::new(),
             primary: NodeIndex::MYSELF,
             is_down: false,
         }
@@ -99,6 +101,11 @@ impl Routes {
     /// The keys of a slot are moving to this shard.
     pub fn set_importing(&mut self, slot: Slot) {
         self.importing.insert(slot);
+    }
+
+    /// A migrating slot takes no write, because its target may have copies of keys that are still here.
+    pub fn set_in_doubt(&mut self, slot: Slot) {
+        self.in_doubt.insert(slot);
     }
 
     /// What a full sync tells a replica about the slots that move.
@@ -134,6 +141,14 @@ impl Routes {
 
     pub(super) fn is_importing(&self, slot: Slot) -> bool {
         self.importing.contains(slot)
+    }
+
+    pub(super) fn imports(&self) -> impl Iterator<Item = Slot> {
+        self.importing.iter()
+    }
+
+    pub(super) fn is_in_doubt(&self, slot: Slot) -> bool {
+        self.in_doubt.contains(&slot)
     }
 
     pub(super) fn is_replica(&self) -> bool {

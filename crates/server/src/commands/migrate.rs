@@ -73,6 +73,7 @@ pub fn migrate(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         port: a[2].into(),
         login: login.iter().map(|&word| word.into()).collect(),
         is_encrypted: connector.is_some(),
+        takes_turns: !copy && e.migrates_in_turns(values[0].key()),
     };
     let (is_asking, changes) = (e.is_cluster(), Arc::default());
     let exchange = Exchange { destination, connector, timeout, db, is_asking, replace, values, changes };

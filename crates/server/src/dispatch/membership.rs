@@ -196,7 +196,8 @@ impl Membership {
         engine.propagation.set_keeps_local(status.appends);
         engine.propagation.followed_db = self.stream_db(engine);
         engine.store.removals.set_recording(status.appends || status.leads_quorum);
-        (engine.fails_sentinel_pings, engine.leads_quorum) = (status.fails_sentinel_pings, status.leads_quorum);
+        engine.fails_sentinel_pings = status.fails_sentinel_pings;
+        engine.set_leads_quorum(status.leads_quorum);
         engine.config.quorum_voters.0 = status.quorum_voters.into();
         engine.aof_is_complete = status.aof_is_complete;
 

@@ -49,6 +49,8 @@ pub struct Counts {
     pub shard_changes: u64,
     /// Keys that `MIGRATE` has moved.
     pub migrated_keys: u64,
+    /// Writes that were refused because a `MIGRATE` of their slot was interrupted.
+    pub writes_in_doubt: u64,
     /// Atomic moves in which the target has asked for the slots.
     pub handoffs: u64,
     /// `MOVED` replies that clients followed.
@@ -72,6 +74,7 @@ impl std::ops::AddAssign for Counts {
         self.promotions += other.promotions;
         self.shard_changes += other.shard_changes;
         self.migrated_keys += other.migrated_keys;
+        self.writes_in_doubt += other.writes_in_doubt;
         self.handoffs += other.handoffs;
         self.moved_replies += other.moved_replies;
         self.ask_replies += other.ask_replies;

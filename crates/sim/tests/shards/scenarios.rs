@@ -1,7 +1,7 @@
 //! Directed plans: races that random worlds meet too seldom. Each runs at several timings.
 
 use sim::Violation;
-use sim::quorum::{FaultKind, Loss, Moment, Way};
+use sim::quorum::{Counts, FaultKind, Loss, Moment, Way};
 use sim::shards::{Fault, Kind, Plan, Promise, Target, run};
 
 pub type Verdict = Result<(), Violation>;
@@ -13,10 +13,14 @@ fn fault(after_ms: u64, target: Target, kind: Kind) -> Fault {
     Fault { at: BEGIN + after_ms, waits_for: None, ms: 0, key: 0, target, kind }
 }
 
-fn hold(mut plan: Plan, faults: &[Fault]) -> Verdict {
+fn hold(plan: Plan, faults: &[Fault]) -> Verdict {
+    count(plan, faults).map(drop)
+}
+
+fn count(mut plan: Plan, faults: &[Fault]) -> Result<Counts, Violation> {
     plan.faults = faults.into();
     plan.stage.heal_at = faults.iter().map(|fault| fault.at + fault.ms).max().unwrap() + 300;
-    run(&plan, false).map(drop)
+    run(&plan, false).map(|(_, counts)| counts)
 }
 
 #[test]
@@ -68,6 +72,31 @@ pub fn a_winner_goes_on_with_the_move_of_its_predecessor() -> Verdict {
 fn winners_in_a_quorum_keep_slots_and_moves() {
     a_winner_keeps_its_slots_against_a_greater_epoch().unwrap();
     a_winner_goes_on_with_the_move_of_its_predecessor().unwrap();
+}
+
+/// The source is cut off while its keys are on the wire. They arrive when its successor has moved them again, and clients have written.
+pub fn keys_that_come_late_overwrite_nothing() -> Verdict {
+    (1..=40).try_for_each(|seed| {
+        let mut plan = Plan::quiet(&[3, 3], 3);
+        plan.stage.seed = seed;
+        let cut = Kind::Strike(FaultKind::Isolate(0, Way::Out));
+        let cut = Fault { waits_for: Some((Moment::Move, 4 + seed % 8)), ms: 950, ..fault(0, Target::Any(0), cut) };
+        hold(plan, &[cut, fault(0, Target::Any(3), Kind::MigrateKeys)])
+    })
+}
+
+#[test]
+fn only_an_interrupted_migrate_closes_its_slot_to_writers() {
+    keys_that_come_late_overwrite_nothing().unwrap();
+    let refused = |kind, ms| {
+        let strike = Fault { waits_for: Some((Moment::Move, ms)), ms: 2500, ..fault(0, Target::Any(0), kind) };
+        let faults = [strike, fault(0, Target::Any(3), Kind::MigrateKeys)];
+        count(Plan::quiet(&[3, 3], 3), &faults).unwrap().writes_in_doubt
+    };
+    let crash = Kind::Strike(FaultKind::Crash(Loss::Process));
+    // At first the source waits for its turn, and no key has left.
+    assert_eq!(refused(crash, 1), 0);
+    assert!((4..16).any(|ms| refused(crash, ms) > 0));
 }
 
 /// Clients rush when the failover begins, and the replica's stream stands still.

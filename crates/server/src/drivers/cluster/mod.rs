@@ -24,13 +24,14 @@ mod routes;
 use crate::config;
 use crate::dispatch::Context;
 use crate::dispatch::membership::Membership;
+use crate::drivers::migration::Ended;
 use crate::io::Peer;
 use crate::os::log::{self, Level, log};
 use crate::os::worker::LoopHandle;
 use crate::os::{clock, fill_random};
 use cluster::moves::{JobEvent, Message, MoveEvent};
 use cluster::{Action, Answer, Caller, ClientId, Cluster, Data, DropReason, Event, LinkId, LogLevel, Millis};
-use cluster::{Relayed, Reply, Settings};
+use cluster::{Relayed, Reply, Settings, Ticket};
 use engine::client::{ClientFlags, ClientKey};
 use engine::commands::options::is;
 use engine::config::Config;
@@ -377,6 +378,23 @@ impl Driver {
         while let Some(event) = self.moves.next_event(engine) {
             self.handle(engine, membership, Event::Move(event));
         }
+    }
+
+    /// See [`Cluster::begin_migrate`].
+    pub fn begin_migrate(&mut self, engine: &mut Engine, membership: &mut Membership, slot: u16) -> Option<Ticket> {
+        membership.catch_up(engine);
+        self.tell_data(engine, membership);
+        let ticket = self.core.begin_migrate(now(), slot);
+        self.act(engine, membership);
+        ticket
+    }
+
+    /// See [`Cluster::end_migrate`].
+    pub fn end_migrate(&mut self, engine: &mut Engine, membership: &mut Membership, ended: Ended) {
+        membership.catch_up(engine);
+        self.tell_data(engine, membership);
+        self.core.end_migrate(now(), ended.ticket, ended.slot, ended.is_sure);
+        self.act(engine, membership);
     }
 
     /// `DEBUG CLUSTERLINK KILL direction id`.

@@ -43,7 +43,7 @@ pub struct Exchange {
 pub struct Outcome {
     /// The keys that the target has confirmed.
     pub moved: Vec<Box<[u8]>>,
-    /// The connection, if it can be used again.
+    /// The connection, if all replies have come, so that it can be used again.
     pub connection: Option<(Destination, Connection)>,
     /// The error for the client.
     pub result: Result,
@@ -66,24 +66,60 @@ const READING: &str = "reading to target instance";
 impl Exchange {
     /// Sends the values, on the `cached` connection if that still works. `now_ms` gives the Unix time.
     pub fn run(self, cached: Option<Connection>, now_ms: impl Fn() -> i64) -> Outcome {
-        match self.requests(now_ms).and_then(|requests| self.send(cached, &requests)) {
-            Ok((target, first)) => self.read_replies(target, first),
+        let (opening, commands) = self.opening();
+        match self.requests(opening, now_ms).and_then(|requests| self.send(cached, &requests)) {
+            Ok((target, first)) => self.read_replies(target, first, commands),
             Err(error) => Outcome::failure(error),
         }
     }
 
-    /// The pipeline, in pieces.
-    fn requests(&self, now_ms: impl Fn() -> i64) -> Result<Vec<Vec<u8>>> {
-        let payloads = self.values.iter().map(Dump::payload).collect::<Result<Vec<_>>>()?;
-        let replace = self.replace && !self.changes.has_lost_slot.load(Ordering::Relaxed);
-        let (mut pieces, mut out) = (Vec::new(), resp::Out::default());
-        let login = &self.destination.login;
+    /// The same in two steps: it takes a turn, and sends the values on that connection alone, unless `confirm` fails.
+    pub fn run_in_turn(
+        self,
+        cached: Option<Connection>,
+        now_ms: impl Fn() -> i64,
+        confirm: impl FnOnce() -> Result,
+    ) -> Outcome {
+        let sent = self.requests(resp::Out::default(), now_ms).and_then(|requests| {
+            let target = self.take_turn(cached)?;
+            confirm()?;
+            self.ask(target, &requests).map_err(|broken| self.failed(&broken))
+        });
+        match sent {
+            Ok((target, first)) => self.read_replies(target, first, 0),
+            Err(error) => Outcome::failure(error),
+        }
+    }
+
+    fn take_turn(&self, cached: Option<Connection>) -> Result<Connection> {
+        let (mut opening, commands) = self.opening();
+        resp::encode_command(&mut opening.buf, [&b"ASKING"[..]].into_iter());
+        let (mut target, first) = self.send(cached, &[opening.buf])?;
+        for reply in std::iter::once(Ok(first)).chain((0..commands).map(|_| target.reply())) {
+            if let Value::Error(text) = reply.map_err(|why| self.failed(&(why, READING)))? {
+                return Err(Error::new(refusal_with(&text)));
+            }
+        }
+        Ok(target)
+    }
+
+    /// The commands that come before the values, and how many they are.
+    fn opening(&self) -> (resp::Out, usize) {
+        let (mut out, login) = (resp::Out::default(), &self.destination.login);
         if !login.is_empty() {
             out.array(1 + login.len());
             out.bulk(b"AUTH");
             login.iter().for_each(|word| out.bulk(word));
         }
         resp::encode_command(&mut out.buf, [&b"SELECT"[..], self.db.to_string().as_bytes()].into_iter());
+        (out, 1 + usize::from(!login.is_empty()))
+    }
+
+    /// The pipeline that begins with `out`, in pieces.
+    fn requests(&self, mut out: resp::Out, now_ms: impl Fn() -> i64) -> Result<Vec<Vec<u8>>> {
+        let payloads = self.values.iter().map(Dump::payload).collect::<Result<Vec<_>>>()?;
+        let replace = self.replace && !self.changes.has_lost_slot.load(Ordering::Relaxed);
+        let mut pieces = Vec::new();
         for (value, payload) in self.values.iter().zip(payloads) {
             out.array(4 + usize::from(replace));
             out.bulk(if self.is_asking { b"RESTORE-ASKING" } else { b"RESTORE" });
@@ -153,18 +189,19 @@ impl Exchange {
         Ok((target, first))
     }
 
-    fn read_replies(self, mut target: Connection, first: Value) -> Outcome {
+    /// The first `opening` replies are those of [`Self::opening`].
+    fn read_replies(self, mut target: Connection, first: Value, opening: usize) -> Outcome {
         let mut first = Some(first);
         let mut answer = || first.take().map_or_else(|| target.reply(), Ok);
         let mut refusal = None;
         let mut note = |reply: &Value| {
             let Value::Error(text) = reply else { return true };
-            refusal.get_or_insert_with(|| [b"ERR Target instance replied with error: ", &text[..]].concat());
+            refusal.get_or_insert_with(|| refusal_with(text));
             false
         };
         // If AUTH or SELECT fails, the target refuses the keys or stores them in the wrong database, so they stay here.
         let mut is_ready = true;
-        for _ in 0..1 + usize::from(!self.destination.login.is_empty()) {
+        for _ in 0..opening {
             match answer() {
                 Ok(reply) => is_ready &= note(&reply),
                 Err(why) => return Outcome::failure(self.failed(&(why, READING))),
@@ -197,6 +234,10 @@ impl Exchange {
         log!(Warning, "MIGRATE to {host}:{port} failed: {why}");
         Error::new(format!("IOERR error or timeout {step}"))
     }
+}
+
+fn refusal_with(text: &[u8]) -> Vec<u8> {
+    [b"ERR Target instance replied with error: ", text].concat()
 }
 
 fn is_timeout(error: &io::Error) -> bool {

@@ -2,14 +2,19 @@
 //!
 //! A key is deleted here only when the target has confirmed it. Mostly that happens on the event loop, and no other client is served
 //! meanwhile, as in Redis. In a cluster big values go to a thread, and the engine holds their keys (`engine/src/routing/holds.rs`).
+//! A commit quorum does that with all keys of a migrating slot (`turn.rs`).
 
 mod exchange;
 mod targets;
+mod turn;
 
 pub use exchange::Exchange;
 pub use targets::Destination;
+pub use turn::Ended;
 
+use crate::dispatch::membership::Membership;
 use crate::dispatch::membership::{client_of, replica_id};
+use crate::drivers::cluster;
 use crate::os::descriptors::Lease;
 use crate::os::worker::{self, LoopHandle};
 use crate::os::{clock, process};
@@ -25,13 +30,20 @@ use resp::Args;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use targets::Targets;
+use turn::Turn;
 
 const OVERTAKEN: Error = Error::fixed(
     "ERR This node lost its role or the slot during MIGRATE, and deleted no key. The target may have copies",
 );
 
+const CANNOT_WAIT: Error = Error::fixed(
+    "ERR MIGRATE has to wait for the commit quorum, and cannot: it is in a transaction or script, or too many are under way",
+);
+
 /// What this driver's threads report.
 pub enum WorkerEvent {
+    /// A `MIGRATE` has its turn at the target, and waits for the commit quorum.
+    HasTurn(HoldId),
     /// The exchange of a `MIGRATE` has ended.
     Sent(HoldId, Box<Outcome>),
     /// The payload of a `RESTORE` is decoded, unless the thread has failed.
@@ -48,6 +60,7 @@ struct Job {
     changes: Arc<Changes>,
     /// The keys that are here under these names may no longer be those that were sent.
     is_overtaken: bool,
+    turn: Option<Turn>,
     outcome: Option<Box<Outcome>>,
     _socket: Lease,
 }
@@ -59,6 +72,12 @@ impl Job {
         let had_lost_slot = self.changes.has_lost_slot.fetch_or(!has_slot, Ordering::Relaxed);
         self.changes.is_replaced.fetch_or(is_replica && has_slot && !had_lost_slot, Ordering::Relaxed);
         self.is_overtaken |= is_replica || (had_lost_slot && has_slot);
+    }
+
+    /// What the cluster has to hear when the job is finished.
+    fn ended(&self) -> Option<Ended> {
+        let has_all_replies = self.outcome.as_ref()?.connection.is_some();
+        self.turn.as_ref()?.ended(self.slot, has_all_replies && !self.is_overtaken)
     }
 }
 
@@ -79,11 +98,15 @@ impl Migration {
     /// Carries out the running `MIGRATE`, which has at least one value. Without `copy` it deletes the keys that have moved.
     pub fn migrate(&mut self, engine: &mut Engine, args: &Args, exchange: Exchange, copy: bool) -> Result {
         let cached = self.targets.take(&exchange.destination);
-        let Some((hold, socket)) = hold(engine, &exchange.values) else {
+        let Some((hold, socket)) = hold(engine, &exchange) else {
+            if exchange.destination.takes_turns {
+                return Err(CANNOT_WAIT);
+            }
             let now_ms = engine.store.now_ms;
             let outcome = exchange.run(cached, || now_ms);
             return self.conclude(engine, outcome, !copy).map(|()| engine.out.ok());
         };
+        let (turn, waiter) = exchange.destination.takes_turns.then(|| Turn::new(exchange.timeout)).unzip();
         self.jobs.push(Job {
             hold,
             client: replica_id(engine, engine.current),
@@ -92,11 +115,22 @@ impl Migration {
             copy,
             changes: exchange.changes.clone(),
             is_overtaken: false,
+            turn,
             outcome: None,
             _socket: socket,
         });
         engine.block_for_answer(args);
-        let work = move || WorkerEvent::Sent(hold, exchange.run(cached, clock::unix_ms).into());
+        let threads = self.threads.clone();
+        let work = move || {
+            let outcome = match waiter {
+                Some(waiter) => exchange.run_in_turn(cached, clock::unix_ms, || {
+                    threads.send(WorkerEvent::HasTurn(hold));
+                    waiter.wait()
+                }),
+                None => exchange.run(cached, clock::unix_ms),
+            };
+            WorkerEvent::Sent(hold, outcome.into())
+        };
         self.start(engine, "rk-migrate", work, move |why| {
             WorkerEvent::Sent(hold, Outcome::failure(Error::new(format!("IOERR MIGRATE has failed: {why}"))).into())
         });
@@ -122,16 +156,27 @@ impl Migration {
     /// Takes a thread's report.
     pub fn report(&mut self, engine: &mut Engine, event: WorkerEvent) {
         match event {
-            WorkerEvent::Sent(hold, outcome) => {
-                self.jobs.iter_mut().find(|job| job.hold == hold).expect("a job outlives its thread").outcome =
-                    Some(outcome);
-            }
+            WorkerEvent::HasTurn(hold) => self.job(hold).turn.iter_mut().for_each(Turn::see_taken),
+            WorkerEvent::Sent(hold, outcome) => self.job(hold).outcome = Some(outcome),
             WorkerEvent::Decoded(hold, result) => engine.decoded(hold, result),
         }
     }
 
+    fn job(&mut self, hold: HoldId) -> &mut Job {
+        self.jobs.iter_mut().find(|job| job.hold == hold).expect("a job outlives its thread")
+    }
+
+    /// Lets the threads that have their turn go on, when the commit quorum has agreed.
+    pub fn confirm_turns(&mut self, engine: &mut Engine, membership: &mut Membership, driver: &mut cluster::Driver) {
+        for job in self.jobs.iter_mut().filter(|job| job.outcome.is_none()) {
+            job.turn.iter_mut().for_each(|turn| turn.confirm(engine, membership, driver, job.slot));
+        }
+    }
+
     /// Starts the threads that the engine has work for. If the server `may_write`, it also finishes each job whose thread has ended.
-    pub fn end_round(&mut self, engine: &mut Engine, may_write: bool) {
+    /// The cluster has to hear of the returned turns before the next request runs.
+    pub fn end_round(&mut self, engine: &mut Engine, may_write: bool) -> Vec<Ended> {
+        let mut ended = Vec::new();
         while let Some(decoding) = engine.next_decoding() {
             let id = decoding.id;
             let work = move || WorkerEvent::Decoded(id, Some(decoding.run()));
@@ -141,10 +186,12 @@ impl Migration {
         if may_write {
             while let Some(at) = self.jobs.iter().position(|job| job.outcome.is_some()) {
                 let job = self.jobs.remove(at);
+                ended.extend(job.ended());
                 self.finish(engine, job);
             }
             engine.wake_passed_over();
         }
+        ended
     }
 
     fn finish(&mut self, engine: &mut Engine, job: Job) {
@@ -180,10 +227,10 @@ impl Migration {
 }
 
 /// Holds the keys of these values, if a thread is to send them.
-fn hold(engine: &mut Engine, values: &[Dump]) -> Option<(HoldId, Lease)> {
+fn hold(engine: &mut Engine, Exchange { values, destination, .. }: &Exchange) -> Option<(HoldId, Lease)> {
     let socket = engine.is_cluster().then(|| Lease::take(&engine.config))??;
     let bytes = values.iter().map(Dump::bytes).sum();
-    Some((engine.hold_for_migration(values.iter().map(Dump::key), bytes)?, socket))
+    Some((engine.hold_for_migration(values.iter().map(Dump::key), bytes, destination.takes_turns)?, socket))
 }
 
 fn delete(engine: &mut Engine, keys: &[Box<[u8]>]) {

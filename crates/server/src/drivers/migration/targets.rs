@@ -27,6 +27,8 @@ pub struct Destination {
     pub port: Box<[u8]>,
     pub login: Vec<Box<[u8]>>,
     pub is_encrypted: bool,
+    /// Each use begins with a new turn (`turn.rs`). The target would judge any other by the last one.
+    pub takes_turns: bool,
 }
 
 impl Targets {

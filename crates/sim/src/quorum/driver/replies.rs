@@ -28,6 +28,8 @@ pub struct Session {
     pub hears_hellos: bool,
     /// Its last command was `ASKING`.
     pub is_asking: bool,
+    /// The turn of its `MIGRATE`.
+    pub turn: Option<base::turns::Turn>,
     /// A sentinel's open transaction.
     pub queued: Option<Vec<Vec<Vec<u8>>>>,
     /// The commands that wait for the end of a pause.
@@ -68,6 +70,7 @@ impl Driver<'_> {
             is_sentinel: false,
             hears_hellos: false,
             is_asking: false,
+            turn: None,
             queued: None,
             postponed: VecDeque::new(),
             is_client: false,
@@ -130,7 +133,7 @@ impl Driver<'_> {
     pub(super) fn run_call(&mut self, slot: usize, number: u32) {
         let (command, status) = (self.check.history.calls[number as usize].command, self.status());
         let (key, is_asking) = (command.key().map(|key| key as u64), std::mem::take(&mut self.session(slot).is_asking));
-        if let Some(detour) = command.key().and_then(|key| self.detour(key, is_asking)) {
+        if let Some(detour) = command.key().and_then(|key| self.detour_of_call(key, command.is_write(), is_asking)) {
             let access = if command.is_write() { Access::Write(key) } else { Access::Read(key) };
             return self.answer_through_gate(slot, Note::Detour(number, detour), access);
         }

@@ -56,12 +56,16 @@ impl Driver<'_> {
         let socket = self.session(slot).socket;
         match note {
             Note::Asking => self.session(slot).is_asking = true,
-            Note::Command(_) | Note::Restore(_) | Note::Move(_) if self.p.member.is_starting() => {
+            Note::Command(_) | Note::TakeTurn | Note::Restore(_) | Note::Move(_) if self.p.member.is_starting() => {
                 self.reply(socket, Reply::Error("LOADING".into()))
             }
             Note::Command(text) if text.starts_with("MIGRATE ") => self.begin_migrate(socket, &text),
             Note::Command(text) => self.run_command(socket, text),
             Note::Move(item) => self.import(socket, item),
+            Note::TakeTurn => {
+                self.session(slot).turn = Some(self.node().turns.take());
+                self.reply(socket, Reply::Status("OK".into()));
+            }
             Note::Restore(keys) => self.restore(slot, &keys),
             Note::Packet(_) | Note::Reply(_) | Note::Detour(..) | Note::OpenSlots(_) => {
                 unreachable!("{note:?} is no command")

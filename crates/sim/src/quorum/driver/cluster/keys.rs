@@ -8,7 +8,8 @@ use crate::quorum::faults::Moment;
 use crate::quorum::store::{Command, KEYS, Value, Version};
 use crate::quorum::wire::{Parcel, Socket};
 use base::slots::{Slot, SlotSet};
-use cluster::Reply;
+use cluster::mutants::{Mutant, breaks};
+use cluster::{Fate, Reply, Ticket};
 use member::{Access, Reason, Writes};
 
 /// The timeout of `MIGRATE`, milliseconds.
@@ -29,22 +30,46 @@ pub struct Migrate {
     /// The connection to the target.
     pub socket: Socket,
     client: Socket,
-    keys: Vec<usize>,
+    slot: Slot,
+    copies: Vec<Copied>,
+    stage: Stage,
     /// The target's reply. The keys are deleted at the end of the batch.
     reply: Option<Reply>,
 }
 
+/// Only a `MIGRATE` in a commit quorum takes a turn, and has a ticket.
+#[derive(Clone, Copy, Debug)]
+enum Stage {
+    TakingTurn,
+    HasTurn,
+    Confirming(Ticket),
+    Sent(Option<Ticket>),
+}
+
 impl Driver<'_> {
     /// Where a call for this key goes, unless it runs here.
-    pub(in crate::quorum::driver) fn detour(&self, key: usize, is_asking: bool) -> Option<Detour> {
+    fn detour(&self, key: usize, is_asking: bool) -> Option<Detour> {
         let is_present = self.p.store.values[key] != 0 || self.status().has(Reason::Loading);
         self.p.node.as_ref()?.routes.detour(key, is_present, is_asking)
+    }
+
+    /// The same for a client's call, which may write.
+    pub(in crate::quorum::driver) fn detour_of_call(
+        &mut self,
+        key: usize,
+        is_write: bool,
+        is_asking: bool,
+    ) -> Option<Detour> {
+        let is_in_doubt = is_write && self.p.node.as_ref()?.routes.is_in_doubt(key);
+        self.check.counts.writes_in_doubt += u64::from(is_in_doubt);
+        if is_in_doubt { Some(Detour::Down) } else { self.detour(key, is_asking) }
     }
 
     /// Whether a call for this key waits for its move.
     pub(in crate::quorum::driver) fn holds_key(&self, key: usize, is_write: bool) -> bool {
         self.p.node.as_ref().is_some_and(|node| {
-            let is_migrating = node.migrate.as_ref().is_some_and(|migrate| migrate.keys.contains(&key));
+            let is_migrating =
+                node.migrate.as_ref().is_some_and(|migrate| migrate.copies.iter().any(|copy| copy.key == key));
             (is_write && is_migrating) || node.streams.holds(key, is_write)
         })
     }
@@ -122,11 +147,55 @@ impl Driver<'_> {
         if copies.is_empty() {
             return self.reply(client, Reply::Status("NOKEY".into()));
         }
-        let (socket, keys) = (self.wire.dial(self.s, host), copies.iter().map(|copy| copy.key).collect());
-        self.send(socket, Parcel::Cluster(Note::Restore(copies)));
+        let (socket, key) = (self.wire.dial(self.s, host), copies[0].key);
+        let takes_turn = self.status().leads_quorum && self.node().routes.is_migrating(key);
+        let (stage, note) = if takes_turn {
+            (Stage::TakingTurn, Note::TakeTurn)
+        } else {
+            (Stage::Sent(None), Note::Restore(copies.clone()))
+        };
+        self.send(socket, Parcel::Cluster(note));
         self.later(MIGRATE_MS, Input::Cluster(Report::MigrateTimedOut(socket)));
-        self.node().migrate = Some(Migrate { socket, client, keys, reply: None });
+        let slot = self.node_disk().slots[key];
+        self.node().migrate = Some(Migrate { socket, client, slot, copies, stage, reply: None });
         self.reach(Moment::Move);
+    }
+
+    pub(super) fn hear_target(&mut self, socket: Socket, reply: Reply) {
+        let Some(migrate) = &mut self.node().migrate else { return };
+        if matches!((migrate.stage, &reply), (Stage::TakingTurn, Reply::Status(_))) {
+            migrate.stage = Stage::HasTurn;
+        } else {
+            self.end_migrate(socket, reply);
+        }
+    }
+
+    /// Sends the keys when the commit quorum has agreed.
+    pub(super) fn confirm_turn(&mut self) {
+        let Some(mut migrate) = self.node().migrate.take_if(|migrate| migrate.reply.is_none()) else { return };
+        let now = self.clock();
+        if let Stage::HasTurn = migrate.stage {
+            migrate.stage = self.node().core.begin_migrate(now, migrate.slot).map_or(Stage::HasTurn, Stage::Confirming);
+        }
+        let (socket, fate) = match migrate.stage {
+            Stage::TakingTurn | Stage::Sent(_) => (migrate.socket, Fate::Pending),
+            Stage::HasTurn => (migrate.socket, Fate::InDoubt),
+            Stage::Confirming(ticket) => (migrate.socket, self.node().core.fate_of(ticket)),
+        };
+        let copies = migrate.copies.clone();
+        if let (Fate::Committed, Stage::Confirming(ticket)) = (fate, migrate.stage) {
+            migrate.stage = Stage::Sent(Some(ticket));
+        }
+        self.node().migrate = Some(migrate);
+        self.act();
+        match fate {
+            Fate::Pending => {}
+            Fate::Committed => {
+                self.send(socket, Parcel::Cluster(Note::Restore(copies)));
+                self.reach(Moment::Move);
+            }
+            Fate::InDoubt => self.end_migrate(socket, Reply::Error("ERR the commit quorum does not agree".into())),
+        }
     }
 
     pub(super) fn end_migrate(&mut self, socket: Socket, reply: Reply) {
@@ -144,12 +213,19 @@ impl Driver<'_> {
         let is_replica = self.p.member.node().is_replica();
         let may_end = is_replica || self.may_remove_keys() || self.node().owes_offset;
         let ended = self.node().migrate.take_if(|migrate| may_end && migrate.reply.is_some());
-        let Some(Migrate { client, keys, reply: Some(mut reply), .. }) = ended else { return };
+        let Some(Migrate { client, slot, copies, stage, reply: Some(mut reply), .. }) = ended else { return };
+        let is_answered = !matches!(&reply, Reply::Error(text) if text.starts_with("IOERR"));
         if is_replica {
             reply = Reply::Error("ERR this node has been replaced".into());
         } else if !matches!(reply, Reply::Error(_)) {
-            self.check.counts.migrated_keys += keys.len() as u64;
-            keys.into_iter().for_each(|key| self.delete(key));
+            self.check.counts.migrated_keys += copies.len() as u64;
+            copies.into_iter().for_each(|copy| self.delete(copy.key));
+        }
+        if let Stage::Confirming(ticket) | Stage::Sent(Some(ticket)) = stage {
+            self.tell_data();
+            let (now, is_sure) = (self.clock(), is_answered || matches!(stage, Stage::Confirming(_)));
+            self.node().core.end_migrate(now, ticket, slot, is_sure);
+            self.act();
         }
         if let Some(slot) = self.slot_of(client) {
             self.answer_through_gate(slot, Note::Reply(reply), Access::Write(None));
@@ -158,12 +234,18 @@ impl Driver<'_> {
 
     pub(super) fn restore(&mut self, slot: usize, copies: &[Copied]) {
         let is_routed = copies.iter().all(|copy| self.detour(copy.key, true).is_none());
-        let reply = if is_routed && !matches!(self.status().writes(), Writes::Refuse(_)) {
+        self.tell_data();
+        let turn = self.session(slot).turn.filter(|_| self.status().leads_quorum);
+        let of_keys = self.node_disk().slots[copies[0].key];
+        let reply = if !is_routed || matches!(self.status().writes(), Writes::Refuse(_)) {
+            Reply::Error("ERR the target refuses the keys".into())
+        } else if turn.is_some_and(|turn| !self.node().turns.admit(of_keys, turn)) && !breaks(Mutant::TakesLateKeys) {
+            self.tell(|| "refuses keys that have missed their turn".into());
+            Reply::Error("TRYAGAIN".into())
+        } else {
             copies.iter().for_each(|copy| self.put(*copy));
             self.reach(Moment::Move);
             Reply::Status("OK".into())
-        } else {
-            Reply::Error("ERR the target refuses the keys".into())
         };
         self.answer_through_gate(slot, Note::Reply(reply), Access::Write(None));
     }

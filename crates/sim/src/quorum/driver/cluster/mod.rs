@@ -16,9 +16,10 @@ use crate::quorum::machine::Machine;
 use crate::quorum::store::KEYS;
 use crate::quorum::wire::{Parcel, Socket, Wire, locate};
 use crate::shards::check::NodeChecker;
+use base::turns::Turns;
 use cluster::moves::MoveEvent;
 use cluster::wire::NodeId;
-use cluster::{Action, ClientId, Cluster, Data, Event, LinkId, Millis, Relays, Reply, SaveId};
+use cluster::{Action, ClientId, Cluster, Data, Event, LinkId, Millis, Relays, Reply, SaveId, Seat};
 use commands::Request;
 pub use disk::NodeDisk;
 use keys::{Copied, Migrate};
@@ -44,6 +45,8 @@ pub enum Note {
     Asking,
     /// The call with this number has not run.
     Detour(u32, Detour),
+    /// `ASKING` of a `MIGRATE` in a commit quorum, which waits for the reply.
+    TakeTurn,
     /// `RESTORE-ASKING` with `REPLACE`.
     Restore(Vec<Copied>),
     /// The open slots in the header of a full sync.
@@ -81,6 +84,7 @@ pub struct Node {
     /// Clients whose command waits for the replicas or a save.
     waiting: Vec<(ClientId, Socket)>,
     migrate: Option<Migrate>,
+    turns: Turns,
     streams: moves::Streams,
     /// The connection on which a replica is asked to take over.
     successor: Option<Socket>,
@@ -122,6 +126,7 @@ impl Node {
             relays: Relays::default(),
             waiting: Vec::new(),
             migrate: None,
+            turns: Turns::default(),
             streams: moves::Streams::default(),
             successor: None,
         }))
@@ -209,6 +214,10 @@ impl Driver<'_> {
             node.deed = deed.cloned();
             node.core.handle(now, Event::Deed(node.deed.as_deref()));
         }
+        let leads = |data: Data| matches!(data.seat, Some(Seat::Leads { .. }));
+        if leads(node.told) != leads(data) {
+            node.turns.end_all();
+        }
         if std::mem::replace(&mut node.told, data) != data {
             node.core.handle(now, Event::Data(data));
         }
@@ -258,7 +267,7 @@ impl Driver<'_> {
             self.hear_successor(parcel);
         } else if node.migrate.as_ref().is_some_and(|migrate| migrate.socket == socket) {
             if let Some(reply) = reply_in(parcel) {
-                self.end_migrate(socket, reply);
+                self.hear_target(socket, reply);
             }
         } else {
             return Some(parcel);
@@ -319,6 +328,7 @@ impl Driver<'_> {
         self.finish_migrate();
         self.drop_lost_keys();
         self.tell_data();
+        self.confirm_turn();
         self.finish_relays();
         let node = self.node();
         if node.migrate.is_none() && std::mem::take(&mut node.owes_offset) {
@@ -365,7 +375,10 @@ impl Driver<'_> {
             Action::Changed => {
                 let slots = self.node_disk().slots;
                 let node = self.node();
-                node.routes = Routes::of(&node.core, slots);
+                let old = std::mem::replace(&mut node.routes, Routes::of(&node.core, slots));
+                for key in (0..KEYS).filter(|key| old.is_importing(*key) && !node.routes.is_importing(*key)) {
+                    node.turns.end_in(slots[key]);
+                }
                 self.empty_returned_slots();
             }
             Action::Follow { id, ip, port, keeps_history } => {

@@ -26,6 +26,7 @@ struct Route {
     owner: Owner,
     migrating_to: Option<Option<IpAddr>>,
     is_importing: bool,
+    is_in_doubt: bool,
 }
 
 /// The way of each key.
@@ -47,6 +48,7 @@ impl Routes {
             },
             migrating_to: core.migrating().find(|(open, _)| *open == slot).and_then(|(_, id)| ip_of(id)),
             is_importing: core.importing().any(|(open, _)| open == slot),
+            is_in_doubt: core.slots_in_doubt().any(|other| other == slot),
         };
         Self { keys: slots.map(route), is_replica: core.myself().is_replica(), is_down: core.is_down() }
     }
@@ -56,9 +58,22 @@ impl Routes {
         !self.is_replica && (matches!(self.keys[key].owner, Owner::Myself) || self.keys[key].is_importing)
     }
 
+    pub fn is_migrating(&self, key: usize) -> bool {
+        self.keys[key].migrating_to.is_some()
+    }
+
+    pub fn is_importing(&self, key: usize) -> bool {
+        self.keys[key].is_importing
+    }
+
+    /// Whether clients may not write the key.
+    pub fn is_in_doubt(&self, key: usize) -> bool {
+        self.is_migrating(key) && self.keys[key].is_in_doubt
+    }
+
     /// Where a call goes, unless it runs here.
     pub fn detour(&self, key: usize, is_present: bool, is_asking: bool) -> Option<Detour> {
-        let Route { owner, migrating_to, is_importing } = self.keys[key];
+        let Route { owner, migrating_to, is_importing, .. } = self.keys[key];
         match (owner, migrating_to) {
             (Owner::Nobody, _) => Some(Detour::Down),
             _ if self.is_down => Some(Detour::Down),

@@ -1,0 +1,50 @@
+//! The migrating slots of which the target may have a copy of a key that is still here.
+//!
+//! `MIGRATE` makes such a copy until it has deleted the key. If it ends without knowing what has arrived, or its node is replaced, the copy
+//! may stay, or be on its way. A client that then deleted the key here would be sent to that copy. So the deed lists the slot before any key
+//! leaves, and a slot that stays listed is *in doubt*: it takes no write here until its move is over.
+
+use crate::view::{Open, View};
+use alloc::collections::BTreeSet;
+
+/// See the module's description.
+#[derive(Debug)]
+pub struct Copies {
+    under_way: BTreeSet<u16>,
+    in_doubt: BTreeSet<u16>,
+}
+
+fn is_migrating(view: &View, slot: u16) -> bool {
+    matches!(view.open(slot), Some(Open::MigratingTo(_)))
+}
+
+impl Copies {
+    /// What an earlier primary has listed.
+    pub fn inherit(listed: &BTreeSet<u16>) -> Self {
+        Self { under_way: BTreeSet::new(), in_doubt: listed.clone() }
+    }
+
+    /// Returns whether a `MIGRATE` may begin. A slot has one at a time.
+    pub fn begin(&mut self, view: &View, slot: u16) -> bool {
+        is_migrating(view, slot) && self.under_way.insert(slot)
+    }
+
+    /// Returns whether the slot is newly in doubt.
+    pub fn end(&mut self, view: &View, slot: u16, is_sure: bool) -> bool {
+        self.under_way.remove(&slot) && !is_sure && is_migrating(view, slot) && self.in_doubt.insert(slot)
+    }
+
+    /// Forgets the slots whose move is over.
+    pub fn follow(&mut self, view: &View) {
+        self.in_doubt.retain(|slot| is_migrating(view, *slot));
+    }
+
+    pub fn in_doubt(&self) -> &BTreeSet<u16> {
+        &self.in_doubt
+    }
+
+    /// What the deed has to list.
+    pub fn listed(&self) -> BTreeSet<u16> {
+        &self.under_way | &self.in_doubt
+    }
+}
