@@ -134,6 +134,23 @@ fn grow_and_shrink(product: Product) {
     assert_healthy(first);
 }
 
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn the_tool_waits_for_a_node_that_loads() {
+    let nodes = [(); 3].map(|()| node(Product::Ours, &[]));
+    create(&nodes, "--cluster-yes");
+    fill_first_slot(&nodes[0], 20);
+    let entry = address(&nodes[0]);
+    let (leaving, replica) = (node(Product::Ours, &[]), node(Product::Ours, &["--key-load-delay", "150000"]));
+    expect(&format!("--cluster add-node {} {entry}", address(&leaving)), "", true, "[OK]");
+    expect(&format!("--cluster add-node {} {entry}", address(&replica)), "", true, "[OK]");
+    let mut client = replica.client();
+    client.ok(&["CLUSTER", "REPLICATE", &id(&nodes[0])]);
+    wait_until(PATIENCE, || client.text(&["INFO", "persistence"]).contains("\nloading:1"));
+    expect(&format!("--cluster del-node {entry} {}", id(&leaving)), "", true, "CLUSTER RESET SOFT");
+    assert!(!replica.text(&["CLUSTER", "NODES"]).contains(&id(&leaving)));
+}
+
 fn repair(product: Product) {
     let nodes = [(); 3].map(|()| node(product, &[]));
     create(&nodes, "--cluster-yes");

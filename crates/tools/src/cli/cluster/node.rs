@@ -9,9 +9,16 @@ use client::{Connection, Prefer, reason};
 use resp::Value;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs};
+use std::time::{Duration, Instant};
 
 /// Requests that are sent before their replies are read. So few replies fit into the socket's buffers.
 const PIPELINED: usize = 512;
+const LOADING_PATIENCE: Duration = Duration::from_secs(120);
+const LOADING_POLL: Duration = Duration::from_millis(50);
+
+fn is_loading(reply: &Value) -> bool {
+    matches!(reply, Value::Error(text) if text.starts_with(b"LOADING "))
+}
 
 /// A connection on which error replies are failures.
 pub struct Link {
@@ -58,9 +65,16 @@ impl Link {
         Err(Failure::Refused { by: self.address.clone(), error: String::from_utf8_lossy(text).into_owned() })
     }
 
+    /// Asks again while the node loads its data, as a replica does just after it was given another primary.
     pub fn call(&mut self, words: &[&[u8]]) -> Result<Value> {
-        let reply = self.call_raw(words)?;
-        self.checked(reply)
+        let end = Instant::now() + LOADING_PATIENCE;
+        loop {
+            let reply = self.call_raw(words)?;
+            if !is_loading(&reply) || Instant::now() >= end {
+                return self.checked(reply);
+            }
+            std::thread::sleep(LOADING_POLL);
+        }
     }
 
     /// Sends a request whose words are separated by spaces.
@@ -81,7 +95,9 @@ impl Link {
                 replies.push(self.connection.reply().map_err(|error| self.broken(&error))?);
             }
         }
-        replies.into_iter().map(|reply| self.checked(reply)).collect()
+        let answer =
+            |(line, reply): (&String, Value)| if is_loading(&reply) { self.run(line) } else { self.checked(reply) };
+        lines.iter().zip(replies).map(answer).collect()
     }
 
     pub fn text(&mut self, line: &str) -> Result<String> {
