@@ -21,6 +21,7 @@ use resp::Args;
 use std::collections::{BTreeMap, BTreeSet};
 
 mod hashes;
+mod hint;
 mod observers;
 mod removals;
 mod strings;
@@ -148,8 +149,7 @@ pub struct Store {
     /// The access value of a key touched now, under [`Access::Clock`].
     clock: u32,
     rng: Rng,
-    /// The hash of a key computed while its batch was being prefetched.
-    hinted: (usize, usize, u64),
+    hint: hint::Hint,
 }
 
 /// The limits of small encodings that the settings give.
@@ -217,7 +217,7 @@ impl Store {
             lfu_decay_minutes: 1,
             clock: 0,
             rng: Rng::new(seed ^ 0x5EED),
-            hinted: (0, 0, 0),
+            hint: hint::Hint::default(),
         }
     }
 
@@ -252,7 +252,7 @@ impl Store {
     /// Hands in the hash of a key whose bytes are about to be looked up from this very place.
     #[inline]
     pub fn hint(&mut self, key: &[u8], hash: u64) {
-        self.hinted = (key.as_ptr() as usize, key.len(), hash);
+        self.hint = hint::Hint::new(key, hash);
     }
 
     /// Prefetches the keys of a command in groups of [`AHEAD`]. The keys are `a[1]`, `a[1 + step]` and so on. The command calls this before
@@ -274,16 +274,15 @@ impl Store {
     }
 
     /// The hash of a key.
-    #[inline]
+    #[inline(always)]
     pub fn hash(&self, key: &[u8]) -> u64 {
-        let (at, len, hash) = self.hinted;
-        if key.as_ptr() as usize == at && key.len() == len { hash } else { self.keyspace.hash(key) }
+        self.hint.hash(&self.keyspace, key)
     }
 
     /// Forgets the hint: the bytes it belonged to are no longer there.
     #[inline]
     pub fn clear_hint(&mut self) {
-        self.hinted = (0, 0, 0);
+        self.hint = hint::Hint::default();
     }
 
     /// The current database.

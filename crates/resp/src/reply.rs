@@ -184,7 +184,8 @@ impl Out {
     }
 
     /// No value: the null of RESP3, the null string of RESP2.
-    #[inline]
+    // In a large caller the two arms would become one call of `memcpy`.
+    #[inline(never)]
     pub fn null(&mut self) {
         if self.v3() { self.raw(b"_\r\n") } else { self.raw(b"$-1\r\n") }
     }

@@ -180,7 +180,7 @@ impl RequestParser {
 
     /// Reads one request from `buf`, which begins at the request's first byte (also when
     /// it goes on with an unfinished one). The spans of a finished request are appended to `spans`.
-    #[inline]
+    #[inline(always)]
     pub fn parse(&mut self, buf: &[u8], limits: Limits, spans: &mut Vec<Span>) -> Result<Status, ProtocolError> {
         if self.args_left == 0
             && limits.authenticated
@@ -294,7 +294,7 @@ impl RequestParser {
 
 /// Reads a whole request whose lengths have one to four digits, as nearly all have, and gives its length. It decides nothing
 /// about other ones, and leaves `spans` as it was.
-#[inline]
+#[inline(always)]
 fn plain_request(buf: &[u8], limits: Limits, spans: &mut Vec<Span>) -> Option<usize> {
     let (count, mut at) = plain_length(buf, b'*')?;
     if count == 0 || limits.bulk_bytes_max < 10_000 {

@@ -20,19 +20,25 @@ pub const COMMANDS: super::Family = &[
     ("select", Run::Plain(select)),
 ];
 
+/// A primary tells its replicas things in the argument of `PING`, which other products ignore.
+#[cold]
+fn read_primarys_ping(e: &mut Engine, argument: &[u8]) {
+    if let Some(sent_ms) = base::num::parse_i64(argument) {
+        e.actions.push_back(Action::Heartbeat(sent_ms));
+    } else if let Some(record) = crate::quorum::record_of(argument) {
+        e.arrived_record = Some(record);
+    } else {
+        e.read_imports(argument);
+    }
+}
+
 fn ping(e: &mut Engine, a: &Args) -> Result {
     if a.len() > 2 {
         return Err(Error::arity("ping"));
     }
     let flags = e.clients.get(e.current).map_or(ClientFlags::default(), |c| c.flags);
     if flags.any(ClientFlags::PRIMARY) {
-        if let Some(sent_ms) = a.get(1).and_then(base::num::parse_i64) {
-            e.actions.push_back(Action::Heartbeat(sent_ms));
-        } else if let Some(record) = a.get(1).and_then(crate::quorum::record_of) {
-            e.arrived_record = Some(record);
-        } else if let Some(argument) = a.get(1) {
-            e.read_imports(argument);
-        }
+        a.get(1).into_iter().for_each(|argument| read_primarys_ping(e, argument));
     } else if e.fails_sentinel_pings && e.clients.get(e.current).is_some_and(|c| c.name.starts_with(b"sentinel-")) {
         return Err(error::CANNOT_COMMIT);
     }
