@@ -13,7 +13,7 @@ use crate::file::{Endpoint, NodesFile};
 use crate::group::{self, Fate, Group, Ticket};
 use crate::links::{Direction, Link};
 use crate::migration::Migration;
-use crate::moves::{JobId, Moves};
+use crate::moves::{JobId, Moves, Refusal};
 use crate::node::{Node, Role};
 use crate::open_slots::{self, Inheritance};
 use crate::pause::Pause;
@@ -190,7 +190,7 @@ impl Cluster {
         }
         if let Some(outcome) = self.moves.command(&mut self.cx, caller.is_primary, words) {
             self.settle();
-            return Answer::Now(outcome.unwrap_or_else(|text| commands::error(&text)));
+            return Answer::Now(outcome.unwrap_or_else(|refusal| commands::error(&format!("{refusal}"))));
         }
         let (before, old_ticket) = (self.cx.view.revision(), self.cx.group.ticket());
         let reply = commands::run(&mut self.cx, &mut self.election, caller, words, facts);
@@ -241,12 +241,12 @@ impl Cluster {
     /// gets its reply by [`crate::moves::MoveAction::Accept`].
     ///
     /// # Errors
-    /// The error line, if no import begins.
-    pub fn establish(&mut self, now: Millis, words: &[&[u8]]) -> Result<JobId, String> {
+    /// Why no import begins.
+    pub fn establish(&mut self, now: Millis, words: &[&[u8]]) -> Result<JobId, Refusal> {
         self.set_clock(now);
         let job = self.moves.establish(&mut self.cx, words);
         self.settle();
-        job.map_err(|text| format!("ERR {text}"))
+        job
     }
 
     /// A `MIGRATE` in a commit quorum has its turn at the target. Its keys may leave when the ticket is committed. Without a ticket they

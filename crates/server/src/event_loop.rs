@@ -265,7 +265,9 @@ impl EventLoop {
         let is_awaited = self.services.mode.cluster().is_some_and(cluster::Driver::owes_offset);
         let may_write = !self.engine.script_suspended() && (self.engine.may_remove_keys() || is_awaited);
         for ended in self.services.migration.end_round(&mut self.engine, may_write) {
-            self.in_cluster(|driver, cx| driver.end_migrate(cx.engine, cx.membership, ended));
+            self.in_cluster(|driver, cx| {
+                driver.end_migrate(cx.engine, cx.membership, ended.ticket, ended.slot, ended.is_sure)
+            });
         }
         if may_write && self.engine.store.has_ready() {
             self.engine.serve_blocked(&mut self.services);
@@ -476,7 +478,15 @@ impl EventLoop {
     }
 
     /// Does what the engine and the member have asked for, and what follows from that.
+    #[inline(always)]
     fn settle(&mut self) {
+        if self.has_unsettled_work() || self.services.membership.has_actions() {
+            self.settle_all();
+        }
+    }
+
+    #[inline(never)]
+    fn settle_all(&mut self) {
         while self.has_unsettled_work() || self.services.membership.has_actions() {
             if !self.engine.dirty_clients.is_empty() {
                 self.dispatcher.note_unprompted_output(context!(self));
@@ -692,7 +702,10 @@ impl EventLoop {
             Mode::Sentinel(driver, threads) => driver.run(context!(self), threads),
             Mode::Cluster(driver) => {
                 driver.end_round(context!(self));
-                self.services.migration.confirm_turns(&mut self.engine, &mut self.services.membership, driver);
+                let (engine, membership) = (&mut self.engine, &mut self.services.membership);
+                self.services
+                    .migration
+                    .confirm_turns(|slot, ticket| driver.confirm_migrate(engine, membership, slot, ticket));
             }
         }
     }

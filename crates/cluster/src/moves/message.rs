@@ -42,12 +42,6 @@ impl fmt::Display for MessageError {
     }
 }
 
-impl From<MessageError> for String {
-    fn from(error: MessageError) -> Self {
-        error.to_string()
-    }
-}
-
 /// Ranges of slots that do not overlap, in the order in which they were given. There is at least one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ranges {
@@ -239,7 +233,7 @@ mod tests {
 
     fn parse(line: &str) -> Result<Message, String> {
         let line = line.replace('#', &"a".repeat(40));
-        Ok(Message::parse(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>())?)
+        Message::parse(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>()).map_err(|error| error.to_string())
     }
 
     #[test]

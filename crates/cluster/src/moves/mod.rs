@@ -25,6 +25,7 @@ mod job;
 mod message;
 mod prepared;
 mod record;
+mod refusal;
 mod requests;
 mod rounds;
 mod tracking;
@@ -51,6 +52,7 @@ use job::{Job, Leave, primary_of};
 use message::is;
 use prepared::{Prepared, Receipt};
 use record::{Outcome, Part, Record};
+pub use refusal::Refusal;
 pub(crate) use rounds::Fence;
 use tracking::Tracking;
 
@@ -194,7 +196,7 @@ impl Moves {
     // Commands.
 
     /// Runs a subcommand of `CLUSTER`, if it is about moves. `SYNCSLOTS` comes here only from the primary, or from a client without a job.
-    pub fn command(&mut self, cx: &mut Context, is_primary: bool, words: &[&[u8]]) -> Option<Result<Reply, String>> {
+    pub fn command(&mut self, cx: &mut Context, is_primary: bool, words: &[&[u8]]) -> Option<Result<Reply, Refusal>> {
         let ok = |()| Reply::Status("OK".into());
         Some(match words.split_first()? {
             (name, rest @ [_, ..]) if is(name, "MIGRATESLOTS") => self.migrate(cx, rest).map(ok),
@@ -208,7 +210,7 @@ impl Moves {
         })
     }
 
-    fn migrate(&mut self, cx: &mut Context, words: &[&[u8]]) -> Result<(), String> {
+    fn migrate(&mut self, cx: &mut Context, words: &[&[u8]]) -> Result<(), Refusal> {
         let busy = self.slots_of(|running| running.is_source() && !running.is_withdrawn());
         for (ranges, target) in requests::exports(cx, words, &busy)? {
             let name = cx.random.id();
@@ -219,8 +221,8 @@ impl Moves {
         Ok(())
     }
 
-    fn cancel(&mut self, cx: &mut Context) -> Result<(), String> {
-        let mut result = Err("No migrations ongoing".into());
+    fn cancel(&mut self, cx: &mut Context) -> Result<(), Refusal> {
+        let mut result = Err(Refusal::NoMigrations);
         for Running { job, side, .. } in &mut self.running {
             if let Side::Export(export) = side {
                 export.abort(cx, job, Outcome::Cancelled);
@@ -241,7 +243,7 @@ impl Moves {
     }
 
     /// A client without a job has sent `SYNCSLOTS` with these words, which only `ESTABLISH` or `SETTLE` may be.
-    pub fn establish(&mut self, cx: &mut Context, words: &[&[u8]]) -> Result<JobId, String> {
+    pub fn establish(&mut self, cx: &mut Context, words: &[&[u8]]) -> Result<JobId, Refusal> {
         if words.first().is_some_and(|word| is(word, "ESTABLISH")) {
             requests::check_node(cx)?;
         }
@@ -251,13 +253,12 @@ impl Moves {
             return self.resolve(cx, name, is_granted);
         }
         let Message::Establish { source, name, ranges, shard } = message else {
-            let kind = &message.words()[0];
-            return Err(alloc::format!("CLUSTER SYNCSLOTS {kind} should only be used by slot migration clients"));
+            return Err(Refusal::NoJob(message.words().swap_remove(0)));
         };
         requests::check_quorums(cx, shard.is_some())?;
         shard.map_or(Ok(()), |shard| requests::check_shard(cx, shard))?;
         if shard.is_some() && self.running.iter().any(|running| running.job.record.name == name) {
-            return Err("A slot migration with this name is running".into());
+            return Err(Refusal::NameInUse);
         }
         let is_busy = |running: &Running| running.import().is_some_and(|import| !import.has_failed());
         let busy = self.slots_of(|running| is_busy(running) || running.is_in_doubt());
@@ -271,9 +272,9 @@ impl Moves {
     // Between commit quorums.
 
     /// The source tells the outcome of a job, perhaps not for the first time. Returns the stream that waits for the answer.
-    fn resolve(&mut self, cx: &mut Context, name: NodeId, is_granted: bool) -> Result<JobId, String> {
+    fn resolve(&mut self, cx: &mut Context, name: NodeId, is_granted: bool) -> Result<JobId, Refusal> {
         if is_granted && self.prevents_failover {
-            return Err("The target is told to prevent the failover".into());
+            return Err(Refusal::FailoverPrevented);
         }
         let running = self.running.iter_mut().find(|running| running.job.record.name == name && !running.is_source());
         let ticket = match running {
@@ -284,7 +285,7 @@ impl Moves {
                 // Only a commit can show that the shard has nothing of the job.
                 requests::check_quorums(cx, true)?;
                 if cx.group.pledges().any(|(pledged, _)| *pledged == name) {
-                    return Err("This node is the source of the slot migration".into());
+                    return Err(Refusal::OwnExport);
                 }
                 if let Some(Running { job, side: Side::Import(import), .. }) = running {
                     import.abort(cx, job, "The source has withdrawn the slots");

@@ -1,42 +1,39 @@
-//! Whether a move may begin: the arguments of `CLUSTER MIGRATESLOTS` and `SYNCSLOTS ESTABLISH` against the view. The texts are Valkey's.
+//! Whether a move may begin: the arguments of `CLUSTER MIGRATESLOTS` and `SYNCSLOTS ESTABLISH` against the view.
 
 use super::message::{MessageError, Ranges, is};
+use super::refusal::Refusal;
 use crate::commands::shown;
 use crate::context::Context;
 use crate::sets::{difference, intersection, union};
 use crate::wire::NodeId;
-use alloc::format;
-use alloc::string::String;
 use alloc::vec::Vec;
 use base::slots::SlotSet;
 
-const NOT_LEADING: &str = "This node does not lead the commit quorum of its shard.";
-
-pub fn check_node(cx: &Context) -> Result<(), String> {
+pub fn check_node(cx: &Context) -> Result<(), Refusal> {
     match () {
-        () if !cx.view.myself().is_primary() => Err("Slot migration can only be used on primary nodes.".into()),
-        () if !cx.leads() => Err(NOT_LEADING.into()),
-        () if cx.view.importing().next().is_some() => Err("Slots are being manually imported".into()),
-        () if cx.view.migrating().next().is_some() => Err("Slots are being manually migrated".into()),
+        () if !cx.view.myself().is_primary() => Err(Refusal::NotPrimary),
+        () if !cx.leads() => Err(Refusal::NotLeading),
+        () if cx.view.importing().next().is_some() => Err(Refusal::ImportsKeys),
+        () if cx.view.migrating().next().is_some() => Err(Refusal::MigratesKeys),
         () => Ok(()),
     }
 }
 
 /// The node that has all these slots.
-fn owner(cx: &Context, ranges: &Ranges) -> Result<NodeId, String> {
+fn owner(cx: &Context, ranges: &Ranges) -> Result<NodeId, Refusal> {
     let unserved = cx.view.voters().fold(ranges.slots().clone(), |rest, node| difference(&rest, node.slots()));
     if let Some(slot) = unserved.iter().next() {
-        return Err(format!("Slot {slot} has no node served."));
+        return Err(Refusal::Unserved(slot));
     }
     let mut owners = cx.view.voters().filter(|node| ranges.overlap(node.slots()));
     match (owners.next(), owners.next()) {
         (Some(owner), None) => Ok(owner.id),
-        _ => Err("Requested slots span multiple shards".into()),
+        _ => Err(Refusal::SeveralShards),
     }
 }
 
 /// The exports that the arguments of `MIGRATESLOTS` ask for, each with its target. `busy` are the slots that are being exported.
-pub fn exports(cx: &Context, mut words: &[&[u8]], busy: &SlotSet) -> Result<Vec<(Ranges, NodeId)>, String> {
+pub fn exports(cx: &Context, mut words: &[&[u8]], busy: &SlotSet) -> Result<Vec<(Ranges, NodeId)>, Refusal> {
     check_node(cx)?;
     let (mut exports, mut named) = (Vec::new(), SlotSet::default());
     while let Some(word) = words.split_off_first() {
@@ -45,22 +42,22 @@ pub fn exports(cx: &Context, mut words: &[&[u8]], busy: &SlotSet) -> Result<Vec<
         }
         let ranges = Ranges::take(&mut words)?;
         if owner(cx, &ranges)? != cx.view.me() {
-            return Err("Slots are not served by this node.".into());
+            return Err(Refusal::NotOwner);
         }
         if let Some(slot) = intersection(ranges.slots(), busy).iter().next() {
-            return Err(format!("I am already migrating slot {slot}."));
+            return Err(Refusal::AlreadyMigrating(slot));
         }
         if ranges.overlap(&named) {
-            return Err("Slot ranges in migrations overlap".into());
+            return Err(Refusal::Overlap);
         }
         let id = words.split_off(..2).filter(|pair| is(pair[0], "NODE")).ok_or(MessageError::Syntax)?[1];
         if id.len() != NodeId::LEN {
-            return Err(format!("Invalid node name: {}", shown(id)));
+            return Err(Refusal::InvalidNode(shown(id)));
         }
         let target = NodeId::parse(id).and_then(|id| cx.view.member(id));
-        let target = target.ok_or_else(|| format!("Unknown node name: {}", shown(id)))?.id;
+        let target = target.ok_or_else(|| Refusal::UnknownTarget(shown(id)))?.id;
         if target == cx.view.me() {
-            return Err("Target node can not be this node.".into());
+            return Err(Refusal::TargetIsMyself);
         }
         named = union(&named, ranges.slots());
         exports.push((ranges, target));
@@ -69,40 +66,38 @@ pub fn exports(cx: &Context, mut words: &[&[u8]], busy: &SlotSet) -> Result<Vec<
 }
 
 /// Whether this node may answer for the shard that a source in a commit quorum names.
-pub fn check_shard(cx: &Context, shard: NodeId) -> Result<(), String> {
+pub fn check_shard(cx: &Context, shard: NodeId) -> Result<(), Refusal> {
     match () {
-        () if !cx.leads() => Err(NOT_LEADING.into()),
-        () if cx.view.myself().shard != shard => {
-            Err("Target node is not in the shard that the source node names".into())
-        }
+        () if !cx.leads() => Err(Refusal::NotLeading),
+        () if cx.view.myself().shard != shard => Err(Refusal::WrongShard),
         () => Ok(()),
     }
 }
 
 /// Neither end keeps its promise if the other follows different rules.
-pub fn check_quorums(cx: &Context, source_has_quorum: bool) -> Result<(), String> {
+pub fn check_quorums(cx: &Context, source_has_quorum: bool) -> Result<(), Refusal> {
     match (source_has_quorum, cx.group.is_member()) {
-        (true, false) => Err("The source is in a commit quorum, and the target is not".into()),
-        (false, true) => Err("The target is in a commit quorum, and the source is not".into()),
+        (true, false) => Err(Refusal::OnlySourceHasQuorum),
+        (false, true) => Err(Refusal::OnlyTargetHasQuorum),
         (true, true) | (false, false) => Ok(()),
     }
 }
 
 /// `busy` are the slots that are being imported.
-pub fn check_import(cx: &Context, source: NodeId, ranges: &Ranges, busy: &SlotSet) -> Result<(), String> {
+pub fn check_import(cx: &Context, source: NodeId, ranges: &Ranges, busy: &SlotSet) -> Result<(), Refusal> {
     check_node(cx)?;
     if cx.view.member(source).is_none() {
-        return Err("Target node does not know the source node".into());
+        return Err(Refusal::UnknownSource);
     }
     if source == cx.view.me() {
-        return Err("Source node is target node itself".into());
+        return Err(Refusal::SourceIsMyself);
     }
     let owner = owner(cx, ranges)?;
     if ranges.overlap(busy) {
-        return Err("Slot is already being imported on the target by a different migration".into());
+        return Err(Refusal::AlreadyImporting);
     }
     if owner != source {
-        return Err("Target node does not agree about current slot ownership".into());
+        return Err(Refusal::SourceIsNotOwner);
     }
     Ok(())
 }

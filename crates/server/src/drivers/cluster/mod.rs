@@ -24,14 +24,13 @@ mod routes;
 use crate::config;
 use crate::dispatch::Context;
 use crate::dispatch::membership::Membership;
-use crate::drivers::migration::Ended;
 use crate::io::Peer;
 use crate::os::log::{self, Level, log};
 use crate::os::worker::LoopHandle;
 use crate::os::{clock, fill_random};
 use cluster::moves::{JobEvent, Message, MoveEvent};
 use cluster::{Action, Answer, Caller, ClientId, Cluster, Data, DropReason, Event, LinkId, LogLevel, Millis};
-use cluster::{Relayed, Reply, Settings, Ticket};
+use cluster::{Fate, Relayed, Reply, Settings, Ticket};
 use engine::client::{ClientFlags, ClientKey};
 use engine::commands::options::is;
 use engine::config::Config;
@@ -370,7 +369,7 @@ impl Driver {
         }
         let outcome = self.core.establish(now(), &words).map(|job| self.moves.adopt(engine, job));
         self.act(engine, membership);
-        outcome.map_err(Error::new)
+        outcome.map_err(|refusal| Error::new(format!("ERR {refusal}")))
     }
 
     /// Gives the core what has happened to the streams and the data of slot migrations.
@@ -380,20 +379,31 @@ impl Driver {
         }
     }
 
-    /// See [`Cluster::begin_migrate`].
-    pub fn begin_migrate(&mut self, engine: &mut Engine, membership: &mut Membership, slot: u16) -> Option<Ticket> {
-        membership.catch_up(engine);
-        self.tell_data(engine, membership);
-        let ticket = self.core.begin_migrate(now(), slot);
+    /// The ticket of a `MIGRATE` and its fate. One that has none yet begins: see [`Cluster::begin_migrate`].
+    pub fn confirm_migrate(
+        &mut self,
+        engine: &mut Engine,
+        membership: &mut Membership,
+        slot: u16,
+        ticket: Option<Ticket>,
+    ) -> Option<(Ticket, Fate)> {
+        let ticket = ticket.or_else(|| self.core.begin_migrate(now(), slot))?;
         self.act(engine, membership);
-        ticket
+        Some((ticket, self.core.fate_of(ticket)))
     }
 
     /// See [`Cluster::end_migrate`].
-    pub fn end_migrate(&mut self, engine: &mut Engine, membership: &mut Membership, ended: Ended) {
+    pub fn end_migrate(
+        &mut self,
+        engine: &mut Engine,
+        membership: &mut Membership,
+        ticket: Ticket,
+        slot: u16,
+        is_sure: bool,
+    ) {
         membership.catch_up(engine);
         self.tell_data(engine, membership);
-        self.core.end_migrate(now(), ended.ticket, ended.slot, ended.is_sure);
+        self.core.end_migrate(now(), ticket, slot, is_sure);
         self.act(engine, membership);
     }
 

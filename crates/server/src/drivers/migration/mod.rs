@@ -10,15 +10,13 @@ mod turn;
 
 pub use exchange::Exchange;
 pub use targets::Destination;
-pub use turn::Ended;
 
-use crate::dispatch::membership::Membership;
 use crate::dispatch::membership::{client_of, replica_id};
-use crate::drivers::cluster;
 use crate::os::descriptors::Lease;
 use crate::os::worker::{self, LoopHandle};
 use crate::os::{clock, process};
 use base::slots::{Slot, slot_of};
+use cluster::{Fate, Ticket};
 use engine::commands::dump::{Decoded, Dump, Refusal};
 use engine::engine::Engine;
 use engine::error::{Error, Result};
@@ -30,7 +28,7 @@ use resp::Args;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use targets::Targets;
-use turn::Turn;
+use turn::{Ended, Turn};
 
 const OVERTAKEN: Error = Error::fixed(
     "ERR This node lost its role or the slot during MIGRATE, and deleted no key. The target may have copies",
@@ -167,9 +165,9 @@ impl Migration {
     }
 
     /// Lets the threads that have their turn go on, when the commit quorum has agreed.
-    pub fn confirm_turns(&mut self, engine: &mut Engine, membership: &mut Membership, driver: &mut cluster::Driver) {
+    pub fn confirm_turns(&mut self, mut ask: impl FnMut(Slot, Option<Ticket>) -> Option<(Ticket, Fate)>) {
         for job in self.jobs.iter_mut().filter(|job| job.outcome.is_none()) {
-            job.turn.iter_mut().for_each(|turn| turn.confirm(engine, membership, driver, job.slot));
+            job.turn.iter_mut().for_each(|turn| turn.confirm(|ticket| ask(job.slot, ticket)));
         }
     }
 

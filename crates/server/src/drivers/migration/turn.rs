@@ -7,11 +7,8 @@
 //! The commit shows that this node still led after it had its turn (`base/src/turns.rs`), and that the values are committed.
 //! `cluster/src/group/copies.rs` says why the deed lists the slot.
 
-use crate::dispatch::membership::Membership;
-use crate::drivers::cluster::Driver;
 use base::slots::Slot;
 use cluster::{Fate, Ticket};
-use engine::engine::Engine;
 use engine::error::{Error, Result};
 use std::sync::mpsc;
 use std::time::Duration;
@@ -25,7 +22,8 @@ enum Stage {
     Taken,
     Confirming(Ticket),
     Sending(Ticket),
-    Refused(Option<Ticket>),
+    /// There was no ticket, or its term is over.
+    Refused,
 }
 
 /// The event loop's side.
@@ -63,17 +61,17 @@ impl Turn {
         self.stage = Stage::Taken;
     }
 
-    /// Asks the commit quorum, and gives the thread its answer.
-    pub fn confirm(&mut self, engine: &mut Engine, membership: &mut Membership, driver: &mut Driver, slot: Slot) {
-        let ticket = match self.stage {
-            Stage::Taken => driver.begin_migrate(engine, membership, slot),
-            Stage::Confirming(ticket) => Some(ticket),
-            Stage::Taking | Stage::Sending(_) | Stage::Refused(_) => return,
+    /// Asks the commit quorum, and gives the thread its answer. `ask` gets the ticket that it has returned before.
+    pub fn confirm(&mut self, ask: impl FnOnce(Option<Ticket>) -> Option<(Ticket, Fate)>) {
+        let answer = match self.stage {
+            Stage::Taken => ask(None),
+            Stage::Confirming(ticket) => ask(Some(ticket)),
+            Stage::Taking | Stage::Sending(_) | Stage::Refused => return,
         };
-        self.stage = match ticket.map(|ticket| (ticket, driver.core().fate_of(ticket))) {
+        self.stage = match answer {
             Some((ticket, Fate::Pending)) => return self.stage = Stage::Confirming(ticket),
             Some((ticket, Fate::Committed)) => Stage::Sending(ticket),
-            Some((_, Fate::InDoubt)) | None => Stage::Refused(ticket),
+            Some((_, Fate::InDoubt)) | None => Stage::Refused,
         };
         // A thread that has timed out has its report on the way.
         _ = self.verdict.send(matches!(self.stage, Stage::Sending(_)));
@@ -82,8 +80,8 @@ impl Turn {
     /// `is_settled`: the target has answered for each key, and those that it has taken are deleted.
     pub fn ended(&self, slot: Slot, is_settled: bool) -> Option<Ended> {
         match self.stage {
-            Stage::Taking | Stage::Taken | Stage::Refused(None) => None,
-            Stage::Confirming(ticket) | Stage::Refused(Some(ticket)) => Some(Ended { ticket, slot, is_sure: true }),
+            Stage::Taking | Stage::Taken | Stage::Refused => None,
+            Stage::Confirming(ticket) => Some(Ended { ticket, slot, is_sure: true }),
             Stage::Sending(ticket) => Some(Ended { ticket, slot, is_sure: is_settled }),
         }
     }

@@ -195,7 +195,7 @@ impl Driver<'_> {
                 let (words, now) = (message.words(), self.clock());
                 match self.node().core.establish(now, &words.iter().map(String::as_bytes).collect::<Vec<_>>()) {
                     Ok(job) => self.streams().open.push(Stream { job, socket, is_export: false, keys: [false; KEYS] }),
-                    Err(error) => self.reply(socket, cluster::Reply::Error(error)),
+                    Err(refusal) => self.reply(socket, cluster::Reply::Error(format!("ERR {refusal}"))),
                 }
                 self.act();
             }
