@@ -288,6 +288,8 @@ impl Driver<'_> {
             (Parcel::SynAck, Some(link)) => self.tell_core(Event::Connected(link)),
             (Parcel::Cluster(Note::Packet(bytes)), Some(link)) => self.tell_core(Event::Packet { link, bytes: &bytes }),
             (Parcel::End, Some(link)) => {
+                // News of the data comes first, and the core may answer it on this link, which it still takes for open.
+                self.tell_data();
                 self.node().links.retain(|(other, _)| *other != link);
                 self.tell_core(Event::Closed(link));
             }
