@@ -120,7 +120,7 @@ fn wait(world: &mut World, limit: Time, complaint: impl Fn(&World) -> Option<Str
 fn tidy_up(world: &mut World) -> Result<(), Violation> {
     world.run_until(1000, |world| !world.operator.is_busy())?;
     for _ in 0..KEYS {
-        if resharding::fix(world).is_none() {
+        if !resharding::is_interrupted(world) {
             break;
         }
         // An added or removed node may keep the views apart until the operator is done. A violation shows again at the next step.
