@@ -2,12 +2,12 @@
 
 use crate::api::LinkId;
 use crate::context::Context;
-use crate::group;
 use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
 use crate::sets::{difference, intersection, union};
 use crate::view::Open;
 use crate::wire::{Body, Flags, Header, NodeId};
+use crate::{group, imported};
 use alloc::format;
 use base::slots::SlotSet;
 
@@ -42,6 +42,9 @@ fn read_primary(cx: &mut Context, link: LinkId, header: &Header, shard: NodeId) 
         if has_grown {
             unbind_disowned(cx, sender);
         }
+    }
+    if is_latest {
+        imported::read_header(cx, header);
     }
     if was_replica {
         redirect_migrations(cx, sender);
@@ -165,6 +168,8 @@ fn claim(cx: &mut Context, claimant: NodeId, epoch: u64, slots: &SlotSet, is_my_
     }
     if cx.group.is_member() {
         won = difference(&won, &group::refused(cx, claimant, epoch, slots));
+    } else if let Some(kept) = imported::kept(cx, claimant) {
+        won = difference(&won, kept);
     }
     if won.is_empty() {
         return;

@@ -24,7 +24,7 @@ use crate::state::State;
 use crate::view::View;
 use crate::vote::Voter;
 use crate::wire::{self, Body, Flags, Header, NodeId, Packet, Rumors};
-use crate::{claims, describe, epoch, gossip, joining, lookup};
+use crate::{claims, describe, epoch, gossip, imported, joining, lookup};
 use alloc::borrow::Cow;
 use alloc::format;
 use alloc::string::String;
@@ -105,6 +105,7 @@ impl Cluster {
             slots_to_drop: None,
             elected_epoch: None,
             epochs: Default::default(),
+            imported: Default::default(),
             late_victory: None,
             departed: None,
             move_actions: Vec::new(),
@@ -387,7 +388,9 @@ impl Cluster {
             claims::drop_departed(cx);
             epoch::settle(cx);
             self.moves.settle(cx, stands_back || self.pause.is_on());
-            self.collision.settle(cx, stands_back || self.pause.is_on() || self.moves.fixes_epoch());
+            let keeps_epoch = stands_back || self.pause.is_on() || self.moves.fixes_epoch();
+            self.collision.settle(cx, keeps_epoch);
+            imported::settle(cx, keeps_epoch);
             self.state.settle(cx, stands_back);
             self.migration.settle(cx);
             let has_pause_ended = self.pause.settle(cx);

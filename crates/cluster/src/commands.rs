@@ -9,7 +9,7 @@ use crate::joining::{self, Address};
 use crate::node::Node;
 use crate::view::Open;
 use crate::wire::{Flags, NodeId};
-use crate::{claims, failure, gossip, group};
+use crate::{claims, failure, gossip, group, imported};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -332,8 +332,9 @@ fn assign_slot(cx: &mut Context, slot: u16, owner: NodeId, facts: &dyn Facts) {
     cx.view.assign(&SlotSet::from_iter([slot]), Some(owner));
     match cx.view.open(slot) {
         Some(Open::MigratingTo(_)) if !facts.has_keys_in(slot) => cx.view.set_open(slot, None),
-        Some(Open::ImportingFrom(_)) if owner == head => {
+        Some(Open::ImportingFrom(source)) if owner == head => {
             cx.view.set_open(slot, None);
+            imported::add(cx, slot, source);
             if owner == cx.view.me() && cx.view.bump_epoch() {
                 cx.notice(format!("ConfigEpoch updated after importing slot {slot}"));
             }

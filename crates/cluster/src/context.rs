@@ -4,6 +4,7 @@ use crate::api::{Action, Class, Counters, LinkId, LogLevel, Millis, PrimaryLink,
 use crate::blacklist::Blacklist;
 use crate::epoch::Epochs;
 use crate::group::Group;
+use crate::imported::Imported;
 use crate::links::{Direction, Link, Links};
 use crate::moves::{Fence, MoveAction};
 use crate::mutants::{Mutant, breaks};
@@ -75,6 +76,7 @@ pub struct Context {
     /// The epoch of the last election that this node has won since its start.
     pub elected_epoch: Option<u64>,
     pub epochs: Epochs,
+    pub imported: Imported,
     /// An election took so long that the others may have gone on without this node. It serves once no claim that is on its way can
     /// beat its own.
     pub late_victory: Option<Fence>,

@@ -14,6 +14,7 @@
 //! - A primary confirms that it still is one before it takes an epoch for a collision or a move (`epoch.rs`).
 //! - A primary that restarts empty stands back for a replica that has data (`restart.rs`).
 //! - A move of slots ends with a fence where Valkey's ends with a timeout, so that no write is lost in it (`moves/`).
+//! - The target of a move key by key keeps the slot if the source takes a greater epoch before it yields (`imported.rs`).
 //! - A shard can be a commit quorum, which then decides its primary and its slots (`group/`).
 //! - Only `CLUSTER MEET` joins nodes, so neither a reused address nor a forgotten node merges anything (`joining.rs`).
 //!
@@ -43,6 +44,7 @@ mod failure;
 pub mod file;
 mod gossip;
 mod group;
+mod imported;
 mod joining;
 mod links;
 mod lookup;

@@ -29,6 +29,8 @@ pub enum Mutant {
     HidesCandidacy,
     /// A slot stays bound to a node that has given it up and taken a new epoch.
     KeepsDisownedSlots,
+    /// The target of a move key by key yields the slot to a later epoch of the source.
+    ReturnsImportedSlot,
     /// A manual failover does not wait for the primary's offset.
     FailsOverBehind,
     /// The pause of a failed manual failover does not end.

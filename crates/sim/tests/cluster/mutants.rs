@@ -34,6 +34,7 @@ const BY_SCENARIO: &[Directed] = &[
         scenarios::a_collision_waits_for_a_failed_replica_that_may_have_won,
         "the winner stays",
     ),
+    (Mutant::ReturnsImportedSlot, scenarios::a_new_epoch_of_the_source_takes_no_imported_slot_back, "keeps the slot"),
     (Mutant::FailsOverBehind, scenarios::a_manual_failover_waits_for_the_last_write, "no write is lost"),
     (Mutant::StaysPaused, scenarios::a_failed_manual_failover_ends_its_pause, "the pause ends"),
     (Mutant::ServesEmpty, scenarios::a_primary_that_restarts_empty_stands_back, "the replica takes writes"),

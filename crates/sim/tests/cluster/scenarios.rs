@@ -63,6 +63,8 @@ scenarios![
     a_candidate_gets_no_vote_for_slots_that_have_moved,
     open_slots_follow_the_failovers_of_both_shards,
     an_import_outlives_a_primary_that_fails_before_its_claim,
+    a_new_epoch_of_the_source_takes_no_imported_slot_back,
+    a_slot_that_was_imported_can_move_back_at_once,
     a_failing_disk_costs_the_vote_but_not_the_service,
     a_collision_does_not_undo_an_election,
     a_collision_waits_for_a_failed_replica_that_may_have_won,
@@ -226,6 +228,42 @@ fn an_import_outlives_a_primary_that_fails_before_its_claim() -> Verdict {
     world.crash(1, false);
     takes_over(world, 4, 2 * TIMEOUT)?;
     within(world, TIMEOUT, "the move goes on", |world| is_moving(world, &[0, 3], &[4]))
+}
+
+fn has_slot(world: &World, machine: usize) -> bool {
+    world.core(machine).myself().slots().contains(0)
+}
+
+pub fn a_new_epoch_of_the_source_takes_no_imported_slot_back() -> Verdict {
+    for (machine, words) in [(0, "BUMPEPOCH"), (3, "FAILOVER TAKEOVER")] {
+        let world = &mut cluster_with_open_slot()?;
+        // The source's shard hears of the target's epoch, and the claim is lost.
+        ok(world, 1, "BUMPEPOCH")?;
+        agree(world)?;
+        world.cut(&[1, 4], &[0, 2, 3, 5], TIMEOUT / 4);
+        ok(world, 1, &format!("SETSLOT 0 NODE {}", world.id(1)))?;
+        ok(world, machine, words)?;
+        let is_lost = world.run_until(2 * TIMEOUT, |world| !has_slot(world, 1))?;
+        require(world, !is_lost, "the target keeps the slot")?;
+        agree(world)?;
+    }
+    Ok(())
+}
+
+fn a_slot_that_was_imported_can_move_back_at_once() -> Verdict {
+    let world = &mut cluster_with_open_slot()?;
+    let (source, target) = (world.id(0), world.id(1));
+    // The target never hears a header of the source that lacks the slot.
+    world.handle(1, Event::DropPackets(-2));
+    ok(world, 1, &format!("SETSLOT 0 NODE {target}"))?;
+    within(world, TIMEOUT / 4, "the source yields", |world| !has_slot(world, 0))?;
+    ok(world, 0, &format!("SETSLOT 0 IMPORTING {target}"))?;
+    ok(world, 1, &format!("SETSLOT 0 MIGRATING {source}"))?;
+    ok(world, 0, &format!("SETSLOT 0 NODE {source}"))?;
+    world.run_for(50)?;
+    world.handle(1, Event::DropPackets(-1));
+    agree(world)?;
+    require(world, has_slot(world, 0), "the slot is back")
 }
 
 fn a_failing_disk_costs_the_vote_but_not_the_service() -> Verdict {
