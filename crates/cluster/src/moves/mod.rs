@@ -582,6 +582,10 @@ impl Moves {
             }
             // A replica that is promoted with the claim does not know whether the source has yielded.
             Side::Tracking(Tracking::Following) if !cx.group.is_member() => self.doubt(job.slots()),
+            // A primary that restarts with a claim lists no import, and deletes the keys only when the claim has lost.
+            Side::Tracking(Tracking::Ended(Outcome::Failed(_))) if !cx.group.is_member() => {
+                cx.departed = Some(union(&cx.departed.take().unwrap_or_default(), job.slots()));
+            }
             Side::Export(_) | Side::Import(_) | Side::Courier(_) | Side::Prepared(_) | Side::Tracking(_) => {}
         }
         if cx.leads() && !matches!(side, Side::Export(_) | Side::Courier(_)) {
