@@ -82,7 +82,8 @@ impl Follower {
     pub fn followed_epoch(&self, steady_ms: i64, is_needed: bool, own: &Own, cx: &Context) -> u64 {
         let source = self.present(cx).and_then(|handshake| handshake.source.flatten());
         let data_epoch = own.affiliation.record().map_or(0, |record| record.epoch);
-        let may_be_chained = !(own.is_listed() || is_needed && cx.settings.quorum.votes);
+        // No operator makes a chain in a cluster. There one is left by a winner that was replaced before the bus heard of it.
+        let may_be_chained = !(own.is_listed() || is_needed && cx.settings.quorum.votes || cx.node.is_clustered());
         let by_link = match (cx.node.link().map(|link| (link.state(), link.heard_ms())), source) {
             // The old data is gone, and the new data needs no link to be built.
             (Some((LinkState::Receiving { .. }, _)), _) if cx.node.lineage().is_missing() => u64::MAX,
