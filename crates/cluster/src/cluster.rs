@@ -189,6 +189,12 @@ impl Cluster {
             self.settle();
             return Answer::Now(Reply::Status("OK".into()));
         }
+        let is_named = |name: &str| words.first().is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()));
+        if let Some(text) = self.restart.refusal(&self.cx)
+            && ["setslot", "addslots", "addslotsrange"].into_iter().any(is_named)
+        {
+            return Answer::Now(commands::error(text));
+        }
         if let Some(outcome) = self.moves.command(&mut self.cx, caller.is_primary, words) {
             self.settle();
             return Answer::Now(outcome.unwrap_or_else(|refusal| commands::error(&format!("{refusal}"))));
@@ -245,6 +251,9 @@ impl Cluster {
     /// Why no import begins.
     pub fn establish(&mut self, now: Millis, words: &[&[u8]]) -> Result<JobId, Refusal> {
         self.set_clock(now);
+        if let Some(text) = self.restart.refusal(&self.cx) {
+            return Err(format!("ERR {text}"));
+        }
         let job = self.moves.establish(&mut self.cx, words);
         self.settle();
         job

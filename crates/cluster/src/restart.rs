@@ -50,6 +50,12 @@ impl Restart {
         }
     }
 
+    /// The error for a command that could give this node a slot. With a slot that its successor lacks, it would stay a primary beside it.
+    pub fn refusal(self, cx: &Context) -> Option<&'static str> {
+        let stands_back = matches!(self, Self::Listening | Self::Resigned { .. }) && !cx.group.is_member();
+        stands_back.then_some("This primary has restarted without data, and a replica may take over.")
+    }
+
     pub fn has_resigned(self) -> bool {
         matches!(self, Self::Resigned { .. })
     }

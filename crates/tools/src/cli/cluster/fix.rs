@@ -52,14 +52,27 @@ pub fn fix(group: &mut Group) -> Result {
     assign(group, &owners, &keys)?;
     let has_strays = |slot: &Slot| keys.holders(*slot).iter().any(|at| *at != owners[slot]);
     let unsettled: SlotSet = slots.iter().filter(has_strays).chain(problems.open.iter()).collect();
-    if !unsettled.is_empty() {
-        group.wait_until_up()?;
+    if !unsettled.is_empty() && has_changed_until_up(group)? {
+        return fix(group);
     }
     for slot in unsettled.iter() {
         println!(">>> Fixing open slot {slot}");
         settle(group, slot, owners[&slot], &keys)?;
     }
     group.wait_for_agreement()
+}
+
+/// Waits until all nodes serve. A shard that elects a primary meanwhile may turn out to import or own a slot, which must not be closed.
+fn has_changed_until_up(group: &mut Group) -> Result<bool> {
+    group.wait_until_up()?;
+    let mut has_changed = false;
+    for node in &mut group.nodes {
+        let old = node.own.clone();
+        node.refresh()?;
+        let new = &node.own;
+        has_changed |= (&old.primary, &old.slots, &old.importing) != (&new.primary, &new.slots, &new.importing);
+    }
+    Ok(has_changed)
 }
 
 /// As with `redis-cli`, `--cluster-yes` does not answer these questions.
