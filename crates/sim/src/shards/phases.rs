@@ -126,7 +126,8 @@ fn tidy_up(world: &mut World) -> Result<(), Violation> {
         // An added or removed node may keep the views apart until the operator is done. A violation shows again at the next step.
         _ = wait(world, aftermath_ms(&world.plan) + agreement_ms(&world.plan), disagreement);
         world.operator.abandon_jobs();
-        resharding::fix(world).into_iter().for_each(|steps| world.operator.begin(0, steps));
+        let Some(steps) = resharding::fix(world) else { break };
+        world.operator.begin(0, steps);
         world.run_until(3000, |world| !world.operator.is_busy())?;
     }
     world.operate(|operator, world| operator.finish(world))

@@ -26,11 +26,10 @@ pub fn reshard(world: &World, key: usize, near: usize) -> Option<Steps> {
     Some(steps(world, slot, from, to))
 }
 
-/// Whether a move of a key's slot has stopped half-way. Only the source may show that, while the target's shard has no leader.
+/// Whether a move has stopped half-way. Only the source may show that, while the target's shard has no leader.
 pub fn is_interrupted(world: &World) -> bool {
-    let cores = (0..world.machine_count()).filter_map(|at| world.running(at));
-    let mut migrating = cores.filter(|core| !core.myself().is_replica()).flat_map(|core| core.migrating());
-    fix(world).is_some() || migrating.any(|(slot, _)| world.slots.contains(&slot))
+    let mut cores = (0..world.machine_count()).filter_map(|at| world.running(at));
+    fix(world).is_some() || cores.any(|core| !core.myself().is_replica() && core.migrating().next().is_some())
 }
 
 /// Finishes a move that has stopped half-way, if there is one. The views must agree.
