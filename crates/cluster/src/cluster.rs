@@ -98,7 +98,7 @@ impl Cluster {
             deadline: None,
             primary_link: PrimaryLink::NeverUp,
             is_down: true,
-            paused_at: None,
+            paused: None,
             has_foreign_data: false,
             group: Group::default(),
             has_left_group: false,
@@ -163,7 +163,7 @@ impl Cluster {
             }
             Event::Deed(text) => group::take_deed(cx, text),
             Event::Synced(list) => self.inheritance.take_list(cx, list),
-            Event::Paused { offset } => cx.paused_at = self.pause.is_on().then_some(offset),
+            Event::Paused { offset } => self.pause.see_offset(cx, offset),
             Event::Publish { sharded, channel, message } => return self.publish(sharded, channel, message),
             Event::Move(event) => self.moves.take(cx, event),
             Event::DropPackets(kind) => self.dropped_kind = kind,
@@ -570,8 +570,8 @@ impl Cluster {
         let body = Body::Publish { sharded, channel, message };
         cx.send_with(&light, None, &body);
         if !full.is_empty() {
-            // The packet may wait in its queue until a pause is over.
-            cx.send_with(&full, Some(&Header { is_paused: false, ..cx.header() }), &body);
+            // This header shows no pause, since the packet may wait in its queue until that is over.
+            cx.send_with(&full, Some(&cx.header()), &body);
         }
     }
 

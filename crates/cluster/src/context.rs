@@ -64,8 +64,8 @@ pub struct Context {
     pub deadline: Option<u64>,
     pub primary_link: PrimaryLink,
     pub is_down: bool,
-    /// The final offset, while a manual failover pauses this primary.
-    pub paused_at: Option<u64>,
+    /// The replica that is taking over and the final offset, while a manual failover pauses this primary.
+    pub paused: Option<(NodeId, u64)>,
     /// Whether this node has moved to another shard, and the driver has not been told yet.
     pub has_foreign_data: bool,
     pub group: Group,
@@ -195,14 +195,14 @@ impl Context {
             bus_port: endpoint.bus_port,
             current_epoch: self.saving.standing(myself.id).map_or(0, |saved| saved.current_epoch),
             config_epoch,
-            offset: self.paused_at.unwrap_or(myself.offset),
+            offset: self.paused.map_or(myself.offset, |(_, offset)| offset),
             sender: myself.id,
             slots,
             primary: myself.primary(),
             ip: self.settings.endpoint.ip,
             flags: myself.flags(true).with(Flags::EXTENSIONS).with(Flags::LIGHT_PUBLISH).with(Flags::LIGHT_MODULE),
             is_down: self.is_down,
-            is_paused: self.paused_at.is_some(),
+            is_paused: false,
             forces_vote: false,
             knows_extensions: true,
         }
@@ -236,15 +236,20 @@ impl Context {
         }
     }
 
+    /// Only this node's replicas are shown a withheld claim, and only the one that is taking over is shown a pause.
     pub fn send(&mut self, links: &[LinkId], body: &Body<'_>) {
-        if self.withheld.is_empty() {
+        if self.withheld.is_empty() && self.paused.is_none() {
             return self.send_with(links, Some(&self.header()), body);
         }
         let node_of = |id| self.view.get(self.links.get(id)?.node?);
-        let (replicas, others): (Vec<_>, Vec<_>) =
+        let (replicas, others): (Vec<LinkId>, Vec<_>) =
             links.iter().partition(|id| node_of(**id).is_some_and(|node| node.primary() == Some(self.view.me())));
         self.send_with(&others, Some(&self.header()), body);
-        self.send_with(&replicas, Some(&Header { slots: self.saved_claim().1, ..self.header() }), body);
+        for link in replicas {
+            let is_paused =
+                self.paused.is_some_and(|(id, _)| self.links.get(link).and_then(|link| link.node) == Some(id));
+            self.send_with(&[link], Some(&Header { slots: self.saved_claim().1, is_paused, ..self.header() }), body);
+        }
     }
 
     pub fn broadcast(&mut self, body: &Body<'_>) {

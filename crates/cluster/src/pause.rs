@@ -2,6 +2,8 @@
 //!
 //! The pause ends when this node is replaced, or as soon as the attempt is known to have failed: at its time limit, or when the
 //! replica is gone before it has asked for votes.
+//!
+//! A pause is for one replica. If a second one learned the offset, both could win, and the later would lose the writes of the first.
 
 use crate::api::{Action, LinkId};
 use crate::context::Context;
@@ -17,8 +19,7 @@ const CLAIM_WAIT_MS: u64 = 1000;
 
 #[derive(Clone, Copy, Debug)]
 struct Attempt {
-    /// The replica, unless several have asked.
-    replica: Option<NodeId>,
+    replica: NodeId,
     ends_at: u64,
     has_asked_for_votes: bool,
     is_replica_gone: bool,
@@ -33,14 +34,23 @@ impl Pause {
         self.0.is_some()
     }
 
+    /// The writers are held, and this is the final offset.
+    pub fn see_offset(&self, cx: &mut Context, offset: u64) {
+        cx.paused = self.0.map(|attempt| (attempt.replica, offset));
+    }
+
     /// A node has sent MFSTART, and its header names this node as its primary.
     pub fn start(&mut self, cx: &mut Context, replica: NodeId) {
+        if let Some(earlier) = self.0.filter(|earlier| earlier.replica != replica) {
+            let (name, first) = (cx.name(replica), earlier.replica);
+            return cx.warn(format!("Manual failover of replica {name} is ignored: that of {first} is under way."));
+        }
         cx.notice(format!("Manual failover requested by replica {}.", cx.name(replica)));
         if !self.is_on() {
             cx.actions.push_back(Action::PauseWrites);
         }
         self.0 = Some(Attempt {
-            replica: Some(replica).filter(|_| self.0.is_none_or(|earlier| earlier.replica == Some(replica))),
+            replica,
             ends_at: cx.now() + cx.manual_failover_timeout(),
             has_asked_for_votes: self.0.is_some_and(|earlier| earlier.has_asked_for_votes),
             is_replica_gone: false,
@@ -55,7 +65,7 @@ impl Pause {
 
     /// An attempt to connect to a node has failed. Without an inbound link either, its process has ended.
     pub fn see_refusal(&mut self, id: NodeId, inbound: Option<LinkId>) {
-        if let Some(attempt) = self.0.as_mut().filter(|attempt| attempt.replica == Some(id)) {
+        if let Some(attempt) = self.0.as_mut().filter(|attempt| attempt.replica == id) {
             attempt.is_replica_gone = inbound.is_none();
         }
     }
@@ -66,11 +76,10 @@ impl Pause {
         let me = cx.view.me();
         if cx.view.myself().is_primary() {
             let has_left = |id| cx.view.get(id).is_none_or(|node| node.is_failed() || node.primary() != Some(me));
-            let is_gone =
-                !attempt.has_asked_for_votes && (attempt.is_replica_gone || attempt.replica.is_some_and(has_left));
+            let is_gone = !attempt.has_asked_for_votes && (attempt.is_replica_gone || has_left(attempt.replica));
             let ends_at = attempt.ends_at + if attempt.has_asked_for_votes { CLAIM_WAIT_MS } else { 0 };
             if !(is_gone || cx.is_due(ends_at)) || breaks(Mutant::StaysPaused) {
-                if cx.paused_at.is_some() && cx.is_due(attempt.tell_at) {
+                if cx.paused.is_some() && cx.is_due(attempt.tell_at) {
                     gossip::announce(cx, |node| node.primary() == Some(me));
                     attempt.tell_at = cx.now() + REPEAT_MS;
                     cx.is_due(attempt.tell_at);
@@ -83,7 +92,7 @@ impl Pause {
                 "Manual failover timed out."
             });
         }
-        (self.0, cx.paused_at) = (None, None);
+        (self.0, cx.paused) = (None, None);
         true
     }
 }

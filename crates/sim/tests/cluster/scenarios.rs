@@ -59,6 +59,7 @@ scenarios![
     a_minority_elects_nobody_and_stops_serving,
     a_manual_failover_waits_for_the_last_write,
     a_failed_manual_failover_ends_its_pause,
+    only_the_first_of_two_replicas_that_ask_for_a_manual_failover_stands,
     a_voter_that_restarts_does_not_vote_again,
     a_candidate_gets_no_vote_for_slots_that_have_moved,
     open_slots_follow_the_failovers_of_both_shards,
@@ -157,6 +158,20 @@ pub fn a_failed_manual_failover_ends_its_pause() -> Verdict {
         within(world, limit, "the pause ends", |world| world.machines[0].takes_writes())?;
     }
     Ok(())
+}
+
+fn only_the_first_of_two_replicas_that_ask_for_a_manual_failover_stands() -> Verdict {
+    let world = &mut cluster(6)?;
+    world.replicates = false;
+    world.run_for(200)?;
+    ok(world, 3, "FAILOVER")?;
+    within(world, 10, "the primary pauses", |world| world.machines[0].is_paused())?;
+    ok(world, 6, "FAILOVER")?;
+    world.run_for(200)?;
+    world.replicates = true;
+    takes_over(world, 3, 300)?;
+    agree(world)?;
+    require(world, !world.machines[6].has_logged("manual failover can start"), "the second replica does not stand")
 }
 
 pub fn a_voter_that_restarts_does_not_vote_again() -> Verdict {
