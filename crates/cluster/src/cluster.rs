@@ -190,10 +190,8 @@ impl Cluster {
             return Answer::Now(Reply::Status("OK".into()));
         }
         let is_named = |name: &str| words.first().is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()));
-        if let Some(text) = self.restart.refusal(&self.cx)
-            && ["setslot", "addslots", "addslotsrange"].into_iter().any(is_named)
-        {
-            return Answer::Now(commands::error(text));
+        if self.restart.takes_no_slot(&self.cx) && ["setslot", "addslots", "addslotsrange"].into_iter().any(is_named) {
+            return Answer::Now(commands::error(&format!("{}", Refusal::RestartedEmpty)));
         }
         if let Some(outcome) = self.moves.command(&mut self.cx, caller.is_primary, words) {
             self.settle();
@@ -251,8 +249,8 @@ impl Cluster {
     /// Why no import begins.
     pub fn establish(&mut self, now: Millis, words: &[&[u8]]) -> Result<JobId, Refusal> {
         self.set_clock(now);
-        if let Some(text) = self.restart.refusal(&self.cx) {
-            return Err(format!("ERR {text}"));
+        if self.restart.takes_no_slot(&self.cx) {
+            return Err(Refusal::RestartedEmpty);
         }
         let job = self.moves.establish(&mut self.cx, words);
         self.settle();

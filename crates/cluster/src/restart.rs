@@ -50,10 +50,9 @@ impl Restart {
         }
     }
 
-    /// The error for a command that could give this node a slot. With a slot that its successor lacks, it would stay a primary beside it.
-    pub fn refusal(self, cx: &Context) -> Option<&'static str> {
-        let stands_back = matches!(self, Self::Listening | Self::Resigned { .. }) && !cx.group.is_member();
-        stands_back.then_some("This primary has restarted without data, and a replica may take over.")
+    /// Whether commands that could give this node a slot are refused. With one that its successor lacks, it would stay a primary beside it.
+    pub fn takes_no_slot(self, cx: &Context) -> bool {
+        matches!(self, Self::Listening | Self::Resigned { .. }) && !cx.group.is_member()
     }
 
     pub fn has_resigned(self) -> bool {

@@ -13,6 +13,8 @@ pub enum Refusal {
     NotPrimary,
     /// It is in a commit quorum that it does not lead.
     NotLeading,
+    /// It has restarted empty, and stands back.
+    RestartedEmpty,
     /// It imports a slot key by key.
     ImportsKeys,
     /// It migrates a slot key by key.
@@ -71,6 +73,7 @@ impl fmt::Display for Refusal {
             Self::Malformed(error) => return error.fmt(f),
             Self::NotPrimary => "Slot migration can only be used on primary nodes.",
             Self::NotLeading => "This node does not lead the commit quorum of its shard.",
+            Self::RestartedEmpty => "This primary has restarted without data, and a replica may take over.",
             Self::ImportsKeys => "Slots are being manually imported",
             Self::MigratesKeys => "Slots are being manually migrated",
             Self::Unserved(slot) => return write!(f, "Slot {slot} has no node served."),

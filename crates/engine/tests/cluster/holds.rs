@@ -10,7 +10,7 @@ use engine::routing::HoldId;
 fn hold(s: &mut Server) -> HoldId {
     let mover = s.client();
     s.engine.begin(mover);
-    let id = s.engine.hold_for_migration([&b"b"[..]].into_iter(), 1 << 20);
+    let id = s.engine.hold_for_migration([&b"b"[..]].into_iter(), 1 << 20, false);
     s.engine.end();
     id.unwrap()
 }
