@@ -237,14 +237,22 @@ mod tests {
     }
 
     /// A server that loaded the file would call the voters that it lists, so only the deed is read.
-    #[test]
-    fn the_deed_of_a_released_build_is_read_whole() {
-        let file = String::from_utf8_lossy(include_bytes!("../../../../tests/fixtures/released/f223e30/deed.rdb"));
+    fn released(file: &[u8]) -> Deed {
+        let file = String::from_utf8_lossy(file);
         let written = file.split_once(" deed=").unwrap().1.split(|c: char| !c.is_ascii_graphic()).next().unwrap();
         let deed = Deed::parse(written).unwrap();
+        assert_eq!(deed.to_string(), written);
+        deed
+    }
+
+    #[test]
+    fn the_deeds_of_released_builds_are_read_whole() {
+        let deed = released(include_bytes!("../../../../tests/fixtures/released/f223e30/deed.rdb"));
         let steps = [Step::Offered, Step::Granted, Step::Prepared].map(|step| deed.pledged(step));
         assert_eq!(steps, [SlotSet::from_iter([10]), (0..=5).chain([7]).collect(), SlotSet::from_iter([9000])]);
-        assert_eq!((&*deed.slots, deed.to_string().as_str()), (&(0..=8000).collect(), written));
+        assert_eq!(*deed.slots, (0..=8000).collect());
+        let deed = released(include_bytes!("../../../../tests/fixtures/released/97a9b4d/deed.rdb"));
+        assert_eq!((deed.copied, deed.open.into_keys().collect()), ([3300].into(), alloc::vec![3300]));
     }
 
     #[test]
