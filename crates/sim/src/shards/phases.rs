@@ -14,6 +14,8 @@ use member::quorum::State;
 
 /// How often the world is looked at after the faults, milliseconds.
 const LOOK_MS: Time = 50;
+/// How often the operator repeats a `fix` that has failed.
+const FIX_RETRIES: usize = 3;
 
 /// How long the effects of faults outlast them: a dead link of replication or a slow job of a disk, then the start of a primary.
 fn aftermath_ms(plan: &Plan) -> Time {
@@ -119,7 +121,7 @@ fn wait(world: &mut World, limit: Time, complaint: impl Fn(&World) -> Option<Str
 /// The operator finishes what faults have interrupted.
 fn tidy_up(world: &mut World) -> Result<(), Violation> {
     world.run_until(1000, |world| !world.operator.is_busy())?;
-    for _ in 0..KEYS {
+    for _ in 0..KEYS + FIX_RETRIES {
         if !resharding::is_interrupted(world) {
             break;
         }
@@ -127,8 +129,12 @@ fn tidy_up(world: &mut World) -> Result<(), Violation> {
         _ = wait(world, aftermath_ms(&world.plan) + agreement_ms(&world.plan), disagreement);
         world.operator.abandon_jobs();
         let Some(steps) = resharding::fix(world) else { break };
-        world.operator.begin(0, steps);
+        world.operator.begin(0, steps.clone());
         world.run_until(3000, |world| !world.operator.is_busy())?;
+        // The tool stops at an error, as from a primary whose voters are still catching up, and is run again later.
+        if resharding::fix(world) == Some(steps) {
+            world.run_for(world.plan.node_timeout)?;
+        }
     }
     world.operate(|operator, world| operator.finish(world))
 }
