@@ -4,10 +4,12 @@ use crate::api::LinkId;
 use crate::context::Context;
 use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
+use crate::round::Round;
 use crate::sets::{difference, intersection, union};
 use crate::view::Open;
 use crate::wire::{Body, Flags, Header, NodeId};
 use crate::{group, imported};
+use alloc::boxed::Box;
 use alloc::format;
 use base::slots::SlotSet;
 
@@ -37,7 +39,7 @@ fn read_primary(cx: &mut Context, link: LinkId, header: &Header, shard: NodeId) 
         claim(cx, sender, epoch + u64::from(is_successor), &header.slots, is_my_shard);
         correct(cx, link, header);
         if is_latest {
-            finish_imports(cx, sender, &header.slots);
+            see_release(cx, sender, &header.slots);
         }
         if has_grown {
             unbind_disowned(cx, sender);
@@ -68,7 +70,7 @@ fn read_replica(cx: &mut Context, header: &Header, primary: NodeId) {
         // The successor's own claim may come later. The sender's word keeps its slots from being unassigned until then.
         let (handed_over, own_epoch) = (intersection(node.slots(), &header.slots), node.epoch);
         if primary == cx.view.me() {
-            finish_imports(cx, sender, &SlotSet::default());
+            take_imports(cx, &given_up(cx, sender, &SlotSet::default()));
         } else if let Some(successor) = cx.view.member(primary).filter(|_| primary != sender)
             && (successor.is_primary() || epoch > own_epoch.max(successor.epoch))
         {
@@ -254,18 +256,44 @@ pub fn send_update(cx: &mut Context, link: LinkId, id: NodeId) {
     cx.send(&[link], &Body::Update { epoch, id, slots });
 }
 
-/// Takes the slots that this node imports and that their owner has given up, in case `SETSLOT NODE` has reached only the source.
-fn finish_imports(cx: &mut Context, source: NodeId, claimed: &SlotSet) {
+/// The slots that this primary imports and that their owner has given up, as when `SETSLOT NODE` has reached only the source.
+fn given_up(cx: &Context, source: NodeId, claimed: &SlotSet) -> SlotSet {
+    // A source in a commit quorum may show a release that is never committed.
+    if !cx.view.myself().is_primary() || cx.group.is_member() {
+        return SlotSet::default();
+    }
     let bound = cx.view.node(source).slots();
     let is_given_up = |&(slot, from): &(u16, NodeId)| from == source && bound.contains(slot) && !claimed.contains(slot);
-    let slots: SlotSet = cx.view.importing().filter(is_given_up).map(|(slot, _)| slot).collect();
-    // A source in a commit quorum may show a release that is never committed.
-    if slots.is_empty() || !cx.view.myself().is_primary() || cx.group.is_member() {
+    cx.view.importing().filter(is_given_up).map(|(slot, _)| slot).collect()
+}
+
+/// The source may have moved the slots and their keys to a third node, whose claim is on its way. So the primaries are asked first.
+fn see_release(cx: &mut Context, source: NodeId, claimed: &SlotSet) {
+    let (slots, known) =
+        (given_up(cx, source, claimed), cx.released.as_ref().map_or(&SlotSet::EMPTY, |(slots, _)| slots));
+    if !difference(&slots, known).is_empty() {
+        cx.released = Some((Box::new(union(known, &slots)), Round::default()));
+    }
+}
+
+/// Takes the released slots that no primary has claimed in its answer.
+pub fn finish_imports(cx: &mut Context) {
+    let Some((slots, mut round)) = cx.released.take() else { return };
+    if !round.has_reached(cx, |node| node.is_primary() && node.is_reachable()) {
+        return cx.released = Some((slots, round));
+    }
+    let unclaimed = cx.view.voters().map(|node| given_up(cx, node.id, &node.owned.claimed()));
+    let unclaimed = unclaimed.fold(SlotSet::default(), |all, slots| union(&all, &slots));
+    take_imports(cx, &intersection(&slots, &unclaimed));
+}
+
+fn take_imports(cx: &mut Context, slots: &SlotSet) {
+    if slots.is_empty() {
         return;
     }
-    cx.notice(format!("Taking {} imported slots that node {} no longer claims.", slots.len(), cx.name(source)));
+    cx.notice(format!("Taking {} imported slots that their source no longer claims.", slots.len()));
     slots.iter().for_each(|slot| cx.view.set_open(slot, None));
-    cx.view.assign(&slots, Some(cx.view.me()));
+    cx.view.assign(slots, Some(cx.view.me()));
     cx.view.bump_epoch();
 }
 

@@ -106,6 +106,7 @@ impl Cluster {
             elected_epoch: None,
             epochs: Default::default(),
             imported: Default::default(),
+            released: None,
             late_victory: None,
             departed: None,
             move_actions: Vec::new(),
@@ -392,6 +393,7 @@ impl Cluster {
             self.voter.settle(cx);
             let stands_back =
                 self.restart != Restart::Done || (cx.group.stands_back() && cx.view.myself().is_primary());
+            claims::finish_imports(cx);
             claims::drop_departed(cx);
             epoch::settle(cx);
             self.moves.settle(cx, stands_back || self.pause.is_on());

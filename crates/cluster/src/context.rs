@@ -9,10 +9,12 @@ use crate::links::{Direction, Link, Links};
 use crate::moves::{Fence, MoveAction};
 use crate::mutants::{Mutant, breaks};
 use crate::node::{Node, order_ports};
+use crate::round::Round;
 use crate::saving::Saving;
 use crate::sets::{difference, intersection};
 use crate::view::View;
 use crate::wire::{self, Body, Flags, Header, NodeId};
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
@@ -77,6 +79,8 @@ pub struct Context {
     pub elected_epoch: Option<u64>,
     pub epochs: Epochs,
     pub imported: Imported,
+    /// Slots that this node imports and their source has given up, and the round that shows whether a third node has them.
+    pub released: Option<(Box<SlotSet>, Round)>,
     /// An election took so long that the others may have gone on without this node. It serves once no claim that is on its way can
     /// beat its own.
     pub late_victory: Option<Fence>,

@@ -66,6 +66,7 @@ scenarios![
     an_import_outlives_a_primary_that_fails_before_its_claim,
     a_new_epoch_of_the_source_takes_no_imported_slot_back,
     a_slot_that_was_imported_can_move_back_at_once,
+    an_importer_takes_a_released_slot_unless_a_third_node_has_it,
     a_failing_disk_costs_the_vote_but_not_the_service,
     a_collision_does_not_undo_an_election,
     a_collision_waits_for_a_failed_replica_that_may_have_won,
@@ -279,6 +280,23 @@ fn a_slot_that_was_imported_can_move_back_at_once() -> Verdict {
     world.handle(1, Event::DropPackets(-1));
     agree(world)?;
     require(world, has_slot(world, 0), "the slot is back")
+}
+
+fn an_importer_takes_a_released_slot_unless_a_third_node_has_it() -> Verdict {
+    for heir in [1, 2] {
+        let world = &mut cluster_with_open_slot()?;
+        // The importer hears the source's release long before a claim.
+        world.cut(&[1, 4], &[2, 5], TIMEOUT / 4);
+        let words = format!("SETSLOT 0 NODE {}", world.id(heir));
+        if heir == 2 {
+            ok(world, heir, &words)?;
+        }
+        ok(world, 0, &words)?;
+        world.run_for(TIMEOUT)?;
+        agree(world)?;
+        require(world, has_slot(world, heir), "the slot is where the source has put it")?;
+    }
+    Ok(())
 }
 
 fn a_failing_disk_costs_the_vote_but_not_the_service() -> Verdict {
