@@ -71,6 +71,7 @@ scenarios![
     a_collision_does_not_undo_an_election,
     a_collision_waits_for_a_failed_replica_that_may_have_won,
     a_primary_that_restarts_empty_stands_back,
+    a_primary_that_stands_back_takes_no_slot,
     an_empty_primary_stands_back_for_a_replica_that_has_restarted_too,
     a_forgotten_node_stays_away_until_it_is_added_again,
     a_node_that_missed_the_ban_does_not_bring_a_dead_node_back,
@@ -361,6 +362,22 @@ fn restart_empty(world: &mut World) -> Verdict {
     takes_over(world, 3, 1000)?;
     agree(world)?;
     within(world, 500, "the old primary gets the data back", |world| world.machines[0].writes.starts_with(&copied))
+}
+
+fn a_primary_that_stands_back_takes_no_slot() -> Verdict {
+    let world = &mut cluster(3)?;
+    // The replica gets no majority yet.
+    world.cut(&[3], &[1, 2], TIMEOUT / 2);
+    world.crash(0, false);
+    world.machines[0].writes.clear();
+    world.start(0);
+    within(world, TIMEOUT / 4, "the primary stands back", |world| world.machines[0].has_logged("standing back"))?;
+    let reply = world.command(0, &format!("SETSLOT 16383 NODE {}", world.id(0)))?;
+    let is_refused = matches!(reply, Reply::Error(text) if text.contains("restarted without data"));
+    require(world, is_refused, "the slot is refused")?;
+    takes_over(world, 3, 3 * TIMEOUT)?;
+    agree(world)?;
+    require(world, world.core(0).myself().is_replica(), "the shard has one primary")
 }
 
 pub fn a_primary_that_restarts_empty_stands_back() -> Verdict {
