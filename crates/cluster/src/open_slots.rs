@@ -84,8 +84,8 @@ impl Inheritance {
     }
 
     pub fn settle(&mut self, cx: &mut Context) {
-        if cx.has_foreign_data || cx.view.my_primary().is_some_and(lacks_replicated_slots) {
-            // Nobody would ever close them.
+        if cx.has_foreign_data || cx.group.is_member() || cx.view.my_primary().is_some_and(lacks_replicated_slots) {
+            // Nobody would ever close them. The winner in a commit quorum takes them from the deed.
             self.pending.clear();
             if cx.view.myself().is_replica() {
                 cx.view.close_all_slots();

@@ -227,6 +227,8 @@ fn a_key_that_may_have_a_copy_at_the_target_cannot_be_deleted() {
     assert!(replies[2].contains("has to wait for the commit quorum"), "{replies:?}");
     fail_over(&nodes, members(0), 3, "");
     wait_for(&nodes[3], "SET {b}2 new", "OK");
+    // Nothing would close the slot on the old primary, and `redis-cli` would refuse to reshard for good.
+    assert!(!run(&nodes[0], "CLUSTER NODES").contains("[3300"));
 
     // The target reads the key, but runs the command only after the source has given up.
     ok(&nodes[1], "CLIENT PAUSE 600000 WRITE");
