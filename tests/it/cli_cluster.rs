@@ -136,19 +136,23 @@ fn grow_and_shrink(product: Product) {
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
-fn the_tool_waits_for_a_node_that_loads() {
+fn a_replica_that_loads_forgets_nodes_and_the_tool_waits_to_reset_it() {
     let nodes = [(); 3].map(|()| node(Product::Ours, &[]));
     create(&nodes, "--cluster-yes");
     fill_first_slot(&nodes[0], 20);
-    let entry = address(&nodes[0]);
-    let (leaving, replica) = (node(Product::Ours, &[]), node(Product::Ours, &["--key-load-delay", "150000"]));
-    expect(&format!("--cluster add-node {} {entry}", address(&leaving)), "", true, "[OK]");
+    let (entry, replica) = (address(&nodes[0]), node(Product::Ours, &["--key-load-delay", "150000"]));
     expect(&format!("--cluster add-node {} {entry}", address(&replica)), "", true, "[OK]");
-    let mut client = replica.client();
+    let (mut client, leaving) = (replica.client(), id(&replica));
     client.ok(&["CLUSTER", "REPLICATE", &id(&nodes[0])]);
-    wait_until(PATIENCE, || client.text(&["INFO", "persistence"]).contains("\nloading:1"));
-    expect(&format!("--cluster del-node {entry} {}", id(&leaving)), "", true, "CLUSTER RESET SOFT");
-    assert!(!replica.text(&["CLUSTER", "NODES"]).contains(&id(&leaving)));
+    wait_until(PATIENCE, || {
+        client.text(&["INFO", "persistence"]).contains(
+            "
+loading:1",
+        )
+    });
+    assert!(client.text(&["CLUSTER", "FORGET", &"a".repeat(40)]).starts_with("ERR Unknown node"));
+    expect(&format!("--cluster del-node {entry} {leaving}"), "", true, "CLUSTER RESET SOFT");
+    assert_eq!(client.text(&["CLUSTER", "NODES"]).lines().count(), 1);
 }
 
 fn repair(product: Product) {

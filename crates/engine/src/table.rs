@@ -180,7 +180,8 @@ const TREATMENT: [(Flags, &[&str]); 9] = [
     (Flags::STREAMED, &["ping", "replconf", "select", "multi", "exec", "cluster|syncslots"]),
     // From primaries before Redis 7.
     (Flags::STREAMED, &["script|load", "script|flush"]),
-    (Flags::WHILE_RECEIVING, &["replicaof", "slaveof"]),
+    // `redis-cli --cluster del-node` sends FORGET to a replica just after it has given it another primary.
+    (Flags::WHILE_RECEIVING, &["replicaof", "slaveof", "cluster|forget"]),
     (Flags::HEALTH, &["ping"]),
     (Flags::RUNS_QUEUED, &["exec"]),
     (Flags::BEGINS_STREAM, &["psync", "sync"]),
