@@ -84,7 +84,8 @@ impl Restart {
         if warn_at.take_if(|at| cx.is_due(*at)).is_some() {
             cx.warn(format!(
                 "No replica has taken over, so this primary's slots are not served. To keep the data, send CLUSTER FAILOVER FORCE \
-                 to replica {successor}. To go on without it, reset that replica and send CLUSTER FORGET for it to this node."
+                 to replica {successor}; if its commit quorum has lost its majority, REPLICAOF NO ONE FORCE. \
+                 To go on without the data, reset that replica and send CLUSTER FORGET for it to this node."
             ));
         }
         if cx.is_due(*tell_at) {

@@ -31,7 +31,11 @@ fn readers_wait_from_the_grant_on_and_no_write_is_lost() {
     assert_eq!(["SET {f}stays 1", "GET {f}stays", "KEYS *"].map(|line| run(source, line)), ["OK", "1", "[{f}stays]"]);
     let undeclared = run(source, "EVAL return(redis.call('get','{b}string')) 1 {f}stays");
     assert!(undeclared.starts_with("TRYAGAIN"), "{undeclared}");
-    assert_eq!(run(source, "CLUSTER CANCELSLOTMIGRATIONS"), "ERR No migrations ongoing");
+    assert!(run(source, "CLUSTER CANCELSLOTMIGRATIONS").starts_with("ERR No migrations ongoing that can be cancelled"));
+    wait_for(source, "CLUSTER GETSLOTMIGRATIONS", "has not confirmed");
+    for command in ["check", "fix"] {
+        super::expect(&format!("cli --cluster {command} {}", nodes.address(2)), false, "is stuck in an atomic move");
+    }
     ok(target, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 0");
     assert_eq!(flat(&reader.reply()), format!("MOVED 3300 {}", nodes.address(1)));
     assert_eq!(contents(target), before);

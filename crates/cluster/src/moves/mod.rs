@@ -227,10 +227,12 @@ impl Moves {
             if let Side::Export(export) = side {
                 export.abort(cx, job, Outcome::Cancelled);
                 result = Ok(());
-            } else if let Side::Courier(courier) = side
-                && courier.cancel(cx)
-            {
-                result = Ok(());
+            } else if let Side::Courier(courier) = side {
+                if courier.cancel(cx) {
+                    result = Ok(());
+                } else if courier.is_granted() {
+                    result = result.or(Err(Refusal::Granted));
+                }
             }
         }
         result

@@ -37,6 +37,8 @@ pub enum Refusal {
     TargetIsMyself,
     /// There is nothing to cancel.
     NoMigrations,
+    /// The only exports are past their grant.
+    Granted,
     /// The source names another shard.
     WrongShard,
     /// Only the source is in a commit quorum.
@@ -85,6 +87,9 @@ impl fmt::Display for Refusal {
             Self::UnknownTarget(id) => return write!(f, "Unknown node name: {id}"),
             Self::TargetIsMyself => "Target node can not be this node.",
             Self::NoMigrations => "No migrations ongoing",
+            Self::Granted => {
+                "No migrations ongoing that can be cancelled: the slots are granted. If the target's shard is lost for good, run CLUSTER FORGET for its nodes first"
+            }
             Self::WrongShard => "Target node is not in the shard that the source node names",
             Self::OnlySourceHasQuorum => "The source is in a commit quorum, and the target is not",
             Self::OnlyTargetHasQuorum => "The target is in a commit quorum, and the source is not",

@@ -123,7 +123,8 @@ impl Affiliation {
         };
         match (group, position, self) {
             (None, ..) => SourceVerdict::Refuse(format!(
-                "This server belongs to the commit quorum {own}, and its primary to none: it takes no data from there. {LEAVE}"
+                "This server belongs to the commit quorum {own}, and its primary to none: it takes no data from there. \
+                 If the other voters have lost their data, REPLICAOF NO ONE FORCE founds the group again with this server's. {LEAVE}"
             )),
             (Some(other), ..) if other != own => SourceVerdict::Refuse(format!(
                 "This server belongs to the commit quorum {own}, and its primary to {other}: it takes no data from there. {LEAVE}"

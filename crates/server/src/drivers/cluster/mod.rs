@@ -296,7 +296,9 @@ impl Driver {
         let imports = is(&args[1], "SETSLOT") && args.get(3).is_some_and(|action| is(action, "IMPORTING"));
         if imports && engine.awaits_quorum() {
             // It would refuse the first key, and leave the slot open.
-            return Err(Error::fixed("ERR This node has no commit quorum yet: add its replicas before it gets slots"));
+            return Err(Error::fixed(
+                "ERR This node has no commit quorum yet: add its replicas before it gets slots, and let them finish their sync",
+            ));
         }
         let (is_primary, client) = (engine.store.from_primary, &engine.clients[engine.current]);
         let (id, is_tls, is_ipv6) = (ClientId(client.id), client.flags.any(ClientFlags::TLS), client.is_ipv6());

@@ -22,6 +22,26 @@ fn jobs(node: &mut Node) -> Result<Vec<Job>> {
     Ok(Job::parse_all(&node.link.run("CLUSTER GETSLOTMIGRATIONS")?))
 }
 
+/// Fails if a move keeps meeting an obstacle, while which its slots may serve nobody.
+pub fn require_none_stuck(group: &mut Group) -> Result {
+    let mut lines = Vec::new();
+    for at in group.primaries() {
+        let node = &mut group.nodes[at];
+        let listed = match jobs(node) {
+            // Redis has no such jobs.
+            Err(Failure::Refused { .. }) => continue,
+            listed => listed?,
+        };
+        for Job { ranges, message, .. } in listed.iter().filter(|job| job.is_running() && !job.message.is_empty()) {
+            lines.push(format!(
+                "[ERR] Node {} is stuck in an atomic move of the slots {ranges}: {message}",
+                node.address()
+            ));
+        }
+    }
+    if lines.is_empty() { Ok(()) } else { Err(Failure::Finding(lines.join("\n"))) }
+}
+
 /// Waits until a job has ended on a node, and returns it, unless the node keeps no record. The nodes end a job that is stuck.
 fn await_end(node: &mut Node, is_it: impl Fn(&Job) -> bool, show: impl Fn(&str)) -> Result<Option<Job>> {
     loop {

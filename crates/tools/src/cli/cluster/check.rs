@@ -1,7 +1,7 @@
 //! `info` and `check`.
 
 use super::group::Group;
-use super::{Failure, Result, joined, quorum};
+use super::{Failure, Result, atomic, joined, quorum};
 use base::slots::{SLOTS, Slot, SlotSet};
 
 /// What is wrong with a cluster.
@@ -44,7 +44,8 @@ pub fn info(group: &mut Group) -> Result {
 pub fn check(group: &mut Group) -> Result {
     info(group)?;
     require_health(group)?;
-    quorum::require_service(group)
+    quorum::require_service(group)?;
+    atomic::require_none_stuck(group)
 }
 
 /// Prints the check, and fails if it finds anything.

@@ -33,7 +33,7 @@ pub fn fix(group: &mut Group) -> Result {
     let slots: SlotSet =
         [&problems.open, &problems.uncovered, &problems.shared].into_iter().flat_map(SlotSet::iter).collect();
     if slots.is_empty() {
-        return if problems.disagrees { Err(Failure::Quiet) } else { Ok(()) };
+        return if problems.disagrees { Err(Failure::Quiet) } else { super::atomic::require_none_stuck(group) };
     }
     if group.unreachable_primaries > 0 && !group.options.manager.fixes_without_all {
         return Err(Failure::Finding(format!(

@@ -37,7 +37,7 @@ fn outages(group: &mut Group) -> Result<Vec<String>> {
         match info.get("quorum_state") {
             "" | "off" | "leading" | "closing" => {}
             "founding" => {
-                lines.push(format!("[ERR] Node {address} waits for the replicas that its commit quorum needs."))
+                lines.push(format!("[ERR] Node {address} waits for the replicas that its commit quorum needs. If it has lost its data, and only one replica has not, send that one REPLICAOF NO ONE FORCE."))
             }
             state => {
                 lines.push(format!("[ERR] Node {address} does not lead a commit quorum: its quorum_state is {state}."))
