@@ -98,6 +98,9 @@ fn our_tool_leaves_no_shard_without_its_voters() {
     let new = nodes.add(&[]);
     expect(&format!("cli --cluster add-node {} {}", nodes.address(new), nodes.address(0)), true, "[OK] New node");
     expect(&reshard(&nodes, 0, new, 1), false, "add its replicas before it gets slots");
+    let replica = nodes.add(&[]);
+    let add = format!("cli --cluster add-node {} {} --cluster-slave", nodes.address(replica), nodes.address(0));
+    expect(&add, true, &format!("Automatically selected master {}", nodes.address(new)));
     let check = format!("cli --cluster check {}", nodes.address(0));
     expect(&check, true, "[OK] All 16384 slots covered.");
     let remove = |at: usize| format!("cli --cluster del-node {} {}", nodes.address(0), nodes.ids[at]);

@@ -58,10 +58,13 @@ impl<'a> Group<'a> {
         (0..self.nodes.len()).filter(|at| self.nodes[*at].own.primary.as_ref() == Some(id)).collect()
     }
 
-    /// The primary that needs a replica most: one with slots, and with the fewest replicas.
-    pub fn least_replicated(&self, except: Option<usize>) -> Result<usize> {
-        let candidates = self.primaries().into_iter().filter(|at| Some(*at) != except);
-        let best = candidates.min_by_key(|at| (self.nodes[*at].own.slots.is_empty(), self.replicas_of(*at).len()));
+    /// The primary with the fewest replicas. The replicas of one that is `leaving` go to one with slots, if there is any.
+    pub fn least_replicated(&self, leaving: Option<usize>) -> Result<usize> {
+        let candidates = self.primaries().into_iter().filter(|at| Some(*at) != leaving);
+        let best = candidates.min_by_key(|at| {
+            let is_empty = self.nodes[*at].own.slots.is_empty();
+            (is_empty && leaving.is_some(), self.replicas_of(*at).len(), is_empty)
+        });
         best.ok_or(Failure::Finding("[ERR] There is no master for a replica to follow.".into()))
     }
 

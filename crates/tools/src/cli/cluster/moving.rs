@@ -4,6 +4,7 @@ use super::atomic::{self, Outcome};
 use super::group::Group;
 use super::options::Method;
 use super::{Failure, Result, migrate_options, progress_bar, show_progress};
+use crate::listing::Line;
 use base::slots::{Slot, SlotSet};
 
 /// What is printed of a slot that moves key by key.
@@ -40,6 +41,11 @@ pub fn move_slots(group: &mut Group, slots: &SlotSet, source: usize, target: usi
             }
             Outcome::NotOffered(_) => {}
             // For example, the nodes may lack `masterauth`, while MIGRATE gets the password from this program.
+            Outcome::Failed(why) if !are_primaries(group, [source, target])? => {
+                return Err(Failure::Finding(format!(
+                    "[ERR] Atomic slot migration failed: {why}\nOne of the two primaries has failed or was replaced. Run the command again."
+                )));
+            }
             Outcome::Failed(why) => {
                 bar.suspend(|| {
                     println!("[WARNING] The slots move key by key, because their atomic migration failed: {why}")
@@ -50,7 +56,9 @@ pub fn move_slots(group: &mut Group, slots: &SlotSet, source: usize, target: usi
     bar.set_message(route);
     let progress = if bar.is_hidden() { progress } else { Progress::Silent };
     for slot in slots.iter() {
-        move_slot(group, slot, source, target, progress)?;
+        move_slot(group, slot, source, target, progress).inspect_err(|_| {
+            bar.suspend(|| println!("[WARNING] Slot {slot} may be left open. Finish its move with --cluster fix."));
+        })?;
         bar.inc(1);
         if progress == Progress::Mark {
             show_progress("#");
@@ -60,6 +68,22 @@ pub fn move_slots(group: &mut Group, slots: &SlotSet, source: usize, target: usi
         println!();
     }
     Ok(())
+}
+
+/// Whether each of two nodes takes both for working primaries. One that has stalled may not know yet that it was replaced.
+fn are_primaries(group: &mut Group, ends: [usize; 2]) -> Result<bool> {
+    let ids = ends.map(|at| group.nodes[at].own.id.clone());
+    for at in ends {
+        let node = &mut group.nodes[at];
+        node.refresh()?;
+        // A successor's claim comes before the old primary says that it is a replica.
+        let has_lost_slots = |line: &Line| line.id == ids[0] && line.slots.is_empty();
+        let is_out = |line: &Line| !line.is_primary() || line.has_flag("fail") || has_lost_slots(line);
+        if node.others.iter().chain([&node.own]).any(|line| ids.contains(&line.id) && is_out(line)) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 pub fn move_slot(group: &mut Group, slot: Slot, source: usize, target: usize, progress: Progress) -> Result {
