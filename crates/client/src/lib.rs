@@ -4,6 +4,7 @@
 
 mod connection;
 mod info;
+pub mod listing;
 pub mod uri;
 
 pub use connection::{Connection, Prefer, reason};

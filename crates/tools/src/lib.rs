@@ -6,5 +6,4 @@ pub mod benchmark;
 pub mod cli;
 pub mod data;
 mod jobs;
-mod listing;
 pub mod up;

@@ -1,8 +1,8 @@
 //! `--cluster`: the primaries that share the connections, and hash tags that lead a request to its connection's primary.
 
 use super::load;
-use crate::listing::Line;
 use base::slots::{SLOTS, Slot, slot_of};
+use client::listing::Line;
 use client::uri::Target;
 use std::sync::LazyLock;
 

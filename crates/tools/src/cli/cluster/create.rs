@@ -4,8 +4,8 @@ use super::group::Group;
 use super::node::Node;
 use super::{Failure, Result, check, complaint, confirm, quorum};
 use crate::cli::options::Options;
-use crate::listing::Address;
 use base::slots::{SLOTS, Slot};
+use client::listing::Address;
 use std::ops::RangeInclusive;
 
 /// Who serves and who follows, by place in the list of addresses.

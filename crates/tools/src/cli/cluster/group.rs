@@ -3,7 +3,7 @@
 use super::node::Node;
 use super::{Failure, Result, joined, show_progress};
 use crate::cli::options::Options;
-use crate::listing::Address;
+use client::listing::Address;
 use std::time::{Duration, Instant};
 
 /// How long the nodes may take to agree.

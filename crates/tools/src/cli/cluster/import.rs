@@ -4,8 +4,8 @@ use super::group::Group;
 use super::node::Link;
 use super::{Failure, Result, check, complaint, migrate_options, progress_bar, show_progress};
 use crate::cli::options::Options;
-use crate::listing::Address;
 use base::slots::slot_of;
+use client::listing::Address;
 use client::uri::Target;
 use resp::Value;
 

@@ -5,7 +5,7 @@ use super::node::Node;
 use super::{Failure, Result, check, complaint, quorum};
 use crate::cli::format::{self, Delimiters, Style};
 use crate::cli::options::Options;
-use crate::listing::Address;
+use client::listing::Address;
 use std::io::Write;
 
 pub fn add_node(options: &Options, address: &Address, entry: &Address) -> Result {

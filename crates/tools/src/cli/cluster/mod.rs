@@ -20,7 +20,7 @@ mod reshard;
 pub use options::ClusterOptions;
 
 use super::options::Options;
-use crate::listing::Address;
+use client::listing::Address;
 use group::Group;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use std::io::{IsTerminal, Write};

@@ -4,8 +4,8 @@ use super::atomic::{self, Outcome};
 use super::group::Group;
 use super::options::Method;
 use super::{Failure, Result, migrate_options, progress_bar, show_progress};
-use crate::listing::Line;
 use base::slots::{Slot, SlotSet};
+use client::listing::Line;
 
 /// What is printed of a slot that moves key by key.
 #[derive(Clone, Copy, PartialEq, Eq)]

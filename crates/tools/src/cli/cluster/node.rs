@@ -2,8 +2,8 @@
 
 use super::{Failure, Result, complaint};
 use crate::cli::options::Options;
-use crate::listing::{Address, Line};
 use base::slots::{SLOTS, Slot, SlotSet};
+use client::listing::{Address, Line};
 use client::uri::Target;
 use client::{Connection, Prefer, reason};
 use resp::Value;

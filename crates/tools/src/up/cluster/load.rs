@@ -1,11 +1,11 @@
 //! A load of `INCR` on keys of all shards. A counter that comes back too low shows how many acknowledged writes were lost.
 
 use super::state::Event;
-use crate::listing::Address;
 use crate::up::error::Error;
 use crate::up::nodes::Endpoint;
 use crate::up::threads::Sender;
 use client::Connection;
+use client::listing::Address;
 use resp::Value;
 use std::collections::BTreeMap;
 use std::io;

@@ -1,12 +1,12 @@
 //! The state of `rekindle up --cluster`: it takes timestamped events and returns actions. The screen is drawn from it alone.
 
 use super::watch::Report;
-use crate::listing::Line;
 use crate::up::error::Error;
 use crate::up::feed::Feed;
 use crate::up::state::Condition;
 use crate::up::threads::Notice;
 use crate::up::words::Importance;
+use client::listing::Line;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use std::time::Duration;
 

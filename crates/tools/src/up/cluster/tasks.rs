@@ -1,9 +1,9 @@
 //! What takes a while: creating the cluster and moving slots. `cli --cluster` does both, in a process of its own.
 
 use super::state::{Event, MOVED_SLOTS};
-use crate::listing::Line;
 use crate::up::error::Error;
 use crate::up::threads::Sender;
+use client::listing::Line;
 use std::process::{Command, Stdio};
 
 /// Starts the tasks. Each ends with [`Event::Finished`].

@@ -2,10 +2,10 @@
 
 use super::state::Event;
 use crate::jobs::Job;
-use crate::listing::Line;
 use crate::up::error::Error;
 use crate::up::nodes::{Endpoint, Node};
 use crate::up::threads::Sender;
+use client::listing::Line;
 use client::{Connection, Info};
 use resp::Value;
 use std::time::Duration;

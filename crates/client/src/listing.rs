@@ -7,7 +7,9 @@ use std::fmt;
 /// Where a node takes clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
+    /// A name or an IP address.
     pub host: String,
+    /// The TCP port.
     pub port: u16,
 }
 
@@ -28,13 +30,18 @@ impl fmt::Display for Address {
 /// One node, as some node sees it.
 #[derive(Clone, Debug)]
 pub struct Line {
+    /// Its id in the cluster.
     pub id: String,
+    /// Where it takes clients.
     pub address: Address,
+    /// The port of its bus.
     pub bus_port: u16,
     flags: Vec<String>,
     /// The id of its primary.
     pub primary: Option<String>,
+    /// Its config epoch.
     pub epoch: u64,
+    /// The slots that it owns.
     pub slots: SlotSet,
     /// Open slots, with the id of their target.
     pub migrating: BTreeMap<Slot, String>,
@@ -47,6 +54,7 @@ fn slot(text: &str) -> Option<Slot> {
 }
 
 impl Line {
+    /// Reads one line.
     pub fn parse(text: &str) -> Option<Self> {
         let fields: Vec<&str> = text.split_whitespace().collect();
         let [id, address, flags, primary, _, _, epoch, _, slots @ ..] = &fields[..] else { return None };
@@ -80,18 +88,22 @@ impl Line {
         text.lines().filter(|line| !line.is_empty()).map(Self::parse).collect()
     }
 
+    /// Its flags, such as `myself` and `fail`.
     pub fn flags(&self) -> impl Iterator<Item = &str> {
         self.flags.iter().map(String::as_str)
     }
 
+    /// Whether it has this flag.
     pub fn has_flag(&self, flag: &str) -> bool {
         self.flags.iter().any(|own| own == flag)
     }
 
+    /// Whether it follows no other node.
     pub fn is_primary(&self) -> bool {
         self.primary.is_none() && !self.has_flag("slave")
     }
 
+    /// Whether it imports or migrates this slot.
     pub fn is_open(&self, slot: Slot) -> bool {
         self.migrating.contains_key(&slot) || self.importing.contains_key(&slot)
     }
