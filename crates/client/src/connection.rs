@@ -266,18 +266,40 @@ impl Connection {
 
     /// Reads one reply.
     pub fn reply(&mut self) -> io::Result<Value> {
+        self.reply_with(&Self::fill)
+    }
+
+    /// Reads one reply, which must be complete by `deadline` however it trickles in, and no longer than about `bytes_max`.
+    pub fn reply_by(&mut self, deadline: Instant, bytes_max: usize) -> io::Result<Value> {
+        self.reply_with(&|connection| {
+            let left = deadline.saturating_duration_since(Instant::now());
+            if left.is_zero() {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+            if connection.input.len() - connection.at > bytes_max {
+                return Err(io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    format!("a reply is longer than {bytes_max} bytes"),
+                ));
+            }
+            connection.set_read_timeout(Some(left))?;
+            connection.fill()
+        })
+    }
+
+    fn reply_with(&mut self, fill: &dyn Fn(&mut Self) -> io::Result<()>) -> io::Result<Value> {
         let mut arrival = resp::Arrival::default();
         loop {
             // A large reply is parsed only once, when it is complete.
             while !arrival.is_whole(&self.input[self.at..]) {
-                self.fill()?;
+                fill(self)?;
             }
             match resp::parse_value(&self.input[self.at..]) {
                 Ok(Some((value, len))) => {
                     self.at += len;
                     return Ok(value);
                 }
-                Ok(None) => self.fill()?,
+                Ok(None) => fill(self)?,
                 Err(error) => return Err(io::Error::new(io::ErrorKind::InvalidData, error.to_string())),
             }
         }

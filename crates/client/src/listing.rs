@@ -3,9 +3,10 @@
 use base::slots::{SLOTS, Slot, SlotSet};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::IpAddr;
 
 /// Where a node takes clients.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Address {
     /// A name or an IP address.
     pub host: String,
@@ -18,6 +19,18 @@ impl Address {
     pub fn parse(text: &str) -> Option<Self> {
         let (host, port) = text.split('@').next()?.rsplit_once(':')?;
         Some(Self { host: host.trim_matches(['[', ']']).into(), port: port.parse().ok()? })
+    }
+
+    /// `host:port`, with an IPv6 address in brackets, as the tools' arguments have it. `Display` omits them, as Redis does.
+    pub fn bracketed(&self) -> String {
+        if self.host.contains(':') { format!("[{}]:{}", self.host, self.port) } else { self.to_string() }
+    }
+
+    /// Whether the host means the machine of whoever connects to it.
+    pub fn is_loopback(&self) -> bool {
+        let is_local = |ip: IpAddr| ip.is_loopback() || ip.is_unspecified();
+        self.host.eq_ignore_ascii_case("localhost")
+            || self.host.parse().is_ok_and(|ip: IpAddr| is_local(ip.to_canonical()))
     }
 }
 
@@ -69,6 +82,8 @@ impl Line {
             migrating: BTreeMap::new(),
             importing: BTreeMap::new(),
         };
+        // Ranges that repeat would let a short line cost much time.
+        let mut slots_left = SLOTS;
         for field in slots {
             let field = field.trim_matches(['[', ']']);
             if let Some((open, target)) = field.split_once("->-") {
@@ -77,7 +92,9 @@ impl Line {
                 line.importing.insert(slot(open)?, source.into());
             } else {
                 let (first, last) = field.split_once('-').unwrap_or((field, field));
-                line.slots.extend(slot(first)?..=slot(last)?);
+                let range = slot(first)?..=slot(last)?;
+                slots_left = slots_left.checked_sub(range.len())?;
+                line.slots.extend(range);
             }
         }
         Some(line)
@@ -125,5 +142,6 @@ mod tests {
         {
             assert!(Line::parse(bad).is_none(), "{bad}");
         }
+        assert!(Line::parse("a :1@2 master - 0 0 3 connected 0-16383 0").is_none(), "more slots than there are");
     }
 }

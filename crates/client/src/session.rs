@@ -1,0 +1,229 @@
+//! A connection that has logged in, whose replies are bounded in time and size. The tools that examine servers use it.
+
+use crate::uri::Target;
+use crate::{Connection, reason};
+use resp::Value;
+use std::time::Instant;
+use std::{fmt, io};
+
+/// The longest reply. `CLUSTER NODES` of a thousand nodes has a tenth of that.
+const REPLY_BYTES_MAX: usize = 2 << 20;
+/// How much of an error's text is kept.
+const ERROR_BYTES_MAX: usize = 200;
+
+/// A password, and the user that it belongs to.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Login {
+    /// `None` is the default user.
+    pub user: Option<String>,
+    /// The password.
+    pub password: String,
+}
+
+impl fmt::Debug for Login {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Login").field("user", &self.user).finish_non_exhaustive()
+    }
+}
+
+/// A command that a server has answered with an error.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    /// The command as an ACL rule names it, such as `config|get`.
+    pub command: &'static str,
+    /// The beginning of the error, without control characters.
+    pub text: String,
+}
+
+impl Refusal {
+    /// The refusal that this error is.
+    pub fn new(command: &'static str, error: &[u8]) -> Self {
+        let text = String::from_utf8_lossy(&error[..error.len().min(ERROR_BYTES_MAX)]);
+        Self { command, text: base::text::as_line(text.trim_end()).into_owned() }
+    }
+
+    /// Passes a reply on, unless it is an error.
+    pub fn check(command: &'static str, reply: Value) -> Result<Value, Self> {
+        if let Value::Error(error) = &reply { Err(Self::new(command, error)) } else { Ok(reply) }
+    }
+
+    /// The ACL rule that the user lacks, if a missing permission is the cause.
+    pub fn missing_rule(&self) -> Option<String> {
+        let denied = self.text.strip_prefix("NOPERM")?;
+        Some(if denied.contains(" to run ") {
+            format!("+{}", self.command)
+        } else if denied.contains("channel") {
+            format!("&{}", crate::topology::HELLO_CHANNEL)
+        } else if denied.contains("database") {
+            "alldbs".to_owned()
+        } else {
+            "%R~*".to_owned()
+        })
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.missing_rule() {
+            Some(rule) => write!(f, "the user lacks the permission {rule}"),
+            None => write!(f, "{} was refused: {}", self.command.replace('|', " ").to_uppercase(), self.text),
+        }
+    }
+}
+
+/// Why a server has not told what it was asked for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// The connection failed or timed out, for this reason.
+    Unreachable(String),
+    /// The server demands a password, and none was offered.
+    NeedsLogin,
+    /// The server has refused every password that was offered.
+    LoginRefused,
+    /// The server has refused a command.
+    Refused(Refusal),
+    /// The time for all servers ran out before this one's turn.
+    NotAsked,
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        // A socket's timeout is reported as `WouldBlock`.
+        let error = if error.kind() == io::ErrorKind::WouldBlock { io::ErrorKind::TimedOut.into() } else { error };
+        Self::Unreachable(reason(&error))
+    }
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unreachable(why) => f.write_str(why),
+            Self::NeedsLogin => f.write_str("it demands a password"),
+            Self::LoginRefused => f.write_str("it refuses the user or the password"),
+            Self::Refused(refusal) => refusal.fmt(f),
+            Self::NotAsked => f.write_str("the time ran out before it was asked"),
+        }
+    }
+}
+
+/// How a server has let a session in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// It demands a password, and has accepted one.
+    ByPassword,
+    /// It serves clients without a password.
+    Open,
+    /// It has refused the offered user, but serves clients without a password.
+    OpenAfterRefusal,
+}
+
+/// A connection that has logged in.
+#[derive(Debug)]
+pub struct Session {
+    connection: Connection,
+    deadline: Instant,
+    admission: Admission,
+}
+
+impl Session {
+    /// Connects, and tries the logins in turn. The credentials in `target` are not used. A server that demands no password gets
+    /// only logins that name a user. `deadline` bounds all later calls too.
+    pub fn open(target: &Target, logins: &[Login], deadline: Instant) -> Result<Self, Failure> {
+        let timeout = deadline.saturating_duration_since(Instant::now());
+        if timeout.is_zero() {
+            return Err(io::Error::from(io::ErrorKind::TimedOut).into());
+        }
+        let connection = Connection::target(target, timeout).map_err(|text| {
+            Failure::Unreachable(text.split_once(": ").map_or(text.as_str(), |(_, why)| why).to_owned())
+        })?;
+        connection.set_timeout(timeout)?;
+        let mut session = Self { connection, deadline, admission: Admission::Open };
+        let error = Refusal::check("ping", session.call(&["PING"])?).err();
+        let is_open = match error.as_ref().map(|refusal| (refusal.text.split(' ').next(), refusal)) {
+            // A server checks the password before any of these.
+            None | Some((Some("NOPERM" | "LOADING" | "MASTERDOWN" | "BUSY"), _)) => true,
+            Some((Some("NOAUTH"), _)) => false,
+            Some((_, refusal)) => return Err(refusal.clone().into()),
+        };
+        let mut was_refused = false;
+        for login in logins.iter().filter(|login| !is_open || login.user.is_some()) {
+            let words: Vec<&str> =
+                [Some("AUTH"), login.user.as_deref(), Some(&login.password)].into_iter().flatten().collect();
+            // The error's text is dropped: the one for an unknown command quotes the password.
+            was_refused = matches!(session.call(&words)?, Value::Error(_));
+            if !was_refused {
+                break;
+            }
+        }
+        session.admission = match (is_open, was_refused) {
+            (true, true) => Admission::OpenAfterRefusal,
+            (true, false) => Admission::Open,
+            (false, true) => return Err(Failure::LoginRefused),
+            (false, false) if logins.is_empty() => return Err(Failure::NeedsLogin),
+            (false, false) => Admission::ByPassword,
+        };
+        Ok(session)
+    }
+
+    /// How the server has let the session in.
+    pub fn admission(&self) -> Admission {
+        self.admission
+    }
+
+    /// Sends a command and reads its reply, which may be an error.
+    pub fn call(&mut self, words: &[&str]) -> Result<Value, Failure> {
+        self.send(words)?;
+        self.reply()
+    }
+
+    /// Sends a command.
+    pub fn send(&mut self, words: &[&str]) -> Result<(), Failure> {
+        let mut request = Vec::new();
+        resp::encode_command(&mut request, words.iter().map(|word| word.as_bytes()));
+        Ok(self.connection.write_all(&request)?)
+    }
+
+    /// Reads a reply or a message.
+    pub fn reply(&mut self) -> Result<Value, Failure> {
+        Ok(self.connection.reply_by(self.deadline, REPLY_BYTES_MAX)?)
+    }
+
+    /// Changes the time by which all replies must have come.
+    pub fn set_deadline(&mut self, deadline: Instant) {
+        self.deadline = deadline;
+    }
+
+    /// The connection, for requests that these bounds do not suit.
+    pub fn into_connection(self) -> Connection {
+        self.connection
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_names_the_missing_rule_in_the_words_of_old_and_new_servers() {
+        for (text, rule) in [
+            ("NOPERM this user has no permissions to run the 'config|get' command", Some("+config|get")),
+            ("NOPERM User channel has no permissions to run the 'config|get' command", Some("+config|get")),
+            ("NOPERM No permissions to access a channel", Some("&__sentinel__:hello")),
+            ("NOPERM this user has no permissions to access one of the keys used as arguments", Some("%R~*")),
+            ("ERR unknown command 'CONFIG'", None),
+        ] {
+            assert_eq!(Refusal::new("config|get", text.as_bytes()).missing_rule().as_deref(), rule, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_login_does_not_print_its_password() {
+        assert!(!format!("{:?}", Login { user: None, password: "s3cret".into() }).contains("s3cret"));
+    }
+}

@@ -1,0 +1,332 @@
+//! Decides whom a discovery asks next and with which password, and joins the answers into a [`Topology`]. It has no I/O.
+//!
+//! Any client of a server can publish a sentinel's hello, and so put an address of its choice among the sentinels. Therefore the
+//! servers' password follows only the word of the first address and of other servers: see [`Standing`].
+
+use super::report::member_address;
+use super::{Answer, Hello, Link, LinkState, Node, Report, Role, Shard, Topology};
+use crate::listing::{Address, Line};
+use crate::{Failure, Refusal};
+use std::collections::BTreeMap;
+
+/// The most addresses that a discovery asks. A cluster is meant for a thousand nodes at most.
+pub const NODES_MAX: usize = 1024;
+
+/// Who has named a node, in rising order of trust.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Standing {
+    /// A server that only sentinels other than the first address have named. It gets no password.
+    Hearsay,
+    /// A hello or a sentinel has named it as a sentinel. It gets the sentinels' password, as it does from the sentinels themselves.
+    Sentinel,
+    /// The first address, or another member, has named it as a server. It gets the servers' password.
+    Member,
+    /// The user has named it. It may be of either kind, so it is offered both passwords.
+    First,
+}
+
+/// A node to ask.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Question {
+    /// Its address.
+    pub address: Address,
+    /// Which password it may get.
+    pub standing: Standing,
+}
+
+#[derive(Debug)]
+struct Entry {
+    standing: Standing,
+    is_due: bool,
+    /// Another node has used this address.
+    is_named: bool,
+    report: Result<Report, Failure>,
+}
+
+/// A discovery in progress.
+#[derive(Debug)]
+pub struct Crawl {
+    entries: BTreeMap<Address, Entry>,
+    name: Option<String>,
+    /// The first `CLUSTER NODES` that has come, and who has sent it.
+    listing: Option<(Address, Vec<Line>)>,
+    is_truncated: bool,
+}
+
+/// The address that `teller` means. To a node on another machine, a loopback address is that machine, and never ours.
+fn as_meant(teller: &Address, named: &Address) -> Address {
+    let host = if named.is_loopback() && !teller.is_loopback() { &teller.host } else { &named.host };
+    Address { host: host.clone(), port: named.port }
+}
+
+/// The address of a line in the `CLUSTER NODES` of `teller`. A node that has met no other does not know its own host.
+fn listed_address(teller: &Address, line: &Line) -> Option<Address> {
+    let named = member_address(line).map(|address| as_meant(teller, &address));
+    named.or_else(|| line.has_flag("myself").then(|| teller.clone()))
+}
+
+impl Crawl {
+    /// Begins at the user's address. `name` chooses among the groups of sentinels.
+    pub fn new(first: Address, name: Option<String>) -> Self {
+        let entry = Entry { standing: Standing::First, is_due: true, is_named: false, report: Err(Failure::NotAsked) };
+        Self { entries: BTreeMap::from([(first, entry)]), name, listing: None, is_truncated: false }
+    }
+
+    /// Begins at the user's address and at all nodes that answered last time, so that a group outlives its first address.
+    pub fn resume(first: Address, last: &Topology) -> Self {
+        let mut crawl = Self::new(first, last.name.clone());
+        for node in last.nodes.iter().filter(|node| node.report.is_ok() && node.standing != Standing::First) {
+            crawl.add(node.asked_at.clone(), node.standing);
+        }
+        crawl
+    }
+
+    /// The name of the group, once it is known.
+    pub fn name(&self) -> Option<&str> {
+        self.name.as_deref()
+    }
+
+    /// The nodes to ask now. Their answers lead to further questions; none means that the crawl is complete.
+    pub fn poll_questions(&mut self) -> Vec<Question> {
+        let mut questions = Vec::new();
+        for (address, entry) in &mut self.entries {
+            if std::mem::take(&mut entry.is_due) {
+                questions.push(Question { address: address.clone(), standing: entry.standing });
+            }
+        }
+        questions
+    }
+
+    /// The servers on which hellos would tell of sentinels, primaries first. There are none in a cluster, or if a sentinel is known.
+    pub fn places_to_listen(&self) -> Vec<Question> {
+        let mut places = Vec::new();
+        for (address, entry) in &self.entries {
+            let report = entry.report.as_ref().ok();
+            let rules_out = |report: &Report| report.is_sentinel() || report.info.get("cluster_enabled") == "1";
+            if entry.standing == Standing::Sentinel || report.is_some_and(rules_out) {
+                return Vec::new();
+            }
+            if let Some(report) = report.filter(|_| entry.standing >= Standing::Member) {
+                let at = if report.primary().is_none() { 0 } else { places.len() };
+                places.insert(at, Question { address: address.clone(), standing: entry.standing });
+            }
+        }
+        places
+    }
+
+    /// Takes the outcome of a question.
+    pub fn handle_answer(&mut self, question: &Question, answer: Result<Answer, Failure>) {
+        let teller = &question.address;
+        let report = answer.map(|Answer { mut report, listing }| {
+            let vouches = match question.standing {
+                Standing::First => true,
+                Standing::Member => !report.is_sentinel(),
+                Standing::Sentinel | Standing::Hearsay => false,
+            };
+            let standing = if vouches { Standing::Member } else { Standing::Hearsay };
+            let replicas = report.replicas().into_iter().map(|listed| listed.address);
+            let members = listing.iter().filter_map(member_address);
+            for address in report.primary().into_iter().chain(replicas).chain(report.voters()).chain(members) {
+                self.add(as_meant(teller, &address), standing);
+            }
+            if let Some(watch) = &mut report.watch {
+                self.name.get_or_insert_with(|| watch.name.clone());
+                let servers = [&mut watch.primary].into_iter().chain(&mut watch.replicas).map(|peer| (peer, standing));
+                for (peer, standing) in servers.chain(watch.sentinels.iter_mut().map(|peer| (peer, Standing::Sentinel)))
+                {
+                    peer.address = as_meant(teller, &peer.address);
+                    self.add(peer.address.clone(), standing);
+                }
+            }
+            if self.listing.is_none() && !listing.is_empty() {
+                self.listing = Some((teller.clone(), listing));
+            }
+            report
+        });
+        if let Some(entry) = self.entries.get_mut(teller) {
+            entry.report = report;
+        }
+    }
+
+    /// Takes the hellos that were heard on a server, or its refusal to let the discovery listen.
+    pub fn handle_hellos(&mut self, server: &Address, heard: Result<Vec<Hello>, Refusal>) {
+        match (heard, self.entries.get_mut(server).map(|entry| &mut entry.report)) {
+            (Ok(hellos), _) => {
+                self.name = self.name.take().or_else(|| hellos.iter().map(|hello| hello.name.clone()).min());
+                for hello in hellos {
+                    if self.name() == Some(&hello.name) {
+                        self.add(as_meant(server, &hello.sentinel), Standing::Sentinel);
+                    }
+                }
+            }
+            (Err(refusal), Some(Ok(report))) => report.refusals.push(refusal),
+            (Err(_), Some(Err(_)) | None) => {}
+        }
+    }
+
+    fn add(&mut self, address: Address, standing: Standing) {
+        if let Some(entry) = self.entries.get_mut(&address) {
+            entry.is_named = true;
+            // With its new standing the node may get a password that it did not get before.
+            entry.is_due |= standing > entry.standing;
+            entry.standing = entry.standing.max(standing);
+        } else if self.entries.len() < NODES_MAX {
+            self.entries
+                .insert(address, Entry { standing, is_due: true, is_named: true, report: Err(Failure::NotAsked) });
+        } else {
+            self.is_truncated = true;
+        }
+    }
+
+    /// The topology. Nodes that have not been asked yet appear with [`Failure::NotAsked`].
+    pub fn finish(self) -> Topology {
+        let nodes = merged(self.entries);
+        let mut builder = Builder::new(nodes);
+        builder.take_own_words();
+        builder.take_words_of_primaries();
+        let shards = self.listing.map(|(teller, lines)| builder.take_listing(&teller, lines)).unwrap_or_default();
+        builder.take_words_of_sentinels();
+        Topology { nodes: builder.nodes, name: self.name, shards, is_truncated: self.is_truncated }
+    }
+}
+
+/// One node for all addresses that answer with the same run id, in the order of addresses.
+fn merged(entries: BTreeMap<Address, Entry>) -> Vec<Node> {
+    let mut nodes: BTreeMap<Address, Node> = BTreeMap::new();
+    let mut by_run_id: BTreeMap<String, (Address, bool)> = BTreeMap::new();
+    for (address, Entry { standing, is_named, report, .. }) in entries {
+        let run_id = report.as_ref().map_or("", |report| report.info.get("run_id")).to_owned();
+        let role = if standing == Standing::Sentinel { Role::Sentinel } else { Role::Unknown };
+        let (asked_at, aliases) = (address.clone(), Vec::new());
+        let mut node = Node { address, asked_at, aliases, standing, role, is_voter: false, link: None, report };
+        let mut is_named = is_named;
+        if let Some((other, other_is_named)) = by_run_id.remove(&run_id)
+            && let Some(mut other) = nodes.remove(&other)
+        {
+            let addresses = [other.address.clone(), node.address.clone()];
+            let [address, alias] = if other_is_named || !is_named {
+                addresses
+            } else {
+                [&addresses[1], &addresses[0]].map(Address::clone)
+            };
+            let mut aliases = std::mem::take(&mut other.aliases);
+            aliases.push(alias);
+            // The report, the standing and the address that was asked stay together, so no address gains a password.
+            node = Node { address, aliases, ..if other.standing >= node.standing { other } else { node } };
+            is_named |= other_is_named;
+        }
+        if !run_id.is_empty() {
+            by_run_id.insert(run_id, (node.address.clone(), is_named));
+        }
+        nodes.insert(node.address.clone(), node);
+    }
+    nodes.into_values().collect()
+}
+
+/// Gives the nodes their roles and links. What a node says of itself counts first.
+struct Builder {
+    nodes: Vec<Node>,
+    positions: BTreeMap<Address, usize>,
+}
+
+impl Builder {
+    fn new(nodes: Vec<Node>) -> Self {
+        let mut positions = BTreeMap::new();
+        for (at, node) in nodes.iter().enumerate() {
+            for address in node.aliases.iter().chain([&node.address]) {
+                positions.insert(address.clone(), at);
+            }
+        }
+        Self { nodes, positions }
+    }
+
+    fn find(&self, teller: usize, named: &Address) -> Option<usize> {
+        self.positions.get(&as_meant(&self.nodes[teller].asked_at, named)).copied()
+    }
+
+    fn take_own_words(&mut self) {
+        for at in 0..self.nodes.len() {
+            let Ok(report) = &self.nodes[at].report else { continue };
+            let is = |field, value| report.info.get(field) == value;
+            let role = match report.info.get("role") {
+                _ if report.is_sentinel() => Role::Sentinel,
+                "master" => Role::Primary,
+                "slave" => Role::Replica,
+                _ => Role::Unknown,
+            };
+            let state = match (is("master_link_status", "up"), is("master_sync_in_progress", "1")) {
+                (true, _) => LinkState::Up,
+                (false, true) => LinkState::Syncing,
+                (false, false) => LinkState::Down,
+            };
+            let primary = report.primary().and_then(|address| self.find(at, &address));
+            let link = primary.filter(|_| role == Role::Replica).map(|primary| link(primary, state));
+            let is_voter = is("quorum_is_voter", "1");
+            let voters: Vec<usize> = report.voters().iter().filter_map(|voter| self.find(at, voter)).collect();
+            for voter in voters {
+                self.nodes[voter].is_voter |= self.nodes[voter].report.is_err();
+            }
+            let node = &mut self.nodes[at];
+            (node.role, node.link, node.is_voter) = (role, link, is_voter);
+        }
+    }
+
+    fn take_words_of_primaries(&mut self) {
+        for primary in 0..self.nodes.len() {
+            for listed in self.nodes[primary].report.as_ref().map(Report::replicas).unwrap_or_default() {
+                let Some(replica) = self.find(primary, &listed.address) else { continue };
+                self.suggest(
+                    replica,
+                    Some(link(primary, if listed.is_online { LinkState::Up } else { LinkState::Syncing })),
+                );
+                if let Some(link) = self.nodes[replica].link.as_mut().filter(|link| link.primary == primary) {
+                    (link.lag_bytes, link.lag_ms, link.silent_s) = (listed.lag_bytes, listed.lag_ms, listed.silent_s);
+                }
+            }
+        }
+    }
+
+    fn take_listing(&mut self, teller: &Address, lines: Vec<Line>) -> Vec<Shard> {
+        let position = |line: &Line| self.positions.get(&listed_address(teller, line)?).copied();
+        let positions: Vec<Option<usize>> = lines.iter().map(position).collect();
+        let mut shards = BTreeMap::new();
+        for (line, at) in lines.iter().zip(&positions) {
+            let primary = lines.iter().position(|other| Some(&other.id) == line.primary.as_ref());
+            match (*at, primary.and_then(|primary| positions[primary])) {
+                (Some(at), Some(primary)) => self.suggest(at, Some(link(primary, LinkState::Down))),
+                (Some(at), None) if line.is_primary() => self.suggest(at, None),
+                (Some(_) | None, _) => {}
+            }
+            if let Some(first) = line.slots.iter().next() {
+                shards
+                    .insert(first, Shard { primary: *at, slots: line.slots.clone(), is_failed: line.has_flag("fail") });
+            }
+        }
+        shards.into_values().collect()
+    }
+
+    fn take_words_of_sentinels(&mut self) {
+        for sentinel in 0..self.nodes.len() {
+            let Ok(Report { watch: Some(watch), .. }) = &self.nodes[sentinel].report else { continue };
+            let Some(&primary) = self.positions.get(&watch.primary.address) else { continue };
+            let replicas: Vec<usize> =
+                watch.replicas.iter().filter_map(|peer| self.positions.get(&peer.address).copied()).collect();
+            self.suggest(primary, None);
+            for replica in replicas {
+                self.suggest(replica, Some(link(primary, LinkState::Down)));
+            }
+        }
+    }
+
+    /// Makes a node whose role is still unknown a replica with this link, or a primary.
+    fn suggest(&mut self, at: usize, link: Option<Link>) {
+        let node = &mut self.nodes[at];
+        if node.role == Role::Unknown {
+            (node.role, node.link) = (if link.is_some() { Role::Replica } else { Role::Primary }, link);
+        }
+    }
+}
+
+fn link(primary: usize, state: LinkState) -> Link {
+    Link { primary, state, lag_bytes: None, lag_ms: None, silent_s: None }
+}

@@ -1,0 +1,298 @@
+//! The I/O of a discovery: it asks the nodes that the crawl names, many at once, each on a thread of its own.
+
+use super::{Answer, Crawl, HELLO_CHANNEL, Hello, Node, Peer, Question, Standing, Topology, Watch};
+use crate::listing::Address;
+use crate::uri::Target;
+use crate::{Failure, Login, Refusal, Session};
+use base::text::as_line;
+use resp::Value;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::time::{Duration, Instant};
+use std::{fmt, io};
+
+/// How many nodes are asked at once.
+const THREADS_MAX: usize = 32;
+/// How many sessions stay open, well below the usual limit of open files.
+const SESSIONS_MAX: usize = 256;
+/// A whole discovery may take this many timeouts: nodes that do not answer can cost one on each level of a chain.
+const TIMEOUTS_MAX: u32 = 6;
+/// Sentinels send a hello every two seconds.
+const HELLO_WAIT: Duration = Duration::from_millis(2500);
+/// The most messages that are read from the hello channel.
+const HELLOS_MAX: usize = 256;
+/// How many servers are searched for hellos. Sentinels subscribe on the primary and on all of its direct replicas.
+const PLACES_MAX: usize = 3;
+
+/// How to reach the nodes of a group.
+#[derive(Clone, Debug)]
+pub struct Discovery {
+    /// The address of any node.
+    pub first: Address,
+    /// The TLS settings for all nodes, if they speak TLS.
+    pub tls: Option<tls::ClientSettings>,
+    /// The login for servers.
+    pub login: Option<Login>,
+    /// The login for sentinels.
+    pub sentinel_login: Option<Login>,
+    /// The group's name, for sentinels that watch several.
+    pub name: Option<String>,
+    /// How long one node may take in all.
+    pub timeout: Duration,
+    /// The sessions of earlier questions. Begin with the default.
+    pub sessions: Sessions,
+}
+
+/// Sessions that are kept for the next question to the same node, which then costs no handshake and no login.
+#[derive(Clone, Debug, Default)]
+pub struct Sessions(Arc<Mutex<BTreeMap<Question, Session>>>);
+
+impl Sessions {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Question, Session>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// One node's turn.
+struct Turn {
+    question: Question,
+    target: Target,
+    logins: Vec<Login>,
+    deadline: Instant,
+    sessions: Sessions,
+}
+
+impl Turn {
+    fn run<T>(self, visit: &Visit<T>) -> Result<T, Failure> {
+        let kept = self.sessions.lock().remove(&self.question);
+        // The node may have closed a session that was kept.
+        let again = kept.and_then(|mut session| {
+            session.set_deadline(self.deadline);
+            Some((visit(&mut session).ok()?, session))
+        });
+        let (outcome, session) = match again {
+            Some(done) => done,
+            None => {
+                let mut session = Session::open(&self.target, &self.logins, self.deadline)?;
+                (visit(&mut session)?, session)
+            }
+        };
+        let mut sessions = self.sessions.lock();
+        if sessions.len() < SESSIONS_MAX {
+            sessions.insert(self.question, session);
+        }
+        Ok(outcome)
+    }
+}
+
+/// Why there is no topology.
+#[derive(Debug)]
+pub enum DiscoveryError {
+    /// The first address has not told what it is.
+    First(Address, Failure),
+    /// The first address is a sentinel, and the name does not choose one of these groups that it watches.
+    Name(Vec<String>),
+}
+
+impl fmt::Display for DiscoveryError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::First(address, failure) => write!(f, "{}: {failure}", address.bracketed()),
+            Self::Name(names) if names.is_empty() => f.write_str("this sentinel watches no primary"),
+            Self::Name(names) => {
+                write!(f, "choose a group with --name: this sentinel watches {}", as_line(&names.join(", ")))
+            }
+        }
+    }
+}
+
+/// What is done with a node once the session is open.
+type Visit<T> = Arc<dyn Fn(&mut Session) -> Result<T, Failure> + Send + Sync>;
+
+impl Discovery {
+    /// Finds the group. That takes at most six timeouts, and 2.5 seconds more to hear of sentinels.
+    pub fn discover(&self) -> Result<Topology, DiscoveryError> {
+        let mut deadline = Instant::now() + self.timeout * TIMEOUTS_MAX;
+        let mut crawl = Crawl::new(self.first.clone(), self.name.clone());
+        let mut first = Err(Failure::NotAsked);
+        let questions = crawl.poll_questions();
+        self.in_parallel(&questions, asking(crawl.name()), deadline, &mut |_, answer| first = answer);
+        let failed = |failure| DiscoveryError::First(self.first.clone(), failure);
+        let (answer, names) = first.map_err(failed)?;
+        if answer.report.is_sentinel() && answer.report.watch.is_none() {
+            return Err(answer
+                .report
+                .refusals
+                .first()
+                .map_or(DiscoveryError::Name(names), |refusal| failed(refusal.clone().into())));
+        }
+        crawl.handle_answer(&questions[0], Ok(answer));
+        self.ask_all(&mut crawl, deadline);
+        deadline += HELLO_WAIT;
+        self.listen(&mut crawl, deadline);
+        self.ask_all(&mut crawl, deadline);
+        Ok(crawl.finish())
+    }
+
+    /// Asks a known group again, within six timeouts. It does not listen for hellos, so new sentinels are found only through known ones.
+    pub fn refresh(&self, last: &Topology) -> Topology {
+        let mut crawl = Crawl::resume(self.first.clone(), last);
+        self.ask_all(&mut crawl, Instant::now() + self.timeout * TIMEOUTS_MAX);
+        let topology = crawl.finish();
+        self.sessions.lock().retain(|question, _| topology.find(&question.address).is_some());
+        topology
+    }
+
+    /// Sends these nodes the same commands, each with the password that it got in the discovery. Returns each node's replies.
+    pub fn call_all(&self, nodes: &[&Node], commands: Vec<Vec<&'static str>>) -> Vec<Result<Vec<Value>, Failure>> {
+        let question = |node: &&Node| Question { address: node.asked_at.clone(), standing: node.standing };
+        let questions: Vec<Question> = nodes.iter().map(question).collect();
+        let visit: Visit<Vec<Value>> = Arc::new(move |session| {
+            commands.iter().try_for_each(|words| session.send(words))?;
+            commands.iter().map(|_| session.reply()).collect()
+        });
+        let mut all = vec![Err(Failure::NotAsked); nodes.len()];
+        let deadline = Instant::now() + self.timeout * TIMEOUTS_MAX;
+        self.in_parallel(&questions, visit, deadline, &mut |at, replies| all[at] = replies);
+        all
+    }
+
+    fn ask_all(&self, crawl: &mut Crawl, deadline: Instant) {
+        loop {
+            let questions = crawl.poll_questions();
+            if questions.is_empty() {
+                return;
+            }
+            self.in_parallel(&questions, asking(crawl.name()), deadline, &mut |at, answer| {
+                crawl.handle_answer(&questions[at], answer.map(|(answer, _)| answer));
+            });
+        }
+    }
+
+    /// Servers do not list their sentinels, so the discovery listens for hellos as sentinels do.
+    fn listen(&self, crawl: &mut Crawl, deadline: Instant) {
+        // A session that has subscribed is of no use afterwards.
+        let patient = Self { timeout: self.timeout + HELLO_WAIT, sessions: Sessions::default(), ..self.clone() };
+        for place in crawl.places_to_listen().chunks(1).take(PLACES_MAX) {
+            let mut heard = Err(Failure::NotAsked);
+            patient.in_parallel(place, Arc::new(hellos), deadline, &mut |_, hellos| heard = hellos);
+            match heard {
+                Ok(Some(hellos)) => return crawl.handle_hellos(&place[0].address, Ok(hellos)),
+                Err(Failure::Refused(refusal)) => return crawl.handle_hellos(&place[0].address, Err(refusal)),
+                Ok(None) | Err(_) => {}
+            }
+        }
+    }
+
+    /// Visits the nodes, and passes on each outcome with the node's position. Nodes whose turn comes after `deadline` have none.
+    /// A thread that overruns its time is left behind, because nothing else bounds a name's resolution or a slow TLS handshake.
+    fn in_parallel<T: Send + 'static>(
+        &self,
+        questions: &[Question],
+        visit: Visit<T>,
+        deadline: Instant,
+        take: &mut dyn FnMut(usize, Result<T, Failure>),
+    ) {
+        let (sender, outcomes) = mpsc::channel();
+        let mut waiting = questions.iter().enumerate();
+        let mut running: VecDeque<(usize, Instant)> = VecDeque::new();
+        loop {
+            while running.len() < THREADS_MAX
+                && Instant::now() < deadline
+                && let Some((at, question)) = waiting.next()
+            {
+                let limit = deadline.min(Instant::now() + self.timeout);
+                let (sender, visit, turn) = (sender.clone(), visit.clone(), self.turn(question, limit));
+                match spawn(Box::new(move || _ = sender.send((at, turn.run(&visit))))) {
+                    Ok(()) => running.push_back((at, limit)),
+                    Err(error) => take(at, Err(error.into())),
+                }
+            }
+            let Some(&(oldest, limit)) = running.front() else { return };
+            let timed_out = |_| (oldest, Err(io::Error::from(io::ErrorKind::TimedOut).into()));
+            let (at, outcome) =
+                outcomes.recv_timeout(limit.saturating_duration_since(Instant::now())).unwrap_or_else(timed_out);
+            if let Some(position) = running.iter().position(|(own, _)| *own == at) {
+                running.remove(position);
+                take(at, outcome);
+            }
+        }
+    }
+
+    fn turn(&self, question: &Question, deadline: Instant) -> Turn {
+        let logins = match question.standing {
+            Standing::First => [&self.login, &self.sentinel_login],
+            Standing::Member => [&self.login, &None],
+            Standing::Sentinel => [&self.sentinel_login, &None],
+            Standing::Hearsay => [&None, &None],
+        };
+        let Address { host, port } = question.address.clone();
+        let (is_secure, tls) = (self.tls.is_some(), self.tls.clone().unwrap_or_default());
+        Turn {
+            question: question.clone(),
+            target: Target { host, port, is_secure, tls, ..Target::default() },
+            logins: logins.into_iter().flatten().cloned().collect(),
+            deadline,
+            sessions: self.sessions.clone(),
+        }
+    }
+}
+
+fn spawn(body: Box<dyn FnOnce() + Send>) -> io::Result<()> {
+    std::thread::Builder::new().name("rk-discovery".into()).spawn(body).map(drop)
+}
+
+/// Asks a node what it is and whom it knows. A sentinel's answer comes with the names of all groups that it watches.
+fn asking(name: Option<&str>) -> Visit<(Answer, Vec<String>)> {
+    let name = name.map(str::to_owned);
+    Arc::new(move |session| {
+        let mut answer = Answer::new(&Refusal::check("info", session.call(&["INFO"])?)?, session.admission());
+        let (mut names, mut refusals) = (Vec::new(), Vec::new());
+        let mut call = |command, words: &[&str]| {
+            let reply = Refusal::check(command, session.call(words)?);
+            Ok::<_, Failure>(reply.map_err(|refusal| refusals.push(refusal)).ok())
+        };
+        if answer.report.is_sentinel() {
+            let mut all =
+                call("sentinel|masters", &["SENTINEL", "MASTERS"])?.as_ref().map(Watch::parse_all).unwrap_or_default();
+            names = all.iter().map(|watch| watch.name.clone()).collect();
+            all.retain(|watch| name.as_ref().map_or(names.len() == 1, |name| watch.name == *name));
+            if let Some(mut watch) = all.pop()
+                && let (Some(replicas), Some(sentinels)) = (
+                    call("sentinel|replicas", &["SENTINEL", "REPLICAS", &watch.name])?,
+                    call("sentinel|sentinels", &["SENTINEL", "SENTINELS", &watch.name])?,
+                )
+            {
+                (watch.replicas, watch.sentinels) = (Peer::parse_all(&replicas), Peer::parse_all(&sentinels));
+                answer.report.watch = Some(watch);
+            }
+        } else if answer.report.info.get("cluster_enabled") == "1" {
+            let nodes = call("cluster|nodes", &["CLUSTER", "NODES"])?;
+            let info = call("cluster|info", &["CLUSTER", "INFO"])?;
+            if let Some(nodes) = nodes {
+                answer.add_cluster(&nodes, &info.unwrap_or(Value::Null));
+            }
+        }
+        answer.report.refusals.append(&mut refusals);
+        Ok((answer, names))
+    })
+}
+
+/// Listens until each subscriber of the hello channel has announced itself, or the time is over. `None` if there is no subscriber.
+fn hellos(session: &mut Session) -> Result<Option<Vec<Hello>>, Failure> {
+    let counts = Refusal::check("pubsub|numsub", session.call(&["PUBSUB", "NUMSUB", HELLO_CHANNEL])?)?;
+    let subscribers = counts.elements().get(1).and_then(Value::as_int).unwrap_or(0);
+    if subscribers <= 0 {
+        return Ok(None);
+    }
+    Refusal::check("subscribe", session.call(&["SUBSCRIBE", HELLO_CHANNEL])?)?;
+    session.set_deadline(Instant::now() + HELLO_WAIT);
+    let mut hellos = Vec::new();
+    for message in std::iter::from_fn(|| session.reply().ok()).take(HELLOS_MAX) {
+        hellos.extend(Hello::parse(&message).filter(|hello| !hellos.contains(hello)));
+        if hellos.len() as i64 >= subscribers {
+            break;
+        }
+    }
+    Ok(Some(hellos))
+}

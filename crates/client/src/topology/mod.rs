@@ -1,0 +1,182 @@
+//! The nodes of a group or a cluster and their links, discovered from the address of any one of them.
+//!
+//! ```text
+//!   discovery.rs ── replies ──► report.rs ── Answer ──► crawl.rs ──► Topology
+//!   sockets, threads            parsing                 whom to ask next, and with which password
+//!        ▲                                                  │
+//!        └──────────────────── Question ────────────────────┘
+//! ```
+//!
+//! Only `discovery.rs` has I/O. Texts in a [`Topology`] come from other machines: escape them for the place where they are shown.
+
+mod crawl;
+mod discovery;
+pub mod fuzz;
+mod report;
+
+pub use crawl::{Crawl, NODES_MAX, Question, Standing};
+pub use discovery::{Discovery, DiscoveryError, Sessions};
+pub use report::{Answer, ClusterView, Hello, Peer, Product, Report, Watch};
+
+use crate::Failure;
+use crate::listing::Address;
+use base::slots::SlotSet;
+
+/// The channel on which sentinels announce themselves.
+pub const HELLO_CHANNEL: &str = "__sentinel__:hello";
+
+/// A group or a cluster at one moment. Nodes refer to each other by their position in `nodes`.
+#[derive(Clone, Debug)]
+pub struct Topology {
+    /// The servers and the sentinels, in the order of their addresses.
+    pub nodes: Vec<Node>,
+    /// The name under which sentinels watch the primary.
+    pub name: Option<String>,
+    /// In a cluster, the primaries that have slots, in the order of their slots, as the first node to answer sees them.
+    pub shards: Vec<Shard>,
+    /// More than [`NODES_MAX`] addresses were named, and the rest is left out.
+    pub is_truncated: bool,
+}
+
+/// A server or a sentinel.
+#[derive(Clone, Debug)]
+pub struct Node {
+    /// The address by which the other nodes know it.
+    pub address: Address,
+    /// The address at which it was asked.
+    pub asked_at: Address,
+    /// Its further addresses.
+    pub aliases: Vec<Address>,
+    /// Who has named it, which decides the password that it gets.
+    pub standing: Standing,
+    /// What it says it is, or else what the others say.
+    pub role: Role,
+    /// Whether it votes in a commit quorum.
+    pub is_voter: bool,
+    /// Its link to its primary, if it is a replica.
+    pub link: Option<Link>,
+    /// What it has told, or why it has not.
+    pub report: Result<Report, Failure>,
+}
+
+/// What a node is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// A server that follows no other.
+    Primary,
+    /// A server that follows a primary or another replica.
+    Replica,
+    /// A sentinel.
+    Sentinel,
+    /// A server that does not answer, and whose role no other node knows.
+    Unknown,
+}
+
+/// How a replica follows a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Link {
+    /// The server that it follows, which may be a replica too.
+    pub primary: usize,
+    /// Whether writes flow.
+    pub state: LinkState,
+    /// Bytes that the replica has not acknowledged. Redis's replicas acknowledge once a second.
+    pub lag_bytes: Option<u64>,
+    /// The age of the replica's data. Only Rekindle's primaries know it.
+    pub lag_ms: Option<u64>,
+    /// Whole seconds since the replica's last acknowledgement.
+    pub silent_s: Option<u64>,
+}
+
+/// Whether writes flow over a link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LinkState {
+    /// They do.
+    Up,
+    /// A full sync is running.
+    Syncing,
+    /// They do not, or neither end has said so.
+    Down,
+}
+
+/// A primary of a cluster with its slots. Its replicas are the nodes that have a link to it.
+#[derive(Clone, Debug)]
+pub struct Shard {
+    /// `None` if the cluster has lost its address.
+    pub primary: Option<usize>,
+    /// Its slots.
+    pub slots: SlotSet,
+    /// The cluster has agreed that the primary is down.
+    pub is_failed: bool,
+}
+
+impl Role {
+    /// The role as a word.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Primary => "primary",
+            Self::Replica => "replica",
+            Self::Sentinel => "sentinel",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
+impl Node {
+    /// A field of its `INFO`. It is empty if the field is missing or the node has not answered.
+    pub fn field(&self, name: &str) -> &str {
+        self.report.as_ref().map_or("", |report| report.info.get(name))
+    }
+
+    /// Whether it is a server, whatever its role.
+    pub fn is_server(&self) -> bool {
+        self.role != Role::Sentinel
+    }
+}
+
+impl Topology {
+    /// The node that has this address.
+    pub fn find(&self, address: &Address) -> Option<usize> {
+        self.nodes.iter().position(|node| node.address == *address || node.aliases.contains(address))
+    }
+
+    /// The nodes that have this role.
+    pub fn with_role(&self, role: Role) -> Vec<usize> {
+        (0..self.nodes.len()).filter(|at| self.nodes[*at].role == role).collect()
+    }
+
+    /// The direct replicas of a server.
+    pub fn replicas_of(&self, primary: usize) -> Vec<usize> {
+        (0..self.nodes.len()).filter(|at| self.nodes[*at].link.is_some_and(|link| link.primary == primary)).collect()
+    }
+
+    /// Whether the servers run in cluster mode.
+    pub fn is_cluster(&self) -> bool {
+        self.nodes.iter().any(|node| node.field("cluster_enabled") == "1")
+    }
+
+    /// The trees of servers. Each lists its nodes with their depth, every node before its replicas. Every server is in exactly
+    /// one tree: of replicas that follow each other in a circle, one stands in as the root.
+    pub fn trees(&self) -> Vec<Vec<(usize, usize)>> {
+        let servers = || (0..self.nodes.len()).filter(|at| self.nodes[*at].is_server());
+        let owners = self.shards.iter().filter_map(|shard| shard.primary);
+        let roots = owners.chain(servers()).filter(|at| self.nodes[*at].link.is_none());
+        let mut is_placed: Vec<bool> = self.nodes.iter().map(|node| !node.is_server()).collect();
+        let mut trees = Vec::new();
+        for root in roots.chain(servers()) {
+            let (mut tree, mut pending) = (Vec::new(), vec![(root, 0)]);
+            while let Some((node, depth)) = pending.pop() {
+                if !std::mem::replace(&mut is_placed[node], true) {
+                    tree.push((node, depth));
+                    pending.extend(self.replicas_of(node).into_iter().rev().map(|replica| (replica, depth + 1)));
+                }
+            }
+            if !tree.is_empty() {
+                trees.push(tree);
+            }
+        }
+        trees
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,276 @@
+//! What one node tells of itself and of others, parsed from its replies. Nothing here has I/O, and no text makes it panic.
+
+use crate::listing::{Address, Line};
+use crate::{Admission, Info, Refusal};
+use resp::Value;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+/// The longest name that DNS allows.
+const HOST_BYTES_MAX: usize = 253;
+/// A line of `CLUSTER NODES` takes 2 kB once it is parsed, so a reply may have no more than this many.
+const LINES_MAX: usize = 4096;
+
+/// A node's replies to a discovery.
+#[derive(Clone, Debug)]
+pub struct Answer {
+    /// What the topology keeps.
+    pub report: Report,
+    /// A cluster node's `CLUSTER NODES`. It is not kept for each node, because all lists together grow with the square of the cluster.
+    pub listing: Vec<Line>,
+}
+
+/// What a node has told.
+#[derive(Clone, Debug)]
+pub struct Report {
+    /// Its `INFO`.
+    pub info: Info,
+    /// How it has let the discovery in.
+    pub admission: Admission,
+    /// What a sentinel knows of the group, unless it does not watch the group.
+    pub watch: Option<Watch>,
+    /// What a cluster node knows of the cluster.
+    pub cluster: Option<Box<ClusterView>>,
+    /// The commands that it has refused, so that parts of the above are missing.
+    pub refusals: Vec<Refusal>,
+}
+
+/// Who makes a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Product {
+    /// Ours.
+    Rekindle,
+    /// Redis, and whatever names no other maker.
+    Redis,
+    /// Valkey.
+    Valkey,
+}
+
+/// What a sentinel knows of one group.
+#[derive(Clone, Debug)]
+pub struct Watch {
+    /// The group's name.
+    pub name: String,
+    /// The primary.
+    pub primary: Peer,
+    /// How many sentinels must find the primary down.
+    pub quorum: u64,
+    /// The option `down-after-milliseconds`.
+    pub down_after_ms: u64,
+    /// The option `failover-timeout`.
+    pub failover_timeout_ms: u64,
+    /// The primary's direct replicas.
+    pub replicas: Vec<Peer>,
+    /// The other sentinels.
+    pub sentinels: Vec<Peer>,
+}
+
+/// A node as a sentinel sees it.
+#[derive(Clone, Debug)]
+pub struct Peer {
+    /// Its address.
+    pub address: Address,
+    /// The sentinel finds it down (sdown).
+    pub is_down: bool,
+}
+
+/// What a cluster node knows of the cluster.
+#[derive(Clone, Debug)]
+pub struct ClusterView {
+    /// Its own line of `CLUSTER NODES`.
+    pub myself: Line,
+    /// A hash of the owners of all slots. Nodes that agree on the owners have the same one.
+    pub owners_hash: u64,
+    /// `CLUSTER INFO` says that the node serves no keys.
+    pub is_down: bool,
+}
+
+/// A sentinel's announcement of itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hello {
+    /// The name of the group.
+    pub name: String,
+    /// The sentinel.
+    pub sentinel: Address,
+}
+
+/// A replica as the `INFO` of its primary lists it.
+pub(super) struct Listed {
+    pub address: Address,
+    pub is_online: bool,
+    pub lag_bytes: Option<u64>,
+    pub lag_ms: Option<u64>,
+    pub silent_s: Option<u64>,
+}
+
+/// The address, if a client could connect to it. Tools that copy a server appear as replicas with port 0, and a voter that follows
+/// nobody names the host `?`.
+fn address(host: &str, port: &str) -> Option<Address> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:%".contains(&byte);
+    let is_host = (1..=HOST_BYTES_MAX).contains(&host.len()) && host.bytes().all(is_plain);
+    Some(Address { host: host.to_owned(), port: port.parse().ok().filter(|port| *port != 0 && is_host)? })
+}
+
+/// The address in a line of `CLUSTER NODES`, unless the node is no member yet or has none.
+pub(super) fn member_address(line: &Line) -> Option<Address> {
+    let is_member = !line.has_flag("handshake") && !line.has_flag("noaddr");
+    address(&line.address.host, &line.address.port.to_string()).filter(|_| is_member)
+}
+
+fn text(value: &Value) -> String {
+    String::from_utf8_lossy(value.as_bytes().unwrap_or_default()).into_owned()
+}
+
+fn field(entry: &Value, name: &str) -> String {
+    let found = entry.pairs().into_iter().find(|(own, _)| own.as_bytes() == Some(name.as_bytes()));
+    found.map(|(_, value)| text(value)).unwrap_or_default()
+}
+
+impl Answer {
+    /// The answer of a node whose `INFO` is this.
+    pub fn new(info: &Value, admission: Admission) -> Self {
+        let info = Info::parse(&text(info));
+        let report = Report { info, admission, watch: None, cluster: None, refusals: Vec::new() };
+        Self { report, listing: Vec::new() }
+    }
+
+    /// Adds the replies to `CLUSTER NODES` and `CLUSTER INFO`.
+    pub fn add_cluster(&mut self, nodes: &Value, info: &Value) {
+        let nodes = text(nodes);
+        let lines = if nodes.lines().count() <= LINES_MAX { Line::parse_all(&nodes) } else { None };
+        let lines = lines.unwrap_or_default();
+        let Some(myself) = lines.iter().find(|line| line.has_flag("myself")).cloned() else {
+            return self.report.refusals.push(Refusal::new("cluster|nodes", b"the reply cannot be read"));
+        };
+        let hash = |line: &Line| {
+            let mut hasher = DefaultHasher::new();
+            (&line.id, line.slots.as_bytes()).hash(&mut hasher);
+            hasher.finish()
+        };
+        let owners_hash = lines.iter().filter(|line| !line.slots.is_empty()).map(hash).fold(0, u64::wrapping_add);
+        let is_down = Info::parse(&text(info)).get("cluster_state") == "fail";
+        self.report.cluster = Some(Box::new(ClusterView { myself, owners_hash, is_down }));
+        self.listing = lines;
+    }
+}
+
+impl Report {
+    /// Whether the node is a sentinel.
+    pub fn is_sentinel(&self) -> bool {
+        ["redis_mode", "server_mode"].iter().any(|field| self.info.get(field) == "sentinel")
+    }
+
+    /// Who makes it, and that maker's version.
+    pub fn product(&self) -> (Product, &str) {
+        let own = [(Product::Rekindle, "rekindle_version"), (Product::Valkey, "valkey_version")];
+        let mut versions = own.into_iter().map(|(product, field)| (product, self.info.get(field)));
+        versions.find(|(_, version)| !version.is_empty()).unwrap_or((Product::Redis, self.info.get("redis_version")))
+    }
+
+    /// A field of `INFO` that counts something, or 0.
+    pub fn count(&self, field: &str) -> u64 {
+        self.info.get(field).parse().unwrap_or(0)
+    }
+
+    /// The bytes of memory that it has allocated.
+    pub fn memory_bytes(&self) -> u64 {
+        self.count("used_memory")
+    }
+
+    /// The commands that it has run per second, over the last second or two.
+    pub fn ops_per_s(&self) -> u64 {
+        self.count("instantaneous_ops_per_sec")
+    }
+
+    /// The keys in all databases.
+    pub fn keys(&self) -> u64 {
+        self.sum_of_databases("keys")
+    }
+
+    /// The keys that have an expiry, in all databases.
+    pub fn expiring_keys(&self) -> u64 {
+        self.sum_of_databases("expires")
+    }
+
+    fn sum_of_databases(&self, part: &str) -> u64 {
+        let counts = self.info.numbered("db").map(|(_, field)| self.info.part(field, part).parse().unwrap_or(0));
+        counts.fold(0, u64::saturating_add)
+    }
+
+    /// The server that it follows.
+    pub(super) fn primary(&self) -> Option<Address> {
+        address(self.info.get("master_host"), self.info.get("master_port"))
+    }
+
+    pub(super) fn replicas(&self) -> Vec<Listed> {
+        let listed = |(_, field)| {
+            let part = |name| self.info.part(field, name);
+            let is_online = part("state") == "online";
+            let number = |name| part(name).parse::<u64>().ok().filter(|_| is_online);
+            Some(Listed {
+                address: address(part("ip"), part("port"))?,
+                is_online,
+                lag_bytes: number("offset").map(|offset| self.count("master_repl_offset").saturating_sub(offset)),
+                lag_ms: number("lag_ms"),
+                silent_s: number("lag"),
+            })
+        };
+        self.info.numbered("slave").filter_map(listed).collect()
+    }
+
+    pub(super) fn voters(&self) -> Vec<Address> {
+        let voter = |(_, field)| address(self.info.part(field, "host"), self.info.part(field, "port"));
+        self.info.numbered("quorum_voter").filter_map(voter).collect()
+    }
+}
+
+impl Product {
+    /// Its name.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Rekindle => "Rekindle",
+            Self::Redis => "Redis",
+            Self::Valkey => "Valkey",
+        }
+    }
+}
+
+impl Watch {
+    /// The groups in a reply to `SENTINEL MASTERS`, without their replicas and sentinels.
+    pub fn parse_all(masters: &Value) -> Vec<Self> {
+        let watch = |entry| {
+            let number = |name| field(entry, name).parse().unwrap_or(0);
+            Some(Self {
+                name: field(entry, "name"),
+                primary: Peer::parse(entry)?,
+                quorum: number("quorum"),
+                down_after_ms: number("down-after-milliseconds"),
+                failover_timeout_ms: number("failover-timeout"),
+                replicas: Vec::new(),
+                sentinels: Vec::new(),
+            })
+        };
+        masters.elements().iter().filter_map(watch).collect()
+    }
+}
+
+impl Peer {
+    /// The nodes in a reply to `SENTINEL REPLICAS` or `SENTINEL SENTINELS`.
+    pub fn parse_all(reply: &Value) -> Vec<Self> {
+        reply.elements().iter().filter_map(Self::parse).collect()
+    }
+
+    fn parse(entry: &Value) -> Option<Self> {
+        let is_down = field(entry, "flags").split(',').any(|flag| flag == "s_down");
+        Some(Self { address: address(&field(entry, "ip"), &field(entry, "port"))?, is_down })
+    }
+}
+
+impl Hello {
+    /// Reads a message of the hello channel: `host,port,id,epoch,name,primary's host,primary's port,its epoch`.
+    pub fn parse(message: &Value) -> Option<Self> {
+        let [_, _, payload] = message.elements() else { return None };
+        let payload = text(payload);
+        let [host, port, _, _, name, _, _, _] = payload.splitn(9, ',').collect::<Vec<_>>()[..] else { return None };
+        Some(Self { name: name.to_owned(), sentinel: address(host, port)? })
+    }
+}
