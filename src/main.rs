@@ -6,7 +6,7 @@ mod manuals;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
-use tools::{benchmark, cli, data, up};
+use tools::{benchmark, cli, data, doctor, up};
 
 #[global_allocator]
 static ALLOCATOR: sys::allocator::Reporting<tikv_jemallocator::Jemalloc> =
@@ -23,6 +23,7 @@ Commands:
   check-aof     read an append-only file, say whether it is good, and repair its end
   backup        copy a running server's data into an RDB file
   restore       build a data directory from a backup, or from an append-only file up to a point in time
+  doctor        examine a whole group or cluster, and say what is wrong and how to cure it
   up            start a primary, two replicas and three sentinels on this machine and show them live
   links         create links named redis-server, redis-cli and so on in a folder
   manuals       write man pages and shell completions into a folder
@@ -32,7 +33,7 @@ so do links for the other commands.
 Try: rekindle help COMMAND; rekindle --version
 ";
 
-const COMMANDS: [&str; 13] = [
+const COMMANDS: [&str; 14] = [
     "server",
     "sentinel",
     "cli",
@@ -41,6 +42,7 @@ const COMMANDS: [&str; 13] = [
     "check-aof",
     "backup",
     "restore",
+    "doctor",
     "up",
     "links",
     "manuals",
@@ -104,6 +106,7 @@ fn run(command: &str, args: &[OsString]) -> ExitCode {
         "check-aof" => data::check_aof::main(args),
         "backup" => data::backup::main(args),
         "restore" => data::restore::main(args),
+        "doctor" => doctor::main(args),
         "up" => up::main(args),
         "links" => data::links::main(args),
         "manuals" => manuals::main(args),

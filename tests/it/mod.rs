@@ -19,6 +19,7 @@ mod cut_streams;
 mod debugger;
 mod defrag;
 mod dispatch;
+mod doctor;
 mod documented;
 mod durability;
 mod encrypted;

@@ -2,8 +2,10 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
+mod access;
 pub mod benchmark;
 pub mod cli;
 pub mod data;
+pub mod doctor;
 mod jobs;
 pub mod up;

@@ -42,7 +42,7 @@ mod failover;
 mod file;
 mod maintenance;
 mod moves;
-mod nodes;
+pub mod nodes;
 mod operators;
 mod own_tools;
 mod quorum;

@@ -6,7 +6,7 @@
 
 mod cluster;
 mod debugger;
-mod format;
+pub(crate) mod format;
 mod fuzz;
 mod hints;
 mod history;

@@ -1,0 +1,114 @@
+//! The options with which `doctor`, `diff` and `top` reach servers.
+
+use client::Login;
+use client::listing::Address;
+use client::topology::{Discovery, Sessions};
+use client::uri::Target;
+use std::process::ExitCode;
+use std::time::Duration;
+
+/// The login and TLS.
+#[derive(clap::Args, Debug)]
+pub struct Access {
+    /// The ACL user.
+    #[arg(long)]
+    user: Option<String>,
+    /// The password, unless a URI has one. The default is the environment variable REDISCLI_AUTH.
+    #[arg(short = 'a', long)]
+    pass: Option<String>,
+    /// Connect with TLS.
+    #[arg(long)]
+    tls: bool,
+    /// The CA certificate that signed those of the servers.
+    #[arg(long)]
+    cacert: Option<String>,
+    /// The client certificate.
+    #[arg(long)]
+    cert: Option<String>,
+    /// The client certificate's private key.
+    #[arg(long)]
+    key: Option<String>,
+}
+
+/// How to find a whole group.
+#[derive(clap::Args, Debug)]
+pub struct GroupAccess {
+    /// HOST:PORT of any server or sentinel of the group, or a redis:// or rediss:// URI.
+    node: String,
+    #[command(flatten)]
+    access: Access,
+    /// The ACL user on the sentinels.
+    #[arg(long)]
+    sentinel_user: Option<String>,
+    /// The sentinels' password. The default is the environment variable REKINDLE_SENTINEL_AUTH.
+    #[arg(long)]
+    sentinel_pass: Option<String>,
+    /// The name of the group, if its sentinels watch several.
+    #[arg(long)]
+    name: Option<String>,
+    /// Give up on a node after this many seconds.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    timeout: u64,
+}
+
+/// The login that these options and this variable make.
+fn login(user: Option<String>, password: Option<String>, variable: &str) -> Result<Option<Login>, String> {
+    match (password.or_else(|| std::env::var(variable).ok()), user) {
+        (None, Some(user)) => Err(format!("the user {user} needs a password: give it as an option, or in {variable}")),
+        (password, user) => Ok(password.map(|password| Login { user, password })),
+    }
+}
+
+impl Access {
+    /// The server that an argument names, and the login for it. The target's database is -1 unless a URI names one.
+    pub fn resolve(&self, server: &str) -> Result<(Target, Option<Login>), String> {
+        let mut target = Target { db: -1, ..Target::default() };
+        let scheme = if server.contains("://") { "" } else { "redis://" };
+        // The cause is not shown, because it may quote a part of the password.
+        let uri = format!("{scheme}{server}");
+        target.apply_uri(&uri).map_err(|_| "a server must be given as HOST:PORT, or as a redis:// or rediss:// URI")?;
+        target.is_secure |= self.tls;
+        target.tls.authority.file = self.cacert.clone().unwrap_or_default();
+        target.tls.identity.certificate = self.cert.clone().unwrap_or_default();
+        target.tls.identity.key = self.key.clone().unwrap_or_default();
+        let (user, password) = match target.password.take() {
+            Some(password) => (target.user.take().or_else(|| self.user.clone()), Some(password)),
+            None => (self.user.clone(), self.pass.clone()),
+        };
+        Ok((target, login(user, password, "REDISCLI_AUTH")?))
+    }
+}
+
+impl GroupAccess {
+    pub fn discovery(&self) -> Result<Discovery, String> {
+        let (Target { host, port, is_secure, tls, .. }, server_login) = self.access.resolve(&self.node)?;
+        Ok(Discovery {
+            first: Address { host, port },
+            tls: is_secure.then_some(tls),
+            login: server_login,
+            sentinel_login: login(self.sentinel_user.clone(), self.sentinel_pass.clone(), "REKINDLE_SENTINEL_AUTH")?,
+            name: self.name.clone(),
+            timeout: Duration::from_secs(self.timeout),
+            sessions: Sessions::default(),
+        })
+    }
+}
+
+/// Parses the arguments and runs a tool, which returns its exit status. Wrong arguments and errors give the status `trouble`.
+pub fn run<O: clap::Parser>(args: &[String], trouble: u8, tool: fn(&O) -> Result<u8, String>) -> ExitCode {
+    let name = O::command().get_name().to_owned();
+    ExitCode::from(match O::try_parse_from([&name].into_iter().chain(args)) {
+        Ok(options) => tool(&options).inspect_err(|error| eprintln!("{name}: {error}")).unwrap_or(trouble),
+        Err(error) if error.print().is_ok() && !error.use_stderr() => 0,
+        Err(_) => trouble,
+    })
+}
+
+/// A number of bytes for people.
+pub fn size(bytes: u64) -> String {
+    let units = [("TB", 40), ("GB", 30), ("MB", 20), ("kB", 10)];
+    match units.into_iter().find(|(_, shift)| bytes >> shift > 0) {
+        Some((unit, shift)) => format!("{:.1} {unit}", bytes as f64 / (1u64 << shift) as f64),
+        None => format!("{bytes} B"),
+    }
+}

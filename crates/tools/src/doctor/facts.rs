@@ -1,0 +1,198 @@
+//! What the rules know: the topology, and each server's settings, users and write rate. No password is among it.
+
+use super::users::User;
+use client::topology::{Node, Report, Topology, Watch};
+use client::{Failure, Info, Refusal};
+use resp::Value;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Settings that a failover must not change, so a primary and its replicas should agree on them.
+pub const SHARED_BY_REPLICAS: [&str; 12] = [
+    "appendonly",
+    "databases",
+    "maxmemory",
+    "maxmemory-policy",
+    "min-replicas-max-lag",
+    "min-replicas-to-write",
+    "notify-keyspace-events",
+    "proto-max-bulk-len",
+    "quorum-failover-after",
+    "quorum-reads",
+    "quorum-timeout",
+    "repl-timeout",
+];
+/// Settings that all nodes of a cluster should agree on.
+pub const SHARED_BY_CLUSTER: [&str; 2] = ["cluster-node-timeout", "cluster-require-full-coverage"];
+/// Further settings that rules read.
+const OTHERS: [&str; 9] = [
+    "bind",
+    "port",
+    "protected-mode",
+    "quorum-voters",
+    "repl-backlog-disk",
+    "repl-backlog-disk-size",
+    "save",
+    "tls-auth-clients",
+    "tls-auth-clients-user",
+];
+/// Of this setting only its presence is kept.
+const REPLICATION_PASSWORD: &str = "masterauth";
+
+/// All that the rules examine.
+#[derive(Debug)]
+pub struct Facts {
+    pub topology: Topology,
+    /// For each node, if it is a server and has answered the discovery.
+    pub details: Vec<Option<Result<Details, Failure>>>,
+    /// The connections showed a client certificate.
+    pub has_certificate: bool,
+}
+
+/// What a server tells beyond the discovery.
+#[derive(Debug, Default)]
+pub struct Details {
+    /// Empty if `CONFIG GET` is refused.
+    pub settings: BTreeMap<&'static str, String>,
+    /// Whether `masterauth` is set, if that is known.
+    pub has_replication_password: Option<bool>,
+    /// The ACL users by name, unless `ACL LIST` is refused.
+    pub users: Option<BTreeMap<String, User>>,
+    /// How fast the replication stream has grown since the discovery.
+    pub written_bytes_per_s: u64,
+    pub refusals: Vec<Refusal>,
+}
+
+/// A server that has answered.
+#[derive(Clone, Copy)]
+pub struct Server<'a> {
+    /// Its position in the topology.
+    pub at: usize,
+    pub node: &'a Node,
+    pub report: &'a Report,
+    pub details: Option<&'a Details>,
+}
+
+fn setting_names() -> impl Iterator<Item = &'static str> {
+    [&SHARED_BY_REPLICAS[..], &SHARED_BY_CLUSTER, &OTHERS, &[REPLICATION_PASSWORD]].into_iter().flatten().copied()
+}
+
+fn text(value: &Value) -> String {
+    String::from_utf8_lossy(value.as_bytes().unwrap_or_default()).into_owned()
+}
+
+impl Details {
+    /// The commands whose replies [`Details::parse`] reads. `CONFIG GET *` would send every secret of the server over the network.
+    pub fn commands() -> Vec<Vec<&'static str>> {
+        let settings = setting_names().map(|name| vec!["CONFIG", "GET", name]);
+        [vec!["INFO"], vec!["ACL", "LIST"]].into_iter().chain(settings).collect()
+    }
+
+    /// `before` is the server's report to the discovery, which began `elapsed` ago.
+    pub fn parse(before: &Report, replies: &[Value], elapsed: Duration) -> Self {
+        let mut details = Self::default();
+        let [info, users, settings @ ..] = replies else { return details };
+        details.written_bytes_per_s = write_rate(&before.info, &Info::parse(&text(info)), elapsed);
+        if details.accepts("acl|list", users) {
+            details.users = Some(users.elements().iter().filter_map(|line| User::parse(&text(line))).collect());
+        }
+        for (name, reply) in setting_names().zip(settings) {
+            if !details.accepts("config|get", reply) {
+                break;
+            }
+            match reply.elements().get(1).map(text) {
+                Some(value) if name == REPLICATION_PASSWORD => {
+                    details.has_replication_password = Some(!value.is_empty())
+                }
+                Some(value) => _ = details.settings.insert(name, value),
+                None => {}
+            }
+        }
+        details
+    }
+
+    fn accepts(&mut self, command: &'static str, reply: &Value) -> bool {
+        let Value::Error(error) = reply else { return true };
+        self.refusals.push(Refusal::new(command, error));
+        false
+    }
+}
+
+/// The server's own clock says how far apart its two replies are, since a discovery may have asked it early or late.
+fn write_rate(before: &Info, after: &Info, elapsed: Duration) -> u64 {
+    let growth = |field| u128::try_from(after.number(field).saturating_sub(before.number(field))).unwrap_or(0);
+    let has_clock = before.number("server_time_usec") > 0 && growth("server_time_usec") > 0;
+    let micros = if has_clock { growth("server_time_usec") } else { elapsed.as_micros().max(1) };
+    // With a new history the offset jumps.
+    let bytes =
+        if before.get("master_replid") == after.get("master_replid") { growth("master_repl_offset") } else { 0 };
+    u64::try_from(bytes * 1_000_000 / micros).unwrap_or(u64::MAX)
+}
+
+impl Facts {
+    /// The node at this position, if it is a server that has answered.
+    pub fn server(&self, at: usize) -> Option<Server<'_>> {
+        let node = Some(&self.topology.nodes[at]).filter(|node| node.is_server())?;
+        let details = self.details[at].as_ref().and_then(|details| details.as_ref().ok());
+        Some(Server { at, node, report: node.report.as_ref().ok()?, details })
+    }
+
+    /// All servers that have answered.
+    pub fn servers(&self) -> Vec<Server<'_>> {
+        (0..self.topology.nodes.len()).filter_map(|at| self.server(at)).collect()
+    }
+
+    /// The servers that have answered, for each primary: the primary first, then its replicas of all levels.
+    pub fn trees(&self) -> Vec<Vec<Server<'_>>> {
+        let servers = |tree: Vec<(usize, usize)>| tree.into_iter().filter_map(|(at, _)| self.server(at)).collect();
+        self.topology.trees().into_iter().map(servers).collect()
+    }
+
+    /// The sentinels that have told what they know.
+    pub fn watches(&self) -> Vec<(usize, &Watch)> {
+        let nodes = self.topology.nodes.iter().enumerate();
+        nodes.filter_map(|(at, node)| Some((at, node.report.as_ref().ok()?.watch.as_ref()?))).collect()
+    }
+
+    /// A node's address for people.
+    pub fn address(&self, at: usize) -> String {
+        self.topology.nodes[at].address.bracketed()
+    }
+
+    pub fn host(&self, at: usize) -> &str {
+        &self.topology.nodes[at].address.host
+    }
+}
+
+impl<'a> Server<'a> {
+    /// A setting, unless the server lacks it or has not told it.
+    pub fn setting(self, name: &str) -> Option<&'a str> {
+        debug_assert!(setting_names().any(|asked| asked == name), "{name} is not asked for");
+        self.details?.settings.get(name).map(String::as_str)
+    }
+
+    /// A field of `INFO`.
+    pub fn field(self, name: &str) -> &'a str {
+        self.report.info.get(name)
+    }
+
+    pub fn users(self) -> Option<&'a BTreeMap<String, User>> {
+        self.details?.users.as_ref()
+    }
+
+    pub fn written_bytes_per_s(self) -> u64 {
+        self.details.map_or(0, |details| details.written_bytes_per_s)
+    }
+
+    /// The first three numbers of its version.
+    pub fn version(self) -> [u32; 3] {
+        let mut numbers = self.report.product().1.split('.').map(|number| number.parse().unwrap_or(0));
+        std::array::from_fn(|_| numbers.next().unwrap_or(0))
+    }
+
+    /// Its product and version, as in `Redis 7.0.15`.
+    pub fn release(self) -> String {
+        let (product, version) = self.report.product();
+        format!("{} {version:.40}", product.name())
+    }
+}

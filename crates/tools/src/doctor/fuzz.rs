@@ -1,0 +1,56 @@
+//! Fuzzes the discovery of a topology, the rules and their output with replies of any content.
+
+use super::facts::{Details, Facts};
+use super::{output, rules};
+use client::Info;
+use client::topology::{Node, fuzz};
+use resp::Value;
+use std::time::Duration;
+
+/// The facts that `data` describes, in the form of [`fuzz::discover`]. A server's `INFO` also holds its other replies: `NAME:VALUE` is
+/// a setting, `user0:user NAME RULES` a user, and `later_offset:N` its replication offset one second later.
+pub fn facts(data: &[u8]) -> Facts {
+    let topology = fuzz::discover(data);
+    let bulk = |text: &str| Value::Bulk(text.into());
+    let reply = |info: &Info, command: &[&str]| match command {
+        ["INFO"] => bulk(&format!("master_repl_offset:{}", info.get("later_offset"))),
+        ["ACL", _] => Value::Array(info.numbered("user").map(|(_, field)| bulk(info.get(field))).collect()),
+        [.., name] if info.names().any(|own| own == *name) => Value::Array(vec![bulk(name), bulk(info.get(name))]),
+        [..] => Value::Array(Vec::new()),
+    };
+    let details = |node: &Node| {
+        let report = node.report.as_ref().ok().filter(|_| node.is_server())?;
+        let replies: Vec<Value> = Details::commands().iter().map(|command| reply(&report.info, command)).collect();
+        Some(Ok(Details::parse(report, &replies, Duration::from_secs(1))))
+    };
+    Facts { details: topology.nodes.iter().map(details).collect(), topology, has_certificate: false }
+}
+
+/// The entry of the fuzz target `doctor`.
+///
+/// # Panics
+/// If the output could command a terminal.
+pub fn fuzz_doctor(data: &[u8]) {
+    let facts = facts(data);
+    let findings = rules::examine(&facts);
+    let json = String::from_utf8(output::json(&facts, &findings)).expect("JSON is UTF-8");
+    for text in [output::text(&facts, &findings), json] {
+        assert!(!text.contains(|c: char| c.is_control() && !"\n\t".contains(c)), "{text:?}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_corpus_runs() {
+        let folder = format!("{}/../../fuzz/corpus/doctor", env!("CARGO_MANIFEST_DIR"));
+        let mut files = 0;
+        for file in std::fs::read_dir(&folder).unwrap_or_else(|error| panic!("{folder}: {error}")) {
+            fuzz_doctor(&std::fs::read(file.unwrap().path()).unwrap());
+            files += 1;
+        }
+        assert!(files > 0, "{folder} is empty");
+    }
+}

@@ -1,0 +1,152 @@
+//! Rules about one node alone: persistence, memory and open access.
+
+use super::Findings;
+use super::Severity::{Critical, Note, Warning};
+use crate::access::size;
+use crate::doctor::facts::{Facts, Server};
+use client::Admission;
+use client::topology::{Product, Role};
+use std::net::IpAddr;
+
+/// The share of `maxmemory` from which a server that cannot evict is about to refuse writes.
+const FULL_PERCENT: u64 = 90;
+
+pub(super) fn examine(facts: &Facts, found: &mut Findings) {
+    for server in facts.servers() {
+        persistence(facts, server, found);
+        memory(server, found);
+        access(facts, server, found);
+    }
+    for at in facts.topology.with_role(Role::Sentinel) {
+        let node = &facts.topology.nodes[at];
+        let is_open = node.report.as_ref().is_ok_and(|report| report.admission != Admission::ByPassword);
+        if is_open && !node.asked_at.is_loopback() && !facts.has_certificate {
+            let reason =
+                "The sentinel takes commands from the network without a password, so anybody can redirect the clients.";
+            found.add(
+                Warning,
+                "open-access",
+                &[at],
+                reason,
+                "Set requirepass and sentinel sentinel-pass on every sentinel.",
+            );
+        }
+    }
+}
+
+/// Whether the server may drop any key, so that its data cannot be the only copy.
+fn is_cache(server: Server) -> bool {
+    server.report.count("maxmemory") > 0 && server.field("maxmemory_policy").starts_with("allkeys")
+}
+
+fn persistence(facts: &Facts, server: Server, found: &mut Findings) {
+    let at = &[server.at];
+    for (field, what) in [
+        ("rdb_last_bgsave_status", "save"),
+        ("aof_last_write_status", "write to the append-only file"),
+        ("aof_last_bgrewrite_status", "rewrite of the append-only file"),
+    ] {
+        if server.field(field) == "err" {
+            let reason =
+                format!("The last {what} has failed, so the files fall behind, and the server may refuse writes.");
+            let cure = "Read the cause in the server's log. Check the free space and the permissions of its folder.";
+            found.add(Critical, "persistence-failing", at, &reason, cure);
+        }
+    }
+    // `aof_enabled` would not do: Redis reports 0 during a full sync.
+    let (Some(save), Some("no")) = (server.setting("save"), server.setting("appendonly")) else { return };
+    let cure = "CONFIG SET appendonly yes, then CONFIG REWRITE.";
+    let feeds_replicas = server.node.role == Role::Primary && !facts.topology.replicas_of(server.at).is_empty();
+    if !save.is_empty() {
+        found.add(Note, "snapshots-only", at, "A crash loses all writes since the last snapshot.", cure);
+    } else if is_cache(server) {
+        found.add(Note, "no-persistence", at, "The cache saves nothing, so it is empty after a restart.", cure);
+    } else if feeds_replicas && !server.node.is_voter {
+        let reason = "The primary saves nothing. It is empty after a restart, and its replicas may then copy that.";
+        found.add(Critical, "no-persistence", at, reason, cure);
+    } else {
+        found.add(Warning, "no-persistence", at, "The server saves nothing, so it is empty after a restart.", cure);
+    }
+}
+
+fn memory(server: Server, found: &mut Findings) {
+    let (at, report) = (&[server.at], server.report);
+    let (limit, machine) = (report.count("maxmemory"), report.count("total_system_memory"));
+    let used = report.memory_bytes().saturating_sub(report.count("mem_not_counted_for_evict"));
+    let policy = server.field("maxmemory_policy");
+    let can_evict = policy.starts_with("allkeys") || (policy.starts_with("volatile") && report.expiring_keys() > 0);
+    if server.field("maxmemory") == "0" {
+        let reason = "The server has no maxmemory, so it grows until the kernel kills it.";
+        found.add(Note, "no-memory-limit", at, reason, "Set maxmemory, and a maxmemory-policy that suits the data.");
+    } else if limit > 0 && !can_evict && used >= limit / 100 * FULL_PERCENT {
+        let reason = format!(
+            "The server uses {} of its maxmemory of {} and can evict nothing. At the limit a primary refuses writes.",
+            size(used),
+            size(limit)
+        );
+        let severity = if used >= limit && server.node.role == Role::Primary { Critical } else { Warning };
+        found.add(
+            severity,
+            "memory-full",
+            at,
+            &reason,
+            "Raise maxmemory, delete data, or choose a maxmemory-policy that evicts.",
+        );
+    }
+    // What is written during a save or a full sync is in memory twice: whole pages after a fork, and only the changed keys in Rekindle.
+    let safe_percent = match report.product().0 {
+        Product::Rekindle => 85,
+        Product::Redis | Product::Valkey => 66,
+    };
+    let (planned, safe) = (limit.max(report.memory_bytes()), machine / 100 * safe_percent);
+    if machine > 0 && planned > safe {
+        let reason = format!(
+            "The data may take {} of the machine's {}, which leaves no room for a save or a full sync under writes.",
+            size(planned),
+            size(machine)
+        );
+        found.add(
+            Warning,
+            "memory-headroom",
+            at,
+            &reason,
+            &format!("Keep maxmemory and the data below {}, or add memory.", size(safe)),
+        );
+    }
+}
+
+fn access(facts: &Facts, server: Server, found: &mut Findings) {
+    let is_default_open = server.report.admission != Admission::ByPassword;
+    let open: Vec<&str> = match server.users() {
+        Some(users) => users.iter().filter(|(_, user)| user.is_open).map(|(name, _)| name.as_str()).collect(),
+        None if is_default_open => vec!["default"],
+        None => Vec::new(),
+    };
+    let demands_certificate = match server.setting("port") {
+        Some(port) => port == "0" && server.setting("tls-auth-clients") == Some("yes"),
+        None => facts.has_certificate,
+    };
+    if open.is_empty() || demands_certificate {
+        return;
+    }
+    let is_local = |host: &str| {
+        let host = host.trim_start_matches('-');
+        host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+    };
+    let is_reachable = match server.setting("bind") {
+        // Protected mode applies only while the default user has no password.
+        Some(_) if is_default_open && server.setting("protected-mode") == Some("yes") => false,
+        Some(bind) => !bind.split(' ').all(is_local),
+        None => !server.node.asked_at.is_loopback(),
+    };
+    let cure = "Give each such user a password (requirepass, or ACL SETUSER), or switch it off. Replicas and sentinels then need the password too.";
+    let users = format!("{:.200}", open.join(", "));
+    if is_reachable {
+        let reason =
+            format!("Anybody who reaches the port can use the server without a password, as the user {users}.");
+        found.add(Critical, "open-access", &[server.at], &reason, cure);
+    } else {
+        let reason = format!("Any program on the server's machine can use it without a password, as the user {users}.");
+        found.add(Note, "open-access", &[server.at], &reason, cure);
+    }
+}

@@ -1,0 +1,117 @@
+//! The rules on groups that are slow or impossible to set up on one machine. `tests/it/doctor` has those with real servers.
+
+use super::*;
+use crate::doctor::fuzz::facts;
+
+const PRIMARY: &str = "role:master slave0:ip=b,port=1,state=online,offset=0,lag=0";
+const REPLICA: &str = "role:slave master_host:a master_port:1 master_link_status:up";
+
+/// The findings about nodes that answer in the order of their addresses, from `a:1` on. A space separates fields of `INFO`, and `|`
+/// stands for a space within one.
+fn found(nodes: &[&str]) -> Vec<String> {
+    let text = nodes.join("\n==\n").replace(' ', "\n").replace('|', " ");
+    examine(&facts(text.as_bytes()))
+        .iter()
+        .map(|finding| format!("{} {}", finding.severity.name(), finding.check))
+        .collect()
+}
+
+#[test]
+fn a_primary_and_a_replica_have_the_findings_of_the_table() {
+    let lag = |parts: &str| format!("slave0:ip=b,port=1,state=online,offset=0,{parts}");
+    let cases: [(&str, &str, &[&str]); 16] = [
+        ("", "", &[]),
+        (&lag("lag=9"), "", &[]),
+        (&lag("lag=10"), "", &["warning replica-lagging"]),
+        (&lag("lag=0,lag_ms=10000"), "", &["warning replica-lagging"]),
+        ("master_repl_offset:99000000", "", &["warning replica-lagging"]),
+        ("master_repl_offset:99000000 later_offset:199000000", "", &[]),
+        ("later_offset:100 repl_backlog_size:6000", "", &[]),
+        ("later_offset:100 repl_backlog_size:6000", "repl_backlog_size:5999", &["warning backlog-too-small"]),
+        (
+            "later_offset:100 repl_backlog_size:1 aof_enabled:1 repl-backlog-disk:yes repl-backlog-disk-size:6000",
+            "",
+            &[],
+        ),
+        ("", "master_link_status:down master_sync_in_progress:1", &["warning link-down"]),
+        ("", "role:master", &["critical several-primaries"]),
+        ("role:slave master_host:b master_port:1 master_link_status:up", "", &["critical no-primary"]),
+        ("redis_version:7.2.0", "redis_version:7.0.15", &["warning replica-older", "note versions-differ"]),
+        ("redis_version:7.0.15", "redis_version:7.0.2", &["note versions-differ"]),
+        ("valkey_version:9.1.0", "rekindle_version:0.1.0", &["note versions-differ"]),
+        ("notify-keyspace-events:xE", "notify-keyspace-events:Ex", &[]),
+    ];
+    for (primary, replica, want) in cases {
+        assert_eq!(
+            found(&[&format!("{PRIMARY} {primary}"), &format!("{REPLICA} {replica}")]),
+            want,
+            "{primary} / {replica}"
+        );
+    }
+}
+
+#[test]
+fn a_single_server_has_the_findings_of_the_table() {
+    let open = "user0:user|default|on|nopass|~*|+@all";
+    let cases: [(&str, &[&str]); 11] = [
+        ("appendonly:no save: maxmemory:9 maxmemory_policy:allkeys-lru", &["note no-persistence"]),
+        ("aof_last_write_status:err", &["critical persistence-failing"]),
+        ("used_memory:900 maxmemory:1000 maxmemory_policy:volatile-lru db0:keys=1,expires=0", &["warning memory-full"]),
+        ("used_memory:900 maxmemory:1000 maxmemory_policy:volatile-lru db0:keys=1,expires=1", &[]),
+        ("used_memory:899 maxmemory:1000 maxmemory_policy:noeviction", &[]),
+        ("maxmemory:800 total_system_memory:1000", &["warning memory-headroom"]),
+        ("maxmemory:800 total_system_memory:1000 rekindle_version:0.1.0", &[]),
+        (&format!("{open} bind:127.0.0.1|0.0.0.0 protected-mode:no"), &["critical open-access"]),
+        (&format!("{open} bind:127.0.0.1|-::1 protected-mode:no"), &["note open-access"]),
+        (&format!("{open} bind:* protected-mode:yes"), &["note open-access"]),
+        (&format!("{open} bind:* protected-mode:no port:0 tls-auth-clients:yes"), &[]),
+    ];
+    for (info, want) in cases {
+        assert_eq!(found(&[&format!("role:master {info}")]), want, "{info}");
+    }
+}
+
+#[test]
+fn a_sentinel_on_the_network_has_the_findings_of_the_table() {
+    let sentinel = |info: &str, flags: &str| {
+        format!("redis_mode:sentinel {info} --  -- name|n|ip|b|port|1|quorum|1|flags|{flags}")
+    };
+    let always = ["warning open-access", "warning sentinels-too-few", "warning no-failover"];
+    for (info, flags, want) in
+        [("sentinel_tilt:1", "master", "warning sentinel-tilt"), ("", "s_down,master", "critical sentinel-cut-off")]
+    {
+        let mut all = found(&[&sentinel(info, flags), "role:master"]);
+        assert!(always.iter().all(|finding| all.iter().any(|own| own == finding)), "{all:?}");
+        all.retain(|finding| !always.contains(&finding.as_str()));
+        assert_eq!(all, [want]);
+    }
+    let follower = "role:slave master_host:c master_port:1 master_link_status:up";
+    assert!(
+        found(&[&sentinel("", "master"), follower, "role:master"])
+            .contains(&"critical sentinel-wrong-primary".to_owned())
+    );
+}
+
+#[test]
+fn a_cluster_with_a_failed_primary_and_two_views_has_these_findings() {
+    let node = |own: &str, other: &str| format!("role:master cluster_enabled:1 -- {own} {other}");
+    let first = node("a|a:1@2|myself,master|-|0|0|1|connected|0-99", "b|b:1@2|master,fail|-|0|0|2|connected|100-16383");
+    let second = node("a|a:1@2|master|-|0|0|1|connected|0-98", "b|b:1@2|myself,master|-|0|0|2|connected|99-16383");
+    let want =
+        ["critical slots-uncovered", "warning slots-disagree", "warning no-failover", "warning primaries-too-few"];
+    assert_eq!(found(&[&first, &second]), want);
+}
+
+#[test]
+fn the_manual_explains_exactly_the_checks_that_the_rules_have() {
+    let read = |path: std::path::PathBuf| std::fs::read_to_string(path).unwrap();
+    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
+    let files = std::fs::read_dir(root.join("src/doctor/rules")).unwrap().map(|file| file.unwrap().path());
+    let code: String = files.filter(|path| !path.ends_with("tests.rs")).map(read).collect();
+    let checks: std::collections::BTreeSet<_> =
+        code.split("found.add(").skip(1).filter_map(|call| call.split('"').nth(1)).collect();
+    let page = read(root.join("../../docs/doctor.md"));
+    let table = page.lines().skip_while(|line| !line.starts_with("| Check")).take_while(|line| line.starts_with('|'));
+    let explained = table.flat_map(|row| row.split('|').nth(1).unwrap().split('`').skip(1).step_by(2)).collect();
+    assert_eq!(checks, explained);
+}
