@@ -6,7 +6,7 @@ mod manuals;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
-use tools::{benchmark, cli, data, doctor, up};
+use tools::{benchmark, cli, data, diff, doctor, up};
 
 #[global_allocator]
 static ALLOCATOR: sys::allocator::Reporting<tikv_jemallocator::Jemalloc> =
@@ -24,6 +24,7 @@ Commands:
   backup        copy a running server's data into an RDB file
   restore       build a data directory from a backup, or from an append-only file up to a point in time
   doctor        examine a whole group or cluster, and say what is wrong and how to cure it
+  diff          list the keys that differ between two servers
   up            start a primary, two replicas and three sentinels on this machine and show them live
   links         create links named redis-server, redis-cli and so on in a folder
   manuals       write man pages and shell completions into a folder
@@ -33,7 +34,7 @@ so do links for the other commands.
 Try: rekindle help COMMAND; rekindle --version
 ";
 
-const COMMANDS: [&str; 14] = [
+const COMMANDS: [&str; 15] = [
     "server",
     "sentinel",
     "cli",
@@ -43,6 +44,7 @@ const COMMANDS: [&str; 14] = [
     "backup",
     "restore",
     "doctor",
+    "diff",
     "up",
     "links",
     "manuals",
@@ -107,6 +109,7 @@ fn run(command: &str, args: &[OsString]) -> ExitCode {
         "backup" => data::backup::main(args),
         "restore" => data::restore::main(args),
         "doctor" => doctor::main(args),
+        "diff" => diff::main(args),
         "up" => up::main(args),
         "links" => data::links::main(args),
         "manuals" => manuals::main(args),

@@ -18,6 +18,7 @@ mod current_redis;
 mod cut_streams;
 mod debugger;
 mod defrag;
+mod diff;
 mod dispatch;
 mod doctor;
 mod documented;

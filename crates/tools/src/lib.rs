@@ -6,6 +6,7 @@ mod access;
 pub mod benchmark;
 pub mod cli;
 pub mod data;
+pub mod diff;
 pub mod doctor;
 mod jobs;
 pub mod up;

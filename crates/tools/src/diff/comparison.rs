@@ -1,0 +1,191 @@
+//! Compares the keys of two servers. It prints nothing, so that other tools can verify data with it.
+//!
+//! For each database it lists the keys of A and reads them on both sides, then lists those of B and asks whether A has them. A key
+//! that differs is read once more a moment later, so that a write on its way to a replica is seldom taken for a difference.
+
+use super::reading::{Depth, Fingerprint};
+use super::side::Side;
+use client::Failure;
+use std::collections::BTreeSet;
+use std::hash::RandomState;
+use std::ops::ControlFlow;
+use std::time::Duration;
+use std::{fmt, thread};
+
+/// Keys that differ wait for their second look until there are this many, or their names have [`SUSPECT_BYTES_MAX`].
+const SUSPECTS_MAX: usize = 8192;
+const SUSPECT_BYTES_MAX: usize = 4 << 20;
+/// The time before the second look.
+const SETTLE_TIME: Duration = Duration::from_millis(100);
+
+/// One of the two servers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Which {
+    /// The first.
+    A,
+    /// The second.
+    B,
+}
+
+/// How a key differs. Of several differences, the first in this order counts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Difference {
+    /// The other server lacks it.
+    OnlyIn(Which),
+    /// It has these types on A and on B.
+    Type(String, String),
+    /// Its value differs.
+    Value,
+    /// It has this type, which only its `DUMP` shows. The payloads differ, which they may for equal values.
+    Unsure(String),
+    /// It expires at these times on A and on B, in Unix milliseconds.
+    Expiry(Option<i64>, Option<i64>),
+    /// Fields of the hash expire at different times.
+    FieldExpiry,
+}
+
+/// Why a comparison has no result.
+#[derive(Debug)]
+pub enum ComparisonError {
+    /// This server has failed or refused.
+    Failed(Which, Failure),
+    /// This server is a sentinel, a node of a cluster, or loading.
+    Unsuitable(Which, &'static str),
+    /// Both addresses lead to one process.
+    SameServer,
+}
+
+impl fmt::Display for ComparisonError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Failed(which, failure) => write!(f, "server {which:?}: {failure}"),
+            Self::Unsuitable(which, what) => write!(f, "server {which:?} is {what}"),
+            Self::SameServer => f.write_str("both addresses lead to the same server"),
+        }
+    }
+}
+
+/// What a comparison has counted.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Totals {
+    /// The keys of A, and those that only B has.
+    pub keys: u64,
+    /// The keys that differ.
+    pub differing: u64,
+}
+
+/// Takes a database, a key in it, and how that key differs. It may end the comparison.
+pub type Receiver<'a> = &'a mut dyn FnMut(u32, &[u8], Difference) -> ControlFlow<()>;
+
+/// A comparison of two servers.
+pub struct Comparison {
+    a: Side,
+    b: Side,
+    key: RandomState,
+    expiry_tolerance_ms: u64,
+    totals: Totals,
+}
+
+impl Comparison {
+    /// Keys whose expiry times are at most `expiry_tolerance_ms` apart count as equal.
+    pub fn new(a: Side, b: Side, expiry_tolerance_ms: u64) -> Result<Self, ComparisonError> {
+        for (which, report) in [(Which::A, &a.report), (Which::B, &b.report)] {
+            let obstacles = [
+                (report.is_sentinel(), "a sentinel: give the address of its primary"),
+                (report.info.get("cluster_enabled") == "1", "a node of a cluster, which cannot be compared"),
+                (report.info.get("loading") == "1", "loading its data: try again later"),
+            ];
+            if let Some((_, what)) = obstacles.into_iter().find(|(holds, _)| *holds) {
+                return Err(ComparisonError::Unsuitable(which, what));
+            }
+        }
+        if !a.report.info.get("run_id").is_empty() && a.report.info.get("run_id") == b.report.info.get("run_id") {
+            return Err(ComparisonError::SameServer);
+        }
+        Ok(Self { a, b, key: RandomState::new(), expiry_tolerance_ms, totals: Totals::default() })
+    }
+
+    /// Compares all databases that had keys when the sides were opened.
+    pub fn run(mut self, receiver: Receiver) -> Result<Totals, ComparisonError> {
+        let listed = [&self.a, &self.b].into_iter().flat_map(|side| side.report.info.numbered("db"));
+        let databases: BTreeSet<u32> = listed.map(|(db, _)| db).chain([0]).collect();
+        for db in databases {
+            self.a.select(db, &self.key).map_err(failed(Which::A))?;
+            self.b.select(db, &self.key).map_err(failed(Which::B))?;
+            if self.walk(db, Which::A, receiver)?.is_break() || self.walk(db, Which::B, receiver)?.is_break() {
+                break;
+            }
+        }
+        Ok(self.totals)
+    }
+
+    /// Goes through the keys of one side.
+    fn walk(&mut self, db: u32, which: Which, receiver: Receiver) -> Result<ControlFlow<()>, ComparisonError> {
+        let (mut cursor, mut suspects, mut suspect_bytes) = (Some(b"0".to_vec()), Vec::new(), 0);
+        while let Some(current) = cursor {
+            let keys;
+            let side = if which == Which::A { &mut self.a } else { &mut self.b };
+            (keys, cursor) = side.scan(&current, &self.key).map_err(failed(which))?;
+            let are_suspect: Vec<bool> = match which {
+                Which::A => self.compare(&keys)?.iter().map(Option::is_some).collect(),
+                Which::B => {
+                    let prints = self.a.read(&keys, Depth::Type, &self.key).map_err(failed(Which::A))?;
+                    prints.iter().map(|print| print.kind.is_none()).collect()
+                }
+            };
+            for (key, is_suspect) in keys.into_iter().zip(are_suspect) {
+                self.totals.keys += u64::from(which == Which::A || is_suspect);
+                if is_suspect {
+                    suspect_bytes += key.len();
+                    suspects.push(key);
+                }
+            }
+            let is_full = suspects.len() >= SUSPECTS_MAX || suspect_bytes >= SUSPECT_BYTES_MAX;
+            if is_full || (cursor.is_none() && !suspects.is_empty()) {
+                thread::sleep(SETTLE_TIME);
+                suspect_bytes = 0;
+                let differences = self.compare(&suspects)?;
+                for (key, difference) in suspects.drain(..).zip(differences) {
+                    let Some(difference) = difference else { continue };
+                    self.totals.differing += 1;
+                    if receiver(db, &key, difference).is_break() {
+                        return Ok(ControlFlow::Break(()));
+                    }
+                }
+            }
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// Reads the keys on both sides at the same time.
+    fn compare(&mut self, keys: &[Vec<u8>]) -> Result<Vec<Option<Difference>>, ComparisonError> {
+        let Self { a, b, key, expiry_tolerance_ms, .. } = self;
+        let (a, b) = thread::scope(|scope| {
+            let other = scope.spawn(|| b.read(keys, Depth::All, key));
+            (a.read(keys, Depth::All, key), other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        });
+        let pairs = a.map_err(failed(Which::A))?.into_iter().zip(b.map_err(failed(Which::B))?);
+        Ok(pairs.map(|(a, b)| difference(a, b, *expiry_tolerance_ms)).collect())
+    }
+}
+
+fn failed(which: Which) -> impl Fn(Failure) -> ComparisonError {
+    move |failure| ComparisonError::Failed(which, failure)
+}
+
+fn difference(a: Fingerprint, b: Fingerprint, tolerance_ms: u64) -> Option<Difference> {
+    let expire_alike = match (a.expires_ms, b.expires_ms) {
+        (Some(a), Some(b)) => a.abs_diff(b) <= tolerance_ms,
+        (a, b) => a == b,
+    };
+    match (a.kind, b.kind) {
+        (None, None) => None,
+        (Some(_), None) => Some(Difference::OnlyIn(Which::A)),
+        (None, Some(_)) => Some(Difference::OnlyIn(Which::B)),
+        (Some(a), Some(b)) if a != b => Some(Difference::Type(a, b)),
+        (Some(kind), Some(_)) if a.is_dumped && a.value != b.value => Some(Difference::Unsure(kind)),
+        _ if a.value != b.value || a.is_torn || b.is_torn => Some(Difference::Value),
+        _ if !expire_alike => Some(Difference::Expiry(a.expires_ms, b.expires_ms)),
+        _ => (a.field_expiries != b.field_expiries).then_some(Difference::FieldExpiry),
+    }
+}

@@ -1,0 +1,124 @@
+//! One of the two servers of a comparison: it lists its keys, and reads many of them at once.
+
+use super::reading::{Depth, Fingerprint, Reading};
+use super::wire::{ReadError, Wire};
+use client::topology::{Answer, Report};
+use client::uri::Target;
+use client::{Connection, Failure, Login, Refusal, Session};
+use std::hash::RandomState;
+use std::io::{self, BufReader, Read};
+use std::time::{Duration, Instant};
+
+/// How many keys are listed and read together.
+const BATCH: u64 = 512;
+/// The server holds the replies of a round until they are read, so the number of pages in a round is steered towards this size.
+const ROUND_BYTES: u64 = 2 << 20;
+
+/// Some keys, and the cursor of the next ones unless these are the last.
+type Page = (Vec<Vec<u8>>, Option<Vec<u8>>);
+
+struct Input(Connection);
+
+impl Read for Input {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buf)
+    }
+}
+
+/// A server that is to be compared.
+pub struct Side {
+    input: BufReader<Input>,
+    pub(super) report: Report,
+    /// The selected database, or `None` if the server has not that many.
+    db: Option<u32>,
+    has_field_expiry: bool,
+    pages_in_round: u64,
+}
+
+fn failure(command: &'static str) -> impl Fn(ReadError) -> Failure {
+    move |error| match error {
+        ReadError::Broken(error) => error.into(),
+        ReadError::Refused(error) => Refusal::new(command, &error).into(),
+    }
+}
+
+impl Side {
+    /// Connects and logs in. `timeout` bounds each silence of the server.
+    pub fn open(target: &Target, login: Option<Login>, timeout: Duration) -> Result<Self, Failure> {
+        let mut session = Session::open(target, login.as_slice(), Instant::now() + timeout)?;
+        let report = Answer::new(&Refusal::check("info", session.call(&["INFO"])?)?, session.admission()).report;
+        // The reads should not count for eviction. Redis 7.0 cannot do that, and answers with an error.
+        session.call(&["CLIENT", "NO-TOUCH", "ON"])?;
+        let connection = session.into_connection();
+        connection.set_timeout(timeout)?;
+        let input = BufReader::with_capacity(64 << 10, Input(connection));
+        Ok(Self { input, report, db: Some(0), has_field_expiry: true, pages_in_round: 8 })
+    }
+
+    fn send(&mut self, words: &[&[u8]]) -> Result<(), Failure> {
+        let mut request = Vec::new();
+        resp::encode_command(&mut request, words.iter().copied());
+        Ok(self.input.get_mut().0.write_all(&request)?)
+    }
+
+    /// A database that the server lacks counts as empty.
+    pub(super) fn select(&mut self, db: u32, key: &RandomState) -> Result<(), Failure> {
+        if self.db != Some(db) {
+            self.send(&[b"SELECT", db.to_string().as_bytes()])?;
+            self.db = match Wire::new(&mut self.input, key).string() {
+                Err(ReadError::Refused(error)) if error.ends_with(b"out of range") => None,
+                reply => reply.map(|_| Some(db)).map_err(failure("select"))?,
+            };
+        }
+        Ok(())
+    }
+
+    pub(super) fn scan(&mut self, cursor: &[u8], key: &RandomState) -> Result<Page, Failure> {
+        if self.db.is_none() {
+            return Ok((Vec::new(), None));
+        }
+        self.send(&[b"SCAN", cursor, b"COUNT", BATCH.to_string().as_bytes()])?;
+        let mut wire = Wire::new(&mut self.input, key);
+        let mut read = || {
+            wire.array_of(2)?;
+            let (cursor, mut keys) = (wire.string()?, Vec::new());
+            for _ in 0..wire.array()? {
+                keys.push(wire.string()?);
+            }
+            Ok((keys, Some(cursor).filter(|cursor| cursor != b"0")))
+        };
+        read().map_err(failure("scan"))
+    }
+
+    /// Reads the keys in rounds. Each round is one pipeline, with the next request of many keys.
+    pub(super) fn read(
+        &mut self,
+        keys: &[Vec<u8>],
+        depth: Depth,
+        key: &RandomState,
+    ) -> Result<Vec<Fingerprint>, Failure> {
+        if self.db.is_none() {
+            return Ok(vec![Fingerprint::default(); keys.len()]);
+        }
+        let mut readings: Vec<Reading> = keys.iter().map(|key| Reading::new(key, depth)).collect();
+        while !readings.iter().all(Reading::is_done) {
+            let (mut requests, mut asked, mut pages) = (Vec::new(), Vec::new(), 0);
+            for reading in readings.iter_mut().filter(|reading| !reading.is_done()) {
+                if !reading.reads_value() || pages < self.pages_in_round {
+                    pages += u64::from(reading.reads_value());
+                    asked.push((reading.request(&mut requests), reading));
+                }
+            }
+            self.input.get_mut().0.write_all(&requests)?;
+            let mut wire = Wire::new(&mut self.input, key);
+            for (command, reading) in asked {
+                reading.take_reply(&mut wire, &mut self.has_field_expiry).map_err(failure(command))?;
+            }
+            if pages > 0 {
+                self.pages_in_round =
+                    (pages * ROUND_BYTES / wire.bytes.max(1)).clamp(1, BATCH.min(self.pages_in_round * 2));
+            }
+        }
+        Ok(readings.into_iter().map(Reading::finish).collect())
+    }
+}
