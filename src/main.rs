@@ -6,7 +6,7 @@ mod manuals;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
-use tools::{benchmark, cli, data, diff, doctor, up};
+use tools::{benchmark, cli, data, diff, doctor, top, up};
 
 #[global_allocator]
 static ALLOCATOR: sys::allocator::Reporting<tikv_jemallocator::Jemalloc> =
@@ -25,6 +25,7 @@ Commands:
   restore       build a data directory from a backup, or from an append-only file up to a point in time
   doctor        examine a whole group or cluster, and say what is wrong and how to cure it
   diff          list the keys that differ between two servers
+  top           show a running group or cluster live
   up            start a primary, two replicas and three sentinels on this machine and show them live
   links         create links named redis-server, redis-cli and so on in a folder
   manuals       write man pages and shell completions into a folder
@@ -34,7 +35,7 @@ so do links for the other commands.
 Try: rekindle help COMMAND; rekindle --version
 ";
 
-const COMMANDS: [&str; 15] = [
+const COMMANDS: [&str; 16] = [
     "server",
     "sentinel",
     "cli",
@@ -45,6 +46,7 @@ const COMMANDS: [&str; 15] = [
     "restore",
     "doctor",
     "diff",
+    "top",
     "up",
     "links",
     "manuals",
@@ -110,6 +112,7 @@ fn run(command: &str, args: &[OsString]) -> ExitCode {
         "restore" => data::restore::main(args),
         "doctor" => doctor::main(args),
         "diff" => diff::main(args),
+        "top" => top::main(args),
         "up" => up::main(args),
         "links" => data::links::main(args),
         "manuals" => manuals::main(args),

@@ -76,6 +76,7 @@ mod sync_fallback;
 mod sync_options;
 mod threads;
 mod tools;
+mod top;
 mod unsupported;
 mod unusual_systems;
 mod up;

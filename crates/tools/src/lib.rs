@@ -9,4 +9,6 @@ pub mod data;
 pub mod diff;
 pub mod doctor;
 mod jobs;
+mod table;
+pub mod top;
 pub mod up;

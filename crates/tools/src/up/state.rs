@@ -5,14 +5,13 @@ use super::failover::{Step, Tracker};
 use super::feed::Feed;
 use super::nodes::Service;
 use super::words::{self, Importance};
+use crate::table::push;
 use client::Info;
 use engine::spec::{Flags, SPECS};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Samples that are kept for each sparkline.
-const SAMPLES: usize = 120;
 /// The shortest time between two samples.
 const SAMPLE_TIME: Duration = Duration::from_millis(400);
 /// How often the primary publishes a heartbeat. One that has not come when the next one is due is late.
@@ -132,14 +131,6 @@ fn data_calls(info: &Info) -> u64 {
         |name: &str| SPECS.iter().any(|spec| spec.name == name && spec.flags.any(Flags::WRITE | Flags::READONLY));
     let fields = info.names().filter(|field| field.strip_prefix("cmdstat_").is_some_and(on_data));
     fields.map(|field| info.part(field, "calls").parse().unwrap_or(0)).sum()
-}
-
-/// Adds a sample; the oldest ones go.
-fn push(samples: &mut VecDeque<u64>, sample: u64) {
-    if samples.len() == SAMPLES {
-        samples.pop_front();
-    }
-    samples.push_back(sample);
 }
 
 /// All that is known of the processes, and what the user has chosen.

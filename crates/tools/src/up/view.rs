@@ -17,20 +17,18 @@
 use super::feed::Feed;
 use super::nodes::Service;
 use super::state::{Condition, Seen, State};
+use crate::table::{Row, Table, WIDE};
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
-use ratatui::style::{Color, Modifier, Style, Stylize};
+use ratatui::style::{Color, Style, Stylize};
 use ratatui::text::Line;
-use ratatui::widgets::{Clear, Paragraph, Sparkline};
-use std::collections::VecDeque;
+use ratatui::widgets::{Clear, Paragraph};
 use std::time::Duration;
 
 /// The narrowest screen.
 const WIDTH_MIN: u16 = 50;
 /// The minimum height of the screen.
 const HEIGHT_MIN: u16 = 10;
-/// From this width on, all columns of the table fit.
-const WIDE: u16 = 80;
 /// Lines for events that are kept free before sentinels get a line each.
 const EVENTS_MIN: u16 = 6;
 
@@ -142,71 +140,20 @@ fn condition(state: &State, seen: &Seen) -> (&'static str, Color) {
     }
 }
 
-/// The columns of the table: mark, address, role, ops as a line and a number, lag as a line and a number, keys, memory.
-fn columns(row: Rect) -> [Rect; 9] {
-    let wide = row.width >= WIDE;
-    let extra = |width: u16| Constraint::Length(if wide { width } else { 0 });
-    let graph = (row.width.saturating_sub(if wide { 61 } else { 46 }) / 2).clamp(4, 30);
-    Layout::horizontal([
-        Constraint::Length(2),
-        Constraint::Length(16),
-        Constraint::Length(8),
-        Constraint::Length(graph),
-        Constraint::Length(8),
-        Constraint::Length(graph),
-        Constraint::Length(9),
-        extra(9),
-        extra(9),
-    ])
-    .areas(row)
-}
-
 fn draw_servers(frame: &mut Frame, state: &State, servers: &[usize], area: Rect, now: Duration) {
-    let row = |line: u16| Rect { y: area.y + line, height: 1, ..area };
-    let right = |text: &str, width: u16| format!("{text:>width$}", width = usize::from(width));
-    let dim = Style::new().add_modifier(Modifier::DIM);
-    let header = columns(row(0));
-    for (column, title) in [(1, "address"), (2, "role"), (3, "ops/s"), (5, "lag ms")] {
-        frame.render_widget(Paragraph::new(title).style(dim), header[column]);
-    }
-    for (column, title) in [(7, "keys"), (8, "memory")] {
-        frame.render_widget(Paragraph::new(right(title, header[column].width)).style(dim), header[column]);
-    }
-    for (line, node) in (1..area.height).zip(servers) {
-        let seen = &state.nodes[*node];
-        let cells = columns(row(line));
-        let chosen = *node == state.chosen();
+    let row = |&node: &usize| {
+        let seen = &state.nodes[node];
         let (word, color) = condition(state, seen);
-        let style = Style::new().fg(color);
-        let style = if chosen { style.add_modifier(Modifier::BOLD) } else { style };
-        frame.render_widget(Paragraph::new(if chosen { "▸" } else { "" }).style(style), cells[0]);
-        frame.render_widget(Paragraph::new(seen.address()).style(style), cells[1]);
-        frame.render_widget(Paragraph::new(word).style(style), cells[2]);
-        if seen.info.is_some() {
-            graph(frame, &seen.ops, cells[3]);
-            let ops = seen.ops.back().map_or(String::new(), u64::to_string);
-            frame.render_widget(Paragraph::new(right(&(ops + " "), cells[4].width)).style(style), cells[4]);
-        }
-        if let Some(lag) = state.lag(*node, now).filter(|_| seen.condition != Condition::Ended) {
-            graph(frame, &seen.lags, cells[5]);
-            let text = format!("{:.1} ", lag.as_secs_f64() * 1000.0);
-            frame.render_widget(Paragraph::new(right(&text, cells[6].width)).style(style), cells[6]);
-        }
-        if let Some(info) = &seen.info {
-            let keys = Some(info.part("db0", "keys")).filter(|keys| !keys.is_empty()).unwrap_or("0");
-            frame.render_widget(Paragraph::new(right(keys, cells[7].width)).style(style), cells[7]);
-            let memory = right(info.get("used_memory_human"), cells[8].width);
-            frame.render_widget(Paragraph::new(memory).style(style), cells[8]);
-        }
-    }
-}
-
-/// The latest samples as a line of bars.
-fn graph(frame: &mut Frame, samples: &VecDeque<u64>, area: Rect) {
-    let skipped = samples.len().saturating_sub(usize::from(area.width.saturating_sub(1)));
-    let samples: Vec<u64> = samples.iter().skip(skipped).copied().collect();
-    let area = Rect { width: area.width.saturating_sub(1), ..area };
-    frame.render_widget(Sparkline::default().data(&samples).style(Style::new().fg(Color::Blue)), area);
+        let lag = state.lag(node, now).filter(|_| seen.condition != Condition::Ended);
+        let lag = lag.map(|lag| (&seen.lags, format!("{:.1}", lag.as_secs_f64() * 1000.0)));
+        let row =
+            Row { is_chosen: node == state.chosen(), address: seen.address(), word, color, lag, ..Row::default() };
+        let Some(info) = &seen.info else { return row };
+        let keys = Some(info.part("db0", "keys")).filter(|keys| !keys.is_empty()).unwrap_or("0");
+        Row { ops: Some(&seen.ops), keys: keys.into(), memory: info.get("used_memory_human").into(), ..row }
+    };
+    Table { address_width: 16, lag_title: "lag ms", rows: servers.iter().map(row).collect() }
+        .draw(area, frame.buffer_mut());
 }
 
 /// What a sentinel says of the primary.
