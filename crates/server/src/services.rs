@@ -155,6 +155,11 @@ impl NotReady {
 impl Services {
     /// What `/readyz` reports.
     pub fn readiness(&self, engine: &Engine) -> Result<(), NotReady> {
+        self.obstacles(engine).next().map_or(Ok(()), Err)
+    }
+
+    /// All reasons why the process is not ready, the most telling first.
+    pub fn obstacles(&self, engine: &Engine) -> impl Iterator<Item = NotReady> + use<> {
         let (member, node) = (&self.membership, self.membership.node());
         let status = member.status(engine.steady_ms);
         let core = self.mode.cluster().map(cluster::Driver::core);
@@ -170,7 +175,7 @@ impl Services {
             (core.is_some_and(|core| core.is_down() && core.summary().size > 0), NotReady::ClusterDown),
             (engine.busy().is_some(), NotReady::Busy),
         ];
-        reasons.into_iter().find(|(holds, _)| *holds).map_or(Ok(()), |(_, reason)| Err(reason))
+        reasons.into_iter().filter_map(|(holds, reason)| holds.then_some(reason))
     }
 }
 

@@ -3,6 +3,7 @@
 mod exporter;
 mod port;
 mod prometheus;
+mod roles;
 
 use crate::support::sentinel::{Group, Sentinel};
 use crate::support::{PATIENCE, Product, Server, free_port, ours};

@@ -18,12 +18,14 @@ fn a_server_that_starts_with_the_option_is_neither_ready_nor_serves_before_it_is
     assert_eq!([state(&group.0[0]), state(&group.0[1])], ["founding", "joining"]);
     assert!(group.0[0].text(&["GET", "k"]).starts_with("MASTERDOWN"));
     assert_eq!(get(admin, "/readyz"), (503, "not ready: no commit quorum\n".into()));
+    assert_eq!(get(admin, "/primary"), get(admin, "/readyz"));
 
     let port = group.0[0].port.to_string();
     let (third, third_admin) = monitored(&["--replicaof", "127.0.0.1", &port]);
     group.0.push(third);
     group.settle(3);
     group.wait(|| get(admin, "/readyz").0 == 200 && get(third_admin, "/readyz").0 == 200);
+    group.wait(|| get(admin, "/primary").0 == 200 && get(third_admin, "/replica").0 == 200);
     group.wait(|| get(admin, "/metrics").1.contains("\nrekindle_quorum_voters_up 3\n"));
     let (metrics, rules) = (get(admin, "/metrics").1, document("deploy/prometheus/rules.yml"));
     let words = rules.split(|c: char| !c.is_alphanumeric() && c != '_');

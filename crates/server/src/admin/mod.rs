@@ -1,8 +1,8 @@
-//! The admin port: `/metrics`, `/healthz` and `/readyz` over HTTP, on a thread of its own. This file is the event loop's side.
+//! The admin port: `/metrics` and the probes over HTTP, on a thread of its own. This file is the event loop's side.
 //!
 //! ```text
 //!   rk-admin:    connections ─► route ─► pages ─────── Query ─────────► AdminPort::answer
-//!                                          ▲────────── Snapshot, readiness ──────────┘
+//!                                          ▲────────── Snapshot, Probes ─────────────┘
 //! ```
 //!
 //! A [`Query`] is all that the thread can ask of the event loop, so no request can run a command.
@@ -12,6 +12,7 @@
 
 mod connections;
 mod pages;
+mod probes;
 mod route;
 
 pub use route::fuzz_route;
@@ -22,9 +23,10 @@ use crate::metrics::Scrape;
 use crate::os::clock::monotonic_ns;
 use crate::os::log::log;
 use crate::os::worker::{self, LoopHandle};
-use crate::services::{NotReady, Services};
+use crate::services::Services;
 use engine::config::Config;
 use engine::engine::Engine;
+use probes::Probes;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -63,7 +65,7 @@ struct Access {
 #[derive(Debug)]
 enum Query {
     /// Whether clients should be sent here.
-    Readiness(oneshot::Sender<Result<(), NotReady>>),
+    Probes(oneshot::Sender<Probes>),
     /// The next slice of a scrape, whose longest slice so far took `longest_ns`.
     Scrape { scrape: Box<Scrape>, longest_ns: u64, done: oneshot::Sender<Box<Scrape>> },
 }
@@ -86,7 +88,7 @@ impl AdminPort {
         })?;
         let access = Access::of(config, encryption);
         let scheme = if access.tls.is_some() { "HTTPS" } else { "HTTP" };
-        log!(Notice, "Serving /metrics, /healthz and /readyz over {scheme} on port {port}");
+        log!(Notice, "Serving metrics and probes over {scheme} on port {port}");
         let (sender, queries) = channel();
         let (query_sender, access) = (QuerySender(sender, threads.waker()), watch::Sender::new(access));
         let mut admin = Self { threads, query_sender, queries, sockets: sockets.into(), access, has_thread: false };
@@ -139,7 +141,7 @@ impl Query {
     /// Answers the query. Returns a follow-up query if work remains.
     fn answer(self, services: &Services, engine: &mut Engine) -> Option<Self> {
         match self {
-            Self::Readiness(answer) => _ = answer.send(services.readiness(engine)),
+            Self::Probes(answer) => _ = answer.send(Probes::of(services, engine)),
             Self::Scrape { mut scrape, longest_ns, done } => {
                 let began_ns = monotonic_ns();
                 let is_complete = scrape.advance(services, engine);

@@ -3,8 +3,9 @@
 //! However many requests arrive, the event loop gets one query of each kind at a time, at most one per
 //! [`QUERY_INTERVAL`]. Requests that wait together share the answer, and no request gets values from before it arrived.
 
+use super::probes::Probes;
 use super::route::{Request, Route, route};
-use super::{Access, NotReady, Query, QuerySender};
+use super::{Access, Query, QuerySender};
 use crate::metrics::Scrape;
 use crate::metrics::prometheus::{Format, render};
 use crate::metrics::row::Snapshot;
@@ -43,7 +44,7 @@ pub struct Visitor {
 pub struct Pages {
     query_sender: QuerySender,
     access: watch::Receiver<Access>,
-    probes: Rc<Waiters<Result<(), NotReady>>>,
+    probes: Rc<Waiters<Probes>>,
     scrapes: Rc<Waiters<Rc<Scraped>>>,
     /// The size of the last snapshot.
     items: Cell<usize>,
@@ -82,25 +83,29 @@ impl Pages {
         let request = Request {
             method: head.method.as_str().as_bytes(),
             path: head.uri.path().as_bytes(),
+            query: head.uri.query().unwrap_or_default().as_bytes(),
             authorization: header(AUTHORIZATION),
             accept: header(ACCEPT),
             lacks_certificate: visitor.lacks_certificate,
         };
         let token = self.access.borrow().token;
-        let stuck = || text(StatusCode::SERVICE_UNAVAILABLE, "the event loop does not answer\n");
         match route(request, token) {
             Route::Metrics { wants_open_metrics } => {
                 let format = if wants_open_metrics { Format::OpenMetrics } else { Format::Text };
                 let Some(page) = self.metrics(format).await else { return stuck() };
                 with_header(Response::new(Full::new(page)), CONTENT_TYPE, format.content_type())
             }
-            Route::Health => self.readiness().await.map_or_else(stuck, |_| text(StatusCode::OK, "ok\n")),
-            Route::Readiness => match self.readiness().await {
-                Some(Ok(())) => text(StatusCode::OK, "ready\n"),
-                Some(Err(reason)) => text(StatusCode::SERVICE_UNAVAILABLE, reason.text()),
-                None => stuck(),
-            },
-            Route::UnknownPath => text(StatusCode::NOT_FOUND, "this port serves /metrics, /healthz and /readyz\n"),
+            Route::Health => probe(self.probes().await.map(|_| Ok(())), "ok\n"),
+            Route::Readiness => probe(self.probes().await.map(Probes::ready), "ready\n"),
+            Route::Primary => probe(self.probes().await.map(Probes::primary), "primary\n"),
+            Route::Replica { max_lag_ms } => probe(self.probes().await.map(|all| all.replica(max_lag_ms)), "replica\n"),
+            Route::WrongQuery => text(
+                StatusCode::BAD_REQUEST,
+                "/primary takes no parameter, and /replica only max_lag_ms with a whole number of milliseconds\n",
+            ),
+            Route::UnknownPath => {
+                text(StatusCode::NOT_FOUND, "this port serves /metrics, /healthz, /readyz, /primary and /replica\n")
+            }
             Route::WrongMethod => with_header(text(StatusCode::METHOD_NOT_ALLOWED, "use GET\n"), ALLOW, "GET, HEAD"),
             Route::WrongToken => {
                 self.log_refusal(visitor, "wrong or missing token");
@@ -114,9 +119,9 @@ impl Pages {
         }
     }
 
-    async fn readiness(&self) -> Option<Result<(), NotReady>> {
+    async fn probes(&self) -> Option<Probes> {
         let query_sender = self.query_sender.clone();
-        self.probes.wait(async move || ask(&query_sender, Query::Readiness).await).await
+        self.probes.wait(async move || ask(&query_sender, Query::Probes).await).await
     }
 
     async fn metrics(&self, format: Format) -> Option<Bytes> {
@@ -175,6 +180,18 @@ impl<T: Clone + 'static> Waiters<T> {
             sleep(QUERY_INTERVAL).await;
         }
     }
+}
+
+fn probe(outcome: Option<Result<(), &'static str>>, success: &'static str) -> Response {
+    match outcome {
+        Some(Ok(())) => text(StatusCode::OK, success),
+        Some(Err(why)) => text(StatusCode::SERVICE_UNAVAILABLE, why),
+        None => stuck(),
+    }
+}
+
+fn stuck() -> Response {
+    text(StatusCode::SERVICE_UNAVAILABLE, "the event loop does not answer\n")
 }
 
 fn text(status: StatusCode, body: &'static str) -> Response {

@@ -29,6 +29,8 @@ pub struct Request<'a> {
     pub method: &'a [u8],
     /// The path without the query.
     pub path: &'a [u8],
+    /// What follows the `?`.
+    pub query: &'a [u8],
     /// The header `Authorization`.
     pub authorization: &'a [u8],
     /// The header `Accept`.
@@ -46,9 +48,15 @@ pub enum Route {
     Health,
     /// `/readyz`.
     Readiness,
+    /// `/primary`.
+    Primary,
+    /// `/replica`.
+    Replica { max_lag_ms: Option<u64> },
+    /// A probe of a role with a parameter that it does not understand. If it were ignored, a typing error would turn a limit off.
+    WrongQuery,
     /// Any other path.
     UnknownPath,
-    /// A method other than GET and HEAD.
+    /// A method other than GET and HEAD, or OPTIONS for a probe.
     WrongMethod,
     /// `/metrics` without the right token.
     WrongToken,
@@ -59,9 +67,17 @@ pub enum Route {
 /// Probes need no credentials: a kubelet cannot present a certificate, and a probe reveals only one line.
 pub fn route(request: Request, token: Option<Token>) -> Route {
     match request.path {
-        _ if !matches!(request.method, b"GET" | b"HEAD") => Route::WrongMethod,
+        _ if !matches!(request.method, b"GET" | b"HEAD" | b"OPTIONS") => Route::WrongMethod,
         b"/healthz" => Route::Health,
         b"/readyz" => Route::Readiness,
+        b"/primary" if request.query.is_empty() => Route::Primary,
+        b"/primary" => Route::WrongQuery,
+        b"/replica" if request.query.is_empty() => Route::Replica { max_lag_ms: None },
+        b"/replica" => {
+            max_lag_ms(request.query).map_or(Route::WrongQuery, |ms| Route::Replica { max_lag_ms: Some(ms) })
+        }
+        // HAProxy probes with OPTIONS by default.
+        _ if request.method == b"OPTIONS" => Route::WrongMethod,
         b"/metrics" if request.lacks_certificate => Route::NoCertificate,
         b"/metrics" if token.is_some_and(|token| !token.is_in(request.authorization)) => Route::WrongToken,
         b"/metrics" => {
@@ -71,6 +87,11 @@ pub fn route(request: Request, token: Option<Token>) -> Route {
         }
         _ => Route::UnknownPath,
     }
+}
+
+fn max_lag_ms(query: &[u8]) -> Option<u64> {
+    let digits = query.strip_prefix(b"max_lag_ms=").filter(|digits| digits.iter().all(u8::is_ascii_digit))?;
+    str::from_utf8(digits).ok()?.parse().ok()
 }
 
 /// The highest weight that the header `Accept` gives a media type by name (RFC 9110, 12.4.2).
@@ -83,11 +104,15 @@ fn quality(accept: &str, media_type: &str) -> f32 {
     accept.split(',').filter_map(weight).fold(0.0, f32::max)
 }
 
-/// The entry of the fuzz target `admin`: method, path, `Authorization` and `Accept`, one per line.
+/// The entry of the fuzz target `admin`: method, path with query, `Authorization` and `Accept`, one per line.
 pub fn fuzz_route(data: &[u8]) -> Route {
     let mut lines = data.split(|byte| *byte == b'\n');
     let [method, path, authorization, accept] = [(); 4].map(|()| lines.next().unwrap_or_default());
-    let route = route(Request { method, path, authorization, accept, lacks_certificate: false }, Token::new("secret"));
+    let mut parts = path.splitn(2, |byte| *byte == b'?');
+    let [path, query] = [(); 2].map(|()| parts.next().unwrap_or_default());
+    let request = Request { method, path, query, authorization, accept, lacks_certificate: false };
+    let route = route(request, Token::new("secret"));
+    assert!(route != Route::Replica { max_lag_ms: None } || query.is_empty());
     assert!(!matches!(route, Route::Metrics { .. }) || authorization.ends_with(b"secret"));
     route
 }
@@ -104,6 +129,18 @@ mod tests {
             assert_eq!(fuzz_route(format!("GET\n/metrics\n{header}").as_bytes()), Route::WrongToken, "{header}");
         }
         assert_eq!(fuzz_route(b"GET\n/readyz"), Route::Readiness);
+    }
+
+    #[test]
+    fn a_limit_of_the_lag_is_a_whole_number_and_nothing_else_is_ignored() {
+        let route = |target: &str| fuzz_route(format!("OPTIONS\n{target}").as_bytes());
+        assert_eq!(route("/replica?max_lag_ms=0"), Route::Replica { max_lag_ms: Some(0) });
+        assert_eq!(route("/replica?"), Route::Replica { max_lag_ms: None });
+        for value in ["", "-1", "+1", "1.5", "1s", "%31", "18446744073709551616", "1&max_lag_ms=2"] {
+            assert_eq!(route(&format!("/replica?max_lag_ms={value}")), Route::WrongQuery, "{value}");
+        }
+        assert_eq!(["/replica?lag=1", "/primary?max_lag_ms=1"].map(route), [Route::WrongQuery; 2]);
+        assert_eq!(["/primary", "/metrics"].map(route), [Route::Primary, Route::WrongMethod]);
     }
 
     #[test]

@@ -1,0 +1,64 @@
+//! What the probes answer: `/readyz` for orchestrators, `/primary` and `/replica` for load balancers.
+
+use crate::services::{NotReady, Services};
+use engine::engine::Engine;
+use member::Reason;
+
+/// The line that tells why a probe fails.
+type Why = &'static str;
+
+/// The answers to all probes at one moment.
+#[derive(Clone, Copy, Debug)]
+pub struct Probes {
+    ready: Result<(), Why>,
+    primary: Result<(), Why>,
+    /// The age of a fit replica's data, if it is known.
+    replica_lag_ms: Result<Option<u64>, Why>,
+}
+
+impl Probes {
+    /// Reads the state, on the event loop.
+    pub fn of(services: &Services, engine: &Engine) -> Self {
+        let (node, now_ms) = (services.membership.node(), engine.steady_ms);
+        let status = services.membership.status(now_ms);
+        // A voter that is not in the list yet serves like any other. Only restarts have to wait for it.
+        let obstacles = || services.obstacles(engine).filter(|obstacle| *obstacle != NotReady::NotListed);
+        let (primary, replica_lag_ms) = if services.mode.sentinel().is_some() {
+            (Err("this is a sentinel\n"), Err("this is a sentinel\n"))
+        } else if let Some(link) = node.link() {
+            let lag_ms = link.data_age_ms(now_ms, node.settings().heartbeat_s.saturating_mul(1000));
+            let fitness = obstacles().next().map_or(Ok(lag_ms.map(i64::unsigned_abs)), |why| Err(why.text()));
+            (Err("this is a replica\n"), fitness)
+        } else {
+            // Until a primary that stops has handed over there is no other, and writes wait instead of failing.
+            let obstacle = obstacles().find(|obstacle| *obstacle != NotReady::Stopping).map(NotReady::text);
+            // In both cases another server may have become the primary.
+            let doubts = [
+                (Reason::LeadershipCheck, "not ready: checking after a stall that the replicas still follow\n"),
+                (Reason::TooFewReplicas, "not ready: fewer replicas than min-replicas-to-write\n"),
+            ];
+            let doubt = doubts.into_iter().find(|(reason, _)| status.has(*reason)).map(|(_, why)| why);
+            (obstacle.or(doubt).map_or(Ok(()), Err), Err("this is not a replica\n"))
+        };
+        Self { ready: services.readiness(engine).map_err(NotReady::text), primary, replica_lag_ms }
+    }
+
+    /// `/readyz`.
+    pub fn ready(self) -> Result<(), Why> {
+        self.ready
+    }
+
+    /// `/primary`.
+    pub fn primary(self) -> Result<(), Why> {
+        self.primary
+    }
+
+    /// `/replica`.
+    pub fn replica(self, max_lag_ms: Option<u64>) -> Result<(), Why> {
+        match (self.replica_lag_ms?, max_lag_ms) {
+            (None, Some(_)) => Err("the lag is unknown: no heartbeat of a Rekindle primary has come yet\n"),
+            (Some(lag_ms), Some(max_lag_ms)) if lag_ms > max_lag_ms => Err("the lag is above max_lag_ms\n"),
+            (Some(_), Some(_)) | (_, None) => Ok(()),
+        }
+    }
+}
