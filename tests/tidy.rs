@@ -10,7 +10,7 @@ const LINES_MAX: usize = 800;
 const UNSAFE_ALLOWED: &[&str] = &["crates/keyspace/", "crates/net/", "crates/script/", "crates/sys/", "crates/tls/"];
 
 /// The crates whose imports are checked.
-const CRATES: [&str; 19] = [
+const CRATES: [&str; 20] = [
     "aof",
     "base",
     "resp",
@@ -18,6 +18,7 @@ const CRATES: [&str; 19] = [
     "keyspace",
     "script",
     "engine",
+    "relay",
     "repl",
     "sentinel",
     "cluster",

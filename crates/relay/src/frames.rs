@@ -1,0 +1,143 @@
+//! What a primary sends to a relay after the handshake.
+//!
+//! ```text
+//!   kind │ length │ executed │ written │ payload          the numbers have eight bytes each, little-endian
+//!
+//!   R  replies      I  replies, after which the session is at rest
+//!   S  its state    M  the session has to move; the payload is a request that was blocked, and runs again first
+//! ```
+
+use crate::state::STATE_BYTES_MAX;
+use alloc::vec::Vec;
+
+const HEADER_BYTES: usize = 25;
+/// The longest blocked request that moves.
+pub const REPLAY_BYTES_MAX: usize = 1 << 20;
+
+/// How far a session has come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// The bytes of requests on this link that will not run again.
+    pub executed: u64,
+    /// The replication offset after the session's last write.
+    pub written: u64,
+    /// All of those requests are answered, and the session has no state that cannot move.
+    pub is_at_rest: bool,
+}
+
+fn header(kind: u8, len: usize, progress: Progress) -> [u8; HEADER_BYTES] {
+    let mut header = [kind; HEADER_BYTES];
+    for (field, number) in header[1..].chunks_mut(8).zip([len as u64, progress.executed, progress.written]) {
+        field.copy_from_slice(&number.to_le_bytes());
+    }
+    header
+}
+
+/// The primary's end of a link.
+#[derive(Debug)]
+pub struct Framer {
+    /// Output that answers the handshake, and has not left.
+    unframed: usize,
+    /// The bytes of the handshake.
+    handshake_bytes: u64,
+    executed: u64,
+}
+
+impl Framer {
+    /// The handshake had `received` bytes, and `unsent` bytes of its answers are still to leave.
+    pub fn new(received: u64, unsent: usize) -> Self {
+        Self { unframed: unsent, handshake_bytes: received, executed: 0 }
+    }
+
+    /// So many bytes of the connection have been executed, those of the handshake included.
+    pub fn note_executed(&mut self, bytes: u64) {
+        self.executed = bytes.saturating_sub(self.handshake_bytes);
+    }
+
+    /// Turns output that is about to leave into frames. `state` is the session's, if it has changed.
+    pub fn frame(&mut self, output: &mut Vec<u8>, state: Option<&[u8]>, written: u64, is_at_rest: bool) {
+        let start = self.unframed.min(output.len());
+        self.unframed -= start;
+        if self.unframed > 0 {
+            return;
+        }
+        let progress = Progress { executed: self.executed, written, is_at_rest };
+        output.splice(start..start, header(if is_at_rest { b'I' } else { b'R' }, output.len() - start, progress));
+        if let Some(state) = state {
+            output.splice(start..start, header(b'S', state.len(), progress).into_iter().chain(state.iter().copied()));
+        }
+    }
+
+    /// Whether all answers of the handshake have left once `len` more bytes have.
+    pub fn has_begun_after(&self, len: usize) -> bool {
+        self.unframed <= len
+    }
+
+    /// Turns the last output into frames, and adds the report by which the session moves.
+    pub fn finish(mut self, output: &mut Vec<u8>, state: &[u8], written: u64, replay: &[u8]) {
+        self.frame(output, Some(state), written, false);
+        output.extend(header(b'M', replay.len(), Progress { executed: self.executed, written, is_at_rest: false }));
+        output.extend_from_slice(replay);
+    }
+}
+
+/// A frame that has arrived whole.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Frame {
+    Replies(Progress),
+    State(Vec<u8>),
+    Move(Progress, Vec<u8>),
+}
+
+/// The bytes are no frames.
+#[derive(Debug, PartialEq, Eq)]
+pub struct NoFrame;
+
+/// The relay's end of a link.
+#[derive(Debug, Default)]
+pub struct Reader {
+    header: [u8; HEADER_BYTES],
+    header_len: usize,
+    payload_len: u64,
+    /// The payload so far, unless it is replies.
+    note: Vec<u8>,
+}
+
+impl Reader {
+    pub fn is_between_frames(&self) -> bool {
+        self.header_len == 0
+    }
+
+    /// Takes bytes up to the end of one frame. Replies go to `replies` as they come.
+    pub fn read(&mut self, bytes: &mut &[u8], replies: &mut Vec<u8>) -> Result<Option<Frame>, NoFrame> {
+        let (part, rest) = bytes.split_at(bytes.len().min(HEADER_BYTES - self.header_len));
+        self.header[self.header_len..][..part.len()].copy_from_slice(part);
+        self.header_len += part.len();
+        *bytes = rest;
+        if self.header_len < HEADER_BYTES {
+            return Ok(None);
+        }
+        let number = |i: usize| u64::from_le_bytes(self.header[1 + 8 * i..][..8].try_into().expect("eight bytes"));
+        let (kind, len) = (self.header[0], number(0));
+        let progress = Progress { executed: number(1), written: number(2), is_at_rest: kind == b'I' };
+        let payload = match kind {
+            b'R' | b'I' => replies,
+            b'S' if len <= STATE_BYTES_MAX as u64 => &mut self.note,
+            b'M' if len <= REPLAY_BYTES_MAX as u64 => &mut self.note,
+            _ => return Err(NoFrame),
+        };
+        let (part, rest) = bytes.split_at((len - self.payload_len).min(bytes.len() as u64) as usize);
+        payload.extend_from_slice(part);
+        self.payload_len += part.len() as u64;
+        *bytes = rest;
+        if self.payload_len < len {
+            return Ok(None);
+        }
+        (self.header_len, self.payload_len) = (0, 0);
+        Ok(Some(match kind {
+            b'S' => Frame::State(core::mem::take(&mut self.note)),
+            b'M' => Frame::Move(progress, core::mem::take(&mut self.note)),
+            _ => Frame::Replies(progress),
+        }))
+    }
+}

@@ -1,0 +1,131 @@
+//! The relay's side of opening a link.
+//!
+//! ```text
+//!   PING rekindle-relay, AUTH, HELLO 2, REPLCONF relay … ─┬─► the answer of a Rekindle server
+//!                                                         └─► an unknown option ─► RESET, PING ─► a plain relay
+//! ```
+//! The link has the rights of the replication user until the primary confirms that it has dropped them. So no byte of the client leaves
+//! before the handshake has ended.
+
+use crate::api::Settings;
+use crate::introduction::{Answer, Introduction};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use resp::Value;
+
+/// Every link begins with these bytes, and no `primary-port` relays a connection that does. That rules loops out.
+pub const GREETING: &[u8] = b"*2\r\n$4\r\nPING\r\n$14\r\nrekindle-relay\r\n";
+/// No server answers a handshake with more.
+const ANSWER_BYTES_MAX: usize = 16 << 10;
+
+/// How a handshake ends.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// With the answer to the introduction.
+    Answered(Answer),
+    /// The server is a primary that knows no relays, and the link is as a new connection.
+    Plain {
+        /// Its default user needs no password.
+        is_open: bool,
+    },
+}
+
+/// The requests whose replies are awaited, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    Greeting,
+    Auth,
+    Hello,
+    Introduction,
+    Reset,
+    Ping,
+}
+
+/// See the module's description.
+#[derive(Debug)]
+pub struct Handshake {
+    step: Step,
+    logs_in: bool,
+    is_replica: bool,
+    /// What has arrived and is not read. After the outcome, it is the beginning of the frames.
+    pub input: Vec<u8>,
+    /// What is to be sent.
+    pub output: Vec<u8>,
+}
+
+impl Handshake {
+    pub fn new(settings: &Settings, introduction: &Introduction) -> Self {
+        let (logs_in, mut output) = (!settings.password.is_empty(), GREETING.to_vec());
+        if logs_in {
+            let words = ["AUTH", &settings.user, &settings.password];
+            let words: Vec<&[u8]> = words.iter().filter(|word| !word.is_empty()).map(|word| word.as_bytes()).collect();
+            resp::encode_command(&mut output, words.into_iter());
+        }
+        resp::encode_command(&mut output, [&b"HELLO"[..], b"2"].into_iter());
+        introduction.encode(&mut output);
+        Self { step: Step::Greeting, logs_in, is_replica: false, input: Vec::new(), output }
+    }
+
+    pub fn receive(&mut self, bytes: &[u8]) -> Option<Outcome> {
+        self.input.extend_from_slice(bytes);
+        loop {
+            let (reply, len) = match resp::parse_value(&self.input) {
+                Ok(Some(whole)) => whole,
+                Ok(None) if self.input.len() <= ANSWER_BYTES_MAX => return None,
+                Ok(None) | Err(_) => return Some(later("its answer is not RESP".into())),
+            };
+            self.input.drain(..len);
+            if let Some(outcome) = self.take(&reply) {
+                return Some(outcome);
+            }
+        }
+    }
+
+    fn take(&mut self, reply: &Value) -> Option<Outcome> {
+        let line = if let Value::Simple(line) | Value::Error(line) = reply { &line[..] } else { &[] };
+        let text = String::from_utf8_lossy(line);
+        let unexpected = |what: &str| Some(later(format!("{what} gets {}", shown(line))));
+        self.step = match self.step {
+            // Without a password NOAUTH is to be expected. After other errors the server closes the connection.
+            Step::Greeting
+                if text.starts_with("DENIED") || text.starts_with("ERR max") || text.contains("primary-port") =>
+            {
+                return unexpected("the connection");
+            }
+            Step::Greeting if self.logs_in => Step::Auth,
+            Step::Auth if text.starts_with("WRONGPASS") => return unexpected("AUTH with masteruser and masterauth"),
+            Step::Greeting | Step::Auth => Step::Hello,
+            Step::Hello => {
+                let is = |value: &Value, word: &[u8]| value.as_bytes() == Some(word);
+                self.is_replica = reply.pairs().iter().any(|(name, value)| is(name, b"role") && !is(value, b"master"));
+                Step::Introduction
+            }
+            Step::Introduction if text.starts_with("ERR Unrecognized REPLCONF option") => {
+                if self.is_replica {
+                    return Some(later("it is a replica, and cannot name its primary to a relay".into()));
+                }
+                for name in ["RESET", "PING"] {
+                    resp::encode_command(&mut self.output, [name.as_bytes()].into_iter());
+                }
+                Step::Reset
+            }
+            Step::Introduction => {
+                return Answer::parse(&text).map(Outcome::Answered).or_else(|| unexpected("REPLCONF"));
+            }
+            Step::Reset if *reply == Value::Simple(b"RESET".to_vec()) => Step::Ping,
+            Step::Reset => return unexpected("RESET"),
+            Step::Ping => return Some(Outcome::Plain { is_open: !text.starts_with("NOAUTH") }),
+        };
+        None
+    }
+}
+
+fn later(why: String) -> Outcome {
+    Outcome::Answered(Answer::Later(why))
+}
+
+/// A peer's error, for the log.
+fn shown(line: &[u8]) -> String {
+    format!("{:?}", base::private::reply_of_peer(&line[..line.len().min(200)]))
+}

@@ -1,0 +1,97 @@
+//! The request by which a relay introduces a session, and the answers to it.
+//!
+//! ```text
+//!   REPLCONF relay ADDRESS state STATE written OFFSET [lost RUN-ID]
+//! ```
+
+use crate::api::{HostPort, Ticket};
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use base::num::parse_i64;
+use core::net::SocketAddr;
+
+/// The request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Introduction {
+    /// The client's `ip:port`.
+    pub address: String,
+    /// The session's state.
+    pub ticket: Ticket,
+    /// The run ID of the process whose link ended without a report. If that process is still there, it has closed the session on purpose.
+    pub lost: Option<String>,
+}
+
+impl Introduction {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        let (address, written) = (self.address.as_bytes(), self.ticket.written.to_string());
+        let words = [b"REPLCONF", &b"relay"[..], address, b"state", &self.ticket.state, b"written", written.as_bytes()];
+        let lost = self.lost.iter().flat_map(|run_id| [b"lost", run_id.as_bytes()]);
+        resp::encode_command(out, words.into_iter().chain(lost).collect::<Vec<_>>().into_iter());
+    }
+
+    /// Reads the words after `REPLCONF`. It skips pairs that it does not know.
+    pub fn parse(words: &[&[u8]]) -> Option<Self> {
+        let value = |name: &str| {
+            words.chunks_exact(2).find(|pair| pair[0].eq_ignore_ascii_case(name.as_bytes())).map(|pair| pair[1])
+        };
+        let address = core::str::from_utf8(value("relay")?).ok()?;
+        address.parse::<SocketAddr>().ok()?;
+        let ticket =
+            Ticket { state: value("state")?.to_vec(), written: parse_i64(value("written")?)?.try_into().ok()? };
+        Some(Self { address: address.into(), ticket, lost: value("lost").map(|id| String::from_utf8_lossy(id).into()) })
+    }
+}
+
+/// What a server answers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// The connection is the session now, and frames follow.
+    Relaying {
+        /// The primary's run ID.
+        run_id: String,
+        /// Its replication ID.
+        history: String,
+    },
+    /// It is a replica of this server.
+    Follows(HostPort),
+    /// It does not serve now, for this reason.
+    Later(String),
+    /// The client may not connect, and is told this reason.
+    Denied(String),
+    /// The session cannot continue, for this reason. Its client is closed without a word, as after a crash.
+    Gone(String),
+}
+
+impl Answer {
+    /// Writes the reply.
+    pub fn encode(&self, out: &mut resp::Out) {
+        let error = match self {
+            Self::Relaying { run_id, history } => return out.simple(&format!("RELAYING {run_id} {history}")),
+            Self::Follows((host, port)) => format!("FOLLOWS {host} {port}"),
+            Self::Later(why) => format!("TRYAGAIN {why}"),
+            Self::Denied(why) => format!("DENIED {why}"),
+            Self::Gone(why) => format!("GONE {why}"),
+        };
+        out.error(error.as_bytes());
+    }
+
+    /// Reads the text of a status or an error.
+    pub(crate) fn parse(line: &str) -> Option<Self> {
+        let (code, rest) = line.split_once(' ')?;
+        Some(match code {
+            "RELAYING" => {
+                let mut words = rest.split(' ');
+                Self::Relaying { run_id: words.next()?.into(), history: words.next()?.into() }
+            }
+            "FOLLOWS" => {
+                let (host, port) = rest.rsplit_once(' ')?;
+                Self::Follows((host.into(), port.parse().ok()?))
+            }
+            "TRYAGAIN" => Self::Later(rest.into()),
+            "DENIED" => Self::Denied(rest.into()),
+            "GONE" => Self::Gone(rest.into()),
+            _ => return None,
+        })
+    }
+}

@@ -1,0 +1,36 @@
+//! `primary-port` as a state machine: a session runs on the primary, wherever its client has connected.
+//!
+//! ```text
+//!   client ── requests ──► Relay ── handshake, then the same bytes ──► primary
+//!          ◄── replies ───       ◄── frames: replies, progress, state ─ Framer
+//! ```
+//! The relay parses no request and no reply. The primary says how many bytes of requests it has executed, and what the session's state is.
+//! So when it gives its role away, the relay takes that state and the remaining bytes to the next primary, and no request runs twice.
+//!
+//! Begin with [`Relay`]; `api.rs` has all that goes in and out. `docs/one-address.md` describes the wire format.
+#![no_std]
+#![forbid(unsafe_code)]
+#![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
+
+extern crate alloc;
+
+mod api;
+mod frames;
+pub mod fuzz;
+mod handshake;
+mod introduction;
+mod relay;
+mod requests;
+mod route;
+mod session;
+mod state;
+#[cfg(test)]
+mod tests;
+
+pub use api::{Action, Arrival, Counts, Event, HostPort, Origin, Place, SessionId, Settings, Ticket, View};
+pub use frames::{Framer, Progress, REPLAY_BYTES_MAX};
+pub use introduction::{Answer, Introduction};
+pub use relay::Relay;
+pub use requests::KEPT_BYTES_MAX;
+pub use session::BUFFER_BYTES;
+pub use state::{Login, STATE_BYTES_MAX, State};

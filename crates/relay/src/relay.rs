@@ -1,0 +1,451 @@
+//! All relayed sessions of a server, and when each of them connects, moves or ends.
+
+use crate::api::{Action, Arrival, Counts, Event, HostPort, Origin, Place, SessionId, Settings, View};
+use crate::handshake::Outcome;
+use crate::introduction::Answer;
+use crate::route::Route;
+use crate::session::{BUFFER_BYTES, News, Phase, Session};
+use alloc::boxed::Box;
+use alloc::collections::{BTreeSet, VecDeque};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// How long a former primary has to report a session with a request in flight. One that is alive reports within milliseconds.
+const REPORT_MS: i64 = 1000;
+/// How long the requests of a client that has closed its side wait for a link. It may have given up, and be retrying elsewhere.
+const ENDED_MS: i64 = 1000;
+/// The least time between two warnings.
+const WARN_MS: i64 = 10_000;
+
+const NO_PRIMARY: &str = "MASTERDOWN No primary was found within primary-port-timeout. The request did not run";
+const LOOP: &str = "ERR This is a primary-port. A replica has to follow the ordinary port of its primary";
+const PROTECTED: &str = "DENIED The primary has no password, so in protected mode only local clients are relayed to it";
+const CERTIFIED: &str = "DENIED The primary is not Rekindle, and cannot be told the user that a certificate names";
+
+/// See the crate's description.
+#[derive(Debug, Default)]
+pub struct Relay {
+    sessions: Vec<Option<Box<Session>>>,
+    /// The sessions that have a deadline.
+    pending: BTreeSet<SessionId>,
+    settings: Settings,
+    view: View,
+    /// It stays while the place is unknown, to tell whether the next one is another.
+    route: Option<Route>,
+    /// No deadline and no try comes before this.
+    wake_ms: Option<i64>,
+    /// Why the last link failed, and when the operator was last told.
+    failure: String,
+    warned_ms: Option<i64>,
+    counts: Counts,
+    actions: VecDeque<Action>,
+}
+
+impl Relay {
+    /// The options, for the links and waits that begin from now on.
+    pub fn configure(&mut self, settings: Settings) {
+        self.settings = settings;
+    }
+
+    /// The next thing to do. The driver takes them all after each call.
+    #[inline]
+    pub fn poll(&mut self) -> Option<Action> {
+        self.actions.pop_front()
+    }
+
+    /// When [`Relay::tick`] is due.
+    #[inline]
+    pub fn wake_ms(&self) -> Option<i64> {
+        self.wake_ms
+    }
+
+    /// Whether it holds no session.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.counts.sessions == 0
+    }
+
+    /// See [`Counts`].
+    pub fn counts(&self) -> Counts {
+        let waits = |id: &&SessionId| !matches!(self.get(**id).phase, Phase::Framed(_));
+        Counts { waiting: self.pending.iter().filter(waits).count(), ..self.counts }
+    }
+
+    // What the driver asks of a session.
+
+    /// Takes the session's replies, in exchange for an empty buffer.
+    #[inline]
+    pub fn take_replies(&mut self, id: SessionId, spare: Vec<u8>) -> Vec<u8> {
+        core::mem::replace(&mut self.get_mut(id).replies, spare)
+    }
+
+    /// Whether there are replies to take.
+    #[inline]
+    pub fn has_replies(&self, id: SessionId) -> bool {
+        !self.get(id).replies.is_empty()
+    }
+
+    /// Whether there are requests to take.
+    #[inline]
+    pub fn has_requests(&self, id: SessionId) -> bool {
+        self.get(id).has_requests()
+    }
+
+    /// Appends what is to be sent over the session's link. From then on those requests may have run.
+    #[inline]
+    pub fn take_requests(&mut self, id: SessionId, out: &mut Vec<u8>) {
+        self.get_mut(id).forward(out);
+    }
+
+    /// Whether to read the client, and whether to read the link.
+    #[inline]
+    pub fn reads(&self, id: SessionId) -> (bool, bool) {
+        let session = self.get(id);
+        (session.requests.unforwarded_len() < BUFFER_BYTES, session.replies.len() < BUFFER_BYTES)
+    }
+
+    /// Whether the link is to be closed for sending, so that the primary sees the client's end.
+    #[inline]
+    pub fn is_drained(&self, id: SessionId) -> bool {
+        self.get(id).is_drained()
+    }
+
+    /// Whether the client is to be closed when its replies have left.
+    #[inline]
+    pub fn is_closing(&self, id: SessionId) -> bool {
+        matches!(self.get(id).phase, Phase::Closing)
+    }
+
+    /// Whether the relay holds this session.
+    #[inline]
+    pub fn has(&self, id: SessionId) -> bool {
+        self.sessions.get(id).is_some_and(Option::is_some)
+    }
+
+    fn get(&self, id: SessionId) -> &Session {
+        self.sessions[id].as_ref().expect("the session is there")
+    }
+
+    fn get_mut(&mut self, id: SessionId) -> &mut Session {
+        self.sessions[id].as_mut().expect("the session is there")
+    }
+
+    // What happens.
+
+    /// Takes a session over.
+    pub fn add(&mut self, now_ms: i64, id: SessionId, arrival: Arrival) {
+        if self.sessions.len() <= id {
+            self.sessions.resize_with(id + 1, || None);
+        }
+        assert!(self.sessions[id].replace(Box::new(Session::new(arrival))).is_none(), "the id is free");
+        self.counts.sessions += 1;
+        self.begin(now_ms, id);
+    }
+
+    /// Something has happened to a session.
+    pub fn handle(&mut self, now_ms: i64, id: SessionId, event: Event) {
+        let session = self.get_mut(id);
+        match (event, &mut session.phase) {
+            (Event::ClientGone, _) => _ = self.remove(now_ms, id),
+            (_, Phase::Closing) => {}
+            (Event::FromClient(bytes), Phase::Fresh) => {
+                session.requests.push(bytes);
+                self.begin(now_ms, id);
+            }
+            (Event::FromClient(bytes), _) => session.requests.push(bytes),
+            (Event::ClientEnded, _) => self.end(now_ms, id),
+            (Event::Connected, Phase::Opening { is_connected, .. }) => *is_connected = true,
+            (Event::FromPrimary(bytes), Phase::Opening { handshake, .. }) => {
+                if let Some(outcome) = handshake.receive(bytes) {
+                    self.opened(now_ms, id, outcome);
+                }
+            }
+            (Event::FromPrimary(bytes), Phase::Framed(_)) => self.read(now_ms, id, bytes),
+            (Event::FromPrimary(bytes), Phase::Plain) => session.replies.extend_from_slice(bytes),
+            (Event::LinkLost(why), Phase::Opening { .. }) => {
+                self.opened(now_ms, id, Outcome::Answered(Answer::Later(why.into())));
+            }
+            (Event::LinkLost(_), Phase::Framed(_) | Phase::Plain) => {
+                // The primary may have closed it on purpose, so this does not count as cut.
+                if session.leave_at_rest(true) { self.wait(now_ms, id) } else { self.close(now_ms, id, None) }
+            }
+            (Event::Connected | Event::FromPrimary(_) | Event::LinkLost(_), Phase::Fresh | Phase::Waiting(_))
+            | (Event::Connected, Phase::Framed(_) | Phase::Plain) => unreachable!("the event is of no link"),
+        }
+    }
+
+    /// The server's view, which may have changed.
+    pub fn see(&mut self, now_ms: i64, view: View) {
+        if view == self.view {
+            return;
+        }
+        let old = core::mem::replace(&mut self.view, view);
+        let former = self.route.as_ref().map(|route| route.followed().clone());
+        let followed = match &self.view.place {
+            Place::Via(followed) => Some(followed.clone()),
+            Place::Here => None,
+            Place::Unknown => former.clone(),
+        };
+        let is_here = self.view.place == Place::Here;
+        let (has_turned, has_new_history) = (followed != former, self.view.history != old.history);
+        let has_lost_link = old.is_linked && !self.view.is_linked;
+        if has_turned || has_new_history {
+            self.route = followed.clone().map(Route::new);
+        }
+        for id in 0..self.sessions.len() {
+            let Some(session) = &mut self.sessions[id] else { continue };
+            match &mut session.phase {
+                Phase::Fresh if is_here => self.begin(now_ms, id),
+                // The server that it tries may never answer.
+                Phase::Opening { deadline_ms, .. } if has_turned || has_new_history => {
+                    let deadline_ms = *deadline_ms;
+                    self.enter(now_ms, id, Phase::Waiting(deadline_ms));
+                }
+                // The server follows the same primary, perhaps by way of another replica now.
+                Phase::Framed(link) if self.view.is_linked && link.history == self.view.history => {
+                    if link.leave_ms.take().is_some() {
+                        self.pending.remove(&id);
+                        self.actions.push_back(Action::Tend(id));
+                    }
+                }
+                Phase::Framed(link) if link.leave_ms.is_none() && Some(&link.target) != followed.as_ref() => {
+                    let is_former = has_turned && Some(&link.target) == former.as_ref();
+                    if is_here || is_former || has_new_history && link.history != self.view.history {
+                        link.leave_ms = Some(now_ms + REPORT_MS);
+                        self.pending.insert(id);
+                        self.read(now_ms, id, &[]);
+                    }
+                }
+                // A primary that knows no relays shows a change of its role only by dropping its replicas.
+                Phase::Plain if has_turned || has_lost_link => self.cut(now_ms, id, "its primary may have changed"),
+                Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } => {}
+                Phase::Framed(_) | Phase::Plain | Phase::Closing => {}
+            }
+        }
+        self.tick(now_ms);
+    }
+
+    /// Lets waiting sessions try, and ends the waits whose time is up.
+    pub fn tick(&mut self, now_ms: i64) {
+        self.wake_ms = None;
+        for id in self.pending.clone() {
+            let session = self.get(id);
+            let deadline_ms = session.deadline_ms().expect("a pending session has a deadline");
+            if now_ms < deadline_ms {
+                self.wake_by(deadline_ms);
+                self.try_link(now_ms, id);
+            } else if matches!(session.phase, Phase::Framed(_)) {
+                self.cut(now_ms, id, "its former primary has not said which of its requests have run");
+            } else {
+                self.time_out(now_ms, id);
+            }
+        }
+    }
+
+    // The steps.
+
+    fn wake_by(&mut self, at_ms: i64) {
+        self.wake_ms = Some(self.wake_ms.map_or(at_ms, |known_ms| known_ms.min(at_ms)));
+    }
+
+    /// The only place where a session loses its link or begins to wait.
+    fn enter(&mut self, now_ms: i64, id: SessionId, phase: Phase) {
+        if self.get(id).has_link() {
+            self.actions.push_back(Action::Disconnect(id));
+        }
+        self.get_mut(id).phase = phase;
+        match self.get(id).deadline_ms() {
+            Some(deadline_ms) => {
+                self.pending.insert(id);
+                self.wake_by(deadline_ms);
+            }
+            None => _ = self.pending.remove(&id),
+        }
+        if let Some(route) = &mut self.route {
+            route.abandon(now_ms, id);
+            if let Some(at_ms) = route.next_try_ms().filter(|_| !self.pending.is_empty()) {
+                self.wake_by(at_ms.max(now_ms));
+            }
+        }
+        self.actions.push_back(Action::Tend(id));
+    }
+
+    fn remove(&mut self, now_ms: i64, id: SessionId) -> Box<Session> {
+        self.enter(now_ms, id, Phase::Closing);
+        self.counts.sessions -= 1;
+        self.sessions[id].take().expect("the session is there")
+    }
+
+    fn begin(&mut self, now_ms: i64, id: SessionId) {
+        match self.get(id).is_relay() {
+            Some(true) => self.close(now_ms, id, Some(LOOP)),
+            None if self.view.place != Place::Here => {}
+            Some(false) | None => self.wait(now_ms, id),
+        }
+    }
+
+    fn wait(&mut self, now_ms: i64, id: SessionId) {
+        if self.get(id).has_ended {
+            return self.close(now_ms, id, None);
+        }
+        self.enter(now_ms, id, Phase::Waiting(now_ms + self.settings.timeout_ms));
+        self.try_link(now_ms, id);
+    }
+
+    fn try_link(&mut self, now_ms: i64, id: SessionId) {
+        let session = self.sessions[id].as_mut().expect("the session is there");
+        match (&session.phase, &self.view.place, &mut self.route) {
+            // The server would never hear of the client's end.
+            (Phase::Waiting(_), Place::Here, _) if session.has_ended => self.close(now_ms, id, None),
+            (Phase::Waiting(_), Place::Here, _) => {
+                let Session { address, ticket, requests, replies, origin, .. } = *self.remove(now_ms, id);
+                self.counts.moved += u64::from(origin == Origin::Moved);
+                self.actions.push_back(Action::RunHere {
+                    id,
+                    address,
+                    ticket,
+                    requests: requests.into_bytes(),
+                    replies,
+                });
+            }
+            (Phase::Waiting(_), Place::Via(_), Some(route)) => match route.admit(now_ms, id) {
+                Some(target) => {
+                    session.open(&self.settings, target.clone());
+                    self.actions.push_back(Action::Connect(id, target));
+                }
+                None => route.next_try_ms().into_iter().for_each(|at_ms| self.wake_by(at_ms)),
+            },
+            _ => {}
+        }
+    }
+
+    fn end(&mut self, now_ms: i64, id: SessionId) {
+        let has_no_primary = self.view.place == Place::Unknown || self.route.as_ref().is_some_and(Route::is_failing);
+        let session = self.get_mut(id);
+        session.has_ended = true;
+        match &mut session.phase {
+            Phase::Waiting(deadline_ms) | Phase::Opening { deadline_ms, .. }
+                if !has_no_primary && !session.requests.is_empty() =>
+            {
+                *deadline_ms = (*deadline_ms).min(now_ms + ENDED_MS);
+                self.wake_by(now_ms + ENDED_MS);
+            }
+            Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } => self.close(now_ms, id, None),
+            Phase::Framed(_) | Phase::Plain | Phase::Closing => {}
+        }
+    }
+
+    fn opened(&mut self, now_ms: i64, id: SessionId, outcome: Outcome) {
+        let session = self.sessions[id].as_mut().expect("the session is there");
+        let Phase::Opening { deadline_ms, target, handshake, .. } = &mut session.phase else {
+            unreachable!("only a handshake has an outcome");
+        };
+        let (deadline_ms, target, rest) = (*deadline_ms, target.clone(), core::mem::take(&mut handshake.input));
+        let route = self.route.as_mut().expect("a link is opened along a route");
+        let is_primary = !matches!(outcome, Outcome::Answered(Answer::Follows(_) | Answer::Later(_)));
+        let frees_others = is_primary && route.confirm(&target);
+        if is_primary {
+            self.failure.clear();
+        }
+        match outcome {
+            Outcome::Answered(Answer::Relaying { run_id, history }) => {
+                self.counts.moved += u64::from(session.origin == Origin::Moved);
+                session.accept(target, run_id, history);
+                self.pending.remove(&id);
+                self.read(now_ms, id, &rest);
+            }
+            Outcome::Plain { is_open } => match session.origin {
+                Origin::Moved => self.cut(now_ms, id, "the new primary cannot continue a session"),
+                Origin::Certified => self.close(now_ms, id, Some(CERTIFIED)),
+                Origin::New if is_open && self.settings.is_protected && !session.is_local => {
+                    self.close(now_ms, id, Some(PROTECTED));
+                }
+                Origin::New => {
+                    session.phase = Phase::Plain;
+                    self.pending.remove(&id);
+                }
+            },
+            Outcome::Answered(Answer::Follows(next)) => {
+                self.failure = format!("{}: it follows {}", named(&target), named(&next));
+                route.redirect(now_ms, id, &target, next);
+                self.enter(now_ms, id, Phase::Waiting(deadline_ms));
+                self.try_link(now_ms, id);
+            }
+            Outcome::Answered(Answer::Later(why)) => {
+                self.failure = format!("{}: {}", named(&target), base::text::as_line(&why));
+                route.fail(now_ms, id, &target);
+                let phase = if session.has_ended { Phase::Closing } else { Phase::Waiting(deadline_ms) };
+                self.enter(now_ms, id, phase);
+            }
+            Outcome::Answered(Answer::Denied(why)) => {
+                let error = format!("DENIED {why}");
+                self.actions.push_back(Action::Note(format!("{}: {}", session.address, base::text::as_line(&error))));
+                self.close(now_ms, id, Some(&error));
+            }
+            Outcome::Answered(Answer::Gone(why)) => self.cut(now_ms, id, &base::text::as_line(&why)),
+        }
+        if frees_others {
+            self.tick(now_ms);
+        }
+    }
+
+    fn read(&mut self, now_ms: i64, id: SessionId, bytes: &[u8]) {
+        let session = self.sessions[id].as_mut().expect("the session is there");
+        let news = session.read(bytes);
+        let Phase::Framed(link) = &session.phase else { unreachable!("frames follow the handshake") };
+        match news {
+            News::Nothing if link.leave_ms.is_none() => {}
+            News::Nothing => {
+                if session.leave_at_rest(false) {
+                    self.wait(now_ms, id);
+                }
+            }
+            News::Moves => {
+                self.route.iter_mut().for_each(|route| route.doubt(now_ms, &link.target));
+                self.wait(now_ms, id);
+            }
+            News::Cut(why) => self.cut(now_ms, id, why),
+        }
+    }
+
+    fn time_out(&mut self, now_ms: i64, id: SessionId) {
+        let session = self.get(id);
+        if !session.has_ended {
+            let why = match (&self.view.place, &session.phase) {
+                (Place::Via(_), Phase::Opening { target, .. }) if self.failure.is_empty() => {
+                    format!("{}: it does not answer", named(target))
+                }
+                (Place::Via(_), _) => self.failure.clone(),
+                (Place::Here | Place::Unknown, _) => "this server does not serve, and follows no other".into(),
+            };
+            self.counts.timed_out += 1;
+            if self.warned_ms.is_none_or(|then_ms| now_ms - then_ms >= WARN_MS) {
+                self.warned_ms = Some(now_ms);
+                self.actions.push_back(Action::Warn(why));
+            }
+        }
+        let error = (!self.get(id).requests.is_empty()).then_some(NO_PRIMARY);
+        self.close(now_ms, id, error);
+    }
+
+    fn cut(&mut self, now_ms: i64, id: SessionId, why: &str) {
+        self.counts.cut += 1;
+        self.actions.push_back(Action::Note(format!("{}: {why}", self.get(id).address)));
+        self.close(now_ms, id, None);
+    }
+
+    /// `error` is only for a session none of whose unanswered requests can have run.
+    fn close(&mut self, now_ms: i64, id: SessionId, error: Option<&str>) {
+        if let Some(error) = error {
+            let mut out = resp::Out::default();
+            out.error(error.as_bytes());
+            self.get_mut(id).replies.append(&mut out.buf);
+        }
+        self.enter(now_ms, id, Phase::Closing);
+    }
+}
+
+fn named((host, port): &HostPort) -> String {
+    format!("{}:{port}", base::text::as_word(host))
+}

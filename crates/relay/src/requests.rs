@@ -1,0 +1,84 @@
+//! The bytes that a client has sent, from the first that the primary has not reported as executed.
+//!
+//! ```text
+//!   │··· on their way, or waiting at the primary ···│··· not forwarded ···│
+//!   first                                           forwarded                  positions count from the start of the link
+//! ```
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+/// The most forwarded bytes that are kept. A session that has more of them unexecuted at a handover is closed.
+pub const KEPT_BYTES_MAX: usize = 16 << 20;
+/// An empty buffer keeps at most this capacity.
+const SPARE_BYTES: usize = 64 << 10;
+
+/// See the module's description.
+#[derive(Debug)]
+pub struct Requests {
+    bytes: VecDeque<u8>,
+    first: u64,
+    forwarded: u64,
+}
+
+impl Requests {
+    pub fn new(bytes: Vec<u8>) -> Self {
+        Self { bytes: bytes.into(), first: 0, forwarded: 0 }
+    }
+
+    pub fn push(&mut self, bytes: &[u8]) {
+        self.bytes.extend(bytes);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.bytes.is_empty()
+    }
+
+    pub fn forwarded(&self) -> u64 {
+        self.forwarded
+    }
+
+    pub fn unforwarded_len(&self) -> usize {
+        self.bytes.len() - (self.forwarded - self.first) as usize
+    }
+
+    /// Whether the bytes and `prefix` are the same as far as both go, and then whether all of `prefix` is there.
+    pub fn begins_like(&self, prefix: &[u8]) -> Option<bool> {
+        self.bytes.iter().zip(prefix).all(|(ours, its)| ours == its).then_some(self.bytes.len() >= prefix.len())
+    }
+
+    /// Appends the bytes that were not forwarded to `out`, and keeps at most `kept_max` of the forwarded ones.
+    pub fn forward(&mut self, out: &mut Vec<u8>, kept_max: usize) {
+        let (start, (front, back)) = ((self.forwarded - self.first) as usize, self.bytes.as_slices());
+        out.extend_from_slice(&front[start.min(front.len())..]);
+        out.extend_from_slice(&back[start.saturating_sub(front.len())..]);
+        self.forwarded = self.first + self.bytes.len() as u64;
+        self.forget(self.forwarded.saturating_sub(kept_max as u64));
+    }
+
+    /// Forgets the bytes before a position, which has been forwarded.
+    pub fn forget(&mut self, position: u64) {
+        assert!(position <= self.forwarded, "only forwarded bytes are forgotten");
+        self.bytes.drain(..position.saturating_sub(self.first) as usize);
+        self.first = self.first.max(position);
+        if self.bytes.is_empty() && self.bytes.capacity() > SPARE_BYTES {
+            self.bytes = VecDeque::new();
+        }
+    }
+
+    /// Prepares for a new link, which gets `replay` and then the bytes from `executed` on. Returns false if those are no longer kept.
+    pub fn rewind(&mut self, executed: u64, mut replay: Vec<u8>) -> bool {
+        if executed < self.first {
+            return false;
+        }
+        self.forget(executed);
+        replay.extend(&self.bytes);
+        *self = Self::new(replay);
+        true
+    }
+
+    pub fn into_bytes(self) -> Vec<u8> {
+        assert_eq!(self.forwarded, 0, "bytes that a primary may have run are not run again");
+        self.bytes.into()
+    }
+}

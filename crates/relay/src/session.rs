@@ -1,0 +1,182 @@
+//! One session at a relay: its buffers, and its link to a primary.
+//!
+//! ```text
+//!   Fresh ─► Waiting ─► Opening ─┬─► Framed ── a report, or at rest without a primary ─► Waiting
+//!               ▲──── not yet ───┤
+//!                                └─► Plain                          any phase ─► Closing
+//! ```
+
+use crate::api::{Arrival, HostPort, Origin, Settings, Ticket};
+use crate::frames::{Frame, NoFrame, Progress, Reader};
+use crate::handshake::{GREETING, Handshake};
+use crate::introduction::Introduction;
+use crate::requests::{KEPT_BYTES_MAX, Requests};
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// While this much waits to be sent to one side, the other side is not read.
+pub const BUFFER_BYTES: usize = 256 << 10;
+
+/// A link to a Rekindle primary.
+#[derive(Debug)]
+pub struct Link {
+    pub target: HostPort,
+    pub run_id: String,
+    pub history: String,
+    /// Set when the group has another primary: no more requests are forwarded, and a report is awaited until then.
+    pub leave_ms: Option<i64>,
+    reader: Reader,
+    progress: Progress,
+}
+
+#[derive(Debug)]
+pub enum Phase {
+    /// The client has just connected. A link is opened when its first bytes show that it is no relay.
+    Fresh,
+    /// It waits for a primary until this time.
+    Waiting(i64),
+    Opening {
+        deadline_ms: i64,
+        target: HostPort,
+        handshake: Box<Handshake>,
+        is_connected: bool,
+    },
+    Framed(Link),
+    /// The primary knows no relays, so bytes pass unchanged.
+    Plain,
+    /// The client gets the remaining replies, and is closed.
+    Closing,
+}
+
+/// What the frames that have arrived mean for the session.
+#[derive(Debug, PartialEq, Eq)]
+pub enum News {
+    Nothing,
+    /// The primary has handed the session back, and the requests are ready for the next one.
+    Moves,
+    /// The session cannot continue, for this reason.
+    Cut(&'static str),
+}
+
+/// See the module's description.
+#[derive(Debug)]
+pub struct Session {
+    pub phase: Phase,
+    pub address: String,
+    pub is_local: bool,
+    pub origin: Origin,
+    /// The client sends nothing more.
+    pub has_ended: bool,
+    pub requests: Requests,
+    pub replies: Vec<u8>,
+    pub ticket: Ticket,
+    /// See [`Introduction::lost`].
+    lost: Option<String>,
+}
+
+impl Session {
+    pub fn new(Arrival { address, is_local, origin, ticket, requests, replies }: Arrival) -> Self {
+        let requests = Requests::new(requests);
+        Self { phase: Phase::Fresh, address, is_local, origin, has_ended: false, requests, replies, ticket, lost: None }
+    }
+
+    /// Whether the client is a relay, if its bytes tell already.
+    pub fn is_relay(&self) -> Option<bool> {
+        match self.requests.begins_like(GREETING) {
+            _ if self.origin == Origin::Moved => Some(false),
+            Some(is_whole) => is_whole.then_some(true),
+            None => Some(false),
+        }
+    }
+
+    pub fn has_link(&self) -> bool {
+        match self.phase {
+            Phase::Opening { .. } | Phase::Framed(_) | Phase::Plain => true,
+            Phase::Fresh | Phase::Waiting(_) | Phase::Closing => false,
+        }
+    }
+
+    /// When the session stops waiting, if it waits for something.
+    pub fn deadline_ms(&self) -> Option<i64> {
+        match &self.phase {
+            Phase::Waiting(deadline_ms) | Phase::Opening { deadline_ms, .. } => Some(*deadline_ms),
+            Phase::Framed(link) => link.leave_ms,
+            Phase::Fresh | Phase::Plain | Phase::Closing => None,
+        }
+    }
+
+    pub fn open(&mut self, settings: &Settings, target: HostPort) {
+        let Phase::Waiting(deadline_ms) = self.phase else { unreachable!("only a waiting session gets a link") };
+        let introduction =
+            Introduction { address: self.address.clone(), ticket: self.ticket.clone(), lost: self.lost.clone() };
+        let handshake = Box::new(Handshake::new(settings, &introduction));
+        self.phase = Phase::Opening { deadline_ms, target, handshake, is_connected: false };
+    }
+
+    pub fn accept(&mut self, target: HostPort, run_id: String, history: String) {
+        let progress = Progress { executed: 0, written: self.ticket.written, is_at_rest: true };
+        self.phase =
+            Phase::Framed(Link { target, run_id, history, leave_ms: None, reader: Reader::default(), progress });
+        (self.origin, self.lost) = (Origin::Moved, None);
+    }
+
+    pub fn has_requests(&self) -> bool {
+        match &self.phase {
+            Phase::Opening { handshake, is_connected, .. } => *is_connected && !handshake.output.is_empty(),
+            Phase::Framed(Link { leave_ms: None, .. }) | Phase::Plain => self.requests.unforwarded_len() > 0,
+            Phase::Fresh | Phase::Waiting(_) | Phase::Framed(_) | Phase::Closing => false,
+        }
+    }
+
+    /// Appends what is to be sent over the link.
+    pub fn forward(&mut self, out: &mut Vec<u8>) {
+        match &mut self.phase {
+            Phase::Opening { handshake, is_connected: true, .. } => out.append(&mut handshake.output),
+            Phase::Framed(Link { leave_ms: None, .. }) => self.requests.forward(out, KEPT_BYTES_MAX),
+            Phase::Plain => self.requests.forward(out, 0),
+            Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } | Phase::Framed(_) | Phase::Closing => {}
+        }
+    }
+
+    /// Whether the link has got the last request of a client that has ended.
+    pub fn is_drained(&self) -> bool {
+        self.has_ended && self.requests.unforwarded_len() == 0 && matches!(self.phase, Phase::Framed(_) | Phase::Plain)
+    }
+
+    /// Takes frames.
+    pub fn read(&mut self, mut bytes: &[u8]) -> News {
+        let Phase::Framed(link) = &mut self.phase else { unreachable!("frames follow the handshake") };
+        while !bytes.is_empty() {
+            let (progress, replay) = match link.reader.read(&mut bytes, &mut self.replies) {
+                Ok(None) => break,
+                Ok(Some(Frame::State(state))) => {
+                    self.ticket.state = state;
+                    continue;
+                }
+                Ok(Some(Frame::Replies(progress))) => (progress, None),
+                Ok(Some(Frame::Move(progress, replay))) => (progress, Some(replay)),
+                Err(NoFrame) => return News::Cut("the primary has sent no frame"),
+            };
+            if !(link.progress.executed..=self.requests.forwarded()).contains(&progress.executed) {
+                return News::Cut("the primary has miscounted its requests");
+            }
+            (link.progress, self.ticket.written) = (progress, progress.written);
+            match replay.map(|replay| self.requests.rewind(progress.executed, replay)) {
+                Some(true) => return News::Moves,
+                Some(false) => return News::Cut("more of its requests were waiting than a relay keeps"),
+                None => self.requests.forget(progress.executed),
+            }
+        }
+        News::Nothing
+    }
+
+    /// Leaves the primary without a report, which is possible only if every forwarded request has its reply. Returns whether it was.
+    pub fn leave_at_rest(&mut self, is_lost: bool) -> bool {
+        let Phase::Framed(Link { reader, progress, run_id, .. }) = &self.phase else { return false };
+        let is_at_rest =
+            progress.is_at_rest && reader.is_between_frames() && progress.executed == self.requests.forwarded();
+        self.lost = (is_at_rest && is_lost).then(|| run_id.clone());
+        is_at_rest && self.requests.rewind(progress.executed, Vec::new())
+    }
+}

@@ -1,0 +1,122 @@
+//! The part of a session that moves to the next primary. It is encoded as a RESP array of names and values; unknown names are skipped.
+
+use alloc::string::ToString;
+use alloc::vec::Vec;
+use base::num::parse_i64;
+use resp::Value;
+
+/// The longest encoded state. A server takes no longer argument from a connection that is still logging in.
+pub const STATE_BYTES_MAX: usize = 16 << 10;
+
+/// How a session has become its user. The next primary checks that again, so a relay cannot give a session more rights.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub enum Login {
+    /// It is the default user, as a new connection is.
+    #[default]
+    Anonymous,
+    /// It has logged in.
+    Password {
+        /// The user's name.
+        user: Vec<u8>,
+        /// The password that it gave.
+        password: Vec<u8>,
+    },
+    /// Its certificate names this user. Only the server that has the connection can check that.
+    Certificate(Vec<u8>),
+}
+
+impl core::fmt::Debug for Login {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.write_str(match self {
+            Self::Anonymous => "Anonymous",
+            Self::Password { .. } => "Password",
+            Self::Certificate(_) => "Certificate",
+        })
+    }
+}
+
+/// See the module's description.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct State {
+    /// Who it is.
+    pub login: Login,
+    /// It has run on a primary that let it run commands, so it expects the same of the next.
+    pub is_admitted: bool,
+    /// The selected database.
+    pub db: usize,
+    /// It speaks RESP3.
+    pub is_resp3: bool,
+    /// `CLIENT SETNAME`.
+    pub name: Vec<u8>,
+    /// `CLIENT SETINFO LIB-NAME`.
+    pub lib_name: Vec<u8>,
+    /// `CLIENT SETINFO LIB-VER`.
+    pub lib_version: Vec<u8>,
+    /// One letter for each switch that is on, such as `CLIENT NO-TOUCH`.
+    pub switches: Vec<u8>,
+    /// The replication ID under which the offset of its last write counts.
+    pub history: Vec<u8>,
+}
+
+impl State {
+    /// Its bytes, which may be more than [`STATE_BYTES_MAX`].
+    pub fn encode(&self) -> Vec<u8> {
+        let (db, mut fields) = (self.db.to_string(), Vec::<(&str, &[u8])>::new());
+        match &self.login {
+            Login::Anonymous => {}
+            Login::Password { user, password } => fields.extend([("user", &user[..]), ("password", password)]),
+            Login::Certificate(user) => fields.push(("certified", user)),
+        }
+        let others: [(&str, &[u8]); 8] = [
+            ("admitted", if self.is_admitted { b"1" } else { b"" }),
+            ("db", db.as_bytes()),
+            ("protocol", if self.is_resp3 { b"3" } else { b"2" }),
+            ("name", &self.name),
+            ("lib-name", &self.lib_name),
+            ("lib-ver", &self.lib_version),
+            ("switches", &self.switches),
+            ("history", &self.history),
+        ];
+        fields.extend(others.into_iter().filter(|(_, value)| !value.is_empty()));
+        let words: Vec<&[u8]> = fields.into_iter().flat_map(|(name, value)| [name.as_bytes(), value]).collect();
+        let mut bytes = Vec::new();
+        resp::encode_command(&mut bytes, words.into_iter());
+        bytes
+    }
+
+    /// The state that these bytes hold, if they hold one.
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let Ok(Some((Value::Array(words), len))) = resp::parse_value(bytes.get(..STATE_BYTES_MAX).unwrap_or(bytes))
+        else {
+            return None;
+        };
+        if len != bytes.len() || !words.len().is_multiple_of(2) {
+            return None;
+        }
+        let (mut state, mut user, mut password, mut certified) = (Self::default(), None, None, None);
+        for pair in words.chunks(2) {
+            let value = pair[1].as_bytes()?.to_vec();
+            match pair[0].as_bytes()? {
+                b"user" => user = Some(value),
+                b"password" => password = Some(value),
+                b"certified" => certified = Some(value),
+                b"admitted" => state.is_admitted = value == b"1",
+                b"db" => state.db = usize::try_from(parse_i64(&value)?).ok()?,
+                b"protocol" => state.is_resp3 = [b"2", b"3"].iter().position(|known| known[..] == value)? == 1,
+                b"name" => state.name = value,
+                b"lib-name" => state.lib_name = value,
+                b"lib-ver" => state.lib_version = value,
+                b"switches" => state.switches = value,
+                b"history" => state.history = value,
+                _ => {}
+            }
+        }
+        state.login = match (user, password, certified) {
+            (None, None, None) => Login::Anonymous,
+            (Some(user), Some(password), None) => Login::Password { user, password },
+            (None, None, Some(user)) => Login::Certificate(user),
+            _ => return None,
+        };
+        Some(state)
+    }
+}

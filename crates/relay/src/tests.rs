@@ -1,0 +1,421 @@
+//! A relay in random worlds: three servers hand the role over or crash, while links, clients and the relay's view lag at random.
+//!
+//! A request is a line with its number, and its reply a line with the same number and the session's database. Every seventh request selects
+//! another database, and every fifth blocks for a while.
+
+extern crate std;
+
+use crate::handshake::GREETING;
+use crate::*;
+use alloc::collections::VecDeque;
+use base::rng::Rng;
+use resp::{Out, Value};
+use std::string::{String, ToString};
+use std::vec::Vec;
+use std::{format, vec};
+
+const SESSIONS: usize = 4;
+const REQUESTS: usize = 40;
+/// The relay runs on this server. Sessions that come to run there are followed no further.
+const OWN: usize = 0;
+
+fn address(server: usize) -> HostPort {
+    (format!("server-{server}"), 1)
+}
+
+fn settings() -> Settings {
+    Settings { timeout_ms: 100_000, user: "replicator".into(), password: "secret".into(), is_protected: true }
+}
+
+fn arrival(origin: Origin, requests: &[u8]) -> Arrival {
+    let ticket = Ticket { state: State::default().encode(), written: 0 };
+    Arrival {
+        address: "192.0.2.1:1".into(),
+        is_local: false,
+        origin,
+        ticket,
+        requests: requests.into(),
+        replies: vec![],
+    }
+}
+
+fn via(server: usize, epoch: usize) -> View {
+    View { place: Place::Via(address(server)), history: epoch.to_string(), is_linked: true }
+}
+
+/// A link, and what its server has of it.
+#[derive(Default)]
+struct Link {
+    server: usize,
+    is_connected: bool,
+    is_dead: bool,
+    up: VecDeque<u8>,
+    down: VecDeque<u8>,
+    input: Vec<u8>,
+    received: u64,
+    session: Option<(Framer, State)>,
+    blocked: Option<usize>,
+    has_reported: bool,
+}
+
+#[derive(Default)]
+struct Client {
+    unsent: VecDeque<u8>,
+    replies: Vec<u8>,
+    executed: Vec<usize>,
+    link: Option<Link>,
+    is_closed: bool,
+    /// What it had not run when it became a client of the relay's own server.
+    rest: Option<Vec<u8>>,
+}
+
+struct World {
+    rng: Rng,
+    now_ms: i64,
+    relay: Relay,
+    clients: Vec<Client>,
+    /// Nobody between two primaries.
+    primary: Option<usize>,
+    epoch: usize,
+    follows: [usize; 3],
+    /// How often each server has started.
+    runs: [usize; 3],
+}
+
+fn some_of(rng: &mut Rng, bytes: &mut VecDeque<u8>) -> Vec<u8> {
+    let len = if rng.below(2) == 0 { bytes.len() } else { rng.below(30) as usize };
+    bytes.drain(..len.min(bytes.len())).collect()
+}
+
+impl World {
+    fn new(seed: u64) -> Self {
+        let (rng, relay, primary) = (Rng::new(seed), Relay::default(), Some(1));
+        let mut world =
+            Self { rng, now_ms: 0, relay, clients: vec![], primary, epoch: 0, follows: [1; 3], runs: [0; 3] };
+        world.relay.configure(settings());
+        world.relay.see(0, via(1, 0));
+        for id in 0..SESSIONS {
+            let unsent = (0..REQUESTS).flat_map(|number| format!("{number}\n").into_bytes()).collect();
+            world.clients.push(Client { unsent, ..Client::default() });
+            world.relay.add(0, id, arrival(Origin::New, b""));
+        }
+        world
+    }
+
+    fn run_actions(&mut self) {
+        while let Some(action) = self.relay.poll() {
+            match action {
+                Action::Connect(id, to) => {
+                    let server = (0..3).find(|server| address(*server) == to).unwrap();
+                    assert!(self.clients[id].link.replace(Link { server, ..Link::default() }).is_none());
+                }
+                Action::Disconnect(id) => self.clients[id].link = None,
+                Action::RunHere { id, requests, replies, .. } => {
+                    self.clients[id].replies.extend(replies);
+                    self.clients[id].rest = Some(requests);
+                }
+                Action::Tend(_) | Action::Note(_) => {}
+                Action::Warn(why) => panic!("{why}"),
+            }
+        }
+    }
+
+    /// One small thing happens to one session.
+    fn step(&mut self) {
+        self.now_ms += i64::from(self.rng.below(20) == 0);
+        if self.relay.wake_ms().is_some_and(|at_ms| at_ms <= self.now_ms) {
+            self.relay.tick(self.now_ms);
+            self.run_actions();
+        }
+        let id = self.rng.below(SESSIONS as u64) as usize;
+        if !self.relay.has(id) {
+            return;
+        }
+        let (now_ms, relay, client) = (self.now_ms, &mut self.relay, &mut self.clients[id]);
+        match (self.rng.below(40), &mut client.link) {
+            (0, _) => {
+                let len = (self.rng.below(6) as usize + 1).min(client.unsent.len());
+                relay.handle(now_ms, id, Event::FromClient(&client.unsent.drain(..len).collect::<Vec<_>>()));
+            }
+            (1..8, _) => {
+                client.replies.extend(relay.take_replies(id, vec![]));
+                if relay.is_closing(id) {
+                    client.is_closed = true;
+                    relay.handle(now_ms, id, Event::ClientGone);
+                }
+            }
+            (_, None) => {}
+            (_, Some(link)) if link.is_dead && link.down.is_empty() => {
+                client.link = None;
+                relay.handle(now_ms, id, Event::LinkLost("reset"));
+            }
+            (_, Some(link)) if !link.is_connected => {
+                link.is_connected = true;
+                relay.handle(now_ms, id, Event::Connected);
+            }
+            (8..16, Some(link)) => {
+                let mut bytes = vec![];
+                relay.take_requests(id, &mut bytes);
+                link.up.extend(bytes);
+            }
+            (16..28, Some(link)) => {
+                relay.handle(now_ms, id, Event::FromPrimary(&some_of(&mut self.rng, &mut link.down)))
+            }
+            (_, Some(_)) => self.serve(id),
+        }
+        self.run_actions();
+    }
+
+    /// A round of the server that has the session's link.
+    fn serve(&mut self, id: usize) {
+        let Client { link: Some(link), executed, .. } = &mut self.clients[id] else { return };
+        if link.is_dead || link.has_reported {
+            return;
+        }
+        let (is_primary, mut out) = (self.primary == Some(link.server), Out::default());
+        let arrived = some_of(&mut self.rng, &mut link.up);
+        link.received += arrived.len() as u64;
+        link.input.extend(arrived);
+        while link.session.is_none()
+            && let Some((request, len)) = resp::parse_value(&link.input).unwrap()
+        {
+            link.input.drain(..len);
+            let words: Vec<&[u8]> = request.elements().iter().filter_map(Value::as_bytes).collect();
+            let Some(Introduction { ticket, lost, .. }) = Introduction::parse(&words[1..]) else {
+                out.ok();
+                continue;
+            };
+            assert!(link.input.is_empty() && link.up.is_empty(), "a client's bytes follow the handshake unasked");
+            let run_id = format!("{}-{}", link.server, self.runs[link.server]);
+            match self.follows[link.server] {
+                _ if is_primary && lost == Some(run_id.clone()) => Answer::Gone("closed".into()).encode(&mut out),
+                _ if is_primary => {
+                    Answer::Relaying { run_id, history: self.epoch.to_string() }.encode(&mut out);
+                    link.session =
+                        Some((Framer::new(link.received, out.buf.len()), State::decode(&ticket.state).unwrap()));
+                }
+                own if own == link.server => Answer::Later("electing".into()).encode(&mut out),
+                other => Answer::Follows(address(other)).encode(&mut out),
+            }
+        }
+        let Some((mut framer, mut state)) = link.session.take() else { return link.down.extend(out.buf) };
+        let mut ready = link.blocked.take_if(|_| is_primary && self.rng.below(4) == 0);
+        while is_primary && link.blocked.is_none() {
+            if let Some(number) = ready.take() {
+                executed.push(number);
+                state.db += usize::from(number % 7 == 0);
+                out.raw(format!("{number}@{}\n", state.db).as_bytes());
+            }
+            let Some(end) = link.input.iter().position(|byte| *byte == b'\n') else { break };
+            let number: usize = String::from_utf8(link.input.drain(..=end).collect()).unwrap().trim().parse().unwrap();
+            *(if number % 5 == 4 { &mut link.blocked } else { &mut ready }) = Some(number);
+        }
+        framer.note_executed(link.received - link.input.len() as u64);
+        if is_primary {
+            if !out.buf.is_empty() {
+                framer.frame(&mut out.buf, Some(&state.encode()), 0, link.blocked.is_none());
+            }
+            link.session = Some((framer, state));
+        } else {
+            let replay = link.blocked.map(|number| format!("{number}\n")).unwrap_or_default();
+            framer.finish(&mut out.buf, &state.encode(), 0, replay.as_bytes());
+            link.has_reported = true;
+        }
+        link.down.extend(out.buf);
+    }
+
+    fn steps(&mut self, most: u64) {
+        (0..self.rng.below(most)).for_each(|_| self.step());
+    }
+
+    /// The role goes to another server. Each learns of it in its own time, the relay perhaps only by its replication ID.
+    fn change_primary(&mut self, next: usize, crashes: bool) {
+        let old = self.primary.take().unwrap();
+        self.follows[old] = if crashes { old } else { next };
+        if crashes {
+            self.runs[old] += 1;
+            let links = self.clients.iter_mut().filter_map(|client| client.link.as_mut());
+            for link in links.filter(|link| link.server == old) {
+                link.is_dead = true;
+                link.down.truncate(self.rng.below(100) as usize);
+            }
+        }
+        // A server reports its sessions in the round in which it gives the role away.
+        (0..SESSIONS).for_each(|id| self.serve(id));
+        self.steps(200);
+        (self.primary, self.epoch) = (Some(next), self.epoch + 1);
+        // A server knows of its own promotion at once.
+        self.steps(if next == OWN { 1 } else { 200 });
+        self.follows = [next; 3];
+        let view = match self.rng.below(3) {
+            _ if next == OWN => View { place: Place::Here, history: self.epoch.to_string(), is_linked: false },
+            0 => via(old, self.epoch),
+            _ => via(next, self.epoch),
+        };
+        self.relay.see(self.now_ms, view);
+        self.run_actions();
+    }
+
+    /// Runs a world to its end, checks it, and returns how many of its clients were closed.
+    fn run(seed: u64, crashes: bool) -> usize {
+        let mut world = Self::new(seed);
+        for _ in 0..4 {
+            world.steps(2000);
+            let other = 3 - world.primary.unwrap();
+            let crashes = crashes && world.rng.below(2) == 0;
+            world.change_primary(other, crashes);
+        }
+        if seed.is_multiple_of(4) {
+            world.change_primary(OWN, crashes);
+        }
+        let all: String = (0..REQUESTS).map(|number| format!("{number}@{}\n", number / 7 + 1)).collect();
+        let is_over = |client: &Client| client.is_closed || client.rest.is_some() || client.replies.len() == all.len();
+        for _ in 0..100_000 {
+            if world.clients.iter().all(is_over) {
+                break;
+            }
+            world.step();
+        }
+        for client in &world.clients {
+            assert!(is_over(client), "seed {seed}: a session is stuck");
+            assert!(client.executed.iter().copied().eq(0..client.executed.len()), "seed {seed}: {:?}", client.executed);
+            assert!(all.as_bytes().starts_with(&client.replies), "seed {seed}: {:?}", client.replies.escape_ascii());
+            if let Some(rest) = &client.rest {
+                let wanted: String = (client.executed.len()..REQUESTS).map(|number| format!("{number}\n")).collect();
+                assert!(rest.iter().chain(&client.unsent).eq(wanted.as_bytes()), "seed {seed}");
+                assert_eq!(client.replies.iter().filter(|byte| **byte == b'\n').count(), client.executed.len());
+            }
+        }
+        world.clients.iter().filter(|client| client.is_closed).count()
+    }
+}
+
+#[test]
+fn handovers_close_nobody_and_run_each_request_once() {
+    (0..200).for_each(|seed| assert_eq!(World::run(seed, false), 0, "seed {seed}"));
+}
+
+#[test]
+fn crashes_close_some_sessions_and_run_no_request_twice() {
+    let closed: usize = (0..200).map(|seed| World::run(seed, true)).sum();
+    assert!((1..200 * SESSIONS).contains(&closed), "{closed}");
+}
+
+/// A relay with one session, whose link to server 1 is open and has got these answers.
+fn answered(origin: Origin, answers: &[u8]) -> Relay {
+    let mut relay = Relay::default();
+    relay.configure(settings());
+    relay.see(0, via(1, 0));
+    relay.add(0, 0, arrival(origin, b"GET k\r\n"));
+    relay.handle(0, 0, Event::Connected);
+    assert!(forwarded(&mut relay).starts_with(GREETING));
+    relay.handle(0, 0, Event::FromPrimary(answers));
+    relay
+}
+
+fn forwarded(relay: &mut Relay) -> Vec<u8> {
+    let mut bytes = vec![];
+    relay.take_requests(0, &mut bytes);
+    bytes
+}
+
+fn actions(relay: &mut Relay) -> Vec<Action> {
+    core::iter::from_fn(|| relay.poll()).collect()
+}
+
+const ACCEPTED: &[u8] = b"+OK\r\n+OK\r\n*0\r\n+RELAYING run 0\r\n";
+
+#[test]
+fn a_client_reaches_a_plain_primary_only_without_the_rights_of_the_relay() {
+    let unknown = "-ERR Unrecognized REPLCONF option: relay\r\n";
+    let (master, replica) = ("*2\r\n+role\r\n+master\r\n", "*2\r\n+role\r\n+replica\r\n");
+    for (origin, role, rest, passes) in [
+        (Origin::New, master, "+RESET\r\n-NOAUTH\r\n", true),
+        (Origin::New, master, "", false),
+        (Origin::New, master, "-ERR unknown command 'RESET'\r\n-NOAUTH\r\n", false),
+        // Protected mode.
+        (Origin::New, master, "+RESET\r\n+PONG\r\n", false),
+        (Origin::New, replica, "+RESET\r\n-NOAUTH\r\n", false),
+        (Origin::Certified, master, "+RESET\r\n-NOAUTH\r\n", false),
+        (Origin::Moved, master, "+RESET\r\n-NOAUTH\r\n", false),
+    ] {
+        let mut relay = answered(origin, format!("+OK\r\n+OK\r\n{role}{unknown}{rest}").as_bytes());
+        assert_eq!(forwarded(&mut relay).ends_with(b"GET k\r\n"), passes, "{origin:?} {role} {rest}");
+    }
+}
+
+#[test]
+fn another_relay_is_never_relayed_however_its_greeting_arrives() {
+    for cut in 0..=GREETING.len() {
+        let mut relay = Relay::default();
+        relay.configure(settings());
+        relay.see(0, via(1, 0));
+        relay.add(0, 0, arrival(Origin::New, &GREETING[..cut]));
+        relay.handle(0, 0, Event::FromClient(&GREETING[cut..]));
+        assert!(relay.is_closing(0) && !actions(&mut relay).iter().any(|action| matches!(action, Action::Connect(..))));
+    }
+}
+
+#[test]
+fn one_session_tries_for_all_until_their_time_is_up() {
+    let mut relay = Relay::default();
+    relay.configure(Settings { timeout_ms: 1000, ..settings() });
+    relay.see(0, via(1, 0));
+    (0..100).for_each(|id| relay.add(0, id, arrival(Origin::New, b"PING\r\n")));
+    let (mut now_ms, mut tries) = (0, 0);
+    while relay.counts().waiting > 0 {
+        for action in actions(&mut relay) {
+            if let Action::Connect(id, _) = action {
+                tries += 1;
+                relay.handle(now_ms, id, Event::LinkLost("refused"));
+            }
+        }
+        now_ms = relay.wake_ms().unwrap();
+        relay.tick(now_ms);
+    }
+    assert_eq!((now_ms, relay.counts().timed_out), (1000, 100));
+    assert!((20..40).contains(&tries), "{tries}");
+    assert!((0..100).all(|id| relay.take_replies(id, vec![]).starts_with(b"-MASTERDOWN")));
+}
+
+#[test]
+fn a_silent_former_primary_keeps_a_request_in_flight_for_a_bounded_time() {
+    let mut relay = answered(Origin::New, ACCEPTED);
+    assert_eq!(forwarded(&mut relay), b"GET k\r\n");
+    relay.see(5, via(2, 1));
+    relay.handle(6, 0, Event::FromClient(b"GET l\r\n"));
+    assert!(forwarded(&mut relay).is_empty() && !relay.is_closing(0));
+    relay.tick(1005);
+    assert!(relay.is_closing(0) && !relay.has_replies(0));
+}
+
+#[test]
+fn a_session_stays_when_the_server_only_follows_another_replica_of_the_same_primary() {
+    let mut relay = answered(Origin::New, ACCEPTED);
+    forwarded(&mut relay);
+    relay.see(5, View { is_linked: false, ..via(2, 0) });
+    relay.handle(6, 0, Event::FromClient(b"GET l\r\n"));
+    relay.see(7, via(2, 0));
+    relay.tick(5000);
+    assert_eq!(forwarded(&mut relay), b"GET l\r\n");
+}
+
+#[test]
+fn a_session_with_more_waiting_than_is_kept_is_closed_and_not_resumed_in_the_middle() {
+    for (len, moves) in [(KEPT_BYTES_MAX - 7, true), (KEPT_BYTES_MAX - 6, false)] {
+        let mut relay = answered(Origin::New, ACCEPTED);
+        relay.handle(0, 0, Event::FromClient(&vec![b'x'; len]));
+        assert!(!relay.reads(0).0);
+        forwarded(&mut relay);
+        let mut report = vec![];
+        Framer::new(0, 0).finish(&mut report, b"", 0, b"");
+        relay.handle(0, 0, Event::FromPrimary(&report));
+        assert_eq!(relay.is_closing(0), !moves);
+    }
+}
+
+#[test]
+fn a_replica_that_follows_its_own_machine_is_not_taken_to_mean_ours() {
+    let mut relay = answered(Origin::New, b"+OK\r\n+OK\r\n*0\r\n-FOLLOWS 127.0.0.1 7\r\n");
+    assert!(actions(&mut relay).contains(&Action::Connect(0, ("server-1".into(), 7))));
+}
