@@ -155,7 +155,8 @@ fn an_option_is_marked_as_our_own_exactly_if_redis_and_valkey_lack_it() {
     // Peers may be built without TLS, and the options without effect are only here for the files of peers.
     for option in OPTIONS.iter().filter(|option| matches!(option.support, Support::Works(_))) {
         let is_known = peers.iter().any(|peer| !texts(&peer.call(&["CONFIG", "GET", option.name])).is_empty());
-        assert_eq!(option.is(Mark::Own), !is_known && !option.name.starts_with("tls-"), "{}", option.name);
+        let needs_tls = option.name.starts_with("tls-") && option.name != "tls-primary-port";
+        assert_eq!(option.is(Mark::Own), !is_known && !needs_tls, "{}", option.name);
     }
 }
 

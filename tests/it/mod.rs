@@ -47,6 +47,7 @@ mod mounted;
 mod other_options;
 mod pages;
 mod positions;
+mod primary_port;
 mod process;
 mod protocol;
 mod quorum;

@@ -27,6 +27,11 @@ fn a_commit_quorum_is_set_up_and_fails_over_as_documented() {
 }
 
 #[test]
+fn one_address_reaches_the_primary_as_documented() {
+    follow(&Shell::start(), "docs/one-address.md");
+}
+
+#[test]
 fn a_group_gets_tls_users_the_aof_and_three_sentinels_as_documented() {
     if have("openssl") {
         follow(&Shell::start(), "docs/tls.md");

@@ -4,7 +4,7 @@ use crate::support::client::{bulk, encoded, text, texts};
 use crate::support::{Client, Folder, PATIENCE, holds_within, ours, wait_until};
 use resp::Value;
 use std::io::Write;
-use std::net::{Ipv6Addr, TcpListener, UdpSocket};
+use std::net::{Ipv6Addr, TcpListener};
 use std::time::{Duration, Instant};
 
 #[test]
@@ -223,18 +223,9 @@ fn ipv6() {
     replica.wait_for_link();
 }
 
-/// An address of this machine that is not its loopback.
-fn outer_address() -> Option<String> {
-    let socket = UdpSocket::bind("0.0.0.0:0").ok()?;
-    // Nothing is sent: this only chooses a route.
-    socket.connect("192.0.2.1:9").ok()?;
-    let ip = socket.local_addr().ok()?.ip();
-    (!ip.is_loopback() && !ip.is_unspecified()).then(|| ip.to_string())
-}
-
 #[test]
 fn protected_mode() {
-    let Some(outer) = outer_address() else {
+    let Some(outer) = crate::support::outer_address() else {
         println!("skipped: there is only the loopback interface");
         return;
     };

@@ -179,6 +179,15 @@ pub fn peer_products() -> Vec<Product> {
     have("redis-server").then_some(Product::Redis).into_iter().chain(newest_products()).collect()
 }
 
+/// An address of this machine that is not its loopback.
+pub fn outer_address() -> Option<String> {
+    let socket = std::net::UdpSocket::bind("0.0.0.0:0").ok()?;
+    // Nothing is sent: this only chooses a route.
+    socket.connect("192.0.2.1:9").ok()?;
+    let ip = socket.local_addr().ok()?.ip();
+    (!ip.is_loopback() && !ip.is_unspecified()).then(|| ip.to_string())
+}
+
 /// A process that a test has started by itself; it is killed at the end.
 #[derive(Debug)]
 pub struct Killed(pub Child);

@@ -95,6 +95,9 @@ pub(crate) fn decide(name: &str, own: Flags, request_flags: RequestFlags, now: &
     if client.any(ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY) {
         return Drop;
     }
+    if client.any(ClientFlags::MOVING) {
+        return Postpone;
+    }
     if gates.any(Gates::SCRIPT) && !own.has(Flags::ALLOW_BUSY) {
         return Busy;
     }
@@ -135,6 +138,15 @@ pub(crate) fn decide(name: &str, own: Flags, request_flags: RequestFlags, now: &
     }
     let may_replicate = writes || request_flags.any.has(Flags::MAY_REPLICATE);
     if gates.any(Gates::PAUSED) && !is_replica && now.pause.holds(now.steady_ms, may_replicate) {
+        return Postpone;
+    }
+    // A session can move only outside a transaction, and with no reply that still waits for a commit quorum.
+    if client.any(ClientFlags::SESSION)
+        && gates.any(Gates::PAUSED)
+        && !queues
+        && (own.has(Flags::USES_DATA) || ["multi", "watch"].contains(&name))
+        && [Holder::Failover, Holder::Sentinel].iter().any(|holder| now.pause.is_held_by(*holder, now.steady_ms))
+    {
         return Postpone;
     }
     if queues && !own.has(Flags::IN_MULTI) { Queue } else { Run }

@@ -84,6 +84,10 @@ client_flags! {
     ASKING = 27;
     /// ASKING is the running command.
     ASKING_NEXT = 28;
+    /// It has come through `primary-port`, here or on a replica.
+    SESSION = 29;
+    /// It is a session that is leaving for the primary, and runs nothing more here.
+    MOVING = 30;
     /// It is the stream of a slot import.
     IMPORT = 31;
 }
@@ -109,6 +113,7 @@ impl ClientFlags {
             | Self::ASKING.0
             | Self::ASKING_NEXT.0
             | Self::IMPORT.0
+            | Self::MOVING.0
             | Self::CLOSING.0
             | Self::CLOSE_AFTER_REPLY.0,
     );
@@ -285,6 +290,8 @@ pub struct Client {
     pub transit: crate::transit::Share,
     /// Whether the server has been told that `out` holds something.
     pub in_dirty_list: bool,
+    /// What moves with a client of `primary-port`.
+    pub(crate) session: Option<Box<crate::sessions::Session>>,
 }
 
 impl Client {
@@ -357,6 +364,7 @@ impl Clients {
             counted_bytes: 0,
             transit: crate::transit::Share::default(),
             in_dirty_list: false,
+            session: None,
         }));
         let key = ClientKey(u32::try_from(key).expect("maxclients keeps the table far below 2^32"));
         self.by_id.insert(self.last_id, key);

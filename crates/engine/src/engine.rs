@@ -107,6 +107,8 @@ pub struct Engine {
     pub actions: VecDeque<Action>,
     /// Clients, other than the running one, whose `out` has got something.
     pub dirty_clients: Vec<ClientKey>,
+    /// Sessions that wait for the server to take them to the primary. Some may be gone.
+    pub moving: Vec<ClientKey>,
     /// Clients in MONITOR mode.
     pub monitors: Vec<ClientKey>,
     /// A source of chance for commands that pick at random; seeded by the server.
@@ -176,6 +178,7 @@ impl Engine {
             stats: Stats::new(table.indices),
             actions: VecDeque::new(),
             dirty_clients: Vec::new(),
+            moving: Vec::new(),
             monitors: Vec::new(),
             rng: Rng::new(seed),
             monotonic_ns,
@@ -434,6 +437,9 @@ impl Engine {
             self.stats.count_error(error.code());
         }
         self.out.error(error.text());
+        if self.config.close_clients_on_demotion && error.code() == b"READONLY" {
+            self.dismiss_writer();
+        }
     }
 
     /// The checks that most commands never need. `Some` where the command does not run now.

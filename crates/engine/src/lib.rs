@@ -42,6 +42,7 @@ mod request_keys;
 pub mod rewrite;
 pub mod routing;
 pub mod scripts;
+pub mod sessions;
 pub mod spec;
 pub mod stats;
 pub mod store;

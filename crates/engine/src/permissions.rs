@@ -7,7 +7,7 @@
 use crate::acl::log::{Context, Log, Reason, Refusal};
 use crate::acl::rules::{RulesError, Terms};
 use crate::acl::{Denial, User, UserId, Users};
-use crate::client::{Class, ClientFlags, ClientKey};
+use crate::client::{Class, ClientFlags, ClientKey, Kept};
 use crate::config::Config;
 use crate::engine::{Engine, Flow};
 use crate::error::{self, Error, up_to_zero};
@@ -15,7 +15,8 @@ use crate::frame::Origin;
 use crate::request::Request;
 use crate::stats::shortened;
 use crate::table::Command;
-use resp::{Args, Span};
+use relay::Login;
+use resp::Args;
 use std::collections::BTreeSet;
 
 /// Users, and what was refused to them.
@@ -105,13 +106,16 @@ impl Engine {
 
     /// Whether the running client may name another primary for this server.
     pub fn may_replace_primary(&self) -> bool {
-        let span = |start, len| Span { start, len };
-        let spans = [span(0, 9), span(9, 2), span(11, 3)];
-        ["replicaof", "slaveof"].iter().any(|name| {
-            let command = self.table.find_full(name.as_bytes()).expect("the table has it");
-            let args = Args::new(b"replicaofNOONE", &spans);
-            self.check_rights(self.current, &Request::new(command, &args)).is_ok()
-        })
+        ["replicaof", "slaveof"].iter().any(|name| self.may_run(&[name, "NO", "ONE"]))
+    }
+
+    /// Whether the running client may run this request, whatever `rename-command` calls it.
+    pub fn may_run(&self, words: &[&str]) -> bool {
+        let request = Kept::of_words(words.iter().map(|word| word.as_bytes()));
+        let args = request.args();
+        self.table
+            .resolve(&args)
+            .is_ok_and(|command| self.check_rights(self.current, &Request::new(command, &args)).is_ok())
     }
 
     /// Notes that a request of the running client, or of its script, is refused, and gives the error for it.
@@ -170,16 +174,21 @@ impl Engine {
         if self.origin.is_nested() && self.config.auth_failure_delay.get() > 0 {
             return Err(Error::fixed("ERR AUTH is not allowed inside a transaction while auth-failure-delay is set"));
         }
-        match self.acl.users.log_in(name, password) {
-            Some(user) => {
-                self.become_user(self.current, user, true);
-                Ok(())
-            }
-            None => {
-                self.note_refusal(args, Reason::Auth, &args[0], name);
-                Err(error::WRONG_PASS)
-            }
+        if !self.become_user_with(self.current, name, password) {
+            self.note_refusal(args, Reason::Auth, &args[0], name);
+            return Err(error::WRONG_PASS);
         }
+        Ok(())
+    }
+
+    /// Makes a client this user if the password is right, and returns whether it is. A session keeps both for the next primary.
+    pub(crate) fn become_user_with(&mut self, key: ClientKey, name: &[u8], password: &[u8]) -> bool {
+        let Some(user) = self.acl.users.log_in(name, password) else { return false };
+        self.become_user(key, user, true);
+        if let Some(session) = &mut self.clients[key].session {
+            session.set_login(Login::Password { user: name.into(), password: password.into() });
+        }
+        true
     }
 
     fn become_user(&mut self, key: ClientKey, user: UserId, logged_in: bool) {
@@ -201,6 +210,9 @@ impl Engine {
     pub fn become_default_user(&mut self, key: ClientKey) {
         let open = self.acl.users.default_user().is_open();
         self.become_user(key, UserId::DEFAULT, open);
+        if let Some(session) = &mut self.clients[key].session {
+            session.set_login(Login::Anonymous);
+        }
     }
 
     /// Makes a client the user of this name, who needs no password for it; false where there is no such user, or it is off.
@@ -304,7 +316,6 @@ impl Engine {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::Kept;
     use std::cell::Cell;
 
     thread_local! {

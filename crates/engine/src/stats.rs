@@ -454,6 +454,8 @@ pub(crate) fn without_secrets<'a>(command: &Command, args: &Args<'a>) -> Vec<&'a
             });
             login.unwrap_or_default()
         }
+        // The state of a relayed session has its password.
+        "replconf" => (2..words.len()).filter(|i| is(words[i - 1], "state")).collect(),
         "config|set" => {
             let is_secret = |name: &[u8]| crate::config::find(name).is_some_and(|option| option.mutability.is_secret());
             (3..words.len()).step_by(2).filter(|i| is_secret(words[i - 1])).collect()

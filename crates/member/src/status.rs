@@ -187,6 +187,12 @@ impl Status {
         self.reasons & reason.bit_if(true) != 0
     }
 
+    /// Whether the sessions of `primary-port` are to begin here: the server is the primary, has its data and is sure of its role.
+    pub fn takes_sessions(&self) -> bool {
+        let doubts = [Reason::Loading, Reason::NoQuorum, Reason::Fenced];
+        self.role == Role::Primary && !doubts.into_iter().any(|reason| self.has(reason))
+    }
+
     /// What happens to a client's write, with the first reason.
     pub fn writes(&self) -> Writes {
         let refusal = Reason::REFUSING.into_iter().find(|reason| self.has(*reason));

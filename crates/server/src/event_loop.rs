@@ -10,9 +10,10 @@ use crate::dispatch::housekeeping::{self, Timers};
 use crate::dispatch::{self, Context, Dispatcher, accept, gate};
 use crate::drivers::discovery::{self, Discovery};
 use crate::drivers::replication::Received;
-use crate::drivers::{cluster, migration, persistence, quorum, replication};
+use crate::drivers::{cluster, migration, persistence, quorum, relay, replication};
 use crate::io::{Connections, Departure, Peer};
 use crate::listening::encryption;
+use crate::listening::sockets::Listening;
 use crate::os::log::{self, log};
 use crate::os::{clock, process, signals};
 use crate::services::{Mode, Services};
@@ -38,6 +39,8 @@ pub enum WorkerEvent {
     Persistence(persistence::WorkerEvent),
     /// Of finding another member.
     Quorum(quorum::Resolved),
+    /// Of finding the primary for relayed sessions.
+    Relay(relay::Resolved),
     /// Of something that a sentinel asked for.
     Sentinel(sentinel::Event),
     /// Of the cluster's driver.
@@ -152,7 +155,7 @@ impl EventLoop {
         }
         let now = Now { ms: clock::steady_ms(), ns: clock::monotonic_ns(), unix_s: 0 };
         let mode_ms = match &self.services.mode {
-            Mode::Standalone => None,
+            Mode::Standalone => self.services.relay.core().wake_ms(),
             Mode::Sentinel(driver, _) => Some(now.ms + driver.wakes_in_ms()),
             Mode::Cluster(driver) => {
                 Some(now.ms + driver.wakes_in_ms(&self.services.membership, !self.services.cron_paused))
@@ -187,12 +190,12 @@ impl EventLoop {
                     }
                 }
                 net::Event::Connected { conn, result } => self.on_link(conn, Link::Connected(result)),
-                net::Event::Accepted { listener, conn } if self.services.sockets.is_bus(listener) => {
-                    self.in_cluster(|driver, cx| driver.accepted(cx, conn));
-                }
-                net::Event::Accepted { listener, conn } => {
-                    accept::accepted(context!(self), conn, self.services.sockets.is_unix(listener));
-                }
+                net::Event::Accepted { listener, conn } => match self.services.sockets.kind(listener) {
+                    Listening::Bus => self.in_cluster(|driver, cx| driver.accepted(cx, conn)),
+                    kind @ (Listening::Tcp | Listening::Tls | Listening::Unix | Listening::Primary { .. }) => {
+                        accept::accepted(context!(self), conn, kind);
+                    }
+                },
                 net::Event::AcceptFailed { error, .. } => {
                     log!(Warning, "Accepting a client connection failed: {error}")
                 }
@@ -248,6 +251,7 @@ impl EventLoop {
         let lets_go = self.services.membership.feeder().begin(dispatch::membership::now(&self.engine));
         self.run_actions();
         self.services.replication.feed(context!(self), lets_go);
+        self.services.relay.end_round(context!(self));
         self.dispatcher.send_replies(context!(self));
         dispatch::evict_clients(context!(self));
         self.services.replication.trim_log(context!(self));
@@ -367,6 +371,7 @@ impl EventLoop {
         if let Some(admin) = &mut self.admin {
             admin.run_thread(&self.engine.config);
         }
+        self.services.relay.each_second(context!(self));
         self.services.migration.targets.close_idle(self.engine.steady_ms);
         process::reap_orphans();
     }
@@ -398,6 +403,11 @@ impl EventLoop {
                 Link::Received(slot) => driver.received(cx, conn, slot),
                 Link::Sent => driver.sent(conn),
             }),
+            (Some(Peer::Relayed | Peer::Relay), _, event) => match event {
+                Link::Connected(result) => self.services.relay.connected(cx, conn, result),
+                Link::Received(slot) => self.services.relay.received(cx, conn, slot),
+                Link::Sent => self.services.relay.sent(cx, conn),
+            },
             (Some(Peer::Watched | Peer::Client | Peer::Replica) | None, _, _) => {}
         }
         // The next event of this connection may depend on it: the handshake's last answer turns it into a client.
@@ -444,6 +454,7 @@ impl EventLoop {
                     }
                 }
                 WorkerEvent::Quorum(event) => self.services.quorum.links.resolved(context!(self), event),
+                WorkerEvent::Relay(event) => self.services.relay.resolved(context!(self), event),
                 WorkerEvent::Sentinel(event) => {
                     self.services.mode.sentinel_mut().expect("only a sentinel asks").report(event)
                 }
@@ -524,6 +535,7 @@ impl EventLoop {
                     (Departure::Primary(conn, error), _) => self.services.replication.link.lost(cx, conn, error),
                     (Departure::Voter(conn, error), _) => self.services.quorum.links.lost(cx, conn, error),
                     (Departure::Node(conn, error), _) => self.in_cluster(|driver, cx| driver.lost(cx, conn, error)),
+                    (Departure::Relay(conn, error), _) => self.services.relay.lost(cx, conn, error),
                     (Departure::Watched(conn, error), Some(driver)) => driver.lost(cx, conn, error),
                     (Departure::Watched(conn, _), None) => cx.discard(conn),
                     (Departure::Client(number, _), Some(driver)) => driver.client_gone(number),

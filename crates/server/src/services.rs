@@ -23,6 +23,8 @@ pub struct Services {
     pub replication: Replication,
     /// The driver of the commit quorum.
     pub quorum: Quorum,
+    /// The driver of `primary-port`.
+    pub relay: crate::drivers::relay::Relay,
     /// The driver of the data files.
     pub persistence: Persistence,
     /// Where clients come in.

@@ -243,6 +243,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
             dataset::data_path(&engine),
         ),
         quorum: Quorum::new(&engine.config, threads.map(WorkerEvent::Quorum)),
+        relay: crate::drivers::relay::Relay::new(threads.map(WorkerEvent::Relay)),
         persistence: Persistence::new(&engine, &threads.map(WorkerEvent::Persistence), &freer),
         sockets: Sockets::default(),
         encryption: Encryption::new(threads.map(WorkerEvent::Tls)),

@@ -261,8 +261,13 @@ fn kill(e: &mut Engine, a: &Args) -> Result {
     }
     let now_ms = e.steady_ms;
     let me = e.current;
+    // A sentinel closes a whole class so that clients look for the new primary, which sessions do by themselves.
+    let is_sentinel = e.clients[me].flags.any(ClientFlags::SENTINEL) || e.clients[me].name.starts_with(b"sentinel-");
+    let spares_sessions = is_sentinel && a.len() == 4 && filter.class.is_some();
+    let is_spared =
+        |key, client: &Client| skip_me && key == me || spares_sessions && client.flags.any(ClientFlags::SESSION);
     let chosen: Vec<ClientKey> =
-        e.clients.iter().filter(|(k, c)| filter.fits(c, now_ms) && !(skip_me && *k == me)).map(|(k, _)| k).collect();
+        e.clients.iter().filter(|(k, c)| filter.fits(c, now_ms) && !is_spared(*k, c)).map(|(k, _)| k).collect();
     for &key in &chosen {
         // The one who asks still gets the answer.
         if key == me { e.close_after_reply(key) } else { e.close(key) }

@@ -12,6 +12,7 @@ mod file;
 mod flags;
 pub mod missing;
 mod options;
+mod primary_port;
 mod quorum;
 mod renames;
 mod row;

@@ -581,6 +581,15 @@ options! {
     admin_bind: Words = Words(vec!["127.0.0.1".into(), "-::1".into()]), "admin-bind", Fixed, Works(Monitoring), marks [Own, Sentinel];
     /// The bearer token that `/metrics` demands; empty for none. Passwords and ACL users do not apply to that port.
     admin_token: Text = "".into(), "admin-token", HiddenSecret, Works(Monitoring), hook AdminToken, marks [Own, Sentinel];
+    /// A TCP port that always acts as the primary; 0 for none. A replica relays its connections to the primary.
+    primary_port: Port = Int(0), "primary-port", Fixed, Works(Failover), marks [Own];
+    /// The same for TLS connections. It needs `tls-replication yes`.
+    tls_primary_port: Port = Int(0), "tls-primary-port", Fixed, Works(Failover), marks [Own];
+    /// How long a connection of `primary-port` waits for a primary before it is closed.
+    primary_port_timeout: Int<10, 3_600_000> = Int(10_000), "primary-port-timeout", Live, Works(Failover), unit "milliseconds", marks [Own];
+    /// Whether a primary that becomes a replica closes its clients, and a replica closes a client that it has told `READONLY`. Behind a
+    /// load balancer they then reconnect to the new primary.
+    close_clients_on_demotion: bool = false, "close-clients-on-demotion", Live, Works(Failover), marks [Own];
     /// The primary that this server follows from its start. At run time the command `REPLICAOF` changes it.
     replicaof: ReplicaOf = ReplicaOf(None), "replicaof" | "slaveof", Fixed, Works(Replication);
     /// Sentinels that a server configured as a primary asks at its start who the primary of NAME is, so that it takes no writes if it was replaced.

@@ -85,6 +85,9 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         if let Some(conflict) = next.cluster_conflicts().find(|conflict| conflict.option == option.name) {
             return Err(refused(name, &conflict.to_string()));
         }
+        if let Some((_, why)) = next.primary_port_conflict().filter(|(other, _)| *other == option.name) {
+            return Err(refused(name, &why));
+        }
         if let Some(conflict) = next.quorum_conflict_of(option.name) {
             return Err(refused(name, &conflict.to_string()));
         }

@@ -9,6 +9,7 @@ pub mod memory;
 pub mod migrate;
 pub mod persistence;
 pub mod quorum;
+mod relay;
 pub mod replication;
 
 use crate::services::Services;

@@ -127,6 +127,12 @@ fn refuse_pending_output(e: &Engine) -> Result {
     is_free.then_some(()).ok_or(Error::fixed("ERR SYNC and PSYNC are invalid with pending output"))
 }
 
+/// What another server sends must stay with this one, and a relay could not carry the replication stream.
+fn refuse_session(e: &mut Engine) -> Result {
+    let refusal = Error::fixed("ERR This is a primary-port. Replicas and sentinels have to use the ordinary port");
+    if e.client().flags.any(ClientFlags::SESSION) { Err(refusal) } else { Ok(()) }
+}
+
 /// A primary of a cluster that has restarted empty must not empty its replicas.
 fn refuse_while_standing_back(services: &Services) -> Result {
     let serves = services.mode.cluster().is_none_or(|driver| driver.core().serves_replicas());
@@ -139,6 +145,7 @@ pub fn psync(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if e.client().flags.any(ClientFlags::REPLICA) {
         return Ok(());
     }
+    refuse_session(e)?;
     refuse_pending_output(e)?;
     refuse_while_standing_back(services)?;
     if a.get(3).is_some_and(|word| is(word, "failover")) {
@@ -170,6 +177,7 @@ pub fn sync(services: &mut Services, e: &mut Engine) -> Result {
     if e.client().flags.any(ClientFlags::REPLICA) {
         return Ok(());
     }
+    refuse_session(e)?;
     refuse_pending_output(e)?;
     refuse_while_standing_back(services)?;
     let (client, seen_ip) = (current(e), seen_ip(e));
@@ -204,6 +212,10 @@ fn contact<'a>(services: &'a mut Services, e: &Engine) -> &'a mut Contact {
 pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if a.len().is_multiple_of(2) {
         return Err(error::SYNTAX);
+    }
+    refuse_session(e)?;
+    if a.get(1).is_some_and(|option| is(option, "relay")) {
+        return super::relay::introduce(services, e, a);
     }
     for i in (1..a.len()).step_by(2) {
         let (option, value) = (&a[i], &a[i + 1]);

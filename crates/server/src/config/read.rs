@@ -47,7 +47,7 @@ pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
     config.reject_unsupported().map_err(|refusal| refusal.to_string())?;
     let of_cluster = config.cluster_conflicts().map(|conflict| (conflict.option, conflict.to_string()));
     let of_quorum = config.quorum_conflicts().map(|conflict| (conflict.option(), conflict.to_string()));
-    if let Some((option, conflict)) = of_cluster.chain(of_quorum).next() {
+    if let Some((option, conflict)) = of_cluster.chain(of_quorum).chain(config.primary_port_conflict()).next() {
         let place = config.given.get(option).map_or(String::new(), |place| format!("{place}\n"));
         return Err(format!("{place}{conflict}"));
     }

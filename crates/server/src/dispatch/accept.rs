@@ -2,17 +2,20 @@
 
 use super::context::Context;
 use crate::listening::is_local;
+use crate::listening::sockets::Listening;
 use crate::os::log::log;
 use base::private::Private;
 use base::text::as_word;
-use engine::client::ClientFlags;
+use engine::client::{ClientFlags, ClientKey};
 use engine::config::values::TlsAuthClientsUser;
+use engine::engine::Engine;
 use net::ConnId;
 
 const PROTECTED_MODE: &[u8] = b"-DENIED Redis is running in protected mode because protected mode is enabled and no password is set for the default user. In this mode connections are only accepted from the loopback interface. If you want to connect from external computers to Redis you may adopt one of the following solutions: 1) Just disable protected mode sending the command 'CONFIG SET protected-mode no' from the loopback interface by connecting to Redis from the same host the server is running, however MAKE SURE Redis is not publicly accessible from internet if you do so. Use CONFIG REWRITE to make this change permanent. 2) Alternatively you can just disable the protected mode by editing the Redis configuration file, and setting the protected mode option to 'no', and then restarting the server. 3) If you started the server manually just for testing, restart it with the '--protected-mode no' option. 4) Set up an authentication password for the default user. NOTE: You only need to do one of the above things in order for the server to start accepting connections from the outside.\r\n";
 
 /// A connection has come in.
-pub fn accepted(Context { engine, connections, .. }: &mut Context, id: ConnId, is_unix: bool) {
+pub fn accepted(Context { engine, connections, membership, .. }: &mut Context, id: ConnId, socket: Listening) {
+    let is_unix = socket == Listening::Unix;
     engine.stats.connections += 1;
     let (mut addr, laddr) = connections.addresses(id);
     if is_unix {
@@ -22,7 +25,7 @@ pub fn accepted(Context { engine, connections, .. }: &mut Context, id: ConnId, i
         engine.stats.refused_connections += 1;
         return connections.refuse(id, b"-ERR max number of clients reached\r\n");
     }
-    if engine.config.protected_mode && engine.acl.users.default_user().is_open() && !is_unix && !is_local(&addr) {
+    if !is_unix && is_protected_from(engine, &addr) {
         engine.stats.refused_connections += 1;
         return connections.refuse(id, PROTECTED_MODE);
     }
@@ -41,22 +44,41 @@ pub fn accepted(Context { engine, connections, .. }: &mut Context, id: ConnId, i
     engine.clients[key].flags.set(ClientFlags::UNIX, is_unix);
     engine.become_default_user(key);
     connections.add_client(id, key.0);
+    if let Listening::Primary { is_secure } = socket {
+        engine.clients[key].flags.set(ClientFlags::SESSION, true);
+        if !is_secure {
+            engine.begin_session(key, membership.serving_history(), None);
+        }
+    }
+}
+
+/// Whether protected mode refuses a client at this address.
+pub fn is_protected_from(engine: &Engine, addr: &str) -> bool {
+    engine.config.protected_mode && engine.acl.users.default_user().is_open() && !is_local(addr)
 }
 
 /// An encrypted connection is ready. Its certificate may name the user.
 pub fn secured(cx: &mut Context, id: ConnId) {
     let Some(key) = cx.key(id) else { return };
-    if let Some(client) = cx.engine.clients.get_mut(key) {
-        client.flags.set(ClientFlags::TLS, true);
+    let Some(client) = cx.engine.clients.get_mut(key) else { return };
+    client.flags.set(ClientFlags::TLS, true);
+    let is_session = client.flags.any(ClientFlags::SESSION);
+    let user = become_certified_user(cx, id, key);
+    if is_session {
+        cx.engine.begin_session(key, cx.membership.serving_history(), user.as_deref());
     }
-    let names = match cx.engine.config.tls_auth_clients_user {
+}
+
+fn become_certified_user(cx: &mut Context, id: ConnId, key: ClientKey) -> Option<String> {
+    let names: Option<Vec<String>> = match cx.engine.config.tls_auth_clients_user {
         TlsAuthClientsUser::Off => None,
         TlsAuthClientsUser::Cn => cx.connections.net_mut().peer(id).map(|peer| peer.common_name.into_iter().collect()),
         TlsAuthClientsUser::Uri => cx.connections.net_mut().peer(id).map(|peer| peer.uris),
     };
-    let Some(names) = names else { return };
-    match names.iter().find(|name| cx.engine.become_named_user(key, name.as_bytes())) {
+    let user = names?.into_iter().find(|name| cx.engine.become_named_user(key, name.as_bytes()));
+    match &user {
         Some(name) => log!(Verbose, "TLS: {} is the user '{}'", cx.client_text(id), Private(name)),
         None => log!(Verbose, "TLS: no enabled user has a name of the certificate of {}", cx.client_text(id)),
     }
+    user
 }

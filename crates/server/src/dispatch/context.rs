@@ -40,7 +40,7 @@ pub fn wait_of(engine: &Engine, conn: &Conn, client: &Client) -> Option<Wait> {
         let runs_script = engine.client_of_script() == key_of(conn) && !client.flags.any(ClientFlags::DEBUGGING);
         let other = if engine.is_migrating_for(client.id) { Wait::Turn } else { Wait::Blocked };
         Some(if runs_script { Wait::Script } else { other })
-    } else if client.flags.any(ClientFlags::POSTPONED) {
+    } else if client.flags.any(ClientFlags::POSTPONED | ClientFlags::MOVING) {
         let is_paused =
             [Holder::Client, Holder::Sentinel].iter().any(|by| engine.pause.is_held_by(*by, engine.steady_ms));
         Some(if is_paused { Wait::Pause } else { Wait::Turn })
@@ -135,6 +135,10 @@ impl Context<'_> {
         }
         conn.old_output = client.out.buf.len();
         client.traffic.backed_up_bytes = 0;
+        if client.flags.any(ClientFlags::SESSION) {
+            let executed = client.traffic.received_bytes.saturating_sub(conn.input_len() as u64);
+            client.frame(&mut buf, (!conn.is_in_batch()).then_some(executed), sendable.is_none());
+        }
         // The stream follows an answer to a replica, so the end of that send is waited for.
         let quiet = conn.peer == Peer::Client && !conn.awaits_send();
         self.engine.stats.net_out += buf.len() as u64;
@@ -201,6 +205,7 @@ impl Context<'_> {
             (Peer::Watched, error) => return self.connections.report(Departure::Watched(id, error)),
             (Peer::Voter, error) => return self.connections.report(Departure::Voter(id, error)),
             (Peer::Node, error) => return self.connections.report(Departure::Node(id, error)),
+            (Peer::Relayed | Peer::Relay, error) => return self.connections.report(Departure::Relay(id, error)),
             (Peer::Replica, error) => {
                 let replica = key_of(conn).and_then(|key| replica_id(self.engine, key));
                 if let Some(contact) = replica.and_then(|id| self.membership.node().replicas().contact(id)) {
@@ -227,7 +232,11 @@ impl Context<'_> {
     pub fn discard(&mut self, id: ConnId) {
         // Before `DEBUG SLEEP` the peer is to see the close.
         let at_once = self.engine.actions.iter().any(|action| matches!(action, Action::Sleep(_)));
-        let Some(key) = self.connections.close(id, at_once).map(ClientKey) else { return };
+        self.connections.close(id, at_once).into_iter().for_each(|slot| self.forget(ClientKey(slot)));
+    }
+
+    /// Removes a client that no longer has a connection.
+    pub fn forget(&mut self, key: ClientKey) {
         if let Some(client) = replica_id(self.engine, key) {
             self.handle(Event::ClientGone(client));
             self.connections.report(Departure::Client(client.number, client.slot));

@@ -151,6 +151,7 @@ pub fn refuse(cx: &mut Context, Refused { client, output, closes }: Refused) {
 /// Closes a client whose last request has an unknown outcome. Nothing may follow its released output, or the client would take it for
 /// the reply: not the end of a blocking command, nor a message.
 fn close_in_doubt(cx: &mut Context, id: ConnId, key: ClientKey) {
-    cx.flush(id);
+    // In this order a relay hears that the session cannot continue.
     cx.engine.close(key);
+    cx.flush(id);
 }

@@ -202,6 +202,12 @@ impl Membership {
         engine.aof_is_complete = status.aof_is_complete;
 
         if engine.config.replicaof.0.as_ref() != self.node().primary() || engine.store.is_replica != is_replica {
+            if is_replica && !engine.store.is_replica {
+                engine.move_sessions(self.node().lineage().history().id.as_str());
+                if engine.config.close_clients_on_demotion {
+                    engine.dismiss_clients();
+                }
+            }
             if is_replica {
                 engine.dismiss_blocked();
             }
@@ -347,6 +353,12 @@ impl Membership {
     }
 
     // What follows from the state of both.
+
+    /// The replication ID, while the sessions of `primary-port` are to begin here.
+    #[inline]
+    pub fn serving_history(&self) -> Option<&str> {
+        self.applied.filter(Status::takes_sessions).map(|_| self.node().lineage().history().id.as_str())
+    }
 
     /// Where in the replication stream the data stands, if that is known.
     pub fn position(&self, engine: &Engine) -> Option<Position> {

@@ -11,6 +11,7 @@ pub mod gate;
 pub mod housekeeping;
 mod limits;
 pub mod membership;
+pub mod sessions;
 
 pub use context::Context;
 pub use limits::{close_for_input, close_for_output, evict_clients};

@@ -7,5 +7,6 @@ pub mod discovery;
 pub mod migration;
 pub mod persistence;
 pub mod quorum;
+pub mod relay;
 pub mod replication;
 pub mod sentinel;

@@ -19,6 +19,10 @@ pub enum Peer {
     Voter,
     /// Another node of our cluster, on the bus.
     Node,
+    /// A client of `primary-port` whose requests go to the primary.
+    Relayed,
+    /// The primary, for one such client.
+    Relay,
 }
 
 /// Why the next request of a connection does not run.
@@ -221,6 +225,12 @@ impl Table {
         self.by_client[at] = Some(id);
         if let Some(conn) = self.get_mut(id) {
             conn.client = Some(client);
+        }
+    }
+
+    pub fn unbind(&mut self, id: ConnId) {
+        if let Some(client) = self.get_mut(id).and_then(|conn| conn.client.take()) {
+            self.by_client[client as usize] = None;
         }
     }
 

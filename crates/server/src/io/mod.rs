@@ -43,6 +43,8 @@ pub enum Departure {
     Voter(ConnId, Option<io::Error>),
     /// The same for a link of the cluster bus.
     Node(ConnId, Option<io::Error>),
+    /// The same for either connection of a relayed session.
+    Relay(ConnId, Option<io::Error>),
 }
 
 /// See the module's description.
@@ -173,6 +175,30 @@ impl Connections {
             conn.input = input.into();
         }
         self.resumed.push(id);
+    }
+
+    /// From now on a driver reads the connection itself. Returns the input that has not run.
+    pub fn detach_client(&mut self, id: ConnId, peer: Peer) -> Vec<u8> {
+        self.table.unbind(id);
+        let Some(conn) = self.table.get_mut(id) else { return Vec::new() };
+        (conn.peer, conn.parser, conn.backlog) = (peer, resp::RequestParser::default(), Backlog::Small);
+        (conn.old_output, conn.new_replies) = (0, 0);
+        std::mem::take(&mut conn.input).to_vec()
+    }
+
+    /// Stops or resumes reading a connection that a driver reads itself.
+    #[inline]
+    pub fn set_reading(&mut self, id: ConnId, reads: bool) {
+        let Some(conn) = self.table.get_mut(id).filter(|conn| conn.is_paused == reads) else { return };
+        conn.is_paused = !reads;
+        if reads { self.net.recv(id) } else { self.net.pause(id) }
+    }
+
+    /// Tells the peer that nothing more comes, unless a send is under way. Returns whether it did.
+    pub fn shut_output(&mut self, id: ConnId) -> bool {
+        let fd = self.net.fd(id).filter(|_| !self.table.get(id).is_some_and(Conn::is_sending));
+        // A peer that is gone already needs nothing.
+        fd.inspect(|fd| _ = rustix::net::shutdown(fd, rustix::net::Shutdown::Write)).is_some()
     }
 
     /// Takes a connection out, for a thread.

@@ -126,7 +126,8 @@ impl Encryption {
         }
         let settings = settings(config)?;
         let changed_at = changed_at(&settings);
-        let acceptor = if config.tls_port.get() > 0 { Some(settings.acceptor()?) } else { None };
+        let accepts = config.tls_port.get() > 0 || config.tls_primary_port.get() > 0;
+        let acceptor = if accepts { Some(settings.acceptor()?) } else { None };
         let connector = if config.tls_replication || config.tls_cluster { Some(settings.connector()?) } else { None };
         let of_bus = || Settings { verify: Verify::Required, ..settings.clone() }.acceptor();
         self.bus_acceptor = (config.is_cluster() && config.tls_cluster).then(of_bus).transpose()?;

@@ -38,11 +38,34 @@ struct Listener {
 
 /// What a listening socket is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Listening {
+pub enum Listening {
+    /// `port`.
     Tcp,
+    /// `tls-port`.
     Tls,
+    /// `unixsocket`.
     Unix,
+    /// The cluster bus.
     Bus,
+    /// `primary-port` or `tls-primary-port`.
+    Primary {
+        /// It is the latter.
+        is_secure: bool,
+    },
+}
+
+impl Listening {
+    /// Its name in the log.
+    fn name(self) -> &'static str {
+        match self {
+            Self::Tcp => "tcp",
+            Self::Tls => "tls",
+            Self::Unix => "unix",
+            Self::Bus => "cluster",
+            Self::Primary { is_secure: false } => "primary-port",
+            Self::Primary { is_secure: true } => "tls-primary-port",
+        }
+    }
 }
 
 /// A TCP address to listen on.
@@ -51,18 +74,7 @@ struct Endpoint {
     addr: SocketAddr,
     /// Connections to it use TLS.
     is_secure: bool,
-    /// It is for the nodes of a cluster.
-    is_bus: bool,
-}
-
-impl Endpoint {
-    fn kind(self) -> Listening {
-        match self {
-            Self { is_bus: true, .. } => Listening::Bus,
-            Self { is_secure: true, .. } => Listening::Tls,
-            Self { .. } => Listening::Tcp,
-        }
-    }
+    kind: Listening,
 }
 
 /// An endpoint that the settings ask for.
@@ -98,20 +110,11 @@ impl Sockets {
         let backlog = config.tcp_backlog.get() as i32;
         let port = config.any_port();
         for Wanted { endpoint, optional } in wanted(config, self.bus_port)? {
-            let Endpoint { addr, is_secure, is_bus } = endpoint;
+            let Endpoint { addr, kind, .. } = endpoint;
             match listen_patiently(addr, backlog) {
                 Ok(fd) => self.add(endpoint, fd).map_err(|e| e.to_string())?,
                 Err(error) => {
-                    let (port, kind) = (
-                        addr.port(),
-                        if is_bus {
-                            "cluster"
-                        } else if is_secure {
-                            "tls"
-                        } else {
-                            "tcp"
-                        },
-                    );
+                    let (port, kind) = (addr.port(), kind.name());
                     log!(Warning, "Warning: Could not create server TCP listening socket {addr}: bind: {error}");
                     if !(optional && is_missing(&error)) {
                         return Err(format!(
@@ -147,7 +150,7 @@ impl Sockets {
             let id = connections.net_mut().listen(fd);
             self.listeners.push(Listener { id, kind: Listening::Unix, endpoint: None });
         }
-        if self.listeners.is_empty() {
+        if self.listeners.iter().all(|listener| matches!(listener.kind, Listening::Primary { .. })) {
             return Err("Configured to not listen anywhere, exiting: set `port`, `tls-port` or `unixsocket`.".into());
         }
         Ok(())
@@ -168,7 +171,7 @@ impl Sockets {
         });
         for (endpoint, fd) in opened {
             let id = if endpoint.is_secure { net.listen_secure(fd) } else { net.listen(fd) };
-            self.listeners.push(Listener { id, kind: endpoint.kind(), endpoint: Some(endpoint) });
+            self.listeners.push(Listener { id, kind: endpoint.kind, endpoint: Some(endpoint) });
         }
         if let Some(acceptor) = encryption.bus_acceptor() {
             let of_bus = self.listeners.iter().filter(|listener| listener.kind == Listening::Bus);
@@ -181,21 +184,16 @@ impl Sockets {
         self.bus_port
     }
 
-    /// Whether this is a socket of the cluster bus.
-    pub fn is_bus(&self, id: ListenerId) -> bool {
-        self.listeners.iter().any(|listener| listener.id == id && listener.kind == Listening::Bus)
-    }
-
-    /// Whether this is the Unix socket.
-    pub fn is_unix(&self, id: ListenerId) -> bool {
-        self.listeners.iter().any(|listener| listener.id == id && listener.kind == Listening::Unix)
+    /// What a socket is for.
+    pub fn kind(&self, id: ListenerId) -> Listening {
+        self.listeners.iter().find(|listener| listener.id == id).map_or(Listening::Tcp, |listener| listener.kind)
     }
 
     /// Logs that the server is ready, once for each kind of socket.
     pub fn announce(&self) {
-        for (kind, name) in [(Listening::Tcp, "tcp"), (Listening::Tls, "tls"), (Listening::Unix, "unix")] {
+        for kind in [Listening::Tcp, Listening::Tls, Listening::Unix] {
             if self.listeners.iter().any(|listener| listener.kind == kind) {
-                log!(Notice, "Ready to accept connections {name}");
+                log!(Notice, "Ready to accept connections {}", kind.name());
             }
         }
     }
@@ -203,7 +201,8 @@ impl Sockets {
     /// Opens the sockets that `config` asks for and closes the others. A failure changes nothing.
     pub fn change(&mut self, config: &Config) -> Result<(), String> {
         let wanted = wanted(config, self.bus_port)?;
-        if wanted.is_empty() && config.unixsocket.get().is_empty() {
+        let is_ordinary = |wanted: &Wanted| !matches!(wanted.endpoint.kind, Listening::Primary { .. });
+        if !wanted.iter().any(is_ordinary) && config.unixsocket.get().is_empty() {
             return Err("nobody could connect any more: there is no `tls-port` and no `unixsocket`".into());
         }
         let backlog = config.tcp_backlog.get() as i32;
@@ -303,24 +302,32 @@ fn names_an_address(config: &Config) -> bool {
 
 /// The endpoints that the settings ask for.
 fn wanted(config: &Config, bus_port: Option<u16>) -> Result<Vec<Wanted>, String> {
-    let ports = [(config.port.get() as u16, false), (config.tls_port.get() as u16, true)];
-    if ports[0].0 > 0 && ports[0].0 == ports[1].0 {
-        return Err("`port` and `tls-port` are the same: a port is either encrypted or not".into());
-    }
+    let ports = [
+        ("port", config.port.get(), false, Listening::Tcp),
+        ("tls-port", config.tls_port.get(), true, Listening::Tls),
+        ("primary-port", config.primary_port.get(), false, Listening::Primary { is_secure: false }),
+        ("tls-primary-port", config.tls_primary_port.get(), true, Listening::Primary { is_secure: true }),
+    ];
     let mut all = Vec::new();
-    for (port, is_secure) in ports.into_iter().filter(|(port, _)| *port > 0) {
-        add_wanted(&config.bind.0, port, is_secure, &mut all)?;
+    for (i, &(name, port, is_secure, kind)) in ports.iter().enumerate().filter(|(_, (_, port, ..))| *port > 0) {
+        if let Some((other, _, was_secure, _)) = ports[..i].iter().find(|(_, other, ..)| *other == port) {
+            let why = if *was_secure == is_secure {
+                "each needs a port of its own"
+            } else {
+                "a port is either encrypted or not"
+            };
+            return Err(format!("`{other}` and `{name}` are the same: {why}"));
+        }
+        add_wanted(&config.bind.0, port as u16, is_secure, kind, &mut all)?;
     }
     if let Some(bus_port) = bus_port {
         cluster::own_port(config).map_err(|error| error.to_string())?;
-        if ports.iter().any(|(port, _)| *port == bus_port) {
+        if ports.iter().any(|(_, port, ..)| *port == i64::from(bus_port)) {
             return Err(format!(
                 "the cluster bus needs the port {bus_port} for itself: change `port`, `tls-port` or `cluster-port`"
             ));
         }
-        let for_clients = all.len();
-        add_wanted(&config.bind.0, bus_port, config.tls_cluster, &mut all)?;
-        all[for_clients..].iter_mut().for_each(|wanted| wanted.endpoint.is_bus = true);
+        add_wanted(&config.bind.0, bus_port, config.tls_cluster, Listening::Bus, &mut all)?;
     }
     Ok(all)
 }
@@ -328,7 +335,7 @@ fn wanted(config: &Config, bus_port: Option<u16>) -> Result<Vec<Wanted>, String>
 /// Opens the sockets of `admin-port`.
 pub fn listen_for_admin(config: &Config) -> Result<Vec<OwnedFd>, String> {
     let (mut wanted, mut sockets) = (Vec::new(), Vec::new());
-    add_wanted(&config.admin_bind.0, config.admin_port.get() as u16, false, &mut wanted)?;
+    add_wanted(&config.admin_bind.0, config.admin_port.get() as u16, false, Listening::Tcp, &mut wanted)?;
     for Wanted { endpoint, optional } in wanted {
         match net::listen_tcp(endpoint.addr, config.tcp_backlog.get() as i32) {
             Ok(socket) => sockets.push(socket),
@@ -339,7 +346,13 @@ pub fn listen_for_admin(config: &Config) -> Result<Vec<OwnedFd>, String> {
     if sockets.is_empty() { Err("there is no address to listen on".into()) } else { Ok(sockets) }
 }
 
-fn add_wanted(binds: &[String], port: u16, is_secure: bool, all: &mut Vec<Wanted>) -> Result<(), String> {
+fn add_wanted(
+    binds: &[String],
+    port: u16,
+    is_secure: bool,
+    kind: Listening,
+    all: &mut Vec<Wanted>,
+) -> Result<(), String> {
     for bind in binds.iter().filter(|bind| !bind.is_empty()) {
         let (optional, host) = bind.strip_prefix('-').map_or((false, bind.as_str()), |host| (true, host));
         let addresses = addresses(host, port);
@@ -348,7 +361,7 @@ fn add_wanted(binds: &[String], port: u16, is_secure: bool, all: &mut Vec<Wanted
         }
         for addr in addresses {
             if !all.iter().any(|w: &Wanted| w.endpoint.addr == addr) {
-                all.push(Wanted { endpoint: Endpoint { addr, is_secure, is_bus: false }, optional });
+                all.push(Wanted { endpoint: Endpoint { addr, is_secure, kind }, optional });
             }
         }
     }

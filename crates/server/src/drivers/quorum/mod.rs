@@ -49,7 +49,9 @@ fn close_clients(cx: &mut Context) {
     };
     let clients = cx.engine.clients.iter().filter(|(key, _)| is_client(*key));
     for (key, flags) in clients.map(|(key, client)| (key, client.flags)).collect::<Vec<_>>() {
-        if flags.any(ClientFlags::BLOCKED) {
+        if flags.any(ClientFlags::MOVING) && !flags.any(ClientFlags::BLOCKED) {
+            // It runs nothing more here. The commit gate closes it if it has a reply in doubt.
+        } else if flags.any(ClientFlags::BLOCKED) {
             // A script is still running: it is this client's, or it could wake this client.
             cx.engine.close(key);
         } else if !flags.any(ClientFlags::VOTER | ClientFlags::CLOSE_AFTER_REPLY) {

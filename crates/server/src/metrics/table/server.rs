@@ -121,6 +121,21 @@ pub(super) fn clients(source: Source, out: &mut Snapshot) {
         "total_blocking_keys_on_nokey" => e.store.keys_awaited_for_changes(),
             Gauge "redis_total_blocking_keys_on_nokey": "Keys whose deletion unblocks a client.";
     );
+    if e.config.primary_port.get() > 0 || e.config.tls_primary_port.get() > 0 {
+        let counts = source.services.relay.core().counts();
+        rows!(out,
+            "relayed_clients" => counts.sessions,
+                Gauge "rekindle_relayed_clients": "Clients of primary-port that this server relays, or holds until there is a primary.";
+            "relay_waiting_clients" => counts.waiting,
+                Gauge "rekindle_relay_waiting_clients": "Those of them that wait for a primary.";
+            "relay_moved_clients" => counts.moved,
+                Counter "rekindle_relay_moved_clients_total": "Clients of primary-port that were taken to a new primary.";
+            "relay_cut_clients" => counts.cut,
+                Counter "rekindle_relay_cut_clients_total": "Clients of primary-port that the relay closed because they could not continue.";
+            "relay_timed_out_clients" => counts.timed_out,
+                Counter "rekindle_relay_timed_out_clients_total": "Clients that were closed after primary-port-timeout.";
+        );
+    }
 }
 
 pub(super) fn cpu(Source { process, .. }: Source, out: &mut Snapshot) {

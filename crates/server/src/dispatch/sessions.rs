@@ -1,0 +1,21 @@
+//! Whether a session of `primary-port` may continue on this server. It is the same for a relayed session and for a local one.
+
+use super::Membership;
+use engine::engine::Engine;
+use engine::sessions::Unfit;
+use relay::{State, Ticket};
+
+/// Makes the running client the session of this ticket. See [`Engine::restore_session`].
+///
+/// # Errors
+/// If the session does not fit this server.
+pub fn resume(engine: &mut Engine, membership: &Membership, ticket: &Ticket, may_vouch: bool) -> Result<(), Unfit> {
+    let state = State::decode(&ticket.state).ok_or(Unfit::Malformed)?;
+    let lineage = membership.node().lineage();
+    // Otherwise the client would miss its own write, and `WAIT` would confirm it.
+    if ticket.written > 0 && !lineage.holds(&state.history, ticket.written) {
+        return Err(Unfit::LostWrite);
+    }
+    let state = State { history: lineage.history().id.as_str().into(), ..state };
+    engine.restore_session(state, ticket.written, may_vouch)
+}

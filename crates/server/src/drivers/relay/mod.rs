@@ -1,0 +1,372 @@
+//! The driver of `primary-port`: the two sockets of each relayed session, and the passing of sessions between the engine and the relay.
+//!
+//! ```text
+//!   a client of the engine ── this server does not serve ──► the relay ── a link ──► the primary
+//!                          ◄── this server is the primary ──
+//!   another relay's session ── this server does not serve ──► a report to that relay
+//! ```
+
+mod names;
+
+pub use names::Resolved;
+
+use crate::dispatch::{Context, sessions};
+use crate::io::{Conn, Peer};
+use crate::listening::is_local;
+use crate::os::log::log;
+use crate::os::worker::LoopHandle;
+use engine::client::{ClientFlags, ClientKey};
+use engine::sessions::Leaving;
+use names::Names;
+use net::{ConnId, DataSlot, How};
+use relay::{Action, Arrival, Event, HostPort, Place, SessionId, Settings, Ticket, View};
+use repl::ReplicationId;
+use std::collections::VecDeque;
+use std::io;
+use std::net::SocketAddr;
+use std::os::fd::AsRawFd;
+
+/// How long another relay has to read its session's report, milliseconds. Closing first could reset the connection and lose the report.
+const LINGER_MS: i64 = 10_000;
+/// Nobody waits for the end of a send, unless more is to follow.
+const QUIETLY: How = How { quiet: true, more: false };
+
+/// A session's way to the primary.
+#[derive(Debug)]
+enum Link {
+    None,
+    Resolving(HostPort),
+    Connecting(ConnId, SocketAddr),
+    Open { conn: ConnId, is_shut: bool },
+}
+
+/// The sockets of a session, whose id is the index of `client`.
+#[derive(Debug)]
+struct Sockets {
+    client: ConnId,
+    is_encrypted: bool,
+    link: Link,
+}
+
+/// What the relay's view is made of, in a form that is cheap to compare: whether the server serves, its attempt to follow a primary,
+/// whether that has succeeded, and its replication ID.
+type Sight = (bool, u64, bool, ReplicationId);
+
+/// See the module's description.
+pub struct Relay {
+    core: relay::Relay,
+    names: Names,
+    sessions: Vec<Option<Sockets>>,
+    /// The session of each link, by the link's index.
+    owners: Vec<SessionId>,
+    sight: Option<Sight>,
+    /// The links of other relays that have got their report, and when they are closed.
+    reported: VecDeque<(ConnId, i64)>,
+}
+
+impl Relay {
+    /// No session yet.
+    pub fn new(threads: LoopHandle<Resolved>) -> Self {
+        let (core, names) = (relay::Relay::default(), Names::new(threads));
+        Self { core, names, sessions: Vec::new(), owners: Vec::new(), sight: None, reported: VecDeque::new() }
+    }
+
+    /// The state machine.
+    #[inline]
+    pub fn core(&self) -> &relay::Relay {
+        &self.core
+    }
+
+    // The steps of a round.
+
+    /// Moves sessions and follows the member. The commit gate must have seen all output, because what it does not hold leaves with them.
+    #[inline]
+    pub fn end_round(&mut self, cx: &mut Context) {
+        if !self.core.is_empty() || !cx.engine.moving.is_empty() {
+            self.advance(cx);
+        }
+    }
+
+    #[inline(never)]
+    fn advance(&mut self, cx: &mut Context) {
+        let (now_ms, node) = (cx.engine.steady_ms, cx.membership.node());
+        let serves = cx.membership.serving_history().is_some();
+        let sight = (serves, node.attempt(), node.is_linked(), node.lineage().history().id);
+        if self.sight.replace(sight) != Some(sight) {
+            let place = if serves { Place::Here } else { node.primary().cloned().map_or(Place::Unknown, Place::Via) };
+            let view = View { place, history: sight.3.to_string(), is_linked: sight.2 };
+            self.configure(cx);
+            self.core.see(now_ms, view);
+        } else if self.core.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
+            self.core.tick(now_ms);
+        }
+        self.run(cx);
+        for key in std::mem::take(&mut cx.engine.moving) {
+            let flags = cx.engine.clients.get(key).map(|client| client.flags).unwrap_or_default();
+            let stays = |conn: &ConnId| cx.connections.get(*conn).is_some_and(|conn| !conn.closes_when_sent());
+            let Some(conn) = cx.conn_of(key).filter(|conn| flags.any(ClientFlags::MOVING) && stays(conn)) else {
+                continue;
+            };
+            if flags.any(ClientFlags::BLOCKED) || cx.membership.sendable(key.0).is_some() {
+                cx.engine.moving.push(key);
+            } else if let Some(leaving) = cx.engine.take_session(key) {
+                self.take_over(cx, key, conn, leaving);
+            }
+        }
+    }
+
+    /// Follows the options, and closes the links that other relays have left open.
+    pub fn each_second(&mut self, cx: &mut Context) {
+        if !self.core.is_empty() {
+            self.configure(cx);
+        }
+        while let Some((conn, _)) = self.reported.front().copied().filter(|(_, at_ms)| cx.engine.steady_ms >= *at_ms) {
+            self.reported.pop_front();
+            cx.discard(conn);
+        }
+    }
+
+    fn configure(&mut self, cx: &Context) {
+        let config = &cx.engine.config;
+        self.core.configure(Settings {
+            timeout_ms: config.primary_port_timeout.get(),
+            user: config.primaryuser.get().into(),
+            password: config.primaryauth.get().into(),
+            is_protected: config.protected_mode,
+        });
+    }
+
+    // Between the engine and the relay.
+
+    fn take_over(&mut self, cx: &mut Context, key: ClientKey, conn: ConnId, leaving: Leaving) {
+        let Leaving { ticket, origin, mut replay, framer } = leaving;
+        let (now_ms, client) = (cx.engine.steady_ms, &mut cx.engine.clients[key]);
+        if let Some(mut framer) = framer {
+            let Some(socket) = cx.connections.get_mut(conn) else { return };
+            framer.note_executed(client.traffic.received_bytes - socket.input_len() as u64);
+            framer.finish(&mut client.out.buf, &ticket.state, ticket.written, &replay);
+            socket.old_output = client.out.buf.len();
+            client.flags.set(ClientFlags::CLOSE_AFTER_REPLY, true);
+            self.reported.push_back((conn, now_ms + LINGER_MS));
+            return cx.connections.touch(conn);
+        }
+        let (address, replies) = (client.addr.clone(), std::mem::take(&mut client.out.buf));
+        let (id, is_encrypted) = (conn.index(), client.flags.any(ClientFlags::TLS));
+        replay.extend_from_slice(&cx.connections.detach_client(conn, Peer::Relayed));
+        cx.forget(key);
+        if self.sessions.len() <= id {
+            self.sessions.resize_with(id + 1, || None);
+        }
+        self.sessions[id] = Some(Sockets { client: conn, is_encrypted, link: Link::None });
+        self.configure(cx);
+        let arrival = Arrival { is_local: is_local(&address), address, origin, ticket, requests: replay, replies };
+        self.core.add(now_ms, id, arrival);
+        self.run(cx);
+        self.tend(cx, id);
+    }
+
+    fn run_here(&mut self, cx: &mut Context, id: SessionId, address: String, ticket: &Ticket, io: [Vec<u8>; 2]) {
+        let ([requests, replies], Some(sockets)) = (io, self.sessions[id].take()) else { return };
+        let (conn, engine) = (sockets.client, &mut *cx.engine);
+        let fd = cx.connections.net().fd(conn).map_or(-1, |fd| fd.as_raw_fd());
+        let key = engine.clients.add(address, cx.connections.addresses(conn).1, fd, engine.steady_ms);
+        engine.clients[key].flags.set(ClientFlags::TLS, sockets.is_encrypted);
+        if let Some(socket) = cx.connections.get_mut(conn) {
+            (socket.peer, socket.old_output) = (Peer::Client, replies.len());
+        }
+        engine.clients[key].out.buf = replies;
+        cx.connections.attach_client(conn, key.0, requests);
+        cx.connections.set_reading(conn, true);
+        cx.connections.touch(conn);
+        engine.begin(key);
+        // This server has checked the certificate itself.
+        let resumed = sessions::resume(engine, cx.membership, ticket, true);
+        engine.end();
+        if let Err(unfit) = resumed {
+            log!(Verbose, "primary-port closes {}: {unfit}", engine.clients[key].addr);
+            engine.close_after_reply(key);
+        } else if engine.store.is_replica {
+            // The relay's view is that of the last round's end.
+            engine.move_sessions(cx.membership.node().lineage().history().id.as_str());
+        }
+    }
+
+    // What happens on the sockets.
+
+    /// The session that a connection belongs to, and whether it is the client's.
+    fn session_of(&self, cx: &Context, conn: ConnId) -> Option<(SessionId, bool)> {
+        let is_client = cx.connections.get(conn)?.peer == Peer::Relayed;
+        Some((if is_client { conn.index() } else { self.owners[conn.index()] }, is_client))
+    }
+
+    fn sockets(&mut self, id: SessionId) -> &mut Sockets {
+        self.sessions[id].as_mut().expect("a session has its sockets")
+    }
+
+    /// Bytes have come from either side.
+    pub fn received(&mut self, cx: &mut Context, conn: ConnId, slot: DataSlot) {
+        let Some((id, is_client)) = self.session_of(cx, conn) else { return };
+        let bytes = cx.connections.net().data(slot);
+        let event = if is_client { Event::FromClient(bytes) } else { Event::FromPrimary(bytes) };
+        self.core.handle(cx.engine.steady_ms, id, event);
+        self.run(cx);
+        self.tend(cx, id);
+    }
+
+    /// The kernel has taken a buffer for either side.
+    pub fn sent(&mut self, cx: &mut Context, conn: ConnId) {
+        self.session_of(cx, conn).into_iter().for_each(|(id, _)| self.tend(cx, id));
+    }
+
+    /// A link is made, or could not be.
+    pub fn connected(&mut self, cx: &mut Context, conn: ConnId, result: io::Result<()>) {
+        let Some((id, false)) = self.session_of(cx, conn) else { return };
+        if let Err(error) = result {
+            return self.lost(cx, conn, Some(error));
+        }
+        let keepalive = cx.engine.config.tcp_keepalive.get();
+        let set = cx.connections.connected(conn).and_then(|()| match cx.connections.net().fd(conn) {
+            Some(fd) if keepalive > 0 => net::set_keepalive(fd, keepalive as u64),
+            Some(_) | None => Ok(()),
+        });
+        if let Err(error) = set {
+            log!(Verbose, "Can't set options of a relay's socket: {error}");
+        }
+        self.sockets(id).link = Link::Open { conn, is_shut: false };
+        self.report(cx, id, Event::Connected);
+    }
+
+    /// The peer on either side has closed its connection, or that broke.
+    pub fn lost(&mut self, cx: &mut Context, conn: ConnId, error: Option<io::Error>) {
+        match (self.session_of(cx, conn), error) {
+            (None, _) => {}
+            (Some((id, true)), None) => self.report(cx, id, Event::ClientEnded),
+            (Some((id, true)), Some(_)) => self.close(cx, id),
+            (Some((id, false)), error) => {
+                self.disconnect(cx, id);
+                let why = error.map_or("it has closed the connection".into(), |error| error.to_string());
+                self.report(cx, id, Event::LinkLost(&why));
+            }
+        }
+    }
+
+    /// A name has been resolved.
+    pub fn resolved(&mut self, cx: &mut Context, resolved: Resolved) {
+        let target = self.names.resolved(cx.engine.steady_ms, resolved);
+        for id in 0..self.sessions.len() {
+            if matches!(&self.sessions[id], Some(Sockets { link: Link::Resolving(name), .. }) if *name == target) {
+                self.connect(cx, id, target.clone());
+                self.run(cx);
+            }
+        }
+    }
+
+    fn report(&mut self, cx: &mut Context, id: SessionId, event: Event) {
+        self.core.handle(cx.engine.steady_ms, id, event);
+        self.run(cx);
+        self.tend(cx, id);
+    }
+
+    // What the relay asks for.
+
+    #[inline]
+    fn run(&mut self, cx: &mut Context) {
+        while let Some(action) = self.core.poll() {
+            match action {
+                Action::Connect(id, target) => self.connect(cx, id, target),
+                Action::Disconnect(id) => self.disconnect(cx, id),
+                Action::Tend(id) => self.tend(cx, id),
+                Action::RunHere { id, address, ticket, requests, replies } => {
+                    self.run_here(cx, id, address, &ticket, [requests, replies]);
+                }
+                Action::Warn(why) => log!(Warning, "primary-port closes clients, since it finds no primary: {why}"),
+                Action::Note(text) => log!(Verbose, "primary-port closes {text}"),
+            }
+        }
+    }
+
+    fn connect(&mut self, cx: &mut Context, id: SessionId, target: HostPort) {
+        let config = &cx.engine.config;
+        let Some(address) = self.names.find(cx.engine.steady_ms, &target) else {
+            self.sockets(id).link = Link::Resolving(target);
+            return;
+        };
+        let connector = cx.encryption.connector(config).map(|all| all.for_host(&target.0));
+        let link = address.and_then(|address| {
+            if cx.connections.len() as i64 >= config.maxclients.get() {
+                return Err("this server has reached maxclients, where a relayed client counts twice".into());
+            }
+            let conn = cx.connections.connect(Peer::Relay, address, config.bind_source_addr.0, connector.as_ref());
+            conn.map(|conn| (conn, address)).inspect_err(|_| self.names.failed(address)).map_err(|e| e.to_string())
+        });
+        match link {
+            Ok((conn, address)) => {
+                self.owners.resize(self.owners.len().max(conn.index() + 1), 0);
+                self.owners[conn.index()] = id;
+                self.sockets(id).link = Link::Connecting(conn, address);
+            }
+            Err(why) => {
+                self.sockets(id).link = Link::None;
+                self.core.handle(cx.engine.steady_ms, id, Event::LinkLost(&why));
+            }
+        }
+    }
+
+    fn disconnect(&mut self, cx: &mut Context, id: SessionId) {
+        let Some(sockets) = &mut self.sessions[id] else { return };
+        match std::mem::replace(&mut sockets.link, Link::None) {
+            Link::Connecting(conn, address) => {
+                self.names.failed(address);
+                cx.discard(conn);
+            }
+            Link::Open { conn, .. } => cx.discard(conn),
+            Link::None | Link::Resolving(_) => {}
+        }
+    }
+
+    fn close(&mut self, cx: &mut Context, id: SessionId) {
+        self.disconnect(cx, id);
+        self.sessions[id].take().into_iter().for_each(|sockets| cx.discard(sockets.client));
+        self.core.handle(cx.engine.steady_ms, id, Event::ClientGone);
+        self.run(cx);
+    }
+
+    /// Sends what waits on either side, and reads a side only while the other one keeps up.
+    fn tend(&mut self, cx: &mut Context, id: SessionId) {
+        let (core, connections) = (&mut self.core, &mut *cx.connections);
+        let Some(sockets) = self.sessions[id].as_mut().filter(|_| core.has(id)) else { return };
+        let client = sockets.client;
+        if core.has_replies(id)
+            && let Some(conn) = connections.get_mut(client).filter(|conn| !conn.is_sending())
+        {
+            let replies = core.take_replies(id, conn.take_spare());
+            connections.send(client, replies, QUIETLY);
+        }
+        let mut awaits_send = core.has_replies(id);
+        if core.is_closing(id) {
+            if !awaits_send && !connections.get(client).is_some_and(Conn::is_sending) {
+                return self.close(cx, id);
+            }
+            awaits_send = true;
+        }
+        if let Link::Open { conn: link, is_shut } = &mut sockets.link {
+            if core.has_requests(id)
+                && let Some(conn) = connections.get_mut(*link).filter(|conn| !conn.is_sending())
+            {
+                let mut requests = conn.take_spare();
+                core.take_requests(id, &mut requests);
+                connections.send(*link, requests, QUIETLY);
+            }
+            if core.is_drained(id) && !*is_shut {
+                *is_shut = connections.shut_output(*link);
+                awaits_send |= !*is_shut;
+            }
+            awaits_send |= core.has_requests(id);
+            connections.set_reading(*link, core.reads(id).1);
+        }
+        connections.set_reading(client, core.reads(id).0);
+        if awaits_send {
+            connections.net_mut().hasten();
+        }
+    }
+}

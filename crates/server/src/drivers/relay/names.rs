@@ -1,0 +1,79 @@
+//! The addresses of the servers that sessions are relayed to. A name is resolved once for all sessions, by a thread.
+
+use crate::os::worker::{self, LoopHandle};
+use relay::HostPort;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+
+/// How long an answer is used before the name is resolved again, milliseconds. A restarted container has a new address.
+const FRESH_MS: i64 = 1000;
+/// The names that are remembered.
+const NAMES_MAX: usize = 64;
+
+/// A name has been resolved.
+pub struct Resolved(HostPort, io::Result<Vec<SocketAddr>>);
+
+#[derive(Debug, Default)]
+struct Name {
+    /// The last answer. It serves while the next is on its way, so a slow resolver delays no session.
+    addresses: Vec<SocketAddr>,
+    /// Why the last answer has no address.
+    error: Option<String>,
+    answered_ms: Option<i64>,
+    is_asked: bool,
+    /// The address that is tried.
+    turn: usize,
+}
+
+/// See the module's description.
+pub struct Names {
+    threads: LoopHandle<Resolved>,
+    all: BTreeMap<HostPort, Name>,
+}
+
+impl Names {
+    pub fn new(threads: LoopHandle<Resolved>) -> Self {
+        Self { threads, all: BTreeMap::new() }
+    }
+
+    /// The address to try, or why there is none. `None` until [`Names::resolved`] has been called.
+    pub fn find(&mut self, now_ms: i64, target: &HostPort) -> Option<Result<SocketAddr, String>> {
+        if let Ok(ip) = target.0.parse::<IpAddr>() {
+            return Some(Ok((ip, target.1).into()));
+        }
+        if self.all.len() >= NAMES_MAX {
+            self.all.retain(|_, name| name.is_asked);
+        }
+        let name = self.all.entry(target.clone()).or_default();
+        if !name.is_asked && name.answered_ms.is_none_or(|then_ms| now_ms - then_ms >= FRESH_MS) {
+            name.is_asked = true;
+            let (asked, failed) = (target.clone(), target.clone());
+            let work = move |handle: &LoopHandle<_>| {
+                let addresses = (asked.0.as_str(), asked.1).to_socket_addrs().map(Iterator::collect);
+                handle.send(Resolved(asked, addresses));
+            };
+            let fail = move |why: &str| vec![Resolved(failed.clone(), Err(io::Error::other(why)))];
+            worker::start("rk-resolve", self.threads.clone(), work, fail);
+        }
+        name.answered_ms?;
+        let address = name.addresses.get(name.turn % name.addresses.len().max(1)).copied();
+        Some(address.ok_or_else(|| name.error.clone().unwrap_or("the name has no address".into())))
+    }
+
+    /// Takes an answer, and returns its name.
+    pub fn resolved(&mut self, now_ms: i64, Resolved(target, addresses): Resolved) -> HostPort {
+        let name = self.all.entry(target.clone()).or_default();
+        (name.is_asked, name.answered_ms) = (false, Some(now_ms));
+        name.error = addresses.as_ref().err().map(ToString::to_string);
+        name.addresses = addresses.unwrap_or_default();
+        name.addresses.sort();
+        target
+    }
+
+    /// No link could be made to this address, so the name's next one is tried.
+    pub fn failed(&mut self, address: SocketAddr) {
+        let tries = |name: &&mut Name| name.addresses.get(name.turn % name.addresses.len().max(1)) == Some(&address);
+        self.all.values_mut().filter(tries).for_each(|name| name.turn += 1);
+    }
+}

@@ -1,0 +1,225 @@
+//! What becomes of sessions when the primary hands over, crashes or hangs.
+
+use super::{Node, assert_cut, group, runs_on};
+use crate::it::quorum::Voters;
+use crate::support::client::{bulk, encoded, texts};
+use crate::support::sentinel::{NAME, Sentinel};
+use crate::support::{Client, PATIENCE, Product, free_port, have, wait_until};
+use resp::Value;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+
+/// Runs two writers through each port while `change` is called `rounds` times. Each increments a counter, one of them in pipelines, and
+/// each reply must be the next number.
+fn count_through(ports: &[u16], rounds: usize, mut change: impl FnMut(usize)) {
+    /// Stops the writers also when the test fails.
+    struct Stop<'a>(&'a AtomicBool);
+    impl Drop for Stop<'_> {
+        fn drop(&mut self) {
+            self.0.store(true, Relaxed);
+        }
+    }
+    let (stops, counts) = (AtomicBool::new(false), [(); 6].map(|()| AtomicUsize::new(0)));
+    std::thread::scope(|scope| {
+        let _stop = Stop(&stops);
+        let writers = ports.iter().flat_map(|port| [(*port, 1), (*port, 20)]).zip(&counts);
+        let writers = writers.map(|((port, depth), count)| {
+            let (stops, key) = (&stops, format!("{port}:{depth}"));
+            scope.spawn(move || {
+                let mut session = Client::tcp(port).unwrap();
+                session.ok(&["SELECT", "3"]);
+                while !stops.load(Relaxed) {
+                    session.raw(&encoded(&[b"INCR", key.as_bytes()]).repeat(depth)).unwrap();
+                    for _ in 0..depth {
+                        assert_eq!(session.reply(), Value::Int(count.fetch_add(1, Relaxed) as i64 + 1), "{key}");
+                    }
+                    assert_eq!(session.text(&["GET", &key]), count.load(Relaxed).to_string());
+                    std::thread::sleep(std::time::Duration::from_millis(1));
+                }
+            })
+        });
+        let writers: Vec<_> = writers.collect();
+        for round in 0..=rounds {
+            for (writer, count) in writers.iter().zip(&counts) {
+                let before = count.load(Relaxed);
+                wait_until(PATIENCE, || count.load(Relaxed) > before + 20 || writer.is_finished());
+            }
+            if round < rounds {
+                change(round);
+            }
+        }
+    });
+}
+
+fn ports(nodes: &[Node]) -> Vec<u16> {
+    nodes.iter().map(|node| node.one).collect()
+}
+
+#[test]
+fn writers_ride_through_failover_commands() {
+    let nodes = group(2, &["--close-clients-on-demotion", "yes"]);
+    // The third server stays a replica of the first, whichever is the primary.
+    count_through(&ports(&nodes), 4, |round| nodes[round % 2].hand_over(&nodes[1 - round % 2]));
+    assert!(nodes[2].number("relay_moved_clients") >= 2 * 4);
+}
+
+#[test]
+fn writers_ride_through_the_failovers_of_sentinels() {
+    let nodes = group(2, &[]);
+    let sentinel = Sentinel::group(&[Product::Ours], &nodes[0], 2).remove(0);
+    sentinel.ok(&["SENTINEL", "SET", NAME, "down-after-milliseconds", "10000", "failover-timeout", "60000"]);
+    count_through(&ports(&nodes), 2, |round| {
+        let (old, words) = (sentinel.primary_port(), ["SENTINEL", "FAILOVER", NAME, "COORDINATED"]);
+        wait_until(PATIENCE, || sentinel.text(&words[..3 + round]) == "OK");
+        sentinel.wait_for_switch_from(old);
+    });
+}
+
+#[test]
+fn writers_ride_through_the_handovers_of_a_commit_quorum() {
+    for reads in ["lease", "confirm"] {
+        let (ones, mut voters) = ([(); 3].map(|()| free_port()), Voters(Vec::new()));
+        for one in ones {
+            let options = ["--primary-port", &one.to_string(), "--quorum-reads", reads, "--quorum-voters", "3"];
+            if voters.0.is_empty() { voters.0.push(crate::support::ours(&options)) } else { voters.add(&options) }
+        }
+        let leads = |number: &usize| voters.0[*number].info("quorum_state") == "leading";
+        voters.settle(3);
+        count_through(&ones, 3, |_| {
+            let old = (0..3).find(leads).unwrap();
+            voters.wait(|| voters.0[old].number("quorum_voters_up") == 3);
+            // The old primary closes this client.
+            _ = voters.0[old].client().try_call(&["FAILOVER"]);
+            voters.wait(|| (0..3).any(|number| number != old && leads(&number)));
+        });
+    }
+}
+
+#[test]
+fn a_session_moves_with_its_user_database_name_protocol_and_blocked_request() {
+    let nodes = group(2, &["--user", "app", "on", ">secret", "~app:*", "+@all"]);
+    let mut sessions: Vec<Client> = nodes.iter().map(Node::session).collect();
+    for (i, session) in sessions.iter_mut().enumerate() {
+        session.call(&["HELLO", "3", "AUTH", "app", "secret", "SETNAME", &format!("n{i}")]);
+        session.ok(&["SELECT", "5"]);
+        session.ok(&["CLIENT", "SETINFO", "LIB-NAME", "lib"]);
+        session.ok(&["CLIENT", "NO-TOUCH", "on"]);
+        session.send(&["BLPOP", &format!("app:{i}"), "0"]);
+        session.send(&["CLIENT", "INFO"]);
+    }
+    wait_until(PATIENCE, || nodes[0].number("blocked_clients") == 3);
+    nodes[0].hand_over(&nodes[1]);
+    wait_until(PATIENCE, || nodes[1].number("blocked_clients") == 3);
+    let mut other = nodes[1].client();
+    other.ok(&["SELECT", "5"]);
+    for (i, session) in sessions.iter_mut().enumerate() {
+        other.call(&["RPUSH", &format!("app:{i}"), "x"]);
+        assert_eq!(texts(&session.reply()), [&format!("app:{i}"), "x"]);
+        let (line, own) = (crate::support::client::text(&session.reply()), session.writer().local_addr().unwrap());
+        for field in
+            [&format!("addr={own}"), &format!("name=n{i}"), "user=app", "db=5", "resp=3", "lib-name=lib", "flags=T"]
+        {
+            assert!(line.split(' ').any(|word| word == field), "{field} in {line}");
+        }
+        assert!(session.text(&["GET", "foreign"]).starts_with("NOPERM"));
+        assert_eq!(runs_on(session), nodes[1].port);
+    }
+}
+
+#[test]
+fn a_session_with_state_that_cannot_move_is_closed() {
+    let nodes = group(2, &[]);
+    let states: [&[&str]; 5] =
+        [&["WATCH", "k"], &["MULTI"], &["SUBSCRIBE", "news"], &["CLIENT", "TRACKING", "on"], &["MONITOR"]];
+    let mut sessions = Vec::new();
+    for (node, words) in nodes.iter().flat_map(|node| states.map(|words| (node, words))) {
+        sessions.push(node.session());
+        assert!(!matches!(sessions.last_mut().unwrap().call(words), Value::Error(_)));
+    }
+    // This one has left such a state behind.
+    let mut free = nodes[2].session();
+    free.ok(&["WATCH", "k"]);
+    free.ok(&["UNWATCH"]);
+    nodes[0].hand_over(&nodes[1]);
+    assert!(sessions.iter_mut().all(Client::is_closed));
+    assert_eq!(runs_on(&mut free), nodes[1].port);
+}
+
+#[test]
+fn a_transaction_that_begins_during_a_handover_runs_on_the_new_primary() {
+    let nodes = group(1, &[]);
+    let mut session = nodes[0].session();
+    nodes[1].signal("STOP");
+    session.ok(&["SET", "k", "1"]);
+    wait_until(PATIENCE, || nodes[0].text(&["FAILOVER"]) == "OK");
+    session.raw(b"MULTI\r\nINCR k\r\nEXEC\r\n").unwrap();
+    wait_until(PATIENCE, || nodes[0].number("blocked_clients") == 1);
+    nodes[1].signal("CONT");
+    assert_eq!([(); 3].map(|()| session.reply())[2], Value::Array(vec![Value::Int(2)]));
+    assert_eq!(nodes[1].call(&["GET", "k"]), bulk("2"));
+}
+
+#[test]
+fn after_a_crash_or_a_hang_only_a_session_at_rest_continues() {
+    for signal in ["KILL", "STOP"] {
+        let nodes = group(2, &["--primary-port-timeout", "60000"]);
+        let mut sessions = Vec::new();
+        for node in &nodes[1..] {
+            let [mut idle, mut blocked, mut watching] = [(); 3].map(|()| node.session());
+            idle.ok(&["SELECT", "2"]);
+            idle.ok(&["SET", "k", "v"]);
+            blocked.send(&["BLPOP", "list", "0"]);
+            watching.ok(&["WATCH", "k"]);
+            sessions.push((idle, blocked, watching));
+        }
+        wait_until(PATIENCE, || nodes[0].number("blocked_clients") == 2);
+        nodes[1..].iter().for_each(|node| node.wait_for_offset_of(&nodes[0]));
+        // A write that has reached the primary, and whose outcome the relay never hears.
+        let mut writer = nodes[2].session();
+        nodes[0].ok(&["CLIENT", "PAUSE", "60000", "WRITE"]);
+        writer.send(&["INCR", "n"]);
+        wait_until(PATIENCE, || nodes[0].number("blocked_clients") == 3);
+
+        nodes[0].signal(signal);
+        nodes[1].ok(&["REPLICAOF", "NO", "ONE"]);
+        nodes[2].follow(&nodes[1]);
+        assert_cut(&mut writer);
+        for (idle, blocked, watching) in &mut sessions {
+            assert_eq!((idle.call(&["GET", "k"]), runs_on(idle)), (bulk("v"), nodes[1].port));
+            assert_cut(blocked);
+            assert_cut(watching);
+        }
+        assert_eq!(nodes[1].call(&["GET", "n"]), Value::Null);
+    }
+}
+
+#[test]
+fn a_session_whose_write_was_lost_is_closed() {
+    let mut nodes = group(2, &[]);
+    let (mut reader, mut writer) = (nodes[2].session(), nodes[2].session());
+    assert!(reader.answers());
+    nodes[1].ok(&["REPLICAOF", "NO", "ONE"]);
+    writer.ok(&["SET", "lost", "v"]);
+    // The new primary's offset passes that of the lost write.
+    nodes[1].ok(&["SET", "other", &"x".repeat(1000)]);
+    nodes[0].server.kill();
+    nodes[2].follow(&nodes[1]);
+    assert_cut(&mut writer);
+    assert_eq!(runs_on(&mut reader), nodes[1].port);
+}
+
+#[test]
+fn sessions_survive_the_client_kill_of_redis_sentinels_but_not_that_of_an_operator() {
+    if !have("redis-sentinel") {
+        return;
+    }
+    let nodes = group(1, &[]);
+    let sentinel = Sentinel::group(&[Product::Redis], &nodes[0], 1).remove(0);
+    sentinel.hurry();
+    let mut sessions: Vec<Client> = nodes.iter().map(Node::session).collect();
+    assert!(sessions.iter_mut().all(Client::answers));
+    wait_until(PATIENCE, || sentinel.text(&["SENTINEL", "FAILOVER", NAME]) == "OK");
+    wait_until(PATIENCE, || nodes[0].info("role") == "slave");
+    assert!(sessions.iter_mut().all(|session| runs_on(session) == nodes[1].port));
+    nodes[1].call(&["CLIENT", "KILL", "TYPE", "normal"]);
+    sessions.iter_mut().for_each(assert_cut);
+}
