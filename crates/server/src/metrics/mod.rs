@@ -9,6 +9,7 @@
 
 mod census;
 pub mod figures;
+pub mod info;
 mod process;
 pub mod prometheus;
 pub mod row;
