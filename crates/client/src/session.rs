@@ -84,6 +84,8 @@ pub enum Failure {
     Refused(Refusal),
     /// The time for all servers ran out before this one's turn.
     NotAsked,
+    /// A survey has not connected to it, because no trusted word makes it a member of the group.
+    Stranger,
 }
 
 impl From<io::Error> for Failure {
@@ -108,6 +110,7 @@ impl fmt::Display for Failure {
             Self::LoginRefused => f.write_str("it refuses the user or the password"),
             Self::Refused(refusal) => refusal.fmt(f),
             Self::NotAsked => f.write_str("the time ran out before it was asked"),
+            Self::Stranger => f.write_str("nothing proves that it belongs to the group"),
         }
     }
 }
@@ -135,14 +138,27 @@ impl Session {
     /// Connects, and tries the logins in turn. The credentials in `target` are not used. A server that demands no password gets
     /// only logins that name a user. `deadline` bounds all later calls too.
     pub fn open(target: &Target, logins: &[Login], deadline: Instant) -> Result<Self, Failure> {
+        Self::open_with(target, None, logins, deadline)
+    }
+
+    /// Opens a session as [`Session::open`] does. A connector encrypts it as a server encrypts its links.
+    pub(crate) fn open_with(
+        target: &Target,
+        connector: Option<tls::Connector>,
+        logins: &[Login],
+        deadline: Instant,
+    ) -> Result<Self, Failure> {
         let timeout = deadline.saturating_duration_since(Instant::now());
         if timeout.is_zero() {
             return Err(io::Error::from(io::ErrorKind::TimedOut).into());
         }
-        let connection = Connection::target(target, timeout).map_err(|text| {
+        let mut connection = Connection::target(target, timeout).map_err(|text| {
             Failure::Unreachable(text.split_once(": ").map_or(text.as_str(), |(_, why)| why).to_owned())
         })?;
         connection.set_timeout(timeout)?;
+        if let Some(connector) = connector {
+            connection = connection.secure(&connector.for_host(&target.host))?;
+        }
         let mut session = Self { connection, deadline, admission: Admission::Open };
         let error = Refusal::check("ping", session.call(&["PING"])?).err();
         let is_open = match error.as_ref().map(|refusal| (refusal.text.split(' ').next(), refusal)) {

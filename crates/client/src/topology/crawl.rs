@@ -43,6 +43,17 @@ struct Entry {
     report: Result<Report, Failure>,
 }
 
+/// Whom the word of a member makes a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Vouching {
+    /// Every server that it names.
+    All,
+    /// Of its replicas, only those that have logged in as the user who asks; if that user has a password to lose, with a password.
+    Peers { has_password: bool },
+    /// Nobody.
+    Closed,
+}
+
 /// A discovery in progress.
 #[derive(Debug)]
 pub struct Crawl {
@@ -51,6 +62,7 @@ pub struct Crawl {
     /// The first `CLUSTER NODES` that has come, and who has sent it.
     listing: Option<(Address, Vec<Line>)>,
     is_truncated: bool,
+    vouching: Vouching,
 }
 
 /// The address that `teller` means. To a node on another machine, a loopback address is that machine, and never ours.
@@ -69,7 +81,23 @@ impl Crawl {
     /// Begins at the user's address. `name` chooses among the groups of sentinels.
     pub fn new(first: Address, name: Option<String>) -> Self {
         let entry = Entry { standing: Standing::First, is_due: true, is_named: false, report: Err(Failure::NotAsked) };
-        Self { entries: BTreeMap::from([(first, entry)]), name, listing: None, is_truncated: false }
+        Self {
+            entries: BTreeMap::from([(first, entry)]),
+            name,
+            listing: None,
+            is_truncated: false,
+            vouching: Vouching::All,
+        }
+    }
+
+    /// Begins at a server that looks at its own group, with or without a password for the others.
+    pub(super) fn of_own_group(first: Address, name: Option<String>, has_password: bool) -> Self {
+        Self { vouching: Vouching::Peers { has_password }, ..Self::new(first, name) }
+    }
+
+    /// From now on no answer makes a node a member.
+    pub(super) fn close(&mut self) {
+        self.vouching = Vouching::Closed;
     }
 
     /// Begins at the user's address and at all nodes that answered last time, so that a group outlives its first address.
@@ -123,8 +151,14 @@ impl Crawl {
                 Standing::Member => !report.is_sentinel(),
                 Standing::Sentinel | Standing::Hearsay => false,
             };
-            let standing = if vouches { Standing::Member } else { Standing::Hearsay };
-            let replicas = report.replicas().into_iter().map(|listed| listed.address);
+            let standing =
+                if vouches && self.vouching != Vouching::Closed { Standing::Member } else { Standing::Hearsay };
+            let listed: Vec<Address> = report.replicas().into_iter().map(|listed| listed.address).collect();
+            listed.iter().for_each(|address| self.add(as_meant(teller, address), Standing::Hearsay));
+            let replicas = match self.vouching {
+                Vouching::All | Vouching::Closed => listed,
+                Vouching::Peers { has_password } => report.peers(has_password),
+            };
             let members = listing.iter().filter_map(member_address);
             for address in report.primary().into_iter().chain(replicas).chain(report.voters()).chain(members) {
                 self.add(as_meant(teller, &address), standing);
@@ -143,7 +177,12 @@ impl Crawl {
             }
             report
         });
-        if let Some(entry) = self.entries.get_mut(teller) {
+        self.handle_report(teller, report);
+    }
+
+    /// Takes a node's report, and follows none of its words.
+    pub(super) fn handle_report(&mut self, address: &Address, report: Result<Report, Failure>) {
+        if let Some(entry) = self.entries.get_mut(address) {
             entry.report = report;
         }
     }
@@ -164,7 +203,7 @@ impl Crawl {
         }
     }
 
-    fn add(&mut self, address: Address, standing: Standing) {
+    pub(super) fn add(&mut self, address: Address, standing: Standing) {
         if let Some(entry) = self.entries.get_mut(&address) {
             entry.is_named = true;
             // With its new standing the node may get a password that it did not get before.

@@ -24,6 +24,10 @@ const HELLOS_MAX: usize = 256;
 /// How many servers are searched for hellos. Sentinels subscribe on the primary and on all of its direct replicas.
 const PLACES_MAX: usize = 3;
 
+/// The sections of `INFO` that a survey reads. Only Rekindle has `group`, and other servers pass over it.
+pub const SURVEYED_SECTIONS: [&str; 8] =
+    ["server", "memory", "stats", "replication", "cluster", "keyspace", "sentinel", "group"];
+
 /// How to reach the nodes of a group.
 #[derive(Clone, Debug)]
 pub struct Discovery {
@@ -44,12 +48,45 @@ pub struct Discovery {
 }
 
 /// Sessions that are kept for the next question to the same node, which then costs no handshake and no login.
-#[derive(Clone, Debug, Default)]
-pub struct Sessions(Arc<Mutex<BTreeMap<Question, Session>>>);
+#[derive(Clone)]
+pub struct Sessions {
+    kept: Arc<Mutex<BTreeMap<Question, Session>>>,
+    kept_max: usize,
+    threads_max: usize,
+    /// Encrypts new sessions, in place of [`Discovery::tls`].
+    connector: Option<tls::Connector>,
+}
+
+impl Default for Sessions {
+    fn default() -> Self {
+        Self { kept: Arc::default(), kept_max: SESSIONS_MAX, threads_max: THREADS_MAX, connector: None }
+    }
+}
+
+impl fmt::Debug for Sessions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Sessions").field("kept", &self.kept).finish_non_exhaustive()
+    }
+}
 
 impl Sessions {
+    /// The same sessions, for a server that has few descriptors to spare.
+    pub(super) fn limited(&self, connector: Option<tls::Connector>, kept_max: usize, threads_max: usize) -> Self {
+        Self { kept: self.kept.clone(), kept_max, threads_max, connector }
+    }
+
+    /// Closes the sessions of nodes that are gone.
+    pub(super) fn keep_only(&self, topology: &Topology) {
+        self.lock().retain(|question, _| topology.find(&question.address).is_some());
+    }
+
+    /// Whether threads that were left behind have piled up. Each thread holds the sessions until it ends.
+    fn has_too_many_threads(&self) -> bool {
+        Arc::strong_count(&self.kept) > 2 * self.threads_max
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Question, Session>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -73,12 +110,13 @@ impl Turn {
         let (outcome, session) = match again {
             Some(done) => done,
             None => {
-                let mut session = Session::open(&self.target, &self.logins, self.deadline)?;
+                let mut session =
+                    Session::open_with(&self.target, self.sessions.connector.clone(), &self.logins, self.deadline)?;
                 (visit(&mut session)?, session)
             }
         };
         let mut sessions = self.sessions.lock();
-        if sessions.len() < SESSIONS_MAX {
+        if sessions.len() < self.sessions.kept_max {
             sessions.insert(self.question, session);
         }
         Ok(outcome)
@@ -107,7 +145,7 @@ impl fmt::Display for DiscoveryError {
 }
 
 /// What is done with a node once the session is open.
-type Visit<T> = Arc<dyn Fn(&mut Session) -> Result<T, Failure> + Send + Sync>;
+pub(super) type Visit<T> = Arc<dyn Fn(&mut Session) -> Result<T, Failure> + Send + Sync>;
 
 impl Discovery {
     /// Finds the group. That takes at most six timeouts, and 2.5 seconds more to hear of sentinels.
@@ -116,7 +154,7 @@ impl Discovery {
         let mut crawl = Crawl::new(self.first.clone(), self.name.clone());
         let mut first = Err(Failure::NotAsked);
         let questions = crawl.poll_questions();
-        self.in_parallel(&questions, asking(crawl.name()), deadline, &mut |_, answer| first = answer);
+        self.in_parallel(&questions, asking(crawl.name(), false), deadline, &mut |_, answer| first = answer);
         let failed = |failure| DiscoveryError::First(self.first.clone(), failure);
         let (answer, names) = first.map_err(failed)?;
         if answer.report.is_sentinel() && answer.report.watch.is_none() {
@@ -139,7 +177,7 @@ impl Discovery {
         let mut crawl = Crawl::resume(self.first.clone(), last);
         self.ask_all(&mut crawl, Instant::now() + self.timeout * TIMEOUTS_MAX);
         let topology = crawl.finish();
-        self.sessions.lock().retain(|question, _| topology.find(&question.address).is_some());
+        self.sessions.keep_only(&topology);
         topology
     }
 
@@ -163,7 +201,7 @@ impl Discovery {
             if questions.is_empty() {
                 return;
             }
-            self.in_parallel(&questions, asking(crawl.name()), deadline, &mut |at, answer| {
+            self.in_parallel(&questions, asking(crawl.name(), false), deadline, &mut |at, answer| {
                 crawl.handle_answer(&questions[at], answer.map(|(answer, _)| answer));
             });
         }
@@ -186,7 +224,7 @@ impl Discovery {
 
     /// Visits the nodes, and passes on each outcome with the node's position. Nodes whose turn comes after `deadline` have none.
     /// A thread that overruns its time is left behind, because nothing else bounds a name's resolution or a slow TLS handshake.
-    fn in_parallel<T: Send + 'static>(
+    pub(super) fn in_parallel<T: Send + 'static>(
         &self,
         questions: &[Question],
         visit: Visit<T>,
@@ -197,7 +235,8 @@ impl Discovery {
         let mut waiting = questions.iter().enumerate();
         let mut running: VecDeque<(usize, Instant)> = VecDeque::new();
         loop {
-            while running.len() < THREADS_MAX
+            while running.len() < self.sessions.threads_max
+                && !self.sessions.has_too_many_threads()
                 && Instant::now() < deadline
                 && let Some((at, question)) = waiting.next()
             {
@@ -243,10 +282,17 @@ fn spawn(body: Box<dyn FnOnce() + Send>) -> io::Result<()> {
 }
 
 /// Asks a node what it is and whom it knows. A sentinel's answer comes with the names of all groups that it watches.
-fn asking(name: Option<&str>) -> Visit<(Answer, Vec<String>)> {
+/// A survey has the list of a cluster's nodes already, and does not make every node write it each second.
+pub(super) fn asking(name: Option<&str>, is_survey: bool) -> Visit<(Answer, Vec<String>)> {
     let name = name.map(str::to_owned);
     Arc::new(move |session| {
-        let mut answer = Answer::new(&Refusal::check("info", session.call(&["INFO"])?)?, session.admission());
+        let sections = if is_survey { &SURVEYED_SECTIONS[..] } else { &[] };
+        let mut info = session.call(&[&["INFO"], sections].concat())?;
+        // Before Redis 7, INFO takes only one section.
+        if is_survey && matches!(&info, Value::Error(error) if error.starts_with(b"ERR")) {
+            info = session.call(&["INFO"])?;
+        }
+        let mut answer = Answer::new(&Refusal::check("info", info)?, session.admission());
         let (mut names, mut refusals) = (Vec::new(), Vec::new());
         let mut call = |command, words: &[&str]| {
             let reply = Refusal::check(command, session.call(words)?);
@@ -266,7 +312,7 @@ fn asking(name: Option<&str>) -> Visit<(Answer, Vec<String>)> {
                 (watch.replicas, watch.sentinels) = (Peer::parse_all(&replicas), Peer::parse_all(&sentinels));
                 answer.report.watch = Some(watch);
             }
-        } else if answer.report.info.get("cluster_enabled") == "1" {
+        } else if !is_survey && answer.report.info.get("cluster_enabled") == "1" {
             let nodes = call("cluster|nodes", &["CLUSTER", "NODES"])?;
             let info = call("cluster|info", &["CLUSTER", "INFO"])?;
             if let Some(nodes) = nodes {

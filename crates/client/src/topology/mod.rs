@@ -7,16 +7,20 @@
 //!        └──────────────────── Question ────────────────────┘
 //! ```
 //!
+//! `survey.rs` is the discovery that a server runs for its live picture.
+//!
 //! Only `discovery.rs` has I/O. Texts in a [`Topology`] come from other machines: escape them for the place where they are shown.
 
 mod crawl;
 mod discovery;
 pub mod fuzz;
 mod report;
+mod survey;
 
 pub use crawl::{Crawl, NODES_MAX, Question, Standing};
-pub use discovery::{Discovery, DiscoveryError, Sessions};
-pub use report::{Answer, ClusterView, Hello, Peer, Product, Report, Watch};
+pub use discovery::{Discovery, DiscoveryError, SURVEYED_SECTIONS, Sessions};
+pub use report::{Answer, ClusterView, Event, Hello, Peer, Product, Report, Watch};
+pub use survey::{Own, SURVEY_CONNECTIONS_MAX, Survey};
 
 use crate::Failure;
 use crate::listing::Address;

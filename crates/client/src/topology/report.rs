@@ -9,6 +9,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 const HOST_BYTES_MAX: usize = 253;
 /// A line of `CLUSTER NODES` takes 2 kB once it is parsed, so a reply may have no more than this many.
 const LINES_MAX: usize = 4096;
+/// Twice what a server of ours remembers.
+const EVENTS_MAX: usize = 64;
 
 /// A node's replies to a discovery.
 #[derive(Clone, Debug)]
@@ -91,6 +93,25 @@ pub struct Hello {
     pub name: String,
     /// The sentinel.
     pub sentinel: Address,
+}
+
+/// A change of role or a sync that a server remembers in `INFO group`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Event<'a> {
+    /// When it happened, Unix milliseconds on that server's clock.
+    pub at_ms: u64,
+    /// What happened, such as `promoted` or `full-sync`.
+    pub name: &'a str,
+    /// The primary that it is about: after a promotion the former one.
+    pub primary: Option<Address>,
+    /// For how long the link had been down before a promotion.
+    pub down_ms: Option<u64>,
+    /// Why a full sync was needed.
+    pub reason: &'a str,
+    /// The size of a full sync.
+    pub bytes: Option<u64>,
+    /// The duration of a full sync.
+    pub took_ms: Option<u64>,
 }
 
 /// A replica as the `INFO` of its primary lists it.
@@ -196,6 +217,40 @@ impl Report {
         counts.fold(0, u64::saturating_add)
     }
 
+    /// What it remembers, if a survey has asked.
+    pub fn events(&self) -> Vec<Event<'_>> {
+        let event = |(_, field)| {
+            let part = |name| self.info.part(field, name);
+            let number = |name| part(name).parse().ok();
+            Some(Event {
+                at_ms: number("at_ms")?,
+                name: part("event"),
+                primary: address(part("host"), part("port")),
+                down_ms: number("down_ms"),
+                reason: part("reason"),
+                bytes: number("bytes"),
+                took_ms: number("took_ms"),
+            })
+        };
+        self.info.numbered("group_event").filter_map(event).take(EVENTS_MAX).collect()
+    }
+
+    /// The replicas that have logged in as the user who asked.
+    pub(super) fn peers(&self, only_with_password: bool) -> Vec<Address> {
+        let counts = |(_, field): &(u32, &str)| !only_with_password || self.info.part(field, "has_password") == "1";
+        self.info.numbered("group_peer").filter(counts).filter_map(|(_, field)| self.address_in(field)).collect()
+    }
+
+    /// Its own address in the list of voters.
+    pub(super) fn own_voter(&self) -> Option<Address> {
+        let is_own = |(_, field): &(u32, &str)| self.info.part(field, "id") == self.info.get("quorum_id");
+        self.address_in(self.info.numbered("quorum_voter").find(is_own)?.1)
+    }
+
+    fn address_in(&self, field: &str) -> Option<Address> {
+        address(self.info.part(field, "host"), self.info.part(field, "port"))
+    }
+
     /// The server that it follows.
     pub(super) fn primary(&self) -> Option<Address> {
         address(self.info.get("master_host"), self.info.get("master_port"))
@@ -218,8 +273,7 @@ impl Report {
     }
 
     pub(super) fn voters(&self) -> Vec<Address> {
-        let voter = |(_, field)| address(self.info.part(field, "host"), self.info.part(field, "port"));
-        self.info.numbered("quorum_voter").filter_map(voter).collect()
+        self.info.numbered("quorum_voter").filter_map(|(_, field)| self.address_in(field)).collect()
     }
 }
 

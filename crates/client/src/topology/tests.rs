@@ -1,6 +1,7 @@
 use super::*;
 use crate::Admission;
 use resp::Value;
+use std::time::{Duration, Instant};
 
 fn address(text: &str) -> Address {
     Address::parse(text).unwrap()
@@ -187,4 +188,63 @@ fn a_node_that_names_ever_more_nodes_ends_at_the_limit() {
     }
     let topology = crawl.finish();
     assert_eq!((topology.nodes.len(), topology.is_truncated), (NODES_MAX, true));
+}
+
+/// A server at `me:1` with this `INFO`, a password, and one sentinel that it trusts.
+fn own(info: &str) -> Own {
+    Own {
+        answer: server(&format!("run_id:me {info}")),
+        address: address("fallback:1"),
+        listens_at: Box::new(|address| address.host == "me"),
+        name: Some("shop".into()),
+        sentinels: vec![address("s:1")],
+        login: Some(crate::Login { user: None, password: "s3cret".into() }),
+        sentinel_login: None,
+        connector: None,
+    }
+}
+
+/// One survey, in which silent nodes are missing from the table. Returns the addresses that were asked, too.
+fn surveyed(survey: &mut Survey, now: Instant, own: &Own, nodes: &[(&str, Answer)]) -> (Topology, Vec<String>) {
+    let mut asked = Vec::new();
+    let topology = survey.crawl(now, own, &mut |questions, take| {
+        for (at, question) in questions.iter().enumerate() {
+            let answer = nodes.iter().find(|(own, _)| address(own) == question.address);
+            take(at, answer.map(|(_, answer)| answer.clone()).ok_or(Failure::Unreachable("silent".into())));
+            asked.push(format!("{} {:?}", question.address, question.standing));
+        }
+    });
+    asked.sort();
+    (topology, asked)
+}
+
+#[test]
+fn a_survey_connects_to_no_address_that_only_a_client_or_a_sentinel_has_named() {
+    let replicas = "slave0:ip=me,port=1 slave1:ip=peer,port=1 slave2:ip=other-user,port=1 slave3:ip=no-password,port=1";
+    let peers = "group_peer0:host=peer,port=1,has_password=1 group_peer1:host=no-password,port=1,has_password=0";
+    let nodes = [
+        ("p:1", server(&format!("role:master {replicas} {peers}"))),
+        ("s:1", sentinel("by-hello:1", &["of-hello:1"], &["hello:1"])),
+    ];
+    let own = own("role:slave master_host:p master_port:1 slave0:ip=announced,port=1");
+    let (topology, asked) = surveyed(&mut Survey::default(), Instant::now(), &own, &nodes);
+    assert_eq!(asked, ["p:1 Member", "peer:1 Member", "s:1 Sentinel"]);
+    let strangers = topology.nodes.iter().filter(|node| matches!(node.report, Err(Failure::Stranger)));
+    let strangers: Vec<&str> = strangers.map(|node| node.address.host.as_str()).collect();
+    assert_eq!(strangers, ["announced", "by-hello", "hello", "no-password", "of-hello", "other-user"]);
+    let first = topology.nodes.iter().find(|node| node.standing == Standing::First).unwrap();
+    assert_eq!((&first.address, first.role), (&address("me:1"), Role::Replica));
+}
+
+#[test]
+fn a_survey_asks_a_former_member_for_a_minute_and_does_not_follow_it_into_another_group() {
+    let (mut survey, began) = (Survey::default(), Instant::now());
+    let nodes = [("r:1", server("role:slave master_host:elsewhere master_port:1"))];
+    surveyed(&mut survey, began, &own("role:master group_peer0:host=r,port=1,has_password=1"), &[]);
+    for (seconds, expected) in [(59, &["r:1 Member", "s:1 Sentinel"][..]), (61, &["s:1 Sentinel"])] {
+        let (topology, asked) =
+            surveyed(&mut survey, began + Duration::from_secs(seconds), &own("role:master"), &nodes);
+        assert_eq!(asked, expected);
+        assert!(topology.find(&address("fallback:1")).is_some());
+    }
 }

@@ -66,7 +66,7 @@ fn failed(facts: &Facts, at: usize, failure: &Failure, found: &mut Findings) {
             );
         }
         Failure::Refused(refusal) => refused(at, refusal, found),
-        Failure::NotAsked => {
+        Failure::NotAsked | Failure::Stranger => {
             found.add(
                 Warning,
                 "not-examined",

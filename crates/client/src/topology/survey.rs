@@ -1,0 +1,145 @@
+//! A discovery that a server runs for its own group, again and again. Nobody has chosen its addresses by hand, and it carries the
+//! server's passwords, so it connects only to these:
+//!
+//! | node | named by | gets |
+//! |---|---|---|
+//! | a primary, a voter, a node of the cluster | this process or a member, which sends it its password anyway | the servers' login |
+//! | a replica | this process or a member, at which it has logged in as the same user as the survey | the servers' login |
+//! | a sentinel | this process | the sentinels' login |
+//! | a former member, for a minute; its words make nobody a member | the last survey | the servers' login |
+//!
+//! Every other node appears with [`Failure::Stranger`] and what the others tell of it.
+
+use super::discovery::asking;
+use super::report::member_address;
+use super::{Answer, Crawl, Discovery, Question, Sessions, Standing, Topology};
+use crate::listing::Address;
+use crate::{Failure, Login};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// The most connections that a survey has open.
+pub const SURVEY_CONNECTIONS_MAX: usize = SESSIONS_MAX + 2 * THREADS_MAX;
+const SESSIONS_MAX: usize = 32;
+const THREADS_MAX: usize = 8;
+/// How long one node may take.
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// How long all members may take.
+const TIME_MAX: Duration = Duration::from_secs(3);
+/// How long a member is still asked after the last member has named it. A failover cuts the group apart for a while.
+const FORMER_FOR: Duration = Duration::from_secs(60);
+
+/// What the process that runs a survey knows without a connection.
+pub struct Own {
+    /// What it would answer.
+    pub answer: Answer,
+    /// How it is shown if no other node names it.
+    pub address: Address,
+    /// Whether an address is one at which it listens.
+    pub listens_at: Box<dyn Fn(&Address) -> bool + Send>,
+    /// The name of its group among sentinels.
+    pub name: Option<String>,
+    /// The sentinels that it trusts with `sentinel_login`.
+    pub sentinels: Vec<Address>,
+    /// The login for servers.
+    pub login: Option<Login>,
+    /// The login for sentinels.
+    pub sentinel_login: Option<Login>,
+    /// How its links are encrypted, if they are.
+    pub connector: Option<tls::Connector>,
+}
+
+/// What is kept from one survey to the next.
+#[derive(Debug, Default)]
+pub struct Survey {
+    sessions: Sessions,
+    /// The logins for servers and for sentinels with which the rest was found.
+    logins: [Option<Login>; 2],
+    /// When each member was last named.
+    members: BTreeMap<Address, Instant>,
+}
+
+/// Asks nodes, and passes on each outcome with the node's position.
+type Ask<'a> = &'a mut dyn FnMut(&[Question], &mut dyn FnMut(usize, Result<Answer, Failure>));
+
+/// The first address of a survey. No node can name it, and as a loopback address it changes none of the addresses that it tells.
+fn here() -> Address {
+    Address { host: "localhost".into(), port: 0 }
+}
+
+impl Survey {
+    /// Asks the group once, within four seconds. The process itself is the node with [`Standing::First`].
+    pub fn run(&mut self, own: &Own) -> Topology {
+        // What a node has proved under the old login does not earn it the new one.
+        let logins = [own.login.clone(), own.sentinel_login.clone()];
+        if logins != self.logins {
+            *self = Self { logins, ..Self::default() };
+        }
+        let discovery = Discovery {
+            first: here(),
+            tls: None,
+            login: own.login.clone(),
+            sentinel_login: own.sentinel_login.clone(),
+            name: own.name.clone(),
+            timeout: TIMEOUT,
+            sessions: self.sessions.limited(own.connector.clone(), SESSIONS_MAX, THREADS_MAX),
+        };
+        let began = Instant::now();
+        let topology = self.crawl(began, own, &mut |questions, take| {
+            let visit = asking(own.name.as_deref(), true);
+            discovery.in_parallel(questions, visit, began + TIME_MAX, &mut |at, answer| {
+                take(at, answer.map(|(answer, _)| answer));
+            });
+        });
+        self.sessions.keep_only(&topology);
+        topology
+    }
+
+    pub(super) fn crawl(&mut self, now: Instant, own: &Own, ask: Ask) -> Topology {
+        let mut crawl = Crawl::of_own_group(here(), own.name.clone(), own.login.is_some());
+        for question in crawl.poll_questions() {
+            crawl.handle_answer(&question, Ok(own.answer.clone()));
+        }
+        own.sentinels.iter().for_each(|sentinel| crawl.add(sentinel.clone(), Standing::Sentinel));
+        self.members.retain(|_, named| now < *named + FORMER_FOR);
+        self.members.extend(own.ask_all(&mut crawl, ask).into_iter().map(|member| (member, now)));
+        crawl.close();
+        self.members.keys().for_each(|member| crawl.add(member.clone(), Standing::Member));
+        own.ask_all(&mut crawl, ask);
+        let mut topology = crawl.finish();
+        for node in topology.nodes.iter_mut().filter(|node| node.address == here()) {
+            node.address = own.address.clone();
+        }
+        topology
+    }
+}
+
+impl Own {
+    /// Asks until no question is left; returns the other members among the nodes.
+    fn ask_all(&self, crawl: &mut Crawl, ask: Ask) -> Vec<Address> {
+        let myself = self.answer.report.cluster.as_ref().and_then(|view| member_address(&view.myself));
+        let announced = myself.or_else(|| self.answer.report.own_voter());
+        let mut members = Vec::new();
+        while let all @ [_, ..] = &crawl.poll_questions()[..] {
+            let mut questions = Vec::new();
+            for question @ Question { address, standing } in all {
+                let is_trusted = match standing {
+                    Standing::First | Standing::Member => true,
+                    Standing::Sentinel => self.sentinels.contains(address),
+                    Standing::Hearsay => false,
+                };
+                if announced.as_ref() == Some(address) || (self.listens_at)(address) {
+                    crawl.handle_report(address, Ok(self.answer.report.clone()));
+                } else if is_trusted {
+                    members.extend((*standing == Standing::Member).then(|| address.clone()));
+                    crawl.handle_report(address, Err(Failure::NotAsked));
+                    questions.push(question.clone());
+                } else {
+                    crawl.handle_report(address, Err(Failure::Stranger));
+                }
+            }
+            ask(&questions, &mut |at, answer| crawl.handle_answer(&questions[at], answer));
+        }
+        members
+    }
+}
