@@ -342,6 +342,7 @@ impl EventLoop {
         self.services.replication.tick(context!(self));
         self.handle(Event::TickDone);
         self.run_actions();
+        self.services.note_history(&self.engine);
         if let Some(seconds) = self.timers.begin_second(self.engine.steady_ms) {
             self.each_second(seconds);
         }

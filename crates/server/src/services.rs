@@ -1,5 +1,7 @@
 //! What commands and metrics reach besides the engine: the member, the drivers, and facts about the process. It has no client's socket.
 
+pub mod history;
+
 use crate::dispatch::{Membership, membership};
 use crate::drivers::cluster;
 use crate::drivers::persistence::Persistence;
@@ -35,6 +37,8 @@ pub struct Services {
     pub migration: crate::drivers::migration::Migration,
     /// Active defragmentation.
     pub defragmenter: engine::defrag::Defragmenter,
+    /// The last changes of the role, and the last syncs.
+    pub history: history::History,
     /// The thread that frees big values.
     pub freer: Freer,
     /// Facts that do not change while the server runs.
@@ -155,6 +159,11 @@ impl NotReady {
 }
 
 impl Services {
+    /// Adds to the history what has changed since the last tick.
+    pub fn note_history(&mut self, engine: &Engine) {
+        self.history.observe(engine.store.now_ms, engine.steady_ms, &self.membership, &self.replication.link);
+    }
+
     /// What `/readyz` reports.
     pub fn readiness(&self, engine: &Engine) -> Result<(), NotReady> {
         self.obstacles(engine).next().map_or(Ok(()), Err)

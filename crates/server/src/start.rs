@@ -250,6 +250,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
         migration: Migration::new(threads.map(WorkerEvent::Migration)),
         defragmenter: engine::defrag::Defragmenter::default(),
         freer,
+        history: Default::default(),
         facts: Facts {
             started_ms: engine.steady_ms,
             startup_memory: keyspace::memory::used_memory(),

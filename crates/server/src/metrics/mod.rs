@@ -1,7 +1,7 @@
 //! One table of metrics, from which INFO and `/metrics` are both rendered.
 //!
 //! ```text
-//!   engine, services ─┐                        ┌─► commands::info   at once, on the event loop
+//!   engine, services ─┐                        ┌─► info             at once, on the event loop
 //!   Census, Process  ─┴─► table ─► Snapshot ───┴─► prometheus       on the admin thread
 //! ```
 //!
@@ -22,6 +22,7 @@ pub use scrape::Scrape;
 pub use table::{Listed, Section, sections};
 
 use crate::services::Services;
+use engine::acl::UserId;
 use engine::engine::Engine;
 use std::cell::OnceCell;
 
@@ -36,6 +37,8 @@ pub struct Source<'a> {
     pub process: &'a Process,
     /// Sums over all clients, taken on first use.
     pub census: &'a OnceCell<Census>,
+    /// The user who reads, if there is one.
+    pub reader: Option<UserId>,
 }
 
 impl<'a> Source<'a> {

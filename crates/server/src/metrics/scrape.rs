@@ -47,7 +47,7 @@ impl Scrape {
                 return false;
             }
             let sections = sections(services);
-            let source = Source { services, e, process: &self.process, census: &self.census };
+            let source = Source { services, e, process: &self.process, census: &self.census, reader: None };
             (sections[self.sections_done].read)(source, &mut self.snapshot);
             self.sections_done += 1;
             self.sections_done == sections.len()

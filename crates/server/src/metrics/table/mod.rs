@@ -4,6 +4,7 @@
 
 mod cluster;
 mod commands;
+mod group;
 mod memory;
 mod persistence;
 mod quorum;
@@ -61,6 +62,7 @@ const OF_SERVER: &[Section] = &[
     section("Latencystats", Listed::InAll, commands::latencies),
     section("TLS", Listed::WithTls, server::tls),
     section("Debug", Listed::ByTitle, stats::debug),
+    section("Group", Listed::ByTitle, group::group),
     section("Config", Listed::Never, server::config),
     section("Slowlog", Listed::Never, commands::slow),
 ];

@@ -1,0 +1,49 @@
+//! `INFO group`: what the live picture of another server needs beyond the usual sections.
+
+use super::{Snapshot, Source, rows};
+use crate::dispatch::membership::client_of;
+use crate::services::history::Event;
+
+pub(super) fn group(Source { services, e, reader, .. }: Source, out: &mut Snapshot) {
+    if out.is_for_prometheus() {
+        return;
+    }
+    // Any user who may replicate can announce any address. A reader risks nothing by sending its password to a replica that has logged in
+    // as the same user.
+    if let Some(reader) = reader {
+        let replicas = services.membership.node().replicas();
+        let is_readers =
+            |id: &_| client_of(e, *id).and_then(|key| e.clients.get(key)).is_some_and(|c| c.user == reader);
+        let contacts = replicas.iter().map(|(id, _)| id).filter(is_readers).filter_map(|id| replicas.contact(id));
+        for (i, contact) in contacts.enumerate() {
+            out.record("group_peer", i, |out| {
+                rows!(out,
+                    "host" => contact.ip().to_owned();
+                    "port" => contact.port;
+                    "has_password" => !e.acl.users.get(reader).needs_no_password();
+                );
+            });
+        }
+    }
+    for (i, entry) in services.history.entries().enumerate() {
+        out.record("group_event", i, |out| {
+            rows!(out, "at_ms" => entry.at_ms; "event" => entry.event.name(););
+            if let Some((host, port)) = &entry.primary {
+                rows!(out, "host" => host.clone(); "port" => *port;);
+            }
+            match entry.event {
+                Event::Promoted { down_ms: Some(ms) } => {
+                    rows!(out, "down_ms" => ms;);
+                }
+                Event::FullSync { reason, bytes, took_ms } => {
+                    rows!(out, "reason" => reason.name(); "bytes" => bytes; "took_ms" => took_ms;);
+                }
+                Event::Promoted { down_ms: None }
+                | Event::Started
+                | Event::Demoted
+                | Event::Repointed
+                | Event::PartialSync => {}
+            }
+        });
+    }
+}
