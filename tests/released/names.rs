@@ -35,7 +35,7 @@ impl Offered {
             let port = self.admin_ports[port];
             add(&format!("{role}-info"), info_fields(server));
             add(&format!("{role}-metric"), metrics(port));
-            let routes = ["/metrics", "/healthz", "/readyz", "/primary", "/replica"].map(String::from);
+            let routes = ["/", "/metrics", "/healthz", "/readyz", "/primary", "/replica"].map(String::from);
             add(&format!("{role}-route"), routes.into_iter().filter(|route| get(port, route).0 == 200).collect());
         }
         TOOLS.iter().for_each(|tool| add(&format!("{tool}-flag"), flags(tool)));

@@ -305,6 +305,11 @@ impl Cluster {
         self.cx.view.myself()
     }
 
+    /// The text of `CLUSTER NODES` for a client with or without TLS.
+    pub fn listing(&self, is_tls: bool) -> String {
+        describe::listing(&self.cx, Caller { is_tls, ..Caller::default() })
+    }
+
     /// All nodes that are past their handshake, including this one.
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
         self.cx.view.members()

@@ -68,7 +68,11 @@ pub fn node_line(cx: &Context, node: &Node, caller: Caller) -> String {
 }
 
 pub fn nodes(cx: &Context, caller: Caller) -> Reply {
-    Reply::Text(cx.view.all().map(|node| node_line(cx, node, caller) + "\n").collect())
+    Reply::Text(listing(cx, caller))
+}
+
+pub fn listing(cx: &Context, caller: Caller) -> String {
+    cx.view.all().map(|node| node_line(cx, node, caller) + "\n").collect()
 }
 
 pub fn slots(cx: &Context, caller: Caller) -> Reply {

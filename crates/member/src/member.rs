@@ -260,6 +260,12 @@ impl Member {
         self.restart.discovery().is_some()
     }
 
+    /// The sentinels that have introduced themselves, if there are any, after their name for the primary.
+    pub fn known_sentinels(&self) -> Option<(String, Vec<HostPort>)> {
+        let known = self.sentinels.known();
+        (!known.is_empty()).then(|| (known.name().to_owned(), known.sentinels()))
+    }
+
     /// If a stop is under way, when it continues without the replicas.
     pub fn stop_deadline_ms(&self) -> Option<i64> {
         self.stop.deadline_ms()

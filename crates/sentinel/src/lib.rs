@@ -77,4 +77,4 @@ pub use info::{InfoReport, Role};
 pub(crate) use instance::InstanceId;
 pub use quorum::{QuorumReport, QuorumState};
 pub use state::{PrimaryView, Sentinel};
-pub use status::{PrimaryStatus, Status};
+pub use status::{GroupStatus, PrimaryStatus, Status};

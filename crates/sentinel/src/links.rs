@@ -419,17 +419,21 @@ impl Sentinel {
         }
     }
 
+    /// The user and the password. Without an option of its own, all sentinels are taken to have the same `requirepass`.
+    pub(crate) fn login_for_sentinels(&self) -> (Option<String>, Option<String>) {
+        match &self.options.auth_pass {
+            Some(password) => (self.options.auth_user.clone(), Some(password.clone())),
+            None => (None, self.options.requirepass.clone()),
+        }
+    }
+
     fn send_auth(&mut self, id: InstanceId, pubsub: bool) {
         let (user, password) = match &self.at(id).kind {
             Kind::Primary(_) | Kind::Replica(_) => {
                 let primary = self.owner(id);
                 (primary.auth_user.clone(), primary.auth_pass.clone())
             }
-            Kind::Sentinel(_) if self.options.auth_pass.is_some() => {
-                (self.options.auth_user.clone(), self.options.auth_pass.clone())
-            }
-            // Without an option of its own, all sentinels are taken to have the same `requirepass`.
-            Kind::Sentinel(_) => (None, self.options.requirepass.clone()),
+            Kind::Sentinel(_) => self.login_for_sentinels(),
         };
         match (user, password) {
             (Some(user), Some(password)) => self.send(id, pubsub, Asked::Auth, &["AUTH", &user, &password]),

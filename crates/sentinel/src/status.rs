@@ -4,6 +4,7 @@ use crate::InstanceId;
 use crate::state::Sentinel;
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 /// The state of the sentinel itself.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -57,7 +58,48 @@ pub struct PrimaryStatus {
     pub failovers: u64,
 }
 
+/// The nodes of a watched group, each as its host, its port and whether it is sdown, and the logins that they get.
+pub struct GroupStatus {
+    /// The name that it is watched under.
+    pub name: String,
+    /// The primary.
+    pub primary: (String, u16, bool),
+    /// Its replicas.
+    pub replicas: Vec<(String, u16, bool)>,
+    /// The other sentinels.
+    pub sentinels: Vec<(String, u16, bool)>,
+    /// Sentinels that must agree for odown.
+    pub quorum: u32,
+    /// The option `down-after-milliseconds`.
+    pub down_after_ms: u64,
+    /// The option `failover-timeout`.
+    pub failover_timeout_ms: u64,
+    /// The user and the password for the servers.
+    pub login: Option<(Option<String>, String)>,
+    /// The user and the password for the other sentinels.
+    pub sentinel_login: Option<(Option<String>, String)>,
+}
+
 impl Sentinel {
+    /// The watched group whose name comes first.
+    pub fn first_group(&self) -> Option<GroupStatus> {
+        let id = self.primaries.values().next()?;
+        let primary = self.at(*id).primary();
+        let node = |id: &InstanceId| (self.announced(&self.at(*id).addr), self.at(*id).addr.port, self.at(*id).s_down);
+        let (user, password) = self.login_for_sentinels();
+        Some(GroupStatus {
+            name: self.at(*id).name.clone(),
+            primary: node(id),
+            replicas: primary.replicas.iter().map(node).collect(),
+            sentinels: primary.sentinels.values().map(node).collect(),
+            quorum: primary.quorum,
+            down_after_ms: primary.down_after_ms,
+            failover_timeout_ms: primary.failover_timeout_ms,
+            login: primary.auth_pass.clone().map(|password| (primary.auth_user.clone(), password)),
+            sentinel_login: password.map(|password| (user, password)),
+        })
+    }
+
     /// Its own state at the time of the last event.
     pub fn status(&self) -> Status {
         let (running_scripts, queued_scripts) = self.scripts.counts();

@@ -1,6 +1,9 @@
 //! The admin port, and what Prometheus and redis_exporter make of it.
 
+mod browser;
 mod exporter;
+mod page;
+mod picture;
 mod port;
 mod prometheus;
 mod roles;

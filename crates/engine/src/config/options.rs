@@ -575,11 +575,11 @@ options! {
     notify_keyspace_events: Events = Events::default(), "notify-keyspace-events", Live, Works(Clients);
     /// The addresses to listen on: `*` is every IPv4 address and `::*` every IPv6 one. A leading `-` skips an address that this machine lacks.
     bind: Words = Words(vec!["*".into(), "-::*".into()]), "bind", Live, Works(Network), hook Bind, marks [Sentinel];
-    /// The HTTP port for `/metrics`, `/healthz` and `/readyz`; 0 for none. With `tls-port` it speaks HTTPS.
+    /// The HTTP port for `/metrics`, the probes and the live picture; 0 for none. With `tls-port` it speaks HTTPS.
     admin_port: Port = Int(0), "admin-port", Fixed, Works(Monitoring), marks [Own, Sentinel];
     /// The addresses of `admin-port`, written as for `bind`.
     admin_bind: Words = Words(vec!["127.0.0.1".into(), "-::1".into()]), "admin-bind", Fixed, Works(Monitoring), marks [Own, Sentinel];
-    /// The bearer token that `/metrics` demands; empty for none. Passwords and ACL users do not apply to that port.
+    /// The bearer token that `/metrics` and the live picture demand; empty for none. Passwords and ACL users do not apply to that port.
     admin_token: Text = "".into(), "admin-token", HiddenSecret, Works(Monitoring), hook AdminToken, marks [Own, Sentinel];
     /// A TCP port that always acts as the primary; 0 for none. A replica relays its connections to the primary.
     primary_port: Port = Int(0), "primary-port", Fixed, Works(Failover), marks [Own];

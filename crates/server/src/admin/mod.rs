@@ -1,8 +1,9 @@
-//! The admin port: `/metrics` and the probes over HTTP, on a thread of its own. This file is the event loop's side.
+//! The admin port: `/metrics`, the probes and the live picture over HTTP, on a thread of its own. This file is the event loop's side.
 //!
 //! ```text
 //!   rk-admin:    connections ─► route ─► pages ─────── Query ─────────► AdminPort::answer
-//!                                          ▲────────── Snapshot, Probes ─────────────┘
+//!                                          ▲────────── Snapshot, Probes ─────────────┤
+//!   rk-picture:  picture ◄── json ◄── the group's Topology ◄── own: Knowledge ◄──────┘
 //! ```
 //!
 //! A [`Query`] is all that the thread can ask of the event loop, so no request can run a command.
@@ -11,7 +12,11 @@
 //! with the meter, queries have a channel of their own, and the event loop handles them unmetered.
 
 mod connections;
+mod files;
+mod json;
+mod own;
 mod pages;
+mod picture;
 mod probes;
 mod route;
 
@@ -19,13 +24,14 @@ pub use route::fuzz_route;
 
 use crate::listening::encryption::Encryption;
 use crate::listening::sockets;
-use crate::metrics::Scrape;
+use crate::metrics::{Process, Scrape};
 use crate::os::clock::monotonic_ns;
 use crate::os::log::log;
 use crate::os::worker::{self, LoopHandle};
 use crate::services::Services;
 use engine::config::Config;
 use engine::engine::Engine;
+use own::Knowledge;
 use probes::Probes;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -62,10 +68,11 @@ struct Access {
 }
 
 /// What the thread asks the event loop.
-#[derive(Debug)]
 enum Query {
     /// Whether clients should be sent here.
     Probes(oneshot::Sender<Probes>),
+    /// What this process knows of its group.
+    Knowledge { process: Box<Process>, done: Sender<Box<Knowledge>> },
     /// The next slice of a scrape, whose longest slice so far took `longest_ns`.
     Scrape { scrape: Box<Scrape>, longest_ns: u64, done: oneshot::Sender<Box<Scrape>> },
 }
@@ -88,7 +95,7 @@ impl AdminPort {
         })?;
         let access = Access::of(config, encryption);
         let scheme = if access.tls.is_some() { "HTTPS" } else { "HTTP" };
-        log!(Notice, "Serving metrics and probes over {scheme} on port {port}");
+        log!(Notice, "Serving metrics, probes and the live picture over {scheme} on port {port}");
         let (sender, queries) = channel();
         let (query_sender, access) = (QuerySender(sender, threads.waker()), watch::Sender::new(access));
         let mut admin = Self { threads, query_sender, queries, sockets: sockets.into(), access, has_thread: false };
@@ -142,6 +149,7 @@ impl Query {
     fn answer(self, services: &Services, engine: &mut Engine) -> Option<Self> {
         match self {
             Self::Probes(answer) => _ = answer.send(Probes::of(services, engine)),
+            Self::Knowledge { process, done } => _ = done.send(Box::new(Knowledge::of(services, engine, &process))),
             Self::Scrape { mut scrape, longest_ns, done } => {
                 let began_ns = monotonic_ns();
                 let is_complete = scrape.advance(services, engine);

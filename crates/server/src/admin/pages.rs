@@ -3,6 +3,8 @@
 //! However many requests arrive, the event loop gets one query of each kind at a time, at most one per
 //! [`QUERY_INTERVAL`]. Requests that wait together share the answer, and no request gets values from before it arrived.
 
+use super::files::POLICY;
+use super::picture::Picture;
 use super::probes::Probes;
 use super::route::{Request, Route, route};
 use super::{Access, Query, QuerySender};
@@ -13,7 +15,8 @@ use crate::os::log::log;
 use http_body_util::Full;
 use hyper::StatusCode;
 use hyper::body::Bytes;
-use hyper::header::{ACCEPT, ALLOW, AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE};
+use hyper::header::{ACCEPT, ALLOW, AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
+use hyper::header::{HeaderName, HeaderValue, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
 use hyper::http::request::Parts;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::net::SocketAddr;
@@ -46,6 +49,7 @@ pub struct Pages {
     access: watch::Receiver<Access>,
     probes: Rc<Waiters<Probes>>,
     scrapes: Rc<Waiters<Rc<Scraped>>>,
+    picture: Picture,
     /// The size of the last snapshot.
     items: Cell<usize>,
     refusals: Cell<u64>,
@@ -66,6 +70,7 @@ impl Pages {
             access,
             probes: Rc::new(Waiters(RefCell::new(None))),
             scrapes: Rc::new(Waiters(RefCell::new(None))),
+            picture: Picture::default(),
             items: Cell::new(2048),
             refusals: Cell::new(0),
             logged_at: Cell::new(None),
@@ -99,12 +104,17 @@ impl Pages {
             Route::Readiness => probe(self.probes().await.map(Probes::ready), "ready\n"),
             Route::Primary => probe(self.probes().await.map(Probes::primary), "primary\n"),
             Route::Replica { max_lag_ms } => probe(self.probes().await.map(|all| all.replica(max_lag_ms)), "replica\n"),
+            Route::File(file) => for_browser(file.text.into(), file.content_type),
+            Route::Topology => match self.picture.get(&self.query_sender) {
+                Some(json) => for_browser(json, "application/json"),
+                None => text(StatusCode::ACCEPTED, "the group is being asked: try again in a moment\n"),
+            },
             Route::WrongQuery => text(
                 StatusCode::BAD_REQUEST,
                 "/primary takes no parameter, and /replica only max_lag_ms with a whole number of milliseconds\n",
             ),
             Route::UnknownPath => {
-                text(StatusCode::NOT_FOUND, "this port serves /metrics, /healthz, /readyz, /primary and /replica\n")
+                text(StatusCode::NOT_FOUND, "this port serves /, /metrics, /healthz, /readyz, /primary and /replica\n")
             }
             Route::WrongMethod => with_header(text(StatusCode::METHOD_NOT_ALLOWED, "use GET\n"), ALLOW, "GET, HEAD"),
             Route::WrongToken => {
@@ -180,6 +190,18 @@ impl<T: Clone + 'static> Waiters<T> {
             sleep(QUERY_INTERVAL).await;
         }
     }
+}
+
+fn for_browser(body: Bytes, content_type: &'static str) -> Response {
+    let headers = [
+        (CONTENT_TYPE, content_type),
+        (CONTENT_SECURITY_POLICY, POLICY),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (CACHE_CONTROL, "no-store"),
+    ];
+    headers
+        .into_iter()
+        .fold(Response::new(Full::new(body)), |response, (name, value)| with_header(response, name, value))
 }
 
 fn probe(outcome: Option<Result<(), &'static str>>, success: &'static str) -> Response {

@@ -1,5 +1,6 @@
 //! Routes a request to the admin port. Routing is pure: hyper has parsed the request, and `pages` answers it.
 
+use super::files::{FILES, File};
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
@@ -54,13 +55,17 @@ pub enum Route {
     Replica { max_lag_ms: Option<u64> },
     /// A probe of a role with a parameter that it does not understand. If it were ignored, a typing error would turn a limit off.
     WrongQuery,
+    /// A file of the live picture.
+    File(&'static File),
+    /// `/topology`, the data of the live picture.
+    Topology,
     /// Any other path.
     UnknownPath,
     /// A method other than GET and HEAD, or OPTIONS for a probe.
     WrongMethod,
-    /// `/metrics` without the right token.
+    /// `/metrics` or `/topology` without the right token.
     WrongToken,
-    /// `/metrics` without a certificate.
+    /// `/metrics` or `/topology` without a certificate.
     NoCertificate,
 }
 
@@ -78,14 +83,17 @@ pub fn route(request: Request, token: Option<Token>) -> Route {
         }
         // HAProxy probes with OPTIONS by default.
         _ if request.method == b"OPTIONS" => Route::WrongMethod,
-        b"/metrics" if request.lacks_certificate => Route::NoCertificate,
-        b"/metrics" if token.is_some_and(|token| !token.is_in(request.authorization)) => Route::WrongToken,
+        b"/metrics" | b"/topology" if request.lacks_certificate => Route::NoCertificate,
+        b"/metrics" | b"/topology" if token.is_some_and(|token| !token.is_in(request.authorization)) => {
+            Route::WrongToken
+        }
+        b"/topology" => Route::Topology,
         b"/metrics" => {
             let accept = str::from_utf8(request.accept).unwrap_or_default();
             let open_metrics = quality(accept, "application/openmetrics-text");
             Route::Metrics { wants_open_metrics: open_metrics > 0.0 && open_metrics >= quality(accept, "text/plain") }
         }
-        _ => Route::UnknownPath,
+        path => FILES.iter().find(|file| file.path.as_bytes() == path).map_or(Route::UnknownPath, Route::File),
     }
 }
 
@@ -113,7 +121,7 @@ pub fn fuzz_route(data: &[u8]) -> Route {
     let request = Request { method, path, query, authorization, accept, lacks_certificate: false };
     let route = route(request, Token::new("secret"));
     assert!(route != Route::Replica { max_lag_ms: None } || query.is_empty());
-    assert!(!matches!(route, Route::Metrics { .. }) || authorization.ends_with(b"secret"));
+    assert!(!matches!(route, Route::Metrics { .. } | Route::Topology) || authorization.ends_with(b"secret"));
     route
 }
 
@@ -122,11 +130,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_whole_token_opens_the_metrics() {
+    fn only_the_whole_token_opens_the_metrics_and_the_topology() {
         for header in
             ["", "secret", "Bearer", "Bearer ", "Bearer secre", "Bearer secrets", "Bearer SECRET", "Basic  secret"]
         {
             assert_eq!(fuzz_route(format!("GET\n/metrics\n{header}").as_bytes()), Route::WrongToken, "{header}");
+            assert_eq!(fuzz_route(format!("GET\n/topology?token=secret\n{header}").as_bytes()), Route::WrongToken);
         }
         assert_eq!(fuzz_route(b"GET\n/readyz"), Route::Readiness);
     }

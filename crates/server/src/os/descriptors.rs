@@ -22,7 +22,8 @@ static LEASED: AtomicI64 = AtomicI64::new(0);
 
 /// Descriptors that are not for clients.
 pub fn reserved_files(config: &Config) -> i64 {
-    OWN_FILES + if config.admin_port.get() > 0 { ADMIN_CONNECTIONS_MAX as i64 } else { 0 }
+    let of_admin_port = ADMIN_CONNECTIONS_MAX + client::topology::SURVEY_CONNECTIONS_MAX;
+    OWN_FILES + if config.admin_port.get() > 0 { of_admin_port as i64 } else { 0 }
 }
 
 /// Makes sure that there are enough descriptors for `maxclients`.

@@ -83,7 +83,7 @@ impl Own {
 /// Whether an address currently belongs to this machine. Binding to it proves nothing under `ip_nonlocal_bind`, and a
 /// service may be forbidden to list the interfaces, so this checks the routing table. Connecting a UDP socket sends
 /// nothing.
-fn is_local(ip: IpAddr) -> bool {
+pub fn is_local(ip: IpAddr) -> bool {
     // IPv4 refuses to route from a non-local source. IPv6 allows that, but picks the destination as the source only if
     // it is local.
     let source = if ip.is_ipv4() { ip } else { Ipv6Addr::UNSPECIFIED.into() };

@@ -4,6 +4,8 @@
 mod ask;
 mod file;
 
+pub use ask::is_local;
+
 use crate::dispatch::Context;
 use crate::os::log::log;
 use crate::os::worker::{self, LoopHandle};

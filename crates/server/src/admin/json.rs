@@ -1,0 +1,164 @@
+//! Writes a [`Topology`] as JSON for the page. `page/page.js` has the types.
+//!
+//! Only the fields that are named here leave the server. Others, such as `master_stream_error`, may quote keys.
+
+use client::Failure;
+use client::topology::{Event, Link, LinkState, Node, Report, Shard, Standing, Topology};
+use std::fmt::Write;
+use std::time::Duration;
+
+/// Longer texts are cut. An address with the longest name that DNS allows fits.
+const CHARS_MAX: usize = 300;
+
+/// The whole picture, which was taken at `at_ms` and is followed by the next after `period`.
+pub fn picture(topology: &Topology, at_ms: i64, period: Duration) -> String {
+    let tree = |tree: &Vec<(usize, usize)>| array(&mut tree.iter().map(|(at, depth)| format!("[{at},{depth}]")));
+    object(&[
+        ("at_ms", at_ms.to_string()),
+        ("period_ms", period.as_millis().to_string()),
+        ("name", or_null(topology.name.as_deref().map(text))),
+        ("is_cluster", topology.is_cluster().to_string()),
+        ("is_truncated", topology.is_truncated.to_string()),
+        ("nodes", array(&mut topology.nodes.iter().map(|own| node(topology, own)))),
+        ("trees", array(&mut topology.trees().iter().map(tree))),
+        ("shards", array(&mut topology.shards.iter().map(shard))),
+    ])
+}
+
+fn node(topology: &Topology, node: &Node) -> String {
+    let watches = topology.nodes.iter().filter_map(|other| other.report.as_ref().ok()?.watch.as_ref());
+    let peers = watches.flat_map(|watch| watch.replicas.iter().chain(&watch.sentinels).chain([&watch.primary]));
+    let down_for =
+        peers.filter(|peer| peer.is_down && (peer.address == node.address || node.aliases.contains(&peer.address)));
+    object(&[
+        ("address", text(&node.address.bracketed())),
+        ("role", text(node.role.name())),
+        ("is_own", (node.standing == Standing::First).to_string()),
+        ("is_voter", node.is_voter.to_string()),
+        ("down_for_sentinels", down_for.count().to_string()),
+        ("link", or_null(node.link.map(|own| link(node, own)))),
+        ("failure", or_null(node.report.as_ref().err().map(failure))),
+        ("report", or_null(node.report.as_ref().ok().map(report))),
+    ])
+}
+
+fn link(replica: &Node, link: Link) -> String {
+    // Where the primary has not answered, the replica may know its lag from the heartbeats.
+    let lag_ms =
+        link.lag_ms.or_else(|| replica.field("master_lag_ms").parse().ok().filter(|_| link.state == LinkState::Up));
+    let state = match link.state {
+        LinkState::Up => "up",
+        LinkState::Syncing => "syncing",
+        LinkState::Down => "down",
+    };
+    object(&[
+        ("primary", link.primary.to_string()),
+        ("state", text(state)),
+        ("lag_ms", number(lag_ms)),
+        ("lag_bytes", number(link.lag_bytes)),
+    ])
+}
+
+fn failure(failure: &Failure) -> String {
+    let kind = match failure {
+        Failure::Unreachable(_) => "silent",
+        Failure::NeedsLogin | Failure::LoginRefused | Failure::Refused(_) => "refused",
+        Failure::NotAsked | Failure::Stranger => "unasked",
+    };
+    object(&[("kind", text(kind)), ("text", text(&failure.to_string()))])
+}
+
+fn report(report: &Report) -> String {
+    let (product, version) = report.product();
+    let count = |field| report.count(field).to_string();
+    let watch = report.watch.as_ref().map(|watch| {
+        object(&[
+            ("primary", text(&watch.primary.address.bracketed())),
+            ("is_down", watch.primary.is_down.to_string()),
+            ("quorum", watch.quorum.to_string()),
+        ])
+    });
+    object(&[
+        ("run_id", text(report.info.get("run_id"))),
+        ("product", text(product.name())),
+        ("version", text(version)),
+        ("ops_per_s", report.ops_per_s().to_string()),
+        ("memory_bytes", report.memory_bytes().to_string()),
+        ("keys", report.keys().to_string()),
+        ("quorum_state", text(report.info.get("quorum_state"))),
+        ("quorum_epoch", count("quorum_epoch")),
+        ("watched_groups", count("sentinel_masters")),
+        ("watch", or_null(watch)),
+        ("finds_cluster_down", report.cluster.as_ref().is_some_and(|view| view.is_down).to_string()),
+        ("refusals", array(&mut report.refusals.iter().map(|refusal| text(&refusal.to_string())))),
+        ("events", array(&mut report.events().iter().map(event))),
+    ])
+}
+
+fn event(event: &Event) -> String {
+    object(&[
+        ("at_ms", event.at_ms.to_string()),
+        ("name", text(event.name)),
+        ("primary", or_null(event.primary.as_ref().map(|primary| text(&primary.bracketed())))),
+        ("down_ms", number(event.down_ms)),
+        ("reason", text(event.reason)),
+        ("bytes", number(event.bytes)),
+        ("took_ms", number(event.took_ms)),
+    ])
+}
+
+fn shard(shard: &Shard) -> String {
+    object(&[
+        ("primary", number(shard.primary.map(|at| at as u64))),
+        ("is_failed", shard.is_failed.to_string()),
+        ("slots", array(&mut shard.slots.ranges().map(|range| format!("[{},{}]", range.start(), range.end())))),
+    ])
+}
+
+fn object(fields: &[(&str, String)]) -> String {
+    enclosed('{', &mut fields.iter().map(|(name, value)| format!("\"{name}\":{value}")), '}')
+}
+
+fn array(items: &mut dyn Iterator<Item = String>) -> String {
+    enclosed('[', items, ']')
+}
+
+fn enclosed(open: char, items: &mut dyn Iterator<Item = String>, close: char) -> String {
+    format!("{open}{}{close}", items.collect::<Vec<_>>().join(","))
+}
+
+fn or_null(value: Option<String>) -> String {
+    value.unwrap_or_else(|| "null".to_owned())
+}
+
+fn number(number: Option<u64>) -> String {
+    or_null(number.map(|number| number.to_string()))
+}
+
+/// A string. Characters that would be invisible, or turn the text around them, are spelled out.
+fn text(text: &str) -> String {
+    let mut json = String::from('"');
+    for c in text.chars().take(CHARS_MAX) {
+        match c {
+            '"' | '\\' => json.extend(['\\', c]),
+            _ if c.is_control()
+                || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}') =>
+            {
+                let _ = write!(json, "\\{}", c.escape_unicode());
+            }
+            _ => json.push(c),
+        }
+    }
+    json + "\""
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_text_cannot_end_its_string_hide_or_grow() {
+        assert_eq!(text("a\"\\\n\u{202e}é"), r#""a\"\\\\u{a}\\u{202e}é""#);
+        assert_eq!(text(&"x".repeat(9999)).len(), CHARS_MAX + 2);
+    }
+}
