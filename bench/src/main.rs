@@ -101,6 +101,8 @@ enum Run {
     Connections(Common),
     /// What a scrape of /metrics costs, with 1000 clients and 100 replicas
     Scrapes(Common),
+    /// What one open live picture costs at 100 000 requests/s
+    Page(Common),
     /// How long writes stop when the primary dies or hands over, and what is lost
     Failover(Common),
     /// What a commit quorum costs beside asynchronous replication and WAIT, and how long its failovers take
@@ -147,7 +149,7 @@ enum Run {
         #[command(flatten)]
         copies: runs::instructions::Copies,
     },
-    /// All of them but growth and instructions
+    /// All of them but growth, instructions and page
     All(Common),
     /// Measures a fixed selection and regenerates docs/performance.md with its charts
     Report(report::Options),
@@ -216,6 +218,7 @@ fn measure(run: Run) -> Result<Vec<Figure>> {
         Run::Stalls(common) => runs::sync::stalls(&plan(common)?).map(no_figures),
         Run::Durability { common, only } => runs::durability::run(&plan(common)?, &only),
         Run::Scrapes(common) => runs::scrapes::run(&plan(common)?),
+        Run::Page(common) => runs::page::run(&plan(common)?).map(no_figures),
         Run::Connections(common) => runs::connections::run(&plan(common)?).map(no_figures),
         Run::Failover(common) => runs::failover::run(&plan(common)?),
         Run::Quorum { common, only } => runs::quorum::run(&plan(common)?, &only),

@@ -10,6 +10,7 @@ pub mod instructions;
 pub mod latency;
 pub mod memory;
 pub mod messaging;
+pub mod page;
 pub mod quorum;
 pub mod replicas;
 mod results;
