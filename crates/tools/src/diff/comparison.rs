@@ -7,7 +7,7 @@ use super::reading::{Depth, Fingerprint};
 use super::side::Side;
 use client::Failure;
 use std::collections::BTreeSet;
-use std::hash::RandomState;
+use std::hash::{BuildHasher, RandomState};
 use std::ops::ControlFlow;
 use std::time::Duration;
 use std::{fmt, thread};
@@ -77,13 +77,28 @@ pub struct Totals {
 /// Takes a database, a key in it, and how that key differs. It may end the comparison.
 pub type Receiver<'a> = &'a mut dyn FnMut(u32, &[u8], Difference) -> ControlFlow<()>;
 
+/// Takes a database and keys in it that have differed once, and looks at them again with [`Comparison::compare`]. It may end the
+/// comparison.
+pub type Judge<'a> = &'a mut dyn FnMut(&mut Comparison, u32, &[Vec<u8>]) -> Result<ControlFlow<()>, ComparisonError>;
+
+/// A key that differs.
+#[derive(Debug)]
+pub struct Mismatch {
+    /// How it differs.
+    pub difference: Difference,
+    /// A hash of the key as A has it. It changes when the key is written.
+    pub state: u64,
+    /// When it expires on A, or else on B, in Unix milliseconds.
+    pub expires_ms: Option<i64>,
+}
+
 /// A comparison of two servers.
 pub struct Comparison {
     a: Side,
     b: Side,
     key: RandomState,
     expiry_tolerance_ms: u64,
-    totals: Totals,
+    keys: u64,
 }
 
 impl Comparison {
@@ -102,25 +117,51 @@ impl Comparison {
         if !a.report.info.get("run_id").is_empty() && a.report.info.get("run_id") == b.report.info.get("run_id") {
             return Err(ComparisonError::SameServer);
         }
-        Ok(Self { a, b, key: RandomState::new(), expiry_tolerance_ms, totals: Totals::default() })
+        Ok(Self { a, b, key: RandomState::new(), expiry_tolerance_ms, keys: 0 })
     }
 
     /// Compares all databases that had keys when the sides were opened.
     pub fn run(mut self, receiver: Receiver) -> Result<Totals, ComparisonError> {
+        let mut differing = 0;
+        let mut judge = |comparison: &mut Self, db, suspects: &[Vec<u8>]| {
+            thread::sleep(SETTLE_TIME);
+            for (key, mismatch) in suspects.iter().zip(comparison.compare(suspects)?) {
+                let Some(mismatch) = mismatch else { continue };
+                differing += 1;
+                if receiver(db, key, mismatch.difference).is_break() {
+                    return Ok(ControlFlow::Break(()));
+                }
+            }
+            Ok(ControlFlow::Continue(()))
+        };
+        let keys = self.run_with(&mut judge, &|_| {})?;
+        Ok(Totals { keys, differing })
+    }
+
+    /// Compares as [`Self::run`] does, but leaves the second look to `judge`. Returns the count of keys, which `progress` gets meanwhile.
+    pub fn run_with(&mut self, judge: Judge, progress: &dyn Fn(u64)) -> Result<u64, ComparisonError> {
         let listed = [&self.a, &self.b].into_iter().flat_map(|side| side.report.info.numbered("db"));
         let databases: BTreeSet<u32> = listed.map(|(db, _)| db).chain([0]).collect();
         for db in databases {
             self.a.select(db, &self.key).map_err(failed(Which::A))?;
             self.b.select(db, &self.key).map_err(failed(Which::B))?;
-            if self.walk(db, Which::A, receiver)?.is_break() || self.walk(db, Which::B, receiver)?.is_break() {
-                break;
+            for which in [Which::A, Which::B] {
+                if self.walk(db, which, judge, progress)?.is_break() {
+                    return Ok(self.keys);
+                }
             }
         }
-        Ok(self.totals)
+        Ok(self.keys)
     }
 
     /// Goes through the keys of one side.
-    fn walk(&mut self, db: u32, which: Which, receiver: Receiver) -> Result<ControlFlow<()>, ComparisonError> {
+    fn walk(
+        &mut self,
+        db: u32,
+        which: Which,
+        judge: Judge,
+        progress: &dyn Fn(u64),
+    ) -> Result<ControlFlow<()>, ComparisonError> {
         let (mut cursor, mut suspects, mut suspect_bytes) = (Some(b"0".to_vec()), Vec::new(), 0);
         while let Some(current) = cursor {
             let keys;
@@ -134,7 +175,7 @@ impl Comparison {
                 }
             };
             for (key, is_suspect) in keys.into_iter().zip(are_suspect) {
-                self.totals.keys += u64::from(which == Which::A || is_suspect);
+                self.keys += u64::from(which == Which::A || is_suspect);
                 if is_suspect {
                     suspect_bytes += key.len();
                     suspects.push(key);
@@ -142,30 +183,29 @@ impl Comparison {
             }
             let is_full = suspects.len() >= SUSPECTS_MAX || suspect_bytes >= SUSPECT_BYTES_MAX;
             if is_full || (cursor.is_none() && !suspects.is_empty()) {
-                thread::sleep(SETTLE_TIME);
                 suspect_bytes = 0;
-                let differences = self.compare(&suspects)?;
-                for (key, difference) in suspects.drain(..).zip(differences) {
-                    let Some(difference) = difference else { continue };
-                    self.totals.differing += 1;
-                    if receiver(db, &key, difference).is_break() {
-                        return Ok(ControlFlow::Break(()));
-                    }
+                if judge(self, db, &std::mem::take(&mut suspects))?.is_break() {
+                    return Ok(ControlFlow::Break(()));
                 }
             }
+            progress(self.keys);
         }
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Reads the keys on both sides at the same time.
-    fn compare(&mut self, keys: &[Vec<u8>]) -> Result<Vec<Option<Difference>>, ComparisonError> {
+    /// Reads these keys of the current database on both sides at the same time.
+    pub fn compare(&mut self, keys: &[Vec<u8>]) -> Result<Vec<Option<Mismatch>>, ComparisonError> {
         let Self { a, b, key, expiry_tolerance_ms, .. } = self;
         let (a, b) = thread::scope(|scope| {
             let other = scope.spawn(|| b.read(keys, Depth::All, key));
             (a.read(keys, Depth::All, key), other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
         });
         let pairs = a.map_err(failed(Which::A))?.into_iter().zip(b.map_err(failed(Which::B))?);
-        Ok(pairs.map(|(a, b)| difference(a, b, *expiry_tolerance_ms)).collect())
+        let mismatch = |(a, b): (Fingerprint, Fingerprint)| {
+            let (state, expires_ms) = (key.hash_one(&a), a.expires_ms.or(b.expires_ms));
+            Some(Mismatch { difference: difference(a, b, *expiry_tolerance_ms)?, state, expires_ms })
+        };
+        Ok(pairs.map(mismatch).collect())
     }
 }
 

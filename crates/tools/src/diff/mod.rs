@@ -5,7 +5,7 @@ mod reading;
 mod side;
 mod wire;
 
-pub use comparison::{Comparison, ComparisonError, Difference, Receiver, Totals, Which};
+pub use comparison::{Comparison, ComparisonError, Difference, Judge, Mismatch, Receiver, Totals, Which};
 pub use reading::fuzz_diff;
 pub use side::Side;
 
@@ -69,7 +69,8 @@ fn run(options: &Options) -> Result<u8, String> {
     Ok(u8::from(totals.differing > 0))
 }
 
-fn line(db: u32, key: &[u8], difference: &Difference) -> String {
+/// The line that reports a difference.
+pub(crate) fn line(db: u32, key: &[u8], difference: &Difference) -> String {
     let time = |ms: &Option<i64>| ms.map_or("never".to_owned(), |ms| ms.to_string());
     let (word, details) = match difference {
         Difference::OnlyIn(Which::A) => ("only-a", String::new()),

@@ -15,7 +15,7 @@ const PAGE_MAX: u64 = 1024;
 const LAST_ID: &[u8] = b"18446744073709551615-18446744073709551615";
 
 /// What is compared of a key.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Hash)]
 pub struct Fingerprint {
     /// The reply of `TYPE`, or `None` if the key is missing.
     pub kind: Option<String>,

@@ -5,6 +5,7 @@ use super::wire::{ReadError, Wire};
 use client::topology::{Answer, Report};
 use client::uri::Target;
 use client::{Connection, Failure, Login, Refusal, Session};
+use std::collections::BTreeMap;
 use std::hash::RandomState;
 use std::io::{self, BufReader, Read};
 use std::time::{Duration, Instant};
@@ -53,6 +54,25 @@ impl Side {
         connection.set_timeout(timeout)?;
         let input = BufReader::with_capacity(64 << 10, Input(connection));
         Ok(Self { input, report, db: Some(0), has_field_expiry: true, pages_in_round: 8 })
+    }
+
+    /// How many keys of each type the server has, in all databases. `progress` gets the count of keys so far.
+    pub fn count_types(&mut self, progress: &dyn Fn(u64)) -> Result<BTreeMap<String, u64>, Failure> {
+        let (key, mut counts) = (RandomState::new(), BTreeMap::new());
+        let databases: Vec<u32> = self.report.info.numbered("db").map(|(db, _)| db).collect();
+        for db in databases {
+            self.select(db, &key)?;
+            let mut cursor = Some(b"0".to_vec());
+            while let Some(current) = cursor {
+                let keys;
+                (keys, cursor) = self.scan(&current, &key)?;
+                for kind in self.read(&keys, Depth::Type, &key)?.into_iter().filter_map(|print| print.kind) {
+                    *counts.entry(kind).or_default() += 1;
+                }
+                progress(counts.values().sum());
+            }
+        }
+        Ok(counts)
     }
 
     fn send(&mut self, words: &[&[u8]]) -> Result<(), Failure> {

@@ -6,7 +6,7 @@ mod facts;
 mod fuzz;
 mod output;
 mod rules;
-mod users;
+pub(crate) mod users;
 
 pub use fuzz::fuzz_doctor;
 
