@@ -6,7 +6,7 @@ mod manuals;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
-use tools::{benchmark, cli, data, diff, doctor, top, up};
+use tools::{benchmark, cli, data, diff, doctor, migrate, top, up};
 
 #[global_allocator]
 static ALLOCATOR: sys::allocator::Reporting<tikv_jemallocator::Jemalloc> =
@@ -25,6 +25,7 @@ Commands:
   restore       build a data directory from a backup, or from an append-only file up to a point in time
   doctor        examine a whole group or cluster, and say what is wrong and how to cure it
   diff          list the keys that differ between two servers
+  migrate       move a running Redis or Valkey to Rekindle, or back, without losing a write
   top           show a running group or cluster live
   up            start a primary, two replicas and three sentinels on this machine and show them live
   links         create links named redis-server, redis-cli and so on in a folder
@@ -35,7 +36,7 @@ so do links for the other commands.
 Try: rekindle help COMMAND; rekindle --version
 ";
 
-const COMMANDS: [&str; 16] = [
+const COMMANDS: [&str; 17] = [
     "server",
     "sentinel",
     "cli",
@@ -46,6 +47,7 @@ const COMMANDS: [&str; 16] = [
     "restore",
     "doctor",
     "diff",
+    "migrate",
     "top",
     "up",
     "links",
@@ -112,6 +114,7 @@ fn run(command: &str, args: &[OsString]) -> ExitCode {
         "restore" => data::restore::main(args),
         "doctor" => doctor::main(args),
         "diff" => diff::main(args),
+        "migrate" => migrate::main(args),
         "top" => top::main(args),
         "up" => up::main(args),
         "links" => data::links::main(args),

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{fs, io};
-use tools::{benchmark, cli, data, diff, doctor, top, up};
+use tools::{benchmark, cli, data, diff, doctor, migrate, top, up};
 
 /// Writes man pages, and completions for bash, zsh and fish.
 #[derive(Parser, Debug)]
@@ -64,6 +64,7 @@ fn write_all(folder: &Path) -> io::Result<()> {
         (data::restore::Options::command().name("restore"), None),
         (doctor::Options::command().name("doctor"), None),
         (diff::Options::command().name("diff"), None),
+        (migrate::Options::command().name("migrate"), None),
         (top::Options::command().name("top"), None),
         (up::Options::command().name("up"), None),
         (data::links::Options::command().name("links"), None),

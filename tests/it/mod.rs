@@ -44,6 +44,7 @@ mod maxmemory;
 mod migrate;
 pub mod monitoring;
 mod mounted;
+mod moving;
 mod other_options;
 mod pages;
 mod positions;

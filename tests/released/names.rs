@@ -7,8 +7,22 @@ use crate::support::{Server, program};
 use std::collections::BTreeSet;
 use std::process::Command;
 
-const TOOLS: [&str; 10] =
-    ["server", "sentinel", "cli", "benchmark", "check-rdb", "check-aof", "backup", "restore", "up", "manuals"];
+const TOOLS: [&str; 14] = [
+    "server",
+    "sentinel",
+    "cli",
+    "benchmark",
+    "check-rdb",
+    "check-aof",
+    "backup",
+    "restore",
+    "doctor",
+    "diff",
+    "migrate",
+    "top",
+    "up",
+    "manuals",
+];
 
 /// A primary, its replicas and a sentinel.
 pub struct Offered {

@@ -1,4 +1,4 @@
-//! The options with which `doctor`, `diff` and `top` reach servers.
+//! The options with which `doctor`, `diff`, `top` and `migrate` reach servers.
 
 use client::Login;
 use client::listing::Address;
@@ -30,13 +30,9 @@ pub struct Access {
     key: Option<String>,
 }
 
-/// How to find a whole group.
+/// The login on sentinels, and the group to ask them about.
 #[derive(clap::Args, Debug)]
-pub struct GroupAccess {
-    /// HOST:PORT of any server or sentinel of the group, or a redis:// or rediss:// URI.
-    node: String,
-    #[command(flatten)]
-    access: Access,
+pub struct SentinelAccess {
     /// The ACL user on the sentinels.
     #[arg(long)]
     sentinel_user: Option<String>,
@@ -46,6 +42,17 @@ pub struct GroupAccess {
     /// The name of the group, if its sentinels watch several.
     #[arg(long)]
     name: Option<String>,
+}
+
+/// How to find a whole group.
+#[derive(clap::Args, Debug)]
+pub struct GroupAccess {
+    /// HOST:PORT of any server or sentinel of the group, or a redis:// or rediss:// URI.
+    node: String,
+    #[command(flatten)]
+    access: Access,
+    #[command(flatten)]
+    sentinels: SentinelAccess,
     /// Give up on a node after this many seconds.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=3600))]
     timeout: u64,
@@ -66,7 +73,16 @@ impl Access {
         let scheme = if server.contains("://") { "" } else { "redis://" };
         // The cause is not shown, because it may quote a part of the password.
         let uri = format!("{scheme}{server}");
-        target.apply_uri(&uri).map_err(|_| "a server must be given as HOST:PORT, or as a redis:// or rediss:// URI")?;
+        // An empty argument, as from an unset variable, must not mean the default address.
+        if server.is_empty() || target.apply_uri(&uri).is_err() {
+            return Err("a server must be given as HOST:PORT, or as a redis:// or rediss:// URI".into());
+        }
+        let has_files = [&self.cacert, &self.cert, &self.key].iter().any(|file| file.is_some());
+        if has_files && !self.tls && !scheme.is_empty() {
+            return Err(
+                "--cacert, --cert and --key need --tls: without it the password would be sent in the clear".into()
+            );
+        }
         target.is_secure |= self.tls;
         target.tls.authority.file = self.cacert.clone().unwrap_or_default();
         target.tls.identity.certificate = self.cert.clone().unwrap_or_default();
@@ -81,14 +97,26 @@ impl Access {
 
 impl GroupAccess {
     pub fn discovery(&self) -> Result<Discovery, String> {
-        let (Target { host, port, is_secure, tls, .. }, server_login) = self.access.resolve(&self.node)?;
+        let (first, server_login) = self.access.resolve(&self.node)?;
+        self.sentinels.discovery(first, server_login, Duration::from_secs(self.timeout))
+    }
+}
+
+impl SentinelAccess {
+    pub fn discovery(
+        &self,
+        first: Target,
+        server_login: Option<Login>,
+        timeout: Duration,
+    ) -> Result<Discovery, String> {
+        let Target { host, port, is_secure, tls, .. } = first;
         Ok(Discovery {
             first: Address { host, port },
             tls: is_secure.then_some(tls),
             login: server_login,
             sentinel_login: login(self.sentinel_user.clone(), self.sentinel_pass.clone(), "REKINDLE_SENTINEL_AUTH")?,
             name: self.name.clone(),
-            timeout: Duration::from_secs(self.timeout),
+            timeout,
             sessions: Sessions::default(),
         })
     }

@@ -9,6 +9,7 @@ pub mod data;
 pub mod diff;
 pub mod doctor;
 mod jobs;
+pub mod migrate;
 mod table;
 pub mod top;
 pub mod up;

@@ -1,0 +1,135 @@
+//! `rekindle migrate`: moves a running primary to another server without losing a write, and keeps the old one as the way back.
+//!
+//! ```text
+//!   servers ── INFO ──► roles.rs ─────┐
+//!                                     ├──► plan.rs ── Step ──► run.rs ──► survey.rs and checks.rs, sync.rs, verify.rs, guard.rs
+//!   sentinels ────────► sentinels.rs ─┘
+//! ```
+//!
+//! The tool has no file. It looks at the servers before each step, so a second run goes on where the first one has ended.
+//!
+//! The switch is the source's own `FAILOVER`: it holds the writes until the target has everything, becomes a replica, and only then
+//! promotes the target. No order of commands from outside is as safe. If the tool promoted first and died, its pause would expire and
+//! leave two primaries; if it demoted first, there would be none.
+
+mod checks;
+mod guard;
+mod node;
+mod plan;
+mod roles;
+mod run;
+mod sentinels;
+mod survey;
+mod sync;
+mod verify;
+
+use crate::access::{self, Access, SentinelAccess};
+use base::text::as_line;
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use node::Node;
+use plan::Goal;
+use run::Run;
+use std::io::{self, IsTerminal, Write};
+use std::process::ExitCode;
+use std::time::Duration;
+
+/// The exit status if a check, the comparison or the user has said no.
+const REFUSED: u8 = 1;
+/// The exit status if a step has failed.
+const TROUBLE: u8 = 2;
+
+/// Moves a running Redis or Valkey to Rekindle, or back, without losing a write. After an interruption, run it again.
+#[derive(clap::Parser, Debug)]
+#[command(name = "rekindle migrate", version)]
+#[command(
+    after_help = "Exit status: 0 done as asked, 1 refused by a check, by differing data or by you, 2 a step failed."
+)]
+pub struct Options {
+    /// The primary that has the data: HOST:PORT, or a redis:// or rediss:// URI. TO connects to this address too.
+    from: String,
+    /// The server that is to take over: an empty one, or a replica of FROM.
+    to: String,
+    /// Only check, and change nothing.
+    #[arg(long, group = "goal")]
+    check: bool,
+    /// Replicate and verify, but stop before the switch.
+    #[arg(long, group = "goal")]
+    no_switch: bool,
+    /// Switch without asking.
+    #[arg(short = 'y', long, group = "goal")]
+    yes: bool,
+    /// Do not compare the data, as when an earlier run has done that.
+    #[arg(long)]
+    no_verify: bool,
+    /// Give up the switch if writes have waited this many milliseconds for TO to catch up.
+    #[arg(long, default_value_t = 5000, value_name = "MS", value_parser = clap::value_parser!(u64).range(sentinels::PAUSE_MS_MIN..=60_000))]
+    max_pause: u64,
+    /// Give up when a step makes no progress for this many seconds.
+    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86400))]
+    timeout: u64,
+    #[command(flatten)]
+    access: Access,
+    #[command(flatten)]
+    sentinels: SentinelAccess,
+}
+
+/// Why a run ends early.
+#[derive(Debug)]
+enum Halt {
+    /// The move must not go on as things are.
+    Refused(String),
+    /// A step has failed.
+    Failed(String),
+}
+
+impl From<String> for Halt {
+    fn from(text: String) -> Self {
+        Self::Failed(text)
+    }
+}
+
+/// Runs the command with these arguments.
+pub fn main(args: &[String]) -> ExitCode {
+    access::run(args, TROUBLE, migrate)
+}
+
+fn migrate(options: &Options) -> Result<u8, String> {
+    let node = |server| {
+        let (target, login) = options.access.resolve(server)?;
+        if target.db >= 0 {
+            return Err("all databases are moved: take the database number out of the URI".to_owned());
+        }
+        Ok(Node::new(target, login, Duration::from_secs(options.timeout)))
+    };
+    let (from, to) = (node(&options.from)?, node(&options.to)?);
+    if from.address().is_loopback() && !to.address().is_loopback() {
+        return Err(format!("{to} cannot reach {from}: give FROM by an address that other machines can use"));
+    }
+    let goal = match (options.check, options.no_switch) {
+        (true, _) => Goal::Check,
+        (_, true) => Goal::Replicate,
+        _ if options.yes || guard::is_this_process() || io::stdin().is_terminal() => Goal::Switch,
+        _ => return Err("there is no terminal to ask before the switch: add --yes, --no-switch or --check".into()),
+    };
+    let run = Run::new(options, from, to, goal)?;
+    let (status, text) = match if guard::is_this_process() { run.guard() } else { run.drive() } {
+        Ok(()) => return Ok(0),
+        Err(Halt::Refused(text)) => (REFUSED, text),
+        Err(Halt::Failed(text)) => (TROUBLE, text),
+    };
+    let _ = writeln!(io::stderr(), "rekindle migrate: {}", as_line(&text));
+    Ok(status)
+}
+
+/// Prints a line, which may quote a server. A closed output must not end the tool in the middle of a switch.
+fn say(line: &str) {
+    let line = format!("{}\n", as_line(line));
+    let out: &mut dyn Write = if guard::is_this_process() { &mut io::stderr() } else { &mut io::stdout() };
+    let _ = out.write_all(line.as_bytes());
+}
+
+/// A progress bar on the standard error, if that is a terminal. It disappears when it is dropped.
+fn progress_bar(template: &str, length: u64) -> ProgressBar {
+    let style = ProgressStyle::with_template(template).expect("the templates are valid");
+    ProgressBar::new(length).with_style(style).with_finish(ProgressFinish::AndClear)
+}

@@ -1,0 +1,121 @@
+//! Collects what `checks.rs` judges, and makes the checks that need a conversation: permissions, and the servers' logins at each other.
+//! It changes nothing.
+
+use super::checks::{self, Profile, SETTINGS, Verdict};
+use super::node::{Node, text};
+use super::progress_bar;
+use crate::doctor::users::User;
+use client::topology::Product;
+use client::{Admission, Failure, Login};
+use std::time::{Duration, Instant};
+
+/// The commands that the tool sends to either server, with sample arguments.
+const ON_BOTH: [&str; 4] = ["config|get n", "config|rewrite", "acl|list", "client|pause 1 write"];
+const ON_SOURCE: [&str; 2] = ["failover", "client|unpause"];
+const ON_WATCHED_SOURCE: [&str; 1] = ["client|kill type normal"];
+const ON_TARGET: [&str; 3] = ["replicaof no one", "client|list", "command|list"];
+/// What the comparison sends. Only a pattern for all keys is likely to match this one.
+const READS: [&str; 14] = [
+    "select 0",
+    "scan 0",
+    "type ?",
+    "pexpiretime ?",
+    "getrange ? 0 0",
+    "lrange ? 0 0",
+    "zrange ? 0 0",
+    "sscan ? 0",
+    "hscan ? 0",
+    "hpexpiretime ? fields 1 f",
+    "xrange ? - +",
+    "xinfo|stream ?",
+    "xinfo|groups ?",
+    "xpending ? g",
+];
+
+/// The comparison sends these where they exist, so their use says nothing about the clients.
+const OPTIONAL: [&str; 2] = ["client|no-touch", "hpexpiretime"];
+
+/// What a survey covers.
+#[derive(Clone, Copy)]
+pub struct Scope {
+    pub is_watched: bool,
+    /// Writes flow to the target, so it has shown that it can hold the data.
+    pub is_synced: bool,
+    /// How long the source may be silent while its keys are listed.
+    pub timeout: Duration,
+}
+
+pub fn survey(from: &mut Node, to: &mut Node, scope: Scope) -> Result<Verdict, String> {
+    let on_watched = &ON_WATCHED_SOURCE[..usize::from(scope.is_watched)];
+    let mut obstacles = checks::releases(&from.report()?, &to.report()?);
+    if obstacles.is_empty() {
+        obstacles.extend(from.lack(&[&ON_BOTH[..], &ON_SOURCE, on_watched, &READS].concat())?);
+        obstacles.extend(to.lack(&[&ON_BOTH[..], &ON_TARGET, &READS].concat())?);
+    }
+    if !obstacles.is_empty() {
+        return Ok(Verdict { obstacles, notes: Vec::new() });
+    }
+    let (mut source, mut target) = (profile(from)?, profile(to)?);
+    target.commands = to.ask("command|list", &[])?.elements().iter().map(|name| text(name).to_lowercase()).collect();
+    // Redis 8 has types of its own that are no modules.
+    let is_newer_redis = source.report.product().0 == Product::Redis && checks::version(&source.report) >= [8, 0];
+    if !scope.is_synced && (is_newer_redis || !source.modules.is_empty()) {
+        let bar = progress_bar("Listing types {wide_bar} {pos}/{len} keys {eta}", source.report.keys());
+        let counted = from.side(scope.timeout)?.count_types(&|keys| bar.set_position(keys));
+        source.types = counted.map_err(|failure| from.blame(&failure))?;
+    }
+    let mut verdict = checks::judge(&source, &target, scope);
+    verdict.obstacles.extend(login(to, &target, from, &source)?);
+    verdict.obstacles.extend(login(from, &source, to, &target)?);
+    Ok(verdict)
+}
+
+fn profile(node: &mut Node) -> Result<Profile, String> {
+    let mut profile = Profile::new(node.address(), node.target.is_secure, node.report()?);
+    for name in SETTINGS {
+        profile.settings.insert(name, node.setting(name)?);
+    }
+    profile.users = node.ask("acl|list", &[])?.elements().iter().filter_map(|line| User::parse(&text(line))).collect();
+    for line in text(&node.ask("info", &["modules", "commandstats"])?).lines() {
+        let name = |prefix, end| Some(line.strip_prefix(prefix)?.split(end).next()?.to_owned());
+        profile.modules.extend(name("module:name=", ','));
+        profile.commands.extend(
+            name("cmdstat_", ':').map(|name| name.to_lowercase()).filter(|name| !OPTIONAL.contains(&name.as_str())),
+        );
+    }
+    Ok(profile)
+}
+
+/// Why `replica` could not follow `primary`, if it could not. The tool tries the very login that the replica is going to send there.
+/// For the source this matters most: it would retry forever in the middle of its `FAILOVER`, with all writes held.
+fn login(replica: &mut Node, own: &Profile, primary: &mut Node, other: &Profile) -> Result<Option<String>, String> {
+    let (password, user) = (replica.setting("masterauth")?, own.setting("masteruser"));
+    if password.is_empty()
+        && own.setting("tls-replication") == "yes"
+        && !["", "off"].contains(&other.setting("tls-auth-clients-user"))
+    {
+        // Its certificate may be its login.
+        return Ok(None);
+    }
+    let login = (!password.is_empty()).then(|| Login { user: (!user.is_empty()).then(|| user.to_owned()), password });
+    let has_only_password = login.as_ref().is_some_and(|login| login.user.is_none());
+    let why = match primary
+        .connect(login.as_ref(), Instant::now() + primary.timeout())
+        .map(|session| session.admission())
+    {
+        Err(Failure::NeedsLogin) => "it has no masterauth",
+        Err(Failure::LoginRefused) | Ok(Admission::OpenAfterRefusal) => "its masteruser or masterauth is refused there",
+        Ok(Admission::Open) if has_only_password => "it has a masterauth, which a server without a password refuses",
+        Ok(Admission::Open | Admission::ByPassword) => {
+            let user = login.as_ref().and_then(|login| login.user.as_deref()).unwrap_or("default");
+            let rules = primary.missing_rules(user, &["psync ? -1", "replconf"])?.join(" ");
+            let words =
+                || format!("{replica} replicates as the user {user}, who lacks permissions on {primary}: {rules}");
+            return Ok((!rules.is_empty()).then(words));
+        }
+        Err(failure) => return Err(primary.blame(&failure)),
+    };
+    Ok(Some(format!(
+        "{replica} could not log in to {primary}: {why}. Each server follows the other, so correct that with CONFIG SET."
+    )))
+}

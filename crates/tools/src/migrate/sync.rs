@@ -1,0 +1,94 @@
+//! Waits for the target: for its full sync, and for the writes since.
+
+use super::node::{Node, text};
+use super::progress_bar;
+use super::roles::is_linked;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+/// So many full syncs without a link mean that the next one will fail too.
+const FULL_SYNCS_MAX: u64 = 3;
+
+/// Waits until writes flow to the target, or until it is no replica any more. `patience` bounds only a time in which no sync runs.
+pub fn await_link(from: &mut Node, to: &mut Node, patience: Duration) -> Result<(), String> {
+    let bar = progress_bar("{msg} {wide_bar} {bytes}/{total_bytes} {bytes_per_sec}", 0);
+    let (syncs_before, mut active_at) = (from.report()?.count("sync_full"), Instant::now());
+    loop {
+        let (source, target) = (from.report()?, to.report()?);
+        if is_linked(&target.info, &source.info) || target.info.get("role") == "master" {
+            return Ok(());
+        }
+        let (read, loaded) = (target.count("master_sync_read_bytes"), target.count("loading_loaded_bytes"));
+        let is_loading = target.info.get("loading") == "1" || target.info.get("async_loading") == "1";
+        let (what, done, total) = if is_loading && loaded > 0 {
+            ("Loading", loaded, target.count("loading_total_bytes"))
+        } else {
+            (if read > 0 { "Copying" } else { "Waiting" }, read, target.count("master_sync_total_bytes"))
+        };
+        bar.set_message(what);
+        // A snapshot that is streamed has no length. It is seldom larger than the data in memory.
+        bar.set_length(if total > 0 { total } else { source.count("used_memory_dataset").max(done) });
+        bar.set_position(done);
+        let is_queued =
+            source.info.numbered("slave").any(|(_, field)| source.info.part(field, "state") == "wait_bgsave");
+        if is_loading || is_queued || target.info.get("master_sync_in_progress") == "1" {
+            active_at = Instant::now();
+        }
+        let trouble = if source.count("sync_full") > syncs_before.saturating_add(FULL_SYNCS_MAX) {
+            "fails one full sync after another, as with data that it cannot read or a client-output-buffer-limit that is too low"
+        } else if active_at.elapsed() > patience {
+            "gets no link"
+        } else {
+            sleep(Duration::from_millis(50));
+            continue;
+        };
+        let cause = match target.info.get("master_stream_error") {
+            "" => String::new(),
+            error => format!(" ({error:.200})"),
+        };
+        return Err(format!(
+            "{to} {trouble}{cause}. Its log has the cause. It keeps trying to follow {from} until REPLICAOF NO ONE"
+        ));
+    }
+}
+
+/// Waits until the target has all that the source has written so far. Returns whether that took less than `limit`.
+pub fn catch_up(from: &mut Node, to: &mut Node, limit: Duration) -> Result<bool, String> {
+    let (deadline, source) = (Instant::now() + limit, from.report()?);
+    loop {
+        let target = to.report()?;
+        if is_linked(&target.info, &source.info)
+            && target.count("slave_repl_offset") >= source.count("master_repl_offset")
+        {
+            return Ok(true);
+        }
+        if Instant::now() >= deadline {
+            return Ok(false);
+        }
+        sleep(Duration::from_millis(2));
+    }
+}
+
+/// The host and the port under which the source lists the target, which `FAILOVER TO` needs. They are derived from the target's own
+/// end of the link, because another replica may have the same port.
+pub fn listed_address(from: &mut Node, to: &mut Node) -> Result<[String; 2], String> {
+    let mut host = to.setting("replica-announce-ip")?;
+    if host.is_empty() {
+        let link = text(&to.ask("client|list", &["type", "master"])?);
+        let local = link.split(' ').find_map(|field| field.strip_prefix("laddr=")?.rsplit_once(':'));
+        host = local.map_or("", |(host, _)| host).trim_matches(['[', ']']).to_owned();
+    }
+    let own_port = if to.setting("tls-replication")? == "yes" { "tls-port" } else { "port" };
+    let port = match to.setting("replica-announce-port")? {
+        announced if announced != "0" => announced,
+        _ => to.setting(own_port)?,
+    };
+    let info = from.report()?.info;
+    if info.numbered("slave").any(|(_, field)| info.part(field, "ip") == host && info.part(field, "port") == port) {
+        return Ok([host, port]);
+    }
+    Err(format!(
+        "{from} lists no replica at {host}:{port}. TO must follow FROM directly. Behind NAT it needs replica-announce-ip and \
+         replica-announce-port, with an address that FROM can reach, and a new link (CLIENT KILL TYPE master)"
+    ))
+}

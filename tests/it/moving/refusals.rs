@@ -1,0 +1,149 @@
+//! What `rekindle migrate` refuses, and that it has changed nothing then.
+
+use super::{Tool, address, assert_follows, old_product};
+use crate::support::session::document;
+use crate::support::{Product, Server, free_node_port, have, newest, ours, redis};
+
+fn send(server: &Server, line: &str) {
+    let reply = server.call(&line.split(' ').collect::<Vec<_>>());
+    assert!(!matches!(reply, resp::Value::Error(_)), "{line}: {}", crate::support::client::text(&reply));
+}
+
+#[track_caller]
+fn assert_refused(from: &Server, to: &Server, options: &[&str], words: &str) -> String {
+    let printed = Tool::start(from, to, &[&["--yes"], options].concat()).ends(1, words);
+    assert_eq!([from.info("role"), to.info("role"), from.info("connected_slaves")], ["master", "master", "0"]);
+    printed
+}
+
+#[test]
+fn a_target_that_holds_data_and_wrong_arguments_are_refused() {
+    let (from, to) = (ours(&[]), ours(&[]));
+    send(&to, "SET mine 1");
+    assert_refused(&from, &to, &[], "TO holds data");
+    assert_eq!(to.text(&["GET", "mine"]), "1");
+    Tool::start(&from, &from, &["--yes"]).ends(1, "the same server");
+    Tool::start(&from, &to, &[]).ends(2, "no terminal");
+    Tool::start(&from, &to, &["--yes", "--check"]).ends(2, "cannot be used with");
+    Tool::start(&from, &to, &["--check", "--cacert", "ca.pem"]).ends(2, "need --tls");
+    Tool::with_args(&[&address(&from), &format!("redis://{}/1", address(&to)), "--check"]).ends(2, "all databases");
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn what_the_target_cannot_hold_is_refused_before_any_change() {
+    for (on_source, options, on_target, words) in [
+        ("SELECT 9; SET k v", &["--databases", "4"][..], "", "keys in database 9"),
+        ("SETRANGE big 9000000 x", &["--maxmemory", "8mb"], "", "the maxmemory of TO is 8.0 MB"),
+        ("ACL SETUSER shop on >secret ~* +@all", &[], "", "TO lacks users of FROM: shop"),
+        ("CONFIG SET replica-read-only no", &[], "", "FROM would accept writes"),
+        ("CONFIG SET masterauth secret", &[], "", "a server without a password refuses"),
+        ("", &["--quorum-voters", "3"], "", "founded after the move"),
+        ("", &[], "FUNCTION LOAD #!lua\tname=l\nredis.register_function('f',function()end)", "TO holds data"),
+    ] {
+        let (from, to) = (Server::start(old_product(), &[]), ours(options));
+        on_source.split("; ").filter(|line| !line.is_empty()).for_each(|line| send(&from, line));
+        on_target.split("; ").filter(|line| !line.is_empty()).for_each(|line| send(&to, line));
+        assert!(!assert_refused(&from, &to, &[], words).contains("secret"));
+    }
+    let node = ours(&["--cluster-enabled", "yes", "--cluster-port", &free_node_port().to_string()]);
+    assert_refused(&node, &ours(&[]), &[], "FROM runs in cluster mode");
+    assert_refused(&ours(&[]), &node, &[], "TO runs in cluster mode");
+    if let Some(old) = redis(&["--rename-command", "FAILOVER", ""]) {
+        Tool::start(&old, &ours(&[]), &["--yes"]).ends(2, "'failover' not found");
+        let new = ours(&[]);
+        send(&new, "HSETEX h EX 1000 FIELDS 1 f v");
+        assert_refused(&new, &old, &[], "hash fields with an expiry");
+    }
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn types_of_modules_and_of_redis_8_are_named() {
+    let Some(product) = newest("redis-server") else { return };
+    let (from, to) = (Server::start(product, &[]), ours(&[]));
+    ["ARSET array 0 x", "SELECT 3", "VADD vectors VALUES 1 1 e"].iter().for_each(|line| send(&from, line));
+    let printed = assert_refused(&from, &to, &[], "keys of the type array");
+    assert!(printed.contains("keys of the type vectorset") && printed.contains("TO lacks: arset, vadd"), "{printed}");
+    send(&from, "FLUSHALL");
+    Tool::start(&from, &to, &["--check"]).ends(0, "nothing stands in the way");
+    assert_eq!(to.info("role"), "master");
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn each_missing_permission_is_named_and_the_documented_ones_are_enough() {
+    let page = document("docs/moving-from-redis.md");
+    let mover = page.lines().find(|line| line.starts_with("ACL SETUSER mover")).unwrap();
+    let (from, to) = (Server::start(old_product(), &["--requirepass", "s3cret"]), ours(&["--requirepass", "s3cret"]));
+    for server in [&from, &to] {
+        send(server, mover);
+        send(server, "ACL SETUSER replica on >replica-password +replconf +ping");
+    }
+    ["SET k v", "XADD s 1 f v", "XGROUP CREATE s g 0", "HSET h f v"].iter().for_each(|line| send(&from, line));
+    let login = ["--user", "mover", "--pass", "mover-password"];
+    Tool::start(&from, &to, &["--yes"]).ends(2, "it demands a password");
+    for (server, taken, words) in [
+        (&from, "-failover -client|pause", format!("on {}: +client|pause +failover", address(&from))),
+        (&to, "-replicaof", format!("on {}: +replicaof", address(&to))),
+        (&to, "resetkeys ~k", format!("on {}: %R~*", address(&to))),
+    ] {
+        send(server, &format!("ACL SETUSER mover {taken}"));
+        assert_refused(&from, &to, &login, &words);
+        send(server, mover);
+    }
+    send(&from, "ACL SETUSER mover -pubsub|numsub");
+    Tool::start(&from, &to, &[&login[..], &["--yes"]].concat()).ends(2, "lacks the permission +pubsub|numsub");
+    send(&from, mover);
+
+    send(&to, "CONFIG SET masteruser replica masterauth replica-password");
+    let printed = assert_refused(&from, &to, &login, "it has no masterauth");
+    assert!(printed.contains("+psync") && !printed.contains("-password"), "{printed}");
+    send(&from, "CONFIG SET masteruser replica masterauth wrong");
+    assert_refused(&from, &to, &login, "masterauth is refused");
+    send(&from, "CONFIG SET masterauth replica-password");
+    [&from, &to].iter().for_each(|server| send(server, "ACL SETUSER replica +psync"));
+    for (from, to) in [(&from, &to), (&to, &from)] {
+        Tool::start(from, to, &[&login[..], &["--yes"]].concat()).ends(0, "Switched");
+        assert_follows(from, to);
+    }
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_replica_whose_data_differs_does_not_take_over_also_if_the_key_is_written_all_the_time() {
+    for is_written in [false, true] {
+        let (from, to) = (Server::start(old_product(), &[]), ours(&["--replica-read-only", "no"]));
+        to.follow(&from);
+        send(&to, "SADD counted stray");
+        send(&to, "CONFIG SET replica-read-only yes");
+        let counter = is_written.then(|| super::Counter::among(&[&from]));
+        let printed = Tool::start(&from, &to, &["--yes"]).ends(1, "the data differs");
+        assert!(printed.contains("db0 \"counted\""), "{printed}");
+        assert_follows(&to, &from);
+        counter.into_iter().for_each(|counter| counter.assert_none_lost(&from));
+    }
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_sync_that_keeps_failing_ends_the_run() {
+    if have("redis-server") {
+        let (from, to) = (ours(&[]), Server::start(Product::Redis, &[]));
+        send(&from, "XADD s IDMP producer token * f v");
+        Tool::start(&from, &to, &["--yes", "--timeout", "5"]).ends(2, "Its log has the cause");
+        assert_eq!(from.info("role"), "master");
+    }
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_target_that_has_dropped_a_write_since_the_comparison_does_not_take_over() {
+    if have("redis-server") && have("script") {
+        let (from, to) = (ours(&[]), Server::start(Product::Redis, &[]));
+        let tool = Tool::asking(&from, &to);
+        send(&from, "XADD s IDMP producer token * f v");
+        tool.answer("y").ends(1, "has dropped writes");
+        assert_follows(&to, &from);
+    }
+}
