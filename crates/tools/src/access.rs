@@ -140,3 +140,27 @@ pub fn size(bytes: u64) -> String {
         None => format!("{bytes} B"),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_address_and_certificates_without_tls_are_refused() {
+        let access = |tls, cacert: Option<&str>| Access {
+            user: None,
+            pass: None,
+            tls,
+            cacert: cacert.map(String::from),
+            cert: None,
+            key: None,
+        };
+        assert!(access(false, None).resolve("").is_err() && access(false, Some("ca")).resolve("a:1").is_err());
+        // Of two servers, only one may speak TLS.
+        for (tls, server, is_secure) in
+            [(true, "a:1", true), (false, "rediss://a:1", true), (false, "redis://a:1", false)]
+        {
+            assert_eq!(access(tls, Some("ca")).resolve(server).unwrap().0.is_secure, is_secure, "{server}");
+        }
+    }
+}

@@ -3,6 +3,7 @@
 use super::{Counter, Tool, address, assert_follows, migrate, old_product, with_file};
 use crate::support::data::assert_same;
 use crate::support::sentinel::{NAME, Sentinel};
+use crate::support::session::document;
 use crate::support::{PATIENCE, Product, Server, newest, ours, wait_until};
 
 struct Watched {
@@ -45,11 +46,23 @@ impl Watched {
     }
 }
 
+/// The tool has only the permissions that the page lists.
 fn moves_there_and_back(servers: Product, sentinels: [Product; 3]) {
     let group = Watched::start(servers, sentinels);
     let counter = group.counter();
+    let page = document("docs/moving-from-redis.md");
+    let users: Vec<Vec<&str>> = page
+        .lines()
+        .filter(|line| line.starts_with("ACL SETUSER mover"))
+        .map(|line| line.split(' ').collect())
+        .collect();
+    [&group.old, &group.other, &group.new].iter().for_each(|server| server.ok(&users[0]));
+    group.sentinels.iter().for_each(|sentinel| sentinel.ok(&users[1]));
+    let options = "--yes --user mover --pass mover-password --sentinel-user mover --sentinel-pass mover-password";
     for (from, to) in [(&group.old, &group.new), (&group.new, &group.old)] {
-        assert!(migrate(from, to).contains("Announced"));
+        let printed = Tool::start(from, to, &options.split(' ').collect::<Vec<_>>()).ends(0, "Announced");
+        assert!(!printed.contains("CLIENT KILL"), "{printed}");
+        assert_follows(from, to);
         group.assert_led_by(to);
         counter.wait_for_more();
     }
