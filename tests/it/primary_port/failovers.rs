@@ -1,10 +1,10 @@
 //! What becomes of sessions when the primary hands over, crashes or hangs.
 
 use super::{Node, assert_cut, group, runs_on};
-use crate::it::quorum::Voters;
+use crate::it::quorum::{Voters, state};
 use crate::support::client::{bulk, encoded, texts};
 use crate::support::sentinel::{NAME, Sentinel};
-use crate::support::{Client, PATIENCE, Product, free_port, have, wait_until};
+use crate::support::{Client, PATIENCE, Product, free_port, have, ours, wait_until};
 use resp::Value;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
@@ -74,16 +74,59 @@ fn writers_ride_through_the_failovers_of_sentinels() {
     });
 }
 
+/// Three voters, and the `primary-port` of each.
+fn voters(reads: &str) -> (Voters, [u16; 3]) {
+    let (ones, mut voters) = ([(); 3].map(|()| free_port()), Voters(Vec::new()));
+    for one in ones {
+        let port = one.to_string();
+        let options =
+            ["--primary-port", &port, "--quorum-reads", reads, "--quorum-voters", "3", "--quorum-timeout", "60000"];
+        if voters.0.is_empty() { voters.0.push(ours(&options)) } else { voters.add(&options) }
+    }
+    voters.settle(3);
+    (voters, ones)
+}
+
+#[test]
+fn a_write_that_a_deposed_primary_could_not_commit_is_neither_answered_nor_replayed() {
+    let (voters, ones) = voters("lease");
+    let (primary, successor) = (&voters.0[0], &voters.0[1]);
+    let [mut idle, mut writer, mut operator] = [(); 3].map(|()| Client::tcp(ones[0]).unwrap());
+    let mut relayed = Client::tcp(ones[1]).unwrap();
+    relayed.ok(&["SET", "early", "v"]);
+    // Unlike frozen replicas, paused ones still relay.
+    voters.0[1..].iter().for_each(|replica| replica.ok(&["CLIENT", "PAUSE", "60000", "WRITE"]));
+    for (session, key) in [(&mut writer, "a"), (&mut relayed, "b")] {
+        session.send(&["INCR", key]);
+    }
+    voters.wait(|| primary.text(&["INFO", "commandstats"]).contains("cmdstat_incr:calls=2,"));
+    // The gate has not seen this write's reply when the role changes.
+    operator.raw(format!("INCR c\r\nREPLICAOF 127.0.0.1 {}\r\n", successor.port).as_bytes()).unwrap();
+    [&mut writer, &mut relayed, &mut operator].into_iter().for_each(assert_cut);
+
+    voters.0[1..].iter().for_each(|replica| replica.ok(&["CLIENT", "UNPAUSE"]));
+    successor.ok(&["REPLICAOF", "NO", "ONE"]);
+    assert_eq!((idle.call(&["GET", "early"]), runs_on(&mut idle)), (bulk("v"), successor.port));
+    for key in ["a", "b", "c"] {
+        assert!([Value::Null, bulk("1")].contains(&idle.call(&["GET", key])));
+    }
+}
+
+#[test]
+fn writers_ride_through_a_primary_that_hands_over_and_stops() {
+    let nodes = group(2, &["--shutdown-on-sigterm", "failover"]);
+    let sentinel = Sentinel::group(&[Product::Ours], &nodes[0], 2).remove(0);
+    count_through(&ports(&nodes[1..]), 1, |_| {
+        nodes[0].signal("TERM");
+        sentinel.wait_for_switch_from(nodes[0].port);
+    });
+}
+
 #[test]
 fn writers_ride_through_the_handovers_of_a_commit_quorum() {
     for reads in ["lease", "confirm"] {
-        let (ones, mut voters) = ([(); 3].map(|()| free_port()), Voters(Vec::new()));
-        for one in ones {
-            let options = ["--primary-port", &one.to_string(), "--quorum-reads", reads, "--quorum-voters", "3"];
-            if voters.0.is_empty() { voters.0.push(crate::support::ours(&options)) } else { voters.add(&options) }
-        }
-        let leads = |number: &usize| voters.0[*number].info("quorum_state") == "leading";
-        voters.settle(3);
+        let (voters, ones) = voters(reads);
+        let leads = |number: &usize| state(&voters.0[*number]) == "leading";
         count_through(&ones, 3, |_| {
             let old = (0..3).find(leads).unwrap();
             voters.wait(|| voters.0[old].number("quorum_voters_up") == 3);
