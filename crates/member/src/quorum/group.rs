@@ -567,13 +567,15 @@ impl Quorum {
                 self.seat.is_congested =
                     held.bytes > HELD_BYTES_MAX && held.since_ms.is_some_and(|at_ms| now_ms - at_ms >= HELD_MS);
                 self.seat.gives_up = now_ms - self.awake_ms >= STALL_MS && leader.time_out(now_ms, held, own, cx);
+                let is_handing_over = cx.node.failover_stage() == Stage::WaitForSync;
+                let has_answered = leader.has_answered_for_handover(now_ms, is_handing_over, held);
                 let (is_settled, has_all) = (leader.is_settled(), leader.commit() == Some(cx.node.offset()));
                 if let Some(record) =
                     own.affiliation.record().filter(|record| record.is_closing() && is_settled).cloned()
                 {
                     self.seat.close(record, cx);
-                } else if cx.node.failover_stage() == Stage::WaitForSync {
-                    self.seat.hand_over(now, has_all, cx);
+                } else if is_handing_over {
+                    self.seat.hand_over(now, has_all && has_answered, cx);
                 }
             }
             Part::Replica(..) if !own.affiliation.is_bound() => {}

@@ -56,6 +56,8 @@ pub struct Leader {
     counted: Option<(u64, Option<u64>)>,
     /// The numbers of the last deed that was appended, and of the last one that is committed.
     deeds: (u64, u64),
+    /// Since when a `FAILOVER` waits.
+    handover_ms: Option<i64>,
 }
 
 impl Leader {
@@ -75,6 +77,7 @@ impl Leader {
             is_overdue: false,
             counted: None,
             deeds: (0, 0),
+            handover_ms: None,
         };
         own.identity.meet_primary(record.epoch);
         leader.append(now_ms, record, own, cx);
@@ -235,6 +238,14 @@ impl Leader {
             Origin::Forced { .. } | Origin::Elected { .. } | Origin::Founded { .. } => &[],
         };
         self.probes.advance(now_ms, boot_ms, held.probe, Probe { commit: self.commit.unwrap_or(0), also }, own, cx);
+    }
+
+    /// Whether a `FAILOVER` waits, and the replies from before it have left. Stepping down would close their clients. Later replies do not
+    /// count, because reads go on and might never end.
+    #[inline]
+    pub fn has_answered_for_handover(&mut self, now_ms: i64, is_handing_over: bool, held: Held) -> bool {
+        self.handover_ms = is_handing_over.then(|| self.handover_ms.unwrap_or(now_ms));
+        self.handover_ms.is_some_and(|began_ms| held.since_ms.is_none_or(|oldest_ms| oldest_ms > began_ms))
     }
 
     /// Since when the primary has made no progress, and why.

@@ -1,7 +1,7 @@
 //! What an operator does when the group cannot help itself. Random worlds leave `FORCE` out, because it ends the promise.
 
 use super::stage::{ALWAYS, Stage, Verdict};
-use member::quorum::State;
+use member::quorum::{Reads, State};
 use sim::quorum::{Command, Loss, Order, Persistence, Plan};
 
 #[test]
@@ -81,5 +81,20 @@ fn a_closed_group_answers_without_its_replicas_and_can_be_founded_again() -> Ver
     stage.kill(0, Loss::Disk);
     stage.elect(1)?;
     assert_eq!(stage.ask(1, Command::Get(1))?, value);
+    stage.end()
+}
+
+#[test]
+fn a_handover_first_answers_the_reads_that_wait_for_a_probe() -> Verdict {
+    let mut stage = Stage::new(Plan { reads: Reads::Confirm, ..Plan::quiet(3, 3, ALWAYS) })?;
+    stage.run_for(300);
+    stage.split(&[0], &[1, 2]);
+    let read = stage.send(0, Command::Get(0))?;
+    // The target has all writes, so only the read is in the way.
+    stage.order(0, Order::Failover(Some(1)));
+    stage.run_for(20);
+    stage.heal_network();
+    stage.await_leader(1)?;
+    assert_eq!(stage.answer(read), Some(stage.value(1, 0)));
     stage.end()
 }
