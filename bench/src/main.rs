@@ -121,6 +121,14 @@ enum Run {
         #[arg(long, value_delimiter = ',')]
         only: Vec<runs::cluster::Row>,
     },
+    /// What a replica's primary-port costs beside HAProxy, and how long its clients wait in a failover
+    Relay {
+        #[command(flatten)]
+        common: Common,
+        /// Only these rows
+        #[arg(long, value_delimiter = ',')]
+        only: Vec<runs::relay::Row>,
+    },
     /// CPU per request over encrypted connections
     Tls(Common),
     /// What it costs a sentinel to watch 100 primaries
@@ -223,6 +231,7 @@ fn measure(run: Run) -> Result<Vec<Figure>> {
         Run::Failover(common) => runs::failover::run(&plan(common)?),
         Run::Quorum { common, only } => runs::quorum::run(&plan(common)?, &only),
         Run::Cluster { common, only } => runs::cluster::run(&plan(common)?, &only),
+        Run::Relay { common, only } => runs::relay::run(&plan(common)?, &only).map(no_figures),
         Run::Growth { common, only } => runs::growth::run(&plan(common)?, &only).map(no_figures),
         Run::Instructions { common, only, copies } => {
             runs::instructions::run(&plan(common)?, &only, &copies).map(no_figures)
@@ -232,7 +241,7 @@ fn measure(run: Run) -> Result<Vec<Figure>> {
         Run::Report(options) => report::run(&options, measure_by_arguments).map(no_figures),
         Run::All(common) => {
             let plan = plan(common)?;
-            let all: [(&str, Measurement); 17] = [
+            let all: [(&str, Measurement); 18] = [
                 ("throughput", |plan| runs::throughput::run(plan, &[], &runs::throughput::PIPELINES)),
                 ("latency", |plan| runs::latency::run(plan, RATE)),
                 ("messaging", |plan| runs::messaging::run(plan, &[])),
@@ -248,6 +257,7 @@ fn measure(run: Run) -> Result<Vec<Figure>> {
                 ("failover", runs::failover::run),
                 ("quorum", |plan| runs::quorum::run(plan, &[])),
                 ("cluster", |plan| runs::cluster::run(plan, &[])),
+                ("relay", |plan| runs::relay::run(plan, &[]).map(no_figures)),
                 ("watching", |plan| runs::failover::watching(plan, DOWN_AFTER_MS)),
                 ("tls", runs::tls::run),
             ];

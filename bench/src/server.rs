@@ -234,11 +234,7 @@ impl Server {
 
     /// CPU time used so far by all of its threads, in the kernel and outside, in seconds, in steps of 10 ms.
     pub fn cpu(&self) -> Result<f64> {
-        let text = fs::read_to_string(format!("/proc/{}/stat", self.id()))?;
-        let after = text.rsplit_once(')').context("the name in /proc/PID/stat")?.1;
-        let fields: Vec<&str> = after.split_whitespace().collect();
-        let ticks: u64 = fields[11].parse::<u64>()? + fields[12].parse::<u64>()?;
-        Ok(ticks as f64 / rustix::param::clock_ticks_per_second() as f64)
+        cpu(self.id())
     }
 
     /// Resident memory in bytes.
@@ -273,6 +269,15 @@ impl Server {
         }
         Ok(())
     }
+}
+
+/// CPU time of a process in seconds, as [`Server::cpu`] gives it.
+pub fn cpu(id: u32) -> Result<f64> {
+    let text = fs::read_to_string(format!("/proc/{id}/stat"))?;
+    let after = text.rsplit_once(')').context("the name in /proc/PID/stat")?.1;
+    let fields: Vec<&str> = after.split_whitespace().collect();
+    let ticks: u64 = fields[11].parse::<u64>()? + fields[12].parse::<u64>()?;
+    Ok(ticks as f64 / rustix::param::clock_ticks_per_second() as f64)
 }
 
 /// Resident memory of a process in bytes.

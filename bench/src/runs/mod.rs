@@ -12,6 +12,7 @@ pub mod memory;
 pub mod messaging;
 pub mod page;
 pub mod quorum;
+pub mod relay;
 pub mod replicas;
 mod results;
 pub mod scrapes;
