@@ -7,6 +7,7 @@
 //! The image holds the program that Cargo has built for the tests. Where `IMAGE_PROGRAM` names a release build instead, as in
 //! `.ci/packages`, the times that are otherwise only printed must keep their limits.
 
+mod chart;
 mod engine;
 mod failover;
 mod figures;

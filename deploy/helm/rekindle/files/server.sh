@@ -1,0 +1,99 @@
+#!/bin/sh
+# Starts a pod's server. Its options come from the chart each time, and its role from the volume.
+# A pod with an empty volume never makes itself the primary while another pod may have data: the others would copy its emptiness.
+# shellcheck disable=SC2154 source-path=SCRIPTDIR source=common.sh
+. /etc/rekindle/common.sh
+cd /data
+
+is_voter() { [ -e quorum-6379.voter ]; }
+has_data() { [ -e appendonlydir ] || [ -e dump.rdb ] || is_voter; }
+
+# A pod that is down or out of reach does not count as empty. The answer is a name, because an address may have passed to another pod.
+others_are_empty() {
+  for host in $(others); do
+    [ "$(timeout 3 wget -Y off -qO- "http://$host:9122/empty")" = "$host" ] || return 1
+  done 2>/dev/null
+}
+
+# A plain server founds the group while it serves. The rolling update could not restart it for that: it waits for the new pods to
+# be ready, and they wait for the group. A migration may have left the old server's login there.
+switch_quorum_on() {
+  ask "$1" info replication | grep -qx quorum_state:off || return 0
+  [ "$(printf %s "$REDISCLI_AUTH" | ask "$1" -x config set quorum-voters "$pods" masteruser '' masterauth)" = OK ]
+}
+
+# Sets `primary` to the pod to follow, or to nothing if this one is the first primary.
+await_role() {
+  mkdir -p /run/rekindle/waiting
+  echo "$self" >/run/rekindle/waiting/empty
+  httpd -f -p 9122 -h /run/rekindle/waiting &
+  while :; do
+    # shellcheck disable=SC2046
+    primary=$(find_primary $(others))
+    if [ -n "$primary" ]; then
+      if [ "$layout" != quorum ] || switch_quorum_on "$primary"; then break; fi
+    elif [ "$ordinal" = 0 ] && others_are_empty; then
+      break
+    fi
+    say "This volume is empty. Waiting for a primary, or for all pods to say that they are empty too."
+    sleep 1
+  done
+  kill $!
+}
+
+was=$(cat layout 2>/dev/null || echo "$layout")
+if [ "$was" != "$layout" ] && [ "$was $layout" != "single quorum" ]; then
+  echo "This volume has the layout $was, and cannot change to $layout. Set layout=$was again." >&2
+  exit 1
+fi
+
+role=
+if [ "$layout" = cluster ]; then
+  sh /etc/rekindle/cluster.sh join &
+elif ! has_data; then
+  await_role
+  role=${primary:+replicaof $primary 6379}
+  if [ "$layout" = sentinel ] && [ -n "$primary" ]; then replace unsynced </dev/null; fi
+elif [ -e redis.conf ]; then
+  role=$(grep -E '^(replicaof|slaveof) ' redis.conf || true)
+elif [ "$ordinal" != 0 ]; then
+  role="replicaof $(host_of 0) 6379"
+fi
+
+# Sentinels would promote an empty replica if they had no other. Voters know that by themselves.
+priority=100
+if [ -e unsynced ]; then
+  priority=0
+  (
+    until [ "$(ask 127.0.0.1 info | grep -cx -e master_link_status:up -e aof_rewrite_in_progress:0 -e aof_rewrite_scheduled:0)" = 3 ]; do sleep 1; done
+    until [ "$(ask 127.0.0.1 config set replica-priority 100)" = OK ]; do sleep 1; done
+    rm unsynced
+  ) &
+fi
+
+voters=0
+if [ "$was $layout" = "single quorum" ] && ! is_voter; then
+  # A server that starts with the option gives its data up for any group that claims it, such as one on leftover volumes.
+  (until [ "$(ask 127.0.0.1 config set quorum-voters "$pods")" = OK ]; do sleep 1; done) &
+else
+  [ "$layout" != quorum ] || voters=$pods
+  echo "$layout" | replace layout
+fi
+
+{
+  echo "user default on #$(printf %s "$REDISCLI_AUTH" | sha256sum | cut -d' ' -f1) ~* &* +@all"
+  [ ! -e /etc/rekindle-acl ] || cat /etc/rekindle-acl/users.acl
+} >/run/rekindle/users.acl
+
+options=$(cat /etc/rekindle/redis.conf)
+replace redis.conf <<END
+$options
+masterauth $(quoted "$REDISCLI_AUTH")
+sentinel-hint-pass $(quoted "$REDISCLI_AUTH")
+admin-token $(quoted "${ADMIN_TOKEN-}")
+quorum-voters $voters
+replica-priority $priority
+$(if [ "$layout" = cluster ]; then echo cluster-announce-hostname; else echo replica-announce-ip; fi) $self
+$role
+END
+exec redis-server /data/redis.conf

@@ -1,0 +1,113 @@
+{{/* A StatefulSet adds 11 characters to its name in a label, which holds 63. */}}
+{{- define "rekindle.name" -}}
+{{- ternary .Release.Name (printf "%s-rekindle" .Release.Name) (contains "rekindle" .Release.Name) | trunc 52 | trimSuffix "-" -}}
+{{- end -}}
+
+{{/* What follows a pod's name in its host name. */}}
+{{- define "rekindle.domain" -}}
+{{ include "rekindle.name" . }}-pods.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end -}}
+
+{{- define "rekindle.pods" -}}
+{{- if eq .Values.layout "single" -}}
+1
+{{- else if eq .Values.layout "cluster" -}}
+{{ mul .Values.cluster.shards (add1 .Values.cluster.replicasPerShard) }}
+{{- else -}}
+{{ .Values.replicas }}
+{{- end -}}
+{{- end -}}
+
+{{- define "rekindle.secret" -}}
+{{ .Values.auth.existingSecret | default (include "rekindle.name" .) }}
+{{- end -}}
+
+{{- define "rekindle.selector" -}}
+app.kubernetes.io/name: rekindle
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end -}}
+
+{{- define "rekindle.labels" -}}
+{{ include "rekindle.selector" . }}
+app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+{{- end -}}
+
+{{/* The lines that open a port, for a list of the root and the port. */}}
+{{- define "rekindle.listen" -}}
+{{- $tls := (first .).Values.tls -}}
+{{- if $tls.existingSecret -}}
+port 0
+tls-port {{ last . }}
+tls-cert-file /etc/rekindle-tls/tls.crt
+tls-key-file /etc/rekindle-tls/tls.key
+tls-ca-cert-file /etc/rekindle-tls/ca.crt
+tls-auth-clients {{ ternary "yes" "no" $tls.authClients }}
+tls-auto-reload-interval 60
+tls-replication yes
+{{- else -}}
+port {{ last . }}
+{{- end }}
+dir /data
+admin-bind * -::*
+{{- end -}}
+
+{{/* What the server's container and the sentinel's share. The admin port has the name that follows the root in the list. */}}
+{{- define "rekindle.container" -}}
+{{- $port := last . -}}
+{{- with first . -}}
+{{- $scheme := ternary "HTTP" "HTTPS" (empty .Values.tls.existingSecret) -}}
+image: {{ required "Set image to the Rekindle image that you have pushed, with its tag" .Values.image | quote }}
+imagePullPolicy: {{ .Values.imagePullPolicy }}
+securityContext: {{- toYaml .Values.securityContext | nindent 2 }}
+env:
+  - name: POD_NAME
+    valueFrom: {fieldRef: {fieldPath: metadata.name}}
+  - name: POD_IP
+    valueFrom: {fieldRef: {fieldPath: status.podIP}}
+  - name: REDISCLI_AUTH
+    valueFrom: {secretKeyRef: {name: {{ include "rekindle.secret" . | quote }}, key: password}}
+  {{- with .Values.metrics.tokenSecret }}
+  - name: ADMIN_TOKEN
+    valueFrom: {secretKeyRef: {name: {{ quote . }}, key: token}}
+  {{- end }}
+volumeMounts:
+  - {name: data, mountPath: /data}
+  - {name: run, mountPath: /run/rekindle}
+  - {name: config, mountPath: /etc/rekindle, readOnly: true}
+  {{- if .Values.auth.aclSecret }}
+  - {name: acl, mountPath: /etc/rekindle-acl, readOnly: true}
+  {{- end }}
+  {{- if .Values.tls.existingSecret }}
+  - {name: tls, mountPath: /etc/rekindle-tls, readOnly: true}
+  {{- end }}
+{{- /* A pod with an empty volume may wait for the others for a long time, and has no admin port meanwhile. */}}
+startupProbe:
+  httpGet: {path: /healthz, port: {{ $port }}, scheme: {{ $scheme }}}
+  periodSeconds: 2
+  timeoutSeconds: 6
+  failureThreshold: 1800
+livenessProbe:
+  httpGet: {path: /healthz, port: {{ $port }}, scheme: {{ $scheme }}}
+  periodSeconds: 10
+  timeoutSeconds: 6
+  failureThreshold: 6
+{{- /* During a failover no pod is ready. They stay in the Service meanwhile, so that new connections wait and are not refused. */}}
+readinessProbe:
+  {{- if eq .Values.layout "cluster" }}
+  exec: {command: [sh, /etc/rekindle/cluster.sh, ready]}
+  {{- else if eq $port "sentinel-admin" }}
+  {{- /* Until server.sh removes this file, the pod's server could not take over from the next one that stops. */}}
+  exec: {command: [test, "!", -e, /data/unsynced]}
+  {{- else }}
+  httpGet: {path: /readyz, port: {{ $port }}, scheme: {{ $scheme }}}
+  {{- end }}
+  periodSeconds: 2
+  timeoutSeconds: 6
+  failureThreshold: {{ add 3 (div .Values.failoverAfterMs 2000) }}
+lifecycle:
+  preStop:
+    exec: {command: [sleep, {{ .Values.drainSeconds | quote }}]}
+{{- end -}}
+{{- end -}}

@@ -1,0 +1,39 @@
+{{- /* Refuses the values and the upgrades that would endanger data. It renders nothing. */ -}}
+{{- $name := include "rekindle.name" . -}}
+{{- $pods := include "rekindle.pods" . | int -}}
+
+{{- $own := "include|dir|bind|port|(tls-)?primary-port|tls-(port|replication|cluster)|admin-(port|bind|token)|daemonize" -}}
+{{- $own = print $own "|append(only|fsync|dirname)|dbfilename|replicaof|slaveof|(replica|slave)-(announce-ip|announce-port|priority)|replica-votes" -}}
+{{- $own = print $own "|quorum-(voters|failover-after)|cluster-(enabled|config-file|port|node-timeout|allow-replica-migration|announce-[a-z-]+)" -}}
+{{- $own = print $own "|requirepass|aclfile|user|(master|primary)(auth|user)|sentinel-hint(-user|-pass)?|shutdown-(on-sigterm|timeout)" -}}
+{{- with regexFind (printf `(?im)^\s*(%s)\s` $own) .Values.config -}}
+  {{- fail (printf "config has the option %s, which the chart sets itself" (trim .)) -}}
+{{- end -}}
+
+{{- if and .Values.tls.authClients (not .Values.tls.existingSecret) -}}
+  {{- fail "tls.authClients needs tls.existingSecret" -}}
+{{- end -}}
+{{- if lt (int .Values.terminationGracePeriodSeconds) (add .Values.drainSeconds 25) -}}
+  {{- fail "terminationGracePeriodSeconds must be 25 more than drainSeconds, or a primary may be killed during its handover" -}}
+{{- end -}}
+
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+  {{- $was := .metadata.annotations -}}
+  {{- if and (eq $was.layout "single") (eq $.Values.layout "quorum") -}}
+    {{- range untilStep 1 $pods 1 -}}
+      {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name .) -}}
+        {{- fail (printf "The claim data-%s-%d is left from an earlier group, whose data would be served again. Delete it first" $name .) -}}
+      {{- end -}}
+    {{- end -}}
+  {{- else if ne $was.layout $.Values.layout -}}
+    {{- fail (printf "The layout cannot change from %s to %s. Only single can change, to quorum" $was.layout $.Values.layout) -}}
+  {{- else if or (ne $was.pods (toString $pods)) (and (eq $was.layout "cluster") (ne $was.shards (toString $.Values.cluster.shards))) -}}
+    {{- fail (printf "The release has %s pods, and the chart cannot change their number or their shards" $was.pods) -}}
+  {{- end -}}
+  {{- if ne $was.domain (include "rekindle.domain" $) -}}
+    {{- fail "clusterDomain cannot change, because the pods know each other by their names" -}}
+  {{- end -}}
+  {{- if ne $was.tls (empty $.Values.tls.existingSecret | not | toString) -}}
+    {{- fail "A rolling update cannot turn TLS on or off, because old and new pods would not reach each other. Delete the StatefulSet first: its volumes stay" -}}
+  {{- end -}}
+{{- end -}}

@@ -1,0 +1,101 @@
+# docs/kubernetes.md explains the layouts, and what happens when pods stop or lose their volumes.
+
+# Required: the image that you have built and pushed, with its tag.
+image: ""
+imagePullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# quorum    voters that lose no acknowledged write, and fail over by themselves
+# single    one plain server; the target of `rekindle migrate`, and the only layout that can change later (to quorum)
+# sentinel  asynchronous replicas, with a sentinel in each pod
+# cluster   shards with asynchronous replicas, for cluster clients
+layout: quorum
+# The pods of quorum and sentinel: 3 or 5.
+replicas: 3
+cluster:
+  shards: 3
+  replicasPerShard: 1
+sentinel:
+  primaryName: mymaster
+  resources:
+    requests: {cpu: 20m, memory: 32Mi}
+
+# How long the primary may be silent before it is replaced.
+failoverAfterMs: 3000
+# With everysec, a power cut on most nodes stops a quorum until an operator steps in.
+appendfsync: always
+# More lines of redis.conf. The options that the chart relies on are refused.
+config: ""
+
+auth:
+  # A Secret with the key `password`, for the user `default`. Without one the chart makes a password, and keeps it through upgrades.
+  # Tools that use `helm template`, such as Argo CD, would make a new one each time, so they need this.
+  existingSecret: ""
+  # A Secret with the key `users.acl`: further users, one a line.
+  aclSecret: ""
+
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt. It turns TLS on for all ports. The pods use the certificate as clients, too.
+  existingSecret: ""
+  # Whether clients need a certificate.
+  authClients: false
+
+metrics:
+  # A Secret with the key `token`, which the admin port then demands, except for probes.
+  tokenSecret: ""
+  # These two need the Prometheus operator.
+  serviceMonitor:
+    enabled: false
+    interval: 15s
+    labels: {}
+  # The rules cover all releases, so enable them in one.
+  rules:
+    enabled: false
+    labels: {}
+
+persistence:
+  size: 8Gi
+  # Empty for the default class.
+  storageClass: ""
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+# Only the release's own pods reach the ports that have no password, such as the cluster bus.
+networkPolicy:
+  enabled: true
+  # Who reaches the other ports, as the `from` of a NetworkPolicy. Empty for everybody.
+  from: []
+
+resources:
+  requests: {cpu: 100m, memory: 256Mi}
+
+# required: each pod needs a node of its own. preferred: pods may share a node, and then fail together.
+antiAffinity: required
+nodeAffinity: {}
+nodeSelector: {}
+tolerations: []
+topologySpreadConstraints: []
+priorityClassName: ""
+podAnnotations: {}
+podLabels: {}
+
+# How long a pod that is to stop keeps serving, so that the Services have dropped it first.
+drainSeconds: 5
+# That time, a handover of at most 20 s, and the last write to the disk must fit in.
+terminationGracePeriodSeconds: 60
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 999
+  runAsGroup: 999
+  fsGroup: 999
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+
+clusterDomain: cluster.local

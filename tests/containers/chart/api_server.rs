@@ -1,0 +1,136 @@
+//! Installs and upgrades of the chart on a real kube-apiserver with its etcd. Nothing runs the pods.
+
+use super::{EVERYTHING, LAYOUTS, Tools};
+use crate::containers::engine::LIMIT;
+use crate::support::certificates::Certificates;
+use crate::support::{Killed, free_port, holds_within};
+use serde_json::{Value, json};
+use std::fs::{self, File};
+use std::net::TcpStream;
+
+struct ApiServer {
+    _processes: [Killed; 2],
+    tools: Tools,
+}
+
+impl ApiServer {
+    fn start() -> Option<Self> {
+        let tools = Tools::find()?;
+        let spawn = |program: &str, options: &str| {
+            let (log, mut command) = (File::create(tools.folder.file(program)).unwrap(), tools.command(program));
+            command.args(options.split_whitespace()).stdout(log.try_clone().unwrap()).stderr(log);
+            sys::child::end_with_this_thread(&mut command);
+            Killed(command.spawn().unwrap())
+        };
+        let [clients, peers] = [(); 2].map(|()| format!("http://127.0.0.1:{}", free_port()));
+        let etcd = spawn(
+            "etcd",
+            &format!(
+                "--data-dir data --listen-client-urls {clients} --advertise-client-urls {clients} --listen-peer-urls {peers}
+                --initial-advertise-peer-urls {peers} --initial-cluster default={peers}"
+            ),
+        );
+        fs::copy(Certificates::new().file("all.key"), tools.folder.file("accounts.key")).unwrap();
+        fs::write(tools.folder.file("tokens"), "test,test,test,system:masters").unwrap();
+        // No controller makes the service accounts that the plugin would demand.
+        let server = spawn(
+            "kube-apiserver",
+            &format!(
+                "--etcd-servers {clients} --bind-address 127.0.0.1 --advertise-address 127.0.0.1 --secure-port {} --cert-dir .
+                --endpoint-reconciler-type none --service-cluster-ip-range 192.0.2.0/24 --token-auth-file tokens
+                --service-account-issuer test --service-account-key-file accounts.key --service-account-signing-key-file accounts.key
+                --disable-admission-plugins ServiceAccount",
+                tools.port
+            ),
+        );
+        let is_ready = holds_within(LIMIT, || {
+            TcpStream::connect(("127.0.0.1", tools.port)).is_ok()
+                && tools.try_run("kubectl", &["get", "--raw", "/readyz"]).is_ok()
+        });
+        assert!(is_ready, "{}", fs::read_to_string(tools.folder.file("kube-apiserver")).unwrap());
+        Some(Self { _processes: [server, etcd], tools })
+    }
+
+    #[track_caller]
+    fn kubectl(&self, line: &str) -> String {
+        self.tools.run("kubectl", &line.split(' ').collect::<Vec<_>>())
+    }
+
+    #[track_caller]
+    fn create(&self, object: &Value) {
+        fs::write(self.tools.folder.file("object.json"), object.to_string()).unwrap();
+        self.kubectl("create --validate=strict -f object.json");
+    }
+
+    /// Stand-ins for the Prometheus operator's kinds, which accept any fields.
+    fn define_monitoring(&self) {
+        for (kind, plural) in [("ServiceMonitor", "servicemonitors"), ("PrometheusRule", "prometheusrules")] {
+            let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+            self.create(&json!({
+                "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+                "metadata": {"name": format!("{plural}.monitoring.coreos.com")},
+                "spec": {
+                    "group": "monitoring.coreos.com", "scope": "Namespaced", "names": {"kind": kind, "plural": plural},
+                    "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
+                },
+            }));
+        }
+        self.kubectl("wait --for condition=established --timeout 90s crd --all");
+    }
+
+    /// Creates the first pod of a StatefulSet, as its controller would. Only a pod is checked in full, and against the security standard.
+    fn create_first_pod(&self, name: &str) {
+        let set: Value = serde_json::from_str(&self.kubectl(&format!("get statefulset {name} -o json"))).unwrap();
+        let mut pod = set["spec"]["template"].clone();
+        (pod["apiVersion"], pod["kind"]) = ("v1".into(), "Pod".into());
+        pod["metadata"]["name"] = format!("{name}-0").into();
+        let claim = json!({"name": "data", "persistentVolumeClaim": {"claimName": format!("data-{name}-0")}});
+        pod["spec"]["volumes"].as_array_mut().unwrap().push(claim);
+        self.create(&pod);
+    }
+}
+
+fn installs_every_layout(api: &ApiServer) {
+    api.define_monitoring();
+    api.kubectl("label namespace default pod-security.kubernetes.io/enforce=restricted");
+    for layout in LAYOUTS {
+        for (release, more) in [(layout.to_owned(), "replicas=3"), (format!("{layout}-full"), EVERYTHING)] {
+            api.tools.helm(&["install", &release], &format!("layout={layout},{more}")).unwrap();
+            api.create_first_pod(&format!("{release}-rekindle"));
+        }
+    }
+}
+
+fn refuses_upgrades_that_endanger_data(api: &ApiServer) {
+    api.create(&json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data-single-rekindle-2"},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+    }));
+    for (release, values, cause) in [
+        ("quorum", "layout=single", "cannot change from quorum to single"),
+        ("quorum", "replicas=5", "has 3 pods"),
+        ("quorum", "tls.existingSecret=certificate", "cannot turn TLS on or off"),
+        ("quorum", "clusterDomain=example", "clusterDomain cannot change"),
+        ("cluster", "layout=cluster,cluster.shards=4", "has 6 pods"),
+        ("single", "layout=quorum", "data-single-rekindle-2 is left from an earlier group"),
+    ] {
+        let complaint = api.tools.helm(&["upgrade", release], values).unwrap_err();
+        assert!(complaint.contains(cause), "{values}: {complaint}");
+    }
+    api.kubectl(r#"patch pvc data-single-rekindle-2 -p {"metadata":{"finalizers":null}}"#);
+    api.kubectl("delete pvc data-single-rekindle-2");
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_real_api_server_takes_every_layout_and_only_safe_upgrades() {
+    let Some(api) = ApiServer::start() else { return };
+    installs_every_layout(&api);
+    refuses_upgrades_that_endanger_data(&api);
+
+    let password = || api.kubectl("get secret single-rekindle -o jsonpath={.data.password}");
+    let before = password();
+    api.tools.helm(&["upgrade", "single"], "layout=quorum").unwrap();
+    assert_eq!(api.kubectl("get statefulset single-rekindle -o jsonpath={.spec.replicas}"), "3");
+    assert!(!before.is_empty() && password() == before);
+}

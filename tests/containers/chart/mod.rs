@@ -1,0 +1,108 @@
+//! The Helm chart: what it renders, what a real API server makes of that, and its pods' commands in containers.
+//!
+//! `.ci/kubernetes` installs the tools. No kubelet or controller takes part: `pods.rs` stands in for them.
+
+mod api_server;
+mod layouts;
+mod pods;
+
+use crate::support::{Folder, free_port, missing};
+use serde_json::Value;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/helm/rekindle");
+const LAYOUTS: [&str; 4] = ["quorum", "single", "sentinel", "cluster"];
+/// Values that switch on all that is optional.
+const EVERYTHING: &str = "auth.existingSecret=login,auth.aclSecret=users,tls.existingSecret=certificate,tls.authClients=true,\
+    metrics.tokenSecret=token,metrics.serviceMonitor.enabled=true,metrics.rules.enabled=true,config=maxmemory 100mb,\
+    antiAffinity=preferred,nodeSelector.disk=fast,tolerations[0].operator=Exists,imagePullSecrets[0].name=registry,\
+    podLabels.team=shop,podAnnotations.team=shop,persistence.storageClass=fast,networkPolicy.from[0].podSelector.matchLabels.team=shop";
+
+/// The programs, with settings of their own: they know no cluster but the one that a test starts at `port`.
+struct Tools {
+    bin: PathBuf,
+    folder: Folder,
+    port: u16,
+}
+
+impl Tools {
+    fn find() -> Option<Self> {
+        let default = || Path::new(&std::env::var_os("HOME").unwrap_or_default()).join(".cache/kubernetes-tools");
+        let bin = std::env::var_os("KUBERNETES_TOOLS").map_or_else(default, PathBuf::from).join("bin");
+        if !["helm", "kubectl", "kube-apiserver", "etcd"].iter().all(|name| bin.join(name).exists()) {
+            missing("the tools of .ci/kubernetes");
+            return None;
+        }
+        let (folder, port) = (Folder::new(), free_port());
+        let settings = serde_json::json!({
+            "current-context": "test",
+            "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
+            "clusters": [{"name": "test", "cluster": {"server": format!("https://127.0.0.1:{port}"), "insecure-skip-tls-verify": true}}],
+            "users": [{"name": "test", "user": {"token": "test"}}],
+        });
+        std::fs::write(folder.file("kubeconfig"), settings.to_string()).unwrap();
+        Some(Self { bin, folder, port })
+    }
+
+    fn command(&self, program: &str) -> Command {
+        let mut command = Command::new(self.bin.join(program));
+        command.env_clear().env("HOME", self.folder.path()).env("KUBECONFIG", self.folder.file("kubeconfig"));
+        command.current_dir(self.folder.path());
+        command
+    }
+
+    /// What a program prints, or its complaint.
+    fn try_run(&self, program: &str, words: &[&str]) -> Result<String, String> {
+        let output = self.command(program).args(words).output().unwrap();
+        let [printed, complaint] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+        if output.status.success() { Ok(printed) } else { Err(printed + &complaint) }
+    }
+
+    #[track_caller]
+    fn run(&self, program: &str, words: &[&str]) -> String {
+        self.try_run(program, words).unwrap_or_else(|complaint| panic!("{program} {words:?}: {complaint}"))
+    }
+
+    /// Runs helm on the chart, with values as `--set` takes them.
+    fn helm(&self, words: &[&str], values: &str) -> Result<String, String> {
+        self.try_run("helm", &[words, &[CHART, "--set", "image=rekindle", "--set", values]].concat())
+    }
+
+    /// The objects of the release `rekindle`.
+    fn render(&self, values: &str) -> Vec<Value> {
+        std::fs::write(self.folder.file("all.yaml"), self.helm(&["template", "rekindle"], values).unwrap()).unwrap();
+        let json =
+            self.run("kubectl", &["patch", "--local", "-f", "all.yaml", "--type=merge", "-p", "{}", "-o", "json"]);
+        serde_json::Deserializer::from_str(&json).into_iter().map(Result::unwrap).collect()
+    }
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn every_layout_passes_helm_lint() {
+    let Some(tools) = Tools::find() else { return };
+    for layout in LAYOUTS {
+        tools.helm(&["lint", "--strict"], &format!("layout={layout}")).unwrap();
+        tools.helm(&["lint", "--strict"], &format!("layout={layout},{EVERYTHING}")).unwrap();
+    }
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn values_that_cannot_work_are_refused_with_their_name() {
+    let Some(tools) = Tools::find() else { return };
+    for (values, cause) in [
+        ("image=", "Set image"),
+        ("replicas=2", "replicas"),
+        ("replica=3", "replica"),
+        ("layout=standalone", "layout"),
+        ("config=maxmemory 1gb\n  ReplicaOf elsewhere 6379", "the option ReplicaOf"),
+        ("config=appendonly no", "the option appendonly"),
+        ("tls.authClients=true", "needs tls.existingSecret"),
+        ("drainSeconds=50", "terminationGracePeriodSeconds"),
+    ] {
+        let complaint = tools.helm(&["template", "rekindle"], values).unwrap_err();
+        assert!(complaint.contains(cause), "{values}: {complaint}");
+    }
+}
