@@ -5,6 +5,9 @@
 //! skipped. Those of Ruby and PHP are Debian's `ruby-sidekiq` and `php-redis`.
 
 mod cluster;
+mod group;
+mod haproxy;
+mod primary_port;
 mod suites;
 
 use crate::support::{Product, Server, have, missing};
