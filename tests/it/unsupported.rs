@@ -182,11 +182,13 @@ fn another_value(option: &OptionSpec) -> Option<String> {
 }
 
 /// Options whose values must fit this machine or the test.
-const NOT_TRIED: [&str; 22] = [
+const NOT_TRIED: [&str; 24] = [
     "quorum-voters",
     "cluster-enabled",
     "admin-port",
     "tls-port",
+    "primary-port",
+    "tls-primary-port",
     "tls-replication",
     "tls-cluster",
     "port",

@@ -97,7 +97,7 @@ options! {
     /// Whether log lines also go to syslog.
     syslog_enabled: bool = false, "syslog-enabled", Fixed, Works(Logging), marks [Sentinel];
     /// Whether the server is a node of a cluster, which serves only the keys of its own hash slots. It cannot be combined with `replicaof` or
-    /// `quorum-voters`.
+    /// `primary-port`.
     cluster_enabled: bool = false, "cluster-enabled", Fixed, Works(Cluster);
     /// Whether every write is appended to a file, from which the next start loads the data. Turning it on at run time writes the current data as
     /// the base first.
