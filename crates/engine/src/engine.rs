@@ -107,8 +107,8 @@ pub struct Engine {
     pub actions: VecDeque<Action>,
     /// Clients, other than the running one, whose `out` has got something.
     pub dirty_clients: Vec<ClientKey>,
-    /// Sessions that wait for the server to take them to the primary. Some may be gone.
-    pub moving: Vec<ClientKey>,
+    /// What the clients of `primary-port` share.
+    pub sessions: crate::sessions::Sessions,
     /// Clients in MONITOR mode.
     pub monitors: Vec<ClientKey>,
     /// A source of chance for commands that pick at random; seeded by the server.
@@ -178,7 +178,7 @@ impl Engine {
             stats: Stats::new(table.indices),
             actions: VecDeque::new(),
             dirty_clients: Vec::new(),
-            moving: Vec::new(),
+            sessions: crate::sessions::Sessions::new(seed),
             monitors: Vec::new(),
             rng: Rng::new(seed),
             monotonic_ns,

@@ -19,6 +19,27 @@ const SWITCHES: [(u8, ClientFlags); 4] = [
     (b'R', ClientFlags::REDIRECTED),
 ];
 
+/// The marks of cursors are 1 to this. With them a cursor has 53 bits, which a double still holds.
+const CURSOR_MARKS: u8 = 127;
+
+/// What all sessions of a server share.
+#[derive(Debug)]
+pub struct Sessions {
+    /// Those that wait for the server to take them to the primary. Some may be gone.
+    pub moving: Vec<ClientKey>,
+    /// Tells this server's cursors from those of the primary before it, whose order of keys is another.
+    cursor_mark: u8,
+    /// The operator has been told of a sentinel on `primary-port`.
+    has_warned: bool,
+}
+
+impl Sessions {
+    pub(crate) fn new(seed: u64) -> Self {
+        let cursor_mark = base::rng::Rng::new(seed).below(CURSOR_MARKS.into()) as u8 + 1;
+        Self { moving: Vec::new(), cursor_mark, has_warned: false }
+    }
+}
+
 /// What a client has because it is a session.
 #[derive(Debug)]
 pub struct Session {
@@ -155,7 +176,7 @@ impl Engine {
         self.clients[key].session = Some(Session::new(state, origin));
         if history.is_none() {
             self.clients[key].flags.set(ClientFlags::MOVING, true);
-            self.moving.push(key);
+            self.sessions.moving.push(key);
         }
     }
 
@@ -192,8 +213,22 @@ impl Engine {
         (client.db, self.store.db, client.write_offset) = (state.db, state.db, written);
         self.store.no_touch = client.flags.any(ClientFlags::NO_TOUCH);
         self.out.protocol = if state.is_resp3 { Protocol::V3 } else { Protocol::V2 };
-        client.session = Some(Session::new(state, Origin::Moved));
+        if state.cursor_mark == self.sessions.cursor_mark {
+            self.sessions.cursor_mark = state.cursor_mark % CURSOR_MARKS + 1;
+        }
+        client.session = Some(Session::new(State { cursor_mark: 0, ..state }, Origin::Moved));
         Ok(())
+    }
+
+    /// The mark of the running client's cursors, or 0 if it is no session.
+    pub(crate) fn mark_cursors(&mut self) -> u8 {
+        let Some(session) = self.clients.get_mut(self.current).and_then(|client| client.session.as_mut()) else {
+            return 0;
+        };
+        if std::mem::replace(&mut session.state.cursor_mark, self.sessions.cursor_mark) != self.sessions.cursor_mark {
+            session.encoded = None;
+        }
+        self.sessions.cursor_mark
     }
 
     /// The running client is a session whose relay has just been answered. All further output is framed.
@@ -224,7 +259,7 @@ impl Engine {
             client.flags.set(ClientFlags::MOVING, true);
             let session = client.session.as_mut().expect("only sessions were chosen");
             (session.replay, session.state.history, session.encoded) = (replay, history.into(), None);
-            self.moving.push(key);
+            self.sessions.moving.push(key);
         }
     }
 

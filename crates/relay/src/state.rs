@@ -56,18 +56,21 @@ pub struct State {
     pub switches: Vec<u8>,
     /// The replication ID under which the offset of its last write counts.
     pub history: Vec<u8>,
+    /// The mark of the `SCAN` cursors that it has been given, or 0. The next primary must use another.
+    pub cursor_mark: u8,
 }
 
 impl State {
     /// Its bytes, which may be more than [`STATE_BYTES_MAX`].
     pub fn encode(&self) -> Vec<u8> {
-        let (db, mut fields) = (self.db.to_string(), Vec::<(&str, &[u8])>::new());
+        let (db, cursor_mark) = (self.db.to_string(), self.cursor_mark.to_string());
+        let mut fields = Vec::<(&str, &[u8])>::new();
         match &self.login {
             Login::Anonymous => {}
             Login::Password { user, password } => fields.extend([("user", &user[..]), ("password", password)]),
             Login::Certificate(user) => fields.push(("certified", user)),
         }
-        let others: [(&str, &[u8]); 8] = [
+        let others: [(&str, &[u8]); 9] = [
             ("admitted", if self.is_admitted { b"1" } else { b"" }),
             ("db", db.as_bytes()),
             ("protocol", if self.is_resp3 { b"3" } else { b"2" }),
@@ -76,6 +79,7 @@ impl State {
             ("lib-ver", &self.lib_version),
             ("switches", &self.switches),
             ("history", &self.history),
+            ("cursor-mark", cursor_mark.as_bytes()),
         ];
         fields.extend(others.into_iter().filter(|(_, value)| !value.is_empty()));
         let words: Vec<&[u8]> = fields.into_iter().flat_map(|(name, value)| [name.as_bytes(), value]).collect();
@@ -108,6 +112,7 @@ impl State {
                 b"lib-ver" => state.lib_version = value,
                 b"switches" => state.switches = value,
                 b"history" => state.history = value,
+                b"cursor-mark" => state.cursor_mark = parse_i64(&value)?.try_into().ok()?,
                 _ => {}
             }
         }

@@ -2,10 +2,11 @@
 
 use super::{Node, assert_cut, group, runs_on};
 use crate::it::quorum::{Voters, state};
-use crate::support::client::{bulk, encoded, texts};
+use crate::support::client::{bulk, encoded, text, texts};
 use crate::support::sentinel::{NAME, Sentinel};
 use crate::support::{Client, PATIENCE, Product, free_port, have, ours, wait_until};
 use resp::Value;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 /// Runs two writers through each port while `change` is called `rounds` times. Each increments a counter, one of them in pipelines, and
@@ -157,7 +158,7 @@ fn a_session_moves_with_its_user_database_name_protocol_and_blocked_request() {
     for (i, session) in sessions.iter_mut().enumerate() {
         other.call(&["RPUSH", &format!("app:{i}"), "x"]);
         assert_eq!(texts(&session.reply()), [&format!("app:{i}"), "x"]);
-        let (line, own) = (crate::support::client::text(&session.reply()), session.writer().local_addr().unwrap());
+        let (line, own) = (text(&session.reply()), session.writer().local_addr().unwrap());
         for field in
             [&format!("addr={own}"), &format!("name=n{i}"), "user=app", "db=5", "resp=3", "lib-name=lib", "flags=T"]
         {
@@ -165,6 +166,34 @@ fn a_session_moves_with_its_user_database_name_protocol_and_blocked_request() {
         }
         assert!(session.text(&["GET", "foreign"]).starts_with("NOPERM"));
         assert_eq!(runs_on(session), nodes[1].port);
+    }
+}
+
+#[test]
+fn a_scan_misses_nothing_across_a_handover() {
+    let nodes = group(1, &[]);
+    let fill = "for i = 1, 1000 do redis.call('SET', i, '') redis.call('HSET', 'h', i, i) redis.call('SADD', 's', i) \
+                redis.call('ZADD', 'z', i, i) end";
+    nodes[0].call(&["EVAL", fill, "0"]);
+    let commands: [&[&str]; 4] = [&["SCAN"], &["HSCAN", "h"], &["SSCAN", "s"], &["ZSCAN", "z"]];
+    let step = |session: &mut Client, command: &[&str], cursor: &mut String, seen: &mut BTreeSet<String>| {
+        let reply = session.call(&[command, &[cursor, "COUNT", "500"]].concat());
+        *cursor = text(&reply.elements()[0]);
+        seen.extend(texts(&reply.elements()[1]));
+    };
+    let mut walks = Vec::new();
+    for (node, command) in nodes.iter().flat_map(|node| commands.map(|command| (node, command))) {
+        let (mut session, mut cursor, mut seen) = (node.session(), "0".to_owned(), BTreeSet::new());
+        step(&mut session, command, &mut cursor, &mut seen);
+        assert!((1..1 << 53).contains(&cursor.parse::<u64>().unwrap()));
+        walks.push((session, command, cursor, seen));
+    }
+    nodes[0].hand_over(&nodes[1]);
+    for (mut session, command, mut cursor, mut seen) in walks {
+        while cursor != "0" {
+            step(&mut session, command, &mut cursor, &mut seen);
+        }
+        assert!((1..=1000).all(|i| seen.contains(&i.to_string())), "{command:?}");
     }
 }
 

@@ -200,15 +200,15 @@ fn hvals(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn hscan(e: &mut Engine, a: &Args) -> Result {
-    let cursor = scan::cursor(&a[2])?;
+    let cursor = scan::Cursor::read(e, &a[2])?;
     let Some(hash) = e.store.hash_value(&a[1])? else {
-        scan::reply_portion(&mut e.out, |_| (0, 0));
+        cursor.reply(&mut e.out, |_| (0, 0));
         return Ok(());
     };
     let o = scan::ScanOptions::read(a, 3, scan::Over::Fields)?;
-    scan::reply_portion(&mut e.out, |out| {
+    cursor.reply(&mut e.out, |out| {
         let mut n = 0;
-        let next = hash.scan(cursor, o.count, |field, value| {
+        let next = hash.scan(cursor.position, o.count, |field, value| {
             if o.matches(field.as_bytes(&mut [0; I64_TEXT_MAX])) {
                 bulk_elem(out, field);
                 n += 1;

@@ -92,8 +92,39 @@ impl<'a> ScanOptions<'a> {
     }
 }
 
+/// A position has fewer bits, and those above it are the mark of a session's cursor.
+const MARK_SHIFT: u32 = 46;
+
+/// Where a walk goes on.
+#[derive(Clone, Copy)]
+pub struct Cursor {
+    /// The position in the order of hashes.
+    pub position: u64,
+    mark: u64,
+}
+
+impl Cursor {
+    /// Reads the running client's cursor. A session of `primary-port` may bring one from another primary, where the order is another.
+    /// Its walk then begins again, so that it repeats elements instead of missing some.
+    pub fn read(e: &mut Engine, arg: &[u8]) -> Result<Self> {
+        let (cursor, mark) = (cursor(arg)?, u64::from(e.mark_cursors()));
+        let is_foreign = mark != 0 && ![0, mark].contains(&(cursor >> MARK_SHIFT));
+        Ok(Self { position: if is_foreign { 0 } else { cursor }, mark })
+    }
+
+    fn spell(self, next: u64) -> Vec<u8> {
+        debug_assert_eq!(next >> MARK_SHIFT, 0, "a position leaves room for the mark");
+        (if next == 0 { 0 } else { self.mark << MARK_SHIFT | next }).to_string().into_bytes()
+    }
+
+    /// Replies with the next cursor and the elements that `fill` writes; it gives both the next position and their number.
+    pub fn reply(self, out: &mut Out, fill: impl FnOnce(&mut Out) -> (u64, usize)) {
+        reply_spelled_portion(out, |next| self.spell(next), fill);
+    }
+}
+
 /// The cursor of a walk, as C's `strtoul` reads it: nothing is 0, and a sign is allowed.
-pub fn cursor(arg: &[u8]) -> Result<u64> {
+fn cursor(arg: &[u8]) -> Result<u64> {
     let arg = error::up_to_zero(arg);
     let (negative, digits) = match arg {
         [b'-', digits @ ..] => (true, digits),
@@ -107,15 +138,6 @@ pub fn cursor(arg: &[u8]) -> Result<u64> {
     let value = digits.iter().try_fold(0, append).filter(|_| !digits.is_empty());
     let value = value.ok_or(Error::fixed("ERR invalid cursor"))?;
     Ok(if negative { value.wrapping_neg() } else { value })
-}
-
-/// Replies with the next cursor and the elements that `fill` writes; it gives both cursor and number.
-pub fn reply_portion(out: &mut Out, fill: impl FnOnce(&mut Out) -> (u64, usize)) {
-    reply_spelled_portion(out, decimal, fill);
-}
-
-fn decimal(cursor: u64) -> Vec<u8> {
-    cursor.to_string().into_bytes()
 }
 
 fn reply_spelled_portion(
@@ -140,10 +162,10 @@ fn reply_spelled_portion(
 }
 
 fn scan(e: &mut Engine, a: &Args) -> Result {
-    let position = cursor(&a[1])?;
+    let cursor = Cursor::read(e, &a[1])?;
     let options = ScanOptions::read(a, 2, Over::Keys)?;
     let slots = options.slot_of_pattern().filter(|_| e.is_cluster()).map(|slot| slot..=slot);
-    reply_keys(e, slots, position, &options, decimal);
+    reply_keys(e, slots, cursor.position, &options, |next| cursor.spell(next));
     Ok(())
 }
 
@@ -186,15 +208,15 @@ pub(super) fn reply_keys(
 
 /// `ZSCAN key cursor [MATCH pattern] [COUNT count]`
 pub fn zscan(e: &mut Engine, a: &Args) -> Result {
-    let position = cursor(&a[2])?;
+    let cursor = Cursor::read(e, &a[2])?;
     let Some(zset) = e.store.zset(&a[1])? else {
-        reply_portion(&mut e.out, |_| (0, 0));
+        cursor.reply(&mut e.out, |_| (0, 0));
         return Ok(());
     };
     let options = ScanOptions::read(a, 3, Over::Scored)?;
-    reply_portion(&mut e.out, |out| {
+    cursor.reply(&mut e.out, |out| {
         let mut n = 0;
-        let next = zset.scan(position, options.count, |member, score| {
+        let next = zset.scan(cursor.position, options.count, |member, score| {
             if options.matches(member.as_bytes(&mut [0; I64_TEXT_MAX])) {
                 out.bulk(member.as_bytes(&mut [0; I64_TEXT_MAX]));
                 n += 1;

@@ -82,7 +82,7 @@ impl Relay {
     /// Moves sessions and follows the member. The commit gate must have seen all output, because what it does not hold leaves with them.
     #[inline]
     pub fn end_round(&mut self, cx: &mut Context) {
-        if !self.core.is_empty() || !cx.engine.moving.is_empty() {
+        if !self.core.is_empty() || !cx.engine.sessions.moving.is_empty() {
             self.advance(cx);
         }
     }
@@ -101,14 +101,14 @@ impl Relay {
             self.core.tick(now_ms);
         }
         self.run(cx);
-        for key in std::mem::take(&mut cx.engine.moving) {
+        for key in std::mem::take(&mut cx.engine.sessions.moving) {
             let flags = cx.engine.clients.get(key).map(|client| client.flags).unwrap_or_default();
             let stays = |conn: &ConnId| cx.connections.get(*conn).is_some_and(|conn| !conn.closes_when_sent());
             let Some(conn) = cx.conn_of(key).filter(|conn| flags.any(ClientFlags::MOVING) && stays(conn)) else {
                 continue;
             };
             if flags.any(ClientFlags::BLOCKED) || cx.membership.sendable(key.0).is_some() {
-                cx.engine.moving.push(key);
+                cx.engine.sessions.moving.push(key);
             } else if let Some(leaving) = cx.engine.take_session(key) {
                 self.take_over(cx, key, conn, leaving);
             }
