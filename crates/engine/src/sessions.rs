@@ -6,7 +6,8 @@
 
 use crate::client::{Class, Client, ClientFlags, ClientKey};
 use crate::commands::connection::check_name;
-use crate::engine::Engine;
+use crate::engine::{Action, Engine};
+use crate::error::Error;
 use relay::{Framer, Login, Origin, REPLAY_BYTES_MAX, STATE_BYTES_MAX, State, Ticket};
 use resp::Protocol;
 use std::fmt;
@@ -19,6 +20,9 @@ const SWITCHES: [(u8, ClientFlags); 4] = [
     (b'R', ClientFlags::REDIRECTED),
 ];
 
+/// What another server or a sentinel is told on `primary-port`.
+pub const FOR_CLIENTS_ONLY: Error =
+    Error::fixed("ERR This is a primary-port. Replicas and sentinels have to use the ordinary port");
 /// The marks of cursors are 1 to this. With them a cursor has 53 bits, which a double still holds.
 const CURSOR_MARKS: u8 = 127;
 
@@ -218,6 +222,26 @@ impl Engine {
         }
         client.session = Some(Session::new(State { cursor_mark: 0, ..state }, Origin::Moved));
         Ok(())
+    }
+
+    /// Closes the running client if it is a session that takes a sentinel's name. A sentinel that watched `primary-port` would point the
+    /// replicas at it. Since it names itself first, it now learns of no replica, and finds that address down.
+    pub(crate) fn refuse_sentinel_session(&mut self, name: &[u8]) -> crate::error::Result {
+        let id = name
+            .strip_prefix(b"sentinel-")
+            .and_then(|rest| rest.strip_suffix(b"-cmd").or(rest.strip_suffix(b"-pubsub")));
+        if id.is_none_or(|id| id.len() != 8) || !self.client().flags.any(ClientFlags::SESSION) {
+            return Ok(());
+        }
+        if !std::mem::replace(&mut self.sessions.has_warned, true) {
+            let addr = self.client().addr.clone();
+            let warning = format!(
+                "The sentinel at {addr} is refused on primary-port: `sentinel monitor` must name the ordinary port"
+            );
+            self.actions.push_back(Action::Warn(warning));
+        }
+        self.close_after_reply(self.current);
+        Err(FOR_CLIENTS_ONLY)
     }
 
     /// The mark of the running client's cursors, or 0 if it is no session.

@@ -2,7 +2,8 @@
 
 use super::{Node, assert_cut, group, runs_on};
 use crate::support::client::{bulk, encoded, text, texts};
-use crate::support::{Client, PATIENCE, Product, Server, free_port, ours, peer_products, wait_until};
+use crate::support::sentinel::{NAME, Sentinel};
+use crate::support::{Client, PATIENCE, Product, Server, free_port, ours, peer_products, products, wait_until};
 use resp::Value;
 use std::io::Write;
 use std::net::Shutdown;
@@ -133,6 +134,22 @@ fn servers_that_follow_each_other_make_no_loop() {
     }
     let primary = Node::start(&[]);
     assert!(primary.session().text(&["PSYNC", "?", "-1"]).contains("ordinary port"));
+}
+
+#[test]
+fn a_sentinel_that_watches_the_port_finds_it_down_and_touches_no_replica() {
+    let nodes = group(1, &[]);
+    for product in products() {
+        let lines = format!(
+            "sentinel monitor {NAME} 127.0.0.1 {} 1\nsentinel down-after-milliseconds {NAME} 200\n",
+            nodes[0].one
+        );
+        let sentinel = Sentinel::start(product, &lines);
+        wait_until(PATIENCE, || {
+            sentinel.primary("flags").contains("s_down") && nodes[0].log().contains("sentinel monitor")
+        });
+        assert_eq!(sentinel.primary("num-slaves"), "0");
+    }
 }
 
 #[test]

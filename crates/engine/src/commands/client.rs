@@ -299,6 +299,7 @@ fn setname(e: &mut Engine, a: &Args) -> Result {
     if !is_plain(&a[2]) {
         return Err(Error::fixed("ERR Client names cannot contain spaces, newlines or special characters."));
     }
+    e.refuse_sentinel_session(&a[2])?;
     e.client().name = a[2].into();
     e.out.ok();
     Ok(())

@@ -129,8 +129,7 @@ fn refuse_pending_output(e: &Engine) -> Result {
 
 /// What another server sends must stay with this one, and a relay could not carry the replication stream.
 fn refuse_session(e: &mut Engine) -> Result {
-    let refusal = Error::fixed("ERR This is a primary-port. Replicas and sentinels have to use the ordinary port");
-    if e.client().flags.any(ClientFlags::SESSION) { Err(refusal) } else { Ok(()) }
+    if e.client().flags.any(ClientFlags::SESSION) { Err(engine::sessions::FOR_CLIENTS_ONLY) } else { Ok(()) }
 }
 
 /// A primary of a cluster that has restarted empty must not empty its replicas.
