@@ -93,6 +93,8 @@ pub enum Event<'a> {
     ClientGone,
     /// The link of [`Action::Connect`] is open.
     Connected,
+    /// The link was not made, because the server has reached `maxclients`.
+    NoRoom,
     /// This has come over the link.
     FromPrimary(&'a [u8]),
     /// The link could not be made or has ended, for this reason. The driver has closed it.

@@ -24,6 +24,8 @@ const ANSWER_BYTES_MAX: usize = 16 << 10;
 pub enum Outcome {
     /// With the answer to the introduction.
     Answered(Answer),
+    /// The server, or the relay's own, has reached `maxclients`.
+    Full,
     /// The server is a primary that knows no relays, and the link is as a new connection.
     Plain {
         /// Its default user needs no password.
@@ -88,9 +90,8 @@ impl Handshake {
         let unexpected = |what: &str| Some(later(format!("{what} gets {}", shown(line))));
         self.step = match self.step {
             // Without a password NOAUTH is to be expected. After other errors the server closes the connection.
-            Step::Greeting
-                if text.starts_with("DENIED") || text.starts_with("ERR max") || text.contains("primary-port") =>
-            {
+            Step::Greeting if text.starts_with("ERR max") => return Some(Outcome::Full),
+            Step::Greeting if text.starts_with("DENIED") || text.contains("primary-port") => {
                 return unexpected("the connection");
             }
             Step::Greeting if self.logs_in => Step::Auth,

@@ -19,6 +19,7 @@ const ENDED_MS: i64 = 1000;
 const WARN_MS: i64 = 10_000;
 
 const NO_PRIMARY: &str = "MASTERDOWN No primary was found within primary-port-timeout. The request did not run";
+const FULL: &str = "ERR max number of clients reached";
 const LOOP: &str = "ERR This is a primary-port. A replica has to follow the ordinary port of its primary";
 const PROTECTED: &str = "DENIED The primary has no password, so in protected mode only local clients are relayed to it";
 const CERTIFIED: &str = "DENIED The primary is not Rekindle, and cannot be told the user that a certificate names";
@@ -156,6 +157,7 @@ impl Relay {
             (Event::FromClient(bytes), _) => session.requests.push(bytes),
             (Event::ClientEnded, _) => self.end(now_ms, id),
             (Event::Connected, Phase::Opening { is_connected, .. }) => *is_connected = true,
+            (Event::NoRoom, Phase::Opening { .. }) => self.opened(now_ms, id, Outcome::Full),
             (Event::FromPrimary(bytes), Phase::Opening { handshake, .. }) => {
                 if let Some(outcome) = handshake.receive(bytes) {
                     self.opened(now_ms, id, outcome);
@@ -170,8 +172,13 @@ impl Relay {
                 // The primary may have closed it on purpose, so this does not count as cut.
                 if session.leave_at_rest(true) { self.wait(now_ms, id) } else { self.close(now_ms, id, None) }
             }
-            (Event::Connected | Event::FromPrimary(_) | Event::LinkLost(_), Phase::Fresh | Phase::Waiting(_))
-            | (Event::Connected, Phase::Framed(_) | Phase::Plain) => unreachable!("the event is of no link"),
+            (
+                Event::Connected | Event::NoRoom | Event::FromPrimary(_) | Event::LinkLost(_),
+                Phase::Fresh | Phase::Waiting(_),
+            )
+            | (Event::Connected | Event::NoRoom, Phase::Framed(_) | Phase::Plain) => {
+                unreachable!("the event is of no link")
+            }
         }
     }
 
@@ -343,7 +350,7 @@ impl Relay {
         };
         let (deadline_ms, target, rest) = (*deadline_ms, target.clone(), core::mem::take(&mut handshake.input));
         let route = self.route.as_mut().expect("a link is opened along a route");
-        let is_primary = !matches!(outcome, Outcome::Answered(Answer::Follows(_) | Answer::Later(_)));
+        let is_primary = !matches!(outcome, Outcome::Full | Outcome::Answered(Answer::Follows(_) | Answer::Later(_)));
         let frees_others = is_primary && route.confirm(&target);
         if is_primary {
             self.failure.clear();
@@ -372,6 +379,15 @@ impl Relay {
                 self.enter(now_ms, id, Phase::Waiting(deadline_ms));
                 self.try_link(now_ms, id);
             }
+            // The connections that a failover leaves behind are about to make room.
+            Outcome::Full if session.origin == Origin::Moved => {
+                self.opened(
+                    now_ms,
+                    id,
+                    Outcome::Answered(Answer::Later("maxclients is reached, here or there".into())),
+                );
+            }
+            Outcome::Full => self.close(now_ms, id, Some(FULL)),
             Outcome::Answered(Answer::Later(why)) => {
                 self.failure = format!("{}: {}", named(&target), base::text::as_line(&why));
                 route.fail(now_ms, id, &target);

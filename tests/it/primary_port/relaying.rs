@@ -121,6 +121,28 @@ fn a_new_connection_waits_for_a_primary_but_not_for_ever() {
 }
 
 #[test]
+fn a_client_too_many_for_the_relay_or_the_primary_is_told_so() {
+    for full in 0..2 {
+        let nodes = group(1, &["--primary-port-timeout", "60000"]);
+        nodes[full].ok(&["CONFIG", "SET", "maxclients", "9"]);
+        let mut served = Vec::new();
+        let refusal = loop {
+            served.push(nodes[1].session());
+            match served.last_mut().unwrap().try_call(&["PING"]).map(|reply| text(&reply)) {
+                Ok(reply) if reply == "PONG" => assert!(served.len() < 9),
+                reply => break reply,
+            }
+        };
+        // A refusal at the door can reset the connection before it is read.
+        assert!(
+            refusal.as_ref().map_or(full == 1, |error| error == "ERR max number of clients reached"),
+            "{refusal:?}"
+        );
+        assert!(served[0].answers());
+    }
+}
+
+#[test]
 fn servers_that_follow_each_other_make_no_loop() {
     let options = ["--primary-port-timeout", "200"];
     let (a, b) = (Node::start(&options), Node::start(&options));

@@ -287,15 +287,16 @@ impl Relay {
 
     fn connect(&mut self, cx: &mut Context, id: SessionId, target: HostPort) {
         let config = &cx.engine.config;
+        if cx.connections.len() as i64 >= config.maxclients.get() {
+            self.sockets(id).link = Link::None;
+            return self.core.handle(cx.engine.steady_ms, id, Event::NoRoom);
+        }
         let Some(address) = self.names.find(cx.engine.steady_ms, &target) else {
             self.sockets(id).link = Link::Resolving(target);
             return;
         };
         let connector = cx.encryption.connector(config).map(|all| all.for_host(&target.0));
         let link = address.and_then(|address| {
-            if cx.connections.len() as i64 >= config.maxclients.get() {
-                return Err("this server has reached maxclients, where a relayed client counts twice".into());
-            }
             let conn = cx.connections.connect(Peer::Relay, address, config.bind_source_addr.0, connector.as_ref());
             conn.map(|conn| (conn, address)).inspect_err(|_| self.names.failed(address)).map_err(|e| e.to_string())
         });
