@@ -136,6 +136,8 @@ pub fn run<O: clap::Parser>(args: &[String], trouble: u8, tool: fn(&O) -> Result
 pub fn size(bytes: u64) -> String {
     let units = [("TB", 40), ("GB", 30), ("MB", 20), ("kB", 10)];
     match units.into_iter().find(|(_, shift)| bytes >> shift > 0) {
+        // With a fourth digit and a fraction, the text would fill its column in `top`.
+        Some((unit, shift)) if bytes >> shift >= 999 => format!("{} {unit}", bytes >> shift),
         Some((unit, shift)) => format!("{:.1} {unit}", bytes as f64 / (1u64 << shift) as f64),
         None => format!("{bytes} B"),
     }

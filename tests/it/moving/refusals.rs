@@ -17,6 +17,16 @@ fn assert_refused(from: &Server, to: &Server, options: &[&str], words: &str) -> 
 }
 
 #[test]
+fn a_primary_port_is_refused_before_anything_changes() {
+    let port = crate::support::free_port().to_string();
+    let (from, to) = (ours(&[]), ours(&["--primary-port", &port]));
+    let words = ["migrate", &format!("127.0.0.1:{}", from.port), &format!("127.0.0.1:{port}"), "--yes"];
+    let output = std::process::Command::new(crate::support::program()).args(words).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains("Name the ordinary port"), "{output:?}");
+    assert_eq!((output.status.code(), to.info("role")), (Some(1), "master".into()));
+}
+
+#[test]
 fn a_target_that_holds_data_and_wrong_arguments_are_refused() {
     let (from, to) = (ours(&[]), ours(&[]));
     send(&to, "SET mine 1");

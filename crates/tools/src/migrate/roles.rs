@@ -127,6 +127,9 @@ impl Roles {
                 "TO holds data: it was a replica of FROM, and now both are primaries. Find out which one the clients write to, \
                  and make the other its replica with REPLICAOF",
             ),
+            (true, true) if from.report.keys() == 0 => Self::Unfit(
+                "TO holds data, and FROM has no keys. Are the two swapped? The first argument is the server that has the data",
+            ),
             (true, true) => Self::Unfit(
                 "TO holds data, which the move would delete. If nobody needs it, run FLUSHALL and FUNCTION FLUSH there",
             ),
@@ -185,7 +188,8 @@ pub(super) mod tests {
     #[test]
     fn servers_that_no_move_leads_from_are_unfit() {
         for (from, to, words) in [
-            ("", "db9:keys=1", "holds data"),
+            ("db0:keys=1", "db9:keys=1", "FLUSHALL"),
+            ("", "db9:keys=1", "swapped"),
             ("", "number_of_libraries:1", "holds data"),
             ("", "loading:1", "loading"),
             ("", "master_replid2:A second_repl_offset:8 master_repl_offset:7 db0:keys=1", "both are primaries"),

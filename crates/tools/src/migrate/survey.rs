@@ -32,8 +32,8 @@ const READS: [&str; 14] = [
     "xpending ? g",
 ];
 
-/// The comparison sends these where they exist, so their use says nothing about the clients.
-const OPTIONAL: [&str; 2] = ["client|no-touch", "hpexpiretime"];
+/// The comparison and client libraries send these where they exist, so their use says nothing about the applications.
+const OPTIONAL: [&str; 3] = ["client|no-touch", "client|setinfo", "hpexpiretime"];
 
 /// What a survey covers.
 #[derive(Clone, Copy)]
@@ -48,6 +48,13 @@ pub struct Scope {
 pub fn survey(from: &mut Node, to: &mut Node, scope: Scope) -> Result<Verdict, String> {
     let on_watched = &ON_WATCHED_SOURCE[..usize::from(scope.is_watched)];
     let mut obstacles = checks::releases(&from.report()?, &to.report()?);
+    for node in [&mut *from, &mut *to] {
+        // Without arguments the command changes nothing.
+        if node.ask("replconf", &[]).is_err_and(|error| error.contains("primary-port")) {
+            obstacles
+                .push(format!("{node} is a primary-port, which may lead to another server. Name the ordinary port."));
+        }
+    }
     if obstacles.is_empty() {
         obstacles.extend(from.lack(&[&ON_BOTH[..], &ON_SOURCE, on_watched, &READS].concat())?);
         obstacles.extend(to.lack(&[&ON_BOTH[..], &ON_TARGET, &READS].concat())?);
@@ -78,7 +85,8 @@ fn profile(node: &mut Node) -> Result<Profile, String> {
     profile.users = node.ask("acl|list", &[])?.elements().iter().filter_map(|line| User::parse(&text(line))).collect();
     for line in text(&node.ask("info", &["modules", "commandstats"])?).lines() {
         let name = |prefix, end| Some(line.strip_prefix(prefix)?.split(end).next()?.to_owned());
-        profile.modules.extend(name("module:name=", ','));
+        // Valkey's script engine is a module.
+        profile.modules.extend(name("module:name=", ',').filter(|name| name != "lua"));
         profile.commands.extend(
             name("cmdstat_", ':').map(|name| name.to_lowercase()).filter(|name| !OPTIONAL.contains(&name.as_str())),
         );

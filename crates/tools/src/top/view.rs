@@ -149,10 +149,12 @@ fn notes(state: &State) -> Vec<(String, Color)> {
         if let reason @ [_, ..] = node.field("master_sync_last_reason").as_bytes() {
             let (bytes, ms) =
                 (size(report.count("master_sync_last_bytes")), report.count("master_sync_last_duration_ms"));
-            syncs.push((
-                format!("last full sync of {address}: {bytes} in {ms} ms, reason {}", reason.escape_ascii()),
-                Color::Reset,
-            ));
+            let why = match reason {
+                b"nodata" => "it had nothing to resume from".to_owned(),
+                b"refused" => "a partial resync was refused".to_owned(),
+                other => format!("reason {}", other.escape_ascii()),
+            };
+            syncs.push((format!("last full sync of {address}: {bytes} in {ms} ms, {why}"), Color::Reset));
         }
     }
     notes.append(&mut syncs);
