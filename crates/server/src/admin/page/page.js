@@ -196,7 +196,8 @@ function condition(node) {
 /** Why a node has no numbers, or lacks some. @param {Member} node */
 function troubles(node) {
   const lines = (node.report?.refusals ?? []).map((refusal) => `Incomplete: ${refusal}.`);
-  if (node.failure) {
+  // That a node is down says enough of why it was not asked.
+  if (node.failure && !(node.failure.kind === "unasked" && isDown(node))) {
     const lead = { silent: "No answer", refused: "No details", unasked: "Not asked" }[node.failure.kind];
     lines.push(`${lead}: ${node.failure.text}.`);
   }
