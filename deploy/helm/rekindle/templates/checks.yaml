@@ -10,6 +10,9 @@
   {{- fail (printf "config has the option %s, which the chart sets itself" (trim .)) -}}
 {{- end -}}
 
+{{- if not (regexMatch "^[a-z][a-z0-9-]*$" $name) -}}
+  {{- fail "The release's name must begin with a letter and have no dot, as the name of a Service must" -}}
+{{- end -}}
 {{- if and .Values.tls.authClients (not .Values.tls.existingSecret) -}}
   {{- fail "tls.authClients needs tls.existingSecret" -}}
 {{- end -}}
