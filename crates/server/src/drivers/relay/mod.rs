@@ -195,8 +195,11 @@ impl Relay {
 
     /// The session that a connection belongs to, and whether it is the client's.
     fn session_of(&self, cx: &Context, conn: ConnId) -> Option<(SessionId, bool)> {
-        let is_client = cx.connections.get(conn)?.peer == Peer::Relayed;
-        Some((if is_client { conn.index() } else { self.owners[conn.index()] }, is_client))
+        match cx.connections.get(conn)?.peer {
+            Peer::Relayed => Some((conn.index(), true)),
+            Peer::Relay => Some((self.owners[conn.index()], false)),
+            Peer::Client | Peer::Replica | Peer::Primary | Peer::Watched | Peer::Voter | Peer::Node => None,
+        }
     }
 
     fn sockets(&mut self, id: SessionId) -> &mut Sockets {
