@@ -43,14 +43,15 @@ fn scripts_are_run_for_events() {
     for product in products() {
         let mut group = Group::start(product, 1, &[]);
         let folder = Folder::new();
-        let sentinels: Vec<Sentinel> = ["first", "second"]
-            .map(|name| {
+        // The second never has its quorum, and only votes. Two of Redis's candidates could split the vote, and wait for minutes.
+        let sentinels: Vec<Sentinel> = [("first", 2), ("second", 3)]
+            .map(|(name, quorum)| {
                 let notify = script(&folder, &format!("{name}-notify"), "exit 0");
                 let reconfig = script(&folder, &format!("{name}-reconfig"), "exit 0");
                 let lines = format!(
                     "sentinel notification-script {NAME} {notify}\nsentinel client-reconfig-script {NAME} {reconfig}\n"
                 );
-                Sentinel::start(product, &group.watched(2, DOWN_AFTER_MS, &lines))
+                Sentinel::start(product, &group.watched(quorum, DOWN_AFTER_MS, &lines))
             })
             .into();
         sentinels.iter().for_each(Sentinel::hurry);
@@ -214,9 +215,9 @@ fn sentinels_log_in_to_each_other() {
             ["", "sentinel sentinel-pass hidden\n", "sentinel sentinel-user default\nsentinel sentinel-pass hidden\n"]
         {
             let mut group = Group::start(product, 1, &[]);
-            let lines = group.watched(2, DOWN_AFTER_MS, own);
-            let sentinels: Vec<Sentinel> =
-                (0..2).map(|_| Sentinel::start(product, &format!("requirepass hidden\n{lines}"))).collect();
+            // The second only votes, so the vote cannot split.
+            let lines = [2, 3].map(|quorum| group.watched(quorum, DOWN_AFTER_MS, own));
+            let sentinels = lines.map(|lines| Sentinel::start(product, &format!("requirepass hidden\n{lines}")));
             sentinels.iter().for_each(Sentinel::hurry);
             sentinels.iter().for_each(|s| s.wait_to_know(1, 1));
             let mut stranger = crate::support::Client::tcp(sentinels[0].port).unwrap();
