@@ -386,7 +386,10 @@ fn rights_hold_under_the_debugger() {
 /// What a session writes on a copy drives out none of the real keys, and has an end.
 #[test]
 fn a_copy_takes_no_memory_from_the_data() {
-    let server = ours(&["--maxmemory", "30mb", "--maxmemory-policy", "allkeys-lru"]);
+    // The debugger would stop a script that takes long to reach its limit.
+    let limits =
+        "--maxmemory 30mb --maxmemory-policy allkeys-lru --lua-memory-limit 100mb --busy-reply-threshold 60000";
+    let server = ours(&limits.split(' ').collect::<Vec<_>>());
     let (mut debugs, mut asks) = (server.client(), server.client());
     for i in 0..1000 {
         asks.ok(&["SET", &i.to_string(), &"x".repeat(10_000)]);
