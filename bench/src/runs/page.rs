@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 const KEYS: u64 = 100_000;
 const RATE: f64 = 100_000.0;
-/// The server goes on asking its group for up to this long after a page's last request.
+/// The server keeps asking its group for up to this long after a page's last request.
 const AFTERMATH: Duration = Duration::from_secs(5);
 
 /// The server's CPU time per second, in milliseconds, over this many seconds. With `admin` a page asks there once a second.

@@ -38,7 +38,7 @@ impl core::fmt::Debug for Login {
 /// See the module's description.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
-    /// Who it is.
+    /// Its login.
     pub login: Login,
     /// It has run on a primary that let it run commands, so it expects the same of the next.
     pub is_admitted: bool,

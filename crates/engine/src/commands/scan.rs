@@ -95,7 +95,7 @@ impl<'a> ScanOptions<'a> {
 /// A position has fewer bits, and those above it are the mark of a session's cursor.
 const MARK_SHIFT: u32 = 46;
 
-/// Where a walk goes on.
+/// Where a scan resumes.
 #[derive(Clone, Copy)]
 pub struct Cursor {
     /// The position in the order of hashes.

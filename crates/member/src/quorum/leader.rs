@@ -241,7 +241,7 @@ impl Leader {
     }
 
     /// Whether a `FAILOVER` waits, and the replies from before it have left. Stepping down would close their clients. Later replies do not
-    /// count, because reads go on and might never end.
+    /// count, because reads continue and might never end.
     #[inline]
     pub fn has_answered_for_handover(&mut self, now_ms: i64, is_handing_over: bool, held: Held) -> bool {
         self.handover_ms = is_handing_over.then(|| self.handover_ms.unwrap_or(now_ms));
