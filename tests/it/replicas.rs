@@ -526,18 +526,21 @@ fn data_moves_from_redis_to_ours_and_back() {
 }
 
 fn move_here_and_back(peer: Product) {
-    let old = Server::start(peer, &[]);
+    // Whatever the old primary adds to its stream after the promotion rightly costs it a full sync: a ping, or a key that expires.
+    let old = Server::start(peer, &["--repl-ping-replica-period", "3600"]);
     fill(&old, 2000, 20);
     let new = ours(&[]);
     let writer = Writer::start(&old, 21);
     new.follow(&old);
     writer.wait_for_more(300);
     writer.stop();
+    old.ok(&["CLIENT", "PAUSE", "600000", "WRITE"]);
     new.wait_for_offset_of(&old);
     new.ok(&["REPLICAOF", "NO", "ONE"]);
     // The clients have moved; the old one follows without a copy.
     let writer = Writer::start(&new, 22);
     old.follow(&new);
+    old.ok(&["CLIENT", "UNPAUSE"]);
     writer.wait_for_more(300);
     writer.stop();
     old.wait_for_offset_of(&new);
