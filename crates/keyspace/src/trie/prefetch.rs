@@ -96,7 +96,7 @@ fn prefetch_entries<'a>(links: &mut [&'a Link; WIDTH], hashes: &[u64], found: &m
         for (link, hash) in links.iter().zip(hashes) {
             if let Part::Node(node) = link.part() {
                 going = true;
-                prefetch(node.index_ptr().wrapping_add(usize::from(byte_at(*hash, level))));
+                prefetch(node.index_address(byte_at(*hash, level)));
             }
         }
         if !going {

@@ -5,9 +5,12 @@
 //!          0          4         6         8           16                              16 + tag_room(cap)
 //!   node:  refs u32 | len u16 | cap u16 | bound i64 | index, 256 bytes              | children, one link each
 //!          0          4         6         8           16                              272
+//!   small: refs u32 | len u16 | cap u16 | bound i64 | each child's last byte, 16 bytes | children, in the order of their bytes
+//!          0          4         6         8           16                                 32
 //! ```
-//! A link is a pointer whose lowest bit tells a node (1) from a leaf (0). `index[byte]` is the number of the child that owns
-//! the byte; the bytes of one child are neighbours, and a child that is a node owns exactly one.
+//! A link is a pointer whose lowest bit tells a node (1) from a leaf (0); the next bit marks a small node. `index[byte]` is the number of
+//! the child that owns the byte; the bytes of one child are neighbours, and a child that is a node owns exactly one. Most nodes of the
+//! lowest level have two or three children, and a full index would cost their keys five bytes each.
 //! `bound` is a lower bound of the expiries below (`i64::MAX`: none).
 //!
 //! A `Leaf` or `Node` here is a bare handle: whoever makes one from a `Link` keeps that link in place while using it.
@@ -36,7 +39,10 @@ pub(crate) struct Head {
 }
 
 const HEAD: usize = size_of::<Head>();
-const CHILDREN_AT: usize = HEAD + 256;
+/// The most children of a small node.
+const SMALL_NODE_MAX: usize = 16;
+const IS_NODE: usize = 1;
+const IS_SMALL: usize = 2;
 const _: () = assert!(HEAD == 16);
 const _: () = assert!(size_of::<Entry>() == 8 && size_of::<Link>() == 8);
 
@@ -60,7 +66,11 @@ pub(crate) enum Part {
 pub(crate) struct Leaf(NonNull<Head>);
 
 #[derive(Clone, Copy)]
-pub(crate) struct Node(NonNull<Head>);
+pub(crate) struct Node {
+    head: NonNull<Head>,
+    /// It comes from the link, so a lookup in a big node need not read the node's head.
+    is_small: bool,
+}
 
 /// What an expiry means for a bound. The largest number stands for entries that never expire.
 #[inline]
@@ -97,8 +107,14 @@ fn leaf_layout(cap: usize) -> Layout {
     Layout::from_size_align(size_class(len), 8).expect("a leaf is small")
 }
 
+#[inline]
+const fn index_len(is_small: bool) -> usize {
+    if is_small { SMALL_NODE_MAX } else { 256 }
+}
+
 fn node_layout(cap: usize) -> Layout {
-    Layout::from_size_align(size_class(CHILDREN_AT + cap * 8), 8).expect("a node is small")
+    let len = HEAD + index_len(cap <= SMALL_NODE_MAX) + cap * 8;
+    Layout::from_size_align(size_class(len), 8).expect("a node is small")
 }
 
 /// The smallest leaf capacity that holds `len` entries. The steps fill the allocator's classes well.
@@ -113,7 +129,7 @@ pub(crate) fn leaf_cap(len: usize) -> usize {
 
 /// The smallest node capacity for `len` children; each fills a class of the allocator.
 fn node_cap(len: usize) -> usize {
-    const CAPS: [usize; 11] = [6, 14, 30, 46, 62, 78, 94, 126, 158, 190, 222];
+    const CAPS: [usize; 14] = [2, 4, 6, 10, SMALL_NODE_MAX, 30, 46, 62, 78, 94, 126, 158, 190, 222];
     CAPS.iter().copied().find(|cap| *cap >= len).unwrap_or(256)
 }
 
@@ -301,24 +317,36 @@ impl Leaf {
 }
 
 impl Node {
+    /// A node without children, with room for `len`.
+    fn with_capacity(len: usize) -> Node {
+        let cap = node_cap(len);
+        let node = Node { head: allocate(node_layout(cap), cap), is_small: cap <= SMALL_NODE_MAX };
+        if node.is_small {
+            // SAFETY: the fresh node has an index of this length.
+            unsafe { node.index_ptr().write_bytes(u8::MAX, SMALL_NODE_MAX) };
+        }
+        node
+    }
+
     /// A node of one child that owns all 256 bytes.
     pub(crate) fn around(child: Link) -> Node {
-        let node = Node(allocate(node_layout(6), 6));
+        let node = Node::with_capacity(2);
         node.lower_bound(child.bound());
-        // SAFETY: the fresh node has room for six children.
+        // SAFETY: the fresh node has room for two children.
         unsafe { node.children().write(child) };
         node.set_len(1);
         node
     }
 
     pub(crate) fn into_link(self) -> Link {
-        Link(self.0.cast::<u8>().map_addr(|addr| addr | 1))
+        let marks = if self.is_small { IS_NODE | IS_SMALL } else { IS_NODE };
+        Link(self.head.cast::<u8>().map_addr(|addr| addr | marks))
     }
 
     #[inline]
     fn head(&self) -> &Head {
         // SAFETY: the handle's user keeps the part alive; see the module's header.
-        unsafe { self.0.as_ref() }
+        unsafe { self.head.as_ref() }
     }
 
     #[inline]
@@ -342,17 +370,40 @@ impl Node {
 
     fn set_len(self, len: usize) {
         // SAFETY: callers hold the node alone.
-        unsafe { (*self.0.as_ptr()).len = len as u16 };
+        unsafe { (*self.head.as_ptr()).len = len as u16 };
     }
 
     #[inline]
-    pub(crate) fn index_ptr(self) -> *mut u8 {
+    fn index_ptr(self) -> *mut u8 {
         // SAFETY: the index follows the head in the same allocation.
-        unsafe { self.0.as_ptr().cast::<u8>().add(HEAD) }
+        unsafe { self.head.as_ptr().cast::<u8>().add(HEAD) }
     }
 
+    /// What [`Node::index`] will read, for prefetching.
+    #[inline]
+    pub(crate) fn index_address(self, byte: u8) -> *const u8 {
+        self.index_ptr().wrapping_add(if self.is_small { 0 } else { usize::from(byte) })
+    }
+
+    /// The last byte of each child of a small node; 255 beyond the last child.
+    #[inline]
+    fn lasts(self) -> [u8; SMALL_NODE_MAX] {
+        // SAFETY: the index of every node has at least so many initialised bytes.
+        unsafe { self.index_ptr().cast::<[u8; SMALL_NODE_MAX]>().read() }
+    }
+
+    /// The caller holds the small node alone.
+    fn set_lasts(self, lasts: [u8; SMALL_NODE_MAX]) {
+        // SAFETY: the index of every node has at least so many bytes.
+        unsafe { self.index_ptr().cast::<[u8; SMALL_NODE_MAX]>().write(lasts) };
+    }
+
+    /// The number of the child that owns the byte.
     #[inline]
     pub(crate) fn index(self, byte: u8) -> u8 {
+        if self.is_small {
+            return self.lasts().iter().fold(0u8, |before, last| before.wrapping_add(u8::from(*last < byte)));
+        }
         // SAFETY: the index has 256 bytes.
         unsafe { *self.index_ptr().add(usize::from(byte)) }
     }
@@ -360,7 +411,7 @@ impl Node {
     #[inline]
     fn children(self) -> *mut Link {
         // SAFETY: the children follow the index in the same allocation, aligned to 8.
-        unsafe { self.0.as_ptr().cast::<u8>().add(CHILDREN_AT).cast() }
+        unsafe { self.head.as_ptr().cast::<u8>().add(HEAD + index_len(self.is_small)).cast() }
     }
 
     /// Where the link of the child that owns the byte is.
@@ -372,6 +423,10 @@ impl Node {
 
     /// The bytes that the child of `byte` owns: from the first to one behind the last.
     pub(crate) fn range(self, byte: u8) -> (usize, usize) {
+        if self.is_small {
+            let (lasts, at) = (self.lasts(), usize::from(self.index(byte)));
+            return (at.checked_sub(1).map_or(0, |before| usize::from(lasts[before]) + 1), usize::from(lasts[at]) + 1);
+        }
         // SAFETY: the index has 256 bytes, and the caller keeps the node alive and unchanged meanwhile.
         let index = unsafe { &*self.index_ptr().cast::<[u8; 256]>() };
         let owner = index[usize::from(byte)];
@@ -385,7 +440,8 @@ impl Node {
         (lo, hi)
     }
 
-    /// Hands the bytes `lo..hi` to a new child. The caller holds the node alone; the node may move, so it is given by its link.
+    /// Hands the bytes `lo..hi`, the upper part of a child's range, to a new child. The caller holds the node alone; the node may move,
+    /// so it is given by its link.
     pub(crate) fn add_child(link: &mut Link, lo: usize, hi: usize, child: Link) {
         let Part::Node(mut node) = link.part() else { unreachable!("only nodes have children") };
         let count = node.len();
@@ -393,6 +449,19 @@ impl Node {
             node = node.moved(count + 1);
             // SAFETY: the old memory was given back by `moved`, so its link must not be dropped.
             unsafe { std::ptr::write(link, node.into_link()) };
+        }
+        assert!(node.range(lo as u8).0 < lo && node.range(lo as u8).1 == hi, "a child gives up its upper part");
+        if node.is_small {
+            let (mut lasts, at) = (node.lasts(), usize::from(node.index(lo as u8)));
+            lasts.copy_within(at..count, at + 1);
+            lasts[at] = (lo - 1) as u8;
+            node.set_lasts(lasts);
+            // SAFETY: there is room for one more child, and nobody else holds the node.
+            unsafe {
+                node.children().add(at + 2).copy_from(node.children().add(at + 1), count - at - 1);
+                node.children().add(at + 1).write(child);
+            }
+            return node.set_len(count + 1);
         }
         // SAFETY: there is room for one more child, `lo..hi` is inside the index, and nobody else holds the node.
         unsafe {
@@ -402,10 +471,24 @@ impl Node {
         node.set_len(count + 1);
     }
 
-    /// Takes out the child that owns `byte`; the child that owns `heir` gets its bytes. The caller holds the node alone.
+    /// Takes out the child that owns `byte`; its neighbour that owns `heir` gets its bytes. The caller holds the node alone.
     pub(crate) fn remove_child(self, byte: u8, heir: u8) -> Link {
         let (gone, heir, last) = (self.index(byte), self.index(heir), self.len() - 1);
         assert!(gone != heir, "a child cannot inherit from itself");
+        if self.is_small {
+            assert!(gone.abs_diff(heir) == 1, "the heir is a neighbour");
+            let (mut lasts, gone, lower) = (self.lasts(), usize::from(gone), usize::from(gone.min(heir)));
+            lasts.copy_within(lower + 1.., lower);
+            lasts[SMALL_NODE_MAX - 1] = u8::MAX;
+            self.set_lasts(lasts);
+            self.set_len(last);
+            // SAFETY: nobody else holds the node; the link is moved out, and those behind it close the gap.
+            unsafe {
+                let link = self.children().add(gone).read();
+                self.children().add(gone).copy_from(self.children().add(gone + 1), last - gone);
+                return link;
+            }
+        }
         // SAFETY: nobody else holds the node; the index has 256 bytes, and both child numbers are below `len`.
         unsafe {
             for slot in std::slice::from_raw_parts_mut(self.index_ptr(), 256) {
@@ -450,45 +533,53 @@ impl Node {
         self.all().iter().map(Link::bound).min().unwrap_or(i64::MAX)
     }
 
-    fn moved(self, len: usize) -> Node {
-        let cap = node_cap(len);
-        let new = Node(allocate(node_layout(cap), cap));
-        // SAFETY: links and index are moved bit by bit into a node with room for them; the old memory is given back without
-        // dropping them, and its handle is not used again.
+    /// A node with room for `len` children and the same links, bit by bit: they have no counts of their own yet.
+    fn twin(self, len: usize) -> Node {
+        let new = Node::with_capacity(len);
+        // SAFETY: the new node has room for its index and as many children; the old one does not change meanwhile.
         unsafe {
-            new.index_ptr().copy_from_nonoverlapping(self.index_ptr(), 256);
-            new.children().copy_from_nonoverlapping(self.children(), self.len());
-            new.set_len(self.len());
-            new.set_bound(self.bound());
-            dealloc(self.0.as_ptr().cast(), node_layout(usize::from(self.head().cap)));
-        }
-        new
-    }
-
-    fn copied(self) -> Node {
-        let cap = node_cap(self.len());
-        let new = Node(allocate(node_layout(cap), cap));
-        // SAFETY: the new node has room for the index and as many children; the old one is not changed while it is shared.
-        unsafe {
-            new.index_ptr().copy_from_nonoverlapping(self.index_ptr(), 256);
-            for at in 0..self.len() {
-                prefetch((*self.children().add(at)).0.as_ptr());
-            }
-            for at in 0..self.len() {
-                new.children().add(at).write((*self.children().add(at)).clone());
+            if new.is_small == self.is_small {
+                new.index_ptr().copy_from_nonoverlapping(self.index_ptr(), index_len(self.is_small));
+                new.children().copy_from_nonoverlapping(self.children(), self.len());
+            } else {
+                let mut lo = 0;
+                for at in 0..self.len() {
+                    let hi = self.range(lo as u8).1;
+                    new.children().add(at).copy_from_nonoverlapping(self.child(lo as u8), 1);
+                    if new.is_small {
+                        new.index_ptr().add(at).write((hi - 1) as u8);
+                    } else {
+                        new.index_ptr().add(lo).write_bytes(at as u8, hi - lo);
+                    }
+                    lo = hi;
+                }
             }
         }
         new.set_len(self.len());
         new.set_bound(self.bound());
         new
     }
+
+    fn moved(self, len: usize) -> Node {
+        let new = self.twin(len);
+        // SAFETY: the twin has taken over the links; the old memory is given back without dropping them, and is not used again.
+        unsafe { dealloc(self.head.as_ptr().cast(), node_layout(usize::from(self.head().cap))) };
+        new
+    }
+
+    fn copied(self) -> Node {
+        self.all().iter().for_each(|child| prefetch(child.address()));
+        // These counts are the twin's.
+        self.all().iter().for_each(|child| std::mem::forget(child.clone()));
+        self.twin(self.len())
+    }
 }
 
 impl Link {
     #[inline]
     fn head_ptr(&self) -> NonNull<Head> {
-        // SAFETY: clearing the lowest bit of a pointer to an aligned allocation leaves it non-null.
-        unsafe { NonNull::new_unchecked(self.0.as_ptr().map_addr(|addr| addr & !1).cast()) }
+        // SAFETY: clearing the lowest bits of a pointer to an aligned allocation leaves it non-null.
+        unsafe { NonNull::new_unchecked(self.0.as_ptr().map_addr(|addr| addr & !(IS_NODE | IS_SMALL)).cast()) }
     }
 
     #[inline]
@@ -504,13 +595,14 @@ impl Link {
 
     #[inline]
     pub(crate) fn is_node(&self) -> bool {
-        self.0.addr().get() & 1 == 1
+        self.0.addr().get() & IS_NODE != 0
     }
 
     /// A bare handle of what the link leads to.
     #[inline]
     pub(crate) fn part(&self) -> Part {
-        if self.is_node() { Part::Node(Node(self.head_ptr())) } else { Part::Leaf(Leaf(self.head_ptr())) }
+        let (head, is_small) = (self.head_ptr(), self.0.addr().get() & IS_SMALL != 0);
+        if self.is_node() { Part::Node(Node { head, is_small }) } else { Part::Leaf(Leaf(head)) }
     }
 
     #[inline]
@@ -581,7 +673,7 @@ impl Link {
         }
         if unique {
             // SAFETY: every child has moved to the stack, so only the node's own memory is left to give back.
-            unsafe { dealloc(node.0.as_ptr().cast(), node_layout(usize::from(node.head().cap))) };
+            unsafe { dealloc(node.head.as_ptr().cast(), node_layout(usize::from(node.head().cap))) };
             std::mem::forget(self);
         }
     }
@@ -656,7 +748,7 @@ impl Drop for Link {
                 }
                 Part::Node(node) => {
                     std::ptr::drop_in_place(std::ptr::slice_from_raw_parts_mut(node.children(), node.len()));
-                    dealloc(node.0.as_ptr().cast(), node_layout(usize::from(node.head().cap)));
+                    dealloc(node.head.as_ptr().cast(), node_layout(usize::from(node.head().cap)));
                 }
             }
         }
