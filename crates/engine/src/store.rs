@@ -20,6 +20,7 @@ use polonius_the_crab::prelude::*;
 use resp::Args;
 use std::collections::{BTreeMap, BTreeSet};
 
+mod frequency;
 mod hashes;
 mod hint;
 mod observers;
@@ -27,6 +28,8 @@ mod removals;
 mod strings;
 
 pub use base::kind::KeyKind;
+pub(crate) use frequency::decayed;
+use frequency::{LFU_INITIAL, minutes, next_frequency};
 use observers::Queue;
 pub use observers::{WaiterId, Wake};
 
@@ -172,9 +175,6 @@ pub fn limits(config: &Config) -> Limits {
         },
     }
 }
-
-/// The frequency count of a new key.
-const LFU_INITIAL: u32 = 5;
 
 impl Store {
     /// Empty databases.
@@ -724,30 +724,6 @@ impl Store {
     pub fn idle_seconds(&self, access: u32) -> u32 {
         self.clock.wrapping_sub(access) & 0xFF_FFFF
     }
-}
-
-fn minutes(now_ms: i64) -> u32 {
-    (now_ms / 60_000) as u32 & 0xFFFF
-}
-
-/// The frequency count of an access value, lowered by one for each `decay_minutes` that have passed since.
-pub(crate) fn decayed(access: u32, now_ms: i64, decay_minutes: i64) -> u32 {
-    let (then, count) = (access >> 8, access & 0xFF);
-    let passed = minutes(now_ms).wrapping_sub(then) & 0xFFFF;
-    let periods = if decay_minutes > 0 { passed / decay_minutes as u32 } else { 0 };
-    count.saturating_sub(periods)
-}
-
-/// The access value after one more access: the larger the count, the less likely it grows.
-fn next_frequency(access: u32, now_ms: i64, log_factor: i64, decay_minutes: i64, rng: &mut Rng) -> u32 {
-    let mut count = decayed(access, now_ms, decay_minutes);
-    if count < 255 {
-        let base = f64::from(count.saturating_sub(LFU_INITIAL));
-        if rng.unit() < 1.0 / (base * log_factor as f64 + 1.0) {
-            count += 1;
-        }
-    }
-    minutes(now_ms) << 8 | count
 }
 
 macro_rules! containers {
