@@ -349,7 +349,12 @@ impl Sides {
             self.run(&line.replace('@', key));
         }
         if expired {
-            self.run(&format!("PEXPIRE {key} 3"));
+            // A peer that is held up for those 3 ms within the command deletes the key at once.
+            let [_, (_, their_events)] = self.run(&format!("PEXPIRE {key} 3"));
+            if their_events.iter().any(|event| event.contains(":del")) {
+                self.run(&format!("DEL {key}"));
+                return self.make(key, state, expired);
+            }
             self.ours.pass(5);
             // The peer's own clock has to pass the time.
             let start = Instant::now();
