@@ -15,7 +15,7 @@ use crate::effects::Effects;
 use crate::engine::Engine;
 use crate::spec::Flags;
 use crate::table::{Command, Run};
-use keyspace::{Entry, Keyspace, StrRef, hash};
+use keyspace::{EntryRef, Keyspace, StrRef, hash};
 
 /// Keys and elements up to which data is compared.
 const ELEMENTS_MAX: usize = 256;
@@ -106,11 +106,11 @@ fn fingerprint(keyspace: &Keyspace) -> Option<u64> {
 }
 
 /// How many elements an entry has, and how many bytes if it is a string.
-fn extent(entry: &Entry) -> (usize, usize) {
+fn extent(entry: EntryRef<'_>) -> (usize, usize) {
     (entry.value().len().max(1), entry.string(&mut [0; 20]).map_or(0, StrRef::len))
 }
 
-fn content(entry: &Entry) -> u64 {
+fn content(entry: EntryRef<'_>) -> u64 {
     let (mut sum, mut sequence) = (0u64, 0u64);
     let is_ordered = crate::types::describe(entry, |words| {
         let line = mix(words.iter().map(|word| hash(word)));

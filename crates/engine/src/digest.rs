@@ -4,7 +4,7 @@
 //! parts in [`crate::types`]. Nothing depends on an encoding.
 
 use crate::types::{DataType, with_type};
-use keyspace::{Entry, Keyspace};
+use keyspace::{EntryRef, Keyspace};
 use sha1::{Digest as _, Sha1};
 use std::fmt;
 
@@ -29,7 +29,7 @@ impl Digest {
     }
 
     /// The digest of a key's type and value, and of whether it expires.
-    pub fn of_value(entry: &Entry) -> Self {
+    pub fn of_value(entry: EntryRef<'_>) -> Self {
         let mut digest = Self::default();
         digest.add_value(entry);
         digest
@@ -58,7 +58,7 @@ impl Digest {
         self.add(&part.0);
     }
 
-    fn add_value(&mut self, entry: &Entry) {
+    fn add_value(&mut self, entry: EntryRef<'_>) {
         self.follow(&(entry.value().kind() as u32).to_be_bytes());
         with_type!(entry, value => value.digest(self));
         if entry.expire_at().is_some() {

@@ -13,7 +13,7 @@ use crate::config::values::MaxMemoryPolicy::{self, *};
 use crate::engine::Engine;
 use crate::notify::Classes;
 use crate::transit::Moment;
-use keyspace::Entry;
+use keyspace::EntryRef;
 
 /// Candidates remembered between rounds.
 const POOL_MAX: usize = 16;
@@ -43,7 +43,7 @@ fn time_limit_ns(tenacity: i64) -> u64 {
 pub struct Pool(Vec<(u64, usize, Box<[u8]>)>);
 
 impl Pool {
-    fn offer(&mut self, score: u64, db: usize, entry: &Entry) {
+    fn offer(&mut self, score: u64, db: usize, entry: EntryRef<'_>) {
         if self.0.len() == POOL_MAX && self.0[0].0 >= score {
             return;
         }

@@ -22,7 +22,7 @@ use base::stream::{Counters, Node, SavedGroup, SavedIdempotence, StreamFormat, W
 use builders::{Builders, TOGETHER};
 use keyspace::list::ChunkRef;
 use keyspace::{
-    Element, Elements, Entry, Hash, Keyspace, Limits, List, Set, Snapshot, Stream, Value, ValueDrain, ZSet,
+    Element, Elements, Entry, EntryRef, Hash, Keyspace, Limits, List, Set, Snapshot, Stream, Value, ValueDrain, ZSet,
 };
 use persist::reader::{Options, Reader};
 use persist::visitor::{KeyMeta, Visit, VisitError, Visitor};
@@ -230,7 +230,7 @@ fn write_all(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> 
     Ok(())
 }
 
-fn begin_entry<K: Sink>(w: &mut Writer<K>, entry: &Entry, options: &SaveOptions) -> Result<(), SinkError> {
+fn begin_entry<K: Sink>(w: &mut Writer<K>, entry: EntryRef<'_>, options: &SaveOptions) -> Result<(), SinkError> {
     let (idle_s, freq) = match options.access {
         AccessKind::None => (None, None),
         AccessKind::Clock => {
@@ -246,7 +246,7 @@ fn begin_entry<K: Sink>(w: &mut Writer<K>, entry: &Entry, options: &SaveOptions)
 }
 
 /// Writes an entry's value, under the name that `meta` gives.
-pub fn write_value<K: Sink>(w: &mut Writer<K>, meta: &KeyMeta<'_>, entry: &Entry) -> Result<(), SinkError> {
+pub fn write_value<K: Sink>(w: &mut Writer<K>, meta: &KeyMeta<'_>, entry: EntryRef<'_>) -> Result<(), SinkError> {
     begin_value(w, meta, entry)?;
     ValueDrain::new(entry.value()).map_or(Ok(()), |elements| write_elements(w, elements))
 }
@@ -273,7 +273,7 @@ fn write_elements<K: Sink>(w: &mut Writer<K>, mut elements: ValueDrain) -> Resul
 }
 
 /// Writes a value that is kept in one piece, and of any other the beginning: its elements follow.
-fn begin_value<K: Sink>(w: &mut Writer<K>, meta: &KeyMeta<'_>, entry: &Entry) -> Result<(), SinkError> {
+fn begin_value<K: Sink>(w: &mut Writer<K>, meta: &KeyMeta<'_>, entry: EntryRef<'_>) -> Result<(), SinkError> {
     with_type!(entry, value => value.begin_rdb(w, meta))
 }
 

@@ -13,7 +13,7 @@
 use crate::rdb::{Position, SaveOptions};
 use crate::types::{Commands, DataType, Written, with_type};
 use base::slots::SlotSet;
-use keyspace::{Entry, Snapshot};
+use keyspace::{EntryRef, Snapshot};
 use persist::{Sink, SinkError};
 use resp::Out;
 
@@ -98,7 +98,7 @@ struct Encoder<'a> {
 
 impl Encoder<'_> {
     /// The commands that create a key.
-    fn entry(&mut self, entry: &Entry) -> Written {
+    fn entry(&mut self, entry: EntryRef<'_>) -> Written {
         with_type!(entry, value => value.rewrite(entry.key(), self))?;
         self.close()?;
         let Some(at) = entry.expire_at() else { return Ok(()) };

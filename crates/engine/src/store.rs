@@ -15,7 +15,9 @@ use crate::notify::{Classes, Event};
 use crate::tracking::Tracking;
 use base::rng::Rng;
 use keyspace::memory::Meter;
-use keyspace::{Db, Entry, Expiry, Keyspace, Limits, List, Order, Set, Stream, Value, ValueMut, ValueRef, ZSet};
+use keyspace::{
+    Db, Entry, EntryMut, EntryRef, Expiry, Keyspace, Limits, List, Order, Set, Stream, Value, ValueMut, ValueRef, ZSet,
+};
 use polonius_the_crab::prelude::*;
 use resp::Args;
 use std::collections::{BTreeMap, BTreeSet};
@@ -299,17 +301,17 @@ impl Store {
 
     /// Whether an entry is past its time, as commands see it.
     #[inline]
-    pub fn is_expired(&self, entry: &Entry) -> bool {
+    pub fn is_expired(&self, entry: EntryRef<'_>) -> bool {
         entry.expire_at().is_some_and(|at| at <= self.now_ms) && !self.from_primary
     }
 
     // Looking.
 
     /// The entry of a live key, without counting the look.
-    pub fn peek(&mut self, key: &[u8]) -> Option<&Entry> {
+    pub fn peek(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
         let mut this = self;
         let hash = this.hash(key);
-        polonius!(|this| -> Option<&'polonius Entry> {
+        polonius!(|this| -> Option<EntryRef<'polonius>> {
             match this.current().get_hashed(hash, key) {
                 Some(entry) => {
                     if !this.is_expired(entry) {
@@ -325,16 +327,16 @@ impl Store {
 
     /// The entry of a key as it is kept, also past its time: for those that look at memory and not at data.
     #[inline]
-    pub fn kept(&self, key: &[u8]) -> Option<&Entry> {
+    pub fn kept(&self, key: &[u8]) -> Option<EntryRef<'_>> {
         self.current().get_hashed(self.hash(key), key)
     }
 
     /// The entry of a live key, for a command that reads it.
     #[inline]
-    pub fn get(&mut self, key: &[u8]) -> Option<&Entry> {
+    pub fn get(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
         let mut this = self;
         let hash = this.hash(key);
-        polonius!(|this| -> Option<&'polonius Entry> {
+        polonius!(|this| -> Option<EntryRef<'polonius>> {
             if let Some(entry) = this.keyspace.db(this.db).get_hashed(hash, key)
                 && !this.is_expired(entry)
             {
@@ -366,11 +368,12 @@ impl Store {
 
     /// The entry of a live key, for a command that looks at the key without using it: the look
     /// counts, but is no access.
-    pub fn look(&mut self, key: &[u8]) -> Option<&Entry> {
+    pub fn look(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
         let mut this = self;
         let hash = this.hash(key);
-        polonius!(|this| -> Option<&'polonius Entry> {
-            if let Some(entry) = this.keyspace.db(this.db).get_hashed(hash, key).filter(|entry| !this.is_expired(entry))
+        polonius!(|this| -> Option<EntryRef<'polonius>> {
+            if let Some(entry) =
+                this.keyspace.db(this.db).get_hashed(hash, key).filter(|entry| !this.is_expired(*entry))
             {
                 this.stats.hits += 1;
                 polonius_return!(Some(entry));
@@ -381,7 +384,7 @@ impl Store {
     }
 
     /// As [`Store::look`], for a command that looks at how a key is kept: nobody is told of a miss.
-    pub fn look_quietly(&mut self, key: &[u8]) -> Option<&Entry> {
+    pub fn look_quietly(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
         match self.exists(key) {
             true => self.stats.hits += 1,
             false => self.stats.misses += 1,
@@ -396,14 +399,21 @@ impl Store {
         self.notify(Classes::KEY_MISS, "keymiss", key);
     }
 
-    /// The entry of a live key, to be changed.
+    /// The entry of a live key, to be changed. A packed string gets an allocation of its own.
     #[inline]
     pub fn get_mut(&mut self, key: &[u8]) -> Option<&mut Entry> {
+        self.get_in_place(key).map(EntryMut::into_boxed)
+    }
+
+    /// The entry of a live key, to be changed where it is.
+    #[inline]
+    pub fn get_in_place(&mut self, key: &[u8]) -> Option<EntryMut<'_>> {
         self.expire_if_due(key);
         let hash = self.hash(key);
         let db = self.db;
-        let entry = self.keyspace.db_mut(db).get_mut_hashed(hash, key)?;
+        let found = self.keyspace.db_mut(db).get_mut_hashed(hash, key)?;
         if !self.no_touch {
+            let entry = found.get();
             let next = match self.access {
                 Access::Clock => self.clock,
                 Access::Modification => entry.access(),
@@ -419,7 +429,7 @@ impl Store {
                 entry.set_access(next);
             }
         }
-        Some(entry)
+        Some(found)
     }
 
     /// The entry of a key, to be changed; one with the container that `make` gives where there is none.
@@ -482,7 +492,7 @@ impl Store {
 
     /// The set under a key, to be read beside others: nothing is counted, and a key whose time is up is not there.
     pub fn set_at(&self, key: &[u8]) -> Option<&Set> {
-        let entry = self.current().get_hashed(self.hash(key), key).filter(|entry| !self.is_expired(entry))?;
+        let entry = self.current().get_hashed(self.hash(key), key).filter(|entry| !self.is_expired(*entry))?;
         if let ValueRef::Set(set) = entry.value() { Some(set) } else { None }
     }
 
@@ -507,7 +517,7 @@ impl Store {
 
     /// The type of what a live key of any database holds. Looking does not remove it if its time has come.
     pub fn kind_of(&self, db: usize, key: &[u8]) -> Option<KeyKind> {
-        self.keyspace.db(db).get(key).filter(|entry| !self.is_expired(entry)).map(|entry| entry.value().kind())
+        self.keyspace.db(db).get(key).filter(|entry| !self.is_expired(*entry)).map(|entry| entry.value().kind())
     }
 
     // Changing.
@@ -529,7 +539,7 @@ impl Store {
         let db = self.current_mut();
         let before = db.len();
         let (entry, old_at) = db.set_hashed(hash, key, value, expiry);
-        entry.set_access(access);
+        entry.get().set_access(access);
         let is_new = db.len() > before;
         if let Some(at) = old_at
             && at <= self.now_ms
@@ -552,7 +562,7 @@ impl Store {
 
     #[cold]
     fn frequency_of_successor(&mut self, hash: u64, key: &[u8]) -> u32 {
-        let old = self.current().get_hashed(hash, key).map(Entry::access);
+        let old = self.current().get_hashed(hash, key).map(EntryRef::access);
         match old {
             None => self.fresh_access(),
             Some(old) if self.no_touch => old,
@@ -562,10 +572,10 @@ impl Store {
 
     /// The entry of a live key, for a command that may write it. The lookup counts as an access even if the command then writes nothing.
     #[inline]
-    pub fn look_to_change(&mut self, key: &[u8]) -> Option<&Entry> {
+    pub fn look_to_change(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
         let mut this = self;
         let hash = this.hash(key);
-        polonius!(|this| -> Option<&'polonius Entry> {
+        polonius!(|this| -> Option<EntryRef<'polonius>> {
             let Some(entry) = this.keyspace.db(this.db).get_hashed(hash, key) else { polonius_return!(None) };
             if !this.is_expired(entry) {
                 if !this.no_touch {
@@ -638,20 +648,14 @@ impl Store {
     /// Removes a live key; whether there was one. Its memory is freed elsewhere if there is much of it.
     pub fn delete(&mut self, key: &[u8]) -> bool {
         self.expire_if_due(key);
-        match self.remove(key) {
-            Some(entry) => {
-                self.current_mut().discard(entry);
-                true
-            }
-            None => false,
-        }
+        self.delete_unread(key)
     }
 
     /// Removes a key, live or past its time, whose place nothing takes: that it has expired is not told apart. Whether
     /// there was one.
     pub fn delete_unread(&mut self, key: &[u8]) -> bool {
-        let removed = self.remove(key);
-        removed.map(|entry| self.current_mut().discard(entry)).is_some()
+        let hash = self.hash(key);
+        self.current_mut().delete_hashed(hash, key)
     }
 
     /// Removes a key whose container has become empty, and says so.
@@ -733,7 +737,7 @@ macro_rules! containers {
                 /// Reads the container under a key; an error where the key holds another type.
                 #[inline]
                 pub fn $get(&mut self, key: &[u8]) -> Result<Option<$read>> {
-                    match self.get(key).map(Entry::value) {
+                    match self.get(key).map(EntryRef::value) {
                         None => Ok(None),
                         Some(ValueRef::$variant(value)) => Ok(Some(value)),
                         Some(_) => Err(WRONG_TYPE),

@@ -7,11 +7,12 @@
 //!
 //! Limits: it does not know the time, so it never decides that a key has expired; callers compare [`Entry::expire_at`].
 
-use crate::entry::{Entry, GLANCE};
+use crate::entry::record::{Plain, Scalar};
+use crate::entry::{Entry, EntryRef, GLANCE};
 use crate::hasher::{KeyHash, Order};
 use crate::memory::{Usage, drop_weighed, note_kept};
 use crate::trail::Intents;
-use crate::trie::{Even, Slot, Trie};
+use crate::trie::{EntryMut, Even, Slot, Trie};
 use crate::value::{Value, parse_canonical_int};
 use base::slots::SlotSet;
 
@@ -196,26 +197,29 @@ impl Db {
 
     /// The entry of a key.
     #[inline]
-    pub fn get(&self, key: &[u8]) -> Option<&Entry> {
+    pub fn get(&self, key: &[u8]) -> Option<EntryRef<'_>> {
         self.trie.find(self.hash(key), key)
     }
 
     /// The entry of a key whose [`Db::hash`] is known.
     #[inline]
-    pub fn get_hashed(&self, hash: u64, key: &[u8]) -> Option<&Entry> {
+    pub fn get_hashed(&self, hash: u64, key: &[u8]) -> Option<EntryRef<'_>> {
         self.trie.find(hash, key)
     }
 
-    /// The entry of a key, to be changed (its value, not its expiry).
+    /// The entry of a key, boxed, to be changed (its value, not its expiry).
     #[inline]
     pub fn get_mut(&mut self, key: &[u8]) -> Option<&mut Entry> {
         self.trie.find_mut(self.hash(key), key)
     }
 
-    /// As [`Db::get_mut`] for a key whose hash is known.
+    /// The entry of a key whose hash is known, to be changed where it is.
     #[inline]
-    pub fn get_mut_hashed(&mut self, hash: u64, key: &[u8]) -> Option<&mut Entry> {
-        self.trie.find_mut(hash, key)
+    pub fn get_mut_hashed(&mut self, hash: u64, key: &[u8]) -> Option<EntryMut<'_>> {
+        match self.trie.slot(hash, key, None) {
+            Slot::Occupied(entry) => Some(entry),
+            Slot::Vacant(_) => None,
+        }
     }
 
     /// The entry of a key whose hash is known, to be changed (its value, not its expiry), found or made in one descent.
@@ -225,9 +229,9 @@ impl Db {
         match self.trie.slot(hash, key, None) {
             Slot::Vacant(vacant) => {
                 self.counts.added(hash, false);
-                vacant.insert(create())
+                vacant.insert_boxed(create())
             }
-            Slot::Occupied(occupied) => occupied.into_mut(),
+            Slot::Occupied(occupied) => occupied.into_boxed(),
         }
     }
 
@@ -239,72 +243,40 @@ impl Db {
 
     /// Sets a key to a string (kept as a number if it is the canonical form of one) and returns its entry.
     #[inline]
-    pub fn set(&mut self, key: &[u8], value: &[u8], expire: Expiry) -> &mut Entry {
+    pub fn set(&mut self, key: &[u8], value: &[u8], expire: Expiry) -> EntryMut<'_> {
         self.set_hashed(self.hash(key), key, value, expire).0
     }
 
     /// As [`Db::set`] for a key whose hash is known; gives also the expiry of what was there before.
     #[inline(always)]
-    pub fn set_hashed(&mut self, hash: u64, key: &[u8], value: &[u8], expire: Expiry) -> (&mut Entry, Option<i64>) {
-        match parse_canonical_int(value) {
-            Some(number) => {
-                self.put(hash, key, expire, |at| Entry::new_int(key, number, at), |entry| entry.set_int(number))
-            }
-            None => {
-                self.put(hash, key, expire, |at| Entry::new_string(key, value, at), |entry| entry.set_string(value))
-            }
-        }
+    pub fn set_hashed(&mut self, hash: u64, key: &[u8], value: &[u8], expire: Expiry) -> (EntryMut<'_>, Option<i64>) {
+        self.put(hash, key, parse_canonical_int(value).map_or(Scalar::Bytes(value), Scalar::Int), expire)
     }
 
     /// Sets a key to a number.
-    pub fn set_int(&mut self, key: &[u8], value: i64, expire: Expiry) -> &mut Entry {
-        self.put(self.hash(key), key, expire, |at| Entry::new_int(key, value, at), |entry| entry.set_int(value)).0
+    pub fn set_int(&mut self, key: &[u8], value: i64, expire: Expiry) -> EntryMut<'_> {
+        self.put(self.hash(key), key, Scalar::Int(value), expire).0
     }
 
-    /// One descent: a new entry where there is none, a new one in the place of one that is heavy or changes whether it
-    /// has an expiry, and a change in place otherwise. Gives also the expiry of what was there before.
+    /// Sets a key in one descent. Gives also the expiry of what was there before.
     #[inline(always)]
-    fn put(
-        &mut self,
-        hash: u64,
-        key: &[u8],
-        expire: Expiry,
-        create: impl FnOnce(Option<i64>) -> Entry,
-        change: impl FnOnce(&mut Entry),
-    ) -> (&mut Entry, Option<i64>) {
+    fn put(&mut self, hash: u64, key: &[u8], value: Scalar<'_>, expire: Expiry) -> (EntryMut<'_>, Option<i64>) {
         let earliest = if let Expiry::At(at) = expire { Some(at) } else { None };
         match self.trie.slot(hash, key, earliest) {
             Slot::Vacant(vacant) => {
                 self.counts.added(hash, earliest.is_some());
-                (vacant.insert(create(earliest)), None)
+                (vacant.insert_plain(Plain::new(key, value, earliest)), None)
             }
-            Slot::Occupied(mut occupied) => {
-                let old = occupied.get();
-                let old_at = old.expire_at();
+            Slot::Occupied(mut entry) => {
+                let old_at = entry.get().expire_at();
                 let at = if expire == Expiry::Keep { old_at } else { earliest };
-                let is_heavy = old.is_heavy();
-                if !is_heavy {
-                    old.note_if_kept();
-                }
-                if is_heavy || old_at.is_some() != at.is_some() {
-                    let access = old.access();
-                    let fresh = create(at);
-                    fresh.set_access(access);
-                    // Its expiry is either the one announced or the one that the bounds know of already.
-                    let entry = occupied.into_entry();
-                    let old = std::mem::replace(entry, fresh);
+                if old_at.is_some() != at.is_some() {
                     self.counts.replaced(hash, old_at.is_some(), at.is_some());
-                    if is_heavy {
-                        self.indexes.forget(&old);
-                        self.trash.entries.push(old);
-                    }
-                    return (entry, old_at);
                 }
-                if let Expiry::At(_) = expire {
-                    occupied.set_expire(at);
+                if let Some(heavy) = entry.set(value, at) {
+                    self.indexes.forget(&heavy);
+                    self.trash.entries.push(heavy);
                 }
-                let entry = occupied.into_entry();
-                change(entry);
                 (entry, old_at)
             }
         }
@@ -312,11 +284,11 @@ impl Db {
 
     /// Sets a key to a container.
     pub fn insert_value(&mut self, key: &[u8], value: Value, expire: Option<i64>) -> &mut Entry {
-        self.insert(Entry::new_value(key, value, expire))
+        self.insert(Entry::new_value(key, value, expire)).into_boxed()
     }
 
     /// Puts a whole entry in, under its own key; what it replaces becomes trash.
-    pub fn insert(&mut self, entry: Entry) -> &mut Entry {
+    pub fn insert(&mut self, entry: Entry) -> EntryMut<'_> {
         let (hash, expire) = (self.hash(entry.key()), entry.expire_at());
         match self.trie.slot(hash, entry.key(), expire) {
             Slot::Vacant(vacant) => {
@@ -325,12 +297,15 @@ impl Db {
                 vacant.insert(entry)
             }
             Slot::Occupied(mut occupied) => {
-                let old = occupied.replace(entry);
-                self.indexes.forget(&old);
-                self.indexes.add(occupied.get());
-                self.counts.replaced(hash, old.expire_at().is_some(), expire.is_some());
-                self.trash.add(old);
-                occupied.into_entry()
+                self.counts.replaced(hash, occupied.get().expire_at().is_some(), expire.is_some());
+                if let Some(old) = occupied.get().boxed() {
+                    self.indexes.forget(old);
+                }
+                self.indexes.add(&entry);
+                if let Some(old) = occupied.replace(entry) {
+                    self.trash.add(old);
+                }
+                occupied
             }
         }
     }
@@ -342,7 +317,10 @@ impl Db {
     pub fn insert_new(&mut self, hash: u64, entry: Entry) -> Result<(), Entry> {
         let expire = entry.expire_at();
         match self.trie.slot(hash, entry.key(), expire) {
-            Slot::Vacant(vacant) => self.indexes.add(vacant.insert(entry)),
+            Slot::Vacant(vacant) => {
+                self.indexes.add(&entry);
+                vacant.insert(entry);
+            }
             Slot::Occupied(_) => return Err(entry),
         }
         self.counts.added(hash, expire.is_some());
@@ -365,13 +343,19 @@ impl Db {
 
     /// Takes a key out and leaves what is slow to free to the trash; whether it was there.
     pub fn delete(&mut self, key: &[u8]) -> bool {
-        match self.remove(key) {
-            Some(entry) => {
-                self.discard(entry);
-                true
-            }
-            None => false,
+        self.delete_hashed(self.hash(key), key)
+    }
+
+    /// As [`Db::delete`] for a key whose hash is known.
+    pub fn delete_hashed(&mut self, hash: u64, key: &[u8]) -> bool {
+        let removed = self.trie.remove_seen(hash, key, |entry| entry.expire_at().is_some());
+        let Some((had_expiry, boxed)) = removed else { return false };
+        self.counts.removed(hash, had_expiry);
+        if let Some(entry) = boxed {
+            self.indexes.forget(&entry);
+            self.discard(entry);
         }
+        true
     }
 
     /// Frees an entry, here if that is quick, as trash otherwise.
@@ -416,12 +400,12 @@ impl Db {
     }
 
     /// Gives entries from the cursor on, in the order of their hashes, until `count` were given; returns the next cursor, 0 at the end.
-    pub fn scan(&self, cursor: u64, count: usize, f: impl FnMut(&Entry)) -> u64 {
+    pub fn scan(&self, cursor: u64, count: usize, f: impl FnMut(EntryRef<'_>)) -> u64 {
         self.trie.scan(cursor, count, f)
     }
 
     /// An entry, each with the same chance. `random` gives 64-bit random numbers.
-    pub fn random(&self, random: impl FnMut() -> u64) -> Option<&Entry> {
+    pub fn random(&self, random: impl FnMut() -> u64) -> Option<EntryRef<'_>> {
         match self.counts.by_slot(false) {
             Some(spread) => self.trie.random_by(spread, random),
             None => self.trie.random(random),
@@ -434,7 +418,7 @@ impl Db {
         count: usize,
         volatile_only: bool,
         random: impl FnMut() -> u64,
-        f: impl FnMut(&Entry),
+        f: impl FnMut(EntryRef<'_>),
     ) -> usize {
         if volatile_only && self.expires_len() == 0 {
             return 0;
@@ -446,7 +430,7 @@ impl Db {
     }
 
     /// The entry that expires next, or one that expires soon after.
-    pub fn nearest_expiry(&self) -> Option<&Entry> {
+    pub fn nearest_expiry(&self) -> Option<EntryRef<'_>> {
         if self.expires_len() == 0 {
             return None;
         }
@@ -542,5 +526,7 @@ impl Db {
     }
 }
 
+#[cfg(test)]
+mod model;
 #[cfg(test)]
 mod tests;

@@ -9,7 +9,7 @@
 //! ```
 //! The value's form is chosen when all elements are there, by the same limits as ever.
 //!
-//! Limits: until then each element takes 16 bytes more than in the value, one of a sorted set 32.
+//! Limits: until then each element is boxed, and takes 16 bytes more; one of a sorted set takes 32 more.
 
 use crate::entry::Entry;
 use crate::hash::{FIELD_EXPIRY_MAX, Hash, Table};
@@ -101,7 +101,7 @@ impl Elements {
             && self.are_small(limits.hash_max_listpack_entries, limits.hash_max_listpack_value)
             && let Some(pairs) = self.listpack(|listpack, entry| {
                 listpack.push_back(Elem::from(entry.key()));
-                listpack.push_back(string_of(entry));
+                listpack.push_back(string_of(entry.view()));
             })
         {
             return Hash::from_listpack(&pairs, limits);
@@ -131,7 +131,7 @@ fn table(mut entries: Vec<(u64, Entry)>) -> Result<Trie, PackedError> {
     entries.sort_unstable_by_key(|(hash, _)| *hash);
     let mut table = Trie::new();
     for (hash, entry) in entries {
-        if table.insert(hash, entry).is_some() {
+        if table.insert(hash, entry) {
             return Err(PackedError::Double);
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! Why: a key with a small value should cost one allocation and one or two cache lines, and a snapshot must be able to
 //! share it. So the handle is one pointer, the reference count sits in the entry, and short values are stored inline.
+//! A trie packs the smallest entries into its leaves instead ([`record`]), and lends both kinds as an [`EntryRef`].
 //!
 //! ```text
 //!   small:   refs u32 | meta u32 | key_len u8 | key_off u8 | val_len u16 | [expiry i64] | key | payload
@@ -633,17 +634,18 @@ impl Drop for Entry {
 
 impl fmt::Debug for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Entry")
-            .field("key", &self.key().escape_ascii().to_string())
-            .field("expire_at", &self.expire_at())
-            .field("value", &self.value())
-            .finish()
+        self.view().fmt(f)
     }
 }
 
 mod chunks;
 mod defrag;
 mod objects;
+pub(crate) mod record;
 mod strings;
 #[cfg(test)]
 mod tests;
+mod view;
+
+pub use view::EntryRef;
+pub(crate) use view::Place;

@@ -32,6 +32,9 @@ pub fn hash(key: &[u8]) -> u64 {
 ///
 /// Databases use an [`Order`], and values [`Seeded`]; tests put in hashes that collide.
 pub trait KeyHash: Copy + Default {
+    /// Whether the trie holds the keys of a database. Only those have access clocks, and only their long strings are chunked.
+    const IS_KEYSPACE: bool = false;
+
     /// The hash of the key. It must be the one with which the entry was inserted.
     fn hash(self, key: &[u8]) -> u64;
 }
@@ -70,6 +73,8 @@ pub fn slot_in(hash: u64) -> Slot {
 }
 
 impl KeyHash for Order {
+    const IS_KEYSPACE: bool = true;
+
     #[inline(always)]
     fn hash(self, key: &[u8]) -> u64 {
         match self {

@@ -45,7 +45,7 @@ pub mod zset;
 
 pub use db::{Db, Expiry, Trash};
 pub use elements::Elements;
-pub use entry::{Entry, INLINE_MAX};
+pub use entry::{Entry, EntryRef, INLINE_MAX};
 pub use hash::{Hash, HashMut, HashRef, LiveHash};
 pub use hasher::{KeyHash, Order, Seeded, hash, seed, slot_in};
 pub use limits::Limits;
@@ -57,7 +57,7 @@ pub use snapshot::{Keyspace, Snapshot};
 pub use stream::Stream;
 pub use string::StrRef;
 pub use trail::{End, Intents};
-pub use trie::{Drain, Slot, Trie};
+pub use trie::{Drain, EntryMut, Slot, Trie};
 pub use value::{Value, ValueMut, ValueRef, parse_canonical_int};
 pub use value_drain::{Element, ValueDrain};
 pub use zset::ZSet;

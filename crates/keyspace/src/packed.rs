@@ -3,7 +3,7 @@
 use base::listpack::Elem;
 use std::fmt;
 
-use crate::entry::Entry;
+use crate::entry::EntryRef;
 use crate::hasher::hash;
 
 /// Up to so many elements are not sorted to find doubles among them.
@@ -67,7 +67,7 @@ pub(crate) fn pick(random: u64, len: usize) -> usize {
 }
 
 /// The string that an entry holds.
-pub(crate) fn string_of(entry: &Entry) -> Elem<'_> {
+pub(crate) fn string_of(entry: EntryRef<'_>) -> Elem<'_> {
     entry.value().as_elem().expect("the entries of a hash hold strings")
 }
 

@@ -15,6 +15,7 @@ use base::num::{I64_TEXT_MAX, i64_text_len, parse_i64};
 
 use crate::defrag::Mover;
 use crate::entry::Entry;
+use crate::entry::record::{Plain, Scalar};
 use crate::hasher::hash;
 use crate::limits::Limits;
 use crate::memory::Usage;
@@ -262,7 +263,7 @@ impl Set {
         match table.slot(hash(member), member, None) {
             Slot::Occupied(_) => false,
             Slot::Vacant(vacant) => {
-                vacant.insert(Entry::new_member(member));
+                vacant.insert_plain(Plain::new(member, Scalar::None, None));
                 true
             }
         }

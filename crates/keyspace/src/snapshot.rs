@@ -14,7 +14,7 @@
 //! Limits: any number of snapshots may be alive; each costs what has been written since, up to where its reader has come.
 
 use crate::db::{Db, StreamIndex, Trash, cursors_of};
-use crate::entry::Entry;
+use crate::entry::EntryRef;
 use crate::hasher::{KeyHash, Order};
 use crate::memory;
 use crate::stream::StreamFormat;
@@ -331,7 +331,13 @@ pub struct DbSnapshot {
 
 impl DbSnapshot {
     /// As [`Db::scan_slots`], in [`Order::BySlot`].
-    pub fn scan_slots(&self, slots: &RangeInclusive<Slot>, cursor: u64, count: usize, f: impl FnMut(&Entry)) -> u64 {
+    pub fn scan_slots(
+        &self,
+        slots: &RangeInclusive<Slot>,
+        cursor: u64,
+        count: usize,
+        f: impl FnMut(EntryRef<'_>),
+    ) -> u64 {
         let cursors = cursors_of(slots);
         self.trie.scan_range(cursor.max(cursors.start)..cursors.end, count, f)
     }
@@ -420,7 +426,7 @@ impl Entries {
 
     /// The next entry of the present database, good until the next call; `None` at its end and before the first [`Entries::next_db`].
     #[inline]
-    pub fn next_entry(&mut self) -> Option<&Entry> {
+    pub fn next_entry(&mut self) -> Option<EntryRef<'_>> {
         let drain = self.current.as_mut()?;
         if drain.is_at_end_of_leaf() {
             self.snapshot.alive.0.freeing(|| drain.next_leaf());

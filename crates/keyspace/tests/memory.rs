@@ -207,3 +207,56 @@ fn a_big_value_that_has_been_read_costs_writes_nothing() {
         keyspace.forget_kept();
     }
 }
+
+/// What `fill` leaves allocated, for each of `count` elements.
+fn bytes_each<T>(count: usize, fill: impl FnOnce() -> T) -> (usize, T) {
+    let meter = Meter::new();
+    let before = meter.used();
+    let filled = fill();
+    ((meter.used() - before).div_ceil(count), filled)
+}
+
+/// The limits are those of docs/performance.md. At 20,000 entries most nodes have two children, and at 50,000 four.
+#[test]
+fn small_keys_members_and_fields_take_little_more_than_their_bytes() {
+    let _alone = ALONE.lock();
+    let limits = Limits::default();
+    for count in [12_000, 20_000, 50_000] {
+        let names = |len: usize| (0..count).map(move |n| format!("k{n:0width$}", width = len - 1).into_bytes());
+        for (key_len, value, most) in [(16, &b"1000000"[..], 40), (20, b"abc", 42), (20, &[b'v'; 64], 112)] {
+            let (bytes, _db) = bytes_each(count, || {
+                let mut db = keyspace::Db::new();
+                names(key_len).for_each(|key| _ = db.set(&key, value, Expiry::Clear));
+                db
+            });
+            assert!(bytes <= most, "{count} keys of {key_len} + {} bytes take {bytes} each", value.len());
+        }
+        let (bytes, _set) = bytes_each(count, || {
+            let mut set = Set::new();
+            names(14).for_each(|member| _ = set.insert(&member, &limits));
+            set
+        });
+        assert!(bytes <= 25, "{count} members take {bytes} each");
+        let (bytes, _hash) = bytes_each(count, || {
+            let mut entry = keyspace::Entry::new_value(b"h", Value::Hash(Hash::new()), None);
+            names(14).for_each(|field| _ = entry.hash_mut().unwrap().insert(&field, &[b'v'; 16], &limits));
+            entry
+        });
+        assert!(bytes <= 44, "{count} fields take {bytes} each");
+    }
+}
+
+/// Eviction relies on it: it stops when the allocator's counters have fallen.
+#[test]
+fn deleting_packed_keys_frees_their_memory_at_once() {
+    let _alone = ALONE.lock();
+    let (meter, mut db) = (Meter::new(), keyspace::Db::new());
+    let key = |n: usize| format!("key:{n:016}").into_bytes();
+    (0..40_000).for_each(|n| _ = db.set(&key(n), b"abc", Expiry::Clear));
+    for step in 0..39 {
+        let before = meter.used();
+        (step * 1000..(step + 1) * 1000).for_each(|n| assert!(db.delete(&key(n))));
+        let freed = before - meter.used();
+        assert!(freed >= 1000 * (20 + 3), "step {step} freed {freed} bytes");
+    }
+}

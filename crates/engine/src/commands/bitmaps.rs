@@ -134,7 +134,7 @@ fn bitop(e: &mut Engine, a: &Args) -> Result {
     }
     let mut held = Vec::with_capacity(a.len() - 3);
     for key in a.iter_from(3) {
-        let (entry, mut digits) = (e.store.get(key).cloned(), [0; 20]);
+        let (entry, mut digits) = (e.store.get(key).map(keyspace::EntryRef::to_entry), [0; 20]);
         if entry.as_ref().is_some_and(|entry| entry.string(&mut digits).is_none()) {
             return Err(error::WRONG_TYPE);
         }

@@ -13,7 +13,7 @@ use crate::types::{Commands, DataType, Written, with_type};
 use base::private::Private;
 use base::text::quoted;
 use keyspace::stream::StreamFormat;
-use keyspace::{Entry, Keyspace, ValueRef};
+use keyspace::{Entry, EntryRef, Keyspace, ValueRef};
 use persist::error::Fault;
 use persist::payload::{
     Payload, PayloadError, check_payload, decode_value, dump_payload, encode_value, has_right_checksum, split_payload,
@@ -27,11 +27,11 @@ use resp::Args;
 pub const COMMANDS: super::Family =
     &[("dump", Run::Plain(dump)), ("restore", Run::Plain(restore)), ("restore-asking", Run::Plain(restore_asking))];
 
-fn has_expiring_fields(entry: &Entry) -> bool {
+fn has_expiring_fields(entry: EntryRef<'_>) -> bool {
     matches!(entry.value(), ValueRef::Hash(hash) if hash.expiry_bound().is_some())
 }
 
-fn stream_format(entry: &Entry) -> StreamFormat {
+fn stream_format(entry: EntryRef<'_>) -> StreamFormat {
     if let ValueRef::Stream(stream) = entry.value() { stream.format() } else { StreamFormat::Plain }
 }
 
@@ -48,7 +48,7 @@ impl Format {
     }
 
     /// An entry's value as a payload, in the oldest version that can hold it.
-    fn payload(self, entry: &Entry) -> Result<Vec<u8>> {
+    fn payload(self, entry: EntryRef<'_>) -> Result<Vec<u8>> {
         let version = version_for(stream_format(entry), has_expiring_fields(entry), self.dialect);
         let options = WriterOptions { version, compress: self.compress, checksum: false };
         let value = encode_value(options, |writer| write_value(writer, &KeyMeta::default(), entry));
@@ -63,7 +63,7 @@ pub struct Dump(Entry, Format);
 impl Dump {
     /// Reads a key of the current database.
     pub fn of(e: &mut Engine, key: &[u8]) -> Option<Self> {
-        Some(Self(e.store.get(key)?.clone(), Format::of(&e.config)))
+        Some(Self(e.store.get(key)?.to_entry(), Format::of(&e.config)))
     }
 
     /// The key.
@@ -86,7 +86,7 @@ impl Dump {
     /// # Errors
     /// The value has no place in an RDB file.
     pub fn payload(&self) -> Result<Vec<u8>> {
-        self.1.payload(&self.0)
+        self.1.payload(self.0.view())
     }
 }
 
@@ -210,8 +210,9 @@ impl Decoder {
     pub(crate) fn decode(self, key: &[u8], bytes: &[u8]) -> std::result::Result<Decoded, Refusal> {
         let payload = check_footer(bytes, self.skips_checksum)?;
         let entry = read_value(key, payload, self.options)?;
-        let needs_relabelling = payload.version > VERSION_PLAIN && !has_expiring_fields(&entry);
-        let relabelled = self.propagated.filter(|_| needs_relabelling).and_then(|format| format.payload(&entry).ok());
+        let needs_relabelling = payload.version > VERSION_PLAIN && !has_expiring_fields(entry.view());
+        let relabelled =
+            self.propagated.filter(|_| needs_relabelling).and_then(|format| format.payload(entry.view()).ok());
         Ok(Decoded { entry, needs_relabelling, relabelled })
     }
 }
@@ -240,7 +241,7 @@ fn read_value(key: &[u8], payload: Payload<'_>, options: LoadOptions) -> std::re
 }
 
 /// Propagates the commands that create an entry, in place of the request.
-fn propagate_as_commands(e: &mut Engine, entry: &Entry, expire_at: Option<i64>) {
+fn propagate_as_commands(e: &mut Engine, entry: EntryRef<'_>, expire_at: Option<i64>) {
     struct Propagated<'a>(&'a mut Store);
 
     impl Commands for Propagated<'_> {
@@ -267,8 +268,8 @@ pub(super) fn propagate_stored(e: &mut Engine, key: &[u8]) {
     if e.store.fx.dirty == 0 || !e.propagation.is_read() {
         return;
     }
-    match e.store.kept(key).cloned() {
-        Some(entry) => propagate_as_commands(e, &entry, None),
+    match e.store.kept(key).map(EntryRef::to_entry) {
+        Some(entry) => propagate_as_commands(e, entry.view(), None),
         None => e.store.fx.rewrite(e.store.db, &[e.store.remove_word, key]),
     }
 }
@@ -319,16 +320,16 @@ fn store_payload(e: &mut Engine, a: &Args) -> Result {
     }
     e.store.delete_unread(key);
     // Redis and Valkey cannot read each other's payloads of such a hash, and either may be our replica.
-    let as_commands = has_expiring_fields(&entry);
+    let as_commands = has_expiring_fields(entry.view());
     if as_commands {
-        propagate_as_commands(e, &entry, at);
+        propagate_as_commands(e, entry.view(), at);
     }
     // The first replica may have come while a thread was decoding.
     let older = match relabelled {
-        None if needs_relabelling && e.propagation.is_read() => Some(Format::of(&e.config).payload(&entry)?),
+        None if needs_relabelling && e.propagation.is_read() => Some(Format::of(&e.config).payload(entry.view())?),
         older => older,
     };
-    if stream_format(&entry) != StreamFormat::Plain {
+    if stream_format(entry.view()) != StreamFormat::Plain {
         super::streams::warn_of_old_replicas(e);
     }
     e.store.insert_entry(entry);

@@ -8,7 +8,7 @@ use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::notify::Classes;
 use crate::table::Run;
-use keyspace::Entry;
+use keyspace::EntryRef;
 use resp::Args;
 
 /// The handlers of this family.
@@ -68,7 +68,7 @@ fn set(e: &mut Engine, a: &Args, unit: Unit, command: &str) -> Result {
     let n = int(&a[2])?;
     let at = unit.moment_ms(n, e.store.now_ms).ok_or_else(|| Error::invalid_expire(command))?;
     let key = &a[1];
-    let present = e.store.look_to_change(key).map(Entry::expire_at);
+    let present = e.store.look_to_change(key).map(EntryRef::expire_at);
     if conditions != Conditions::default() && !present.is_some_and(|present| conditions.allow(present, at)) {
         e.out.int(0);
         return Ok(());
@@ -118,7 +118,7 @@ fn pexpireat(e: &mut Engine, a: &Args) -> Result {
 /// Replies with a key's expiry in some unit: −2 without the key, −1 without an expiry.
 fn show(e: &mut Engine, key: &[u8], unit: Unit) -> Result {
     let now_ms = e.store.now_ms;
-    let shown = match e.store.look(key).map(Entry::expire_at) {
+    let shown = match e.store.look(key).map(EntryRef::expire_at) {
         None => -2,
         Some(None) => -1,
         Some(Some(at)) => {

@@ -9,7 +9,7 @@ use crate::notify::Classes;
 use crate::table::Run;
 use keyspace::hyperloglog::check::{Failure, self_test};
 use keyspace::hyperloglog::{DenseMut, EMPTY, Hll, Invalid, Registers, Sample, count_patch, invalidate_count};
-use keyspace::{Entry, ValueRef};
+use keyspace::{Entry, EntryRef, ValueRef};
 use resp::Args;
 
 /// The handlers of this family.
@@ -31,7 +31,7 @@ impl From<Invalid> for Error {
 }
 
 #[inline]
-fn hll_of(entry: &Entry) -> Result<Hll<'_>> {
+fn hll_of(entry: EntryRef<'_>) -> Result<Hll<'_>> {
     if let ValueRef::Bytes(bytes) = entry.value() {
         return Ok(Hll::parse(bytes)?);
     }
@@ -47,7 +47,7 @@ fn dense_of(entry: &mut Entry) -> DenseMut<'_> {
 
 /// Converts a HyperLogLog to the dense encoding; false if it has that already.
 fn make_dense(entry: &mut Entry) -> Result<bool> {
-    let hll = hll_of(entry)?;
+    let hll = hll_of(entry.view())?;
     if hll.is_dense() {
         return Ok(false);
     }
@@ -64,12 +64,12 @@ fn pfadd(e: &mut Engine, a: &Args) -> Result {
             e.store.entry_or_empty_string(key).set_edited(&bytes);
             raised + 1
         }
-        Some(entry) if hll_of(entry)?.is_dense() => {
+        Some(entry) if hll_of(entry.view())?.is_dense() => {
             let mut dense = dense_of(entry);
             samples.map(|sample| u64::from(dense.add(sample))).sum()
         }
         Some(entry) => {
-            let (bytes, raised) = hll_of(entry)?.with(samples, sparse_max)?;
+            let (bytes, raised) = hll_of(entry.view())?.with(samples, sparse_max)?;
             if raised > 0 {
                 let bytes = bytes.into_owned();
                 entry.set_edited(&bytes);
@@ -130,7 +130,7 @@ fn pfmerge(e: &mut Engine, a: &Args) -> Result {
     let any_dense = merge_keys(e, a, &mut union)?;
     let entry = e.store.entry_or_empty_string(&a[1]);
     // An existing destination has been checked as a source, so only a new one does not parse.
-    let old = hll_of(entry).unwrap_or(EMPTY);
+    let old = hll_of(entry.view()).unwrap_or(EMPTY);
     if any_dense {
         if !old.is_dense() {
             entry.set_edited(&old.to_dense()?);
@@ -148,7 +148,7 @@ fn pfmerge(e: &mut Engine, a: &Args) -> Result {
 
 fn pfdebug(e: &mut Engine, a: &Args) -> Result {
     let entry = e.store.get_mut(&a[2]).ok_or(Error::fixed("ERR The specified key does not exist"))?;
-    let hll = hll_of(entry)?;
+    let hll = hll_of(entry.view())?;
     let mut converted = false;
     match &a[1] {
         word if is(word, "ENCODING") => e.out.simple(if hll.is_dense() { "dense" } else { "sparse" }),

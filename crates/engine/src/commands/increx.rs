@@ -6,7 +6,7 @@ use crate::error::{self, Error, Result};
 use crate::notify::Classes;
 use crate::table::Run;
 use base::num::{LongDouble, parse_i64};
-use keyspace::{Entry, Expiry};
+use keyspace::{EntryRef, Expiry};
 use resp::{Args, Out};
 
 /// The handlers of this family.
@@ -199,7 +199,7 @@ fn increment<N: Number>(e: &mut Engine, key: &[u8], by: N, o: &Options<'_>) -> R
     };
     reply(&mut e.out, new, new.minus(old).ok_or(N::STEP_OVERFLOW)?);
     e.store.expire_if_due(key);
-    let had_expiry = e.store.kept(key).and_then(Entry::expire_at).is_some();
+    let had_expiry = e.store.kept(key).and_then(EntryRef::expire_at).is_some();
     let expiry = if had_expiry && o.only_first_expiry { Expiry::Keep } else { wanted };
     store(e, key, &new.spelling(), N::EVENT, expiry);
     if had_expiry && expiry == Expiry::Clear {

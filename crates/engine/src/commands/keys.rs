@@ -12,7 +12,7 @@ use crate::store::Store;
 use crate::table::Run;
 use base::glob::glob_matches;
 use base::slots::{SLOTS, Slot};
-use keyspace::{Entry, ValueRef};
+use keyspace::{EntryRef, ValueRef};
 use resp::{Args, Out};
 
 /// The handlers of this family.
@@ -194,7 +194,7 @@ fn keys(e: &mut Engine, a: &Args) -> Result {
     e.out.counted(Out::array, |out| {
         let mut n = 0;
         // Returns whether there is room for more.
-        let mut offer = |entry: &Entry| {
+        let mut offer = |entry: EntryRef<'_>| {
             let has_room = out.buf.len() <= cap;
             if has_room
                 && (all || glob_matches(pattern, entry.key(), false))
@@ -339,7 +339,7 @@ fn object_refcount(e: &mut Engine, a: &Args) -> Result {
     let keeps_accesses =
         !matches!(e.config.maxmemory_policy, NoEviction | VolatileRandom | VolatileTtl | AllKeysRandom);
     let shares = !(e.config.maxmemory.get() > 0 && keeps_accesses);
-    match e.store.look_quietly(&a[2]).map(Entry::value) {
+    match e.store.look_quietly(&a[2]).map(EntryRef::value) {
         Some(ValueRef::Int(n)) if shares && (0..SHARED_INTEGERS).contains(&n) => e.out.int(i64::from(i32::MAX)),
         Some(_) => e.out.int(1),
         None => e.out.null(),
@@ -348,7 +348,7 @@ fn object_refcount(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn object_idletime(e: &mut Engine, a: &Args) -> Result {
-    let Some(access) = e.store.look_quietly(&a[2]).map(Entry::access) else {
+    let Some(access) = e.store.look_quietly(&a[2]).map(EntryRef::access) else {
         e.out.null();
         return Ok(());
     };
@@ -362,7 +362,7 @@ fn object_idletime(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn object_freq(e: &mut Engine, a: &Args) -> Result {
-    let Some(access) = e.store.look_quietly(&a[2]).map(Entry::access) else {
+    let Some(access) = e.store.look_quietly(&a[2]).map(EntryRef::access) else {
         e.out.null();
         return Ok(());
     };

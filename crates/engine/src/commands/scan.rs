@@ -10,7 +10,7 @@ use crate::table::Run;
 use base::glob::glob_matches;
 use base::num::{F64_TEXT_MAX, I64_TEXT_MAX, format_f64};
 use base::slots::Slot;
-use keyspace::Entry;
+use keyspace::EntryRef;
 use resp::{Args, Out};
 use std::ops::RangeInclusive;
 
@@ -181,7 +181,7 @@ pub(super) fn reply_keys(
     let mut expired: Vec<Box<[u8]>> = Vec::new();
     reply_spelled_portion(&mut e.out, spell, |out| {
         let mut n = 0;
-        let offer = |entry: &Entry| {
+        let offer = |entry: EntryRef<'_>| {
             if !options.matches(entry.key()) || store.keyspace.is_hidden(entry.key()) {
                 return;
             }

@@ -332,7 +332,7 @@ fn memory_usage(e: &mut Engine, a: &Args) -> Result {
             return Err(error::SYNTAX);
         }
     }
-    match e.store.kept(&a[2]).map(keyspace::Entry::memory_usage) {
+    match e.store.kept(&a[2]).map(keyspace::EntryRef::memory_usage) {
         Some(bytes) => e.out.int(bytes as i64),
         None => e.out.null(),
     }

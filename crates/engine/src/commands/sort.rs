@@ -13,7 +13,7 @@ use crate::table::Run;
 use base::listpack::Elem;
 use base::num::parse_f64;
 use base::slots::slot_of;
-use keyspace::{Entry, List, Value, ValueRef};
+use keyspace::{EntryRef, List, Value, ValueRef};
 use resp::Args;
 use std::cmp::Ordering;
 
@@ -133,7 +133,7 @@ fn run(e: &mut Engine, a: &Args, read_only: bool) -> Result {
     let all_keys = e.running.is_none_or(|command| e.may_read_all_keys(&Request::new(command, a)));
     let mut o = Options::read(a, read_only, all_keys, e.is_cluster() && !e.store.from_primary)?;
     let mut sorted = o.by.is_none_or(|pattern| pattern.contains(&b'*'));
-    let value = e.store.get(&a[1]).map(Entry::value);
+    let value = e.store.get(&a[1]).map(EntryRef::value);
     let has_effects = o.store.is_some() || e.origin == Origin::Script;
     let needs_order = matches!(value, Some(ValueRef::Set(_))) && has_effects;
     if needs_order && !sorted {

@@ -8,7 +8,7 @@ use crate::notify::Classes;
 use crate::table::Run;
 use base::listpack::Elem;
 use base::num::{LongDouble, format_i64};
-use keyspace::{Entry, Expiry, StrRef, ValueRef};
+use keyspace::{EntryRef, Expiry, StrRef, ValueRef};
 use resp::Args;
 
 /// The handlers of this family.
@@ -41,7 +41,7 @@ pub const COMMANDS: super::Family = &[
 /// Replies with the string under a key, or null.
 #[inline(always)]
 fn reply_string(e: &mut Engine, key: &[u8]) -> Result {
-    match e.store.get(key).map(Entry::value) {
+    match e.store.get(key).map(EntryRef::value) {
         None => e.out.null(),
         Some(ValueRef::Bytes(bytes)) => e.out.bulk(bytes),
         Some(ValueRef::Int(n)) => e.out.bulk_int(n),
@@ -365,7 +365,7 @@ fn mget(e: &mut Engine, a: &Args) -> Result {
     e.out.array(a.len() - 1);
     for at in 1..a.len() {
         e.store.look_ahead(a, at, 1);
-        match e.store.get(&a[at]).map(Entry::value) {
+        match e.store.get(&a[at]).map(EntryRef::value) {
             Some(ValueRef::Bytes(bytes)) => e.out.bulk(bytes),
             Some(ValueRef::Int(n)) => e.out.bulk_int(n),
             Some(ValueRef::Chunked(chunked)) => reply_chunked(&mut e.out, chunked.into()),
@@ -456,16 +456,13 @@ fn decrby(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn increment(e: &mut Engine, key: &[u8], by: i64) -> Result {
-    let sum = match e.store.get_mut(key) {
+    let sum = match e.store.get_in_place(key) {
         None => {
             e.store.set_string(key, format_i64(by, &mut [0; 20]));
             by
         }
-        Some(entry) => {
-            let old = match entry.int() {
-                Some(n) => n,
-                None => parse_counter(entry.value())?,
-            };
+        Some(mut entry) => {
+            let old = parse_counter(entry.get().value())?;
             let sum = old.checked_add(by).ok_or(error::OVERFLOW)?;
             entry.set_int(sum);
             sum
@@ -477,6 +474,7 @@ fn increment(e: &mut Engine, key: &[u8], by: i64) -> Result {
 }
 
 /// The integer that a string holds; an error for other strings and other types.
+#[inline]
 fn parse_counter(value: ValueRef<'_>) -> Result<i64> {
     let refusal = || if matches!(value, ValueRef::Chunked(_)) { error::NOT_INTEGER } else { error::WRONG_TYPE };
     match value.as_elem().ok_or_else(refusal)? {
@@ -509,7 +507,7 @@ const LCS_CELLS_MAX: usize = 1 << 28;
 
 fn lcs(e: &mut Engine, a: &Args) -> Result {
     // Both keys are read before either is found wrong, and before the options.
-    let entries = [&a[1], &a[2]].map(|key| e.store.get(key).cloned());
+    let entries = [&a[1], &a[2]].map(|key| e.store.get(key).map(EntryRef::to_entry));
     let string = |index: usize, digits| {
         entries[index].as_ref().map_or(Some(keyspace::StrRef::default()), |entry| entry.string(digits))
     };

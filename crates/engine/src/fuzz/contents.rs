@@ -5,7 +5,7 @@ use crate::engine::Engine;
 use crate::rdb::{LoadOptions, SaveOptions, load, write_snapshot};
 use crate::types::{DataType, describe, with_type};
 use base::kind::KeyKind;
-use keyspace::{Entry, Keyspace, Snapshot};
+use keyspace::{EntryRef, Keyspace, Snapshot};
 use std::collections::BTreeMap;
 
 /// A value: its type, and the words of each line of its description.
@@ -14,7 +14,7 @@ pub(super) type Content = (KeyKind, Vec<Vec<Vec<u8>>>);
 /// All keys, by their databases, with their expiries.
 pub(super) type Contents = BTreeMap<(usize, Vec<u8>), (Option<i64>, Content)>;
 
-fn content(entry: &Entry) -> Content {
+fn content(entry: EntryRef<'_>) -> Content {
     with_type!(entry, value => value.verify());
     let mut lines: Vec<Vec<_>> = Vec::new();
     let is_ordered = describe(entry, |words| lines.push(words.iter().map(|word| word.to_vec()).collect()));

@@ -5,7 +5,7 @@
 
 use super::Store;
 use crate::notify::Classes;
-use keyspace::{Entry, Expiry};
+use keyspace::{Entry, EntryRef, Expiry};
 
 impl Store {
     /// Removes `key` if its time is up, for a command that may write it. A replica that takes writes does so too:
@@ -97,7 +97,7 @@ impl Store {
     pub fn remember_own_expiring(&mut self, db: usize, request: &[u8]) {
         let Ok(Some((resp::Value::Array(words), _))) = resp::parse_value(request) else { return };
         for key in words.iter().filter_map(resp::Value::as_bytes) {
-            let expiry = self.keyspace.db(db).get(key).and_then(Entry::expire_at);
+            let expiry = self.keyspace.db(db).get(key).and_then(EntryRef::expire_at);
             if let Some(at) = expiry {
                 self.own_expiring.entry(db).or_default().set(key, b"", Expiry::At(at));
             }

@@ -7,7 +7,7 @@
 use super::Store;
 use crate::error::{Result, WRONG_TYPE};
 use crate::notify::Classes;
-use keyspace::{Entry, Hash, HashMut, HashRef, LiveHash, Value, ValueRef};
+use keyspace::{Entry, EntryRef, Hash, HashMut, HashRef, LiveHash, Value, ValueRef};
 
 /// The most expired fields that a command removes in passing.
 const LAZY_MAX: usize = 128;
@@ -15,7 +15,7 @@ const LAZY_MAX: usize = 128;
 const LAZY_SHARE: usize = 16;
 
 #[inline(always)]
-fn hash_of(entry: &Entry) -> Result<HashRef<'_>> {
+fn hash_of(entry: EntryRef<'_>) -> Result<HashRef<'_>> {
     if let ValueRef::Hash(hash) = entry.value() { Ok(hash) } else { Err(WRONG_TYPE) }
 }
 
@@ -113,7 +113,7 @@ impl Store {
     ) {
         let now = self.now_ms;
         let is_due = |at: Option<i64>| at.is_some_and(|at| at <= now);
-        let stored = self.kept(key).filter(|entry| !self.is_expired(entry)).and_then(|entry| hash_of(entry).ok());
+        let stored = self.kept(key).filter(|entry| !self.is_expired(*entry)).and_then(|entry| hash_of(entry).ok());
         let Some(hash) = stored.filter(|hash| is_due(hash.expiry_bound())) else { return };
         let mut fields: Vec<&[u8]> = written.filter(|field| is_due(hash.expire_at(field))).collect();
         let limit = if self.is_replica || self.frozen || self.keyspace.is_spared(key) { 0 } else { limit(hash, now) };

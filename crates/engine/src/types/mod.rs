@@ -11,7 +11,7 @@ pub(crate) mod string;
 mod zset;
 
 use crate::digest::Digest;
-use keyspace::Entry;
+use keyspace::EntryRef;
 use persist::SinkError;
 use persist::visitor::KeyMeta;
 use persist::writer::{Sink, Writer};
@@ -77,12 +77,12 @@ macro_rules! with_type {
 pub(crate) use with_type;
 
 /// The encoding of an entry's value, as `OBJECT ENCODING` names it.
-pub fn encoding_of(entry: &Entry) -> &'static str {
+pub fn encoding_of(entry: EntryRef<'_>) -> &'static str {
     with_type!(entry, value => value.encoding_name())
 }
 
 /// Calls `take` with each line of a value's description, which does not depend on its encoding. Returns whether their order counts.
-pub(crate) fn describe(entry: &Entry, take: impl FnMut(&[&[u8]])) -> bool {
+pub(crate) fn describe(entry: EntryRef<'_>, take: impl FnMut(&[&[u8]])) -> bool {
     struct Lines<F>(F);
 
     impl<F: FnMut(&[&[u8]])> Commands for Lines<F> {

@@ -3,7 +3,7 @@
 use super::{Commands, DataType, Written};
 use crate::digest::Digest;
 use base::listpack::Elem;
-use keyspace::{Entry, StrRef};
+use keyspace::{EntryRef, StrRef};
 use persist::visitor::KeyMeta;
 use persist::writer::{Sink, Writer};
 
@@ -12,7 +12,7 @@ const EMBEDDED_MAX: usize = 44;
 
 /// The entry of a key that holds a string.
 #[derive(Clone, Copy)]
-pub(crate) struct Text<'a>(pub(crate) &'a Entry);
+pub(crate) struct Text<'a>(pub(crate) EntryRef<'a>);
 
 impl<'a> Text<'a> {
     fn string(self, digits: &'a mut [u8; 20]) -> StrRef<'a> {

@@ -115,7 +115,8 @@ fn defragmenting_between_writes_changes_neither_the_data_nor_a_snapshot() {
             (pass, passes) = (Pass::default(), passes + 1);
         }
     }
-    assert!(passes >= 3 && moves.parts > 10_000, "{passes} passes, {moves:?}");
+    // Each step moves a leaf, and what its entries own.
+    assert!(passes >= 3 && moves.parts > 2 * 2000, "{passes} passes, {moves:?}");
     assert_eq!(digest(&moved), digest(&still));
     let (snapshot, before) = frozen.unwrap();
     assert_eq!(Digest::of_data(&snapshot).to_string(), before);

@@ -36,10 +36,10 @@ impl FieldIndex {
         }
     }
 
-    /// Moves the name of a key's entry, if it is listed.
+    /// Moves the leaf with the name of a key's entry, if it is listed.
     pub(super) fn relocate(&mut self, entry: &Entry, mover: &mut Mover) {
-        if let Some(name) = bound(entry).and_then(|_| self.0.find_mut(hash(entry.key()), entry.key())) {
-            name.relocate(mover);
+        if bound(entry).is_some() {
+            self.0.defragment(hash(entry.key()) >> 1, mover, Entry::relocate);
         }
     }
 
@@ -52,7 +52,7 @@ impl FieldIndex {
     fn set(&mut self, key: &[u8], at: Option<i64>) {
         match at {
             Some(_) => self.0.insert(hash(key), Entry::new_bytes(key, b"", at)),
-            None => self.0.remove(hash(key), key),
+            None => self.0.delete(hash(key), key),
         };
     }
 }

@@ -1,7 +1,7 @@
 //! The keys of hash slots. In [`Order::BySlot`] they are neighbours, so no index is needed to find them.
 
 use super::Db;
-use crate::entry::Entry;
+use crate::entry::EntryRef;
 use crate::hasher::{Order, SLOT_SHIFT};
 use crate::trie::cursor_at;
 use base::slots::{Slot, SlotSet, slot_of};
@@ -41,7 +41,13 @@ impl Db {
     }
 
     /// As [`Db::scan`] for the keys of some slots. Unless the order is by slot, `count` includes the other keys on the way.
-    pub fn scan_slots(&self, slots: RangeInclusive<Slot>, cursor: u64, count: usize, mut f: impl FnMut(&Entry)) -> u64 {
+    pub fn scan_slots(
+        &self,
+        slots: RangeInclusive<Slot>,
+        cursor: u64,
+        count: usize,
+        mut f: impl FnMut(EntryRef<'_>),
+    ) -> u64 {
         match self.order() {
             Order::BySlot => {
                 self.trie.scan_range(cursor.max(first_cursor(*slots.start()))..first_cursor(slots.end() + 1), count, f)
@@ -77,7 +83,7 @@ mod tests {
         db
     }
 
-    fn text(entry: &Entry) -> String {
+    fn text(entry: EntryRef<'_>) -> String {
         String::from_utf8(entry.key().to_vec()).unwrap()
     }
 
@@ -120,7 +126,7 @@ mod tests {
             let mut db = filled(Order::BySlot, &keys, |_| Expiry::At(5));
             let kept = keys.iter().filter(|key| spared.contains(slot_of(key.as_bytes()))).count();
             assert_eq!(db.counts_without(Some(&spared)), (keys.len() - kept, keys.len() - kept));
-            let check = |entry: Entry| assert!(!spared.contains(slot_of(entry.key())));
+            let check = |entry: crate::Entry| assert!(!spared.contains(slot_of(entry.key())));
             while db.expire_due_sparing(5, 32, Some(&spared), check) == 32 {}
             assert_eq!(db.len(), kept);
             assert_eq!(db.expire_due(5, usize::MAX, drop), kept);

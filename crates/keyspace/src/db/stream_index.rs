@@ -8,7 +8,7 @@
 //! whoever gives a stream such state in place calls [`Db::note_stream`].
 
 use super::Db;
-use crate::entry::Entry;
+use crate::entry::{Entry, EntryRef};
 use crate::hasher::{KeyHash, Order, hash};
 use crate::stream::StreamFormat;
 use crate::trie::Trie;
@@ -21,14 +21,14 @@ const VISIT_GAP_MS: i64 = 500;
 pub(crate) struct StreamIndex(Trie);
 
 #[inline]
-fn format(entry: &Entry) -> StreamFormat {
+fn format(entry: EntryRef<'_>) -> StreamFormat {
     if let ValueRef::Stream(stream) = entry.value() { stream.format() } else { StreamFormat::Plain }
 }
 
 impl StreamIndex {
     #[inline]
     pub(super) fn add(&mut self, entry: &Entry) {
-        if format(entry) != StreamFormat::Plain {
+        if format(entry.view()) != StreamFormat::Plain {
             self.set(entry.key(), Some(0));
         }
     }
@@ -59,7 +59,7 @@ impl StreamIndex {
 impl Db {
     /// Reports that a stream has got idempotence state or a released entry, and when a token that it has got expires.
     pub fn note_stream(&mut self, key: &[u8], token_expiry_ms: Option<i64>) {
-        let listed = self.indexes.streams.0.find(hash(key), key).map(Entry::expire_at);
+        let listed = self.indexes.streams.0.find(hash(key), key).map(EntryRef::expire_at);
         if listed.is_none_or(|old| token_expiry_ms.is_some_and(|new| old.is_none_or(|old| new < old))) {
             self.indexes.streams.set(key, token_expiry_ms);
         }

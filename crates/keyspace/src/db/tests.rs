@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 type Model = BTreeMap<Vec<u8>, (Vec<u8>, Option<i64>)>;
 
-fn text(entry: &Entry) -> Vec<u8> {
+fn text(entry: EntryRef<'_>) -> Vec<u8> {
     match entry.value() {
         ValueRef::Bytes(bytes) => bytes.to_vec(),
         ValueRef::Int(number) => number.to_string().into_bytes(),
@@ -140,17 +140,17 @@ proptest! {
 #[test]
 fn numbers_are_kept_as_numbers() {
     let mut db = Db::new();
-    assert!(matches!(db.set(b"k", b"-42", Expiry::Clear).value(), ValueRef::Int(-42)));
-    assert!(matches!(db.set(b"k", b"042", Expiry::Clear).value(), ValueRef::Bytes(b"042")));
-    assert!(matches!(db.set_int(b"k", 7, Expiry::At(5)).value(), ValueRef::Int(7)));
-    assert_eq!((db.expires_len(), db.get(b"k").and_then(Entry::expire_at)), (1, Some(5)));
+    assert!(matches!(db.set(b"k", b"-42", Expiry::Clear).get().value(), ValueRef::Int(-42)));
+    assert!(matches!(db.set(b"k", b"042", Expiry::Clear).get().value(), ValueRef::Bytes(b"042")));
+    assert!(matches!(db.set_int(b"k", 7, Expiry::At(5)).get().value(), ValueRef::Int(7)));
+    assert_eq!((db.expires_len(), db.get(b"k").and_then(EntryRef::expire_at)), (1, Some(5)));
 }
 
 #[test]
 fn large_values_go_to_the_trash_when_they_are_replaced() {
     let mut db = Db::new();
-    db.set(b"k", &[1; 200_000], Expiry::At(5)).set_access(77);
-    assert_eq!(db.set(b"k", b"small", Expiry::Keep).access(), 77);
+    db.set(b"k", &[1; 200_000], Expiry::At(5)).get().set_access(77);
+    assert_eq!(db.set(b"k", b"small", Expiry::Keep).get().access(), 77);
     assert_eq!(db.take_trash().len(), 1);
     db.set(b"k", &[1; 200_000], Expiry::Clear);
     assert!(!db.has_trash() && db.delete(b"k"));

@@ -27,14 +27,7 @@ impl Entry {
     /// The string that the entry holds, if any; an integer is printed into `digits`.
     #[inline(always)]
     pub fn string<'a>(&'a self, digits: &'a mut [u8; 20]) -> Option<StrRef<'a>> {
-        let value = self.value();
-        if let ValueRef::Int(n) = value {
-            return Some(base::num::format_i64(n, digits).into());
-        }
-        if let ValueRef::Chunked(chunked) = value {
-            return Some(chunked.into());
-        }
-        if let ValueRef::Bytes(bytes) = value { Some(bytes.into()) } else { None }
+        self.view().string(digits)
     }
 
     /// Replaces a string with an edited copy of it (see [`Entry::is_edited`]).

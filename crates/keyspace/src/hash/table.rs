@@ -5,6 +5,7 @@
 use crate::db::Expiry;
 use crate::defrag::Mover;
 use crate::entry::Entry;
+use crate::entry::record::{Plain, Scalar};
 use crate::hasher::hash;
 use crate::trie::{Slot, Trie};
 
@@ -43,16 +44,15 @@ impl Table {
         match self.fields.slot(hash(field), field, at) {
             Slot::Occupied(mut occupied) => {
                 let old = occupied.get().expire_at();
-                if expiry != Expiry::Keep && old.or(at).is_some() {
-                    self.expiring -= usize::from(old.is_some());
-                    occupied.set_expire(at);
+                let at = if expiry == Expiry::Keep { old } else { at };
+                self.expiring -= usize::from(expiry != Expiry::Keep && old.is_some());
+                if let Some(heavy) = occupied.set(Scalar::Bytes(value), at) {
+                    heavy.note_if_kept();
                 }
-                occupied.get().note_if_kept();
-                occupied.into_entry().set_bytes(value);
                 false
             }
             Slot::Vacant(vacant) => {
-                vacant.insert(Entry::new_bytes(field, value, at));
+                vacant.insert_plain(Plain::new(field, Scalar::Bytes(value), at));
                 true
             }
         }
@@ -71,9 +71,10 @@ impl Table {
     }
 
     pub(super) fn remove(&mut self, field: &[u8]) -> bool {
-        let Some(entry) = self.fields.remove(hash(field), field) else { return false };
-        self.expiring -= usize::from(entry.expire_at().is_some());
-        entry.note_if_kept();
+        let removed = self.fields.remove_seen(hash(field), field, |entry| entry.expire_at().is_some());
+        let Some((had_expiry, boxed)) = removed else { return false };
+        self.expiring -= usize::from(had_expiry);
+        boxed.inspect(Entry::note_if_kept);
         true
     }
 

@@ -1,6 +1,7 @@
 //! Snapshots of several databases.
 
 use super::*;
+use crate::Entry;
 use crate::db::Expiry;
 use crate::list::ChunkRef;
 use crate::stream::{NewEntry, Stream, StreamId};

@@ -9,9 +9,8 @@
 //! Limits: the leaf being read, and whatever entries the caller has cloned, stay held.
 
 use super::Trie;
-use super::raw::{Link, Part, prefetch};
-use crate::entry::Entry;
-use crate::hasher::{KeyHash, Seeded};
+use super::raw::{Link, Part};
+use crate::entry::EntryRef;
 use std::fmt;
 
 /// Reads all entries of a trie, in the order of their hashes leaf by leaf, and gives back each leaf once it has been passed.
@@ -28,33 +27,29 @@ impl Drain {
     ///
     /// Not an `Iterator`, as entries are lent: counting every one of them would cost more than reading it.
     #[expect(clippy::should_implement_trait, reason = "entries are lent, which Iterator cannot say")]
-    pub fn next(&mut self) -> Option<&Entry> {
+    pub fn next(&mut self) -> Option<EntryRef<'_>> {
         if self.is_at_end_of_leaf() {
             self.next_leaf();
         }
         let Part::Leaf(leaf) = self.leaf.as_ref()?.part() else { unreachable!("nodes are unpacked") };
-        let entry = leaf.entries().get(self.next)?;
+        let entry = (self.next < leaf.len()).then(|| leaf.entry(self.next))?;
         self.next += 1;
         self.left -= 1;
         Some(entry)
     }
 
     /// The entry that [`Drain::next`] gave last.
-    pub(crate) fn present(&self) -> Option<&Entry> {
+    pub(crate) fn present(&self) -> Option<EntryRef<'_>> {
         let Part::Leaf(leaf) = self.leaf.as_ref()?.part() else { unreachable!("nodes are unpacked") };
-        leaf.entries().get(self.next.checked_sub(1)?)
+        Some(leaf.entry(self.next.checked_sub(1)?))
     }
 
     /// Gives back the present entry before the end of its leaf; those that follow are still to come.
     pub(crate) fn let_go(&mut self) {
         let Some(Part::Leaf(leaf)) = self.leaf.as_ref().map(Link::part) else { return };
-        let mut rest = Trie::<Seeded>::new();
-        for entry in &leaf.entries()[self.next..] {
-            rest.insert(Seeded.hash(entry.key()), entry.clone());
-        }
+        self.ahead.push(leaf.rest(self.next));
         self.leaf = None;
         (self.next, self.leaf_len) = (0, 0);
-        self.ahead.extend(rest.root);
     }
 
     /// Whether the next entry is in another leaf than the last one.
@@ -72,9 +67,7 @@ impl Drain {
                 Part::Node(_) => link.unpack(&mut self.ahead),
                 Part::Leaf(leaf) if leaf.len() == 0 => {}
                 Part::Leaf(leaf) => {
-                    for entry in leaf.entries() {
-                        prefetch(entry.address());
-                    }
+                    leaf.prefetch_entries();
                     self.leaf_len = leaf.len();
                     self.leaf = Some(link);
                     return;

@@ -14,8 +14,9 @@
 //! what is below a shared part does not change, so it is right for every holder.
 
 use super::Trie;
-use super::raw::{Link, Part, bound_of, prefetch};
-use crate::entry::Entry;
+use super::leaf::Leaf;
+use super::raw::{Link, Part, bound_of};
+use crate::entry::{Entry, EntryRef};
 use crate::hasher::{KeyHash, slot_in};
 use base::slots::SlotSet;
 use std::ops::RangeInclusive;
@@ -36,12 +37,12 @@ impl<H> Trie<H> {
     }
 
     /// The entry that expires next, or (rarely) one that expires soon after.
-    pub fn nearest_expiry(&self) -> Option<&Entry> {
+    pub fn nearest_expiry(&self) -> Option<EntryRef<'_>> {
         nearest(self.root.as_ref()?)
     }
 
     /// A leaf with volatile entries, near the position if there is one.
-    pub(super) fn volatile_leaf(&self, position: u64) -> Option<&[Entry]> {
+    pub(super) fn volatile_leaf(&self, position: u64) -> Option<Leaf> {
         volatile(self.root.as_ref()?, position << 1, 0)
     }
 }
@@ -73,9 +74,9 @@ impl<H: KeyHash> Trie<H> {
         let count = due.len();
         for entry in due {
             let (hash, key) = (self.hasher.hash(entry.key()), entry.key());
-            let removed = self.remove(hash, key).expect("an entry just seen in the trie is there");
-            drop(entry);
-            f(hash, removed);
+            // The handle of the trie goes first, so that `f` gets the only one.
+            assert!(self.remove_seen(hash, key, |_| ()).is_some(), "an entry just seen in the trie is there");
+            f(hash, entry);
         }
         count
     }
@@ -105,12 +106,12 @@ impl Sparing<'_> {
         }
         match link.part() {
             Part::Leaf(leaf) => {
-                let is_due = |entry: &&Entry| {
+                let is_due = |entry: &EntryRef<'_>| {
                     entry.expire_at().is_some_and(|at| at <= self.now)
                         && !self.slots.contains(base::slots::slot_of(entry.key()))
                 };
                 let room = self.limit - self.due.len();
-                self.due.extend(leaf.entries().iter().filter(is_due).take(room).cloned());
+                self.due.extend(leaf.entries().filter(is_due).take(room).map(EntryRef::to_entry));
             }
             Part::Node(node) => {
                 let (shift, mut byte) = (56 - 8 * level, 0);
@@ -133,9 +134,7 @@ fn collect_due(link: &Link, shared: bool, now: i64, limit: usize, due: &mut Vec<
     let shared = shared || !link.is_unique();
     match link.part() {
         Part::Leaf(leaf) => {
-            for entry in leaf.entries() {
-                prefetch(entry.address());
-            }
+            leaf.prefetch_entries();
             let mut bound = i64::MAX;
             for entry in leaf.entries() {
                 let Some(at) = entry.expire_at() else {
@@ -143,7 +142,7 @@ fn collect_due(link: &Link, shared: bool, now: i64, limit: usize, due: &mut Vec<
                 };
                 let taken = at <= now && due.len() < limit;
                 if taken {
-                    due.push(entry.clone());
+                    due.push(entry.to_entry());
                 }
                 if shared || !taken {
                     bound = bound.min(bound_of(Some(at)));
@@ -172,7 +171,7 @@ fn count_due(link: &Link, now: i64) -> usize {
     }
     match link.part() {
         Part::Leaf(leaf) => {
-            let expiries = leaf.entries().iter().filter_map(Entry::expire_at);
+            let expiries = leaf.entries().filter_map(EntryRef::expire_at);
             leaf.set_bound(bound_of(expiries.clone().min()));
             expiries.filter(|at| *at <= now).count()
         }
@@ -184,14 +183,11 @@ fn count_due(link: &Link, now: i64) -> usize {
     }
 }
 
-fn nearest(link: &Link) -> Option<&Entry> {
+fn nearest(link: &Link) -> Option<EntryRef<'_>> {
     match link.part() {
         Part::Leaf(leaf) => {
-            let first = leaf
-                .entries()
-                .iter()
-                .filter_map(|entry| entry.expire_at().map(|at| (at, entry)))
-                .min_by_key(|(at, _)| *at);
+            let first =
+                leaf.entries().filter_map(|entry| entry.expire_at().map(|at| (at, entry))).min_by_key(|(at, _)| *at);
             leaf.set_bound(bound_of(first.map(|(at, _)| at)));
             first.map(|(_, entry)| entry)
         }
@@ -215,11 +211,11 @@ fn nearest(link: &Link) -> Option<&Entry> {
     }
 }
 
-fn volatile(link: &Link, hash: u64, level: usize) -> Option<&[Entry]> {
+fn volatile(link: &Link, hash: u64, level: usize) -> Option<Leaf> {
     match link.part() {
         Part::Leaf(leaf) => {
-            if leaf.entries().iter().any(|entry| entry.expire_at().is_some()) {
-                return Some(leaf.entries());
+            if leaf.entries().any(|entry| entry.expire_at().is_some()) {
+                return Some(leaf);
             }
             leaf.set_bound(i64::MAX);
             None
@@ -230,9 +226,9 @@ fn volatile(link: &Link, hash: u64, level: usize) -> Option<&[Entry]> {
             for step in 0..children.len() {
                 let child = &children[(first + step) % children.len()];
                 if child.bound() != i64::MAX
-                    && let Some(entries) = volatile(child, hash, level + 1)
+                    && let Some(leaf) = volatile(child, hash, level + 1)
                 {
-                    return Some(entries);
+                    return Some(leaf);
                 }
             }
             node.set_bound(i64::MAX);

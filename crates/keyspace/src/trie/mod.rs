@@ -3,8 +3,8 @@
 //! Why: a hash table pauses to grow, cannot be snapshot without copying, and needs tricks for `SCAN`. A trie ordered by hash grows
 //! a leaf at a time, shares what has not changed with any number of snapshots, and has an order that a cursor can stand in.
 //!
-//! Idea: nodes branch on eight bits of the hash, leaves hold up to 64 entries of a range of hashes. Parts are counted; a writer
-//! copies the parts on its way that somebody else holds as well, and changes all others in place.
+//! Idea: nodes branch on eight bits of the hash, leaves hold up to 64 entries of a range of hashes, the small ones packed.
+//! Parts are counted; a writer copies the parts on its way that somebody else holds as well, and changes all others in place.
 //!
 //! ```text
 //!   hash:   | byte 0 | byte 1 | ... | byte 7 |      its lowest bit is ignored: 63 bits order the trie
@@ -26,24 +26,29 @@
 mod defrag;
 mod drain;
 mod expiry;
+mod leaf;
 mod prefetch;
 mod raw;
 mod remove;
 mod sample;
+mod search;
+mod slot;
 #[cfg(test)]
 mod tests;
 mod walk;
 
 pub use drain::Drain;
 pub(crate) use sample::{Even, Spread};
+pub use slot::{EntryMut, Slot, Vacant};
 pub use walk::Iter;
 pub(crate) use walk::cursor_at;
 
-use crate::entry::{Entry, GLANCE};
+use crate::entry::{Entry, EntryRef, GLANCE};
 use crate::hasher::{KeyHash, Seeded};
 use crate::memory::Usage;
+use leaf::{LEAF_MAX, Leaf, LeafMut, New};
 pub(crate) use raw::prefetch;
-use raw::{LEAF_MAX, Leaf, Link, Node, Part, Survey};
+use raw::{Link, Node, Part, Survey};
 use std::fmt;
 
 /// A set of entries by key. A clone is O(1) and shares everything until one side writes.
@@ -86,93 +91,6 @@ struct Path {
     leaf: *mut Link,
     /// How many nodes are above the leaf.
     level: usize,
-}
-
-/// Where a key is, or would be.
-#[derive(Debug)]
-pub enum Slot<'a, H: KeyHash = Seeded> {
-    /// The trie has an entry with the key.
-    Occupied(Occupied<'a>),
-    /// The trie has none.
-    Vacant(Vacant<'a, H>),
-}
-
-/// The place of an entry with the key asked for.
-#[derive(Debug)]
-pub struct Occupied<'a> {
-    entry: &'a mut Entry,
-    earliest: i64,
-}
-
-/// The place where an entry with the key asked for would be.
-pub struct Vacant<'a, H: KeyHash = Seeded> {
-    trie: &'a mut Trie<H>,
-    path: Option<Path>,
-    hash: u64,
-    earliest: i64,
-}
-
-impl<'a> Occupied<'a> {
-    /// The entry, which a snapshot may share.
-    #[inline]
-    pub fn get(&self) -> &Entry {
-        self.entry
-    }
-
-    /// The entry, unshared.
-    #[inline]
-    pub fn into_mut(self) -> &'a mut Entry {
-        self.entry.make_unique();
-        self.entry
-    }
-
-    /// The entry as it is: its own methods unshare it where they change it, or build a new one where that is cheaper.
-    #[inline]
-    pub fn into_entry(self) -> &'a mut Entry {
-        self.entry
-    }
-
-    /// Puts another entry with the same key here. Its expiry must not be earlier than the one given to [`Trie::slot`].
-    #[inline]
-    pub fn replace(&mut self, entry: Entry) -> Entry {
-        assert!(entry.expire_at().is_none_or(|at| at >= self.earliest), "the slot was asked for with a later expiry");
-        std::mem::replace(self.entry, entry)
-    }
-
-    /// Sets the expiry, not earlier than the one given to [`Trie::slot`].
-    #[inline]
-    pub fn set_expire(&mut self, expire: Option<i64>) {
-        assert!(expire.is_none_or(|at| at >= self.earliest), "the slot was asked for with a later expiry");
-        self.entry.set_expire(expire);
-    }
-}
-
-impl<'a, H: KeyHash> Vacant<'a, H> {
-    /// Puts an entry with the key here. Its expiry must not be earlier than the one given to [`Trie::slot`].
-    #[inline]
-    pub fn insert(self, entry: Entry) -> &'a mut Entry {
-        assert!(entry.expire_at().is_none_or(|at| at >= self.earliest), "the slot was asked for with a later expiry");
-        debug_assert_eq!(
-            ordered(self.trie.hasher.hash(entry.key())),
-            ordered(self.hash),
-            "an entry goes where its hash says"
-        );
-        self.trie.len += 1;
-        let path = match self.path {
-            Some(path) => path,
-            None => {
-                let root = self.trie.root.insert(Leaf::with_capacity(1).into_link());
-                Path { parent: std::ptr::null_mut(), leaf: root, level: 0 }
-            }
-        };
-        Trie::push(self.trie.hasher, path, self.hash, entry)
-    }
-}
-
-impl<H: KeyHash> fmt::Debug for Vacant<'_, H> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Vacant").field("hash", &self.hash).finish_non_exhaustive()
-    }
 }
 
 impl<H> Trie<H> {
@@ -229,7 +147,7 @@ impl<H> Trie<H> {
         survey.parts.scaled(survey.entries, self.len).total()
     }
 
-    fn survey(&self, entries: usize, shared: bool, mut visit: impl FnMut(&Entry, bool)) -> Survey {
+    fn survey(&self, entries: usize, shared: bool, mut visit: impl FnMut(EntryRef<'_>, bool)) -> Survey {
         let mut survey = Survey::default();
         if let Some(root) = &self.root {
             root.survey(entries, shared, &mut survey, &mut visit);
@@ -239,7 +157,13 @@ impl<H> Trie<H> {
 
     /// The entry with this key.
     #[inline]
-    pub fn find(&self, hash: u64, key: &[u8]) -> Option<&Entry> {
+    pub fn find(&self, hash: u64, key: &[u8]) -> Option<EntryRef<'_>> {
+        self.locate(hash, key).map(|(_, entry)| entry)
+    }
+
+    /// The entry with this key, and its number in its leaf.
+    #[inline(always)]
+    fn locate(&self, hash: u64, key: &[u8]) -> Option<(usize, EntryRef<'_>)> {
         let mut link = self.root.as_ref()?;
         let mut level = 0;
         loop {
@@ -249,10 +173,7 @@ impl<H> Trie<H> {
                     link = unsafe { &*node.child(byte_at(hash, level)) };
                     level += 1;
                 }
-                Part::Leaf(leaf) => {
-                    // SAFETY: `find` returns the number of an initialised slot, and `self` keeps the leaf.
-                    return leaf.find(tag_of(hash), key).map(|at| unsafe { &*leaf.slots().add(at) });
-                }
+                Part::Leaf(leaf) => return leaf.find(tag_of(hash), key),
             }
         }
     }
@@ -296,11 +217,11 @@ impl<H: KeyHash> Trie<H> {
         self.hasher
     }
 
-    /// The entry with this key, unshared from snapshots, with the way to it.
+    /// The entry with this key, boxed and unshared from snapshots, with the way to it.
     #[inline]
     pub fn find_mut(&mut self, hash: u64, key: &[u8]) -> Option<&mut Entry> {
         match self.slot(hash, key, None) {
-            Slot::Occupied(occupied) => Some(occupied.into_mut()),
+            Slot::Occupied(occupied) => Some(occupied.into_boxed()),
             Slot::Vacant(_) => None,
         }
     }
@@ -314,59 +235,51 @@ impl<H: KeyHash> Trie<H> {
             return Slot::Vacant(Vacant { trie: self, path: None, hash, earliest });
         };
         let path = Self::descend(root, hash, earliest);
-        // SAFETY: the path was just made and nothing has changed since.
-        let Part::Leaf(leaf) = (unsafe { (*path.leaf).part() }) else { unreachable!("a path ends in a leaf") };
-        match leaf.find(tag_of(hash), key) {
-            Some(at) => {
-                // SAFETY: the slot is initialised, inside a leaf that this trie alone holds, and `self` stays borrowed as long as the entry.
-                let entry = unsafe { &mut *leaf.slots().add(at) };
-                Slot::Occupied(Occupied { entry, earliest })
-            }
+        // SAFETY: the path was just made, and `self` stays borrowed as long as the leaf.
+        let leaf = LeafMut::new(unsafe { &mut *path.leaf });
+        match leaf.get().find(tag_of(hash), key) {
+            Some((at, _)) => Slot::Occupied(EntryMut { leaf, at, earliest, is_key: H::IS_KEYSPACE }),
             None => Slot::Vacant(Vacant { trie: self, path: Some(path), hash, earliest }),
         }
     }
 
-    /// Puts an entry in, under the hash of its key; returns the one with the same key that it replaces.
-    pub fn insert(&mut self, hash: u64, entry: Entry) -> Option<Entry> {
+    /// Puts an entry in, under the hash of its key; returns whether it replaces one with the same key.
+    pub fn insert(&mut self, hash: u64, entry: Entry) -> bool {
         let expire = entry.expire_at();
         match self.slot(hash, entry.key(), expire) {
-            Slot::Occupied(mut occupied) => Some(occupied.replace(entry)),
+            Slot::Occupied(mut occupied) => {
+                occupied.replace(entry);
+                true
+            }
             Slot::Vacant(vacant) => {
                 vacant.insert(entry);
-                None
+                false
             }
         }
     }
 
-    /// Sets (or takes away) the expiry of an entry, in Unix milliseconds; returns the entry.
-    pub fn set_expire(&mut self, hash: u64, key: &[u8], expire: Option<i64>) -> Option<&mut Entry> {
-        match self.slot(hash, key, expire) {
-            Slot::Occupied(mut occupied) => {
-                occupied.set_expire(expire);
-                Some(occupied.into_entry())
-            }
-            Slot::Vacant(_) => None,
-        }
-    }
-
-    /// Puts an entry into the leaf at the end of the path, growing or splitting it as needed.
+    /// Puts an entry into the leaf at the end of the path, which is split if it is full. Returns its leaf and its number there.
     #[inline]
-    fn push<'a>(hasher: H, mut path: Path, hash: u64, entry: Entry) -> &'a mut Entry {
+    fn push(&mut self, path: Option<Path>, hash: u64, expire: Option<i64>, new: New) -> (LeafMut<'_>, usize) {
+        let mut path = path.unwrap_or_else(|| Path {
+            parent: std::ptr::null_mut(),
+            leaf: self.root.insert(Leaf::empty()),
+            level: 0,
+        });
+        // SAFETY: the path leads to a leaf that the trie alone holds, and no other reference to its link is in use.
+        let leaf_of = |path: &Path| LeafMut::new(unsafe { &mut *path.leaf });
         loop {
-            // SAFETY: the path leads to a leaf that the trie alone holds, and no other reference to its link is in use.
-            let link = unsafe { &mut *path.leaf };
-            let Part::Leaf(mut leaf) = link.part() else { unreachable!("a path ends in a leaf") };
-            let len = leaf.len();
-            if len == leaf.cap() {
-                if len >= LEAF_MAX && Self::split(hasher, &mut path, hash) {
-                    continue;
-                }
-                leaf = link.resize_leaf(len + 1);
+            // A cut forgets the bound, and a node that the next split makes takes its bound from the leaf.
+            let leaf = leaf_of(&path).get();
+            leaf.lower_bound(raw::bound_of(expire));
+            if leaf.fill() < LEAF_MAX || !Self::split(self.hasher, &mut path, hash) {
+                break;
             }
-            leaf.push(tag_of(hash), entry);
-            // SAFETY: the slot was just initialised.
-            return unsafe { &mut *leaf.slots().add(len) };
         }
+        let mut leaf = leaf_of(&path);
+        let at = leaf.push(tag_of(hash), new);
+        self.len += 1;
+        (leaf, at)
     }
 
     /// Cuts the range of the full leaf at the end of the path in two, and lets the path lead to the half for `hash`.
@@ -391,46 +304,15 @@ impl<H: KeyHash> Trie<H> {
                 (lo, hi) = (0, 256);
             }
             let middle = (lo + hi) / 2;
-            let right = Self::cut(hasher, &mut *path.leaf, path.level - 1, middle);
-            Node::add_child(&mut *path.parent, middle, hi, right.into_link());
+            let level = path.level - 1;
+            let is_right = |entry: EntryRef<'_>| usize::from(byte_at(hasher.hash(entry.key()), level)) >= middle;
+            let right = LeafMut::new(&mut *path.leaf).cut(is_right);
+            Node::add_child(&mut *path.parent, middle, hi, right);
             // The node may have moved, and the entry to come may belong to the new half.
             let Part::Node(node) = (*path.parent).part() else { unreachable!("a parent is a node") };
             path.leaf = node.child(byte_at(hash, path.level - 1));
             true
         }
-    }
-
-    /// Moves the entries whose byte at `level` is `middle` or above into a new leaf.
-    fn cut(hasher: H, link: &mut Link, level: usize, middle: usize) -> Leaf {
-        let Part::Leaf(leaf) = link.part() else { unreachable!("only leaves are cut") };
-        let entries = leaf.entries();
-        for entry in entries {
-            prefetch(entry.address());
-        }
-        assert!(entries.len() <= LEAF_MAX, "a leaf with more than one hash never holds more");
-        let mut to_right = [false; LEAF_MAX];
-        let (mut bound, mut count) = (i64::MAX, 0);
-        for (entry, right) in entries.iter().zip(&mut to_right) {
-            *right = usize::from(byte_at(hasher.hash(entry.key()), level)) >= middle;
-            if *right {
-                count += 1;
-            } else {
-                bound = bound.min(raw::bound_of(entry.expire_at()));
-            }
-        }
-        // Never room for more than can be split: all entries may have gone to one side, which is then cut again.
-        let right = Leaf::with_capacity((count + 1).min(LEAF_MAX));
-        // From the end, so that the entry that fills a gap is one that stays.
-        for at in (0..leaf.len()).rev() {
-            if to_right[at] {
-                // SAFETY: `at` is below the length, and tags are read before the entry leaves.
-                let tag = unsafe { *leaf.tags().add(at) };
-                right.push(tag, leaf.swap_remove(at));
-            }
-        }
-        leaf.set_bound(bound);
-        link.resize_leaf((leaf.len() + 1).min(LEAF_MAX));
-        right
     }
 }
 

@@ -8,13 +8,14 @@
 //! ```text
 //!   turn:        ask for
 //!   at a node    the index byte's line -> the child's link -> the child's head and tags
-//!   at a leaf    head and tags -> the entry's slot -> the entry's first two lines
+//!   at a leaf    head and tags -> the entry's place in the index -> the entry's lines
 //! ```
 //! Then the values: an entry that holds a container is followed to an end, and to one of its members (see [`Trail`]).
 
-use super::raw::{Leaf, Link, Part, prefetch};
+use super::leaf::Leaf;
+use super::raw::{Link, Part, prefetch};
 use super::{Trie, byte_at, tag_of};
-use crate::entry::Entry;
+use crate::entry::{Entry, Place};
 use crate::trail::{End, Intents, Sought, Trail};
 
 /// How many lookups go down together: about as many as a core can have under way, with room to spare.
@@ -88,7 +89,7 @@ fn prefetch_values(entries: &[Option<&Entry>; WIDTH], first: usize, intents: &im
     }
 }
 
-/// Goes down from each link with its hash and gives the entries that are likely the ones looked for.
+/// Goes down from each link with its hash and gives the boxed entries that are likely the ones looked for.
 fn prefetch_entries<'a>(links: &mut [&'a Link; WIDTH], hashes: &[u64], found: &mut [Option<&'a Entry>; WIDTH]) {
     let mut leaves: [Option<(Leaf, u32)>; WIDTH] = [None; WIDTH];
     for level in 0.. {
@@ -112,23 +113,29 @@ fn prefetch_entries<'a>(links: &mut [&'a Link; WIDTH], hashes: &[u64], found: &m
         }
         for link in &links[..hashes.len()] {
             prefetch(link.address());
+            prefetch(link.address().wrapping_add(64));
         }
     }
     for ((link, leaf), hash) in links.iter().zip(&mut leaves).zip(hashes) {
         if let Part::Leaf(found) = link.part() {
-            let first = found.matches(0, tag_of(*hash)).trailing_zeros();
-            *leaf = Some((found, first));
-            prefetch(found.slots().wrapping_add(first as usize).cast());
+            let matches = found.matches(0, tag_of(*hash));
+            if matches != 0 {
+                *leaf = Some((found, matches.trailing_zeros()));
+                prefetch(found.pointer_address(matches.trailing_zeros() as usize));
+            }
         }
     }
     for (leaf, found) in leaves[..hashes.len()].iter().zip(found) {
         let Some((leaf, first)) = leaf else { continue };
-        // SAFETY: the link that the leaf was reached by is borrowed for `'a`, so the leaf keeps its entries.
-        let entries: &'a [Entry] = unsafe { &*std::ptr::from_ref(leaf.entries()) };
-        if let Some(entry) = entries.get(*first as usize) {
-            *found = Some(entry);
-            prefetch(entry.address());
-            prefetch(entry.address().wrapping_add(64));
+        // The link that the leaf was reached by is borrowed for `'a`, so the leaf keeps its entries.
+        let entry = leaf.entry(*first as usize);
+        prefetch(entry.address());
+        match entry.0 {
+            Place::Packed(record) => prefetch(entry.address().wrapping_add(record.len() - 1)),
+            Place::Boxed(boxed) => {
+                *found = Some(boxed);
+                prefetch(entry.address().wrapping_add(64));
+            }
         }
     }
 }

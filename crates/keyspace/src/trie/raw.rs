@@ -1,8 +1,6 @@
-//! The memory of nodes and leaves.
+//! The memory of nodes, and the links that lead to them and to [leaves](super::leaf).
 //!
 //! ```text
-//!   leaf:  refs u32 | len u16 | cap u16 | bound i64 | tags, one byte for each entry | entries, one pointer each
-//!          0          4         6         8           16                              16 + tag_room(cap)
 //!   node:  refs u32 | len u16 | cap u16 | bound i64 | index, 256 bytes              | children, one link each
 //!          0          4         6         8           16                              272
 //!   small: refs u32 | len u16 | cap u16 | bound i64 | each child's last byte, 16 bytes | children, in the order of their bytes
@@ -13,29 +11,50 @@
 //! lowest level have two or three children, and a full index would cost their keys five bytes each.
 //! `bound` is a lower bound of the expiries below (`i64::MAX`: none).
 //!
-//! A `Leaf` or `Node` here is a bare handle: whoever makes one from a `Link` keeps that link in place while using it.
+//! A `Node` here is a bare handle: whoever makes one from a `Link` keeps that link in place while using it.
 //! Changing anything but a bound takes a part that nobody else holds (`Link::make_unique`).
-//!
-//! Limits: more than 65,535 keys with one and the same 63-bit hash are refused by a panic; a keyed hash never gets there.
 
+use super::leaf::{Leaf, LeafMut};
 use crate::defrag::Mover;
-use crate::entry::Entry;
+use crate::entry::EntryRef;
 use crate::memory::Usage;
 use crate::size_class::size_class;
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering, fence};
 
-/// The most entries in a leaf that can still be split.
-pub(crate) const LEAF_MAX: usize = 64;
-
 /// What leaves and nodes begin with.
 #[repr(C)]
 pub(crate) struct Head {
     refs: AtomicU32,
-    len: u16,
+    pub(super) len: u16,
+    /// How many children a node has room for.
     cap: u16,
     bound: AtomicI64,
+}
+
+impl Head {
+    pub(super) fn new(cap: u16, bound: i64) -> Head {
+        Head { refs: AtomicU32::new(1), len: 0, cap, bound: AtomicI64::new(bound) }
+    }
+
+    #[inline]
+    pub(super) fn bound(&self) -> i64 {
+        self.bound.load(Ordering::Relaxed)
+    }
+
+    #[inline]
+    pub(super) fn set_bound(&self, at: i64) {
+        self.bound.store(at, Ordering::Relaxed);
+    }
+
+    #[inline]
+    pub(super) fn lower_bound(&self, at: i64) {
+        // Only the thread that writes the trie changes bounds, so a load and a store are enough.
+        if at < self.bound() {
+            self.set_bound(at);
+        }
+    }
 }
 
 const HEAD: usize = size_of::<Head>();
@@ -44,7 +63,7 @@ const SMALL_NODE_MAX: usize = 16;
 const IS_NODE: usize = 1;
 const IS_SMALL: usize = 2;
 const _: () = assert!(HEAD == 16);
-const _: () = assert!(size_of::<Entry>() == 8 && size_of::<Link>() == 8);
+const _: () = assert!(size_of::<Link>() == 8);
 
 /// An owning, counted link to a leaf or a node.
 #[repr(transparent)]
@@ -63,9 +82,6 @@ pub(crate) enum Part {
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct Leaf(NonNull<Head>);
-
-#[derive(Clone, Copy)]
 pub(crate) struct Node {
     head: NonNull<Head>,
     /// It comes from the link, so a lookup in a big node need not read the node's head.
@@ -82,29 +98,9 @@ fn allocate(layout: Layout, cap: usize) -> NonNull<Head> {
     // SAFETY: the layout holds at least the head.
     let raw = unsafe { alloc_zeroed(layout) };
     let Some(head) = NonNull::new(raw.cast::<Head>()) else { handle_alloc_error(layout) };
-    let cap = u16::try_from(cap).expect("fewer than 65,536 keys share a 63-bit hash");
     // SAFETY: the allocation is fresh, aligned and at least as long as the head.
-    unsafe { head.write(Head { refs: AtomicU32::new(1), len: 0, cap, bound: AtomicI64::new(i64::MAX) }) };
+    unsafe { head.write(Head::new(cap as u16, i64::MAX)) };
     head
-}
-
-#[inline]
-fn lower(bound: &AtomicI64, at: i64) {
-    // Only the thread that writes the trie changes bounds, so a load and a store are enough.
-    if at < bound.load(Ordering::Relaxed) {
-        bound.store(at, Ordering::Relaxed);
-    }
-}
-
-/// Bytes kept for tags: whole words for the search to load.
-#[inline]
-fn tag_room(cap: usize) -> usize {
-    if cap <= 8 { 8 } else { (cap + 15) & !15 }
-}
-
-fn leaf_layout(cap: usize) -> Layout {
-    let len = HEAD + tag_room(cap) + cap * 8;
-    Layout::from_size_align(size_class(len), 8).expect("a leaf is small")
 }
 
 #[inline]
@@ -117,203 +113,10 @@ fn node_layout(cap: usize) -> Layout {
     Layout::from_size_align(size_class(len), 8).expect("a node is small")
 }
 
-/// The smallest leaf capacity that holds `len` entries. The steps fill the allocator's classes well.
-pub(crate) fn leaf_cap(len: usize) -> usize {
-    const CAPS: [usize; 10] = [3, 5, 8, 12, 16, 24, 32, 40, 48, LEAF_MAX];
-    match CAPS.iter().find(|cap| **cap >= len) {
-        Some(cap) => *cap,
-        // Only leaves of equal hashes get here.
-        None => len.next_power_of_two().min(u16::MAX as usize).max(len),
-    }
-}
-
 /// The smallest node capacity for `len` children; each fills a class of the allocator.
 fn node_cap(len: usize) -> usize {
     const CAPS: [usize; 14] = [2, 4, 6, 10, SMALL_NODE_MAX, 30, 46, 62, 78, 94, 126, 158, 190, 222];
     CAPS.iter().copied().find(|cap| *cap >= len).unwrap_or(256)
-}
-
-impl Leaf {
-    pub(crate) fn with_capacity(len: usize) -> Leaf {
-        let cap = leaf_cap(len);
-        Leaf(allocate(leaf_layout(cap), cap))
-    }
-
-    pub(crate) fn into_link(self) -> Link {
-        Link(self.0.cast())
-    }
-
-    #[inline]
-    fn head(&self) -> &Head {
-        // SAFETY: the handle's user keeps the part alive; see the module's header.
-        unsafe { self.0.as_ref() }
-    }
-
-    #[inline]
-    pub(crate) fn len(self) -> usize {
-        usize::from(self.head().len)
-    }
-
-    #[inline]
-    pub(crate) fn cap(self) -> usize {
-        usize::from(self.head().cap)
-    }
-
-    #[inline]
-    pub(crate) fn bound(self) -> i64 {
-        self.head().bound.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_bound(self, at: i64) {
-        self.head().bound.store(at, Ordering::Relaxed);
-    }
-
-    #[inline]
-    pub(crate) fn lower_bound(self, at: i64) {
-        lower(&self.head().bound, at);
-    }
-
-    fn set_len(self, len: usize) {
-        // SAFETY: callers hold the leaf alone.
-        unsafe { (*self.0.as_ptr()).len = len as u16 };
-    }
-
-    #[inline]
-    pub(crate) fn tags(self) -> *mut u8 {
-        // SAFETY: the tags follow the head in the same allocation.
-        unsafe { self.0.as_ptr().cast::<u8>().add(HEAD) }
-    }
-
-    #[inline]
-    pub(crate) fn slots(self) -> *mut Entry {
-        // SAFETY: the slots follow the room of the tags in the same allocation, aligned to 8.
-        unsafe { self.0.as_ptr().cast::<u8>().add(HEAD + tag_room(self.cap())).cast() }
-    }
-
-    /// The entries. The caller keeps the link that leads here as long as `'a`.
-    #[inline]
-    pub(crate) fn entries<'a>(self) -> &'a [Entry] {
-        // SAFETY: the first `len` slots are initialised, and the caller keeps the leaf alive and unchanged.
-        unsafe { std::slice::from_raw_parts(self.slots(), self.len()) }
-    }
-
-    /// Where in the leaf the key is.
-    #[inline]
-    pub(crate) fn find(self, tag: u8, key: &[u8]) -> Option<usize> {
-        let len = self.len();
-        let mut start = 0;
-        loop {
-            let mut matches = self.matches(start, tag);
-            if len - start < 64 {
-                matches &= (1 << (len - start)) - 1;
-            }
-            while matches != 0 {
-                let at = start + matches.trailing_zeros() as usize;
-                // SAFETY: `at` is below `len`, so the slot is initialised.
-                if unsafe { (*self.slots().add(at)).key() } == key {
-                    return Some(at);
-                }
-                matches &= matches - 1;
-            }
-            start += 64;
-            if start >= len {
-                return None;
-            }
-        }
-    }
-
-    /// A bit for each of the 64 tags from `start` on (as far as the room for tags goes) that equals `tag`.
-    #[inline]
-    pub(crate) fn matches(self, start: usize, tag: u8) -> u64 {
-        let cap = self.cap();
-        if cap <= 8 {
-            // SAFETY: a leaf of this size has eight initialised bytes of tags.
-            let word = unsafe { self.tags().cast::<u64>().read_unaligned() };
-            return search::eight(word, tag);
-        }
-        // SAFETY: each group of sixteen lies inside the room of the tags, which is initialised in full.
-        let group = |at: usize| unsafe { search::sixteen(self.tags().add(start + at), tag) << at };
-        let room = cap - start;
-        let mut matches = group(0);
-        if room > 16 {
-            matches |= group(16);
-            if room > 32 {
-                matches |= group(32);
-                if room > 48 {
-                    matches |= group(48);
-                }
-            }
-        }
-        matches
-    }
-
-    /// Puts an entry at the end. The caller holds the leaf alone and has seen that there is room.
-    #[inline]
-    pub(crate) fn push(self, tag: u8, entry: Entry) {
-        let len = self.len();
-        assert!(len < self.cap(), "a leaf grows before it overflows");
-        if let Some(at) = entry.expire_at() {
-            self.lower_bound(at);
-        }
-        // SAFETY: the slot and its tag are inside the allocation; a slot at `len` is not initialised, so nothing is lost.
-        unsafe {
-            self.tags().add(len).write(tag);
-            self.slots().add(len).write(entry);
-        }
-        self.set_len(len + 1);
-    }
-
-    /// Takes an entry out; the last one takes its place. The caller holds the leaf alone.
-    pub(crate) fn swap_remove(self, at: usize) -> Entry {
-        let last = self.len() - 1;
-        assert!(at <= last, "an entry is taken from where it was found");
-        self.set_len(last);
-        // SAFETY: both slots are initialised; the one at `last` is not reached any more after the move.
-        unsafe {
-            let entry = self.slots().add(at).read();
-            if at != last {
-                self.slots().add(at).copy_from_nonoverlapping(self.slots().add(last), 1);
-                *self.tags().add(at) = *self.tags().add(last);
-            }
-            entry
-        }
-    }
-
-    /// A leaf with room for `len` entries that takes over the entries of this one, whose memory is given back.
-    /// The caller holds this one alone and puts the new one in its place without dropping the old link.
-    fn moved(self, len: usize) -> Leaf {
-        let new = Leaf::with_capacity(len);
-        let count = self.len();
-        // SAFETY: the entries and tags are moved bit by bit into a leaf with room for them; the old memory is given back without
-        // dropping them, and its handle is not used again.
-        unsafe {
-            new.tags().copy_from_nonoverlapping(self.tags(), count);
-            new.slots().copy_from_nonoverlapping(self.slots(), count);
-            new.set_len(count);
-            new.set_bound(self.bound());
-            dealloc(self.0.as_ptr().cast(), leaf_layout(self.cap()));
-        }
-        new
-    }
-
-    fn copied(self) -> Leaf {
-        let new = Leaf::with_capacity(self.len());
-        let entries = self.entries();
-        for entry in entries {
-            // Counting touches every entry; asking for them at once lets the misses overlap.
-            prefetch(entry.address());
-        }
-        for (at, entry) in entries.iter().enumerate() {
-            // SAFETY: the new leaf has room for as many.
-            unsafe {
-                *new.tags().add(at) = *self.tags().add(at);
-                new.slots().add(at).write(entry.clone());
-            }
-        }
-        new.set_len(entries.len());
-        new.set_bound(self.bound());
-        new
-    }
 }
 
 impl Node {
@@ -356,16 +159,16 @@ impl Node {
 
     #[inline]
     pub(crate) fn bound(self) -> i64 {
-        self.head().bound.load(Ordering::Relaxed)
+        self.head().bound()
     }
 
     pub(crate) fn set_bound(self, at: i64) {
-        self.head().bound.store(at, Ordering::Relaxed);
+        self.head().set_bound(at);
     }
 
     #[inline]
     pub(crate) fn lower_bound(self, at: i64) {
-        lower(&self.head().bound, at);
+        self.head().lower_bound(at);
     }
 
     fn set_len(self, len: usize) {
@@ -516,7 +319,7 @@ impl Node {
         unsafe {
             let child = node.children().read();
             node.set_len(0);
-            *link = Leaf::with_capacity(0).into_link();
+            *link = Leaf::empty();
             child
         }
     }
@@ -576,8 +379,13 @@ impl Node {
 }
 
 impl Link {
+    /// The first link to a new leaf.
+    pub(super) fn to_leaf(head: NonNull<Head>) -> Link {
+        Link(head.cast())
+    }
+
     #[inline]
-    fn head_ptr(&self) -> NonNull<Head> {
+    pub(super) fn head_ptr(&self) -> NonNull<Head> {
         // SAFETY: clearing the lowest bits of a pointer to an aligned allocation leaves it non-null.
         unsafe { NonNull::new_unchecked(self.0.as_ptr().map_addr(|addr| addr & !(IS_NODE | IS_SMALL)).cast()) }
     }
@@ -602,12 +410,12 @@ impl Link {
     #[inline]
     pub(crate) fn part(&self) -> Part {
         let (head, is_small) = (self.head_ptr(), self.0.addr().get() & IS_SMALL != 0);
-        if self.is_node() { Part::Node(Node { head, is_small }) } else { Part::Leaf(Leaf(head)) }
+        if self.is_node() { Part::Node(Node { head, is_small }) } else { Part::Leaf(Leaf::at(head)) }
     }
 
     #[inline]
     pub(crate) fn bound(&self) -> i64 {
-        self.head().bound.load(Ordering::Relaxed)
+        self.head().bound()
     }
 
     #[inline]
@@ -627,36 +435,29 @@ impl Link {
     #[inline(never)]
     fn unshare(&mut self) {
         let (copy, old_len) = match self.part() {
-            Part::Leaf(leaf) => (leaf.copied().into_link(), leaf_layout(leaf.cap()).size()),
+            Part::Leaf(leaf) => (leaf.copied(), leaf.size()),
             Part::Node(node) => (node.copied().into_link(), node_layout(usize::from(node.head().cap)).size()),
         };
         crate::memory::note_kept(old_len);
         *self = copy;
     }
 
-    /// Gives the leaf here, which nobody else holds, room for `len` entries.
-    pub(crate) fn resize_leaf(&mut self, len: usize) -> Leaf {
-        let Part::Leaf(leaf) = self.part() else { unreachable!("only leaves are resized") };
-        let leaf = leaf.moved(len);
-        // SAFETY: the old memory was given back by `moved`, so its link must not be dropped.
-        unsafe { std::ptr::write(self, leaf.into_link()) };
-        leaf
-    }
-
-    /// Moves the part to a new allocation without spare room, unless it is shared.
-    pub(crate) fn relocate(&mut self, mover: &mut Mover) {
-        let layout = if self.is_node() { node_layout } else { leaf_layout }(usize::from(self.head().cap));
-        // SAFETY: a part is one allocation of this layout. It moves only if this link is the only one; `moved` frees the old memory, so
-        // the old link must not be dropped.
-        unsafe {
-            if mover.wants(self.address(), layout.size(), self.is_unique()) {
-                let moved = match self.part() {
-                    Part::Leaf(leaf) => leaf.moved(leaf.len()).into_link(),
-                    Part::Node(node) => node.moved(node.len()).into_link(),
-                };
-                std::ptr::write(self, moved);
-            }
+    /// Moves the part to a new allocation without spare room, unless it is shared; returns whether it did.
+    pub(crate) fn relocate(&mut self, mover: &mut Mover) -> bool {
+        let size = match self.part() {
+            Part::Leaf(leaf) => leaf.size(),
+            Part::Node(node) => node_layout(usize::from(node.head().cap)).size(),
+        };
+        // SAFETY: a part is one allocation of this size.
+        if !unsafe { mover.wants(self.address(), size, self.is_unique()) } {
+            return false;
         }
+        match self.part() {
+            Part::Leaf(_) => LeafMut::new(self).reallocate(size),
+            // SAFETY: this link is the only one; `moved` frees the old memory, so the old link must not be dropped.
+            Part::Node(node) => unsafe { std::ptr::write(self, node.moved(node.len()).into_link()) },
+        }
+        true
     }
 
     /// Pushes the children onto `stack`, the first last. A sole holder's links are moved, otherwise they are shared.
@@ -685,14 +486,14 @@ impl Link {
         entries_max: usize,
         shared: bool,
         survey: &mut Survey,
-        visit: &mut impl FnMut(&Entry, bool),
+        visit: &mut impl FnMut(EntryRef<'_>, bool),
     ) {
         let shared = shared || !self.is_unique();
         match self.part() {
             Part::Leaf(leaf) => {
-                survey.parts = survey.parts + Usage::new(leaf_layout(leaf.cap()).size(), shared);
+                survey.parts = survey.parts + Usage::new(leaf.size() - leaf.record_bytes(), shared);
                 survey.entries += leaf.len();
-                leaf.entries().iter().for_each(|entry| visit(entry, shared));
+                leaf.entries().for_each(|entry| visit(entry, shared));
             }
             Part::Node(node) => {
                 // A node that is seen in part counts in part.
@@ -711,7 +512,7 @@ impl Link {
 /// What a walk over some of the parts has met.
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
-    /// What the nodes and leaves take.
+    /// What the nodes and leaves take, without the entries that are packed in them.
     pub(crate) parts: Usage,
     /// How many entries.
     pub(crate) entries: usize,
@@ -735,17 +536,11 @@ impl Drop for Link {
             }
             fence(Ordering::Acquire);
         }
-        // SAFETY: this was the last holder; the first `len` slots or children are initialised and are dropped once, and the memory
+        // SAFETY: this was the last holder; the first `len` children are initialised and are dropped once, and the memory
         // was allocated with the layout of the capacity.
         unsafe {
             match self.part() {
-                Part::Leaf(leaf) => {
-                    for entry in leaf.entries() {
-                        prefetch(entry.address());
-                    }
-                    std::ptr::drop_in_place(std::ptr::slice_from_raw_parts_mut(leaf.slots(), leaf.len()));
-                    dealloc(leaf.0.as_ptr().cast(), leaf_layout(leaf.cap()));
-                }
+                Part::Leaf(leaf) => leaf.free(),
                 Part::Node(node) => {
                     std::ptr::drop_in_place(std::ptr::slice_from_raw_parts_mut(node.children(), node.len()));
                     dealloc(node.head.as_ptr().cast(), node_layout(usize::from(node.head().cap)));
@@ -765,66 +560,4 @@ pub(crate) fn prefetch(address: *const u8) {
     }
     #[cfg(not(all(target_arch = "x86_64", not(miri))))]
     let _ = address;
-}
-
-/// The search for a byte among tags.
-mod search {
-    /// A bit for each byte of the word that equals `tag`.
-    #[inline]
-    pub(super) fn eight(word: u64, tag: u8) -> u64 {
-        const LOW: u64 = 0x0101_0101_0101_0101;
-        const LOW7: u64 = 0x7f7f_7f7f_7f7f_7f7f;
-        let differs = word ^ (u64::from(tag) * LOW);
-        // The top bit of each byte becomes 1 exactly where the byte is zero; no carry crosses bytes.
-        let zero = !(((differs & LOW7) + LOW7) | differs | LOW7);
-        // Gathers the eight top bits into the lowest byte.
-        (zero >> 7).wrapping_mul(0x0102_0408_1020_4080) >> 56
-    }
-
-    /// A bit for each of the sixteen bytes at `tags` that equals `tag`.
-    ///
-    /// # Safety
-    /// Sixteen initialised bytes must be readable at `tags`.
-    #[inline]
-    #[cfg(target_arch = "x86_64")]
-    pub(super) unsafe fn sixteen(tags: *const u8, tag: u8) -> u64 {
-        use std::arch::x86_64::{__m128i, _mm_cmpeq_epi8, _mm_loadu_si128, _mm_movemask_epi8, _mm_set1_epi8};
-        // SAFETY: SSE2 is part of x86_64, and the caller vouches for the bytes.
-        unsafe {
-            let group = _mm_loadu_si128(tags.cast::<__m128i>());
-            u64::from(_mm_movemask_epi8(_mm_cmpeq_epi8(group, _mm_set1_epi8(tag as i8))) as u16)
-        }
-    }
-
-    /// A bit for each of the sixteen bytes at `tags` that equals `tag`.
-    ///
-    /// # Safety
-    /// Sixteen initialised bytes must be readable at `tags`.
-    #[inline]
-    #[cfg(not(target_arch = "x86_64"))]
-    pub(super) unsafe fn sixteen(tags: *const u8, tag: u8) -> u64 {
-        // SAFETY: the caller vouches for the bytes.
-        let (low, high) = unsafe { (tags.cast::<u64>().read_unaligned(), tags.add(8).cast::<u64>().read_unaligned()) };
-        eight(u64::from_le(low), tag) | eight(u64::from_le(high), tag) << 8
-    }
-
-    #[cfg(test)]
-    mod tests {
-        #[test]
-        fn both_searches_find_exactly_the_equal_bytes() {
-            let mut bytes = [0u8; 16];
-            for round in 0..4096u32 {
-                for (at, byte) in bytes.iter_mut().enumerate() {
-                    *byte = (round.wrapping_mul(2_654_435_761).rotate_left(at as u32 * 3) & 0x83) as u8;
-                }
-                for tag in [0, 1, 2, 3, 0x80, 0x81, 0x83, 0xff] {
-                    let want = bytes.iter().rev().fold(0, |bits, byte| bits << 1 | u64::from(*byte == tag));
-                    let word = u64::from_le_bytes(bytes[..8].try_into().unwrap());
-                    assert_eq!(super::eight(word, tag), want & 0xff, "{bytes:x?} {tag:x}");
-                    // SAFETY: the array has sixteen bytes.
-                    assert_eq!(unsafe { super::sixteen(bytes.as_ptr(), tag) }, want);
-                }
-            }
-        }
-    }
 }

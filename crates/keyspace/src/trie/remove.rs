@@ -3,33 +3,52 @@
 //! Why: a trie that has been much larger must not keep its leaves at a few entries each.
 //!
 //! Idea: a leaf that has become small takes in its neighbours if they are small leaves as well; a node whose only child is
-//! a leaf gives way to it. Leaves split at 65 entries and join at 32, so that coming and going around a size costs nothing.
+//! a leaf gives way to it. Leaves split at a fill of 64 and join at 32, so that coming and going around a size costs nothing.
 //!
 //! Limits: only the neighbourhood of the removed entry is looked at, so an empty leaf between two nodes stays until one of them shrinks.
 
+use super::leaf::LeafMut;
 use super::raw::{Link, Node, Part};
-use super::{LEVELS, Trie, byte_at, tag_of};
-use crate::entry::Entry;
+use super::{LEVELS, Trie, byte_at};
+use crate::entry::{Entry, EntryRef};
 use crate::hasher::KeyHash;
 
-/// A leaf of this size or smaller looks at its neighbours.
+/// A leaf of this fill or less looks at its neighbours.
 const SMALL: usize = 16;
-/// The most entries of a leaf that takes the place of its node. Leaves that cannot be split stay where they are.
+/// The highest fill of a leaf that takes the place of its node. Leaves that cannot be split stay where they are.
 const GIVES_WAY: usize = 48;
-/// The most entries of two leaves that are joined.
+/// The highest fill of two leaves that are joined.
 const JOINED: usize = 32;
 
 impl<H: KeyHash> Trie<H> {
     /// Takes out the entry with this key and gives it up; whether it was there.
     pub(crate) fn delete(&mut self, hash: u64, key: &[u8]) -> bool {
-        let entry = self.remove(hash, key);
-        entry.as_ref().inspect(|entry| entry.note_if_kept()).is_some()
+        let removed = self.remove_seen(hash, key, |_| ());
+        removed.map(|((), boxed)| boxed.inspect(Entry::note_if_kept)).is_some()
     }
 
     /// Takes out the entry with this key.
     pub fn remove(&mut self, hash: u64, key: &[u8]) -> Option<Entry> {
+        let (unpacked, boxed) =
+            self.remove_seen(hash, key, |entry| entry.boxed().is_none().then(|| entry.to_entry()))?;
+        unpacked.or(boxed)
+    }
+
+    /// Takes out the entry with this key after `see` has seen it, and returns it if it was boxed. A packed one needs no allocation.
+    #[inline]
+    pub(crate) fn remove_seen<R>(
+        &mut self,
+        hash: u64,
+        key: &[u8],
+        see: impl FnOnce(EntryRef<'_>) -> R,
+    ) -> Option<(R, Option<Entry>)> {
         // A key that is not there must not unshare anything.
-        self.find(hash, key)?;
+        let (at, entry) = self.locate(hash, key)?;
+        Some((see(entry), self.remove_at(hash, at)))
+    }
+
+    /// Takes out the entry with this number in the leaf of `hash`.
+    fn remove_at(&mut self, hash: u64, at: usize) -> Option<Entry> {
         let root = self.root.as_mut()?;
         let mut links: [*mut Link; LEVELS + 1] = [std::ptr::null_mut(); LEVELS + 1];
         let mut depth = 0;
@@ -43,30 +62,25 @@ impl<H: KeyHash> Trie<H> {
                     depth += 1;
                     links[depth] = node.child(byte_at(hash, depth - 1));
                 }
-                Part::Leaf(leaf) => break leaf.swap_remove(leaf.find(tag_of(hash), key)?),
+                // The copy of a shared leaf has the same numbers.
+                Part::Leaf(_) => break LeafMut::new(link).remove(at),
             }
         };
         self.len -= 1;
         if self.len == 0 {
             self.root = None;
-            return Some(entry);
+            return entry;
         }
         while depth > 0 {
             // SAFETY: all links on the way are inside parts that this trie alone holds; a turn changes only the two lowest ones
             // still in use, and the next one looks at the parts anew.
             let parent = unsafe { &mut *links[depth - 1] };
-            let byte = byte_at(hash, depth - 1);
-            if !join_neighbours(parent, byte) {
-                // The leaf may have another place in the node now.
-                let Part::Node(node) = parent.part() else { unreachable!("a link above another leads to a node") };
-                links[depth] = node.child(byte);
+            if !join_neighbours(parent, byte_at(hash, depth - 1)) {
                 break;
             }
             depth -= 1;
         }
-        // SAFETY: as above.
-        shrink(unsafe { &mut *links[depth] });
-        Some(entry)
+        entry
     }
 }
 
@@ -74,11 +88,11 @@ impl<H: KeyHash> Trie<H> {
 fn join_neighbours(parent: &mut Link, byte: u8) -> bool {
     let Part::Node(node) = parent.part() else { unreachable!("a link above another leads to a node") };
     // SAFETY: the caller holds the node alone.
-    let own_len = match unsafe { (*node.child(byte)).part() } {
-        Part::Leaf(leaf) => leaf.len(),
+    let own_fill = match unsafe { (*node.child(byte)).part() } {
+        Part::Leaf(leaf) => leaf.fill(),
         Part::Node(_) => return false,
     };
-    if own_len <= SMALL {
+    if own_fill <= SMALL {
         let (lo, _) = node.range(byte);
         if lo > 0 {
             join(node, byte, (lo - 1) as u8);
@@ -89,8 +103,8 @@ fn join_neighbours(parent: &mut Link, byte: u8) -> bool {
         }
     }
     // SAFETY: the caller holds the node alone.
-    let only_and_small =
-        node.len() == 1 && matches!(unsafe { (*node.child(byte)).part() }, Part::Leaf(leaf) if leaf.len() <= GIVES_WAY);
+    let only_and_small = node.len() == 1
+        && matches!(unsafe { (*node.child(byte)).part() }, Part::Leaf(leaf) if leaf.fill() <= GIVES_WAY);
     if !only_and_small {
         return false;
     }
@@ -106,31 +120,11 @@ fn join(node: Node, byte: u8, neighbour: u8) {
         let (Part::Leaf(own), Part::Leaf(other)) = ((*node.child(byte)).part(), (*node.child(neighbour)).part()) else {
             return;
         };
-        let len = own.len() + other.len();
-        if len > JOINED {
+        if own.fill() + other.fill() > JOINED {
             return;
         }
-        (*node.child(neighbour)).make_unique();
         let gone = node.remove_child(neighbour, byte);
         // Only now is the place of the own link settled.
-        let link = &mut *node.child(byte);
-        let own = if own.cap() < len { link.resize_leaf(len) } else { own };
-        let Part::Leaf(other) = gone.part() else { unreachable!("it was a leaf above") };
-        own.lower_bound(other.bound());
-        while other.len() > 0 {
-            let last = other.len() - 1;
-            let tag = *other.tags().add(last);
-            own.push(tag, other.swap_remove(last));
-        }
-    }
-}
-
-/// Gives back room when more than half of a leaf is empty.
-fn shrink(link: &mut Link) {
-    if let Part::Leaf(leaf) = link.part()
-        && leaf.cap() >= 8
-        && leaf.len() <= leaf.cap() / 2
-    {
-        link.resize_leaf(leaf.len() + 1);
+        LeafMut::new(&mut *node.child(byte)).absorb(gone);
     }
 }

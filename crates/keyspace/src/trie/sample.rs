@@ -14,7 +14,7 @@
 //! source; it asks the caller's for 64-bit numbers.
 
 use super::Trie;
-use crate::entry::Entry;
+use crate::entry::EntryRef;
 
 /// After so many refusals the next entry found is taken.
 const TRIES: usize = 128;
@@ -42,27 +42,27 @@ impl Spread for Even {
 
 impl<H> Trie<H> {
     /// An entry, each with the same chance if the hashes are spread evenly.
-    pub fn random(&self, random: impl FnMut() -> u64) -> Option<&Entry> {
+    pub fn random(&self, random: impl FnMut() -> u64) -> Option<EntryRef<'_>> {
         self.random_by(&Even, random)
     }
 
     /// An entry, each with the same chance.
-    pub(crate) fn random_by(&self, spread: &impl Spread, mut random: impl FnMut() -> u64) -> Option<&Entry> {
+    pub(crate) fn random_by(&self, spread: &impl Spread, mut random: impl FnMut() -> u64) -> Option<EntryRef<'_>> {
         if self.is_empty() {
             return None;
         }
         let mut last = None;
         for _ in 0..TRIES {
             let found = self.leaf_at(spread.draw(&mut random))?;
-            if found.entries.is_empty() {
+            if found.leaf.len() == 0 {
                 continue;
             }
             let pick = random();
             // The upper half decides about the leaf, the lower one about the entry.
-            let entry = &found.entries[(((pick & 0xffff_ffff) * found.entries.len() as u64) >> 32) as usize];
+            let entry = found.leaf.entry((((pick & 0xffff_ffff) * found.leaf.len() as u64) >> 32) as usize);
             let end = if found.end == 0 { 1u64 << 63 } else { found.end };
             let share = spread.share(found.start, end);
-            let density = found.entries.len() as f64 / (share * self.len() as f64);
+            let density = found.leaf.len() as f64 / (share * self.len() as f64);
             if ((pick >> 32) as f64 / (1u64 << 32) as f64) < density / 2.0 {
                 return Some(entry);
             }
@@ -79,7 +79,7 @@ impl<H> Trie<H> {
         count: usize,
         volatile_only: bool,
         mut random: impl FnMut() -> u64,
-        mut f: impl FnMut(&Entry),
+        mut f: impl FnMut(EntryRef<'_>),
     ) -> usize {
         let mut given = 0;
         for _ in 0..count.max(1) * 4 {
@@ -87,24 +87,20 @@ impl<H> Trie<H> {
                 break;
             }
             let position = spread.draw(&mut random);
-            let entries = if volatile_only {
-                match self.volatile_leaf(position) {
-                    Some(entries) => entries,
-                    None => break,
-                }
-            } else {
-                match self.leaf_at(position) {
-                    Some(found) => found.entries,
-                    None => break,
-                }
+            let leaf = match volatile_only {
+                true => self.volatile_leaf(position),
+                false => self.leaf_at(position).map(|found| found.leaf),
             };
-            if entries.is_empty() {
+            let Some(leaf) = leaf else { break };
+            if leaf.len() == 0 {
                 continue;
             }
-            let first = (random() % entries.len() as u64) as usize;
-            let (before, from) = entries.split_at(first);
-            for entry in from.iter().chain(before) {
-                if given < count && (!volatile_only || entry.expire_at().is_some()) {
+            let first = (random() % leaf.len() as u64) as usize;
+            for entry in (first..leaf.len()).chain(0..first).map(|at| leaf.entry(at)) {
+                if given == count {
+                    break;
+                }
+                if !volatile_only || entry.expire_at().is_some() {
                     f(entry);
                     given += 1;
                 }

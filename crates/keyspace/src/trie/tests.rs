@@ -1,7 +1,8 @@
 //! Random operations against plain models, with hashes of every kind.
 
-use super::{SURVEYED_ENTRIES, Trie};
-use crate::entry::Entry;
+use super::{SURVEYED_ENTRIES, Slot, Trie};
+use crate::entry::record::{Plain, Scalar};
+use crate::entry::{Entry, EntryRef};
 use crate::hasher::{KeyHash, Seeded};
 use crate::value::ValueRef;
 use proptest::prelude::*;
@@ -51,7 +52,7 @@ fn numbers(seed: u64) -> impl FnMut() -> u64 {
 
 type Model = BTreeMap<Vec<u8>, (Vec<u8>, Option<i64>)>;
 
-fn contents<'a>(entries: impl Iterator<Item = &'a Entry>) -> Model {
+fn contents<'a>(entries: impl Iterator<Item = EntryRef<'a>>) -> Model {
     let mut model = Model::new();
     for entry in entries {
         let ValueRef::Bytes(bytes) = entry.value() else { panic!("only strings were put in") };
@@ -65,17 +66,34 @@ fn key(number: u64) -> Vec<u8> {
     number.to_string().into_bytes()
 }
 
+fn set_expire<H: KeyHash>(trie: &mut Trie<H>, key: &[u8], expire: Option<i64>) -> bool {
+    let Slot::Occupied(mut entry) = trie.slot(H::default().hash(key), key, expire) else { return false };
+    entry.set_expire(expire);
+    true
+}
+
+fn set<H: KeyHash>(trie: &mut Trie<H>, key: &[u8], value: &[u8], expire: Option<i64>) {
+    match trie.slot(H::default().hash(key), key, expire) {
+        Slot::Occupied(mut entry) => drop(entry.set(Scalar::Bytes(value), expire)),
+        Slot::Vacant(vacant) => drop(vacant.insert_plain(Plain::new(key, Scalar::Bytes(value), expire))),
+    }
+}
+
 /// One random change to both.
 fn change<H: KeyHash>(trie: &mut Trie<H>, model: &mut Model, keys: u64, next: &mut impl FnMut() -> u64) {
     let key = key(next() % keys);
     let hash = H::default().hash(&key);
-    let value = vec![b'v'; (next() % 100) as usize];
+    let value = vec![next() as u8; (next() % 100) as usize];
     let expire = (next().is_multiple_of(3)).then(|| (next() % 1000) as i64);
     match next() % 6 {
-        0 | 1 => {
+        0 => {
+            set(trie, &key, &value, expire);
+            model.insert(key, (value, expire));
+        }
+        1 => {
             let old = trie.insert(hash, Entry::new_bytes(&key, &value, expire));
             let want = model.insert(key, (value, expire));
-            assert_eq!(old.is_some(), want.is_some());
+            assert_eq!(old, want.is_some());
         }
         2 => match (trie.find_mut(hash, &key), model.get_mut(&key)) {
             (Some(entry), Some((bytes, _))) => {
@@ -86,7 +104,7 @@ fn change<H: KeyHash>(trie: &mut Trie<H>, model: &mut Model, keys: u64, next: &m
             (entry, want) => panic!("{entry:?} instead of {want:?}"),
         },
         3 => {
-            let there = trie.set_expire(hash, &key, expire).is_some();
+            let there = set_expire(trie, &key, expire);
             assert_eq!(there, model.get_mut(&key).map(|(_, at)| *at = expire).is_some());
         }
         _ => {
@@ -152,7 +170,7 @@ fn the_memory_of_many_entries_is_estimated_from_some() {
         let key = format!("key:{i}").into_bytes();
         trie.insert(Seeded.hash(&key), Entry::new_bytes(&key, &value, None));
         if i == SURVEYED_ENTRIES / 2 {
-            let entries: usize = trie.iter().map(Entry::memory_usage).sum();
+            let entries: usize = trie.iter().map(EntryRef::memory_usage).sum();
             assert_eq!(trie.memory_usage(), trie.part_bytes() + entries, "few entries are counted exactly");
         }
     }
@@ -278,7 +296,7 @@ fn check_expiry<H: KeyHash>(seed: u64, keys: u64) {
         assert!(earliest.is_none_or(|at| at > now), "{earliest:?} is left at {now}");
         assert_eq!(trie.expire_due(now, 1, |entry| panic!("{entry:?} comes late")), 0);
         assert!(trie.expiry_bound() > now && trie.expiry_bound() <= earliest.unwrap_or(i64::MAX));
-        let nearest = trie.nearest_expiry().and_then(Entry::expire_at);
+        let nearest = trie.nearest_expiry().and_then(EntryRef::expire_at);
         assert_eq!(nearest.is_some(), earliest.is_some());
         if model.len() < 60 {
             assert_eq!(nearest, earliest, "with few bounds to follow the nearest is exact");
@@ -300,10 +318,43 @@ fn check_expiry<H: KeyHash>(seed: u64, keys: u64) {
 fn bounds_do_not_survive_what_they_were_for() {
     let mut trie = filled::<Seeded>(5000, |number| Some(if number == 77 { 10 } else { 1_000_000 }));
     let victim = key(77);
-    trie.set_expire(Seeded.hash(&victim), &victim, None).unwrap();
+    assert!(set_expire(&mut trie, &victim, None));
     assert_eq!(trie.expiry_bound(), 10, "writes only lower bounds");
     assert_eq!(trie.expire_due(10, 100, |_| panic!("nothing is due")), 0);
     assert_eq!(trie.expiry_bound(), 1_000_000);
+}
+
+#[test]
+fn a_leaf_that_is_split_several_times_at_once_keeps_the_new_expiry() {
+    for keys in 1..200 {
+        let mut trie = filled::<Low>(keys, |_| None);
+        set(&mut trie, &key(keys), b"v", Some(5));
+        assert_eq!((trie.count_due(5), trie.expire_due(5, 10, |_| {})), (1, 1), "after {keys} keys");
+    }
+}
+
+#[test]
+fn thousands_of_equal_hashes_are_kept() {
+    let keys = if cfg!(miri) { 100 } else { 3000 };
+    let (mut trie, value) = (Trie::<Constant>::new(), [7; 50]);
+    (0..keys).for_each(|number| set(&mut trie, &key(number), &value, None));
+    let model: Model = (0..keys).map(|number| (key(number), (value.to_vec(), None))).collect();
+    assert!(contents(trie.iter()) == model);
+    assert!(model.keys().all(|key| trie.delete(Constant.hash(key), key)) && trie.is_empty());
+}
+
+#[test]
+fn a_drain_that_lets_go_of_its_leaf_still_gives_the_rest() {
+    let (mut trie, mut model, mut next) = (Trie::<Seeded>::new(), Model::new(), numbers(3));
+    (0..2000).for_each(|_| change(&mut trie, &mut model, 500, &mut next));
+    let (mut drain, mut seen) = (trie.clone().into_drain(), Model::new());
+    while let Some(entry) = drain.next() {
+        seen.extend(contents([entry].into_iter()));
+        if next().is_multiple_of(4) {
+            drain.let_go();
+        }
+    }
+    assert!(seen == model && contents(trie.iter()) == model);
 }
 
 #[test]
@@ -372,10 +423,10 @@ fn a_passed_part_is_not_copied_any_more() {
     let snapshot = trie.clone();
     let mut drain = snapshot.into_drain();
     while drain.next().is_some() {}
-    trie.find_mut(Seeded.hash(&probe), &probe).unwrap().set_bytes(b"w");
+    set(&mut trie, &probe, b"w", None);
     assert_eq!(address(&trie), before, "nobody shares it, so it is changed in place");
     let held = trie.clone();
-    trie.find_mut(Seeded.hash(&probe), &probe).unwrap().set_bytes(b"x");
+    set(&mut trie, &probe, b"x", None);
     assert_ne!(address(&trie), before, "it is shared, so it is copied");
     drop(held);
 }
@@ -387,7 +438,7 @@ fn a_trie_that_shrinks_gives_its_memory_back() {
         let key = key(number);
         assert!(trie.remove(Seeded.hash(&key), &key).is_some());
     }
-    let entries: usize = trie.iter().map(Entry::memory_usage).sum();
+    let entries: usize = trie.iter().map(EntryRef::memory_usage).sum();
     let parts = trie.memory_usage() - entries;
     assert!(parts < 100 * 64, "{parts} bytes of nodes and leaves for 100 entries");
 }

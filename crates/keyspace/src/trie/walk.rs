@@ -8,9 +8,10 @@
 //!
 //! Limits: entries with hashes that are equal in their first 46 bits are given in one call, even beyond the count asked for.
 
-use super::raw::{Link, Node, Part, prefetch};
+use super::leaf::{Entries, Leaf};
+use super::raw::{Link, Node, Part};
 use super::{Trie, byte_at, ordered};
-use crate::entry::Entry;
+use crate::entry::EntryRef;
 use crate::hasher::KeyHash;
 use std::marker::PhantomData;
 use std::ops::Range;
@@ -30,7 +31,7 @@ pub(crate) const fn cursor_at(hash: u64) -> u64 {
 pub struct Iter<'a> {
     /// Nodes on the way, each with the first byte not yet visited.
     nodes: Vec<(Node, usize)>,
-    leaf: std::slice::Iter<'a, Entry>,
+    leaf: Option<Entries<'a>>,
     left: usize,
     trie: PhantomData<&'a Link>,
 }
@@ -41,28 +42,25 @@ impl std::fmt::Debug for Iter<'_> {
     }
 }
 
-impl<'a> Iter<'a> {
+impl Iter<'_> {
     fn enter(&mut self, link: &Link) {
         match link.part() {
             Part::Node(node) => self.nodes.push((node, 0)),
             Part::Leaf(leaf) => {
-                let entries: &'a [Entry] = leaf.entries();
-                for entry in entries {
-                    prefetch(entry.address());
-                }
-                self.leaf = entries.iter();
+                leaf.prefetch_entries();
+                self.leaf = Some(leaf.entries());
             }
         }
     }
 }
 
 impl<'a> Iterator for Iter<'a> {
-    type Item = &'a Entry;
+    type Item = EntryRef<'a>;
 
     #[inline]
-    fn next(&mut self) -> Option<&'a Entry> {
+    fn next(&mut self) -> Option<EntryRef<'a>> {
         loop {
-            if let Some(entry) = self.leaf.next() {
+            if let Some(entry) = self.leaf.as_mut().and_then(Iterator::next) {
                 self.left -= 1;
                 return Some(entry);
             }
@@ -88,7 +86,7 @@ impl ExactSizeIterator for Iter<'_> {}
 impl<H> Trie<H> {
     /// All entries, in no promised order.
     pub fn iter(&self) -> Iter<'_> {
-        let mut iter = Iter { nodes: Vec::new(), leaf: [].iter(), left: self.len(), trie: PhantomData };
+        let mut iter = Iter { nodes: Vec::new(), leaf: None, left: self.len(), trie: PhantomData };
         if let Some(root) = &self.root {
             iter.enter(root);
         }
@@ -97,7 +95,7 @@ impl<H> Trie<H> {
 }
 
 impl<'a, H> IntoIterator for &'a Trie<H> {
-    type Item = &'a Entry;
+    type Item = EntryRef<'a>;
     type IntoIter = Iter<'a>;
 
     fn into_iter(self) -> Iter<'a> {
@@ -106,22 +104,23 @@ impl<'a, H> IntoIterator for &'a Trie<H> {
 }
 
 /// A leaf found by a position, with the first position behind its range (0 when the range is the last).
-pub(super) struct Found<'a> {
-    pub(super) entries: &'a [Entry],
+pub(super) struct Found {
+    /// Good while the trie stays borrowed.
+    pub(super) leaf: Leaf,
     pub(super) start: u64,
     pub(super) end: u64,
 }
 
 impl<H> Trie<H> {
     /// The leaf whose range holds the position.
-    pub(super) fn leaf_at(&self, position: u64) -> Option<Found<'_>> {
+    pub(super) fn leaf_at(&self, position: u64) -> Option<Found> {
         let mut link = self.root.as_ref()?;
         let hash = position << 1;
         let (mut level, mut start, mut end) = (0, 0u64, 0u64);
         loop {
             match link.part() {
                 Part::Leaf(leaf) => {
-                    return Some(Found { entries: leaf.entries(), start, end });
+                    return Some(Found { leaf, start, end });
                 }
                 Part::Node(node) => {
                     let byte = byte_at(hash, level);
@@ -145,13 +144,13 @@ impl<H> Trie<H> {
 impl<H: KeyHash> Trie<H> {
     /// Gives entries from the cursor on, in the order of their hashes, until `count` (at least one) were given; returns the cursor to
     /// go on from, 0 when all have been given. A walk begins with cursor 0.
-    pub fn scan(&self, cursor: u64, count: usize, f: impl FnMut(&Entry)) -> u64 {
+    pub fn scan(&self, cursor: u64, count: usize, f: impl FnMut(EntryRef<'_>)) -> u64 {
         // A cursor comes from outside.
         self.scan_range(cursor % CURSORS..CURSORS, count, f)
     }
 
     /// As [`Trie::scan`] from the first of these cursors on; returns 0 when it has passed the last one.
-    pub(crate) fn scan_range(&self, cursors: Range<u64>, count: usize, mut f: impl FnMut(&Entry)) -> u64 {
+    pub(crate) fn scan_range(&self, cursors: Range<u64>, count: usize, mut f: impl FnMut(EntryRef<'_>)) -> u64 {
         if cursors.is_empty() {
             return 0;
         }
@@ -160,16 +159,14 @@ impl<H: KeyHash> Trie<H> {
         let stop_at = |at: u64, given: usize, last: Option<u64>| {
             Some(at >> CURSOR_SHIFT).filter(|next| given >= count.max(1) && last != Some(*next))
         };
-        let mut sorted: Vec<(u64, &Entry)> = Vec::new();
+        let mut sorted: Vec<(u64, EntryRef<'_>)> = Vec::new();
         while let Some(found) = self.leaf_at(position) {
-            for entry in found.entries {
-                prefetch(entry.address());
-            }
+            found.leaf.prefetch_entries();
             sorted.clear();
             sorted.extend(
                 found
-                    .entries
-                    .iter()
+                    .leaf
+                    .entries()
                     .map(|entry| (ordered(self.hasher.hash(entry.key())) >> 1, entry))
                     .filter(|(at, _)| (position..end).contains(at)),
             );
@@ -178,7 +175,7 @@ impl<H: KeyHash> Trie<H> {
                 if let Some(next) = stop_at(*at, given, last) {
                     return next;
                 }
-                f(entry);
+                f(*entry);
                 given += 1;
                 last = Some(*at >> CURSOR_SHIFT);
             }

@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 use super::Change;
 use crate::btree::{BTree, Item};
 use crate::defrag::Mover;
-use crate::entry::Entry;
+use crate::entry::{Entry, EntryRef};
 use crate::hasher::hash;
 use crate::memory::Usage;
 use crate::trie::Trie;
@@ -64,7 +64,7 @@ pub(crate) struct Table {
     order: BTree<Scored>,
 }
 
-fn score_in(entry: &Entry) -> f64 {
+fn score_in(entry: EntryRef<'_>) -> f64 {
     entry.score().expect("the members of a sorted set have scores")
 }
 
@@ -77,7 +77,7 @@ impl Table {
             let member = member.as_bytes(buffer);
             let entry = Entry::new_score(member, score);
             let double = members.insert(hash(member), entry.clone());
-            assert!(double.is_none(), "members are different");
+            assert!(!double, "members are different");
             Scored { score, entry }
         }));
         Table { members, order }
@@ -158,7 +158,7 @@ impl Table {
 
     pub(super) fn remove(&mut self, member: &[u8]) -> Option<f64> {
         let entry = self.members.remove(hash(member), member)?;
-        let score = score_in(&entry);
+        let score = score_in(entry.view());
         let taken = self.order.take_by(|other| other.compare(score, member));
         assert!(taken.is_some(), "a member is in the trie and in the tree");
         drop(taken);

@@ -6,7 +6,7 @@ use crate::engine::Engine;
 use crate::error::{self, Error, Result};
 use base::listpack::Elem;
 use base::num::{I64_TEXT_MAX, is_hexadecimal, parse_f64, parse_i64};
-use keyspace::{Entry, Set, ValueRef, ZSet};
+use keyspace::{EntryRef, Set, ValueRef, ZSet};
 use resp::Args;
 use std::cmp::Ordering;
 use std::collections::HashMap;
@@ -120,7 +120,7 @@ fn read(e: &mut Engine, a: &Args, numkeys_at: usize, operation: Operation, purpo
     let n = usize::try_from(numkeys).ok().filter(|n| *n <= a.len() - first).ok_or(error::SYNTAX)?;
     let mut inputs = Vec::with_capacity(n);
     for key in a.iter_from(first).take(n) {
-        let members = match e.store.get(key).map(Entry::value) {
+        let members = match e.store.get(key).map(EntryRef::value) {
             None => Members::Nothing,
             Some(ValueRef::Set(set)) => Members::Set(set.clone()),
             Some(ValueRef::ZSet(zset)) => Members::ZSet(zset.clone()),
