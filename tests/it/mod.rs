@@ -35,6 +35,7 @@ mod foreign_text;
 mod hand_overs;
 mod host_names;
 mod hostile_primary;
+mod huge_pages;
 mod info;
 mod install;
 mod least_recently_modified;

@@ -1,6 +1,7 @@
 /* Preloaded into a process, this stands in for parts of the system that a test cannot set up. The environment switches them on:
  *
  *   NO_LOCKS      flock fails as on NFS without its lock daemon
+ *   NO_HUGE_PAGES the process starts with transparent huge pages turned off, as a supervisor can arrange
  *   THREADS_MAX   so many threads can be started
  *   ADDRESSES     the IPv4 addresses of the name `many.test`, separated by spaces */
 #define _GNU_SOURCE
@@ -14,6 +15,10 @@
 #include <sys/prctl.h>
 
 #define REAL(name) ((__typeof__(name) *)dlsym(RTLD_NEXT, #name))
+
+__attribute__((constructor)) static void start(void) {
+    if (getenv("NO_HUGE_PAGES")) prctl(PR_SET_THP_DISABLE, 1UL, 0UL, 0UL, 0UL);
+}
 
 int flock(int fd, int operation) {
     if (!getenv("NO_LOCKS")) return REAL(flock)(fd, operation);

@@ -17,11 +17,13 @@
 //! Limits: threads that never register are not seen; they must not keep or free much. With another allocator all figures are 0.
 
 use std::cell::Cell;
+use std::ffi::{c_uint, c_void};
 use std::marker::PhantomData;
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use tikv_jemalloc_ctl::raw;
+use tikv_jemalloc_sys::{extent_alloc_t, extent_hooks_t};
 
 /// The two counters of a thread, inside its own storage.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -88,6 +90,9 @@ pub struct Registered {
 
 /// Registers the calling thread, at its start. One that registers again is counted once.
 pub fn register_thread() -> Registered {
+    if let Some(advice) = ADVICE.get() {
+        advice.hook_own_arena();
+    }
     let mut registry = registry();
     let own = Counters::own();
     if let Some(known) = registry.threads.iter_mut().find(|thread| Some(thread.counters) == own) {
@@ -238,6 +243,58 @@ pub fn purge() -> bool {
 pub fn free_in_background(on: bool) {
     // Where the system forbids it the allocator goes on without.
     let _ = tikv_jemalloc_ctl::background_thread::write(on);
+}
+
+/// jemalloc's own hooks for getting and returning memory, with one replaced.
+struct Advice {
+    hooks: extent_hooks_t,
+    /// The hook that [`map_and_advise`] replaces.
+    map: extent_alloc_t,
+    advise: fn(*mut c_void, usize),
+}
+
+static ADVICE: OnceLock<Advice> = OnceLock::new();
+
+impl Advice {
+    /// Only the arenas of registered threads get the hooks: there are four arenas for each core, and to hook one creates it.
+    fn hook_own_arena(&'static self) -> bool {
+        // SAFETY: the control is an unsigned integer.
+        let Ok(arena) = (unsafe { raw::read::<c_uint>(b"thread.arena\0") }) else { return false };
+        let name = format!("arena.{arena}.extent_hooks\0");
+        // SAFETY: the control is a pointer to hooks, which jemalloc only reads and which live as long as the process. They can manage
+        // what the arena has already, since they are its former ones or call them.
+        unsafe { raw::write(name.as_bytes(), &raw const self.hooks) }.is_ok()
+    }
+}
+
+unsafe extern "C" fn map_and_advise(
+    hooks: *mut extent_hooks_t,
+    wanted: *mut c_void,
+    len: usize,
+    alignment: usize,
+    zero: *mut bool,
+    commit: *mut bool,
+    arena: c_uint,
+) -> *mut c_void {
+    let Some(advice) = ADVICE.get() else { return std::ptr::null_mut() };
+    // SAFETY: these are the arguments with which jemalloc would have called its own hook, which does not use the first.
+    let start = unsafe { (advice.map)(hooks, wanted, len, alignment, zero, commit, arena) };
+    if !start.is_null() {
+        (advice.advise)(start, len);
+    }
+    start
+}
+
+/// From now on `advise` sees each range that the allocator maps for this thread, and for those that register later, before the range is
+/// used; whether that could be arranged. It runs inside the allocator, so it must not allocate. Only the first `advise` counts.
+///
+/// jemalloc's option `thp` would do the same for huge pages, but it is read before `main`, when the configuration is not known.
+pub fn advise_on_new_memory(advise: fn(*mut c_void, usize)) -> bool {
+    // SAFETY: the control is a pointer to hooks. Arena 0 always exists, and its hooks are static: jemalloc's, or those in `ADVICE`.
+    let hooks = unsafe { raw::read::<*const extent_hooks_t>(b"arena.0.extent_hooks\0").map(|hooks| hooks.read()) };
+    let Ok(hooks @ extent_hooks_t { alloc: Some(map), .. }) = hooks else { return false };
+    let hooks = extent_hooks_t { alloc: Some(map_and_advise), ..hooks };
+    ADVICE.get_or_init(|| Advice { hooks, map, advise }).hook_own_arena()
 }
 
 /// Bytes as the allocator sees them.

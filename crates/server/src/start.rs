@@ -196,6 +196,10 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
         ),
     }
     crate::config::read::warn(&config);
+    // A sentinel has no data, and its scripts would inherit the setting.
+    if sentinel.is_none() {
+        process::choose_page_size(&config);
+    }
     let wanted = config.maxclients.get() + descriptors::reserved_files(&config);
     if let Err(clients) = descriptors::make_room_for_clients(&config) {
         log!(

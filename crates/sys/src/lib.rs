@@ -1,7 +1,7 @@
 //! What the server asks of the operating system that safe Rust has no words for: handlers of the signals of a crash
 //! with the stacks of all threads ([`stacks`]), the name under which `ps` shows the process ([`title`]), processes that end
 //! with the one that starts them ([`child`]), threads that compute beside others ([`scheduling`]), the processor's counter ([`counter`]),
-//! locks on files ([`lock`]), and a hook for failed allocations ([`allocator`]).
+//! locks on files ([`lock`]), transparent huge pages ([`huge_pages`]), and a hook for failed allocations ([`allocator`]).
 //!
 //! Linux only, like the server. Nothing here knows what the server does.
 
@@ -10,6 +10,7 @@
 pub mod allocator;
 pub mod child;
 pub mod counter;
+pub mod huge_pages;
 pub mod lock;
 pub mod scheduling;
 pub mod stacks;

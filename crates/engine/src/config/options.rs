@@ -115,8 +115,9 @@ options! {
     crash_memcheck_enabled: bool = true, "crash-memcheck-enabled", Live, NoEffect(FixedCrashes);
     /// Whether a panic exits instead of aborting.
     use_exit_on_panic: bool = false, "use-exit-on-panic", Hidden, NoEffect(FixedCrashes);
-    /// Whether the process turns transparent huge pages off, to make forks cheaper.
-    disable_thp: bool = true, "disable-thp", Fixed, NoEffect(NoFork);
+    /// Whether the process turns transparent huge pages off, whatever the kernel's setting. With `no` the data is kept in huge pages where the
+    /// kernel allows it, which saves CPU time on large data sets and takes more resident memory.
+    disable_thp: bool = true, "disable-thp", Fixed, Works(Memory);
     /// Whether cluster replicas move to primaries that have none.
     cluster_allow_replica_migration: bool = true, "cluster-allow-replica-migration", Live, Works(Cluster), hook Cluster;
     /// Whether sentinels include this replica in the list that they give to clients. It can be promoted either way.

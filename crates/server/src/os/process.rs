@@ -1,7 +1,6 @@
-//! The process's dealings with its host: syslog, a supervisor, the OOM killer's score, CPU affinity and a watchdog.
+//! The process's dealings with its host: syslog, a supervisor, the OOM killer's score, CPU affinity, huge pages and a watchdog.
 //!
-//! All of these use the system's files and sockets, so no foreign code is needed. A failure in any of them does not
-//! stop the server.
+//! A failure in any of them does not stop the server.
 
 use crate::os::log::log;
 use engine::config::Config;
@@ -198,6 +197,22 @@ pub fn bind_to_processors(list: &str) {
     });
     if let Err(error) = bound {
         log!(Warning, "Can't bind a thread to the processors {list}: {error}");
+    }
+}
+
+/// Turns transparent huge pages off for the process, or on for the data. Call it before the threads that load data start.
+pub fn choose_page_size(config: &Config) {
+    if config.disable_thp {
+        if let Err(error) = sys::huge_pages::forbid() {
+            log!(Verbose, "Can't turn transparent huge pages off: {error}");
+        }
+        return;
+    }
+    // They are requested in any case, since the kernel's setting can change while the server runs.
+    let is_requested = keyspace::memory::advise_on_new_memory(sys::huge_pages::request);
+    match sys::huge_pages::obstacle().or_else(|| (!is_requested).then(|| "the allocator refuses".to_owned())) {
+        Some(why) => log!(Warning, "'disable-thp no' is set, but the data gets no transparent huge pages: {why}"),
+        None => log!(Notice, "The data uses transparent huge pages"),
     }
 }
 
