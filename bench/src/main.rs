@@ -52,6 +52,13 @@ enum Run {
         #[arg(long, value_delimiter = ',')]
         only: Vec<String>,
     },
+    /// CPU per SET and GET for values from 16 bytes to 16 MB
+    Sizes {
+        #[command(flatten)]
+        common: Common,
+        #[command(flatten)]
+        selection: runs::sizes::Selection,
+    },
     /// Latency and replication lag at a rate that the server can bear
     Latency {
         #[command(flatten)]
@@ -76,8 +83,13 @@ enum Run {
         #[arg(long)]
         full_speed_only: bool,
     },
-    /// Resident memory per key or element, in twelve shapes
-    Memory(Common),
+    /// Resident memory and used_memory per key or element, by the shape of the data
+    Memory {
+        #[command(flatten)]
+        common: Common,
+        #[command(flatten)]
+        selection: runs::memory::Selection,
+    },
     /// Pauses and memory during BGSAVE, a full sync and an AOF rewrite while all keys are overwritten at full speed
     Snapshot(Common),
     /// Time, pauses and memory of full syncs while clients write
@@ -157,7 +169,7 @@ enum Run {
         #[command(flatten)]
         copies: runs::instructions::Copies,
     },
-    /// All of them but growth, instructions and page
+    /// All of them but growth, instructions, page and sizes
     All(Common),
     /// Measures a fixed selection and regenerates docs/performance.md with its charts
     Report(report::Options),
@@ -220,7 +232,8 @@ fn measure(run: Run) -> Result<Vec<Figure>> {
         Run::Latency { common, rate } => runs::latency::run(&plan(common)?, rate),
         Run::Messaging { common, only } => runs::messaging::run(&plan(common)?, &only),
         Run::Replicas { common, full_speed_only } => runs::replicas::run(&plan(common)?, full_speed_only),
-        Run::Memory(common) => runs::memory::run(&plan(common)?),
+        Run::Memory { common, selection } => runs::memory::run(&plan(common)?, &selection),
+        Run::Sizes { common, selection } => runs::sizes::run(&plan(common)?, &selection),
         Run::Snapshot(common) => runs::sync::snapshot(&plan(common)?),
         Run::Fullsync { common, how } => runs::sync::full(&plan(common)?, how),
         Run::Stalls(common) => runs::sync::stalls(&plan(common)?).map(no_figures),
@@ -246,7 +259,7 @@ fn measure(run: Run) -> Result<Vec<Figure>> {
                 ("latency", |plan| runs::latency::run(plan, RATE)),
                 ("messaging", |plan| runs::messaging::run(plan, &[])),
                 ("replicas", |plan| runs::replicas::run(plan, false)),
-                ("memory", runs::memory::run),
+                ("memory", |plan| runs::memory::run(plan, &runs::memory::Selection::default())),
                 ("families", |plan| runs::families::run(plan, &[])),
                 ("snapshot", runs::sync::snapshot),
                 ("fullsync", |plan| runs::sync::full(plan, runs::sync::Syncs::default())),

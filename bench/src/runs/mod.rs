@@ -16,6 +16,7 @@ pub mod relay;
 pub mod replicas;
 mod results;
 pub mod scrapes;
+pub mod sizes;
 pub mod sync;
 pub mod throughput;
 pub mod tls;
