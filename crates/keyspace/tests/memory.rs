@@ -216,12 +216,12 @@ fn bytes_each<T>(count: usize, fill: impl FnOnce() -> T) -> (usize, T) {
     ((meter.used() - before).div_ceil(count), filled)
 }
 
-/// The limits are those of docs/performance.md. At 20,000 entries most nodes have two children, and at 50,000 four.
+/// The limits are those of `bench memory --targets`. The counts give the lowest nodes different numbers of children.
 #[test]
 fn small_keys_members_and_fields_take_little_more_than_their_bytes() {
     let _alone = ALONE.lock();
     let limits = Limits::default();
-    for count in [12_000, 20_000, 50_000] {
+    for count in [5_000, 12_000, 20_000] {
         let names = |len: usize| (0..count).map(move |n| format!("k{n:0width$}", width = len - 1).into_bytes());
         for (key_len, value, most) in [(16, &b"1000000"[..], 40), (20, b"abc", 42), (20, &[b'v'; 64], 112)] {
             let (bytes, _db) = bytes_each(count, || {

@@ -8,7 +8,7 @@
 //! record n's first byte from the end of the allocation, so it stays right when the leaf moves to another size.
 //!
 //! A leaf has no holes, and always the smallest size class that holds it. So the allocator's counters tell what the data takes, and
-//! `maxmemory` needs no second account. The price is a copy of the leaf for about every fifth entry that comes or goes.
+//! `maxmemory` needs no second account. The price is a copy of the leaf whenever an entry that comes or goes changes its class.
 //!
 //! A `Leaf` is a bare handle: whoever makes one from a `Link` keeps that link in place while using it. A [`LeafMut`] changes a leaf.
 
@@ -23,8 +23,9 @@ use std::ptr::NonNull;
 
 /// The most entries in a leaf that can still be split, and the most records in any.
 pub(crate) const LEAF_MAX: usize = 64;
-/// So many bytes of records fill a leaf as much as one entry does. It bounds what a write copies.
-const BYTES_PER_ENTRY: usize = 20;
+/// So many bytes of records fill a leaf as much as one entry does. It bounds what a write copies. Bigger leaves would be more alike in
+/// size, so they would leave each size class together, and the few that stay would keep its pages resident.
+const BYTES_PER_ENTRY: usize = 8;
 const _: () = assert!(LEAF_MAX * record::RECORD_MAX <= u16::MAX as usize);
 
 #[repr(C)]
