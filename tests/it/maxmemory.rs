@@ -171,7 +171,7 @@ fn a_replica_evicts_what_its_primary_evicts() {
 #[test]
 fn a_server_that_nobody_asks_evicts_down_to_its_limit() {
     let server = ours(&["--enable-debug-command", "yes", "--maxmemory-policy", "allkeys-lru", "--save", ""]);
-    server.ok(&["DEBUG", "POPULATE", "200000"]);
+    server.ok(&["DEBUG", "POPULATE", "400000"]);
     let limit = server.number("used_memory") / 3;
     server.ok(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
     // What the question itself takes is in the answer.
