@@ -101,22 +101,21 @@ fn defragmenting_between_writes_changes_neither_the_data_nor_a_snapshot() {
     let ((mut moved, keys), (mut still, _)) = (filled(), filled());
     let digest = |s: &Server| Digest::of_data(&s.engine.store.keyspace).to_string();
     let (mut pass, mut moves, mut passes, mut frozen) = (Pass::default(), Moves::default(), 0, None);
-    for (step, (key, sample)) in keys.iter().zip(SAMPLES.iter().cycle()).cycle().take(2000).enumerate() {
+    for (step, (key, sample)) in keys.iter().zip(SAMPLES.iter().cycle()).cycle().take(4000).enumerate() {
         let request = match step % 97 {
             // A cursor meets a value of another type, or a shared one.
             0 => format!("COPY {} {key} REPLACE", keys[step % SAMPLES.len()]),
             _ => sample.replace(" K", &format!(" {key}")).replace('#', &step.to_string()),
         };
         assert_eq!(moved.run(&request), still.run(&request), "{request}");
-        if step == 1000 {
+        if step == 2000 {
             frozen = Some((moved.engine.store.keyspace.copy(), digest(&moved)));
         }
         if pass.advance(&mut moved.engine.store.keyspace, &mut moves, || false) {
             (pass, passes) = (Pass::default(), passes + 1);
         }
     }
-    // Each step moves a leaf, and what its entries own.
-    assert!(passes >= 3 && moves.parts > 2 * 2000, "{passes} passes, {moves:?}");
+    assert!(passes >= 3 && moves.parts > 10_000, "{passes} passes, {moves:?}");
     assert_eq!(digest(&moved), digest(&still));
     let (snapshot, before) = frozen.unwrap();
     assert_eq!(Digest::of_data(&snapshot).to_string(), before);
