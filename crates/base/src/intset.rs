@@ -16,7 +16,12 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
 
+use crate::listpack::Storage;
+
 const HEADER_LEN: usize = 8;
+
+/// The bytes of an intset without integers.
+pub const EMPTY_INTSET: &[u8] = &[2, 0, 0, 0, 0, 0, 0, 0];
 
 /// How many integers a set must not pass.
 pub const INTSET_MAX_LEN: usize = 1 << 30;
@@ -38,10 +43,12 @@ impl fmt::Display for IntsetError {
 
 impl core::error::Error for IntsetError {}
 
-/// An owned intset whose bytes are known to be valid.
+/// An intset whose bytes are known to be valid.
 ///
-/// The handle is two words; behind the integers that the header counts there may be unused room.
-pub struct Intset(Box<[u8]>);
+/// Behind the integers that the header counts there may be unused room. It has the layout of its storage, so that whoever keeps one
+/// in storage of their own can lend that as an intset.
+#[repr(transparent)]
+pub struct Intset<B = Box<[u8]>>(B);
 
 impl Clone for Intset {
     /// The copy has no unused room.
@@ -64,7 +71,7 @@ impl Default for Intset {
     }
 }
 
-impl fmt::Debug for Intset {
+impl<B: Storage> fmt::Debug for Intset<B> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.iter()).finish()
     }
@@ -89,10 +96,15 @@ fn read(bytes: &[u8], width: usize, index: usize) -> i64 {
     i64::from_le_bytes(raw) >> (64 - 8 * width)
 }
 
+/// Writes integer number `index` of the given width.
+fn write(bytes: &mut [u8], width: usize, index: usize, value: i64) {
+    bytes[HEADER_LEN + index * width..][..width].copy_from_slice(&value.to_le_bytes()[..width]);
+}
+
 impl Intset {
     /// An empty intset.
     pub fn new() -> Intset {
-        Intset(Box::new([2, 0, 0, 0, 0, 0, 0, 0]))
+        Intset(EMPTY_INTSET.into())
     }
 
     /// Takes over bytes from outside after checking all of them. A set of no integers is valid.
@@ -121,7 +133,9 @@ impl Intset {
         }
         Ok(Intset(bytes.into_boxed_slice()))
     }
+}
 
+impl<B: Storage> Intset<B> {
     /// The intset's bytes, as Redis has them in memory and in RDB.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0[..HEADER_LEN + self.len() * self.width()]
@@ -198,46 +212,39 @@ impl Intset {
         let width = self.width();
         let at = HEADER_LEN + index * width;
         let old_len = self.as_bytes().len();
-        if old_len + width > self.0.len() {
-            // Room for an eighth more keeps the moves few and the waste small.
-            self.resize(old_len + (old_len / 8).next_multiple_of(8).max(8));
-        }
-        self.0.copy_within(at..old_len, at + width);
-        self.0[at..at + width].copy_from_slice(&value.to_le_bytes()[..width]);
+        self.reserve(old_len + width);
+        let bytes = self.0.bytes_mut();
+        bytes.copy_within(at..old_len, at + width);
+        write(bytes, width, index, value);
         self.write_len(self.len() + 1);
         true
     }
 
     /// Makes all integers `width` bytes wide and adds `value`, which did not fit before and so belongs to an end.
     fn widen(&mut self, width: usize, value: i64) {
-        let len = self.len();
-        let mut wide = Vec::with_capacity(HEADER_LEN + (len + 1) * width);
-        wide.extend_from_slice(&[width as u8, 0, 0, 0, 0, 0, 0, 0]);
-        let mut put = |value: i64| wide.extend_from_slice(&value.to_le_bytes()[..width]);
-        if value < 0 {
-            put(value);
+        let (len, old_width) = (self.len(), self.width());
+        self.reserve(HEADER_LEN + (len + 1) * width);
+        let bytes = self.0.bytes_mut();
+        // From the last one down, so that none is overwritten before it is read.
+        for index in (0..len).rev() {
+            write(bytes, width, index + usize::from(value < 0), read(bytes, old_width, index));
         }
-        for old in self.iter() {
-            put(old);
-        }
-        if value >= 0 {
-            put(value);
-        }
-        self.0 = wide.into_boxed_slice();
+        write(bytes, width, if value < 0 { 0 } else { len }, value);
+        bytes[0] = width as u8;
         self.write_len(len + 1);
     }
 
-    fn resize(&mut self, capacity: usize) {
-        let mut bytes = core::mem::take(&mut self.0).into_vec();
-        bytes.reserve_exact(capacity.saturating_sub(bytes.len()));
-        bytes.resize(capacity, 0);
-        self.0 = bytes.into_boxed_slice();
+    /// Makes room for `bytes` bytes in all.
+    fn reserve(&mut self, bytes: usize) {
+        if bytes > self.0.len() {
+            self.0.resize(self.0.roomy(bytes));
+        }
     }
 
     fn write_len(&mut self, len: usize) {
         assert!(len <= INTSET_MAX_LEN, "callers convert sets long before");
         let len = u32::try_from(len).expect("checked above");
-        self.0[4..8].copy_from_slice(&len.to_le_bytes());
+        self.0.bytes_mut()[4..8].copy_from_slice(&len.to_le_bytes());
     }
 
     /// Removes `value`; false if it was not there.
@@ -251,10 +258,10 @@ impl Intset {
         let width = self.width();
         let at = HEADER_LEN + index * width;
         let old_len = self.as_bytes().len();
-        self.0.copy_within(at + width..old_len, at);
+        self.0.bytes_mut().copy_within(at + width..old_len, at);
         self.write_len(self.len() - 1);
         if old_len < self.0.len() / 2 {
-            self.resize(old_len);
+            self.0.resize(old_len);
         }
         true
     }

@@ -29,7 +29,7 @@ mod room;
 pub use crate::elem::{Elem, Needle};
 pub use iter::Iter;
 use room::Room;
-pub use room::{Buffer, GAP_MIN};
+pub use room::{Buffer, GAP_MIN, Storage};
 
 pub(crate) const HEADER_LEN: usize = 6;
 pub(crate) const END: u8 = 0xff;
@@ -37,6 +37,9 @@ pub(crate) const END: u8 = 0xff;
 const COUNT_UNKNOWN: u16 = u16::MAX;
 /// Bytes of the shortest entry.
 const ENTRY_MIN: usize = 2;
+
+/// The bytes of a listpack without elements.
+pub const EMPTY_LISTPACK: &[u8] = &[HEADER_LEN as u8 + 1, 0, 0, 0, 0, 0, END];
 
 /// The size in bytes that a listpack must not pass.
 pub const LISTPACK_MAX_BYTES: usize = 1 << 30;
@@ -67,7 +70,9 @@ pub struct Position(usize);
 
 /// A listpack whose bytes are known to be valid.
 ///
-/// Adding and removing at either end costs no more than the element: see [`room`].
+/// Adding and removing at either end costs no more than the element: see [`room`]. It has the layout of its storage, so that whoever
+/// keeps one in storage of their own can lend that as a listpack.
+#[repr(transparent)]
 pub struct Listpack<B = Box<[u8]>>(Room<B>);
 
 impl<B: Buffer> Clone for Listpack<B> {
@@ -76,13 +81,13 @@ impl<B: Buffer> Clone for Listpack<B> {
     }
 }
 
-impl<B: Buffer> PartialEq for Listpack<B> {
+impl<B: Storage> PartialEq for Listpack<B> {
     fn eq(&self, other: &Self) -> bool {
         self.as_bytes() == other.as_bytes()
     }
 }
 
-impl<B: Buffer> Eq for Listpack<B> {}
+impl<B: Storage> Eq for Listpack<B> {}
 
 impl<B: Buffer> Default for Listpack<B> {
     fn default() -> Self {
@@ -90,7 +95,7 @@ impl<B: Buffer> Default for Listpack<B> {
     }
 }
 
-impl<B: Buffer> fmt::Debug for Listpack<B> {
+impl<B: Storage> fmt::Debug for Listpack<B> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.iter()).finish()
     }
@@ -276,6 +281,23 @@ impl<B: Buffer> Listpack<B> {
         Listpack(Room::with_capacity(bytes.min(LISTPACK_MAX_BYTES)))
     }
 
+    /// Gives unused room back.
+    pub fn shrink_to_fit(&mut self) {
+        self.0.shrink_to_fit();
+    }
+
+    /// Moves the elements from number `index` on into a listpack of their own.
+    pub fn split_off(&mut self, index: usize) -> Self {
+        let Some(Position(at)) = self.seek(index) else { return Listpack::default() };
+        let moved = self.len() - index;
+        let mut tail = Listpack::default();
+        tail.append_entries(&self.as_bytes()[at..self.end()], moved);
+        self.splice(at, self.end(), 0, -moved.cast_signed(), |_| {});
+        tail
+    }
+}
+
+impl<B: Storage> Listpack<B> {
     /// A copy that is kept in another kind of buffer.
     pub fn copied<C: Buffer>(&self) -> Listpack<C> {
         Listpack(Room::copy_of(self.as_bytes()))
@@ -322,11 +344,6 @@ impl<B: Buffer> Listpack<B> {
     /// Makes `bytes` bytes of room for elements that are pushed to the end.
     pub fn reserve_back(&mut self, bytes: usize) {
         self.0.reserve_back(bytes);
-    }
-
-    /// Gives unused room back.
-    pub fn shrink_to_fit(&mut self) {
-        self.0.shrink_to_fit();
     }
 
     /// Whether an element whose text has `len` bytes can be added, or take another one's place, without passing [`LISTPACK_MAX_BYTES`].
@@ -600,16 +617,6 @@ impl<B: Buffer> Listpack<B> {
         removed
     }
 
-    /// Moves the elements from number `index` on into a listpack of their own.
-    pub fn split_off(&mut self, index: usize) -> Self {
-        let Some(Position(at)) = self.seek(index) else { return Listpack::default() };
-        let moved = self.len() - index;
-        let mut tail = Listpack::default();
-        tail.append_entries(&self.as_bytes()[at..self.end()], moved);
-        self.splice(at, self.end(), 0, -moved.cast_signed(), |_| {});
-        tail
-    }
-
     /// Adds all elements of `other` at the end.
     pub fn append(&mut self, other: &Self) {
         self.append_entries(&other.as_bytes()[HEADER_LEN..other.end()], other.len());
@@ -646,7 +653,7 @@ impl<'a, B: Buffer> FromIterator<Elem<'a>> for Listpack<B> {
     }
 }
 
-impl<'a, B: Buffer> IntoIterator for &'a Listpack<B> {
+impl<'a, B: Storage> IntoIterator for &'a Listpack<B> {
     type Item = Elem<'a>;
     type IntoIter = Iter<'a>;
 

@@ -650,17 +650,17 @@ impl Visitor for Loader {
     }
 
     fn zset_packed(&mut self, meta: &KeyMeta<'_>, pairs: Listpack) -> Visit {
-        let zset = ZSet::from_listpack(pairs, &self.options.limits).map_err(refused)?;
+        let zset = ZSet::from_listpack(meta.key, &pairs, &self.options.limits).map_err(refused)?;
         self.put_value(meta, Value::ZSet(zset))
     }
 
     fn set_packed(&mut self, meta: &KeyMeta<'_>, members: Listpack) -> Visit {
-        let set = Set::from_listpack(members, &self.options.limits).map_err(refused)?;
+        let set = Set::from_listpack(meta.key, &members, &self.options.limits).map_err(refused)?;
         self.put_value(meta, Value::Set(set))
     }
 
     fn set_intset(&mut self, meta: &KeyMeta<'_>, members: Intset) -> Visit {
-        let set = Set::from_intset(members, &self.options.limits);
+        let set = Set::from_intset(meta.key, &members, &self.options.limits);
         self.put_value(meta, Value::Set(set))
     }
 
@@ -668,7 +668,7 @@ impl Visitor for Loader {
         let parts = match kind {
             KeyKind::String => return Err(VisitError::new("a string has no parts")),
             KeyKind::Stream => Parts::Stream(Stream::new()),
-            KeyKind::List => Parts::List(List::new()),
+            KeyKind::List => Parts::List(List::for_key(meta.key)),
             KeyKind::Set => Parts::Set(Elements::default()),
             KeyKind::Hash => Parts::Hash(Elements::default()),
             KeyKind::ZSet => Parts::Zset(Elements::default()),

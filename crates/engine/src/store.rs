@@ -731,7 +731,7 @@ impl Store {
 }
 
 macro_rules! containers {
-    ($($variant:ident: $read:ty, $change:ty, $get:ident, $get_mut:ident, $make:ident;)*) => {
+    ($($variant:ident: $read:ty, $change:ty, $get:ident, $get_mut:ident, $make:ident, $new:expr;)*) => {
         impl Store {
             $(
                 /// Reads the container under a key; an error where the key holds another type.
@@ -760,7 +760,7 @@ macro_rules! containers {
                 /// something into it: no key may be left with an empty container.
                 #[inline]
                 pub fn $make(&mut self, key: &[u8]) -> Result<$change> {
-                    match self.entry_or_new(key, || Value::$variant($variant::new())).value_mut() {
+                    match self.entry_or_new(key, || Value::$variant($new(key))).value_mut() {
                         Some(ValueMut::$variant(value)) => Ok(value),
                         _ => Err(WRONG_TYPE),
                     }
@@ -771,8 +771,8 @@ macro_rules! containers {
 }
 
 containers! {
-    List: &List, &mut List, list, list_mut, list_or_new;
-    Set: &Set, &mut Set, set, set_mut, set_or_new;
-    ZSet: &ZSet, &mut ZSet, zset, zset_mut, zset_or_new;
-    Stream: &Stream, &mut Stream, stream, stream_mut, stream_or_new;
+    List: &List, &mut List, list, list_mut, list_or_new, List::for_key;
+    Set: &Set, &mut Set, set, set_mut, set_or_new, Set::for_key;
+    ZSet: &ZSet, &mut ZSet, zset, zset_mut, zset_or_new, ZSet::for_key;
+    Stream: &Stream, &mut Stream, stream, stream_mut, stream_or_new, |_| Stream::new();
 }

@@ -14,7 +14,6 @@
 use crate::Keyspace;
 use crate::list::Shared;
 use crate::memory::deallocated;
-use base::intset::Intset;
 use base::listpack::Listpack;
 use std::marker::PhantomData;
 use tikv_jemalloc_ctl::raw;
@@ -148,23 +147,9 @@ impl Mover<'_> {
         }
     }
 
-    pub(crate) fn listpack(&mut self, part: &mut Listpack) {
-        // SAFETY: the buffer is a box.
-        if unsafe { self.wants(part.buffer().as_ptr(), part.buffer().len(), true) } {
-            *part = part.copied();
-        }
-    }
-
     pub(crate) fn shared_listpack(&mut self, part: &mut Listpack<Shared>) {
         if self.wants_buffer(part.buffer()) {
             *part = part.copied();
-        }
-    }
-
-    pub(crate) fn intset(&mut self, part: &mut Intset) {
-        // SAFETY: the bytes are in one allocation of this capacity.
-        if unsafe { self.wants(part.as_bytes().as_ptr(), part.capacity(), true) } {
-            *part = part.clone();
         }
     }
 }

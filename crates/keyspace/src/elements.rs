@@ -85,7 +85,7 @@ impl Elements {
         if self.are_small(entries_max, limits.set_max_listpack_value)
             && let Some(members) = self.listpack(|listpack, entry| listpack.push_back(Elem::from(entry.key())))
         {
-            let mut set = Set::from_listpack(members, limits)?;
+            let mut set = Set::from_listpack(b"", &members, limits)?;
             set.pack_ints(limits);
             return Ok(set);
         }
@@ -121,7 +121,7 @@ impl Elements {
                 listpack.push_back(score_elem(score, &mut [0; F64_TEXT_MAX]));
             })
         {
-            return ZSet::from_listpack(pairs, limits);
+            return ZSet::from_listpack(b"", &pairs, limits);
         }
         Ok(ZSet::from_parts(table(self.entries)?, self.order))
     }

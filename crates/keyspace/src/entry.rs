@@ -9,31 +9,33 @@
 //!            0          4          8            9            10            12
 //!   large:   refs u32 | meta u32 | 0          | key_off u8 | val_len u16 | key_len u32 | [expiry i64] | key | payload
 //!            0          4          8            9            10            12            16
+//!            a large packed list, set or sorted set has the length of its payload at 16, as u64
 //!   object:  as small or large up to 16, then the container's handle | [expiry i64] | key
 //!
-//!   meta:    access clock (24 bits) | kind (4) | has expiry (1) | large (1) | edited (1) | unused (1)
+//!   meta:    access clock (24 bits) | kind (5) | has expiry (1) | large (1) | edited (1)
 //!   payload: None: nothing   Bytes: the bytes   Int: i64   Score: f64   Blob: pointer u64, length u64
 //!            Fields: a packed hash   Chunked: pointer u64
+//!            ShortList, Members, Scores: a listpack   Ints: an intset; both with unused room ([`payload`])
 //! ```
 //! The expiry, when there is one, always ends where the key begins. Nothing but a container's handle is aligned; the rest is read
 //! unaligned. The allocation has the size of its allocator class, so a string can be overwritten in place
-//! with one of the same class, and a small hash grows in place up to the next.
+//! with one of the same class, and a small container grows in place up to the next.
 //!
-//! A 16-byte key with a 64-byte value takes 92 bytes, which is the class of 96; with a list or sorted set it takes 48 beside what
-//! these own: the kind tells the container's type, so that its handle needs no more than two words.
+//! A 16-byte key with a 64-byte value takes 92 bytes, which is the class of 96; with a big list, set or sorted set it takes 48 beside
+//! what these own: the kind tells the container's type, so that its handle needs no more than two words.
 //!
 //! Limits: keys up to 4 GiB; strings longer than [`INLINE_MAX`] bytes live in a separate buffer with limits of its own.
 //! The access clock is meant to be set by one thread; others may read it.
 
 use crate::Hash;
 use crate::blob::Blob;
-use crate::hash::{HashMut, HashRef, Shape, Table};
+use crate::hash::{Form, HashMut, HashRef, Shape, Table};
 use crate::memory::Usage;
 use crate::size_class::size_class;
 use crate::trie::SURVEYED_ENTRIES;
 use crate::value::{Value, ValueRef};
 use base::fields::{Edit, Fields};
-use objects::{Kind, object};
+use objects::{object, packed};
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::fmt;
 use std::ops::Range;
@@ -54,23 +56,27 @@ struct Header {
 
 const SMALL_HEADER: usize = size_of::<Header>();
 const LARGE_HEADER: usize = 16;
+/// A packed list, set or sorted set can be as long as the options allow, so a large one has a wider length.
+const LARGE_PACKED_HEADER: usize = LARGE_HEADER + size_of::<usize>();
 /// Where the handle of an object's container is.
 const VALUE_AT: usize = 16;
 /// How many elements of a container tell what it takes, where that must be known at once.
 pub(crate) const GLANCE: usize = 256;
+/// Freeing one allocation of more bytes may take long.
+const HEAVY_BYTES: usize = 64 << 10;
 const BLOB_LEN: usize = size_of::<Blob>();
 const _: () = assert!(SMALL_HEADER == 12);
-const _: () = assert!(align_of::<Value>() <= 8 && Kind::List.handle_len() == 16 && Kind::Table.handle_len() == 24);
-const _: () = assert!(Kind::ZSet.handle_len() == 16 && Kind::Set.handle_len() == 24);
+const _: () = assert!(align_of::<Value>() <= 8 && Kind::List.handle_len() == 8 && Kind::Table.handle_len() == 24);
+const _: () = assert!(Kind::ZSet.handle_len() == 8 && Kind::Set.handle_len() == 16);
 const _: () = assert!(SMALL_HEADER + 16 + 64 <= 96);
 
 const ACCESS_MASK: u32 = (1 << 24) - 1;
 const KIND_SHIFT: u32 = 24;
-const KIND_MASK: u32 = 15;
-const HAS_EXPIRY: u32 = 1 << 28;
-const LARGE: u32 = 1 << 29;
+const KIND_MASK: u32 = 31;
+const HAS_EXPIRY: u32 = 1 << 29;
+const LARGE: u32 = 1 << 30;
 /// The string was changed in part since it was last set whole.
-const EDITED: u32 = 1 << 30;
+const EDITED: u32 = 1 << 31;
 
 /// A counted handle of an entry. A clone shares; a method that takes `&mut self` first makes the entry this handle's own,
 /// so no other holder ever sees a change.
@@ -91,6 +97,12 @@ const _: () = {
 #[inline]
 fn layout(len: usize) -> Layout {
     Layout::from_size_align(size_class(len), 8).expect("an entry is far shorter than the address space")
+}
+
+/// Whether the lengths of key and payload need more than the small header.
+#[inline]
+fn is_large(key_len: usize, val_len: usize) -> bool {
+    key_len > usize::from(u8::MAX) || val_len > usize::from(u16::MAX)
 }
 
 impl Entry {
@@ -134,19 +146,29 @@ impl Entry {
 
     /// An entry that holds a container. `expire` is in Unix milliseconds.
     pub fn new_value(key: &[u8], value: Value, expire: Option<i64>) -> Entry {
-        Entry::object(key, value, expire, 0)
+        Entry::from_value(key, value, expire, 0)
     }
 
-    fn object(key: &[u8], value: Value, expire: Option<i64>, access: u32) -> Entry {
-        if let Value::Hash(Hash(form)) = &value
-            && let Some(fields) = form.packed()
-        {
-            let (entry, payload) = Entry::allocate(Kind::Fields, key, expire, access, fields.len());
-            // SAFETY: the fresh entry has `fields.len()` bytes of payload, which nobody else sees yet.
-            unsafe { payload.copy_from_nonoverlapping(fields.as_ptr(), fields.len()) };
-            return entry;
+    fn with_hash(key: &[u8], hash: Hash, expire: Option<i64>, access: u32) -> Entry {
+        match hash.0 {
+            Form::Table(table) => Entry::with_handle(key, table, expire, access),
+            form @ Form::Packed(_) => {
+                let fields = form.packed().expect("it is no table");
+                let (entry, payload) = Entry::allocate(Kind::Fields, key, expire, access, fields.len());
+                // SAFETY: the fresh entry has `fields.len()` bytes of payload, which nobody else sees yet.
+                unsafe { payload.copy_from_nonoverlapping(fields.as_ptr(), fields.len()) };
+                entry
+            }
         }
-        Entry::with_handle(key, value, expire, access)
+    }
+
+    /// The entry of a list, set or sorted set that was made by itself, under its key.
+    pub(crate) fn placed(mut self, key: &[u8], expire: Option<i64>, access: u32) -> Entry {
+        if self.key() != key || self.expire_at() != expire || !self.is_unique() {
+            self.rebuild(Some(key), expire);
+        }
+        self.set_access(access);
+        self
     }
 
     fn with_blob(key: &[u8], blob: Blob, expire: Option<i64>, access: u32) -> Entry {
@@ -159,11 +181,16 @@ impl Entry {
     /// A fresh entry whose payload (returned) or handle is still to be written.
     #[inline]
     fn allocate(kind: Kind, key: &[u8], expire: Option<i64>, access: u32, val_len: usize) -> (Entry, *mut u8) {
-        let large = key.len() > usize::from(u8::MAX);
-        debug_assert!(val_len <= usize::from(u16::MAX), "payloads are limited by those who make them");
+        let large = is_large(key.len(), val_len);
+        debug_assert!(
+            kind.is_packed() || val_len <= usize::from(u16::MAX),
+            "payloads are limited by those who make them"
+        );
         assert!(key.len() <= u32::MAX as usize, "keys are limited to 4 GiB");
         let base = if kind.is_object() {
             VALUE_AT + kind.handle_len()
+        } else if large && kind.is_packed() {
+            LARGE_PACKED_HEADER
         } else if large {
             LARGE_HEADER
         } else {
@@ -178,7 +205,7 @@ impl Entry {
         meta |= if expire.is_some() { HAS_EXPIRY } else { 0 };
         meta |= if large { LARGE } else { 0 };
         // SAFETY: the allocation is fresh, aligned to 8 and at least `key_off + key.len() + val_len` bytes long; every write
-        // below stays inside, as `key_off` covers the header, the long key length and the expiry.
+        // below stays inside, as `key_off` covers the header, the long lengths and the expiry.
         unsafe {
             header.write(Header {
                 refs: AtomicU32::new(1),
@@ -189,6 +216,9 @@ impl Entry {
             });
             if large {
                 raw.add(SMALL_HEADER).cast::<u32>().write(key.len() as u32);
+                if kind.is_packed() {
+                    raw.add(LARGE_HEADER).cast::<usize>().write(val_len);
+                }
             }
             if let Some(at) = expire {
                 raw.add(key_off - 8).cast::<i64>().write_unaligned(at);
@@ -221,7 +251,7 @@ impl Entry {
 
     /// Whether the entry has this kind. An unknown tag equals no kind, so this comparison needs no validation.
     #[inline]
-    fn is(&self, kind: Kind) -> bool {
+    pub(crate) fn is(&self, kind: Kind) -> bool {
         self.tag() == kind as u32
     }
 
@@ -248,7 +278,17 @@ impl Entry {
 
     #[inline]
     fn val_len(&self) -> usize {
-        usize::from(self.header().val_len)
+        // A large entry has 0 as its short key length, which is quicker to read than the flags.
+        if self.header().key_len == 0 { self.any_val_len() } else { usize::from(self.header().val_len) }
+    }
+
+    #[inline(never)]
+    fn any_val_len(&self) -> usize {
+        if self.meta() & LARGE == 0 || !self.kind().is_packed() {
+            return usize::from(self.header().val_len);
+        }
+        // SAFETY: a large entry of such a kind has its payload's length there, aligned to 8.
+        unsafe { self.byte(LARGE_HEADER).cast::<usize>().read() }
     }
 
     #[inline]
@@ -275,7 +315,7 @@ impl Entry {
     /// Whether the entry holds a container, a packed one included.
     #[inline]
     pub(crate) fn is_container(&self) -> bool {
-        (Kind::Fields as u32..Kind::Chunked as u32).contains(&self.tag())
+        self.tag() >= Kind::Fields as u32
     }
 
     /// The key (or field, or member).
@@ -330,7 +370,7 @@ impl Entry {
                 }
                 Kind::Chunked => ValueRef::Chunked(&*self.chunks_bits().as_ptr()),
                 Kind::Fields => ValueRef::Hash(HashRef(Shape::Packed(self.fields()))),
-                kind @ object!() => self.object_ref(kind),
+                kind @ (packed!() | object!()) => self.container_ref(kind),
             }
         }
     }
@@ -435,10 +475,8 @@ impl Entry {
     fn rebuilt(&self, key: &[u8], expire: Option<i64>) -> Entry {
         let access = self.access();
         match self.kind() {
-            object!() => {
-                let value = self.value().to_value().expect("an object's value is a container");
-                Entry::object(key, value, expire, access)
-            }
+            object!() => self.cloned_object(key, expire),
+            kind @ packed!() => Entry::with_packed(kind, key, self.packed_bytes(), expire, access),
             Kind::Chunked => Entry::with_chunks(key, (*self.chunks_bits()).clone(), expire, access),
             Kind::Blob => Entry::with_blob(key, Blob::clone(&self.blob_bits()), expire, access),
             kind @ (Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Fields) => {
@@ -459,6 +497,11 @@ impl Entry {
             return;
         }
         let kind = self.kind();
+        if kind.is_packed() {
+            // Its unused room would take the new entry to the next class.
+            *self = self.rebuilt(key, expire);
+            return;
+        }
         let (entry, payload) = Entry::allocate(kind, key, expire, self.access(), self.val_len());
         // SAFETY: payload and container handle are moved bit by bit into room of the same size; the old allocation is then freed without
         // dropping them, and its own handle is overwritten at once.
@@ -550,16 +593,7 @@ impl Entry {
 
     /// Puts another hash in the place of the one that the entry holds; key, expiry and access clock stay.
     pub(crate) fn set_hash(&mut self, hash: Hash) {
-        *self = Entry::object(self.key(), Value::Hash(hash), self.expire_at(), self.access());
-    }
-
-    /// The table of a big hash, to be changed. Unshares the entry.
-    #[inline]
-    pub(crate) fn table_mut(&mut self) -> &mut Table {
-        assert!(self.is(Kind::Table), "only a big hash has a table");
-        self.make_unique();
-        // SAFETY: the kind says that the initialised handle of a table is there, and this entry's handle is the only one.
-        unsafe { &mut *self.handle::<Table>() }
+        *self = Entry::with_hash(self.key(), hash, self.expire_at(), self.access());
     }
 
     /// Bytes of memory that the entry and all it holds take, with the allocator's rounding; of big containers it is an estimate.
@@ -581,7 +615,7 @@ impl Entry {
                 own + Usage::new(blob.allocated(), shared || !blob.is_unique())
             }
             Kind::Chunked => own + self.chunks_bits().usage(shared || !self.chunks_bits().is_unique()),
-            Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Fields => own,
+            Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Fields | packed!() => own,
             object!() => own + self.value().usage(elements, shared),
         }
     }
@@ -590,7 +624,8 @@ impl Entry {
     #[inline(always)]
     pub fn is_heavy(&self) -> bool {
         match self.kind() {
-            Kind::Blob => self.blob_bits().allocated() > 64 << 10,
+            Kind::Blob => self.blob_bits().allocated() > HEAVY_BYTES,
+            packed!() => self.val_len() > HEAVY_BYTES,
             Kind::Chunked => !self.chunks_bits().is_unique() || self.chunks_bits().is_heavy(),
             object!() => true,
             Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Fields => false,
@@ -625,7 +660,7 @@ impl Drop for Entry {
                 Kind::Chunked => drop(std::mem::ManuallyDrop::into_inner(self.chunks_bits())),
                 Kind::Blob => drop(self.payload().cast::<Blob>().read_unaligned()),
                 object!() => self.drop_object(),
-                Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Fields => {}
+                Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Fields | packed!() => {}
             }
             dealloc(self.0.as_ptr().cast(), layout(self.total_len()));
         }
@@ -641,11 +676,14 @@ impl fmt::Debug for Entry {
 mod chunks;
 mod defrag;
 mod objects;
+mod payload;
 pub(crate) mod record;
 mod strings;
 #[cfg(test)]
 mod tests;
 mod view;
 
+pub(crate) use objects::Kind;
+pub use payload::Payload;
 pub use view::EntryRef;
 pub(crate) use view::Place;

@@ -191,7 +191,8 @@ impl<'a> HashRef<'a> {
     }
 
     /// The hash, to be put into another entry.
-    pub fn to_hash(self) -> Hash {
+    #[cfg(test)]
+    pub(crate) fn to_hash(self) -> Hash {
         Hash(match self.0 {
             Shape::Packed(fields) => Form::Packed(fields.as_bytes().to_vec()),
             Shape::Table(table) => Form::Table(table.clone()),
@@ -303,7 +304,7 @@ impl<'a> HashMut<'a> {
         if self.as_ref().is_packed() {
             return 0;
         }
-        self.0.table_mut().defragment(cursor, mover)
+        self.0.object_mut::<Table>().defragment(cursor, mover)
     }
 
     /// Leaves the packed form.
@@ -377,18 +378,18 @@ impl<'a> HashMut<'a> {
             }
             self.make_table();
         }
-        self.0.table_mut().set(field, value, expiry)
+        self.0.object_mut::<Table>().set(field, value, expiry)
     }
 
     /// Sets or clears the expiry of a field, in Unix milliseconds. The hash becomes a table.
     pub fn set_expire(&mut self, field: &[u8], at: Option<i64>) {
         self.make_table();
-        self.0.table_mut().set_expire(field, at);
+        self.0.object_mut::<Table>().set_expire(field, at);
     }
 
     /// Removes and returns up to `limit` fields whose expiry is `now` (Unix milliseconds) or earlier.
     pub fn expire_due(&mut self, now: i64, limit: usize) -> Vec<Entry> {
-        if self.as_ref().is_packed() { Vec::new() } else { self.0.table_mut().expire_due(now, limit) }
+        if self.as_ref().is_packed() { Vec::new() } else { self.0.object_mut::<Table>().expire_due(now, limit) }
     }
 
     /// Removes a field; false if there is none.
@@ -401,7 +402,7 @@ impl<'a> HashMut<'a> {
                 }
                 None => false,
             },
-            Shape::Table(_) => self.0.table_mut().remove(field),
+            Shape::Table(_) => self.0.object_mut::<Table>().remove(field),
         }
     }
 }

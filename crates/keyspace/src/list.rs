@@ -1,8 +1,7 @@
 //! Lists: short ones in one listpack, long ones as a tree of chunks.
 //!
 //! ```text
-//! "listpack"   ┌ listpack ────────────────┐
-//!              └──────────────────────────┘
+//! "listpack"   entry: … key │ element │ element │ …
 //! "quicklist"  [ listpack ][ listpack ][ plain: one long string ][ listpack ] …     (chunks)
 //! ```
 //!
@@ -15,10 +14,11 @@
 //!
 //! Limits: elements of less than 4 GiB. Removing elements does not join chunks.
 
-use base::listpack::{self, Elem, Needle};
+use base::listpack::{self, EMPTY_LISTPACK, Elem, Needle};
 
 use crate::btree::BTree;
 use crate::defrag::Mover;
+use crate::entry::{Entry, Kind, Payload};
 use crate::limits::Limits;
 use crate::memory::Usage;
 use crate::value::Container;
@@ -36,26 +36,26 @@ pub(crate) use chunks::Chunks;
 pub use iter::Iter;
 pub use shared::Shared;
 
-/// The listpack of a short list, or of a chunk.
+/// The listpack of a chunk.
 pub type Listpack = listpack::Listpack<Shared>;
 
 /// Chunks looked at to estimate the memory of all.
 const SAMPLED_CHUNKS: usize = 16;
 
+/// A list value. It is the entry that holds it, because a short list moves with its entry when it grows.
 #[derive(Clone)]
-enum Form {
-    Short(Listpack),
-    Long(Box<Chunks>),
-}
-
-/// A list value.
-#[derive(Clone)]
-pub struct List(Form);
+#[repr(transparent)]
+pub struct List(pub(crate) Entry);
 
 /// The form of a list, borrowed.
-pub(crate) enum ListShape<'a> {
-    Short(&'a Listpack),
+pub(crate) enum Form<'a> {
+    Short(&'a listpack::Listpack<Payload>),
     Long(&'a Chunks),
+}
+
+enum FormMut<'a> {
+    Short(&'a mut listpack::Listpack<Payload>),
+    Long(&'a mut Box<Chunks>),
 }
 
 /// Parts of a list that were cut off and may take long to free: to be dropped where that does not matter.
@@ -69,7 +69,10 @@ impl Offcuts {
     /// Frees what is quick to free and gives the rest as lists, for whoever frees values elsewhere.
     pub fn into_heavy(self) -> impl Iterator<Item = List> {
         let heavy = |chunks: &BTree<Chunk>| chunks.len() > QUICK_CHUNKS;
-        self.0.into_iter().filter(heavy).map(|chunks| List(Form::Long(Box::new(chunks.into()))))
+        self.0
+            .into_iter()
+            .filter(heavy)
+            .map(|chunks| List(Entry::with_handle(b"", Box::new(Chunks::from(chunks)), None, 0)))
     }
 }
 
@@ -97,12 +100,9 @@ fn as_index(position: u64) -> usize {
 
 impl Container for List {
     fn defragment(&mut self, cursor: u64, mover: &mut Mover) -> u64 {
-        match &mut self.0 {
-            Form::Short(listpack) => {
-                mover.shared_listpack(listpack);
-                0
-            }
-            Form::Long(chunks) => {
+        match self.form_mut() {
+            FormMut::Short(_) => 0,
+            FormMut::Long(chunks) => {
                 mover.boxed(chunks);
                 chunks.defragment(cursor, mover)
             }
@@ -110,8 +110,8 @@ impl Container for List {
     }
 
     fn usage(&self, _: usize, shared: bool) -> Usage {
-        match &self.0 {
-            Form::Short(listpack) => chunk::usage(listpack, shared),
+        match self.form() {
+            Form::Short(_) => Usage::default(),
             Form::Long(chunks) => {
                 let own = Usage::new(size_of::<Chunks>(), shared);
                 if chunks.len() <= SAMPLED_CHUNKS {
@@ -130,19 +130,24 @@ impl Container for List {
 impl List {
     /// An empty list.
     pub fn new() -> List {
-        List(Form::Short(Listpack::default()))
+        List::for_key(b"")
+    }
+
+    /// An empty list that needs no copy when it is put under this key.
+    pub fn for_key(key: &[u8]) -> List {
+        List(Entry::with_packed(Kind::ShortList, key, EMPTY_LISTPACK, None, 0))
     }
 
     /// The list of a listpack's elements; it becomes a long list's only chunk if it is over the limit.
     pub fn from_listpack(listpack: &listpack::Listpack, limits: &Limits) -> List {
-        let mut list = List(Form::Short(listpack.copied()));
+        let mut list = List(Entry::with_packed(Kind::ShortList, b"", listpack.as_bytes(), None, 0));
         list.reserve(0, 0, limits);
         list
     }
 
     /// How many elements there are.
     pub fn len(&self) -> usize {
-        match &self.0 {
+        match self.form() {
             Form::Short(listpack) => listpack.len(),
             Form::Long(chunks) => as_index(chunks.weight()),
         }
@@ -150,7 +155,7 @@ impl List {
 
     /// Whether there is no element.
     pub fn is_empty(&self) -> bool {
-        match &self.0 {
+        match self.form() {
             Form::Short(listpack) => listpack.is_empty(),
             Form::Long(chunks) => chunks.is_empty(),
         }
@@ -158,31 +163,25 @@ impl List {
 
     /// The name of the form in `OBJECT ENCODING`.
     pub fn encoding(&self) -> &'static str {
-        match &self.0 {
+        match self.form() {
             Form::Short(_) => "listpack",
             Form::Long(_) => "quicklist",
         }
     }
 
-    pub(crate) fn shape(&self) -> ListShape<'_> {
-        match &self.0 {
-            Form::Short(listpack) => ListShape::Short(listpack),
-            Form::Long(chunks) => ListShape::Long(chunks),
-        }
+    #[inline]
+    pub(crate) fn form(&self) -> Form<'_> {
+        if self.0.is(Kind::List) { Form::Long(self.0.object::<Box<Chunks>>()) } else { Form::Short(self.0.listpack()) }
     }
 
-    /// The list in chunks; a short list is one chunk, an empty one none.
-    pub fn chunks(&self) -> impl Iterator<Item = ChunkRef<'_>> {
-        let (short, long) = match &self.0 {
-            Form::Short(listpack) => ((!listpack.is_empty()).then_some(ChunkRef::Packed(listpack)), None),
-            Form::Long(chunks) => (None, Some(chunks.iter().map(Chunk::as_ref))),
-        };
-        short.into_iter().chain(long.into_iter().flatten())
+    #[inline]
+    fn form_mut(&mut self) -> FormMut<'_> {
+        if self.0.is(Kind::List) { FormMut::Long(self.0.object_mut()) } else { FormMut::Short(self.0.listpack_mut()) }
     }
 
     /// The elements of a short list, unless there are none.
-    pub fn as_listpack(&self) -> Option<&Listpack> {
-        match &self.0 {
+    pub fn as_listpack(&self) -> Option<&listpack::Listpack<Payload>> {
+        match self.form() {
             Form::Short(listpack) => Some(listpack).filter(|listpack| !listpack.is_empty()),
             Form::Long(_) => None,
         }
@@ -190,15 +189,15 @@ impl List {
 
     /// The chunks of a long list.
     pub(crate) fn long(&self) -> Option<&Chunks> {
-        match &self.0 {
+        match self.form() {
             Form::Short(_) => None,
             Form::Long(chunks) => Some(chunks),
         }
     }
 
-    /// How many chunks [`List::chunks`] gives.
+    /// How many chunks there are; a short list is one chunk, an empty one none.
     pub fn chunk_count(&self) -> usize {
-        match &self.0 {
+        match self.form() {
             Form::Short(listpack) => usize::from(!listpack.is_empty()),
             Form::Long(chunks) => chunks.len(),
         }
@@ -210,7 +209,7 @@ impl List {
     /// single element does the same by itself.
     #[inline]
     pub fn reserve(&mut self, count: usize, bytes: usize, limits: &Limits) {
-        if let Form::Short(listpack) = &mut self.0
+        if let Form::Short(listpack) = self.form()
             && limits.exceeds_list_chunk(listpack.byte_len() + bytes, listpack.len() + count)
         {
             self.chunks_mut();
@@ -219,7 +218,7 @@ impl List {
 
     /// Makes a long list short if its only chunk is within the limit divided by `divisor`.
     fn pack(&mut self, divisor: usize, limits: &Limits) {
-        let Form::Long(chunks) = &mut self.0 else { return };
+        let Form::Long(chunks) = self.form() else { return };
         if chunks.len() != 1 {
             return;
         }
@@ -227,15 +226,15 @@ impl List {
         let ChunkRef::Packed(listpack) = chunk.as_ref() else { return };
         let (bytes_max, count_max) = limits.list_chunk();
         if listpack.byte_len() <= bytes_max / divisor && chunk.len() <= count_max / divisor {
-            let chunk = chunks.pop_front().expect("there is one chunk");
-            self.0 = Form::Short(chunk.into_listpack().expect("the chunk is packed"));
+            let (key, expire, access) = (self.0.key(), self.0.expire_at(), self.0.access());
+            self.0 = Entry::with_packed(Kind::ShortList, key, listpack.as_bytes(), expire, access);
         }
     }
 
     /// Removing lowers the limit to half, so that a list at the limit does not change its form with every command.
     fn shrunk(&mut self, limits: &Limits) {
-        if self.is_empty() {
-            self.0 = Form::Short(Listpack::default());
+        if self.long().is_some_and(Chunks::is_empty) {
+            self.0.set_packed(Kind::ShortList, EMPTY_LISTPACK);
         } else {
             self.pack(2, limits);
         }
@@ -261,26 +260,23 @@ impl List {
 
     /// The chunks; a short list becomes long.
     fn chunks_mut(&mut self) -> &mut Chunks {
-        if let Form::Short(listpack) = &mut self.0 {
+        if let Form::Short(listpack) = self.form() {
             let mut chunks = Box::new(Chunks::default());
             if !listpack.is_empty() {
-                chunks.push_back(Chunk::packed(std::mem::take(listpack)));
+                chunks.push_back(Chunk::packed(listpack.copied()));
             }
-            self.0 = Form::Long(chunks);
+            self.0.set_object(chunks);
         }
-        match &mut self.0 {
-            Form::Long(chunks) => chunks,
-            Form::Short(_) => unreachable!("it was made long above"),
-        }
+        self.0.object_mut::<Box<Chunks>>()
     }
 
     /// Adds an element at the front.
     #[inline]
     pub fn push_front(&mut self, value: &[u8], limits: &Limits) {
         self.reserve(1, value.len(), limits);
-        match &mut self.0 {
-            Form::Short(listpack) => listpack.push_front(Elem::from(value)),
-            Form::Long(chunks) => {
+        match self.form_mut() {
+            FormMut::Short(listpack) => listpack.push_front(Elem::from(value)),
+            FormMut::Long(chunks) => {
                 if !chunks.front_mut().is_some_and(|chunk| chunk.push_front(value, limits)) {
                     push_front_chunk(chunks, Chunk::single(value, limits));
                 }
@@ -292,9 +288,9 @@ impl List {
     #[inline]
     pub fn push_back(&mut self, value: &[u8], limits: &Limits) {
         self.reserve(1, value.len(), limits);
-        match &mut self.0 {
-            Form::Short(listpack) => listpack.push_back(Elem::from(value)),
-            Form::Long(chunks) => {
+        match self.form_mut() {
+            FormMut::Short(listpack) => listpack.push_back(Elem::from(value)),
+            FormMut::Long(chunks) => {
                 if !chunks.back_mut().is_some_and(|chunk| chunk.push_back(value, limits)) {
                     push_back_chunk(chunks, Chunk::single(value, limits));
                 }
@@ -305,9 +301,9 @@ impl List {
     /// Removes the first element after `take` has seen it.
     #[inline]
     pub fn pop_front<R>(&mut self, limits: &Limits, take: impl FnOnce(Elem<'_>) -> R) -> Option<R> {
-        let chunks = match &mut self.0 {
-            Form::Short(listpack) => return listpack.pop_front(take),
-            Form::Long(chunks) => chunks,
+        let chunks = match self.form_mut() {
+            FormMut::Short(listpack) => return listpack.pop_front(take),
+            FormMut::Long(chunks) => chunks,
         };
         let chunk = chunks.front_mut()?;
         let result = if chunk.len() > 1 { chunk.pop_front(take) } else { take(chunks.pop_front()?.get(0)) };
@@ -318,9 +314,9 @@ impl List {
     /// Removes the last element after `take` has seen it.
     #[inline]
     pub fn pop_back<R>(&mut self, limits: &Limits, take: impl FnOnce(Elem<'_>) -> R) -> Option<R> {
-        let chunks = match &mut self.0 {
-            Form::Short(listpack) => return listpack.pop_back(take),
-            Form::Long(chunks) => chunks,
+        let chunks = match self.form_mut() {
+            FormMut::Short(listpack) => return listpack.pop_back(take),
+            FormMut::Long(chunks) => chunks,
         };
         let chunk = chunks.back_mut()?;
         let result = if chunk.len() > 1 { chunk.pop_back(take) } else { take(chunks.pop_back()?.get(0)) };
@@ -330,7 +326,7 @@ impl List {
 
     /// Element number `index`.
     pub fn get(&self, index: usize) -> Option<Elem<'_>> {
-        match &self.0 {
+        match self.form() {
             Form::Short(listpack) => listpack.get(index),
             Form::Long(chunks) => {
                 let (chunk, inside) = chunks.get(index as u64)?;
@@ -345,12 +341,12 @@ impl List {
             return false;
         }
         self.reserve(1, value.len(), limits);
-        match &mut self.0 {
-            Form::Short(listpack) => {
+        match self.form_mut() {
+            FormMut::Short(listpack) => {
                 let position = listpack.seek(index).expect("the index is below the length");
                 listpack.replace(position, Elem::from(value));
             }
-            Form::Long(chunks) => {
+            FormMut::Long(chunks) => {
                 let tree = chunks.gathered();
                 let (_, inside) = tree.get(index as u64).expect("the index is below the length");
                 let replaced = tree.update_at(index as u64, |chunk| chunk.replace(as_index(inside), value, limits));
@@ -368,9 +364,9 @@ impl List {
     pub fn insert(&mut self, index: usize, value: &[u8], limits: &Limits) {
         assert!(index <= self.len(), "the index is inside the list");
         self.reserve(1, value.len(), limits);
-        match &mut self.0 {
-            Form::Short(listpack) => listpack.insert(index, Elem::from(value)),
-            Form::Long(chunks) => insert_one(chunks.gathered(), index, value, limits),
+        match self.form_mut() {
+            FormMut::Short(listpack) => listpack.insert(index, Elem::from(value)),
+            FormMut::Long(chunks) => insert_one(chunks.gathered(), index, value, limits),
         }
     }
 
@@ -404,14 +400,14 @@ impl List {
             0 => usize::MAX,
             _ => usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX),
         };
-        let removed = match &mut self.0 {
-            Form::Short(listpack) => {
+        let removed = match self.form_mut() {
+            FormMut::Short(listpack) => {
                 let found = listpack.iter().filter(|&elem| needle.matches(elem)).count();
                 let take = found.min(quota);
                 let skip = if count < 0 { found - take } else { 0 };
                 if take > 0 { chunk::remove_matching(listpack, needle, skip, take) } else { 0 }
             }
-            Form::Long(chunks) => remove_from_chunks(chunks.gathered(), needle, quota, count < 0),
+            FormMut::Long(chunks) => remove_from_chunks(chunks.gathered(), needle, quota, count < 0),
         };
         if removed > 0 {
             self.shrunk(limits);
@@ -426,16 +422,16 @@ impl List {
         let len = self.len();
         let start = index.min(len);
         let end = index.saturating_add(count).min(len);
-        let offcuts = match &mut self.0 {
-            Form::Short(listpack) => {
+        let offcuts = match self.form_mut() {
+            FormMut::Short(listpack) => {
                 listpack.remove_range(start, end - start);
                 Offcuts::default()
             }
-            Form::Long(chunks) if end - start == 1 => {
+            FormMut::Long(chunks) if end - start == 1 => {
                 remove_one(chunks.gathered(), start);
                 Offcuts::default()
             }
-            Form::Long(chunks) => Offcuts(cut_range(chunks.gathered(), start, end)),
+            FormMut::Long(chunks) => Offcuts(cut_range(chunks.gathered(), start, end)),
         };
         self.shrunk(limits);
         offcuts
@@ -448,13 +444,13 @@ impl List {
         let len = self.len();
         let end = end.min(len);
         let start = start.min(end);
-        let offcuts = match &mut self.0 {
-            Form::Short(listpack) => {
+        let offcuts = match self.form_mut() {
+            FormMut::Short(listpack) => {
                 listpack.remove_range(end, len - end);
                 listpack.remove_range(0, start);
                 Offcuts::default()
             }
-            Form::Long(chunks) => {
+            FormMut::Long(chunks) => {
                 let mut offcuts = cut_back(chunks, len - end);
                 offcuts.extend(cut_front(chunks, start));
                 Offcuts(offcuts)
@@ -471,7 +467,7 @@ impl List {
 
     /// The elements from number `index` on, in order.
     pub fn iter_from(&self, index: usize) -> Iter<'_> {
-        match &self.0 {
+        match self.form() {
             Form::Short(listpack) => Iter::short(listpack, index, false),
             Form::Long(chunks) => Iter::long(chunks, index, false),
         }
@@ -479,7 +475,7 @@ impl List {
 
     /// The elements from number `index` on *backwards* to the first one; none if there is no such element.
     pub fn iter_back_from(&self, index: usize) -> Iter<'_> {
-        match &self.0 {
+        match self.form() {
             Form::Short(listpack) => Iter::short(listpack, index, true),
             Form::Long(chunks) => Iter::long(chunks, index, true),
         }

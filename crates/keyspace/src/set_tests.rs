@@ -32,8 +32,8 @@ fn check_equal(set: &Set, model: &Model) {
     assert!(scanned.iter().eq(model));
     let limits = small_limits();
     let again = match (set.as_intset(), set.as_listpack()) {
-        (Some(intset), None) => Set::from_intset(intset.clone(), &limits),
-        (None, Some(listpack)) => Set::from_listpack(listpack.clone(), &limits).unwrap(),
+        (Some(intset), None) => Set::from_intset(b"", &Intset::validate(intset.as_bytes()).unwrap(), &limits),
+        (None, Some(listpack)) => Set::from_listpack(b"", &listpack.copied(), &limits).unwrap(),
         (None, None) => return,
         (Some(_), Some(_)) => panic!("a set has one form"),
     };
@@ -109,12 +109,12 @@ fn forms_change_where_those_of_redis_do() {
     // An integer that is too long for a listpack.
     check(0, &[b"12345678901", b"a"], "hashtable");
     check(0, &[b"-123456789", b"a"], "listpack");
-    let create = |first: &[u8], count| Set::for_members(first, count, &limits).encoding();
+    let create = |first: &[u8], count| Set::for_members(b"", first, count, &limits).encoding();
     assert_eq!(create(b"1", 16), "intset");
     assert_eq!(create(b"1", 17), "hashtable");
     assert_eq!(create(b"a", 12), "listpack");
     assert_eq!(create(b"a", 13), "hashtable");
-    let mut set = Set::for_members(b"1", 1, &limits);
+    let mut set = Set::for_members(b"", b"1", 1, &limits);
     set.reserve(16, &limits);
     assert_eq!(set.encoding(), "intset");
     set.reserve(17, &limits);
@@ -126,7 +126,7 @@ fn packed_bytes_from_outside_are_checked() {
     let limits = small_limits();
     let check = |elems: &[&str], expected: Result<&str, PackedError>| {
         let listpack = elems.iter().map(|text| Elem::from(text.as_bytes())).collect();
-        let set = Set::from_listpack(listpack, &limits);
+        let set = Set::from_listpack(b"", &listpack, &limits);
         assert_eq!(set.as_ref().map(Set::encoding).map_err(|&error| error), expected);
     };
     check(&["a", "b", "5"], Ok("listpack"));
@@ -135,7 +135,7 @@ fn packed_bytes_from_outside_are_checked() {
     check(&many.iter().map(String::as_str).collect::<Vec<_>>(), Ok("hashtable"));
     let mut intset = Intset::new();
     (0..17).for_each(|value| assert!(intset.insert(value)));
-    assert_eq!(Set::from_intset(intset, &limits).encoding(), "hashtable");
+    assert_eq!(Set::from_intset(b"", &intset, &limits).encoding(), "hashtable");
 }
 
 #[test]

@@ -19,7 +19,7 @@ use crate::list::shared::Shared;
 use crate::memory::Usage;
 use crate::size_class::size_class;
 use crate::value::Container;
-use base::listpack::Buffer;
+use base::listpack::Storage;
 use std::fmt;
 
 /// Makes a type an item of weight 1 with the given key.

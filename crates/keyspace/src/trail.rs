@@ -9,15 +9,14 @@
 //!
 //! Limits: ranges in the middle of long lists and sorted sets are not followed.
 
-use base::listpack::Listpack;
-
 use crate::btree::Branch;
 use crate::hash::{HashRef, Shape};
 use crate::hasher::hash;
-use crate::list::{self, Chunk, Chunks, ListShape};
+use crate::list::{self, Chunk, Chunks};
+use crate::set;
 use crate::trie::{Trie, prefetch};
 use crate::value::ValueRef;
-use crate::zset::{Scored, Table};
+use crate::zset::{self, Scored, Table};
 
 /// Bytes at the start of a packed value that are asked for: it is searched from there.
 const PACKED_BYTES: usize = 512;
@@ -63,9 +62,7 @@ pub(crate) enum Trail<'a> {
     List(&'a Chunks),
     /// The tree of those that are not at hand.
     Middle(Branch<'a, Chunk>),
-    /// A packed value, of which the first line is there.
-    Packed(&'a Listpack),
-    /// A short list, or a packed chunk at a list's end, of which the first line is there.
+    /// A packed chunk at a list's end, of which the first line is there.
     Chunk(&'a list::Listpack),
     /// A big sorted set.
     Scores(&'a Table),
@@ -93,6 +90,15 @@ fn ask_packed(bytes: &[u8]) {
     }
 }
 
+/// Asks for an end of a list's listpack: an element is read before it, or written beyond it.
+#[inline]
+fn ask_end(bytes: &[u8], end: End) {
+    let at = if end == End::Front { bytes.as_ptr() } else { bytes.as_ptr_range().end };
+    prefetch(at.wrapping_sub(LINE));
+    prefetch(at);
+    prefetch(at.wrapping_add(LINE));
+}
+
 impl<'a> Trail<'a> {
     /// Reads what is there and asks for the next part. Gives the table of members where one comes into sight, and what is to be looked
     /// up in it.
@@ -100,7 +106,7 @@ impl<'a> Trail<'a> {
     pub(crate) fn step(&mut self, end: End) -> Option<(&'a Trie, Sought)> {
         match *self {
             Trail::End => {}
-            Trail::Value(value) => return self.enter(value),
+            Trail::Value(value) => return self.enter(value, end),
             Trail::List(chunks) => match chunks.at_hand(end) {
                 Some(chunk) => *self = chunk.ask_listpack().map_or(Trail::End, Trail::Chunk),
                 None => *self = Trail::Middle(Branch::new(chunks.middle())),
@@ -110,16 +116,7 @@ impl<'a> Trail<'a> {
                 Err(chunk) => *self = chunk.and_then(Chunk::ask_listpack).map_or(Trail::End, Trail::Chunk),
             },
             Trail::Chunk(listpack) => {
-                // An element is read before the end, or written beyond it.
-                let bytes = listpack.as_bytes().as_ptr_range();
-                let at = if end == End::Front { bytes.start } else { bytes.end };
-                prefetch(at.wrapping_sub(LINE));
-                prefetch(at);
-                prefetch(at.wrapping_add(LINE));
-                *self = Trail::End;
-            }
-            Trail::Packed(listpack) => {
-                ask_packed(listpack.as_bytes());
+                ask_end(listpack.as_bytes(), end);
                 *self = Trail::End;
             }
             Trail::Scores(table) => {
@@ -143,47 +140,33 @@ impl<'a> Trail<'a> {
     }
 
     /// The first step, from the entry into its value.
-    fn enter(&mut self, value: ValueRef<'a>) -> Option<(&'a Trie, Sought)> {
-        let packed = match value {
-            ValueRef::List(list) => match list.shape() {
-                ListShape::Short(listpack) => {
-                    prefetch(listpack.address());
-                    *self = Trail::Chunk(listpack);
-                    return None;
-                }
-                ListShape::Long(chunks) => {
+    fn enter(&mut self, value: ValueRef<'a>, end: End) -> Option<(&'a Trie, Sought)> {
+        *self = Trail::End;
+        match value {
+            ValueRef::List(list) => match list.form() {
+                // A push may move all of a small one.
+                list::Form::Short(listpack) if listpack.capacity() <= PACKED_BYTES => ask_packed(listpack.buffer()),
+                list::Form::Short(listpack) => ask_end(listpack.as_bytes(), end),
+                list::Form::Long(chunks) => {
                     prefetch(std::ptr::from_ref(chunks).cast());
                     *self = Trail::List(chunks);
-                    return None;
                 }
             },
-            ValueRef::Hash(HashRef(Shape::Packed(fields))) => {
-                ask_packed(fields.as_bytes());
-                *self = Trail::End;
-                return None;
-            }
-            ValueRef::Set(set) => set.as_listpack(),
-            ValueRef::ZSet(zset) => zset.as_listpack(),
-            ValueRef::Hash(HashRef(Shape::Table(_))) | ValueRef::Stream(_) => None,
-            ValueRef::None | ValueRef::Bytes(_) | ValueRef::Chunked(_) | ValueRef::Int(_) | ValueRef::Score(_) => None,
-        };
-        *self = Trail::End;
-        if let Some(listpack) = packed {
-            prefetch(listpack.address());
-            *self = Trail::Packed(listpack);
-            return None;
-        }
-        match value {
-            ValueRef::Set(set) => return set.table().map(|members| (members, Sought::Member)),
+            ValueRef::Hash(HashRef(Shape::Packed(fields))) => ask_packed(fields.as_bytes()),
             ValueRef::Hash(HashRef(Shape::Table(table))) => return Some((table, Sought::Member)),
-            ValueRef::ZSet(zset) => {
-                if let Some(table) = zset.table() {
+            ValueRef::Set(set) => match set.form() {
+                set::Form::Ints(intset) => ask_packed(intset.as_bytes()),
+                set::Form::Packed(listpack) => ask_packed(listpack.buffer()),
+                set::Form::Table(members) => return Some((members, Sought::Member)),
+            },
+            ValueRef::ZSet(zset) => match zset.form() {
+                zset::Form::Packed(listpack) => ask_packed(listpack.buffer()),
+                zset::Form::Table(table) => {
                     prefetch(std::ptr::from_ref(table).cast());
                     *self = Trail::Scores(table);
                 }
-            }
+            },
             ValueRef::Stream(stream) => prefetch(std::ptr::from_ref(stream.counters()).cast()),
-            ValueRef::Hash(HashRef(Shape::Packed(_))) | ValueRef::List(_) => {}
             ValueRef::None | ValueRef::Bytes(_) | ValueRef::Chunked(_) | ValueRef::Int(_) | ValueRef::Score(_) => {}
         }
         None

@@ -1,8 +1,8 @@
 //! The value of a key: the table of containers, and the enums through which they are owned, read and changed.
 //!
 //! A container implements [`Container`] and has a row in [`containers`]. The enums here and the entry's code that stores, clones and
-//! frees a handle (`entry/objects.rs`) are generated from that table. Strings and hashes are not in it, because small ones are
-//! stored inside their entry. See `docs/adding-a-type.md`.
+//! frees a handle (`entry/objects.rs`) are generated from that table. Strings, hashes, lists, sets and sorted sets are not in it,
+//! because small ones are stored inside their entry. See `docs/adding-a-type.md`.
 
 use crate::defrag::Mover;
 use crate::hash::{Hash, HashMut, HashRef};
@@ -10,10 +10,10 @@ use crate::memory::Usage;
 use base::kind::KeyKind;
 use base::listpack::Elem;
 
-/// Calls a macro with each container's name (of its type and of its [`KeyKind`]) and its tag in an entry, at most 14.
+/// Calls a macro with each container's name (of its type and of its [`KeyKind`]) and its tag in an entry, from 15 to 31.
 macro_rules! containers {
     ($generate:ident) => {
-        $generate! { List = 7, Set = 8, ZSet = 9, Stream = 10 }
+        $generate! { Stream = 15 }
     };
 }
 pub(crate) use containers;
@@ -37,6 +37,12 @@ pub(crate) trait Container: Clone + Send + Sync {
 
 macro_rules! values {
     ($($name:ident = $tag:literal),*) => {
+        enums!(List, Set, ZSet $(, $name)*);
+    };
+}
+
+macro_rules! enums {
+    ($($name:ident),*) => {
         /// A container value. Its clone costs O(1) (or one small packed allocation) whatever the number of elements.
         #[derive(Clone, Debug)]
         #[allow(missing_docs)]
@@ -63,7 +69,8 @@ macro_rules! values {
             $($name(&'a crate::$name),)*
         }
 
-        /// A container that an entry holds, to be changed.
+        /// A container that an entry holds, to be changed. A list, set or sorted set is its entry, so assigning one would replace the
+        /// key as well.
         #[derive(Debug)]
         #[allow(missing_docs)]
         pub enum ValueMut<'a> {
@@ -99,15 +106,6 @@ macro_rules! values {
                     scalar!() => KeyKind::String,
                     ValueRef::Hash(_) => KeyKind::Hash,
                     $(ValueRef::$name(_) => KeyKind::$name,)*
-                }
-            }
-
-            /// A clone of the container; nothing of a string, a score or a bare key.
-            pub fn to_value(self) -> Option<Value> {
-                match self {
-                    scalar!() => None,
-                    ValueRef::Hash(hash) => Some(Value::Hash(hash.to_hash())),
-                    $(ValueRef::$name(value) => Some(Value::$name(value.clone())),)*
                 }
             }
 

@@ -1,23 +1,24 @@
 //! Sorted sets: small ones in one listpack, others as a trie from member to score beside a counted tree in order.
 //!
 //! ```text
-//! "listpack"   [ member ][ score ][ member ][ score ] …        ordered by score, then by the member's bytes
+//! "listpack"   entry: … key │ member │ score │ member │ …      ordered by score, then by the member's bytes
 //! "skiplist"   trie ─► entry: member → score                   finds a member's score
 //!              tree ─► (score, the same entry), …              finds ranks and ranges, in the same order
 //! ```
 //!
-//! The entry is shared by both, so a member is stored once. A clone of a big sorted set is O(1); a small one is copied.
+//! The entry is shared by both, so a member is stored once. A clone is O(1); the first write after it copies a small sorted set.
 //! All ranges, by score or by member, are turned into ranges of ranks first; ranks are counted from 0.
 //!
 //! A sorted set leaves its packed form where Redis 7.2's does; only [`ZSet::pack`] leads back.
 //!
 //! Limits: scores are never NaN. In the packed form a score of −0 is stored as 0.
 
-use base::listpack::{Elem, Listpack};
+use base::listpack::{EMPTY_LISTPACK, Elem, Listpack};
 use base::num::{F64_TEXT_MAX, I64_TEXT_MAX, format_f64, parse_f64};
 use std::ops::Range;
 
 use crate::defrag::Mover;
+use crate::entry::{Entry, Kind, Payload};
 use crate::limits::Limits;
 use crate::memory::Usage;
 use crate::packed::{PackedError, check_distinct, pick};
@@ -35,15 +36,23 @@ pub use iter::Iter;
 pub use range::{LexBound, ScoreBound};
 pub(crate) use table::{Scored, Table};
 
-#[derive(Clone)]
-enum Form {
-    Packed(Listpack),
-    Table(Box<Table>),
+/// The form of a sorted set, borrowed.
+pub(crate) enum Form<'a> {
+    Packed(&'a Listpack<Payload>),
+    Table(&'a Table),
 }
 
-/// A sorted set value.
+enum FormMut<'a> {
+    Packed(&'a mut Listpack<Payload>),
+    Table(&'a mut Box<Table>),
+}
+
+/// A sorted set value. It is the entry that holds it, because a small one moves with its entry when it grows.
+///
+/// The constructors that take a key save a copy if the sorted set is then put under that key.
 #[derive(Clone)]
-pub struct ZSet(Form);
+#[repr(transparent)]
+pub struct ZSet(pub(crate) Entry);
 
 /// What became of a member that was given a score.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,12 +93,9 @@ fn score_of(elem: Elem<'_>) -> Option<f64> {
 
 impl Container for ZSet {
     fn defragment(&mut self, cursor: u64, mover: &mut Mover) -> u64 {
-        match &mut self.0 {
-            Form::Packed(listpack) => {
-                mover.listpack(listpack);
-                0
-            }
-            Form::Table(table) => {
+        match self.form_mut() {
+            FormMut::Packed(_) => 0,
+            FormMut::Table(table) => {
                 mover.boxed(table);
                 table.defragment(cursor, mover)
             }
@@ -97,15 +103,15 @@ impl Container for ZSet {
     }
 
     fn usage(&self, members: usize, shared: bool) -> Usage {
-        match &self.0 {
-            Form::Packed(_) => Usage::new(self.flat_bytes(), shared),
+        match self.form() {
+            Form::Packed(_) => Usage::default(),
             Form::Table(table) => Usage::new(size_of::<Table>(), shared) + table.usage(members, shared),
         }
     }
 
     fn flat_bytes(&self) -> usize {
-        match &self.0 {
-            Form::Packed(listpack) => listpack.capacity(),
+        match self.form() {
+            Form::Packed(_) => 0,
             Form::Table(_) => size_of::<Table>(),
         }
     }
@@ -114,14 +120,37 @@ impl Container for ZSet {
 impl ZSet {
     /// An empty sorted set.
     pub fn new() -> ZSet {
-        ZSet(Form::Packed(Listpack::new()))
+        ZSet::for_key(b"")
     }
 
-    /// Takes over a listpack of members and scores; it becomes big if it has more members than the limit.
+    /// An empty sorted set for this key.
+    pub fn for_key(key: &[u8]) -> ZSet {
+        ZSet::packed(key, EMPTY_LISTPACK)
+    }
+
+    fn packed(key: &[u8], listpack: &[u8]) -> ZSet {
+        ZSet(Entry::with_packed(Kind::Scores, key, listpack, None, 0))
+    }
+
+    fn big(key: &[u8], table: Table) -> ZSet {
+        ZSet(Entry::with_handle(key, Box::new(table), None, 0))
+    }
+
+    #[inline]
+    pub(crate) fn form(&self) -> Form<'_> {
+        if self.0.is(Kind::ZSet) { Form::Table(self.0.object::<Box<Table>>()) } else { Form::Packed(self.0.listpack()) }
+    }
+
+    #[inline]
+    fn form_mut(&mut self) -> FormMut<'_> {
+        if self.0.is(Kind::ZSet) { FormMut::Table(self.0.object_mut()) } else { FormMut::Packed(self.0.listpack_mut()) }
+    }
+
+    /// The sorted set of a listpack of members and scores, for a key; it becomes big if it has more members than the limit.
     ///
     /// # Errors
     /// If a member has no score or is there twice, or if a score is no number.
-    pub fn from_listpack(listpack: Listpack, limits: &Limits) -> Result<ZSet, PackedError> {
+    pub fn from_listpack(key: &[u8], listpack: &Listpack, limits: &Limits) -> Result<ZSet, PackedError> {
         let len = listpack.len();
         if !len.is_multiple_of(2) {
             return Err(PackedError::Odd);
@@ -131,14 +160,15 @@ impl ZSet {
             return Err(PackedError::Score { index: 2 * pair + 1 });
         }
         let over = len / 2 > limits.zset_max_listpack_entries;
+        let mut zset = ZSet::packed(key, listpack.as_bytes());
         // What Redis writes is in order; anything else is put in order here, as every search relies on it.
-        if !packed::is_ordered(&listpack) {
-            let pairs = packed::ordered(&listpack);
-            let packed = if over { None } else { packed::from_pairs(&pairs) };
-            let table = || Form::Table(Box::new(Table::from_sorted(pairs.iter().copied())));
-            return Ok(ZSet(packed.map_or_else(table, Form::Packed)));
+        if !packed::is_ordered(zset.0.listpack()) {
+            let pairs = packed::ordered(zset.0.listpack());
+            return Ok(match if over { None } else { packed::from_pairs(&pairs) } {
+                Some(listpack) => ZSet::packed(key, listpack.as_bytes()),
+                None => ZSet::big(key, Table::from_sorted(pairs.iter().copied())),
+            });
         }
-        let mut zset = ZSet(Form::Packed(listpack));
         if over {
             zset.make_table();
         }
@@ -147,12 +177,12 @@ impl ZSet {
 
     /// The sorted set of a table of members, and of the same in any order.
     pub(crate) fn from_parts(members: Trie, order: Vec<Scored>) -> ZSet {
-        ZSet(Form::Table(Box::new(Table::from_parts(members, order))))
+        ZSet::big(b"", Table::from_parts(members, order))
     }
 
     /// How many members there are.
     pub fn len(&self) -> usize {
-        match &self.0 {
+        match self.form() {
             Form::Packed(listpack) => listpack.len() / 2,
             Form::Table(table) => table.len(),
         }
@@ -160,7 +190,7 @@ impl ZSet {
 
     /// Whether there is no member.
     pub fn is_empty(&self) -> bool {
-        match &self.0 {
+        match self.form() {
             Form::Packed(listpack) => listpack.is_empty(),
             Form::Table(table) => table.len() == 0,
         }
@@ -168,15 +198,15 @@ impl ZSet {
 
     /// The name of the form in `OBJECT ENCODING`.
     pub fn encoding(&self) -> &'static str {
-        match &self.0 {
+        match self.form() {
             Form::Packed(_) => "listpack",
             Form::Table(_) => "skiplist",
         }
     }
 
     /// The listpack of a packed sorted set.
-    pub fn as_listpack(&self) -> Option<&Listpack> {
-        match &self.0 {
+    pub fn as_listpack(&self) -> Option<&Listpack<Payload>> {
+        match self.form() {
             Form::Packed(listpack) => Some(listpack),
             Form::Table(_) => None,
         }
@@ -184,15 +214,15 @@ impl ZSet {
 
     /// The table of a big sorted set.
     pub(crate) fn table(&self) -> Option<&Table> {
-        match &self.0 {
+        match self.form() {
             Form::Packed(_) => None,
             Form::Table(table) => Some(table),
         }
     }
 
     fn make_table(&mut self) {
-        if let Form::Packed(listpack) = &self.0 {
-            self.0 = Form::Table(Box::new(Table::from_sorted(packed::pairs(listpack))));
+        if let Form::Packed(listpack) = self.form() {
+            self.0.set_object(Box::new(Table::from_sorted(packed::pairs(listpack))));
         }
     }
 
@@ -205,7 +235,7 @@ impl ZSet {
 
     /// Packs a big sorted set, as commands do with a result that they have built, if it is within the limits.
     pub fn pack(&mut self, limits: &Limits) {
-        let Form::Table(table) = &self.0 else { return };
+        let Form::Table(table) = self.form() else { return };
         if table.len() > limits.zset_max_listpack_entries {
             return;
         }
@@ -217,12 +247,12 @@ impl ZSet {
             listpack.push_back(member.canonical());
             listpack.push_back(score_elem(score, &mut [0; F64_TEXT_MAX]));
         }
-        self.0 = Form::Packed(listpack);
+        self.0.set_packed(Kind::Scores, listpack.as_bytes());
     }
 
     /// The score of a member.
     pub fn score(&self, member: &[u8]) -> Option<f64> {
-        match &self.0 {
+        match self.form() {
             Form::Packed(listpack) => packed::find(listpack, member).map(|(_, score)| score),
             Form::Table(table) => table.score(member),
         }
@@ -231,7 +261,8 @@ impl ZSet {
     /// Gives a member a score, which is not NaN; the member is added if it is not there.
     pub fn insert(&mut self, member: &[u8], score: f64, limits: &Limits) -> Change {
         assert!(!score.is_nan(), "the caller refuses a score that is no number");
-        if let Form::Packed(listpack) = &mut self.0 {
+        if self.0.is(Kind::Scores) {
+            let listpack = self.0.listpack_mut();
             let has_room = packed::has_room(listpack, member.len());
             if let Some((found, old)) = packed::find(listpack, member)
                 && has_room
@@ -252,27 +283,24 @@ impl ZSet {
             }
             self.make_table();
         }
-        match &mut self.0 {
-            Form::Table(table) => table.insert(member, score),
-            Form::Packed(_) => unreachable!("the packed form was left above"),
-        }
+        self.0.object_mut::<Box<Table>>().insert(member, score)
     }
 
     /// Removes a member; its score if it was there.
     pub fn remove(&mut self, member: &[u8]) -> Option<f64> {
-        match &mut self.0 {
-            Form::Packed(listpack) => {
+        match self.form_mut() {
+            FormMut::Packed(listpack) => {
                 let (found, score) = packed::find(listpack, member)?;
                 listpack.remove(found, 2);
                 Some(score)
             }
-            Form::Table(table) => table.remove(member),
+            FormMut::Table(table) => table.remove(member),
         }
     }
 
     /// The rank of a member, counted from 0 at the lowest score; from the highest it is `len - 1 - rank`.
     pub fn rank(&self, member: &[u8]) -> Option<usize> {
-        match &self.0 {
+        match self.form() {
             Form::Packed(listpack) => {
                 let (found, _) = packed::find(listpack, member)?;
                 Some(listpack.iter_to(found).count() / 2)
@@ -293,7 +321,7 @@ impl ZSet {
 
     /// Members with their scores from a rank upwards.
     pub fn iter_from(&self, rank: usize) -> Iter<'_> {
-        match &self.0 {
+        match self.form() {
             Form::Packed(listpack) => Iter::packed(listpack, rank, false),
             Form::Table(table) => Iter::ordered(table.order(), rank, false),
         }
@@ -301,7 +329,7 @@ impl ZSet {
 
     /// Members with their scores from a rank *downwards* to the lowest; none if there is no such rank.
     pub fn iter_back_from(&self, rank: usize) -> Iter<'_> {
-        match &self.0 {
+        match self.form() {
             Form::Packed(listpack) => Iter::packed(listpack, rank, true),
             Form::Table(table) => Iter::ordered(table.order(), rank, true),
         }
@@ -309,7 +337,7 @@ impl ZSet {
 
     /// How many members are in front of the first one for which `before` fails.
     fn partition(&self, mut before: impl FnMut(Elem<'_>, f64) -> bool) -> usize {
-        match &self.0 {
+        match self.form() {
             Form::Packed(listpack) => {
                 packed::pairs(listpack).take_while(|&(member, score)| before(member, score)).count()
             }
@@ -332,7 +360,7 @@ impl ZSet {
     pub fn ranks_by_lex(&self, min: LexBound<'_>, max: LexBound<'_>, reverse: bool) -> Range<usize> {
         let is_low = |member: Elem<'_>| min.is_above(member.as_bytes(&mut [0; I64_TEXT_MAX]));
         let is_high = |member: Elem<'_>| max.is_below(member.as_bytes(&mut [0; I64_TEXT_MAX]));
-        if let Form::Table(_) = &self.0 {
+        if let Form::Table(_) = self.form() {
             let start = self.partition(|member, _| is_low(member));
             let end = self.partition(|member, _| !is_high(member));
             return start..end.max(start);
@@ -359,12 +387,12 @@ impl ZSet {
         if count == 0 {
             return 0;
         }
-        match &mut self.0 {
-            Form::Packed(listpack) => {
+        match self.form_mut() {
+            FormMut::Packed(listpack) => {
                 packed::pairs(listpack).skip(ranks.start).take(count).for_each(|(member, score)| take(member, score));
                 listpack.remove_range(2 * ranks.start, 2 * count);
             }
-            Form::Table(table) => {
+            FormMut::Table(table) => {
                 table.remove_ranks(ranks.start, count, |member, score| take(Elem::Bytes(member), score));
             }
         }
@@ -394,7 +422,7 @@ impl ZSet {
     ///
     /// A small sorted set gives everything at once. Members that are there from the first call to the last are given.
     pub fn scan(&self, cursor: u64, count: usize, mut give: impl FnMut(Elem<'_>, f64)) -> u64 {
-        match &self.0 {
+        match self.form() {
             Form::Packed(listpack) => {
                 packed::pairs(listpack).for_each(|(member, score)| give(member, score));
                 0

@@ -246,6 +246,40 @@ fn small_keys_members_and_fields_take_little_more_than_their_bytes() {
     }
 }
 
+/// The shapes and limits are those of `bench memory --targets`. A key is filled where it is, or before it is put there.
+#[test]
+fn small_containers_take_one_allocation_with_their_key() {
+    const COUNT: usize = 5_000;
+    let _alone = ALONE.lock();
+    let limits = Limits::default();
+    let (list, set, zset) = (|| Value::List(List::new()), || Value::Set(Set::new()), || Value::ZSet(ZSet::new()));
+    let shapes: [(fn() -> Value, &str, usize); 4] =
+        [(set, "100000000", 100), (set, "member:00", 180), (list, "sixteen bytes: ", 245), (zset, "member:00", 210)];
+    for (empty, prefix, most) in shapes {
+        for is_in_place in [true, false] {
+            let (bytes, db) = bytes_each(COUNT, || {
+                let mut db = keyspace::Db::new();
+                for key in (0..COUNT).map(|n| format!("key:{n:012}").into_bytes()) {
+                    let entry = db.insert_value(if is_in_place { &key } else { b"" }, empty(), None);
+                    for (score, element) in (0..10).map(|n| (f64::from(n), format!("{prefix}{n}").into_bytes())) {
+                        match entry.value_mut().unwrap() {
+                            ValueMut::List(list) => list.push_back(&element, &limits),
+                            ValueMut::Set(set) => assert!(set.insert(&element, &limits)),
+                            ValueMut::ZSet(zset) => _ = zset.insert(&element, score, &limits),
+                            ValueMut::Hash(_) | ValueMut::Stream(_) => panic!("no such shape"),
+                        }
+                    }
+                    assert_eq!(db.rename(b"", &key), !is_in_place);
+                }
+                db
+            });
+            assert!(bytes <= most, "{:?} of ten times {prefix:?} takes {bytes}", empty());
+            let told = db.trie().memory_usage() / COUNT;
+            assert!(told.abs_diff(bytes) <= 2, "{told} bytes are told of {bytes}");
+        }
+    }
+}
+
 /// Eviction relies on it: it stops when the allocator's counters have fallen.
 #[test]
 fn deleting_packed_keys_frees_their_memory_at_once() {

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! The handle is two words and knows nothing of its own: size and start are read from the bytes. These are the listpack's own, or
-//! shared with others until one of them writes ([`Buffer`]).
+//! shared with others until one of them writes ([`Storage`]).
 //!
 //! Limits: an unused room of one to three bytes at the front cannot be told; such a start is not chosen.
 
@@ -23,39 +23,43 @@ use core::ops::Deref;
 
 use super::{COUNT_UNKNOWN, END, HEADER_LEN};
 
-/// What a listpack's bytes are kept in.
-pub trait Buffer: Deref<Target = [u8]> {
+/// What the bytes of a listpack or an intset are kept in.
+pub trait Storage: Deref<Target = [u8]> + Sized {
     /// How many bytes its allocation has beside them.
     const OVERHEAD: usize;
 
+    /// The bytes, to be changed. Whoever shared them keeps them as they are.
+    fn bytes_mut(&mut self) -> &mut [u8];
+
+    /// Makes it longer or shorter at its end, at least `len` bytes; new bytes are zero.
+    fn resize(&mut self, len: usize);
+
+    /// At least `len` bytes, all of them zero, that can take its place.
+    fn successor(&self, len: usize) -> Self;
+
+    /// The length to ask for when `len` bytes are needed. With eight sizes per doubling, growing byte by byte moves the bytes seldom
+    /// and wastes at most an eighth.
+    fn roomy(&self, len: usize) -> usize {
+        let size = len + Self::OVERHEAD;
+        let step = (size.next_power_of_two() / 16).max(8);
+        size.next_multiple_of(step) - Self::OVERHEAD
+    }
+}
+
+/// Storage that is an allocation of its own, and so can be made from nothing.
+pub trait Buffer: Storage {
     /// So many bytes, all of them zero.
     fn zeroed(len: usize) -> Self;
 
     /// A copy of these bytes.
     fn copy_of(bytes: &[u8]) -> Self;
 
-    /// The bytes, to be changed. Whoever shared them keeps them as they are.
-    fn bytes_mut(&mut self) -> &mut [u8];
-
-    /// Makes it longer or shorter at its end; new bytes are zero.
-    fn resize(&mut self, len: usize);
-
     /// Another handle of the same bytes; `None` if they cannot be shared.
-    fn shared(&self) -> Option<Self>
-    where
-        Self: Sized;
+    fn shared(&self) -> Option<Self>;
 }
 
-impl Buffer for Box<[u8]> {
+impl Storage for Box<[u8]> {
     const OVERHEAD: usize = 0;
-
-    fn zeroed(len: usize) -> Self {
-        vec![0; len].into_boxed_slice()
-    }
-
-    fn copy_of(bytes: &[u8]) -> Self {
-        bytes.into()
-    }
 
     #[inline]
     fn bytes_mut(&mut self) -> &mut [u8] {
@@ -67,6 +71,20 @@ impl Buffer for Box<[u8]> {
         bytes.reserve_exact(len.saturating_sub(bytes.len()));
         bytes.resize(len, 0);
         *self = bytes.into_boxed_slice();
+    }
+
+    fn successor(&self, len: usize) -> Self {
+        Self::zeroed(len)
+    }
+}
+
+impl Buffer for Box<[u8]> {
+    fn zeroed(len: usize) -> Self {
+        vec![0; len].into_boxed_slice()
+    }
+
+    fn copy_of(bytes: &[u8]) -> Self {
+        bytes.into()
     }
 
     fn shared(&self) -> Option<Self> {
@@ -82,6 +100,7 @@ pub const GAP_MIN: usize = 4;
 const SHRINK_MIN: usize = 128;
 
 /// A listpack's bytes and the unused room around them.
+#[repr(transparent)]
 pub(super) struct Room<B>(B);
 
 impl<B: Buffer> Clone for Room<B> {
@@ -89,14 +108,6 @@ impl<B: Buffer> Clone for Room<B> {
     fn clone(&self) -> Self {
         Room(self.0.shared().unwrap_or_else(|| B::copy_of(self.bytes())))
     }
-}
-
-/// Rounds a capacity up so that the allocation has one of eight sizes per doubling: growing byte by byte moves it seldom and wastes
-/// at most an eighth.
-fn roomy<B: Buffer>(len: usize) -> usize {
-    let size = len + B::OVERHEAD;
-    let step = (size.next_power_of_two() / 16).max(8);
-    size.next_multiple_of(step) - B::OVERHEAD
 }
 
 impl Room<Box<[u8]>> {
@@ -132,6 +143,15 @@ impl<B: Buffer> Room<B> {
         Room(B::copy_of(bytes))
     }
 
+    /// Gives unused room back.
+    pub(super) fn shrink_to_fit(&mut self) {
+        if self.capacity() > self.len() {
+            self.0 = B::copy_of(self.bytes());
+        }
+    }
+}
+
+impl<B: Storage> Room<B> {
     #[inline]
     fn word(&self, at: usize) -> u32 {
         u32::from_le_bytes(*self.0[at..].first_chunk().expect("a listpack has a header"))
@@ -182,8 +202,8 @@ impl<B: Buffer> Room<B> {
     /// Makes `bytes` bytes of room before the listpack, and none behind it.
     pub(super) fn reserve_front(&mut self, bytes: usize) {
         let (start, len) = (bytes.max(GAP_MIN), self.len());
-        let mut larger = B::zeroed(start + len);
-        larger.bytes_mut()[start..].copy_from_slice(self.bytes());
+        let mut larger = self.0.successor(start + len);
+        larger.bytes_mut()[start..start + len].copy_from_slice(self.bytes());
         self.0 = larger;
         set_size(self.0.bytes_mut(), start, len);
     }
@@ -195,13 +215,6 @@ impl<B: Buffer> Room<B> {
             self.0.bytes_mut().copy_within(start..start + len, 0);
         }
         self.0.resize(len + bytes);
-    }
-
-    /// Gives unused room back.
-    pub(super) fn shrink_to_fit(&mut self) {
-        if self.capacity() > self.len() {
-            self.0 = B::copy_of(self.bytes());
-        }
     }
 
     /// The listpack's size and the number of its entries, as its header gives them.
@@ -295,7 +308,7 @@ impl<B: Buffer> Room<B> {
             self.grow(from, to, size, new_len);
         }
         if size < to - from && self.is_wasteful(new_len) {
-            let mut smaller = B::zeroed(roomy::<B>(new_len));
+            let mut smaller = self.0.successor(self.0.roomy(new_len));
             smaller.bytes_mut()[..new_len].copy_from_slice(self.bytes());
             self.0 = smaller;
         }
@@ -312,7 +325,7 @@ impl<B: Buffer> Room<B> {
             set_size(room, 0, new_len);
             return;
         }
-        let capacity = roomy::<B>(new_len);
+        let capacity = self.0.roomy(new_len);
         let spare = capacity - new_len;
         if start == 0 && from > HEADER_LEN {
             self.0.resize(capacity);
@@ -323,7 +336,7 @@ impl<B: Buffer> Room<B> {
         }
         // What grows at the front gets its room there.
         let new_start = if from == HEADER_LEN && spare >= GAP_MIN { spare } else { 0 };
-        let mut larger = B::zeroed(capacity);
+        let mut larger = self.0.successor(capacity);
         let room = larger.bytes_mut();
         let old = &self.0[start..start + old_len];
         room[new_start..new_start + from].copy_from_slice(&old[..from]);

@@ -166,7 +166,7 @@ fn reply(e: &mut Engine, a: &Args, operation: Operation) -> Result {
 
 /// The set that a *STORE command stores.
 fn result(operation: Operation, sets: &[Option<&Set>], limits: &Limits) -> (Set, Option<Set>) {
-    let packed = || Set::for_members(b"no integer", 0, limits);
+    let packed = || Set::for_members(b"", b"no integer", 0, limits);
     let mut result = match operation {
         Operation::Union => {
             let sets: Vec<&Set> = sets.iter().flatten().copied().collect();

@@ -28,7 +28,7 @@ pub const COMMANDS: super::Family = &[
 fn sadd(e: &mut Engine, a: &Args) -> Result {
     let limits = e.store.limits;
     let n = a.len() - 2;
-    let set = e.store.set_or_new_with(&a[1], || Set::for_members(&a[2], n, &limits))?;
+    let set = e.store.set_or_new_with(&a[1], || Set::for_members(&a[1], &a[2], n, &limits))?;
     if n > 1 {
         set.reserve(n, &limits);
     }
@@ -83,7 +83,7 @@ fn smove(e: &mut Engine, a: &Args) -> Result {
     if emptied {
         e.store.delete_if_empty(from);
     }
-    let target = e.store.set_or_new_with(to, || Set::for_members(member, 1, &limits))?;
+    let target = e.store.set_or_new_with(to, || Set::for_members(to, member, 1, &limits))?;
     if target.insert(member, &limits) {
         e.store.changed(Classes::SET, "sadd", to, 1);
     }
@@ -251,8 +251,8 @@ fn spop_many(e: &mut Engine, key: &[u8], n: usize) -> Result {
     } else {
         // What stays is the smaller part: it moves to a new set, small until it proves large, of integers if all were.
         let mut kept = match set.as_intset() {
-            Some(_) => Set::new(),
-            None => Set::for_members(b"no integer", 0, &limits),
+            Some(_) => Set::for_key(key),
+            None => Set::for_members(key, b"no integer", 0, &limits),
         };
         sampling::pick(len - n, len, set.iter(), rng, |member, stays| {
             if stays {
@@ -261,7 +261,7 @@ fn spop_many(e: &mut Engine, key: &[u8], n: usize) -> Result {
                 popped.push(member.to_vec());
             }
         });
-        let old = std::mem::replace(set, kept);
+        let old = set.replace(kept);
         e.store.discard_value(Value::Set(old));
     }
     e.store.changed(Classes::SET, "spop", key, n as u64);

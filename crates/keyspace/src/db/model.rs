@@ -5,6 +5,8 @@ use crate::entry::EntryRef;
 use crate::{Db, Expiry, Keyspace, Order};
 use std::collections::{BTreeMap, BTreeSet};
 
+mod containers;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Held {
     text: Vec<u8>,

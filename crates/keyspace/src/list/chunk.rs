@@ -1,6 +1,6 @@
 //! The pieces of a long list: packed chunks of several elements, and plain ones that are a single long string.
 
-use base::listpack::{Buffer, Elem, GAP_MIN, Needle};
+use base::listpack::{self, Elem, GAP_MIN, Needle, Storage};
 use triomphe::Arc;
 
 use super::{Listpack, Shared};
@@ -109,14 +109,6 @@ impl Chunk {
         }
     }
 
-    /// The chunk as a listpack of its own, if it is packed.
-    pub(super) fn into_listpack(self) -> Option<Listpack> {
-        match self.data {
-            Data::Packed(listpack) => Some(listpack),
-            Data::Plain(_) => None,
-        }
-    }
-
     /// Asks for the start of a packed chunk's listpack.
     pub(crate) fn ask_listpack(&self) -> Option<&Listpack> {
         match &self.data {
@@ -131,7 +123,7 @@ impl Chunk {
     /// Bytes of heap memory.
     pub(super) fn usage(&self, shared: bool) -> Usage {
         match &self.data {
-            Data::Packed(listpack) => usage(listpack, shared),
+            Data::Packed(listpack) => Usage::new(listpack.allocated(), shared || !listpack.buffer().is_unique()),
             Data::Plain(bytes) => {
                 let size = size_of::<usize>() + size_of::<Vec<u8>>() + bytes.capacity();
                 Usage::new(size, shared || !bytes.is_unique())
@@ -302,13 +294,13 @@ impl Chunk {
     }
 }
 
-/// Bytes of heap memory of a listpack.
-pub(super) fn usage(listpack: &Listpack, shared: bool) -> Usage {
-    Usage::new(listpack.allocated(), shared || !listpack.buffer().is_unique())
-}
-
 /// Removes the matching elements after the first `skip` of them, at most `take`; returns how many went.
-pub(super) fn remove_matching(listpack: &mut Listpack, needle: Needle<'_>, skip: usize, take: usize) -> usize {
+pub(super) fn remove_matching(
+    listpack: &mut listpack::Listpack<impl Storage>,
+    needle: Needle<'_>,
+    skip: usize,
+    take: usize,
+) -> usize {
     let mut seen = 0;
     listpack.retain(|elem| {
         let matches = needle.matches(elem);

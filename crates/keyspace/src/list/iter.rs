@@ -1,10 +1,10 @@
 //! Walking over a list's elements in either direction, across chunks.
 
-use base::listpack::{self, Elem};
+use base::listpack::{self, Elem, Listpack, Storage};
 
-use super::Listpack;
 use super::chunk::{Chunk, ChunkRef};
 use super::chunks::{self, Chunks};
+use crate::entry::Payload;
 
 /// What is left of the chunk that is being read.
 #[derive(Clone)]
@@ -22,7 +22,7 @@ pub struct Iter<'a> {
 }
 
 /// The elements of a listpack from number `index` on in the direction of the walk.
-fn part(listpack: &Listpack, index: usize, backwards: bool) -> Current<'_> {
+fn part(listpack: &Listpack<impl Storage>, index: usize, backwards: bool) -> Current<'_> {
     match listpack.seek(index) {
         Some(position) if backwards => Current::Packed(listpack.iter_to(position)),
         Some(position) => Current::Packed(listpack.iter_from(position)),
@@ -31,7 +31,7 @@ fn part(listpack: &Listpack, index: usize, backwards: bool) -> Current<'_> {
 }
 
 impl<'a> Iter<'a> {
-    pub(super) fn short(listpack: &'a Listpack, index: usize, backwards: bool) -> Iter<'a> {
+    pub(super) fn short(listpack: &'a Listpack<Payload>, index: usize, backwards: bool) -> Iter<'a> {
         Iter { current: part(listpack, index, backwards), chunks: None, backwards }
     }
 

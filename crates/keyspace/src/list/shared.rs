@@ -1,4 +1,4 @@
-//! Bytes behind one pointer with a count of their holders: what the listpacks of lists and streams are kept in.
+//! Bytes behind one pointer with a count of their holders: what the listpacks of long lists and of streams are kept in.
 //!
 //! Why: a chunk of a list is shared with snapshots until it is written, and lies one wait for memory away from whoever has its handle.
 //!
@@ -8,7 +8,7 @@
 //! ```
 
 use crate::size_class::size_class;
-use base::listpack::Buffer;
+use base::listpack::{Buffer, Storage};
 use std::mem::MaybeUninit;
 use std::ops::Deref;
 use triomphe::{Arc, UniqueArc};
@@ -54,16 +54,8 @@ impl Deref for Shared {
     }
 }
 
-impl Buffer for Shared {
+impl Storage for Shared {
     const OVERHEAD: usize = size_of::<usize>();
-
-    fn zeroed(len: usize) -> Shared {
-        Shared::filled(len, &[])
-    }
-
-    fn copy_of(bytes: &[u8]) -> Shared {
-        Shared::filled(bytes.len(), bytes)
-    }
 
     #[inline]
     fn bytes_mut(&mut self) -> &mut [u8] {
@@ -75,6 +67,20 @@ impl Buffer for Shared {
 
     fn resize(&mut self, len: usize) {
         *self = Shared::filled(len, self);
+    }
+
+    fn successor(&self, len: usize) -> Shared {
+        Shared::zeroed(len)
+    }
+}
+
+impl Buffer for Shared {
+    fn zeroed(len: usize) -> Shared {
+        Shared::filled(len, &[])
+    }
+
+    fn copy_of(bytes: &[u8]) -> Shared {
+        Shared::filled(bytes.len(), bytes)
     }
 
     fn shared(&self) -> Option<Shared> {

@@ -17,9 +17,13 @@ fn texts(list: &List) -> Vec<Vec<u8>> {
     list.iter().map(Elem::to_vec).collect()
 }
 
+fn chunks(list: &List) -> impl Iterator<Item = ChunkRef<'_>> {
+    list.long().into_iter().flat_map(Chunks::iter).map(Chunk::as_ref)
+}
+
 fn check_chunks(list: &List, limits: &Limits) {
-    let mut total = 0;
-    for chunk in list.chunks() {
+    let mut total = list.as_listpack().map_or(0, |short| base::listpack::check_listpack(short.as_bytes()).unwrap());
+    for chunk in chunks(list) {
         total += match chunk {
             ChunkRef::Packed(listpack) => {
                 assert_eq!(base::listpack::check_listpack(listpack.as_bytes()), Ok(listpack.len()));
@@ -33,7 +37,7 @@ fn check_chunks(list: &List, limits: &Limits) {
         };
     }
     assert_eq!(total, list.len());
-    assert_eq!(list.chunks().count(), list.chunk_count());
+    assert_eq!(chunks(list).count() + usize::from(list.as_listpack().is_some()), list.chunk_count());
 }
 
 fn check_equal(list: &List, model: &Model) {
@@ -270,7 +274,7 @@ fn forms_change_where_those_of_redis_do() {
 
     let mut list = List::new();
     list.push_back(&[b'x'; 8193], &bytes);
-    assert!(matches!(list.chunks().next(), Some(ChunkRef::Plain(_))));
+    assert!(matches!(chunks(&list).next(), Some(ChunkRef::Plain(_))));
     list.push_back(b"y", &bytes);
     assert_eq!((list.encoding(), list.chunk_count()), ("quicklist", 2));
     list.set(0, b"short", &bytes);
@@ -346,7 +350,7 @@ fn a_chunk_never_takes_more_than_its_size_and_wastes_little_of_it() {
             backs.push_back(&value, &limits);
         }
         for list in [&fronts, &backs] {
-            let Form::Long(chunks) = &list.0 else { panic!("a list of this size has chunks") };
+            let Form::Long(chunks) = list.form() else { panic!("a list of this size has chunks") };
             let sizes: Vec<usize> = chunks.iter().map(|chunk| chunk.usage(false).total()).collect();
             // The oldest was the whole list once, and the newest is not full yet.
             let between = &sizes[1..sizes.len() - 1];

@@ -5,6 +5,7 @@ use base::listpack::{Elem, Listpack};
 use super::packed::Pairs;
 use super::table::Scored;
 use crate::btree::{self, BTree};
+use crate::entry::Payload;
 
 #[expect(
     clippy::large_enum_variant,
@@ -23,7 +24,7 @@ enum Form<'a> {
 pub struct Iter<'a>(Form<'a>);
 
 impl<'a> Iter<'a> {
-    pub(super) fn packed(listpack: &'a Listpack, rank: usize, backwards: bool) -> Iter<'a> {
+    pub(super) fn packed(listpack: &'a Listpack<Payload>, rank: usize, backwards: bool) -> Iter<'a> {
         // Downwards the walk begins with the score, which is behind its member.
         let index = rank.checked_mul(2).and_then(|index| index.checked_add(usize::from(backwards)));
         Iter(match index.and_then(|index| listpack.seek(index)) {

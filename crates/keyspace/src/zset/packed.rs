@@ -1,18 +1,19 @@
 //! The packed form: searches and insertions in a listpack of members and scores.
 
-use base::listpack::{self, Elem, Listpack, Position};
+use base::listpack::{self, Elem, Listpack, Position, Storage};
 use base::num::{F64_TEXT_MAX, I64_TEXT_MAX};
 use std::cmp::Ordering;
 
 use super::table::compare;
 use super::{score_elem, score_of};
+use crate::entry::Payload;
 
 /// The members and scores of a listpack, from either end.
 #[derive(Clone)]
 pub(super) struct Pairs<'a>(pub(super) listpack::Iter<'a>);
 
 /// All members with their scores.
-pub(super) fn pairs(listpack: &Listpack) -> Pairs<'_> {
+pub(super) fn pairs(listpack: &Listpack<Payload>) -> Pairs<'_> {
     Pairs(listpack.iter())
 }
 
@@ -40,14 +41,14 @@ impl DoubleEndedIterator for Pairs<'_> {
 }
 
 /// Where a member is, and its score.
-pub(super) fn find(listpack: &Listpack, member: &[u8]) -> Option<(Position, f64)> {
+pub(super) fn find(listpack: &Listpack<Payload>, member: &[u8]) -> Option<(Position, f64)> {
     let found = listpack.find(member, listpack.first(), 1)?;
     let score = listpack.next(found).expect("every member has a score");
     Some((found, stored_score(listpack.at(score))))
 }
 
 /// Inserts a member that is not there yet at its place in the order.
-pub(super) fn insert(listpack: &mut Listpack, member: &[u8], score: f64) {
+pub(super) fn insert(listpack: &mut Listpack<Payload>, member: &[u8], score: f64) {
     let mut rest = pairs(listpack);
     let mut at = rest.0.front_position();
     while let Some((other, other_score)) = rest.next() {
@@ -78,12 +79,12 @@ fn compare_pairs(left: &(Elem<'_>, f64), right: &(Elem<'_>, f64)) -> Ordering {
 }
 
 /// Whether members are in the order of their scores, and of their bytes where scores are equal.
-pub(super) fn is_ordered(listpack: &Listpack) -> bool {
+pub(super) fn is_ordered(listpack: &Listpack<Payload>) -> bool {
     pairs(listpack).is_sorted_by(|left, right| compare_pairs(left, right) == Ordering::Less)
 }
 
 /// All members with their scores, in order.
-pub(super) fn ordered(listpack: &Listpack) -> Vec<(Elem<'_>, f64)> {
+pub(super) fn ordered(listpack: &Listpack<Payload>) -> Vec<(Elem<'_>, f64)> {
     let mut pairs: Vec<(Elem<'_>, f64)> = pairs(listpack).collect();
     pairs.sort_by(compare_pairs);
     pairs
@@ -103,6 +104,6 @@ pub(super) fn from_pairs(pairs: &[(Elem<'_>, f64)]) -> Option<Listpack> {
 }
 
 /// Whether a member of so many bytes can be added with its score, or get another score.
-pub(super) fn has_room(listpack: &Listpack, member_len: usize) -> bool {
+pub(super) fn has_room(listpack: &Listpack<impl Storage>, member_len: usize) -> bool {
     listpack.has_room(member_len + F64_TEXT_MAX + SCORE_OVERHEAD_MAX)
 }

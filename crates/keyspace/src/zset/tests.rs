@@ -66,7 +66,7 @@ fn check_equal(zset: &ZSet, model: &Model) {
     scanned.sort_by(|left, right| table::compare((left.1, &left.0), (right.1, &right.0)));
     assert_eq!(&scanned, pairs);
     if let Some(listpack) = zset.as_listpack() {
-        let again = ZSet::from_listpack(listpack.clone(), &small_limits()).unwrap();
+        let again = ZSet::from_listpack(b"", &listpack.copied(), &small_limits()).unwrap();
         assert!(again.iter().map(owned).eq(pairs.iter().cloned()));
     }
 }
@@ -254,8 +254,9 @@ fn forms_change_where_those_of_redis_do() {
 #[test]
 fn packed_bytes_from_outside_are_checked() {
     let limits = small_limits();
-    let load =
-        |elems: &[&str]| ZSet::from_listpack(elems.iter().map(|text| Elem::from(text.as_bytes())).collect(), &limits);
+    let load = |elems: &[&str]| {
+        ZSet::from_listpack(b"", &elems.iter().map(|text| Elem::from(text.as_bytes())).collect(), &limits)
+    };
     assert_eq!(load(&["a", "1", "b"]).err(), Some(PackedError::Odd));
     assert_eq!(load(&["a", "1", "a", "2"]).err(), Some(PackedError::Double));
     assert_eq!(load(&["a", "1", "b", "x"]).err(), Some(PackedError::Score { index: 3 }));

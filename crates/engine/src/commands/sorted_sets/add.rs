@@ -113,7 +113,7 @@ pub fn add_members<'a, M: Iterator<Item = &'a [u8]>>(
         None if conditions.only_old => {}
         None => {
             // Filled before it is put in: no error and no waiting client ever finds it empty.
-            let mut zset = ZSet::new();
+            let mut zset = ZSet::for_key(key);
             fill(&mut zset)?;
             e.store.insert(key, Value::ZSet(zset), None);
         }
