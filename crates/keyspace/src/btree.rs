@@ -34,6 +34,7 @@ mod iter;
 mod map;
 #[cfg(test)]
 mod tests;
+mod usage;
 
 pub(crate) use branch::Branch;
 pub(crate) use drain::Drain;
