@@ -30,6 +30,7 @@ use triomphe::Arc;
 mod branch;
 mod defrag;
 mod drain;
+mod floor;
 mod iter;
 mod map;
 #[cfg(test)]
@@ -362,7 +363,7 @@ impl<T: Item> Node<T> {
     }
 
     /// Changes one item; also returns by how much its weight was changed.
-    fn update<S: Seek<T>, R>(&mut self, seek: &mut S, change: impl FnOnce(&mut T) -> R) -> Option<(R, i64)> {
+    fn update<S: Seek<T>, R>(&mut self, seek: &mut S, change: impl FnOnce(&mut T, &S) -> R) -> Option<(R, i64)> {
         match self {
             Node::Leaf(items) => {
                 let (index, found) = seek.slot(items);
@@ -371,7 +372,7 @@ impl<T: Item> Node<T> {
                 }
                 let item = &mut own(items)[index];
                 let before = item.weight();
-                let result = change(item);
+                let result = change(item, seek);
                 assert!(item.weight() > 0, "an item without weight would be lost to ranks");
                 Some((result, item.weight().wrapping_sub(before).cast_signed()))
             }
@@ -690,7 +691,11 @@ impl<T: Item> BTree<T> {
         if position >= self.weight {
             return None;
         }
-        let (result, delta) = self.root.update(&mut Covering { left: position }, change)?;
+        self.update(Covering { left: position }, |item, _| change(item))
+    }
+
+    fn update<S: Seek<T>, R>(&mut self, mut seek: S, change: impl FnOnce(&mut T, &S) -> R) -> Option<R> {
+        let (result, delta) = self.root.update(&mut seek, change)?;
         self.weight = self.weight.wrapping_add_signed(delta);
         Some(result)
     }

@@ -9,7 +9,7 @@
 //! A step handles one leaf of a trie or a tree. Its cursor is a position, so any writes may happen between steps.
 //!
 //! Limits: parts that a snapshot or a `COPY` shares stay where they are, and so do the consumer groups of streams. Only
-//! members of a copied sorted set are duplicated, where a write has unshared their leaf.
+//! long members and bounds of a copied sorted set are duplicated, where a write has unshared their page.
 
 use crate::Keyspace;
 use crate::list::Shared;

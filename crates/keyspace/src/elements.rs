@@ -5,11 +5,11 @@
 //!
 //! ```text
 //!   add_…  ─►  (hash, entry) (hash, entry) …  ─► sorted ─►  trie
-//!          └►  (score, the same entry) …      ─► sorted ─►  tree      of a sorted set; a file has it in order
+//!                                           └► by score ─►  order   of a sorted set; a file has it so
 //! ```
 //! The value's form is chosen when all elements are there, by the same limits as ever.
 //!
-//! Limits: until then each element is boxed, and takes 16 bytes more; one of a sorted set takes 32 more.
+//! Limits: until then each element is boxed, and takes 16 bytes more.
 
 use crate::entry::Entry;
 use crate::hash::{FIELD_EXPIRY_MAX, Hash, Table};
@@ -18,7 +18,7 @@ use crate::limits::Limits;
 use crate::packed::{PackedError, string_of};
 use crate::set::Set;
 use crate::trie::Trie;
-use crate::zset::{Scored, ZSet, score_elem};
+use crate::zset::{ZSet, score_elem};
 use base::listpack::{Elem, Listpack};
 use base::num::F64_TEXT_MAX;
 
@@ -26,7 +26,6 @@ use base::num::F64_TEXT_MAX;
 #[derive(Debug, Default)]
 pub struct Elements {
     entries: Vec<(u64, Entry)>,
-    order: Vec<Scored>,
     /// The most bytes of a member, a field or a value.
     longest: usize,
     /// How many fields have an expiry.
@@ -54,9 +53,7 @@ impl Elements {
     /// Adds a member of a sorted set, whose score is not NaN.
     pub fn add_scored(&mut self, member: &[u8], score: f64) {
         assert!(!score.is_nan(), "the caller refuses a score that is no number");
-        let entry = Entry::new_score(member, score);
-        self.order.push(Scored::new(score, entry.clone()));
-        self.add(entry, member.len());
+        self.add(Entry::new_score(member, score), member.len());
     }
 
     /// Whether the elements are few and short enough for a packed form with these limits.
@@ -123,14 +120,19 @@ impl Elements {
         {
             return ZSet::from_listpack(b"", &pairs, limits);
         }
-        Ok(ZSet::from_parts(table(self.entries)?, self.order))
+        ZSet::from_entries(self.entries)
     }
 }
 
-fn table(mut entries: Vec<(u64, Entry)>) -> Result<Trie, PackedError> {
+/// Entries in the order of a trie.
+pub(crate) fn by_hash(mut entries: Vec<(u64, Entry)>) -> Vec<(u64, Entry)> {
     entries.sort_unstable_by_key(|(hash, _)| *hash);
+    entries
+}
+
+fn table(entries: Vec<(u64, Entry)>) -> Result<Trie, PackedError> {
     let mut table = Trie::new();
-    for (hash, entry) in entries {
+    for (hash, entry) in by_hash(entries) {
         if table.insert(hash, entry) {
             return Err(PackedError::Double);
         }

@@ -312,6 +312,17 @@ impl Entry {
         self.0.as_ptr().cast()
     }
 
+    /// The handle of the entry at an address.
+    ///
+    /// # Safety
+    /// `address` is the exposed [`Entry::address`] of a live entry. Unless the caller owns a count of it, the handle is neither dropped
+    /// nor changed.
+    #[inline]
+    pub(crate) unsafe fn from_address(address: usize) -> Entry {
+        // SAFETY: an entry's address is not null.
+        Entry(unsafe { NonNull::new_unchecked(std::ptr::with_exposed_provenance_mut(address)) })
+    }
+
     /// Whether the entry holds a container, a packed one included.
     #[inline]
     pub(crate) fn is_container(&self) -> bool {
@@ -605,7 +616,7 @@ impl Entry {
     /// As [`Entry::memory_usage`], from about `elements` of a container's elements, and by who holds the bytes. `shared`: somebody else
     /// holds what this entry is in.
     pub(crate) fn usage(&self, elements: usize, shared: bool) -> Usage {
-        // The two parts of a sorted set have a handle each of its members.
+        // The two parts of a sorted set have a handle each of its long members.
         let handles = if self.is(Kind::Score) { 2 } else { 1 };
         let shared = shared || self.header().refs.load(Ordering::Acquire) > handles;
         let own = Usage::new(size_class(self.total_len()), shared);

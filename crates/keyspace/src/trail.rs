@@ -16,7 +16,7 @@ use crate::list::{self, Chunk, Chunks};
 use crate::set;
 use crate::trie::{Trie, prefetch};
 use crate::value::ValueRef;
-use crate::zset::{self, Scored, Table};
+use crate::zset::{self, Block, Page, Scored, Table};
 
 /// Bytes at the start of a packed value that are asked for: it is searched from there.
 const PACKED_BYTES: usize = 512;
@@ -67,9 +67,13 @@ pub(crate) enum Trail<'a> {
     /// A big sorted set.
     Scores(&'a Table),
     /// The order of a big sorted set, beside its members.
-    Order(Branch<'a, Scored>, &'a Trie),
+    Order(Branch<'a, Block>, &'a Trie),
+    /// The page at an end of the order, of which the slot with this index is there.
+    Slot(&'a Page, usize, &'a Trie),
+    /// The same, of which that member's record is there.
+    Record(&'a Page, usize, &'a Trie),
     /// The first member in the order.
-    First(&'a Scored, &'a Trie),
+    First(Scored<'a>, &'a Trie),
 }
 
 /// What is to be looked up in a table of members.
@@ -120,20 +124,30 @@ impl<'a> Trail<'a> {
                 *self = Trail::End;
             }
             Trail::Scores(table) => {
-                *self = Trail::Order(Branch::new(table.order()), table.members());
+                *self = Trail::Order(Branch::new(table.order().blocks()), table.members());
                 return Some((table.members(), Sought::Scored));
             }
             Trail::Order(branch, members) => match branch.step(end) {
                 Ok(branch) => *self = Trail::Order(branch, members),
                 Err(None) => *self = Trail::End,
-                Err(Some(first)) => {
-                    prefetch(first.address());
-                    *self = Trail::First(first, members);
+                Err(Some(Block { page, .. })) => {
+                    let index = if end == End::Front { 0 } else { page.len() - 1 };
+                    page.ask_slot(index);
+                    *self = Trail::Slot(page, index, members);
                 }
             },
+            Trail::Slot(page, index, members) => {
+                page.ask_record(index);
+                *self = Trail::Record(page, index, members);
+            }
+            Trail::Record(page, index, members) => {
+                let first = page.get(index);
+                first.ask();
+                *self = Trail::First(first, members);
+            }
             Trail::First(first, members) => {
                 *self = Trail::End;
-                return Some((members, Sought::Hash(hash(first.pair().0))));
+                return Some((members, Sought::Hash(hash(first.member()))));
             }
         }
         None

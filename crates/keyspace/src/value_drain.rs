@@ -17,9 +17,9 @@ use crate::list::{Chunk, ChunkRef, Chunks};
 use crate::packed::string_of;
 use crate::snapshot::Snapshots;
 use crate::stream::{self, Counters, Groups, Idempotence};
-use crate::trie::{self, prefetch};
+use crate::trie;
 use crate::value::ValueRef;
-use crate::zset::Scored;
+use crate::zset;
 use base::listpack::Elem;
 use std::fmt;
 use std::sync::Arc;
@@ -104,7 +104,7 @@ enum Parts {
     Chunks(ListDrain),
     Members(trie::Drain),
     Fields(trie::Drain),
-    Order(btree::Drain<Scored>),
+    Order(zset::Drain),
     Stream(StreamDrain),
 }
 
@@ -123,7 +123,7 @@ impl ValueDrain {
             ValueRef::Stream(stream) => Parts::Stream(StreamDrain::new(stream)),
             ValueRef::Set(set) => Parts::Members(set.table()?.clone().into_drain()),
             ValueRef::Hash(hash) => Parts::Fields(hash.table()?.clone().into_drain()),
-            ValueRef::ZSet(zset) => Parts::Order(zset.table()?.order().clone().into_drain(true)),
+            ValueRef::ZSet(zset) => Parts::Order(zset.table()?.order().clone().into_drain()),
             ValueRef::None | ValueRef::Bytes(_) | ValueRef::Chunked(_) | ValueRef::Int(_) | ValueRef::Score(_) => {
                 return None;
             }
@@ -160,18 +160,18 @@ impl ValueDrain {
             }
             Parts::Stream(stream) => stream.next(),
             Parts::Order(order) => {
-                let (member, score) = order.next_in_leaf()?.pair();
-                Some(Element::Scored(member, score))
+                let scored = order.next_in_leaf()?;
+                Some(Element::Scored(scored.member(), scored.score))
             }
         }
     }
 
     fn next_leaf(&mut self) {
         match &mut self.parts {
-            Parts::Chunks(chunks) => _ = chunks.middle.next_leaf(),
+            Parts::Chunks(chunks) => chunks.middle.next_leaf(),
             Parts::Members(entries) | Parts::Fields(entries) => entries.next_leaf(),
             Parts::Stream(stream) => stream.next_leaf(),
-            Parts::Order(order) => order.next_leaf().iter().for_each(|scored| prefetch(scored.address())),
+            Parts::Order(order) => order.next_leaf(),
         }
     }
 }

@@ -2,11 +2,11 @@
 //!
 //! ```text
 //! "listpack"   entry: … key │ member │ score │ member │ …      ordered by score, then by the member's bytes
-//! "skiplist"   trie ─► entry: member → score                   finds a member's score
-//!              tree ─► (score, the same entry), …              finds ranks and ranges, in the same order
+//! "skiplist"   trie ─► member → score                          finds a member's score
+//!              tree ─► page: (score, member), …                finds ranks and ranges, in the same order
 //! ```
 //!
-//! The entry is shared by both, so a member is stored once. A clone is O(1); the first write after it copies a small sorted set.
+//! A clone is O(1); the first write after it copies a small sorted set.
 //! All ranges, by score or by member, are turned into ranges of ranks first; ranks are counted from 0.
 //!
 //! A sorted set leaves its packed form where Redis 7.2's does; only [`ZSet::pack`] leads back.
@@ -22,19 +22,22 @@ use crate::entry::{Entry, Kind, Payload};
 use crate::limits::Limits;
 use crate::memory::Usage;
 use crate::packed::{PackedError, check_distinct, pick};
-use crate::trie::Trie;
 use crate::value::Container;
 
 mod iter;
+mod order;
 mod packed;
+mod page;
 mod range;
 mod table;
 #[cfg(test)]
 mod tests;
 
 pub use iter::Iter;
+pub(crate) use order::{Block, Drain};
+pub(crate) use page::{Page, Scored};
 pub use range::{LexBound, ScoreBound};
-pub(crate) use table::{Scored, Table};
+pub(crate) use table::Table;
 
 /// The form of a sorted set, borrowed.
 pub(crate) enum Form<'a> {
@@ -175,9 +178,9 @@ impl ZSet {
         Ok(zset)
     }
 
-    /// The sorted set of a table of members, and of the same in any order.
-    pub(crate) fn from_parts(members: Trie, order: Vec<Scored>) -> ZSet {
-        ZSet::big(b"", Table::from_parts(members, order))
+    /// The big sorted set of entries with scores, each with its hash.
+    pub(crate) fn from_entries(entries: Vec<(u64, Entry)>) -> Result<ZSet, PackedError> {
+        Ok(ZSet::big(b"", Table::from_entries(entries)?))
     }
 
     /// How many members there are.
@@ -393,7 +396,7 @@ impl ZSet {
                 listpack.remove_range(2 * ranks.start, 2 * count);
             }
             FormMut::Table(table) => {
-                table.remove_ranks(ranks.start, count, |member, score| take(Elem::Bytes(member), score));
+                table.remove_ranks(ranks.start, count, &mut |member, score| take(Elem::Bytes(member), score));
             }
         }
         count

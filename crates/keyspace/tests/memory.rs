@@ -112,7 +112,9 @@ fn write(keyspace: &mut Keyspace, next: &mut impl FnMut() -> usize, limits: &Lim
     // A few big containers, and many of a few elements.
     let (number, elements) = if next().is_multiple_of(2) { (next() % 4, 20_000) } else { (next() % 2_000, 100) };
     let key = format!("{kind}:{number}:{elements}").into_bytes();
-    let element = format!("element:{}", next() % elements).into_bytes();
+    let element = next() % elements;
+    // A sorted set packs the short ones and shares the others.
+    let element = format!("element:{element:0width$}", width = element % 2 * 20).into_bytes();
     let text = vec![b'x'; next() % 200];
     if next().is_multiple_of(5_000) {
         db.delete(&key);
@@ -252,8 +254,9 @@ fn small_containers_take_one_allocation_with_their_key() {
     const COUNT: usize = 5_000;
     let _alone = ALONE.lock();
     let limits = Limits::default();
-    let (list, set, zset) = (|| Value::List(List::new()), || Value::Set(Set::new()), || Value::ZSet(ZSet::new()));
-    let shapes: [(fn() -> Value, &str, usize); 4] =
+    let [list, set, zset]: [fn() -> Value; 3] =
+        [|| Value::List(List::new()), || Value::Set(Set::new()), || Value::ZSet(ZSet::new())];
+    let shapes =
         [(set, "100000000", 100), (set, "member:00", 180), (list, "sixteen bytes: ", 245), (zset, "member:00", 210)];
     for (empty, prefix, most) in shapes {
         for is_in_place in [true, false] {
@@ -276,6 +279,35 @@ fn small_containers_take_one_allocation_with_their_key() {
             assert!(bytes <= most, "{:?} of ten times {prefix:?} takes {bytes}", empty());
             let told = db.trie().memory_usage() / COUNT;
             assert!(told.abs_diff(bytes) <= 2, "{told} bytes are told of {bytes}");
+        }
+    }
+}
+
+/// The limit for members of 14 bytes is that of `bench memory --targets`. A long member takes its entry of 64 bytes, a pointer in the
+/// trie and a record in the order.
+#[test]
+fn members_of_big_sorted_sets_are_packed_and_all_their_memory_is_told_and_freed() {
+    let _alone = ALONE.lock();
+    let (limits, meter) = (Limits::default(), Meter::new());
+    let scores: [fn(usize) -> usize; 3] = [|n| n, |n| n * 7_919 % 10_007, |_| 0];
+    for (count, score) in [5_000, 12_000, 20_000].into_iter().zip(scores) {
+        for (len, most) in [(14, 64), (36, 100)] {
+            let (start, member) = (meter.used(), |n: usize| format!("{n:0len$}").into_bytes());
+            let (bytes, mut zset) = bytes_each(count, || {
+                let mut zset = ZSet::new();
+                (0..count).for_each(|n| _ = zset.insert(&member(n), score(n) as f64, &limits));
+                zset
+            });
+            assert!(bytes <= most, "{count} members of {len} bytes take {bytes} each");
+            let copy = keyspace::Entry::new_value(b"z", Value::ZSet(zset.clone()), None);
+            let told = copy.memory_usage() / count;
+            assert!(told.abs_diff(bytes) <= bytes / 20, "{told} bytes are told of {bytes}");
+            (0..count).filter(|n| n % 10 > 0).for_each(|n| assert!(zset.remove(&member(n)).is_some()));
+            drop(copy);
+            let left = (meter.used() - start) / zset.len();
+            assert!(left <= most * 3 / 2, "a tenth of {count} members of {len} bytes take {left} each");
+            drop(zset);
+            assert!(meter.used().abs_diff(start) < count, "members of {len} bytes were not all freed");
         }
     }
 }

@@ -16,6 +16,23 @@ impl<T: Item> BTree<T> {
         let next = self.root.defragment(position, mover, &mut each);
         if next < self.weight { next } else { 0 }
     }
+
+    /// The item that covers `position`, unless somebody else holds a node on the way. Its order and weight must stay.
+    pub(crate) fn unshared_mut(&mut self, position: u64) -> Option<&mut T> {
+        let (mut node, mut seek) = (&mut self.root, Covering { left: position });
+        loop {
+            match node {
+                Node::Leaf(items) => {
+                    let (index, _) = seek.slot(items);
+                    return Arc::get_mut(items)?.get_mut(index);
+                }
+                Node::Inner(children) => {
+                    let index = seek.child(children);
+                    node = &mut Arc::get_mut(children)?[index].node;
+                }
+            }
+        }
+    }
 }
 
 impl<T: Item> Node<T> {

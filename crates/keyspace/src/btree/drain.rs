@@ -28,13 +28,16 @@ impl<T: Item> Drain<T> {
         Some(&items[if self.backwards { items.len() - self.passed } else { self.passed - 1 }])
     }
 
-    /// Gives back the leaf that has been read, and what is above it alone, and goes to the next one, whose items it returns: none at the end.
-    pub(crate) fn next_leaf(&mut self) -> &[T] {
+    /// Gives back the leaf that has been read, and what is above it alone, and goes to the next one, if there is one.
+    pub(crate) fn next_leaf(&mut self) {
         (self.leaf, self.passed) = (None, 0);
         while let Some(node) = self.ahead.pop() {
             match node {
                 Node::Leaf(items) if items.is_empty() => {}
-                Node::Leaf(items) => return self.leaf.insert(items),
+                Node::Leaf(items) => {
+                    self.leaf = Some(items);
+                    return;
+                }
                 Node::Inner(children) => {
                     let from = self.ahead.len();
                     match Arc::try_unwrap(children) {
@@ -47,7 +50,6 @@ impl<T: Item> Drain<T> {
                 }
             }
         }
-        &[]
     }
 }
 

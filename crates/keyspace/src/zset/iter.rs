@@ -2,9 +2,8 @@
 
 use base::listpack::{Elem, Listpack};
 
+use super::order::{self, Order};
 use super::packed::Pairs;
-use super::table::Scored;
-use crate::btree::{self, BTree};
 use crate::entry::Payload;
 
 #[expect(
@@ -16,7 +15,7 @@ enum Form<'a> {
     Nothing,
     Upwards(Pairs<'a>),
     Downwards(Pairs<'a>),
-    Ordered(btree::Iter<'a, Scored>),
+    Ordered(order::Iter<'a>),
 }
 
 /// Iterator over members and scores, upwards or downwards.
@@ -34,10 +33,8 @@ impl<'a> Iter<'a> {
         })
     }
 
-    pub(super) fn ordered(order: &'a BTree<Scored>, rank: usize, backwards: bool) -> Iter<'a> {
-        let rank = rank as u64;
-        let (members, _) = if backwards { order.iter_back_from(rank) } else { order.iter_from(rank) };
-        Iter(Form::Ordered(members))
+    pub(super) fn ordered(order: &'a Order, rank: usize, backwards: bool) -> Iter<'a> {
+        Iter(Form::Ordered(order.iter_from(rank, backwards)))
     }
 }
 
@@ -49,10 +46,7 @@ impl<'a> Iterator for Iter<'a> {
             Form::Nothing => None,
             Form::Upwards(pairs) => pairs.next(),
             Form::Downwards(pairs) => pairs.next_back(),
-            Form::Ordered(members) => {
-                let (member, score) = members.next()?.pair();
-                Some((Elem::Bytes(member), score))
-            }
+            Form::Ordered(members) => members.next().map(|scored| (Elem::Bytes(scored.member()), scored.score)),
         }
     }
 }

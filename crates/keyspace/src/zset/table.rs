@@ -1,97 +1,81 @@
-//! The big form: a trie of members and a tree in order, which share their entries.
+//! The big form: a trie from member to score beside the members in [order](super::order).
+//!
+//! A short member is packed into both, with its score. A long one is an entry that both share.
 
 use base::listpack::Elem;
 use base::num::I64_TEXT_MAX;
 use std::cmp::Ordering;
 
 use super::Change;
-use crate::btree::{BTree, Item};
+use super::order::Order;
+use super::page::{SHORT_MAX, Scored};
 use crate::defrag::Mover;
+use crate::entry::record::{Plain, Scalar};
 use crate::entry::{Entry, EntryRef};
 use crate::hasher::hash;
 use crate::memory::Usage;
-use crate::trie::Trie;
+use crate::packed::PackedError;
+use crate::trie::{Slot, Trie};
+use crate::value::ValueRef;
 
 /// Orders by score, then by the member's bytes. Scores are never NaN, and −0 equals 0.
 pub(super) fn compare(left: (f64, &[u8]), right: (f64, &[u8])) -> Ordering {
-    let scores = left.0.partial_cmp(&right.0).expect("scores are numbers");
-    scores.then_with(|| left.1.cmp(right.1))
-}
-
-/// A member at its place in the order; the score is repeated here so that most comparisons need not look at the entry.
-#[derive(Clone, Debug)]
-pub(crate) struct Scored {
-    score: f64,
-    entry: Entry,
-}
-
-impl Scored {
-    pub(crate) fn new(score: f64, entry: Entry) -> Scored {
-        Scored { score, entry }
-    }
-
-    pub(crate) fn address(&self) -> *const u8 {
-        self.entry.address()
-    }
-
-    pub(crate) fn pair(&self) -> (&[u8], f64) {
-        (self.entry.key(), self.score)
-    }
-
-    fn compare(&self, score: f64, member: &[u8]) -> Ordering {
-        let scores = self.score.partial_cmp(&score).expect("scores are numbers");
-        scores.then_with(|| self.entry.key().cmp(member))
-    }
-}
-
-impl Item for Scored {
-    type Key = Scored;
-    const WEIGHS_ONE: bool = true;
-
-    fn key(&self) -> &Scored {
-        self
-    }
-
-    fn weight(&self) -> u64 {
-        1
-    }
+    Scored::new(left.0, left.1).compare(Scored::new(right.0, right.1))
 }
 
 /// A sorted set of many members.
 #[derive(Clone)]
 pub(crate) struct Table {
     members: Trie,
-    order: BTree<Scored>,
+    order: Order,
 }
 
+/// The score of a member of the trie. A short member has the bytes of its score as its string.
+#[inline]
 fn score_in(entry: EntryRef<'_>) -> f64 {
-    entry.score().expect("the members of a sorted set have scores")
+    let bytes = if let ValueRef::Bytes(bytes) = entry.value() { bytes.try_into().ok() } else { None };
+    bytes.map(f64::from_ne_bytes).or_else(|| entry.score()).expect("the members of a sorted set have scores")
+}
+
+/// An entry with a score, as it goes into the order.
+fn scored(entry: &Entry) -> Scored<'_> {
+    let score = score_in(entry.view());
+    if entry.key().len() <= SHORT_MAX { Scored::new(score, entry.key()) } else { Scored::shared(score, entry) }
 }
 
 impl Table {
     /// Builds a table of different members that are in order.
     pub(super) fn from_sorted<'a>(pairs: impl Iterator<Item = (Elem<'a>, f64)>) -> Table {
-        let mut members = Trie::new();
-        let order = BTree::from_sorted(pairs.map(|(member, score)| {
-            let buffer = &mut [0; I64_TEXT_MAX];
-            let member = member.as_bytes(buffer);
-            let entry = Entry::new_score(member, score);
-            let double = members.insert(hash(member), entry.clone());
-            assert!(!double, "members are different");
-            Scored { score, entry }
-        }));
-        Table { members, order }
+        let mut table = Table { members: Trie::new(), order: Order::from_sorted(&mut std::iter::empty()) };
+        for (member, score) in pairs {
+            let change = table.insert(member.as_bytes(&mut [0; I64_TEXT_MAX]), score);
+            assert!(change == Change::Added, "members are different");
+        }
+        table
     }
 
-    /// Puts a table together of its members and of the same in any order; in reverse, as files have them, is the quickest.
-    pub(super) fn from_parts(members: Trie, mut order: Vec<Scored>) -> Table {
-        assert!(members.len() == order.len(), "both parts have the same members");
-        order.reverse();
-        let by_place = |left: &Scored, right: &Scored| left.compare(right.score, right.entry.key());
-        if !order.is_sorted_by(|left, right| by_place(left, right) == Ordering::Less) {
-            order.sort_unstable_by(by_place);
+    /// Builds a table of entries with scores, each with its hash, in any order; in reverse, as files have them, is the quickest.
+    pub(super) fn from_entries(mut entries: Vec<(u64, Entry)>) -> Result<Table, PackedError> {
+        entries.reverse();
+        let by_place = |left: &(u64, Entry), right: &(u64, Entry)| scored(&left.1).compare(scored(&right.1));
+        if !entries.is_sorted_by(|left, right| by_place(left, right).is_le()) {
+            entries.sort_unstable_by(by_place);
         }
-        Table { members, order: BTree::from_sorted(order) }
+        let order = Order::from_sorted(&mut entries.iter().map(|(_, entry)| scored(entry)));
+        let mut members = Trie::new();
+        for (hash, entry) in crate::elements::by_hash(entries) {
+            let Slot::Vacant(vacant) = members.slot(hash, entry.key(), None) else { return Err(PackedError::Double) };
+            if entry.key().len() <= SHORT_MAX {
+                vacant.insert_plain(Plain::new(
+                    entry.key(),
+                    Scalar::Bytes(&score_in(entry.view()).to_ne_bytes()),
+                    None,
+                ));
+            } else {
+                vacant.insert(entry);
+            }
+        }
+        Ok(Table { members, order })
     }
 
     pub(super) fn len(&self) -> usize {
@@ -102,30 +86,27 @@ impl Table {
         &self.members
     }
 
-    pub(crate) fn order(&self) -> &BTree<Scored> {
+    pub(crate) fn order(&self) -> &Order {
         &self.order
     }
 
     pub(super) fn usage(&self, members: usize, shared: bool) -> Usage {
-        self.members.usage(members, shared).and_alike(self.order.node_bytes())
+        self.members.usage(members, shared) + self.order.usage(members, shared)
     }
 
-    /// Walks the tree, where the members move, and then the trie. The cursor's top bit tells which.
+    /// Walks the order's tree, then its pages, where long members move, and then the trie. The cursor's top bits tell which.
     pub(super) fn defragment(&mut self, cursor: u64, mover: &mut Mover) -> u64 {
+        const IN_PAGES: u64 = 1 << 62;
         const IN_TRIE: u64 = 1 << 63;
-        if cursor < IN_TRIE {
-            let next = self.order.defragment(cursor, mover, |scored, mover| {
-                if let Some(moved) = scored.entry.relocated(mover) {
-                    self.members.insert(hash(moved.key()), moved.clone());
-                    scored.entry = moved;
-                }
-            });
-            return if next == 0 { IN_TRIE } else { next };
-        }
-        match self.members.defragment(cursor - IN_TRIE, mover, |_, _| {}) {
-            0 => 0,
-            next => IN_TRIE + next,
-        }
+        let (start, next, following) = match cursor {
+            ..IN_PAGES => (0, self.order.defragment_tree(cursor, mover), IN_PAGES),
+            IN_PAGES..IN_TRIE => {
+                let moved = |entry: Entry| _ = self.members.insert(hash(entry.key()), entry);
+                (IN_PAGES, self.order.defragment_page(cursor - IN_PAGES, mover, moved), IN_TRIE)
+            }
+            IN_TRIE.. => (IN_TRIE, self.members.defragment(cursor - IN_TRIE, mover, |_, _| {}), 0),
+        };
+        if next == 0 { following } else { start + next }
     }
 
     pub(super) fn score(&self, member: &[u8]) -> Option<f64> {
@@ -133,62 +114,63 @@ impl Table {
     }
 
     pub(super) fn insert(&mut self, member: &[u8], score: f64) -> Change {
-        let hash = hash(member);
-        let (entry, change) = match self.members.find(hash, member).map(score_in) {
-            Some(old) if old == score => return Change::Same,
-            Some(old) => {
-                let taken = self.order.take_by(|other| other.compare(old, member));
-                assert!(taken.is_some(), "a member is in the trie and in the tree");
-                // With the tree's handle gone, an entry that no snapshot holds is changed in place.
-                drop(taken);
-                let entry = self.members.find_mut(hash, member).expect("the member was just found");
-                entry.set_score(score);
-                (entry.clone(), Change::Updated)
+        let (is_short, bytes) = (member.len() <= SHORT_MAX, score.to_ne_bytes());
+        let (scored, change) = match self.members.slot(hash(member), member, None) {
+            Slot::Occupied(mut occupied) => {
+                let old = score_in(occupied.get());
+                if old == score {
+                    return Change::Same;
+                }
+                self.order.remove(Scored::new(old, member));
+                if is_short {
+                    occupied.set(Scalar::Bytes(&bytes), None);
+                    (Scored::new(score, member), Change::Updated)
+                } else {
+                    // With the order's handle gone, an entry that no snapshot holds is changed in place.
+                    let entry = occupied.into_boxed();
+                    entry.set_score(score);
+                    (Scored::shared(score, entry), Change::Updated)
+                }
             }
-            None => {
-                let entry = Entry::new_score(member, score);
-                self.members.insert(hash, entry.clone());
-                (entry, Change::Added)
+            Slot::Vacant(vacant) if is_short => {
+                vacant.insert_plain(Plain::new(member, Scalar::Bytes(&bytes), None));
+                (Scored::new(score, member), Change::Added)
+            }
+            Slot::Vacant(vacant) => {
+                (Scored::shared(score, vacant.insert_boxed(Entry::new_score(member, score))), Change::Added)
             }
         };
-        let double = self.order.insert_by(Scored { score, entry }, |other| other.compare(score, member));
-        assert!(double.is_none(), "a member is in the tree once");
+        self.order.insert(scored);
         change
     }
 
     pub(super) fn remove(&mut self, member: &[u8]) -> Option<f64> {
-        let entry = self.members.remove(hash(member), member)?;
-        let score = score_in(entry.view());
-        let taken = self.order.take_by(|other| other.compare(score, member));
-        assert!(taken.is_some(), "a member is in the trie and in the tree");
-        drop(taken);
-        entry.note_if_kept();
+        let (score, boxed) = self.members.remove_seen(hash(member), member, score_in)?;
+        self.order.remove(Scored::new(score, member));
+        boxed.inspect(Entry::note_if_kept);
         Some(score)
     }
 
     pub(super) fn rank(&self, member: &[u8]) -> Option<usize> {
-        let score = self.score(member)?;
-        Some(self.partition_by(|other| other.compare(score, member) == Ordering::Less))
-    }
-
-    fn partition_by(&self, before: impl FnMut(&Scored) -> bool) -> usize {
-        usize::try_from(self.order.position_by(before)).expect("a rank is below the number of members")
+        let sought = Scored::new(self.score(member)?, member);
+        Some(self.order.partition(|other| other.compare(sought).is_lt()))
     }
 
     /// How many members are in front of the first one for which `before` fails.
     pub(super) fn partition(&self, mut before: impl FnMut(&[u8], f64) -> bool) -> usize {
-        self.partition_by(|scored| before(scored.entry.key(), scored.score))
+        self.order.partition(|scored| before(scored.member(), scored.score))
     }
 
-    pub(super) fn remove_ranks(&mut self, start: usize, count: usize, mut take: impl FnMut(&[u8], f64)) {
+    pub(super) fn remove_ranks(&mut self, start: usize, count: usize, take: &mut dyn FnMut(&[u8], f64)) {
         for _ in 0..count {
-            let scored = self.order.remove_at(start as u64).expect("the ranks are below the number of members");
-            let (member, score) = scored.pair();
-            let entry = self.members.remove(hash(member), member);
-            assert!(entry.is_some(), "a member is in the tree and in the trie");
-            drop(entry);
-            take(member, score);
-            scored.entry.note_if_kept();
+            let mut boxed = None;
+            self.order.remove_at(start, &mut |scored| {
+                let member = scored.member();
+                let removed = self.members.remove_seen(hash(member), member, score_in);
+                boxed = removed.expect("a member is in the order and in the trie").1;
+                take(member, scored.score);
+            });
+            boxed.inspect(Entry::note_if_kept);
         }
     }
 
