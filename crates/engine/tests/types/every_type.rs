@@ -16,6 +16,7 @@ const SAMPLES: &[&str] = &[
     "SADD K #",
     "SADD K member#",
     "ZADD K #.5 member#",
+    "ZADD K #.5 a-member-that-is-too-long-to-be-packed#",
     "HSET K field# #",
     "XADD K #-1 field #",
     "XADD K MAXLEN 150 * field# value#",
@@ -101,14 +102,14 @@ fn defragmenting_between_writes_changes_neither_the_data_nor_a_snapshot() {
     let ((mut moved, keys), (mut still, _)) = (filled(), filled());
     let digest = |s: &Server| Digest::of_data(&s.engine.store.keyspace).to_string();
     let (mut pass, mut moves, mut passes, mut frozen) = (Pass::default(), Moves::default(), 0, None);
-    for (step, (key, sample)) in keys.iter().zip(SAMPLES.iter().cycle()).cycle().take(4000).enumerate() {
+    for (step, (key, sample)) in keys.iter().zip(SAMPLES.iter().cycle()).cycle().take(8000).enumerate() {
         let request = match step % 97 {
             // A cursor meets a value of another type, or a shared one.
             0 => format!("COPY {} {key} REPLACE", keys[step % SAMPLES.len()]),
             _ => sample.replace(" K", &format!(" {key}")).replace('#', &step.to_string()),
         };
         assert_eq!(moved.run(&request), still.run(&request), "{request}");
-        if step == 2000 {
+        if step == 4000 {
             frozen = Some((moved.engine.store.keyspace.copy(), digest(&moved)));
         }
         if pass.advance(&mut moved.engine.store.keyspace, &mut moves, || false) {
