@@ -11,6 +11,7 @@
 use std::io;
 use std::mem;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rustix::event::Timespec;
@@ -40,7 +41,7 @@ struct Sending {
 }
 
 struct Conn {
-    fd: OwnedFd,
+    fd: Arc<OwnedFd>,
     /// What the kernel watches; empty: the socket is not in the epoll set.
     watched: EventFlags,
     /// The connection is in the list of those whose interest may have changed.
@@ -55,7 +56,7 @@ struct Conn {
 }
 
 impl Conn {
-    fn new(fd: OwnedFd, connecting: bool) -> Conn {
+    fn new(fd: Arc<OwnedFd>, connecting: bool) -> Conn {
         let watched = EventFlags::empty();
         Conn { fd, watched, noted: false, receiving: false, connecting, ended: false, broken: false, sending: None }
     }
@@ -158,12 +159,12 @@ impl Epoll {
         }
     }
 
-    pub(crate) fn adopt(&mut self, fd: OwnedFd) -> u64 {
+    pub(crate) fn adopt(&mut self, fd: Arc<OwnedFd>) -> u64 {
         self.conns.insert(Conn::new(fd, false))
     }
 
     pub(crate) fn connecting(&mut self, fd: OwnedFd) -> u64 {
-        let key = self.conns.insert(Conn::new(fd, true));
+        let key = self.conns.insert(Conn::new(Arc::new(fd), true));
         self.note(key);
         key
     }
@@ -224,11 +225,22 @@ impl Epoll {
         sending.map_or(0, |sending| sending.buf.len() - sending.done)
     }
 
-    pub(crate) fn detach(&mut self, key: u64) -> Option<(OwnedFd, Vec<u8>)> {
-        let sending = self.conns.get(key)?.sending.is_some();
-        assert!(!sending, "a connection is given away when nothing is being sent");
-        let conn = self.forget(key)?;
-        Some((conn.fd, Vec::new()))
+    pub(crate) fn is_sending(&self, key: u64) -> bool {
+        self.conns.get(key).is_some_and(|conn| conn.sending.is_some())
+    }
+
+    pub(crate) fn has_ended(&self, key: u64) -> bool {
+        self.conns.get(key).is_some_and(|conn| conn.ended || conn.broken)
+    }
+
+    /// Stops using the socket, so that another thread can. The connection stays in the table.
+    pub(crate) fn release(&mut self, key: u64) -> Option<(Arc<OwnedFd>, Vec<u8>)> {
+        let conn = self.conns.get_mut(key)?;
+        assert!(conn.sending.is_none(), "a connection is given away when nothing is being sent");
+        conn.receiving = false;
+        let fd = conn.fd.clone();
+        self.note(key);
+        Some((fd, Vec::new()))
     }
 
     pub(crate) fn fd(&self, key: u64) -> Option<BorrowedFd<'_>> {
@@ -423,7 +435,7 @@ impl Epoll {
             };
             match rustix::net::accept_with(&listener.fd, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK) {
                 Ok(fd) => {
-                    let conn = ConnId(self.adopt(fd));
+                    let conn = ConnId(self.adopt(Arc::new(fd)));
                     events.push(Event::Accepted { listener: ListenerId(key), conn });
                 }
                 Err(Errno::AGAIN) => return,

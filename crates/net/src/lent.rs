@@ -28,22 +28,22 @@ impl Shared {
 /// A non-blocking socket, with its encryption if it has one.
 #[derive(Debug)]
 pub struct Lent {
-    fd: OwnedFd,
+    fd: Arc<OwnedFd>,
     session: Option<Shared>,
 }
 
 impl From<OwnedFd> for Lent {
     fn from(fd: OwnedFd) -> Self {
-        Self { fd, session: None }
+        Self { fd: Arc::new(fd), session: None }
     }
 }
 
 impl Lent {
-    pub(crate) fn new(fd: OwnedFd, session: Option<Shared>) -> Self {
+    pub(crate) fn new(fd: Arc<OwnedFd>, session: Option<Shared>) -> Self {
         Self { fd, session }
     }
 
-    pub(crate) fn into_parts(self) -> (OwnedFd, Option<Shared>) {
+    pub(crate) fn into_parts(self) -> (Arc<OwnedFd>, Option<Shared>) {
         (self.fd, self.session)
     }
 
@@ -60,7 +60,7 @@ impl Lent {
     /// # Errors
     /// No descriptor is left.
     pub fn try_clone(&self) -> io::Result<Self> {
-        Ok(Self { fd: self.fd.try_clone()?, session: self.session.clone() })
+        Ok(Self { fd: Arc::new(self.fd.try_clone()?), session: self.session.clone() })
     }
 
     /// Sends a few bytes if the socket has room for them, and else forgets them: signs of life.

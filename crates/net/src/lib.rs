@@ -18,7 +18,8 @@
 //!
 //! Connections may be encrypted ([`secure`]); for the caller that changes nothing but that it runs their handshakes on another thread.
 //!
-//! A `Net` stays on the thread that made it. All limits are in [`Limits`] or named constants of the backends.
+//! A `Net` stays on the thread that made it, but can delegate connections to I/O threads ([`threads`]).
+//! All limits are in [`Limits`] or named constants of the backends.
 //! It knows nothing of what the bytes mean.
 
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
@@ -30,6 +31,7 @@ mod lent;
 mod secure;
 mod slab;
 mod sock;
+mod threads;
 mod uring;
 mod waker;
 
@@ -43,6 +45,7 @@ pub use blocking::{BlockingReader, BlockingWriter, STALLED, Stall};
 pub use lent::Lent;
 pub use secure::Handshake;
 pub use sock::{listen_tcp, listen_unix, local_addr, peer_addr, raise_nofile, set_keepalive, set_nodelay};
+pub use threads::{Link, Noted, Notes, Plan, ThreadCounts, Worker};
 pub use waker::Waker;
 
 /// How long accepting rests after it failed, mostly for want of descriptors, unless a connection is closed before.
@@ -252,9 +255,11 @@ enum Backend {
 
 /// All sockets of one event loop. See the crate's description.
 pub struct Net {
+    /// They stop first, while the backend still keeps their sockets open: whoever sees his connection end finds nobody listening.
+    threads: Option<Box<threads::Threads>>,
     backend: Backend,
     secure: secure::Layer,
-    slot_bytes: usize,
+    limits: Limits,
 }
 
 /// Calls the method of whichever backend is in use.
@@ -266,6 +271,7 @@ macro_rules! backend {
         }
     };
 }
+use backend;
 
 impl Net {
     /// Sets a backend up. Beside it comes, where [`Choice::Auto`] had to take epoll, the reason with the likely cause and its cure,
@@ -288,13 +294,12 @@ impl Net {
                 Err(error) => (epoll()?, Some(error.to_string())),
             },
         };
-        let slot_bytes = usize::from(limits.slots) * limits.slot_bytes as usize;
-        Ok((Net { backend, secure: secure::Layer::default(), slot_bytes }, why))
+        Ok((Net { threads: None, backend, secure: secure::Layer::default(), limits }, why))
     }
 
     /// Bytes of the receive slots, which are there whatever the load.
     pub fn slot_bytes(&self) -> usize {
-        self.slot_bytes
+        usize::from(self.limits.slots) * self.limits.slot_bytes as usize
     }
 
     /// `io_uring` or `epoll`.
@@ -351,7 +356,9 @@ impl Net {
 
     /// Starts receiving; data keeps coming as [`Event::Data`] until [`Net::pause`].
     pub fn recv(&mut self, conn: ConnId) {
-        if self.secure.receives(conn, true) {
+        if !self.threads.as_mut().is_some_and(|threads| threads.set_receiving(conn, true))
+            && self.secure.receives(conn, true)
+        {
             backend!(self, b => b.recv(conn.0));
         }
     }
@@ -359,7 +366,9 @@ impl Net {
     /// Stops the delivery of data, of the end of the stream and of errors of receiving: polls after this call give none.
     /// What arrives meanwhile is kept, most of it in the kernel, so that the peer is slowed down.
     pub fn pause(&mut self, conn: ConnId) {
-        if self.secure.receives(conn, false) {
+        if !self.threads.as_mut().is_some_and(|threads| threads.set_receiving(conn, false))
+            && self.secure.receives(conn, false)
+        {
             backend!(self, b => b.pause(conn.0));
         }
     }
@@ -382,6 +391,12 @@ impl Net {
             buf.clear();
             return Some(buf);
         }
+        if let Some(threads) = &mut self.threads {
+            match threads.send(conn, buf, how) {
+                Ok(outcome) => return outcome,
+                Err(for_here) => buf = for_here,
+            }
+        }
         if self.secure.has(conn) {
             return self.send_secure(conn, buf, how);
         }
@@ -390,12 +405,18 @@ impl Net {
 
     /// How many bytes of the buffer that is being sent the socket has not taken yet. It may take up to 256 KiB more than this tells.
     pub fn unsent(&mut self, conn: ConnId) -> usize {
+        if let Some(left) = self.threads.as_mut().and_then(|threads| threads.unsent(conn)) {
+            return left;
+        }
         let encrypted = backend!(self, b => b.unsent(conn.0));
         self.secure.unsent(conn) + encrypted
     }
 
     /// Somebody has come to wait for a buffer that is being sent quietly: the next poll returns as soon as it is sent.
     pub fn hasten(&mut self) {
+        if let Some(threads) = &mut self.threads {
+            threads.hasten();
+        }
         match &mut self.backend {
             Backend::Uring(b) => b.hasten(),
             Backend::Epoll(_) => {}
@@ -415,9 +436,11 @@ impl Net {
     /// `None` for a stale id.
     ///
     /// # Panics
-    /// When a buffer is still being sent: wait for its [`Event::Sent`], or part of it may be lost.
+    /// When a buffer is still being sent: wait for its [`Event::Sent`], or part of it may be lost. When the connection is delegated.
     pub fn detach(&mut self, conn: ConnId) -> Option<Detached> {
-        let (fd, received) = backend!(self, b => b.detach(conn.0))?;
+        assert!(!self.is_delegated(conn), "a delegated connection is recalled before it is given away");
+        let (fd, received) = backend!(self, b => b.release(conn.0))?;
+        backend!(self, b => b.close(conn.0));
         Some(self.secure.detach(conn, fd, received))
     }
 
@@ -432,6 +455,9 @@ impl Net {
     /// Closes the connection. No later poll delivers an event of it. The kernel still sends what it has taken over;
     /// of a buffer that is being sent, the rest is dropped, and the socket is closed as soon as the kernel is done with it.
     pub fn close(&mut self, conn: ConnId) {
+        if let Some(threads) = &mut self.threads {
+            threads.close(conn);
+        }
         self.close_secure(conn);
         backend!(self, b => b.close(conn.0));
     }
@@ -445,6 +471,11 @@ impl Net {
     /// When the kernel refuses to wait; the `Net` is then of no more use.
     pub fn poll(&mut self, timeout: Option<Duration>, events: &mut Vec<Event>) -> io::Result<()> {
         events.clear();
+        if self.threads.is_some() { self.poll_threads(timeout, events) } else { self.poll_here(timeout, events) }
+    }
+
+    /// Polls the connections that this thread serves itself.
+    fn poll_here(&mut self, timeout: Option<Duration>, events: &mut Vec<Event>) -> io::Result<()> {
         if self.secure.is_idle() {
             return backend!(self, b => b.poll(timeout, events));
         }
@@ -456,8 +487,11 @@ impl Net {
     /// # Panics
     /// When there was a poll since.
     pub fn data(&self, slot: DataSlot) -> &[u8] {
-        if slot.index & secure::PLAIN != 0 {
-            return self.secure.data(slot);
+        if slot.index & (secure::PLAIN | threads::IN_PARCEL) != 0 {
+            return match &self.threads {
+                Some(threads) if slot.index & threads::IN_PARCEL != 0 => threads.data(slot),
+                _ => self.secure.data(slot),
+            };
         }
         match &self.backend {
             Backend::Uring(b) => b.data(slot),

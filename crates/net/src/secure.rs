@@ -18,6 +18,7 @@ use crate::{Backend, ConnId, DataSlot, Detached, Event, How, ListenerId, Net};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
+use std::sync::Arc;
 use std::time::Duration;
 use tls::{Acceptor, Connector, Peer, Read, Session};
 
@@ -137,6 +138,18 @@ impl Layer {
         self.get(conn).is_some()
     }
 
+    /// Whether the caller has been told of the connection's end, or is about to be.
+    pub(crate) fn has_ended(&mut self, conn: ConnId) -> bool {
+        self.get(conn).is_some_and(|line| line.input_ended || line.is_last || matches!(line.phase, Phase::Ended))
+    }
+
+    /// Whether a handshake or a send is under way, or an event waits for the next poll.
+    pub(crate) fn is_busy(&mut self, conn: ConnId) -> bool {
+        let is_busy =
+            |line: &mut Line| line.sending.is_some() || line.busy_bytes > 0 || !matches!(line.phase, Phase::Open);
+        self.get(conn).is_some_and(is_busy) || self.ready.iter().any(|event| event.conn() == Some(conn))
+    }
+
     fn add(&mut self, id: ConnId, session: Shared, phase: Phase) -> &mut Line {
         let index = id.index();
         if self.lines.len() <= index {
@@ -192,9 +205,9 @@ impl Layer {
     }
 
     /// What a detached connection is.
-    pub(crate) fn detach(&mut self, conn: ConnId, fd: OwnedFd, received: Vec<u8>) -> Detached {
+    pub(crate) fn detach(&mut self, conn: ConnId, fd: Arc<OwnedFd>, received: Vec<u8>) -> Detached {
         let Some(line) = self.remove(conn) else {
-            return Detached { connection: fd.into(), received };
+            return Detached { connection: Lent::new(fd, None), received };
         };
         let mut plain = Vec::new();
         {
@@ -324,7 +337,8 @@ impl Net {
 
     /// The memory of decrypted bytes that were received and of encrypted ones that are being sent.
     pub fn tls_buffer_bytes(&self) -> usize {
-        self.secure.plain.len() * PLAIN_BYTES + self.secure.busy_bytes
+        let of_threads = self.threads.as_ref().map_or(0, |threads| threads.tls_buffer_bytes());
+        self.secure.plain.len() * PLAIN_BYTES + self.secure.busy_bytes + of_threads
     }
 
     /// A step of a handshake has been run.
@@ -386,12 +400,15 @@ impl Net {
     }
 
     /// The connection for a thread that writes to it, while this `Net` goes on receiving. The thread must have ended writing before
-    /// anything is sent here again. `None` for a stale id, where no descriptor is left, and while the end of a handshake is still being
-    /// sent.
+    /// anything is sent here again. `None` for a stale id, where no descriptor is left, while the connection is delegated, and while the
+    /// end of a handshake is still being sent.
     ///
     /// # Panics
     /// When a buffer is still being sent.
     pub fn lend(&mut self, conn: ConnId) -> Option<Lent> {
+        if self.is_delegated(conn) {
+            return None;
+        }
         let fd = self.fd(conn)?.try_clone_to_owned().ok()?;
         let Some(line) = self.secure.get(conn) else { return Some(fd.into()) };
         assert!(line.sending.is_none(), "a connection is lent when nothing is being sent");
@@ -399,12 +416,15 @@ impl Net {
             return None;
         }
         line.lent = true;
-        Some(Lent::new(fd, Some(line.session.clone())))
+        Some(Lent::new(Arc::new(fd), Some(line.session.clone())))
     }
 
     /// Sends a few bytes if the socket has room for them, and else forgets them; nothing may be being sent. A stale id is ignored, and
-    /// so is a connection whose handshake is not over.
+    /// so is a connection that is delegated or whose handshake is not over.
     pub fn send_if_room(&mut self, conn: ConnId, bytes: &[u8]) {
+        if self.is_delegated(conn) {
+            return;
+        }
         let session = match self.secure.get(conn) {
             Some(Line { phase: Phase::Open, session, .. }) => Some(session.clone()),
             Some(_) => return,

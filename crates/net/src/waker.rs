@@ -8,7 +8,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use rustix::event::{EventfdFlags, eventfd};
+use rustix::event::{EventfdFlags, PollFd, PollFlags, eventfd};
 use rustix::io::Errno;
 
 struct Inner {
@@ -32,6 +32,14 @@ impl Waker {
         if !self.0.pending.swap(true, Ordering::AcqRel) {
             // The counter cannot be full, because it is at most 1; an error here could only be a closed descriptor.
             rustix::io::write(&self.0.fd, &1u64.to_ne_bytes()).expect("an eventfd with a small count takes a write");
+        }
+    }
+
+    /// Sleeps until it is woken, for a loop that must not poll its sockets now. A signal also ends the sleep.
+    pub(crate) fn wait(&self) {
+        match rustix::event::poll(&mut [PollFd::new(&self.0.fd, PollFlags::IN)], None) {
+            Ok(_) | Err(Errno::INTR | Errno::NOMEM) => self.reset(),
+            Err(error) => panic!("an open counter can be waited for: {error}"),
         }
     }
 

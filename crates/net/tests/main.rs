@@ -3,3 +3,4 @@
 mod net;
 mod secure;
 mod support;
+mod threads;

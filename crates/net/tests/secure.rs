@@ -270,3 +270,13 @@ fn a_peer_that_leaves_during_the_handshake_is_told_of() {
         });
     });
 }
+
+#[test]
+fn no_byte_is_lost_or_reordered_while_connections_move_between_threads() {
+    each("moves", |mut net, certificates| {
+        crate::threads::add_thread(&mut net);
+        let (client, server) = pair(&mut net, certificates);
+        net::set_nodelay(net.fd(server).unwrap(), true).unwrap();
+        crate::threads::check_moves(&mut net, server, client);
+    });
+}

@@ -27,6 +27,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::mem;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use io_uring::types::{CancelBuilder, Fd, SubmitArgs, Timespec};
@@ -175,6 +176,11 @@ impl Uring {
         Ok(())
     }
 
+    /// Hands all queued operations to the kernel now.
+    pub(crate) fn submit(&mut self) -> io::Result<()> {
+        self.refill().and_then(|()| self.enter(Duration::ZERO))
+    }
+
     /// Submits, runs what the kernel has deferred to us, and waits for a completion for at most `timeout`.
     fn enter(&mut self, timeout: impl Into<Option<Duration>>) -> io::Result<()> {
         let outcome = match timeout.into() {
@@ -235,13 +241,13 @@ impl Uring {
         self.push(cancel);
     }
 
-    pub(crate) fn adopt(&mut self, fd: OwnedFd) -> u64 {
+    pub(crate) fn adopt(&mut self, fd: Arc<OwnedFd>) -> u64 {
         self.conns.insert(Conn::new(fd, false))
     }
 
     pub(crate) fn connecting(&mut self, fd: OwnedFd) -> u64 {
         let raw = Fd(fd.as_raw_fd());
-        let key = self.conns.insert(Conn::new(fd, true));
+        let key = self.conns.insert(Conn::new(Arc::new(fd), true));
         self.outstanding += 1;
         self.push(opcode::PollAdd::new(raw, u32::from(PollFlags::OUT.bits())).build().user_data(key | CONNECT));
         key
@@ -369,7 +375,16 @@ impl Uring {
         sending.map_or(0, |sending| sending.buf.len() - sending.done)
     }
 
-    pub(crate) fn detach(&mut self, key: u64) -> Option<(OwnedFd, Vec<u8>)> {
+    pub(crate) fn is_sending(&self, key: u64) -> bool {
+        self.conns.get(key).is_some_and(|conn| conn.sending.is_some())
+    }
+
+    pub(crate) fn has_ended(&self, key: u64) -> bool {
+        self.conns.get(key).is_some_and(|conn| conn.ended || conn.kept_end.is_some())
+    }
+
+    /// Stops using the socket, so that another thread can. The connection stays in the table.
+    pub(crate) fn release(&mut self, key: u64) -> Option<(Arc<OwnedFd>, Vec<u8>)> {
         let conn = self.open(key)?;
         assert!(conn.sending.is_none(), "a connection is given away when nothing is being sent");
         conn.receiving = false;
@@ -397,8 +412,8 @@ impl Uring {
                 entered.expect("the kernel cancels what it was given");
             }
         }
-        let conn = self.conns.remove(key).expect("it is there");
-        Some((conn.fd, conn.kept))
+        let conn = self.conns.get_mut(key).expect("it is there");
+        Some((conn.fd.clone(), mem::take(&mut conn.kept)))
     }
 
     pub(crate) fn fd(&self, key: u64) -> Option<BorrowedFd<'_>> {
@@ -695,7 +710,7 @@ impl Uring {
         }
         match accepted {
             Ok(fd) => {
-                let conn = ConnId(self.adopt(fd));
+                let conn = ConnId(self.adopt(Arc::new(fd)));
                 events.push(Event::Accepted { listener: ListenerId(key), conn });
             }
             Err(error) if crate::accept_is_transient(&error) => {}

@@ -5,6 +5,7 @@
 
 use std::io;
 use std::os::fd::OwnedFd;
+use std::sync::Arc;
 
 use crate::How;
 
@@ -25,7 +26,7 @@ pub(super) enum End {
 
 /// A connection and what is under way on it.
 pub(super) struct Conn {
-    pub(super) fd: OwnedFd,
+    pub(super) fd: Arc<OwnedFd>,
     /// The caller wants data.
     pub(super) receiving: bool,
     /// A receive is queued or in the kernel.
@@ -50,7 +51,7 @@ pub(super) struct Conn {
 
 impl Conn {
     /// Nothing is armed yet; `connecting` tells that the end of connecting is being watched for.
-    pub(super) fn new(fd: OwnedFd, connecting: bool) -> Conn {
+    pub(super) fn new(fd: Arc<OwnedFd>, connecting: bool) -> Conn {
         Conn {
             fd,
             receiving: false,
