@@ -38,6 +38,7 @@ mod hostile_primary;
 mod huge_pages;
 mod info;
 mod install;
+mod io_threads;
 mod least_recently_modified;
 mod links;
 mod manuals;

@@ -312,6 +312,13 @@ impl Server {
         if self.product != Product::Ours && !given("--repl-diskless-sync-delay") {
             command.args(["--repl-diskless-sync-delay", "0"]);
         }
+        // `.ci/nightly` runs the process tests again with I/O threads, on each backend.
+        for (variable, option) in [("IO_THREADS", "--io-threads"), ("IO_BACKEND", "--io-backend")] {
+            let applies = self.product == Product::Ours && self.program.is_none() && !given(option);
+            if let Some(value) = std::env::var_os(variable).filter(|_| applies) {
+                command.arg(option).arg(value);
+            }
+        }
         command.args(&self.options[usize::from(file.is_some())..]);
         command
     }

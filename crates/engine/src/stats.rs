@@ -197,6 +197,10 @@ pub struct Stats {
     pub reads: u64,
     /// See [`Stats::reads`].
     pub writes: u64,
+    /// Those of [`Stats::reads`] that I/O threads have done.
+    pub threaded_reads: u64,
+    /// The same of [`Stats::writes`].
+    pub threaded_writes: u64,
     /// Clients closed because they left too much unread.
     pub output_limit_closes: u64,
     /// Errors that a primary or a replica of ours was answered with.

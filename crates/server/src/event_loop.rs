@@ -51,6 +51,8 @@ pub enum WorkerEvent {
     Tls(encryption::WorkerEvent),
     /// The thread of the admin port has ended, for this reason.
     AdminFailed(String),
+    /// An I/O thread has ended, for this reason.
+    IoFailed(String),
 }
 
 /// See the module's description.
@@ -175,6 +177,10 @@ impl EventLoop {
 
     /// Parses what clients have sent into a batch, and gives everything else to its owner.
     fn read(&mut self, events: &mut Vec<net::Event>) {
+        if let Some(counts) = self.connections.net_mut().take_thread_counts() {
+            self.engine.stats.threaded_reads += counts.reads;
+            self.engine.stats.threaded_writes += counts.writes;
+        }
         self.dispatcher.begin_batch(context!(self));
         for event in events.drain(..) {
             match event {
@@ -465,6 +471,10 @@ impl EventLoop {
                 WorkerEvent::Migration(event) => self.services.migration.report(&mut self.engine, event),
                 WorkerEvent::Tls(event) => self.services.encryption.report(&mut self.connections, event),
                 WorkerEvent::AdminFailed(why) => self.admin.as_mut().expect("the port is open").thread_failed(&why),
+                WorkerEvent::IoFailed(why) => {
+                    log!(Warning, "An I/O thread has failed, the server stops: {why}");
+                    self.exit = Some(ExitCode::FAILURE);
+                }
             }
             self.run_actions();
         }

@@ -1,7 +1,7 @@
 //! The start: settings from file and command line, sockets, the first lines of the log.
 
 use crate::admin::AdminPort;
-use crate::dispatch::{Membership, dataset};
+use crate::dispatch::{self, Membership, dataset};
 use crate::drivers::cluster;
 use crate::drivers::discovery::Discovery;
 use crate::drivers::migration::Migration;
@@ -214,7 +214,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
         IoBackend::IoUring => Choice::IoUring,
         IoBackend::Epoll => Choice::Epoll,
     };
-    let (net, fallback) =
+    let (mut net, fallback) =
         Net::new(choice, net::Limits { slots: 256, ..net::Limits::default() }).map_err(|e| e.to_string())?;
     match fallback {
         Some(why) => log!(Notice, "I/O backend: {}, since {why}", net.backend()),
@@ -238,6 +238,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
     let freer = Freer::start(engine.config.bio_cpulist.get()).map_err(|e| format!("Can't start a thread: {e}"))?;
     let (sender, workers) = channel();
     let threads = LoopHandle::new(sender, net.waker());
+    dispatch::start_io_threads(&engine, &mut net, &threads.map(WorkerEvent::IoFailed))?;
     let mut services = Services {
         mode: sentinel.map_or(Mode::Standalone, |driver| Mode::Sentinel(driver, threads.map(WorkerEvent::Sentinel))),
         membership: Membership::new(entropy, &engine.config),

@@ -38,6 +38,11 @@ impl Config {
         self.cluster_enabled && !self.sentinel
     }
 
+    /// How many I/O threads run beside the event loop. A sentinel has too little to do for them.
+    pub fn io_thread_count(&self) -> usize {
+        if self.sentinel { 0 } else { self.io_threads.get() as usize - 1 }
+    }
+
     /// How many databases there are.
     pub fn database_count(&self) -> usize {
         (if self.is_cluster() { self.cluster_databases.get() } else { self.databases.get() }) as usize

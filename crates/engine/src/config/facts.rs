@@ -64,7 +64,7 @@ with_texts! {
         NoSuchType = "there are no arrays or vector sets",
         NoRdma = "there is no RDMA",
         NoMultipath = "there is no Multipath TCP",
-        OneThread = "one thread serves all clients, and its way of writing replies is fixed",
+        FixedIo = "I/O threads always receive and send, and the way of writing replies is fixed",
         OwnBatches = "the event loop sizes its batches itself",
         NoTick = "timers run when they are due",
         NoFork = "the server never forks",

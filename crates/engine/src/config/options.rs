@@ -28,7 +28,7 @@ options! {
     /// Whether the process detaches from the terminal and runs in the background. It is ignored under a supervisor (see `supervised`).
     daemonize: bool = false, "daemonize", Fixed, Works(Process), marks [Sentinel];
     /// Whether I/O threads also read requests.
-    io_threads_do_reads: bool = false, "io-threads-do-reads", Live, NoEffect(OneThread);
+    io_threads_do_reads: bool = false, "io-threads-do-reads", Live, NoEffect(FixedIo);
     /// Whether the log starts with a banner of several lines that names the version, port and process id.
     always_show_logo: bool = false, "always-show-logo", Fixed, Works(Logging);
     /// While the default user needs no password, refuse all clients except those on the loopback interface or the Unix socket.
@@ -146,7 +146,7 @@ options! {
     /// What `CLUSTER SLOT-STATS` reports besides keys: CPU time (`cpu`), network bytes (`net`) or both (`yes`). `mem` has no effect.
     cluster_slot_stats_enabled: SlotStats = SlotStats::default(), "cluster-slot-stats-enabled", Live, Works(Cluster);
     /// Whether I/O threads stay active without load.
-    io_threads_always_active: bool = false, "io-threads-always-active", Hidden, NoEffect(OneThread);
+    io_threads_always_active: bool = false, "io-threads-always-active", Hidden, NoEffect(FixedIo);
     /// Whether scripts get Lua functions that Redis has withdrawn.
     lua_enable_deprecated_api: bool = false, "lua-enable-deprecated-api", FixedHidden, NoEffect(FixedSandbox);
     /// Whether scripts get Lua functions that Valkey has withdrawn.
@@ -286,8 +286,9 @@ options! {
     port: Port = Int(6379), "port", Live, Works(Network), hook Port, marks [Sentinel];
     /// The TCP port for TLS connections; 0 for none. It needs `tls-cert-file` and `tls-key-file`.
     tls_port: Port = Int(0), "tls-port", Live, Works(Tls), hook TlsPort, marks [Sentinel];
-    /// How many threads serve sockets. `INFO` and the metrics may repeat the value.
-    io_threads: Int<1, 128> = Int(1), "io-threads", Fixed, NoEffect(OneThread), unit "threads";
+    /// How many threads serve clients, including the one that runs all commands. The others receive, decrypt, parse and send. Each needs a
+    /// core of its own.
+    io_threads: Int<1, 128> = Int(1), "io-threads", Fixed, Works(Network), unit "threads";
     /// How much the file must grow, relative to its size after the last rewrite, to be rewritten automatically; 0 for never.
     auto_aof_rewrite_percentage: Natural = Int(100), "auto-aof-rewrite-percentage", Live, Works(AppendOnly), unit "percent";
     /// How long a cluster replica may have been without its primary and still take over. 0 is no limit.
@@ -379,11 +380,11 @@ options! {
     /// How many pipelined commands are parsed ahead.
     lookahead: Int<1, { i32::MAX as i64 }> = Int(16), "lookahead", Live, NoEffect(OwnBatches), unit "commands";
     /// The number of I/O threads from which replies are not copied.
-    min_io_threads_avoid_copy_reply: Count = Int(7), "min-io-threads-avoid-copy-reply", Hidden, NoEffect(OneThread), unit "threads";
+    min_io_threads_avoid_copy_reply: Count = Int(7), "min-io-threads-avoid-copy-reply", Hidden, NoEffect(FixedIo), unit "threads";
     /// The length from which a string is not copied into a reply.
-    min_string_size_avoid_copy_reply: Count = Int(16384), "min-string-size-avoid-copy-reply", Hidden, NoEffect(OneThread), unit "bytes";
+    min_string_size_avoid_copy_reply: Count = Int(16384), "min-string-size-avoid-copy-reply", Hidden, NoEffect(FixedIo), unit "bytes";
     /// The length from which I/O threads do not copy a string into a reply.
-    min_string_size_avoid_copy_reply_threaded: Count = Int(65536), "min-string-size-avoid-copy-reply-threaded", Hidden, NoEffect(OneThread), unit "bytes";
+    min_string_size_avoid_copy_reply_threaded: Count = Int(65536), "min-string-size-avoid-copy-reply-threaded", Hidden, NoEffect(FixedIo), unit "bytes";
     /// How long a primary or a replica may be silent, also during a full sync, before the other drops the link. Keep it above
     /// `repl-ping-replica-period`.
     repl_timeout: Int<1, { i32::MAX as i64 }> = Int(60), "repl-timeout", Live, Works(Replication), unit "seconds", hook ReplTimeout;

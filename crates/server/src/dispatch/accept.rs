@@ -44,11 +44,15 @@ pub fn accepted(Context { engine, connections, membership, .. }: &mut Context, i
     engine.clients[key].flags.set(ClientFlags::UNIX, is_unix);
     engine.become_default_user(key);
     connections.add_client(id, key.0);
-    if let Listening::Primary { is_secure } = socket {
-        engine.clients[key].flags.set(ClientFlags::SESSION, true);
-        if !is_secure {
-            engine.begin_session(key, membership.serving_history(), None);
+    match socket {
+        Listening::Primary { is_secure } => {
+            engine.clients[key].flags.set(ClientFlags::SESSION, true);
+            if !is_secure {
+                engine.begin_session(key, membership.serving_history(), None);
+            }
         }
+        Listening::Tcp | Listening::Unix => connections.net_mut().delegate(id),
+        Listening::Tls | Listening::Bus => {}
     }
 }
 
@@ -66,6 +70,8 @@ pub fn secured(cx: &mut Context, id: ConnId) {
     let user = become_certified_user(cx, id, key);
     if is_session {
         cx.engine.begin_session(key, cx.membership.serving_history(), user.as_deref());
+    } else {
+        cx.connections.net_mut().delegate(id);
     }
 }
 

@@ -19,11 +19,12 @@ pub use membership::Membership;
 
 use crate::io::{Batch, Conn, Connections, Part, Peer, Wait};
 use crate::os::log::log;
+use crate::os::worker::LoopHandle;
 use context::{key_of, wait_of};
 use engine::client::{ClientFlags, ClientKey};
 use engine::engine::{Engine, Flow, Gates};
 use engine::host::Host;
-use keyspace::{End, Intents};
+use keyspace::{End, Intents, KeyHash};
 use member::Event;
 use net::{ConnId, DataSlot};
 use resp::{Args, Limits};
@@ -42,6 +43,19 @@ type Command = Option<&'static engine::table::Command>;
 #[inline]
 fn first_key<'a>(command: Command, args: &Args<'a>) -> Option<&'a [u8]> {
     args.get(usize::from(command?.first_key))
+}
+
+/// Starts the I/O threads that `io-threads` asks for. `failed` reports the end of one.
+///
+/// # Errors
+/// If a thread or its backend cannot be had.
+pub fn start_io_threads(engine: &Engine, net: &mut net::Net, failed: &LoopHandle<String>) -> Result<(), String> {
+    let (table, has_own_names, order) = (engine.table, engine.renamed.is_empty(), engine.store.keyspace.order());
+    let resolve = move |args: &Args| -> (Command, u64) {
+        let command = table.resolve_plain(args).filter(|_| has_own_names);
+        (command, first_key(command, args).map_or(0, |key| order.hash(key)))
+    };
+    crate::io::threads::start(net, engine.config.io_thread_count(), resolve, failed)
 }
 
 /// See the module's description.

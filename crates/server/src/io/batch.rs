@@ -1,10 +1,11 @@
 //! The requests of all ready connections, parsed together, so that the keys of many can be prefetched before the first one runs.
 
+use super::threads::Parsed;
 use net::{ConnId, DataSlot};
 use resp::{Args, Limits, RequestParser, Span, Status};
 
 /// Requests that one connection brings to a batch. What it has sent beyond them is left for the next round.
-const PART_REQUESTS_MAX: usize = 4096;
+pub(super) const PART_REQUESTS_MAX: usize = 4096;
 /// Room for arguments that is kept from one batch to the next; one request may need much more.
 const SPANS_KEPT: usize = 1 << 18;
 
@@ -91,20 +92,37 @@ impl<C> Batch<C> {
         self.hashes.clear();
     }
 
-    /// Parses a connection's bytes into a new part, and returns whether there was an empty line.
+    /// Adds the requests that an I/O thread has parsed, and returns where they end. [`Batch::add_part`] must follow.
+    pub(super) fn add_parsed(&mut self, parsed: &Parsed<C>) -> usize
+    where
+        C: Copy,
+    {
+        let (part, mut start, mut first_span) = (self.parts.len(), 0, self.spans.len() as u32);
+        self.spans.extend_from_slice(parsed.spans);
+        self.hashes.extend(parsed.requests.iter().map(|request| request.hash));
+        self.requests.extend(parsed.requests.iter().map(|request| {
+            let (end, spans) = (start + request.len as usize, (first_span, first_span + request.words));
+            let request = Request { part, owned: None, start, end, next: end, spans, command: request.command };
+            (start, first_span) = (end, spans.1);
+            request
+        }));
+        start
+    }
+
+    /// Parses a connection's bytes from `from` on into a new part, and returns whether there was an empty line.
     // As a function of its own, the compiler knows that its arguments do not overlap, and keeps them in registers.
     #[inline(never)]
     pub(super) fn add_part(
         &mut self,
         conn: ConnId,
         slot: Option<DataSlot>,
-        bytes: &[u8],
+        (bytes, from): (&[u8], usize),
         parser: &mut RequestParser,
         limits: Limits,
         resolve: impl Fn(&Args) -> (C, u64),
     ) -> bool {
-        let (first, part) = (self.requests.len(), self.parts.len());
-        let (mut at, mut error, mut more, mut has_empty_line) = (0, None, false, false);
+        let (first, part) = (self.parts.last().map_or(0, |last| last.requests.end), self.parts.len());
+        let (mut at, mut error, mut more, mut has_empty_line) = (from, None, false, false);
         while at < bytes.len() {
             if self.requests.len() - first == PART_REQUESTS_MAX {
                 more = true;

@@ -4,11 +4,13 @@
 //!   socket ─► input ─► parse ─► Batch ─► (the caller runs it) ─► retain_unparsed
 //!   socket ◄─ send ◄─ a buffer of replies
 //! ```
-//! It knows a client only by a slot number, and imports neither the engine nor the member, so that a thread can own some connections later.
+//! It knows a client only by a slot number, and imports neither the engine nor the member. With [`threads`], others receive,
+//! parse and send for most clients, and nothing changes for the caller.
 
 mod batch;
 mod conn;
 mod input;
+pub mod threads;
 
 pub use batch::{Batch, Part};
 pub use conn::{Conn, Peer, Wait};
@@ -264,6 +266,12 @@ impl Connections {
         if conn.input.is_empty() {
             return Some(Some(slot));
         }
+        // An I/O thread has parsed the unfinished request together with its rest.
+        if let Some(noted) = self.net.noted(slot).filter(|noted| noted.repeated == &conn.input[..]) {
+            conn.input.clear();
+            conn.parser = resp::RequestParser::default();
+            return Some(Some(noted.whole));
+        }
         conn.input.extend_towards(conn.parser.bytes_wanted(), self.net.data(slot));
         Some(None)
     }
@@ -302,7 +310,7 @@ impl Connections {
     /// Parses a received buffer, or without one the kept input, into the batch. `resolve` gives each request's command and the hash of its
     /// first key. Returns whether there was an empty line, which is a replica's sign of life.
     #[inline]
-    pub fn parse<C>(
+    pub fn parse<C: Copy + 'static>(
         &mut self,
         id: ConnId,
         slot: Option<DataSlot>,
@@ -316,7 +324,9 @@ impl Connections {
             None => &conn.input,
         };
         conn.in_batch = true;
-        batch.add_part(id, slot, bytes, &mut conn.parser, limits, resolve)
+        let parsed = slot.and_then(|slot| threads::parsed(&self.net, slot, limits));
+        let from = parsed.map_or(0, |parsed| batch.add_parsed(&parsed));
+        batch.add_part(id, slot, (bytes, from), &mut conn.parser, limits, resolve)
     }
 
     /// The bytes of a part while its batch runs.

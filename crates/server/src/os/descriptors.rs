@@ -11,6 +11,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 /// Descriptors that the server needs beside those of its clients: files, listening sockets, links to other servers.
 const OWN_FILES: i64 = 64;
+/// The backend, the waker and the alarm of an I/O thread.
+const FILES_OF_IO_THREAD: i64 = 3;
 /// The part of [`OWN_FILES`] that is reserved for leases.
 const LEASES_RESERVED: i64 = 16;
 
@@ -23,7 +25,8 @@ static LEASED: AtomicI64 = AtomicI64::new(0);
 /// Descriptors that are not for clients.
 pub fn reserved_files(config: &Config) -> i64 {
     let of_admin_port = ADMIN_CONNECTIONS_MAX + client::topology::SURVEY_CONNECTIONS_MAX;
-    OWN_FILES + if config.admin_port.get() > 0 { of_admin_port as i64 } else { 0 }
+    let of_threads = config.io_thread_count() as i64 * FILES_OF_IO_THREAD;
+    OWN_FILES + of_threads + if config.admin_port.get() > 0 { of_admin_port as i64 } else { 0 }
 }
 
 /// Makes sure that there are enough descriptors for `maxclients`.

@@ -174,6 +174,8 @@ pub fn replica_attached(cx: &mut Context, key: ClientKey) {
     if let Some(conn) = cx.connections.get_mut(id) {
         conn.peer = Peer::Replica;
     }
+    // The event loop sends the stream itself, so that it leaves before the replies to clients.
+    cx.connections.net_mut().recall(id);
     if cx.engine.config.repl_disable_tcp_nodelay
         && let Some(Err(error)) = cx.connections.net().fd(id).map(|fd| net::set_nodelay(fd, false))
     {

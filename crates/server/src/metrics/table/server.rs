@@ -53,8 +53,8 @@ pub(super) fn server(Source { services, e, process, .. }: Source, out: &mut Snap
         "lru_clock" => (e.store.now_ms / 1000) & 0xFF_FFFF;
         "executable" => services.facts.executable.clone();
         "config_file" => e.config.file.clone().unwrap_or_default();
-        "io_threads_active" => 0,
-            Gauge "redis_io_threads_active": "Always 0: the event loop does all network I/O.";
+        "io_threads_active" => u8::from(e.config.io_thread_count() > 0),
+            Gauge "redis_io_threads_active": "1 if I/O threads serve the clients.";
     );
     if let Some(deadline_ms) = services.membership.stop_deadline_ms() {
         rows!(out, "shutdown_in_milliseconds" => (deadline_ms - e.steady_ms).max(0););

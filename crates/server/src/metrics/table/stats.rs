@@ -96,10 +96,10 @@ pub(super) fn stats(Source { services, e, .. }: Source, out: &mut Snapshot) {
             Counter "redis_total_reads_processed": "Buffers received from clients.";
         "total_writes_processed" => s.writes,
             Counter "redis_total_writes_processed": "Buffers sent to clients.";
-        "io_threaded_reads_processed" => 0,
-            Counter "redis_io_threaded_reads_processed": "Always 0: the event loop does all network I/O.";
-        "io_threaded_writes_processed" => 0,
-            Counter "redis_io_threaded_writes_processed": "Always 0: the event loop does all network I/O.";
+        "io_threaded_reads_processed" => e.stats.threaded_reads,
+            Counter "redis_io_threaded_reads_processed": "Buffers that I/O threads have received.";
+        "io_threaded_writes_processed" => e.stats.threaded_writes,
+            Counter "redis_io_threaded_writes_processed": "Buffers that I/O threads have sent.";
         "reply_buffer_shrinks" => 0,
             Counter "redis_reply_buffer_shrinks_total": "Always 0: no timer resizes reply buffers.";
         "reply_buffer_expands" => 0,
