@@ -202,7 +202,9 @@ pub struct Traffic {
     pub query_capacity: usize,
     /// Bytes handed to the socket and not sent yet.
     pub sending_bytes: usize,
-    /// The capacity of the buffer that holds these.
+    /// How many of these are strings that are shared with the data.
+    pub sending_shared_bytes: usize,
+    /// The capacity of the buffer that holds the others.
     pub sending_capacity: usize,
     /// Bytes that waited behind an unfinished send at the end of the last round.
     pub backed_up_bytes: usize,
@@ -264,6 +266,8 @@ pub struct Client {
     pub user: UserId,
     /// Replies waiting to be sent.
     pub out: Out,
+    /// Whoever takes `out` sends shared strings too, so long values need not be copied into it.
+    pub takes_shared: bool,
     /// Commands queued by MULTI.
     pub queued: Queue,
     /// Keys watched.
@@ -320,7 +324,7 @@ impl Client {
 
     /// Bytes of memory that waiting replies take.
     pub fn output_bytes(&self) -> usize {
-        self.out.buf.len() + self.traffic.sending_bytes
+        self.out.len() + self.traffic.sending_bytes
     }
 }
 
@@ -351,6 +355,7 @@ impl Clients {
             authenticated: true,
             user: UserId::DEFAULT,
             out: Out::default(),
+            takes_shared: false,
             queued: Queue::default(),
             watched: Vec::new(),
             subscriptions: Subscriptions::default(),

@@ -82,6 +82,7 @@ impl Client {
         size_of::<Self>()
             + query
             + self.send_buffers()
+            + traffic.sending_shared_bytes
             + self.queued.memory_bytes()
             + self.watched.len() * (size_of::<Watched>() + NAME_BYTES)
             + (names + prefixes) * NAME_BYTES
@@ -94,7 +95,7 @@ impl Engine {
         let client = &self.clients[key];
         // The running client's output is with the engine until its requests are done.
         let out = if key == self.current { &self.out } else { &client.out };
-        client.memory_beside_output() + out.buf.capacity() + self.blocking.memory_of(key)
+        client.memory_beside_output() + out.buf.capacity() + out.shared_len() + self.blocking.memory_of(key)
     }
 
     /// Takes the limit from the settings; all clients are counted anew.

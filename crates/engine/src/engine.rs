@@ -687,7 +687,7 @@ impl Engine {
             && let command = client.last_command.and_then(|i| self.table.iter_all().find(|c| c.index == i))
             && !command.is_some_and(|command| command.flags.has(Flags::BEGINS_STREAM))
         {
-            self.out.buf.truncate(start);
+            self.out.truncate(start);
             client.flags.set(ClientFlags::CLOSING, true);
             let name = command.map_or("an unknown command", |command| command.spec.name);
             self.actions.push_back(Action::CloseReplica(self.current, name));
@@ -695,7 +695,7 @@ impl Engine {
         }
         let unwanted = ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP | ClientFlags::PRIMARY;
         if flags.any(unwanted) {
-            self.out.buf.truncate(start);
+            self.out.truncate(start);
         }
         client.flags.end_request();
     }

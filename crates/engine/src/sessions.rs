@@ -259,6 +259,8 @@ impl Engine {
     pub fn begin_frames(&mut self) {
         let client = &mut self.clients[self.current];
         let framer = Framer::new(client.traffic.received_bytes, self.out.buf.len());
+        // A frame tells its length, and the framer sees only the buffer.
+        client.takes_shared = false;
         client.session.as_mut().expect("the session has been restored").framer = Some(framer);
     }
 

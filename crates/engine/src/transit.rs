@@ -8,6 +8,7 @@
 //! | requests and replies that wait | once the client has stalled for [`STALL_MS`] |
 //! | complete arguments of an unfinished request, queued transaction | at once, as in Redis |
 //! | messages that wait behind an unfinished send | at once: no flow control limits them |
+//! | long values that replies share with the data | always, and once: they are in no buffer |
 //! | events and invalidations that eviction itself caused | never: evicting for them would cause more |
 //!
 //! Whoever resizes a client's buffers only lists the client. [`Transit::settle`] measures the listed ones before a decision.
@@ -93,7 +94,7 @@ impl Transit {
 
 fn measure(client: &Client, replies: &Vec<u8>, moment: Moment) -> Share {
     let (traffic, before) = (&client.traffic, client.transit);
-    let output = replies.len() + traffic.sending_bytes;
+    let output = replies.len() + traffic.sending_bytes - traffic.sending_shared_bytes;
     let caused = if moment.is_evicting { output.saturating_sub(before.output) } else { 0 };
     let from_eviction = (before.from_eviction + caused).min(output);
     let input = traffic.argument_bytes + traffic.query_bytes;

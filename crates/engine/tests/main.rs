@@ -12,6 +12,7 @@ mod hashes_and_sets;
 mod key_states;
 mod keys;
 mod lists;
+mod long_values;
 mod models;
 mod quorum;
 mod random_programs;

@@ -8,8 +8,10 @@
 //!
 //! Limits: the last chunk is allocated in full, which wastes at most as much as the allocator's rounding of a flat string.
 
+use crate::long::lend;
 use crate::memory::{Usage, note_kept};
 use crate::size_class::size_class;
+use bytes::Bytes;
 use triomphe::Arc;
 
 /// With its reference count, a chunk takes exactly 64 KiB.
@@ -61,10 +63,20 @@ impl Chunked {
     /// The bytes from `offset` to the end of its chunk or of the string.
     #[inline]
     pub(crate) fn piece_at(&self, offset: usize) -> &[u8] {
-        let index = offset / CHUNK_LEN;
-        let chunk = self.groups.get(index / GROUP_LEN).and_then(|group| group.as_ref()?[index % GROUP_LEN].as_deref());
-        let piece = &chunk.unwrap_or(&ZEROS)[offset % CHUNK_LEN..];
+        let piece = &self.chunk(offset).map_or(&ZEROS[..], |chunk| chunk)[offset % CHUNK_LEN..];
         &piece[..piece.len().min(self.len.saturating_sub(offset))]
+    }
+
+    /// The bytes from `offset` to the end of its chunk, which may lie past the end of the string.
+    pub(crate) fn share_at(&self, offset: usize) -> Bytes {
+        let chunk = self.chunk(offset).map_or(Bytes::from_static(&ZEROS), |chunk| lend(chunk.clone()));
+        chunk.slice(offset % CHUNK_LEN..)
+    }
+
+    #[inline]
+    fn chunk(&self, offset: usize) -> Option<&Chunk> {
+        let index = offset / CHUNK_LEN;
+        self.groups.get(index / GROUP_LEN)?.as_ref()?[index % GROUP_LEN].as_ref()
     }
 
     /// The place of the chunk for `offset`, in a group that is not shared.

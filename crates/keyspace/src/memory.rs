@@ -187,6 +187,13 @@ pub(crate) fn drop_weighed<T>(weighed: T) {
     KEPT.set(noted);
 }
 
+/// Drops a part of a value that a reply has held. If that frees it, its key has given it up before and noted it as kept.
+pub(crate) fn drop_lent<T>(part: T) {
+    let (noted, before) = (KEPT.get(), deallocated());
+    drop(part);
+    KEPT.set(noted.saturating_sub((deallocated() - before) as usize));
+}
+
 /// All bytes that were noted since the last [`forget_kept`].
 #[inline]
 pub(crate) fn kept() -> usize {

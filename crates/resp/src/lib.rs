@@ -13,12 +13,14 @@ extern crate alloc;
 
 mod client;
 pub mod fuzz;
+mod inserts;
 mod reply;
 mod request;
 mod whole;
 
 pub use base::words::{UnbalancedQuotes, split_args};
 pub use client::{ParseError, Value, encode_command, parse_value};
+pub use inserts::Inserts;
 pub use reply::{Out, Protocol};
 pub use request::{Args, Limits, ProtocolError, RequestParser, Span, Status};
 pub use whole::Arrival;

@@ -4,7 +4,9 @@
 //! the client's protocol version spells it. RESP2 has no maps, sets, doubles, booleans or
 //! pushes and gets arrays and strings instead.
 
+use crate::Inserts;
 use alloc::vec::Vec;
+use bytes::Bytes;
 
 /// The protocol version of a connection, chosen by `HELLO`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -19,8 +21,10 @@ pub enum Protocol {
 /// Replies that are waiting to be sent, encoded.
 #[derive(Debug)]
 pub struct Out {
-    /// The encoded bytes.
+    /// The encoded bytes, but for the strings of [`Out::bulk_shared`]. An output that may have such strings is shortened or emptied only
+    /// by its methods.
     pub buf: Vec<u8>,
+    inserts: Inserts,
     /// How to spell them.
     pub protocol: Protocol,
     /// Bytes to which `buf` may grow.
@@ -43,7 +47,55 @@ impl Out {
 
     /// An empty output that grows to `max` bytes. What would go beyond is left out, and [`Out::take_cut`] tells of it.
     pub fn with_max(protocol: Protocol, max: usize) -> Self {
-        Self { buf: Vec::new(), protocol, max, is_cut: false }
+        Self { buf: Vec::new(), inserts: Inserts::default(), protocol, max, is_cut: false }
+    }
+
+    /// The length of the replies, shared strings included.
+    #[inline]
+    pub fn len(&self) -> usize {
+        self.buf.len() + self.inserts.len()
+    }
+
+    /// Whether there is no reply.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.buf.is_empty()
+    }
+
+    /// The length of the shared strings.
+    #[inline]
+    pub fn shared_len(&self) -> usize {
+        self.inserts.len()
+    }
+
+    /// Drops the replies that were written since `buf` was `len` bytes long.
+    pub fn truncate(&mut self, len: usize) {
+        self.buf.truncate(len);
+        self.inserts.split_off(len);
+    }
+
+    /// Appends the replies of another output.
+    pub fn append(&mut self, other: Out) {
+        self.inserts.append(self.buf.len(), other.inserts);
+        self.buf.extend_from_slice(&other.buf);
+    }
+
+    /// Takes the replies out, or with `len` those in the first so many bytes of `buf`. `spare` is an empty buffer for the others.
+    #[inline]
+    pub fn take_front(&mut self, len: Option<usize>, spare: Vec<u8>) -> (Vec<u8>, Inserts) {
+        let (mut buf, mut inserts) = (core::mem::replace(&mut self.buf, spare), core::mem::take(&mut self.inserts));
+        if let Some(len) = len {
+            self.buf.extend_from_slice(&buf[len..]);
+            buf.truncate(len);
+            self.inserts = inserts.split_off(len);
+        }
+        (buf, inserts)
+    }
+
+    /// Takes all replies out, in one buffer.
+    pub fn take_flat(&mut self) -> Vec<u8> {
+        let (buf, inserts) = self.take_front(None, Vec::new());
+        if inserts.is_empty() { buf } else { inserts.to_flat(&buf) }
     }
 
     /// Whether something has been left out since this was last asked: what is there is no whole reply then.
@@ -178,6 +230,13 @@ impl Out {
         }
     }
 
+    /// A string of `len` bytes whose pieces are shared instead of being copied. They do not count towards [`Out::with_max`].
+    pub fn bulk_shared(&mut self, len: usize, pieces: impl Iterator<Item = Bytes>) {
+        self.header(b'$', len as i64);
+        pieces.for_each(|piece| self.inserts.push(self.buf.len(), piece));
+        self.raw(b"\r\n");
+    }
+
     /// The decimal digits of `n` as a string.
     pub fn bulk_int(&mut self, n: i64) {
         self.bulk(itoa::Buffer::new().format(n).as_bytes());
@@ -275,8 +334,10 @@ impl Out {
         self.insert_at(start, |out| header(out, n));
     }
 
-    /// Puts what `header` writes before the bytes that have been written since the buffer was `start` bytes long.
+    /// Puts what `header` writes before the bytes that have been written since the buffer was `start` bytes long. No shared
+    /// string may be among them.
     pub fn insert_at(&mut self, start: usize, header: impl FnOnce(&mut Self)) {
+        debug_assert!(self.inserts.split_off(start).is_empty(), "shared strings would not move along");
         let end = self.buf.len();
         header(self);
         let header_len = self.buf.len() - end;

@@ -101,7 +101,7 @@ impl Engine {
         let waiting_bytes = self.blocking.request_of(key).map_or(0, |request| request.args().raw().len());
         let argv_bytes = if running { argv_bytes } else { client.traffic.argument_bytes + waiting_bytes };
         // Redis shows what fits its fixed buffer as obl and the rest as a list of blocks.
-        let waiting = out.buf.len() + client.traffic.sending_bytes;
+        let waiting = out.len() + client.traffic.sending_bytes;
         let obl = waiting.min(REPLY_BLOCK_BYTES);
         let omem = waiting - obl;
         let total = self.client_memory_bytes(key) + if running { argv_bytes } else { 0 };

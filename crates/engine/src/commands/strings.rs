@@ -4,11 +4,12 @@ use super::options::{Unit, expiry, index_range, int, is, within};
 use super::string_conditions::Comparison;
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
+use crate::long_values::SHARED_BYTES_MIN;
 use crate::notify::Classes;
 use crate::table::Run;
 use base::listpack::Elem;
 use base::num::{LongDouble, format_i64};
-use keyspace::{EntryRef, Expiry, StrRef, ValueRef};
+use keyspace::{EntryRef, Expiry, LongString, StrRef, ValueRef};
 use resp::Args;
 
 /// The handlers of this family.
@@ -41,19 +42,32 @@ pub const COMMANDS: super::Family = &[
 /// Replies with the string under a key, or null.
 #[inline(always)]
 fn reply_string(e: &mut Engine, key: &[u8]) -> Result {
-    match e.store.get(key).map(EntryRef::value) {
-        None => e.out.null(),
-        Some(ValueRef::Bytes(bytes)) => e.out.bulk(bytes),
-        Some(ValueRef::Int(n)) => e.out.bulk_int(n),
-        Some(ValueRef::Chunked(chunked)) => reply_chunked(&mut e.out, chunked.into()),
-        Some(_) => return Err(error::WRONG_TYPE),
+    if reply_if_string(e, key) { Ok(()) } else { Err(error::WRONG_TYPE) }
+}
+
+/// The same; false, and no reply, where the key holds another type.
+#[inline(always)]
+fn reply_if_string(e: &mut Engine, key: &[u8]) -> bool {
+    let Some(entry) = e.store.get(key) else {
+        e.out.null();
+        return true;
+    };
+    match entry.value() {
+        ValueRef::Bytes(bytes) if bytes.len() < SHARED_BYTES_MIN => e.out.bulk(bytes),
+        ValueRef::Int(n) => e.out.bulk_int(n),
+        _ => return long_string(entry).map(|string| reply_whole(e, string)).is_some(),
     }
-    Ok(())
+    true
 }
 
 #[cold]
-fn reply_chunked(out: &mut resp::Out, string: StrRef<'_>) {
-    out.bulk_pieces(string.all());
+fn long_string(entry: EntryRef<'_>) -> Option<LongString> {
+    entry.long_string()
+}
+
+#[cold]
+fn reply_whole(e: &mut Engine, string: LongString) {
+    e.reply_long(&string, 0..string.view().len());
 }
 
 fn get(e: &mut Engine, a: &Args) -> Result {
@@ -252,7 +266,7 @@ fn getex(e: &mut Engine, a: &Args) -> Result {
     let expiry_wanted = match time.map(|(unit, at)| expiry(&a[at], unit, e.store.now_ms, "getex")) {
         Some(Ok(expiry)) => Some(expiry),
         Some(Err(error)) => {
-            e.out.buf.truncate(reply_start);
+            e.out.truncate(reply_start);
             return Err(error);
         }
         None => persist.then_some(Expiry::Clear),
@@ -346,15 +360,19 @@ fn setrange(e: &mut Engine, a: &Args) -> Result {
 fn getrange(e: &mut Engine, a: &Args) -> Result {
     let (start, end) = (int(&a[2])?, int(&a[3])?);
     let mut digits = [0; 20];
-    let bytes = e.store.string(&a[1], &mut digits)?.unwrap_or_default();
+    let entry = e.store.get(&a[1]);
+    let bytes = entry.map(|entry| entry.string(&mut digits).ok_or(error::WRONG_TYPE)).transpose()?.unwrap_or_default();
     // Both ends before the start of the string, and in the wrong order, is empty even where
     // clamping would make it one byte.
     let reversed = start < 0 && end < 0 && start > end;
     let absolute_end = if end < 0 { end.saturating_add(bytes.len() as i64).max(0) } else { end };
     match index_range(start, absolute_end, bytes.len()) {
         Some((first, last)) if !reversed => match bytes.as_flat() {
-            Some(flat) => e.out.bulk(&flat[first..last + 1]),
-            None => e.out.bulk_pieces(bytes.pieces(first..last + 1)),
+            Some(flat) if last - first < SHARED_BYTES_MIN => e.out.bulk(&flat[first..last + 1]),
+            Some(_) | None => {
+                let string = entry.and_then(long_string).expect("a string of this length lies outside its entry");
+                e.reply_long(&string, first..last + 1);
+            }
         },
         _ => e.out.bulk(b""),
     }
@@ -365,11 +383,8 @@ fn mget(e: &mut Engine, a: &Args) -> Result {
     e.out.array(a.len() - 1);
     for at in 1..a.len() {
         e.store.look_ahead(a, at, 1);
-        match e.store.get(&a[at]).map(EntryRef::value) {
-            Some(ValueRef::Bytes(bytes)) => e.out.bulk(bytes),
-            Some(ValueRef::Int(n)) => e.out.bulk_int(n),
-            Some(ValueRef::Chunked(chunked)) => reply_chunked(&mut e.out, chunked.into()),
-            _ => e.out.null(),
+        if !reply_if_string(e, &a[at]) {
+            e.out.null();
         }
     }
     Ok(())

@@ -204,7 +204,7 @@ impl Engine {
         if self.clients[self.current].flags.any(ClientFlags::CLOSE_AFTER_REPLY) {
             return Some(Flow::Close);
         }
-        self.out.buf.truncate(reply_start);
+        self.out.truncate(reply_start);
         if request.command.flags.has(Flags::WRITE) {
             self.store.fx.always();
             self.propagate(self.store.db, request.args.raw());

@@ -391,7 +391,7 @@ impl Engine {
         let reply = out.buf.get(reply_start..).unwrap_or_default();
         let result = match failure {
             Some(failure) => {
-                out.buf.truncate(reply_start);
+                out.truncate(reply_start);
                 let mut text = failure.text;
                 if let Some((source, line)) = failure.place {
                     let end = format!(":{line}.");
@@ -402,7 +402,7 @@ impl Engine {
             // An error that is returned is the command's.
             None if reply.first() == Some(&b'-') => {
                 let text = reply[1..reply.len() - 2].to_vec();
-                out.buf.truncate(reply_start);
+                out.truncate(reply_start);
                 Err(Error::new(text).counted_already(running.uncounted().next().is_none()))
             }
             None => {
@@ -572,7 +572,7 @@ impl Engine {
     /// The client of a script that was put aside gets its reply, and goes on.
     fn end_late(&mut self, key: ClientKey, outer: Frame, unwanted_from: Option<usize>) {
         let (mut reply, db) = (std::mem::take(&mut self.out), self.store.db);
-        reply.buf.truncate(unwanted_from.unwrap_or(usize::MAX));
+        reply.truncate(unwanted_from.unwrap_or(usize::MAX));
         reply.buf.append(&mut self.deferred.buf);
         self.take_up(outer);
         let Some(client) = self.clients.get_mut(key) else { return };
@@ -580,7 +580,7 @@ impl Engine {
         client.flags.set(ClientFlags::REPLY_SKIP, false);
         // Messages that came meanwhile may have been sent: the reply follows them.
         client.out.protocol = reply.protocol;
-        client.out.buf.extend_from_slice(&reply.buf);
+        client.out.append(reply);
         if !std::mem::replace(&mut client.in_dirty_list, true) {
             self.dirty_clients.push(key);
         }

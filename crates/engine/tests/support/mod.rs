@@ -114,7 +114,7 @@ impl Server {
 
     /// Takes the bytes that wait for a client.
     pub fn take_output(&mut self, client: ClientKey) -> Vec<u8> {
-        std::mem::take(&mut self.engine.clients[client].out.buf)
+        self.engine.clients[client].out.take_flat()
     }
 
     /// Takes the replies that wait for a client.

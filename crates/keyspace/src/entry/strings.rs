@@ -4,13 +4,25 @@
 //!
 //! Limits: the caller sees to it that strings stay below `proto-max-bulk-len`.
 
-use super::{EDITED, Entry, INLINE_MAX, Kind};
+use super::{EDITED, Entry, EntryRef, INLINE_MAX, Kind};
 use crate::blob::Blob;
 use crate::chunked::{Chunked, FLAT_MAX};
+use crate::long::{Form, LongString};
 use crate::size_class::size_class;
 use crate::string::StrRef;
 use crate::value::ValueRef;
 use std::sync::atomic::Ordering;
+
+impl EntryRef<'_> {
+    /// A handle of the entry's string, if that is longer than [`INLINE_MAX`] and so lies outside the entry.
+    pub fn long_string(self) -> Option<LongString> {
+        let entry = self.boxed()?;
+        if entry.is(Kind::Blob) {
+            return Some(LongString::new(Form::Flat(Blob::clone(&entry.blob_bits()))));
+        }
+        entry.is(Kind::Chunked).then(|| LongString::new(Form::Chunked((*entry.chunks_bits()).clone())))
+    }
+}
 
 impl Entry {
     /// An entry with a string of `len` bytes. `fill` gets each piece of it, zeroed, with its offset.
