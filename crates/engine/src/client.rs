@@ -198,8 +198,10 @@ pub struct Traffic {
     pub query_bytes: usize,
     /// Bytes of an unfinished request's finished arguments.
     pub argument_bytes: usize,
-    /// The query buffer's capacity.
+    /// The query buffer's capacity, with the memory of the values that are received apart from it.
     pub query_capacity: usize,
+    /// The memory of those values.
+    pub values_capacity: usize,
     /// Bytes handed to the socket and not sent yet.
     pub sending_bytes: usize,
     /// How many of these are strings that are shared with the data.
@@ -216,6 +218,16 @@ pub struct Traffic {
     pub sent_bytes: u64,
     /// Commands run.
     pub commands: u64,
+}
+
+impl Traffic {
+    /// A value of `len` bytes that was received apart from the query buffer is input no longer.
+    pub(crate) fn forget_value(&mut self, len: usize, allocated: usize) {
+        let allocated = allocated.min(self.values_capacity);
+        self.query_bytes = self.query_bytes.saturating_sub(len);
+        self.query_capacity -= allocated;
+        self.values_capacity -= allocated;
+    }
 }
 
 /// So much a client may always leave unread, as in Redis, which keeps the first replies in a buffer of this size: the

@@ -17,6 +17,7 @@
 
 use crate::transit::allocated;
 use base::kind::Feature;
+use resp::Inserts;
 use std::ops::Range;
 
 /// A buffer larger than this is given back to the allocator after use.
@@ -33,6 +34,8 @@ pub struct Effects {
     commands: Vec<(usize, Range<usize>)>,
     /// How many of `commands` come before the request itself.
     before: usize,
+    /// A long value that belongs into the last of `commands`, with its place in that.
+    inserts: Inserts,
 }
 
 /// Whether the request itself is an effect.
@@ -69,6 +72,24 @@ impl Effects {
     pub fn rewrite_words<'a>(&mut self, db: usize, words: impl ExactSizeIterator<Item = &'a [u8]>) {
         self.verbatim = Verbatim::Never;
         self.push(db, words);
+    }
+
+    /// This encoded command, with a long value that is shared, takes the request's place. It is the last effect of its step.
+    pub(crate) fn rewrite_shared(&mut self, db: usize, command: &[u8], inserts: Inserts) {
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(command);
+        self.commands.push((db, start..self.bytes.len()));
+        (self.verbatim, self.inserts) = (Verbatim::Never, inserts);
+    }
+
+    /// Copies the shared value into its command.
+    fn copy_shared(&mut self) {
+        let inserts = std::mem::take(&mut self.inserts);
+        let Some((_, range)) = self.commands.last_mut() else { return };
+        let command = self.bytes.split_off(range.start);
+        self.bytes.reserve(command.len() + inserts.len());
+        inserts.read(&command, |bytes| self.bytes.extend_from_slice(bytes));
+        range.end = self.bytes.len();
     }
 
     /// This command precedes the request.
@@ -127,7 +148,7 @@ impl Effects {
         if !self.commands.is_empty() {
             self.commands.clear();
             release(&mut self.bytes);
-            self.before = 0;
+            (self.before, self.inserts) = (0, Inserts::default());
         }
     }
 
@@ -192,8 +213,9 @@ pub struct Stream {
     local_bytes: usize,
     /// On a replica, the database that its primary's stream has selected. Local effects select it again when they end.
     pub followed_db: usize,
-    /// Encoded commands.
+    /// Encoded commands, but for the long values that are shared with the data: [`Stream::read`] has those too.
     pub bytes: Vec<u8>,
+    inserts: Inserts,
     /// The replication offset of the end of `bytes`.
     pub end_offset: u64,
     /// The database that a reader of the stream has selected at its end.
@@ -286,8 +308,16 @@ impl Stream {
         self.transaction.as_ref().map_or(0, |transaction| transaction.bytes.len() + transaction.local_bytes)
     }
 
-    /// The server has taken `bytes` into the replication log.
+    /// Passes the encoded commands to `take`, piece by piece, and returns their length.
+    #[inline]
+    pub fn read(&self, take: impl FnMut(&[u8])) -> usize {
+        self.inserts.read(&self.bytes, take);
+        self.bytes.len() + self.inserts.len()
+    }
+
+    /// The server has taken the commands into the replication log.
     pub fn clear_bytes(&mut self) {
+        self.inserts = Inserts::default();
         release(&mut self.bytes);
     }
 
@@ -418,7 +448,7 @@ impl Stream {
 
     /// Writes a step's effects; `request` is the request as it came. Says whether any byte was written.
     #[inline]
-    pub fn record(&mut self, effects: &Effects, db: usize, request: &[u8]) -> bool {
+    pub fn record(&mut self, effects: &mut Effects, db: usize, request: &[u8]) -> bool {
         if !self.is_read() || effects.is_nothing() {
             return false;
         }
@@ -432,7 +462,16 @@ impl Stream {
     }
 
     #[cold]
-    fn record_many(&mut self, effects: &Effects, db: usize, request: &[u8], takes_request: bool) {
+    fn record_many(&mut self, effects: &mut Effects, db: usize, request: &[u8], takes_request: bool) {
+        if !effects.inserts.is_empty() {
+            if effects.commands.len() == 1 && !self.is_diverted && self.enabled && self.route == Route::Stream {
+                self.command(db, &effects.bytes);
+                self.end_offset += effects.inserts.len() as u64;
+                let start = self.bytes.len() - effects.bytes.len();
+                return self.inserts.append(start, std::mem::take(&mut effects.inserts));
+            }
+            effects.copy_shared();
+        }
         self.tap(effects, db, request);
         let several = effects.commands.len() + usize::from(takes_request) > 1;
         let wrap = several && self.transaction.is_none();
@@ -477,7 +516,7 @@ mod tests {
     fn step(stream: &mut Stream, db: usize, fill: impl FnOnce(&mut Effects)) {
         let mut effects = Effects::default();
         fill(&mut effects);
-        stream.record(&effects, db, b"*2\r\n$3\r\nREQ\r\n$1\r\nk\r\n");
+        stream.record(&mut effects, db, b"*2\r\n$3\r\nREQ\r\n$1\r\nk\r\n");
     }
 
     #[test]

@@ -140,6 +140,8 @@ pub struct Engine {
     pub freeing_bytes: usize,
     /// The command that runs.
     pub running: Option<&'static Command>,
+    /// The value that is left out of the running request.
+    pub(crate) long_value: Option<crate::long_values::LeftOut>,
     /// When the operator was last told of a client that speaks HTTP, Unix milliseconds.
     attack_told_ms: Option<i64>,
     /// What the running command has said of its changes so far.
@@ -194,6 +196,7 @@ impl Engine {
             aof_is_complete: false,
             freeing_bytes: 0,
             running: None,
+            long_value: None,
             attack_told_ms: None,
             #[cfg(debug_assertions)]
             audited: crate::audit::Said::default(),
@@ -620,7 +623,7 @@ impl Engine {
             }
         }
         if !store.from_primary
-            && self.propagation.record(&store.fx, db, request)
+            && self.propagation.record(&mut store.fx, db, request)
             && let Some(client) = self.clients.get_mut(self.current)
         {
             client.write_offset = self.propagation.end_offset;

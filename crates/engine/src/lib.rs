@@ -27,7 +27,7 @@ pub mod frame;
 pub mod fuzz;
 mod gates;
 pub mod host;
-mod long_values;
+pub mod long_values;
 mod monitor;
 pub mod nearest;
 pub mod notify;

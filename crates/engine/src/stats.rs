@@ -418,7 +418,7 @@ impl Engine {
         }
         // A script calls commands for its client, but not from its address.
         let client = self.clients.get(self.current).filter(|_| self.origin != Origin::Script);
-        let entry = Slow {
+        let mut entry = Slow {
             id: self.stats.slow_next_id,
             at_s,
             took_us: took_ns / 1000,
@@ -426,6 +426,11 @@ impl Engine {
             addr: client.map_or("?:0".into(), |c| c.addr.clone()),
             name: client.map_or(Box::default(), |c| c.name.clone()),
         };
+        if let Some(long) = self.long_value.as_ref().filter(|long| long.is_taken_by(command))
+            && let Some(word) = entry.args.get_mut(long.index).filter(|word| word.is_empty())
+        {
+            *word = shortened_to(long.value.view(), self.config.slowlog_entry_max_string_len.get() as usize);
+        }
         self.stats.slow_next_id += 1;
         self.stats.slow.push_front(entry);
         self.stats.slow.truncate(self.stats.slow_max);
@@ -476,15 +481,15 @@ pub(crate) fn without_secrets<'a>(command: &Command, args: &Args<'a>) -> Vec<&'a
 
 /// Words of clients as logs in memory keep them: the first 128 bytes, and how many follow.
 pub fn shortened(word: &[u8]) -> Box<[u8]> {
-    shortened_to(word, LOGGED_WORD_BYTES_MAX)
+    shortened_to(word.into(), LOGGED_WORD_BYTES_MAX)
 }
 
-fn shortened_to(word: &[u8], bytes_max: usize) -> Box<[u8]> {
-    if word.len() <= bytes_max {
-        return word.into();
+fn shortened_to(word: keyspace::StrRef<'_>, bytes_max: usize) -> Box<[u8]> {
+    let mut kept = vec![0; word.len().min(bytes_max)];
+    word.read(0, &mut kept);
+    if word.len() > bytes_max {
+        kept.extend_from_slice(format!("... ({} more bytes)", word.len() - bytes_max).as_bytes());
     }
-    let mut kept = word[..bytes_max].to_vec();
-    kept.extend_from_slice(format!("... ({} more bytes)", word.len() - bytes_max).as_bytes());
     kept.into()
 }
 
@@ -494,7 +499,7 @@ fn cut_args(command: &Command, args: &Args, config: &Config) -> Vec<Box<[u8]>> {
     let shown = if args.len() > args_max { args_max - 1 } else { args.len() };
     // By reference: collected from the vector itself, the few that are kept would go on living in the room for all.
     let mut kept: Vec<Box<[u8]>> =
-        without_secrets(command, args).iter().take(shown).map(|arg| shortened_to(arg, bytes_max)).collect();
+        without_secrets(command, args).iter().take(shown).map(|arg| shortened_to((*arg).into(), bytes_max)).collect();
     if shown < args.len() {
         kept.push(format!("... ({} more arguments)", args.len() - shown).into_bytes().into());
     }

@@ -109,8 +109,9 @@ fn measure(client: &Client, replies: &Vec<u8>, moment: Moment) -> Share {
         Class::Normal => (traffic.argument_bytes, 0),
         Class::PubSub => (traffic.argument_bytes, traffic.backed_up_bytes),
     };
-    let buffers = [traffic.query_capacity, replies.capacity(), traffic.sending_capacity, traffic.spare_bytes];
+    let query_buffer = traffic.query_capacity - traffic.values_capacity;
+    let buffers = [query_buffer, replies.capacity(), traffic.sending_capacity, traffic.spare_bytes];
     let held = held_input + held_output.saturating_sub(from_eviction);
-    let exempt = buffers.into_iter().map(allocated).sum::<usize>().saturating_sub(held);
+    let exempt = (buffers.into_iter().map(allocated).sum::<usize>() + traffic.values_capacity).saturating_sub(held);
     Share { exempt, output, from_eviction, waits_since_ms, is_listed: false }
 }

@@ -23,6 +23,7 @@
 use crate::memory::note_kept;
 use crate::size_class::size_class;
 use std::alloc::{Layout, alloc, alloc_zeroed, dealloc, handle_alloc_error, realloc};
+use std::mem::MaybeUninit;
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering, fence};
 
@@ -90,9 +91,31 @@ impl Blob {
 
     /// A blob of exactly these bytes, without spare room beyond the allocator's rounding.
     pub(crate) fn new(bytes: &[u8]) -> Blob {
-        let mut blob = Blob::with_capacity(size_class(HEADER + bytes.len()) - HEADER);
+        Blob::with_room(bytes, bytes.len())
+    }
+
+    /// A blob of these bytes with room for `len` in all.
+    pub(crate) fn with_room(bytes: &[u8], len: usize) -> Blob {
+        let mut blob = Blob::with_capacity(size_class(HEADER + len) - HEADER);
         blob.append(bytes);
         blob
+    }
+
+    /// The room behind the bytes of a blob that was never shared.
+    pub(crate) fn room(&mut self) -> &mut [MaybeUninit<u8>] {
+        assert!(self.is_unique(), "the room of a shared blob is claimed, not lent");
+        let len = self.header().capacity - self.len;
+        // SAFETY: these bytes are inside the allocation, and this holder is the only one while it is borrowed.
+        unsafe { std::slice::from_raw_parts_mut(self.bytes_ptr().add(self.len).cast(), len) }
+    }
+
+    /// Makes the first `len` bytes of [`Blob::room`] a part of the blob.
+    ///
+    /// # Safety
+    /// They must have been written.
+    pub(crate) unsafe fn advance(&mut self, len: usize) {
+        assert!(self.claim(self.len + len), "the bytes lie in the room");
+        self.len += len;
     }
 
     /// A blob of the two parts with room to grow.

@@ -15,8 +15,8 @@ use bytes::Bytes;
 use triomphe::Arc;
 
 /// With its reference count, a chunk takes exactly 64 KiB.
-const CHUNK_LEN: usize = CHUNK_ALLOCATION - size_of::<usize>();
-const CHUNK_ALLOCATION: usize = 64 << 10;
+pub(crate) const CHUNK_LEN: usize = CHUNK_ALLOCATION - size_of::<usize>();
+pub(crate) const CHUNK_ALLOCATION: usize = 64 << 10;
 const GROUP_LEN: usize = 64;
 
 /// The longest string value of a key that is stored contiguously, in bytes.
@@ -103,6 +103,16 @@ impl Chunked {
             (offset, bytes) = (offset + piece.len(), rest);
             self.len = self.len.max(offset);
         }
+    }
+
+    /// Appends the first `len` bytes of a chunk, whose others are zero, to a string that ends where a chunk does. Returns
+    /// whether the chunk is kept: a sparse bitmap stays sparse.
+    pub(crate) fn push(&mut self, chunk: Chunk, len: usize) -> bool {
+        debug_assert!(self.len.is_multiple_of(CHUNK_LEN) && chunk.len() == CHUNK_LEN);
+        let is_kept = chunk[..] != ZEROS;
+        *self.slot(self.len) = is_kept.then_some(chunk);
+        self.len += len;
+        is_kept
     }
 
     /// Whether to free it in the background, where shared parts are accounted for. A few chunks are better freed at once: the next

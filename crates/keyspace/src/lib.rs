@@ -16,6 +16,7 @@
 
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
+mod arriving;
 pub mod bitmap;
 mod blob;
 pub mod btree;
@@ -44,6 +45,7 @@ mod value;
 mod value_drain;
 pub mod zset;
 
+pub use arriving::Arriving;
 pub use db::{Db, Expiry, Trash};
 pub use elements::Elements;
 pub use entry::{Entry, EntryRef, INLINE_MAX};

@@ -33,12 +33,45 @@ fn requests(data: &[u8], step: usize) -> Vec<Vec<Vec<u8>>> {
     found
 }
 
+/// The same when bytes arrive one by one, and the first awaited argument of each request that is not empty is kept out of the buffer.
+fn requests_with_gaps(data: &[u8]) -> Vec<Vec<Vec<u8>>> {
+    let limits = Limits { bulk_bytes_max: 1 << 20, authenticated: true };
+    let (mut parser, mut spans, mut found) = (RequestParser::default(), Vec::new(), Vec::new());
+    let (mut rest, mut buf, mut left_out) = (data, Vec::new(), None);
+    while let Some(byte) = rest.split_off_first() {
+        buf.push(*byte);
+        spans.clear();
+        let request = match parser.parse(&buf, limits, &mut spans) {
+            Ok(Status::Complete { .. }) => core::mem::take(&mut buf),
+            Ok(Status::Inline { request, .. }) => request,
+            Ok(Status::Empty { .. }) => Vec::new(),
+            Ok(Status::Incomplete) => {
+                if let Some(awaited) = parser.awaited(&buf).filter(|awaited| awaited.span.len > 0) {
+                    let Some(bytes) = rest.split_off(..awaited.span.len as usize) else { break };
+                    left_out = Some((awaited.before.len(), bytes));
+                    parser.leave_out();
+                }
+                continue;
+            }
+            Err(_) => break,
+        };
+        buf.clear();
+        let mut words: Vec<_> = Args::new(&request, &spans).iter().map(<[u8]>::to_vec).collect();
+        if let Some((index, bytes)) = left_out.take() {
+            words[index].extend_from_slice(bytes);
+        }
+        found.extend((!words.is_empty()).then_some(words));
+    }
+    found
+}
+
 /// The entry of the fuzz target `resp`.
 pub fn fuzz_resp(data: &[u8]) {
     let whole = requests(data, usize::MAX / 2);
     for step in [1, 7] {
         assert_eq!(requests(data, step), whole, "requests must not depend on how their bytes arrive");
     }
+    assert_eq!(requests_with_gaps(data), requests(data, 1), "an argument that is left out must change nothing");
     if let Ok(Some((_, len))) = parse_value(data) {
         assert!(len <= data.len());
     }
@@ -53,6 +86,7 @@ mod tests {
     fn the_corpus_runs() {
         for seed in [
             &b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n"[..],
+            b"*2\r\n$0\r\n\r\n$2\r\n\r\n\r\n*1\r\n$4\r\nPING\r\n*1\r\n$4\r\nPI",
             b"set \"a b\" 'c'\r\nPING\r\n",
             b"*1\r\n$-1\r\n",
             b"*2147483648\r\n",

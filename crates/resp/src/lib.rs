@@ -22,5 +22,5 @@ pub use base::words::{UnbalancedQuotes, split_args};
 pub use client::{ParseError, Value, encode_command, parse_value};
 pub use inserts::Inserts;
 pub use reply::{Out, Protocol};
-pub use request::{Args, Limits, ProtocolError, RequestParser, Span, Status};
+pub use request::{Args, Awaited, Limits, ProtocolError, RequestParser, Span, Status};
 pub use whole::Arrival;

@@ -10,6 +10,8 @@
 //! position are kept, so that the bytes already seen are not parsed again when more come.
 //! The caller keeps the bytes from the start of the unfinished request on.
 //!
+//! The caller may receive one argument of a request somewhere else: see [`RequestParser::leave_out`].
+//!
 //! Limits: lengths announced by the peer are checked against [`Limits`] and decide no
 //! allocation; memory grows only with bytes that arrived.
 
@@ -149,6 +151,15 @@ fn error<T>(text: &str) -> Result<T, ProtocolError> {
     Err(ProtocolError(text.into()))
 }
 
+/// The argument whose bytes an unfinished request waits for.
+#[derive(Clone, Copy, Debug)]
+pub struct Awaited<'a> {
+    /// The arguments before it.
+    pub before: Args<'a>,
+    /// Where it will lie in the request.
+    pub span: Span,
+}
+
 /// The decoder of one connection. It holds something only while a request is unfinished.
 #[derive(Debug, Default)]
 pub struct RequestParser {
@@ -160,6 +171,8 @@ pub struct RequestParser {
     bulk_len: Option<usize>,
     /// Spans of the unfinished request.
     spans: Vec<Span>,
+    /// Where the argument would lie that is left out of the unfinished request.
+    left_out: Option<Span>,
 }
 
 impl RequestParser {
@@ -175,7 +188,28 @@ impl RequestParser {
 
     /// Bytes of the unfinished request before the argument that is being waited for.
     pub fn bytes_done(&self) -> usize {
-        if self.in_request() { self.position } else { 0 }
+        let left_out = self.left_out.filter(|span| self.position > span.start as usize);
+        if self.in_request() { self.position + left_out.map_or(0, |span| span.len as usize) } else { 0 }
+    }
+
+    /// The announced length of the argument that is being waited for, or 0.
+    #[inline]
+    pub fn awaited_len(&self) -> usize {
+        self.bulk_len.unwrap_or(0)
+    }
+
+    /// The argument that is being waited for, if it may be left out. `buf` is what the last parse was given.
+    pub fn awaited<'a>(&'a self, buf: &'a [u8]) -> Option<Awaited<'a>> {
+        let len = self.bulk_len.filter(|len| self.left_out.is_none() && self.position + len <= u32::MAX as usize)?;
+        let span = Span { start: self.position as u32, len: len as u32 };
+        Some(Awaited { before: Args::new(buf, &self.spans), span })
+    }
+
+    /// The caller keeps the bytes of the [awaited](Self::awaited) argument out of the buffer. The request comes with an empty span in
+    /// their place. Its header stays, so the request can be parsed anew only when they have been put back.
+    pub fn leave_out(&mut self) {
+        let len = self.bulk_len.replace(0).expect("an argument is awaited");
+        self.left_out = Some(Span { start: self.position as u32, len: len as u32 });
     }
 
     /// Reads one request from `buf`, which begins at the request's first byte (also when
@@ -236,6 +270,7 @@ impl RequestParser {
             spans.extend_from_slice(&found);
             found.clear();
             found.shrink_to(SPANS_KEPT);
+            self.left_out = None;
         }
         self.spans = found;
         Ok(if whole { Status::Complete { len: self.position } } else { Status::Incomplete })
@@ -256,7 +291,7 @@ impl RequestParser {
                 self.bulk_len = Some(len);
                 return Ok(false);
             }
-            if self.position + len > u32::MAX as usize {
+            if self.position + len + self.left_out.map_or(0, |span| span.len as usize) > u32::MAX as usize {
                 return error("invalid bulk length");
             }
             spans.push(Span { start: self.position as u32, len: len as u32 });

@@ -134,7 +134,7 @@ fn set_options(a: &Args, mut i: usize, from_primary: bool) -> Result<SetOptions>
 }
 
 fn set(e: &mut Engine, a: &Args) -> Result {
-    if a.len() != 3 {
+    if a.len() != 3 || e.long_value.is_some() {
         return set_with_options(e, a);
     }
     let (key, value) = (&a[1], &a[2]);
@@ -147,8 +147,9 @@ fn set(e: &mut Engine, a: &Args) -> Result {
 fn set_with_options(e: &mut Engine, a: &Args) -> Result {
     let o = set_options(a, 3, e.store.from_primary)?;
     let wanted = o.expiry(e, a, "set")?;
-    // A time in milliseconds means the same later, so the request can be replayed as it is.
-    let verbatim = o.comparison.is_none() && o.time.is_some_and(|(unit, _)| unit == Unit { ms: 1, absolute: true });
+    // A time in milliseconds means the same later, so the request can be replayed as it is. Older replicas know no comparisons.
+    let is_timeless = o.time.is_none_or(|(unit, _)| unit == Unit { ms: 1, absolute: true });
+    let verbatim = is_timeless && o.comparison.is_none() && !o.keep_ttl;
     // With XX, a key that is replaced is accessed by that.
     let mut allowed = if o.only_new { !e.store.exists_to_change(&a[1]) } else { !o.only_old || e.store.exists(&a[1]) };
     // It may fail, so it comes before the reply of GET.
@@ -164,11 +165,7 @@ fn set_with_options(e: &mut Engine, a: &Args) -> Result {
         }
         return Ok(());
     }
-    store_expiring(e, &a[1], &a[2], wanted, o.keep_ttl, verbatim);
-    if o.comparison.is_some() && wanted == Expiry::Clear {
-        // Older replicas know no comparisons.
-        e.store.fx.rewrite(e.store.db, &[b"SET", &a[1], &a[2]]);
-    }
+    store_expiring(e, a, &a[2], wanted, o.keep_ttl, verbatim);
     if !o.get {
         e.out.ok();
     }
@@ -178,22 +175,30 @@ fn set_with_options(e: &mut Engine, a: &Args) -> Result {
 /// Sets a string and propagates it, unless its request can be replayed as it is (`verbatim`), as a plain SET with an
 /// absolute time, which means the same whenever and wherever it is replayed. A time that has passed already is stored as well: the
 /// key then expires like any other, which listeners to `expired` see.
-fn store_expiring(e: &mut Engine, key: &[u8], value: &[u8], expiry: Expiry, keep_ttl: bool, verbatim: bool) {
-    let db = e.store.db;
+fn store_expiring(e: &mut Engine, a: &Args, value: &[u8], expiry: Expiry, keep_ttl: bool, verbatim: bool) {
+    let key = &a[1];
     if keep_ttl {
         e.store.expire_if_due(key);
     }
-    e.store.set_string_until(key, value, expiry);
+    match &e.long_value {
+        None => e.store.set_string_until(key, value, expiry),
+        Some(long) => e.store.set_long_string(key, &long.value, expiry),
+    }
     e.store.changed(Classes::STRING, "set", key, 1);
-    match expiry {
-        Expiry::At(at) => {
-            e.store.notify(Classes::GENERIC, "expire", key);
-            if !verbatim {
-                e.store.fx.rewrite(db, &[b"SET", key, value, b"PXAT", format_i64(at, &mut [0; 20])]);
-            }
-        }
-        Expiry::Keep => e.store.fx.rewrite(db, &[b"SET", key, value, b"KEEPTTL"]),
-        Expiry::Clear => {}
+    if let Expiry::At(_) = expiry {
+        e.store.notify(Classes::GENERIC, "expire", key);
+    }
+    let mut digits = [0; 20];
+    let words: &[&[u8]] = match expiry {
+        _ if verbatim => &[],
+        Expiry::At(at) => &[b"SET", key, value, b"PXAT", format_i64(at, &mut digits)],
+        Expiry::Keep => &[b"SET", key, value, b"KEEPTTL"],
+        Expiry::Clear => &[b"SET", key, value],
+    };
+    if e.long_value.is_some() {
+        e.propagate_long(a, words.get(3..));
+    } else if !verbatim {
+        e.store.fx.rewrite(e.store.db, words);
     }
 }
 
@@ -218,7 +223,7 @@ fn psetex(e: &mut Engine, a: &Args) -> Result {
 
 fn set_with_time(e: &mut Engine, a: &Args, unit: Unit, command: &str) -> Result {
     let expiry = expiry(&a[2], unit, e.store.now_ms, command)?;
-    store_expiring(e, &a[1], &a[3], expiry, false, false);
+    store_expiring(e, a, &a[3], expiry, false, false);
     e.out.ok();
     Ok(())
 }

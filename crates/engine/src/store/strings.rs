@@ -2,7 +2,7 @@
 
 use super::Store;
 use crate::error::{Result, WRONG_TYPE};
-use keyspace::{Entry, StrRef};
+use keyspace::{Entry, Expiry, LongString, StrRef};
 
 impl Store {
     /// Reads the string under a key; an integer is printed into `digits`.
@@ -21,6 +21,13 @@ impl Store {
     #[inline]
     pub fn entry_or_empty_string(&mut self, key: &[u8]) -> &mut Entry {
         self.entry_or_insert(key, || Entry::new_bytes(key, b"", None))
+    }
+
+    /// As [`Store::set_string_until`], for a string that is shared instead of being copied.
+    pub(crate) fn set_long_string(&mut self, key: &[u8], value: &LongString, expiry: Expiry) {
+        self.set_string_until(key, b"", expiry);
+        let hash = self.hash(key);
+        self.current_mut().get_mut_hashed(hash, key).expect("it was just set").into_boxed().set_long(value);
     }
 
     /// Reports a change for which Redis has no keyspace event. It is propagated, and watchers are told.

@@ -27,7 +27,7 @@ use resp::{Args, Limits, Protocol, RequestParser, Status, Value, encode_command,
 pub const START_MS: i64 = 1_700_000_000_000;
 
 /// An outside that does nothing.
-struct Nowhere;
+pub struct Nowhere;
 
 impl Host for Nowhere {
     fn command(&mut self, _: HostCommand, _: &mut Engine, _: &Args) -> Result {

@@ -42,6 +42,15 @@ impl Entry {
         self.view().string(digits)
     }
 
+    /// Makes the entry hold this string without copying it; key, expiry and access clock stay.
+    pub fn set_long(&mut self, string: &LongString) {
+        let (key, expire, access) = (self.key(), self.expire_at(), self.access());
+        *self = match string.form().clone() {
+            Form::Flat(blob) => Entry::with_blob(key, blob, expire, access),
+            Form::Chunked(chunks) => Entry::with_chunks(key, chunks, expire, access),
+        };
+    }
+
     /// Replaces a string with an edited copy of it (see [`Entry::is_edited`]).
     pub fn set_edited(&mut self, value: &[u8]) {
         self.set_bytes(value);
