@@ -18,6 +18,7 @@
 //! Needs Linux 5.19; multishot receives and silent sends need 6.1 here.
 
 mod ring_buffers;
+mod sending;
 mod setup;
 mod state;
 #[cfg(test)]
@@ -34,19 +35,17 @@ use io_uring::types::{CancelBuilder, Fd, SubmitArgs, Timespec};
 use io_uring::{IoUring, cqueue, opcode, squeue};
 use rustix::event::PollFlags;
 use rustix::io::Errno;
-use rustix::net::{SendFlags, SocketFlags};
+use rustix::net::SocketFlags;
 use rustix::param::page_size;
 
 use crate::alarm::Alarm;
 use crate::slab::{Slab, TAG_SHIFT};
-use crate::{ACCEPT_REST, ConnId, DataSlot, Error, Event, How, Limits, ListenerId, Waker, sock};
+use crate::{ACCEPT_REST, ConnId, DataSlot, Error, Event, Limits, ListenerId, Waker, sock};
 use ring_buffers::RingBuffers;
-use state::{Completion, Conn, End, Listener, Sending};
+use state::{Completion, Conn, End, Listener};
 
 /// The group under which our slots are registered.
 const GROUP: u16 = 0;
-/// The most bytes in one send operation; a longer buffer takes several.
-const SEND_BYTES_MAX: usize = 256 << 10;
 /// How long dropping waits for the kernel to let go of the buffers.
 const DROP_WAIT: Duration = Duration::from_secs(1);
 /// The `index` of a [`DataSlot`] from which on it names kept bytes instead of a slot.
@@ -304,79 +303,6 @@ impl Uring {
             opcode::Recv::new(fd, std::ptr::null_mut(), 0).buf_group(GROUP).build().flags(squeue::Flags::BUFFER_SELECT)
         };
         self.push(entry.user_data(key | RECV));
-    }
-
-    pub(crate) fn send(&mut self, key: u64, mut buf: Vec<u8>, how: How) -> Option<Vec<u8>> {
-        let allows_silent = self.allows_silent;
-        let conn = self.open(key).expect("looked up before");
-        if conn.broken {
-            buf.clear();
-            return Some(buf);
-        }
-        assert!(conn.sending.is_none(), "one buffer is sent at a time");
-        assert!(!conn.connecting, "a connection sends after it is connected");
-        // What takes several operations must see the first one end.
-        let silent = how.quiet && allows_silent && buf.len() <= SEND_BYTES_MAX;
-        conn.sending = Some(Sending { buf, done: 0, how, silent });
-        self.outstanding += 1;
-        if silent {
-            self.silent.push(key);
-        }
-        self.push_send(key);
-        None
-    }
-
-    pub(crate) fn hasten(&mut self) {
-        self.hurried |= !self.silent.is_empty();
-    }
-
-    /// Queues what is left of the buffer.
-    ///
-    /// A silent send never waits for room in the socket, so that it has ended when it has been submitted. It has a completion, which ends the
-    /// next wait, only if it leaves something over; that follows as an ordinary one.
-    fn push_send(&mut self, key: u64) {
-        let Some(conn) = self.conns.get(key) else {
-            return;
-        };
-        let sending = conn.sending.as_ref().expect("called while sending");
-        let left = &sending.buf[sending.done..];
-        let len = left.len().min(SEND_BYTES_MAX) as u32;
-        // With MSG_WAITALL the kernel itself goes on after it could send only a part, or takes a part for a failure where it must not wait.
-        let (wait, entry_flags) = match sending.silent {
-            true => (SendFlags::DONTWAIT.bits(), squeue::Flags::SKIP_SUCCESS),
-            false => (0, squeue::Flags::empty()),
-        };
-        let more = if sending.how.more { SendFlags::MORE } else { SendFlags::empty() };
-        let flags = (SendFlags::NOSIGNAL.union(more).bits() | WAITALL | wait) as i32;
-        let send = opcode::Send::new(Fd(conn.fd.as_raw_fd()), left.as_ptr(), len).flags(flags);
-        self.push(send.build().flags(entry_flags).user_data(key | SEND));
-    }
-
-    /// Whether the kernel has been handed everything, and all completions that there are can be seen.
-    fn is_handed_over(&mut self) -> bool {
-        let queue = self.ring.submission();
-        queue.is_empty() && !queue.cq_overflow() && self.waiting.is_empty()
-    }
-
-    /// The silent sends that have had no completion have sent everything.
-    fn end_silent(&mut self, events: &mut Vec<Event>) {
-        let mut silent = mem::take(&mut self.silent);
-        for key in silent.drain(..) {
-            let sending = self.conns.get(key).and_then(|conn| conn.sending.as_ref());
-            if let Some(sending) = sending.filter(|sending| sending.silent) {
-                self.on_send(key, sending.buf.len() as i32, events);
-            }
-        }
-        self.silent = silent;
-    }
-
-    pub(crate) fn unsent(&self, key: u64) -> usize {
-        let sending = self.conns.get(key).and_then(|conn| conn.sending.as_ref());
-        sending.map_or(0, |sending| sending.buf.len() - sending.done)
-    }
-
-    pub(crate) fn is_sending(&self, key: u64) -> bool {
-        self.conns.get(key).is_some_and(|conn| conn.sending.is_some())
     }
 
     pub(crate) fn has_ended(&self, key: u64) -> bool {
@@ -643,37 +569,6 @@ impl Uring {
         }
     }
 
-    fn on_send(&mut self, key: u64, result: i32, events: &mut Vec<Event>) {
-        let conn = self.conns.get_mut(key).expect("a connection stays until its operations have completed");
-        let sending = conn.sending.as_mut().expect("a send has a buffer");
-        let again = [Errno::INTR, Errno::AGAIN].iter().any(|errno| errno.raw_os_error() == -result);
-        if result > 0 {
-            sending.done += result as usize;
-        }
-        sending.silent = false;
-        let unfinished = sending.done < sending.buf.len();
-        if unfinished && (result > 0 || again) && !conn.closing && !conn.broken {
-            self.push_send(key);
-            return;
-        }
-        let mut buf = conn.sending.take().expect("it is there").buf;
-        self.outstanding -= 1;
-        if conn.closing {
-            self.drop_if_done(key);
-        } else if conn.broken {
-            // The error has been reported; the buffer went with it.
-        } else if unfinished {
-            let error = match result {
-                0 => io::ErrorKind::WriteZero.into(),
-                _ => io::Error::from_raw_os_error(-result),
-            };
-            self.fail(key, error, events);
-        } else {
-            buf.clear();
-            events.push(Event::Sent { conn: ConnId(key), buf });
-        }
-    }
-
     fn on_connect(&mut self, key: u64, events: &mut Vec<Event>) {
         let conn = self.conns.get_mut(key).expect("a connection stays until its operations have completed");
         conn.connecting = false;
@@ -727,21 +622,8 @@ impl Uring {
     }
 }
 
-/// `MSG_WAITALL`, which rustix does not name for sending.
-const WAITALL: u32 = 0x100;
-
 fn is(error: &io::Error, errno: Errno) -> bool {
     error.raw_os_error() == Some(errno.raw_os_error())
-}
-
-impl Uring {
-    /// Notes for `drop` that a send is counted as ended.
-    fn no_longer_silent(&mut self, user_data: u64) {
-        let conn = self.conns.get_mut(user_data & !KIND_MASK).filter(|_| user_data & KIND_MASK == SEND);
-        if let Some(sending) = conn.and_then(|conn| conn.sending.as_mut()) {
-            sending.silent = false;
-        }
-    }
 }
 
 impl Drop for Uring {

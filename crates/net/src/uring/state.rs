@@ -7,16 +7,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
-use crate::How;
-
-/// A buffer that belongs to the kernel until the completion of the send.
-pub(super) struct Sending {
-    pub(super) buf: Vec<u8>,
-    pub(super) done: usize,
-    pub(super) how: How,
-    /// The operation that is queued has a completion only if it leaves something over.
-    pub(super) silent: bool,
-}
+use super::sending::Sending;
 
 /// How receiving ended, kept while the connection is paused.
 pub(super) enum End {

@@ -1,6 +1,8 @@
 //! What the backend does on kernels other than the one that runs the tests.
 
+use super::sending::SEND_BYTES_MAX;
 use super::*;
+use crate::How;
 use std::io::Read;
 use std::os::unix::net::UnixStream;
 

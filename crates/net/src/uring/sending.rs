@@ -1,0 +1,141 @@
+//! The sends of the io_uring backend.
+
+use std::io;
+use std::mem;
+use std::os::fd::AsRawFd;
+
+use io_uring::types::Fd;
+use io_uring::{opcode, squeue};
+use rustix::io::Errno;
+use rustix::net::SendFlags;
+
+use super::{KIND_MASK, SEND, Uring};
+use crate::{ConnId, Event, How};
+
+/// The most bytes in one send operation; a longer buffer takes several.
+pub(super) const SEND_BYTES_MAX: usize = 256 << 10;
+/// `MSG_WAITALL`, which rustix does not name for sending.
+const WAITALL: u32 = 0x100;
+
+/// A buffer that belongs to the kernel until the completion of the send.
+pub(super) struct Sending {
+    pub(super) buf: Vec<u8>,
+    pub(super) done: usize,
+    pub(super) how: How,
+    /// The operation that is queued has a completion only if it leaves something over.
+    pub(super) silent: bool,
+}
+
+impl Uring {
+    pub(crate) fn send(&mut self, key: u64, mut buf: Vec<u8>, how: How) -> Option<Vec<u8>> {
+        let allows_silent = self.allows_silent;
+        let conn = self.open(key).expect("looked up before");
+        if conn.broken {
+            buf.clear();
+            return Some(buf);
+        }
+        assert!(conn.sending.is_none(), "one buffer is sent at a time");
+        assert!(!conn.connecting, "a connection sends after it is connected");
+        // What takes several operations must see the first one end.
+        let silent = how.quiet && allows_silent && buf.len() <= SEND_BYTES_MAX;
+        conn.sending = Some(Sending { buf, done: 0, how, silent });
+        self.outstanding += 1;
+        if silent {
+            self.silent.push(key);
+        }
+        self.push_send(key);
+        None
+    }
+
+    pub(crate) fn hasten(&mut self) {
+        self.hurried |= !self.silent.is_empty();
+    }
+
+    /// Queues what is left of the buffer.
+    ///
+    /// A silent send never waits for room in the socket, so that it has ended when it has been submitted. It has a completion, which ends the
+    /// next wait, only if it leaves something over; that follows as an ordinary one.
+    fn push_send(&mut self, key: u64) {
+        let Some(conn) = self.conns.get(key) else {
+            return;
+        };
+        let sending = conn.sending.as_ref().expect("called while sending");
+        let left = &sending.buf[sending.done..];
+        let len = left.len().min(SEND_BYTES_MAX) as u32;
+        // With MSG_WAITALL the kernel itself goes on after it could send only a part, or takes a part for a failure where it must not wait.
+        let (wait, entry_flags) = match sending.silent {
+            true => (SendFlags::DONTWAIT.bits(), squeue::Flags::SKIP_SUCCESS),
+            false => (0, squeue::Flags::empty()),
+        };
+        let more = if sending.how.more { SendFlags::MORE } else { SendFlags::empty() };
+        let flags = (SendFlags::NOSIGNAL.union(more).bits() | WAITALL | wait) as i32;
+        let send = opcode::Send::new(Fd(conn.fd.as_raw_fd()), left.as_ptr(), len).flags(flags);
+        self.push(send.build().flags(entry_flags).user_data(key | SEND));
+    }
+
+    /// Whether the kernel has been handed everything, and all completions that there are can be seen.
+    pub(super) fn is_handed_over(&mut self) -> bool {
+        let queue = self.ring.submission();
+        queue.is_empty() && !queue.cq_overflow() && self.waiting.is_empty()
+    }
+
+    /// The silent sends that have had no completion have sent everything.
+    pub(super) fn end_silent(&mut self, events: &mut Vec<Event>) {
+        let mut silent = mem::take(&mut self.silent);
+        for key in silent.drain(..) {
+            let sending = self.conns.get(key).and_then(|conn| conn.sending.as_ref());
+            if let Some(sending) = sending.filter(|sending| sending.silent) {
+                self.on_send(key, sending.buf.len() as i32, events);
+            }
+        }
+        self.silent = silent;
+    }
+
+    pub(crate) fn unsent(&self, key: u64) -> usize {
+        let sending = self.conns.get(key).and_then(|conn| conn.sending.as_ref());
+        sending.map_or(0, |sending| sending.buf.len() - sending.done)
+    }
+
+    pub(crate) fn is_sending(&self, key: u64) -> bool {
+        self.conns.get(key).is_some_and(|conn| conn.sending.is_some())
+    }
+
+    pub(super) fn on_send(&mut self, key: u64, result: i32, events: &mut Vec<Event>) {
+        let conn = self.conns.get_mut(key).expect("a connection stays until its operations have completed");
+        let sending = conn.sending.as_mut().expect("a send has a buffer");
+        let again = [Errno::INTR, Errno::AGAIN].iter().any(|errno| errno.raw_os_error() == -result);
+        if result > 0 {
+            sending.done += result as usize;
+        }
+        sending.silent = false;
+        let unfinished = sending.done < sending.buf.len();
+        if unfinished && (result > 0 || again) && !conn.closing && !conn.broken {
+            self.push_send(key);
+            return;
+        }
+        let mut buf = conn.sending.take().expect("it is there").buf;
+        self.outstanding -= 1;
+        if conn.closing {
+            self.drop_if_done(key);
+        } else if conn.broken {
+            // The error has been reported; the buffer went with it.
+        } else if unfinished {
+            let error = match result {
+                0 => io::ErrorKind::WriteZero.into(),
+                _ => io::Error::from_raw_os_error(-result),
+            };
+            self.fail(key, error, events);
+        } else {
+            buf.clear();
+            events.push(Event::Sent { conn: ConnId(key), buf });
+        }
+    }
+
+    /// Notes for `drop` that a send is counted as ended.
+    pub(super) fn no_longer_silent(&mut self, user_data: u64) {
+        let conn = self.conns.get_mut(user_data & !KIND_MASK).filter(|_| user_data & KIND_MASK == SEND);
+        if let Some(sending) = conn.and_then(|conn| conn.sending.as_mut()) {
+            sending.silent = false;
+        }
+    }
+}
