@@ -8,7 +8,7 @@
 //! Slots are taken from the start of the pool at each poll, so a few busy connections use the same few cached pages.
 //! Limits: `Limits::slots` events per poll, one slot per connection and poll, [`ACCEPTS_PER_POLL`] per listener and poll.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::mem;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use std::time::{Duration, Instant};
 use rustix::event::Timespec;
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::io::Errno;
-use rustix::net::{RecvFlags, SendFlags, SocketFlags};
+use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, SocketFlags};
 
 use crate::alarm::Alarm;
 use crate::slab::{Slab, TAG_SHIFT};
-use crate::{ACCEPT_REST, ConnId, DataSlot, Error, Event, How, Limits, ListenerId, Waker, sock};
+use crate::{ACCEPT_REST, ConnId, DataSlot, Error, Event, How, Limits, ListenerId, Outgoing, Waker, sock};
 
 /// The most connections that one listener brings in per poll.
 const ACCEPTS_PER_POLL: usize = 1000;
@@ -35,8 +35,7 @@ const ALARM: u64 = 4 << TAG_SHIFT;
 
 /// A buffer that the socket has not yet taken entirely.
 struct Sending {
-    buf: Vec<u8>,
-    done: usize,
+    buf: Outgoing,
     flags: SendFlags,
 }
 
@@ -193,21 +192,17 @@ impl Epoll {
         }
     }
 
-    pub(crate) fn send(&mut self, key: u64, mut buf: Vec<u8>, how: How) -> Option<Vec<u8>> {
+    pub(crate) fn send(&mut self, key: u64, buf: Outgoing, how: How) -> Option<Vec<u8>> {
         let conn = self.conns.get_mut(key).expect("looked up before");
         if conn.broken {
-            buf.clear();
-            return Some(buf);
+            return Some(buf.into_spare());
         }
         assert!(conn.sending.is_none(), "one buffer is sent at a time");
         assert!(!conn.connecting, "a connection sends after it is connected");
         let more = if how.more { SendFlags::MORE } else { SendFlags::empty() };
-        let mut sending = Sending { buf, done: 0, flags: SendFlags::NOSIGNAL | SendFlags::DONTWAIT | more };
+        let mut sending = Sending { buf, flags: SendFlags::NOSIGNAL | SendFlags::DONTWAIT | more };
         match write_on(&conn.fd, &mut sending) {
-            Ok(true) => {
-                sending.buf.clear();
-                return Some(sending.buf);
-            }
+            Ok(true) => return Some(sending.buf.into_spare()),
             Ok(false) => {
                 conn.sending = Some(sending);
                 self.note(key);
@@ -222,7 +217,7 @@ impl Epoll {
 
     pub(crate) fn unsent(&self, key: u64) -> usize {
         let sending = self.conns.get(key).and_then(|conn| conn.sending.as_ref());
-        sending.map_or(0, |sending| sending.buf.len() - sending.done)
+        sending.map_or(0, |sending| sending.buf.left())
     }
 
     pub(crate) fn is_sending(&self, key: u64) -> bool {
@@ -382,8 +377,7 @@ impl Epoll {
         {
             match write_on(&conn.fd, sending) {
                 Ok(true) => {
-                    let mut buf = conn.sending.take().expect("it was there above").buf;
-                    buf.clear();
+                    let buf = conn.sending.take().expect("it was there above").buf.into_spare();
                     events.push(Event::Sent { conn: ConnId(key), buf });
                     self.note(key);
                 }
@@ -458,10 +452,17 @@ impl Epoll {
 
 /// Writes what is left of a buffer; `true` when nothing is.
 fn write_on(fd: &OwnedFd, sending: &mut Sending) -> io::Result<bool> {
-    while sending.done < sending.buf.len() {
-        match rustix::net::send(fd, &sending.buf[sending.done..], sending.flags) {
+    while sending.buf.left() > 0 {
+        let sent = match sending.buf.as_slice() {
+            Some(bytes) => rustix::net::send(fd, bytes, sending.flags),
+            None => {
+                let slices: Vec<_> = sending.buf.slices(usize::MAX).map(IoSlice::new).collect();
+                rustix::net::sendmsg(fd, &slices, &mut SendAncillaryBuffer::default(), sending.flags)
+            }
+        };
+        match sent {
             Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-            Ok(len) => sending.done += len,
+            Ok(len) => sending.buf.advance(len),
             Err(Errno::AGAIN) => return Ok(false),
             Err(Errno::INTR) => {}
             Err(error) => return Err(error.into()),

@@ -28,6 +28,7 @@ mod alarm;
 mod blocking;
 mod epoll;
 mod lent;
+mod outgoing;
 mod secure;
 mod slab;
 mod sock;
@@ -43,6 +44,7 @@ use std::time::Duration;
 
 pub use blocking::{BlockingReader, BlockingWriter, STALLED, Stall};
 pub use lent::Lent;
+pub use outgoing::Outgoing;
 pub use secure::Handshake;
 pub use sock::{listen_tcp, listen_unix, local_addr, peer_addr, raise_nofile, set_keepalive, set_nodelay};
 pub use threads::{Link, Noted, Notes, Plan, ThreadCounts, Worker};
@@ -382,14 +384,18 @@ impl Net {
         self.send_with(conn, buf, How::default())
     }
 
-    /// As [`Net::send`], in the way that `how` tells.
+    /// As [`Net::send`], in the way that `how` tells. In place of pieces, a buffer without capacity comes back.
     ///
     /// # Panics
     /// As [`Net::send`].
-    pub fn send_with(&mut self, conn: ConnId, mut buf: Vec<u8>, how: How) -> Option<Vec<u8>> {
-        if buf.is_empty() || !self.is_open(conn) {
-            buf.clear();
-            return Some(buf);
+    #[inline]
+    pub fn send_with(&mut self, conn: ConnId, bytes: impl Into<Outgoing>, how: How) -> Option<Vec<u8>> {
+        self.send_outgoing(conn, bytes.into(), how)
+    }
+
+    fn send_outgoing(&mut self, conn: ConnId, mut buf: Outgoing, how: How) -> Option<Vec<u8>> {
+        if buf.left() == 0 || !self.is_open(conn) {
+            return Some(buf.into_spare());
         }
         if let Some(threads) = &mut self.threads {
             match threads.send(conn, buf, how) {

@@ -14,7 +14,7 @@
 //! nothing is ever sent of which the caller does not know.
 
 use crate::lent::{Lent, Shared, send_if_room};
-use crate::{Backend, ConnId, DataSlot, Detached, Event, How, ListenerId, Net};
+use crate::{Backend, ConnId, DataSlot, Detached, Event, How, ListenerId, Net, Outgoing};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
@@ -60,9 +60,8 @@ enum Phase {
 /// A buffer of the caller.
 #[derive(Debug)]
 struct Sending {
-    buf: Vec<u8>,
-    /// So much of it has been encrypted.
-    done: usize,
+    /// What has not been encrypted.
+    buf: Outgoing,
     how: How,
 }
 
@@ -130,7 +129,7 @@ impl Layer {
     /// How much of the buffer that is being sent has not been encrypted yet.
     pub(crate) fn unsent(&mut self, conn: ConnId) -> usize {
         let sending = self.get(conn).and_then(|line| line.sending.as_ref());
-        sending.map_or(0, |sending| sending.buf.len() - sending.done)
+        sending.map_or(0, |sending| sending.buf.left())
     }
 
     #[inline]
@@ -450,15 +449,14 @@ impl Net {
         }
     }
 
-    pub(crate) fn send_secure(&mut self, conn: ConnId, mut buf: Vec<u8>, how: How) -> Option<Vec<u8>> {
+    pub(crate) fn send_secure(&mut self, conn: ConnId, buf: Outgoing, how: How) -> Option<Vec<u8>> {
         let line = self.secure.get(conn).expect("looked up before");
         assert!(line.sending.is_none(), "one buffer is sent at a time");
         if matches!(line.phase, Phase::Ended) {
-            buf.clear();
-            return Some(buf);
+            return Some(buf.into_spare());
         }
         line.lent = false;
-        line.sending = Some(Sending { buf, done: 0, how });
+        line.sending = Some(Sending { buf, how });
         self.pump(conn)
     }
 
@@ -476,21 +474,23 @@ impl Net {
                 && matches!(line.phase, Phase::Open)
                 && let Some(sending) = &mut line.sending
             {
-                if sending.done == sending.buf.len() {
-                    let mut buf = line.sending.take().expect("it is there").buf;
-                    buf.clear();
-                    return Some(buf);
+                if sending.buf.left() == 0 {
+                    return line.sending.take().map(|sending| sending.buf.into_spare());
                 }
-                let end = sending.buf.len().min(sending.done + PIECE_BYTES);
-                if let Err(error) = session.write(&sending.buf[sending.done..end]) {
+                let mut len = 0;
+                let written = sending.buf.slices(PIECE_BYTES).try_for_each(|slice| {
+                    len += slice.len();
+                    session.write(slice)
+                });
+                if let Err(error) = written {
                     drop(session);
                     let mut events = std::mem::take(&mut self.secure.ready);
                     self.secure.end(conn, error.into(), &mut events);
                     self.secure.ready = events;
                     return None;
                 }
-                sending.done = end;
-                if end == sending.buf.len() {
+                sending.buf.advance(len);
+                if sending.buf.left() == 0 {
                     how = sending.how;
                 }
             }
@@ -501,8 +501,8 @@ impl Net {
             }
             let capacity = output.capacity();
             let sent = match &mut self.backend {
-                Backend::Uring(b) => b.send(conn.0, output, how),
-                Backend::Epoll(b) => b.send(conn.0, output, how),
+                Backend::Uring(b) => b.send(conn.0, output.into(), how),
+                Backend::Epoll(b) => b.send(conn.0, output.into(), how),
             };
             if sent.is_none() {
                 self.secure.get(conn)?.busy_bytes = capacity;

@@ -1,5 +1,6 @@
 //! Both backends on real sockets, with and without TLS.
 
+mod long;
 mod net;
 mod secure;
 mod support;

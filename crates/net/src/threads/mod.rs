@@ -16,7 +16,7 @@ mod worker;
 pub use parcel::{Noted, Notes};
 pub use worker::{Plan, Worker};
 
-use crate::{Backend, Choice, ConnId, DataSlot, Event, How, Lent, Net, backend};
+use crate::{Backend, Choice, ConnId, DataSlot, Event, How, Lent, Net, Outgoing, backend};
 use parcel::{Order, Parcel, Piece, Report};
 use queues::{Awaited, Bell, Receiver, Sender};
 use std::io;
@@ -87,7 +87,7 @@ impl Place {
 enum Output {
     None,
     /// It waits for the end of a move between threads.
-    Held(Vec<u8>, How),
+    Held(Outgoing, How),
     /// An I/O thread has it. So many bytes were left when it last told.
     Sending(usize),
     /// The connection is broken.
@@ -157,20 +157,17 @@ impl Threads {
 
     /// As [`Net::send_with`]. The buffer comes back as the error if the first thread has to send it.
     #[inline]
-    pub(crate) fn send(&mut self, id: ConnId, mut buf: Vec<u8>, how: How) -> Result<Option<Vec<u8>>, Vec<u8>> {
+    pub(crate) fn send(&mut self, id: ConnId, buf: Outgoing, how: How) -> Result<Option<Vec<u8>>, Outgoing> {
         let Some(conn) = find(&mut self.conns, id) else {
             self.has_sent_here = true;
             return Err(buf);
         };
         match (&conn.output, conn.place) {
-            (Output::Broken, _) => {
-                buf.clear();
-                return Ok(Some(buf));
-            }
+            (Output::Broken, _) => return Ok(Some(buf.into_spare())),
             (Output::Held(..) | Output::Sending(_), _) => panic!("one buffer is sent at a time"),
             (Output::None, Place::Leaving | Place::Returning(_)) => conn.output = Output::Held(buf, how),
             (Output::None, Place::With(thread)) => {
-                conn.output = Output::Sending(buf.len());
+                conn.output = Output::Sending(buf.left());
                 self.counts.writes += 1;
                 self.links[thread].sends += 1;
                 self.links[thread].pending.push(Order::Send(id, buf, how));
@@ -183,7 +180,7 @@ impl Threads {
     pub(crate) fn unsent(&mut self, id: ConnId) -> Option<usize> {
         let conn = find(&mut self.conns, id)?;
         match (&conn.output, conn.place.thread()) {
-            (Output::Held(buf, _), _) => Some(buf.len()),
+            (Output::Held(buf, _), _) => Some(buf.left()),
             (Output::Sending(left), Some(thread)) => {
                 self.links[thread].pending.push(Order::Measure(id));
                 Some(*left)
@@ -220,7 +217,7 @@ impl Threads {
         if let Output::Held(buf, how) = std::mem::replace(&mut conn.output, Output::None) {
             // The caller may have hastened it meanwhile.
             let outcome = self.send(id, buf, How { quiet: false, ..how });
-            assert_eq!(outcome, Ok(None), "the thread takes the buffer");
+            assert!(matches!(outcome, Ok(None)), "the thread takes the buffer");
         }
     }
 

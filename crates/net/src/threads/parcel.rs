@@ -1,6 +1,6 @@
 //! What crosses between the first thread and an I/O thread: orders one way, parcels of reports the other.
 
-use crate::{ConnId, Detached, How, Lent};
+use crate::{ConnId, Detached, How, Lent, Outgoing};
 use std::any::Any;
 use std::io;
 
@@ -32,7 +32,7 @@ pub(super) enum Order {
     Adopt(ConnId, Box<Detached>),
     Receive(ConnId),
     Pause(ConnId),
-    Send(ConnId, Vec<u8>, How),
+    Send(ConnId, Outgoing, How),
     /// Tell how much of the buffer is left.
     Measure(ConnId),
     Close(ConnId),

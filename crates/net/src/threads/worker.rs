@@ -2,7 +2,7 @@
 
 use super::Link;
 use super::parcel::{Notes, Order, Parcel, Piece, Report};
-use crate::{Choice, ConnId, Detached, Error, Event, How, Limits, Net};
+use crate::{Choice, ConnId, Detached, Error, Event, How, Limits, Net, Outgoing};
 use queues::{Awaited, Bell, Receiver, Sender};
 use std::io;
 use std::sync::{Arc, mpsc};
@@ -216,7 +216,7 @@ impl Worker {
         }
     }
 
-    fn send(&mut self, id: ConnId, buf: Vec<u8>, how: How, parcel: &mut Parcel) {
+    fn send(&mut self, id: ConnId, buf: Outgoing, how: How, parcel: &mut Parcel) {
         let Some(own) = self.own_id(id) else { return };
         let Some(conn) = &mut self.conns[own.index()] else { return };
         conn.sending = if how.quiet { Sending::Quietly(self.hastened) } else { Sending::Awaited };

@@ -151,7 +151,7 @@ impl Uring {
     }
 
     fn try_push(&mut self, entry: &squeue::Entry) -> bool {
-        // SAFETY: descriptors and send buffers are kept in the tables until their operations complete (see `Conn::is_idle`, `drop_if_done`, `drop`);
+        // SAFETY: descriptors, send buffers and their messages are kept in the tables until their operations complete (see `Conn::is_idle`, `drop_if_done`, `drop`);
         // receives use the registered slots, which live as long as the ring; other operations refer to no memory.
         unsafe { self.ring.submission().push(entry).is_ok() }
     }

@@ -10,35 +10,55 @@ use rustix::io::Errno;
 use rustix::net::SendFlags;
 
 use super::{KIND_MASK, SEND, Uring};
-use crate::{ConnId, Event, How};
+use crate::{ConnId, Event, How, Outgoing};
 
 /// The most bytes in one send operation; a longer buffer takes several.
 pub(super) const SEND_BYTES_MAX: usize = 256 << 10;
+/// The same for pieces. Their operation ends when the socket is full, so it may be longer and still show that the peer reads.
+const MESSAGE_BYTES_MAX: usize = 1 << 20;
 /// `MSG_WAITALL`, which rustix does not name for sending.
 const WAITALL: u32 = 0x100;
 
 /// A buffer that belongs to the kernel until the completion of the send.
 pub(super) struct Sending {
-    pub(super) buf: Vec<u8>,
-    pub(super) done: usize,
-    pub(super) how: How,
+    buf: Outgoing,
+    /// What the operation refers to, if `buf` is in pieces.
+    message: Option<Box<Message>>,
+    how: How,
     /// The operation that is queued has a completion only if it leaves something over.
     pub(super) silent: bool,
 }
 
+/// The arguments of a vectored send.
+struct Message {
+    header: libc::msghdr,
+    _vectors: Vec<libc::iovec>,
+}
+
+impl Message {
+    /// The next pieces of `buf`. Their bytes stay where they are until it advances.
+    fn new(buf: &Outgoing) -> Box<Message> {
+        let vector = |slice: &[u8]| libc::iovec { iov_base: slice.as_ptr().cast_mut().cast(), iov_len: slice.len() };
+        let mut vectors: Vec<_> = buf.slices(MESSAGE_BYTES_MAX).map(vector).collect();
+        // SAFETY: the header has only numbers and pointers, for which zero means none. Some systems give it private padding.
+        let mut header: libc::msghdr = unsafe { mem::zeroed() };
+        (header.msg_iov, header.msg_iovlen) = (vectors.as_mut_ptr(), vectors.len() as _);
+        Box::new(Message { header, _vectors: vectors })
+    }
+}
+
 impl Uring {
-    pub(crate) fn send(&mut self, key: u64, mut buf: Vec<u8>, how: How) -> Option<Vec<u8>> {
+    pub(crate) fn send(&mut self, key: u64, buf: Outgoing, how: How) -> Option<Vec<u8>> {
         let allows_silent = self.allows_silent;
         let conn = self.open(key).expect("looked up before");
         if conn.broken {
-            buf.clear();
-            return Some(buf);
+            return Some(buf.into_spare());
         }
         assert!(conn.sending.is_none(), "one buffer is sent at a time");
         assert!(!conn.connecting, "a connection sends after it is connected");
         // What takes several operations must see the first one end.
-        let silent = how.quiet && allows_silent && buf.len() <= SEND_BYTES_MAX;
-        conn.sending = Some(Sending { buf, done: 0, how, silent });
+        let silent = how.quiet && allows_silent && buf.left() <= SEND_BYTES_MAX && buf.has_few_pieces();
+        conn.sending = Some(Sending { buf, message: None, how, silent });
         self.outstanding += 1;
         if silent {
             self.silent.push(key);
@@ -56,21 +76,28 @@ impl Uring {
     /// A silent send never waits for room in the socket, so that it has ended when it has been submitted. It has a completion, which ends the
     /// next wait, only if it leaves something over; that follows as an ordinary one.
     fn push_send(&mut self, key: u64) {
-        let Some(conn) = self.conns.get(key) else {
+        let Some(conn) = self.conns.get_mut(key) else {
             return;
         };
-        let sending = conn.sending.as_ref().expect("called while sending");
-        let left = &sending.buf[sending.done..];
-        let len = left.len().min(SEND_BYTES_MAX) as u32;
+        let (fd, sending) = (Fd(conn.fd.as_raw_fd()), conn.sending.as_mut().expect("called while sending"));
         // With MSG_WAITALL the kernel itself goes on after it could send only a part, or takes a part for a failure where it must not wait.
         let (wait, entry_flags) = match sending.silent {
-            true => (SendFlags::DONTWAIT.bits(), squeue::Flags::SKIP_SUCCESS),
+            true => (SendFlags::DONTWAIT.bits() | WAITALL, squeue::Flags::SKIP_SUCCESS),
             false => (0, squeue::Flags::empty()),
         };
         let more = if sending.how.more { SendFlags::MORE } else { SendFlags::empty() };
-        let flags = (SendFlags::NOSIGNAL.union(more).bits() | WAITALL | wait) as i32;
-        let send = opcode::Send::new(Fd(conn.fd.as_raw_fd()), left.as_ptr(), len).flags(flags);
-        self.push(send.build().flags(entry_flags).user_data(key | SEND));
+        let flags = SendFlags::NOSIGNAL.union(more).bits() | wait;
+        let send = match sending.buf.as_slice() {
+            Some(left) => {
+                let len = left.len().min(SEND_BYTES_MAX) as u32;
+                opcode::Send::new(fd, left.as_ptr(), len).flags((flags | WAITALL) as i32).build()
+            }
+            None => {
+                let message = sending.message.insert(Message::new(&sending.buf));
+                opcode::SendMsg::new(fd, &message.header).flags(flags).build()
+            }
+        };
+        self.push(send.flags(entry_flags).user_data(key | SEND));
     }
 
     /// Whether the kernel has been handed everything, and all completions that there are can be seen.
@@ -85,7 +112,7 @@ impl Uring {
         for key in silent.drain(..) {
             let sending = self.conns.get(key).and_then(|conn| conn.sending.as_ref());
             if let Some(sending) = sending.filter(|sending| sending.silent) {
-                self.on_send(key, sending.buf.len() as i32, events);
+                self.on_send(key, sending.buf.left() as i32, events);
             }
         }
         self.silent = silent;
@@ -93,7 +120,7 @@ impl Uring {
 
     pub(crate) fn unsent(&self, key: u64) -> usize {
         let sending = self.conns.get(key).and_then(|conn| conn.sending.as_ref());
-        sending.map_or(0, |sending| sending.buf.len() - sending.done)
+        sending.map_or(0, |sending| sending.buf.left())
     }
 
     pub(crate) fn is_sending(&self, key: u64) -> bool {
@@ -105,15 +132,15 @@ impl Uring {
         let sending = conn.sending.as_mut().expect("a send has a buffer");
         let again = [Errno::INTR, Errno::AGAIN].iter().any(|errno| errno.raw_os_error() == -result);
         if result > 0 {
-            sending.done += result as usize;
+            sending.buf.advance(result as usize);
         }
         sending.silent = false;
-        let unfinished = sending.done < sending.buf.len();
+        let unfinished = sending.buf.left() > 0;
         if unfinished && (result > 0 || again) && !conn.closing && !conn.broken {
             self.push_send(key);
             return;
         }
-        let mut buf = conn.sending.take().expect("it is there").buf;
+        let buf = conn.sending.take().expect("it is there").buf;
         self.outstanding -= 1;
         if conn.closing {
             self.drop_if_done(key);
@@ -126,8 +153,7 @@ impl Uring {
             };
             self.fail(key, error, events);
         } else {
-            buf.clear();
-            events.push(Event::Sent { conn: ConnId(key), buf });
+            events.push(Event::Sent { conn: ConnId(key), buf: buf.into_spare() });
         }
     }
 
