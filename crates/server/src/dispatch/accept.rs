@@ -42,6 +42,7 @@ pub fn accepted(Context { engine, connections, membership, .. }: &mut Context, i
     let key =
         engine.clients.add(addr, laddr, fd.map_or(-1, |fd| std::os::fd::AsRawFd::as_raw_fd(&fd)), engine.steady_ms);
     engine.clients[key].flags.set(ClientFlags::UNIX, is_unix);
+    engine.clients[key].takes_shared = true;
     engine.become_default_user(key);
     connections.add_client(id, key.0);
     match socket {

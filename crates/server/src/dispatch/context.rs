@@ -10,7 +10,8 @@ use engine::client::{Client, ClientFlags, ClientKey};
 use engine::engine::{Action, Engine};
 use engine::pause::Holder;
 use member::Event;
-use net::{ConnId, How};
+use net::{ConnId, How, Outgoing};
+use resp::Inserts;
 use std::io;
 
 /// The parts of the server that the event loop lends out. It has no state of its own.
@@ -127,10 +128,8 @@ impl Context<'_> {
         if sendable == Some(0) {
             return false;
         }
-        let mut buf = std::mem::replace(&mut client.out.buf, conn.take_spare());
+        let (mut buf, inserts) = client.out.take_front(sendable, conn.take_spare());
         if let Some(len) = sendable {
-            client.out.buf.extend_from_slice(&buf[len..]);
-            buf.truncate(len);
             self.membership.shift_output(key, Some(len));
         }
         conn.old_output = client.out.buf.len();
@@ -141,9 +140,9 @@ impl Context<'_> {
         }
         // The stream follows an answer to a replica, so the end of that send is waited for.
         let quiet = conn.peer == Peer::Client && !conn.awaits_send();
-        self.engine.stats.net_out += buf.len() as u64;
+        self.engine.stats.net_out += (buf.len() + inserts.len()) as u64;
         self.engine.stats.writes += 1;
-        let is_sent = self.send(id, key, buf, How { quiet, more: false });
+        let is_sent = self.send_shared(id, key, buf, inserts, How { quiet, more: false });
         if !is_sent {
             limits::check_output(self, id);
         }
@@ -153,10 +152,18 @@ impl Context<'_> {
     /// Sends a buffer to a client, and counts it as the client's memory until the kernel has taken it. Returns whether it has.
     #[inline]
     pub fn send(&mut self, id: ConnId, key: ClientKey, buf: Vec<u8>, how: How) -> bool {
-        let traffic = &mut self.engine.clients[key].traffic;
-        traffic.sent_bytes += buf.len() as u64;
-        (traffic.sending_bytes, traffic.sending_capacity, traffic.spare_bytes) = (buf.len(), buf.capacity(), 0);
-        let is_sent = self.connections.send(id, buf, how);
+        self.send_shared(id, key, buf, Inserts::default(), how)
+    }
+
+    /// The same for a buffer with shared strings in it.
+    #[inline]
+    fn send_shared(&mut self, id: ConnId, key: ClientKey, buf: Vec<u8>, inserts: Inserts, how: How) -> bool {
+        let (traffic, len) = (&mut self.engine.clients[key].traffic, buf.len() + inserts.len());
+        traffic.sent_bytes += len as u64;
+        (traffic.sending_bytes, traffic.sending_shared_bytes) = (len, inserts.len());
+        (traffic.sending_capacity, traffic.spare_bytes) = (buf.capacity(), 0);
+        let bytes: Outgoing = if inserts.is_empty() { buf.into() } else { inserts.interleave(buf).into() };
+        let is_sent = self.connections.send(id, bytes, how);
         if is_sent {
             self.note_sent(id, key);
         }
@@ -168,7 +175,8 @@ impl Context<'_> {
         let (Some(conn), Some(client)) = (self.connections.get(id), self.engine.clients.get_mut(key)) else { return };
         client.active_ms = self.engine.steady_ms;
         let traffic = &mut client.traffic;
-        (traffic.sending_bytes, traffic.sending_capacity, traffic.spare_bytes) = (0, 0, conn.spare_capacity());
+        (traffic.sending_bytes, traffic.sending_shared_bytes) = (0, 0);
+        (traffic.sending_capacity, traffic.spare_bytes) = (0, conn.spare_capacity());
     }
 
     /// The kernel has taken a buffer of this client.

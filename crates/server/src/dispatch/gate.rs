@@ -131,7 +131,7 @@ pub fn refuse(cx: &mut Context, Refused { client, output, closes }: Refused) {
     let may_have_pushes = client.flags.any(ClientFlags::PUBSUB | ClientFlags::MONITOR | ClientFlags::MULTI)
         || client.tracking.is_some() && client.out.protocol == resp::Protocol::V3;
     let stays_in_step = output.is_one_reply && output.end == client.out.buf.len() && !may_have_pushes;
-    client.out.buf.truncate(output.start);
+    client.out.truncate(output.start);
     if !closes {
         client.out.error(error.text());
         cx.engine.stats.count_error(error.code());

@@ -241,7 +241,7 @@ impl Dispatcher {
             }
             let i = requests.start + offset;
             let (consumed, is_answered) = match flow {
-                Flow::Done if engine.out.buf.len() < output_pause => continue,
+                Flow::Done if engine.out.len() < output_pause => continue,
                 Flow::Done => (request.next, true),
                 Flow::Blocked => (request.next, false),
                 Flow::Postponed => {
@@ -382,7 +382,7 @@ fn end_part(cx: &mut Context, part: &Part) {
         && cx
             .key(id)
             .and_then(|key| cx.engine.clients.get(key))
-            .is_some_and(|c| c.out.buf.len() >= limits::output_pause(cx.engine));
+            .is_some_and(|c| c.out.len() >= limits::output_pause(cx.engine));
     let Some(conn) = cx.connections.retain_unparsed(part, is_output_full) else { return };
     let (Some(key), is_over_limit) = (key_of(conn), limits::exceeds_input_limit(cx.engine, conn)) else { return };
     let has_script = part.is_cut() && cx.engine.client_of_script() == Some(key);

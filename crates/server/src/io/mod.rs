@@ -18,7 +18,7 @@ pub use conn::{Conn, Peer, Wait};
 use base::text::as_word;
 use conn::{Backlog, Table};
 use input::KEPT_BYTES_MAX;
-use net::{ConnId, DataSlot, Detached, Event, How, Lent, Net};
+use net::{ConnId, DataSlot, Detached, Event, How, Lent, Net, Outgoing};
 use resp::{Args, Limits};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -427,9 +427,9 @@ impl Connections {
 
     /// Sends a buffer, and returns whether the kernel has taken it at once. Otherwise [`Event::Sent`] follows.
     #[inline]
-    pub fn send(&mut self, id: ConnId, buf: Vec<u8>, how: How) -> bool {
-        let Some(conn) = self.table.get_mut(id) else { return false };
-        conn.sending = Some(buf.len());
+    pub fn send(&mut self, id: ConnId, buf: impl Into<Outgoing>, how: How) -> bool {
+        let (Some(conn), buf) = (self.table.get_mut(id), buf.into()) else { return false };
+        conn.sending = Some(buf.left());
         self.net.send_with(id, buf, how).map(|buf| recycle(conn, buf)).is_some()
     }
 

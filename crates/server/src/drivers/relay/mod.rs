@@ -150,7 +150,7 @@ impl Relay {
             self.reported.push_back((conn, now_ms + LINGER_MS));
             return cx.connections.touch(conn);
         }
-        let (address, replies) = (client.addr.clone(), std::mem::take(&mut client.out.buf));
+        let (address, replies) = (client.addr.clone(), client.out.take_flat());
         let (id, is_encrypted) = (conn.index(), client.flags.any(ClientFlags::TLS));
         replay.extend_from_slice(&cx.connections.detach_client(conn, Peer::Relayed));
         cx.forget(key);
@@ -175,6 +175,7 @@ impl Relay {
             (socket.peer, socket.old_output) = (Peer::Client, replies.len());
         }
         engine.clients[key].out.buf = replies;
+        engine.clients[key].takes_shared = true;
         cx.connections.attach_client(conn, key.0, requests);
         cx.connections.set_reading(conn, true);
         cx.connections.touch(conn);
