@@ -14,6 +14,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::BufMut;
 use rustix::event::Timespec;
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::io::Errno;
@@ -84,7 +85,7 @@ pub(crate) struct Epoll {
     conns: Slab<Conn>,
     /// Connections whose interest may differ from what the kernel watches.
     noted: Vec<u64>,
-    /// Errors of sends that were tried at once, to be delivered at the next poll.
+    /// Errors of sends and receives that were tried at once, to be delivered at the next poll.
     broken: Vec<(u64, io::Error)>,
     /// Until when accepting rests.
     resting: Option<Instant>,
@@ -183,6 +184,18 @@ impl Epoll {
             conn.receiving = true;
             self.note(key);
         }
+    }
+
+    pub(crate) fn read_more(&mut self, key: u64, after: DataSlot, room: &mut dyn BufMut) -> usize {
+        assert_eq!(after.poll, self.polls, "data is used before the next poll");
+        let Some(conn) = self.conns.get_mut(key).filter(|conn| conn.receiving && !conn.ended && !conn.broken) else {
+            return 0;
+        };
+        sock::read_into(&conn.fd, room).unwrap_or_else(|error| {
+            conn.broken = true;
+            self.broken.push((key, error));
+            0
+        })
     }
 
     pub(crate) fn pause(&mut self, key: u64) {

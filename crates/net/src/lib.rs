@@ -15,6 +15,7 @@
 //! - A buffer given to [`Net::send`] belongs to `Net` until its completion, also when the connection is closed in between.
 //! - Ids carry a generation, so an id that is kept too long finds nothing; calls with a stale id do nothing.
 //! - A connection gets one slot per poll, or a few with io_uring's multishot receives, so a fast sender cannot starve the others.
+//!   A caller that knows where the following bytes belong can have them put there: [`Net::read_more`].
 //!
 //! Connections may be encrypted ([`secure`]); for the caller that changes nothing but that it runs their handshakes on another thread.
 //!
@@ -41,6 +42,8 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::time::Duration;
+
+use bytes::BufMut;
 
 pub use blocking::{BlockingReader, BlockingWriter, STALLED, Stall};
 pub use lent::Lent;
@@ -363,6 +366,16 @@ impl Net {
         {
             backend!(self, b => b.recv(conn.0));
         }
+    }
+
+    /// Receives what follows the bytes of `after`, a slot of this poll, straight into the next chunk of `room`, and returns how much that
+    /// is. It never waits. What it leaves comes as events: everything, if `after` is not the connection's last slot, or if the connection
+    /// is encrypted or delegated. With multishot receives it takes a few polls until a call succeeds.
+    pub fn read_more(&mut self, conn: ConnId, after: DataSlot, room: &mut dyn BufMut) -> usize {
+        if after.index & (secure::PLAIN | threads::IN_PARCEL) != 0 {
+            return 0;
+        }
+        backend!(self, b => b.read_more(conn.0, after, room))
     }
 
     /// Stops the delivery of data, of the end of the stream and of errors of receiving: polls after this call give none.

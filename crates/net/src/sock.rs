@@ -167,6 +167,20 @@ pub fn raise_nofile(limit: u64) -> u64 {
     soft
 }
 
+/// Receives what is there into the next chunk of `room`. At the end of the stream that is nothing, and the next receive finds it again.
+pub(crate) fn read_into(fd: &OwnedFd, room: &mut dyn bytes::BufMut) -> io::Result<usize> {
+    // SAFETY: the kernel writes only initialised bytes into it.
+    let chunk = unsafe { room.chunk_mut().as_uninit_slice_mut() };
+    let len = match rustix::net::recv(fd, chunk, rustix::net::RecvFlags::DONTWAIT) {
+        Ok(((received, _), _)) => received.len(),
+        Err(rustix::io::Errno::AGAIN | rustix::io::Errno::INTR) => return Ok(0),
+        Err(error) => return Err(error.into()),
+    };
+    // SAFETY: so many bytes of the chunk have been written.
+    unsafe { room.advance_mut(len) };
+    Ok(len)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,10 +1,10 @@
-//! Long values without copies: sends of shared pieces.
+//! Long values without copies: sends of shared pieces, and reads into the caller's memory.
 
 use crate::support::{adopt, drive, each, pattern};
 use crate::threads::add_thread;
-use bytes::Bytes;
+use bytes::{BufMut, Bytes};
 use net::{Event, How, Limits};
-use std::io::Read;
+use std::io::{Read, Write};
 use std::thread;
 
 #[test]
@@ -36,5 +36,36 @@ fn pieces_arrive_whole_and_in_order_and_are_let_go() {
             assert!(reader.join().unwrap().unwrap().0 == bytes, "{len} bytes in pieces of {piece}");
             assert!(bytes.is_unique());
         }
+    });
+}
+
+#[test]
+fn direct_reads_and_events_together_give_the_bytes_in_order() {
+    each(|make| {
+        let mut net = make(Limits { slots: 4, slots_at_first: 4, slot_bytes: 512, ..Limits::default() });
+        let ((mut peer, conn), bytes) = (adopt(&mut net), pattern(4 << 20));
+        let sent = bytes.clone();
+        let writer = thread::spawn(move || peer.write_all(&sent));
+        let (mut received, mut direct, mut events) = (Vec::with_capacity(bytes.len() + 1), 0, 0);
+        net.recv(conn);
+        drive(&mut net, |net, event| match event {
+            Event::Data { slot, .. } => {
+                received.extend_from_slice(net.data(slot));
+                events += 1;
+                // In between, multishot receives resume and run out of slots, and bytes are kept during a pause.
+                if events % 64 < 24 {
+                    direct += net.read_more(conn, slot, &mut (&mut received).limit(10_000));
+                } else if events % 64 == 50 {
+                    net.pause(conn);
+                    net.recv(conn);
+                }
+                false
+            }
+            Event::Eof { .. } => true,
+            other => panic!("{other:?}"),
+        });
+        writer.join().unwrap().unwrap();
+        assert!(received == bytes);
+        assert!(direct > 0);
     });
 }

@@ -31,6 +31,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::BufMut;
 use io_uring::types::{CancelBuilder, Fd, SubmitArgs, Timespec};
 use io_uring::{IoUring, cqueue, opcode, squeue};
 use rustix::event::PollFlags;
@@ -46,6 +47,8 @@ use state::{Completion, Conn, End, Listener};
 
 /// The group under which our slots are registered.
 const GROUP: u16 = 0;
+/// So many receives after a direct read take one slot each. A multishot receive would leave nothing in the socket for the next one.
+const SINGLE_RECEIVES: u8 = 4;
 /// How long dropping waits for the kernel to let go of the buffers.
 const DROP_WAIT: Duration = Duration::from_secs(1);
 /// The `index` of a [`DataSlot`] from which on it names kept bytes instead of a slot.
@@ -274,6 +277,24 @@ impl Uring {
         }
     }
 
+    pub(crate) fn read_more(&mut self, key: u64, after: DataSlot, room: &mut dyn BufMut) -> usize {
+        assert_eq!(after.poll, self.polls, "data is used before the next poll");
+        let Some(conn) = self.open(key).filter(|conn| conn.receiving && !conn.ended) else { return 0 };
+        conn.single_receives = SINGLE_RECEIVES;
+        if conn.armed {
+            self.cancel_recv(key);
+            return 0;
+        }
+        if conn.last_slot != Some(after) || !conn.kept.is_empty() || conn.kept_end.is_some() {
+            return 0;
+        }
+        // The connection is noted already, because its receive has ended.
+        sock::read_into(&conn.fd, room).unwrap_or_else(|error| {
+            conn.kept_end = Some(End::Error(error));
+            0
+        })
+    }
+
     pub(crate) fn pause(&mut self, key: u64) {
         let Some(conn) = self.open(key) else { return };
         conn.receiving = false;
@@ -295,7 +316,8 @@ impl Uring {
         let Some(conn) = self.open(key) else { return };
         assert!(!conn.armed, "one receive at a time keeps the order");
         conn.armed = true;
-        let fd = Fd(conn.fd.as_raw_fd());
+        let (fd, multishot) = (Fd(conn.fd.as_raw_fd()), multishot && conn.single_receives == 0);
+        conn.single_receives = conn.single_receives.saturating_sub(1);
         self.outstanding += 1;
         let entry = if multishot {
             opcode::RecvMulti::new(fd, GROUP).build()
@@ -495,6 +517,7 @@ impl Uring {
             Some(slot) if len > 0 && wanted && !conn.closing => {
                 self.lent.push(slot);
                 let slot = DataSlot { index: u32::from(slot), len: len as u32, poll: self.polls };
+                conn.last_slot = Some(slot);
                 events.push(Event::Data { conn: ConnId(key), slot });
             }
             Some(slot) => {

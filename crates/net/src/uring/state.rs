@@ -8,6 +8,7 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 use super::sending::Sending;
+use crate::DataSlot;
 
 /// How receiving ended, kept while the connection is paused.
 pub(super) enum End {
@@ -24,6 +25,10 @@ pub(super) struct Conn {
     pub(super) armed: bool,
     /// That receive is being cancelled.
     pub(super) cancelling: bool,
+    /// How many of the next receives are not to be multishot.
+    pub(super) single_receives: u8,
+    /// What a receive has delivered last.
+    pub(super) last_slot: Option<DataSlot>,
     /// The connection is in the list of those to look at before the next wait.
     pub(super) noted: bool,
     pub(super) connecting: bool,
@@ -48,6 +53,8 @@ impl Conn {
             receiving: false,
             armed: false,
             cancelling: false,
+            single_receives: 0,
+            last_slot: None,
             noted: false,
             connecting,
             ended: false,
