@@ -124,9 +124,8 @@ impl Membership {
             self.member.handle(now, Event::DataDiffers);
         }
         if !engine.propagation.bytes.is_empty() {
-            self.member.record(&engine.propagation.bytes);
             // The log is trimmed, and measured, at the end of the round.
-            engine.uncounted_bytes += engine.propagation.bytes.len();
+            engine.uncounted_bytes += engine.propagation.read(|bytes| self.member.record(bytes));
             debug_assert_eq!(self.node().offset(), engine.propagation.end_offset);
             engine.propagation.clear_bytes();
         }

@@ -17,13 +17,14 @@ pub use context::Context;
 pub use limits::{close_for_input, close_for_output, evict_clients};
 pub use membership::Membership;
 
-use crate::io::{Batch, Conn, Connections, Part, Peer, Wait};
+use crate::io::{Batch, Conn, Connections, Part, Peer, Rules, Value, Wait};
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
 use context::{key_of, wait_of};
-use engine::client::{ClientFlags, ClientKey};
+use engine::client::{ClientFlags, ClientKey, Traffic};
 use engine::engine::{Engine, Flow, Gates};
 use engine::host::Host;
+use engine::long_values::{LeftOut, may_leave_out};
 use keyspace::{End, Intents, KeyHash};
 use member::Event;
 use net::{ConnId, DataSlot};
@@ -87,7 +88,7 @@ impl Dispatcher {
     pub fn begin_batch(&mut self, cx: &mut Context) {
         self.drop_batch();
         for id in cx.connections.take_resumed() {
-            self.parse(cx, id, None);
+            self.parse(cx, id, None, None);
         }
     }
 
@@ -110,13 +111,13 @@ impl Dispatcher {
         } else {
             cx.engine.stats.net_in += len;
         }
-        if let Some(slot) = cx.connections.receive(id, slot) {
-            self.parse(cx, id, slot);
+        if let Some(unparsed) = cx.connections.receive(id, slot) {
+            self.parse(cx, id, unparsed, Some(slot));
         }
     }
 
-    /// Parses a buffer, or without one the kept input, into the batch.
-    fn parse(&mut self, cx: &mut Context, id: ConnId, slot: Option<DataSlot>) {
+    /// Parses a buffer, or without one the kept input, into the batch. `newest` is the buffer that has just arrived.
+    fn parse(&mut self, cx: &mut Context, id: ConnId, slot: Option<DataSlot>, newest: Option<DataSlot>) {
         let Some(conn) = cx.connections.get(id) else { return };
         let (Some(key), peer, engine) = (key_of(conn), conn.peer, &*cx.engine) else { return };
         if slot.is_none() && limits::exceeds_input_limit(engine, conn) {
@@ -134,17 +135,35 @@ impl Dispatcher {
                 if peer == Peer::Primary { i64::from(u32::MAX) } else { engine.config.proto_max_bulk_len.get() };
             let limits = Limits { bulk_bytes_max, authenticated: client.authenticated };
             let first_part = self.batch.parts.len();
-            let has_empty_line = cx.connections.parse(id, slot, limits, &mut self.batch, |args| {
+            let resolve = |args: &Args| {
                 let command = engine.find_plain(args);
                 (command, first_key(command, args).map_or(0, |key| engine.store.keyspace.hash(key)))
-            });
+            };
+            let has_empty_line = cx.connections.parse(id, slot, limits, &mut self.batch, resolve);
+            // The log takes a primary's requests as they came.
+            let has_long_value = peer == Peer::Client && cx.connections.awaits_long_value(id);
+            let read = if has_long_value {
+                let input_bytes_max = engine.config.client_query_buffer_limit.get() as usize;
+                cx.connections.gather(
+                    newest,
+                    &Rules { limits, input_bytes_max, may_leave_out },
+                    &mut self.batch,
+                    resolve,
+                )
+            } else {
+                0
+            };
             if !cx.membership.is_idle() {
                 gate::mark_requests_without_data(engine, cx.connections, &mut self.batch, first_part);
             }
             if has_empty_line && peer == Peer::Replica {
                 cx.handle(Event::ReplicaAlive(repl::ReplicaId { number: client.id, slot: key.0 }));
             }
-            if slot.is_some() || !cx.engine.client_memory.is_watched() {
+            if read > 0 {
+                cx.engine.clients[key].traffic.received_bytes += read as u64;
+                cx.engine.stats.net_in += read as u64;
+            }
+            if (slot.is_some() && !has_long_value) || !cx.engine.client_memory.is_watched() {
                 return;
             }
         }
@@ -225,7 +244,7 @@ impl Dispatcher {
     ) {
         let (batch, part) = (&self.batch, &self.batch.parts[index]);
         let (Some(bytes), Some(conn)) = (connections.bytes(part), connections.get(part.conn)) else { return };
-        let from_primary = conn.peer == Peer::Primary;
+        let (from_primary, has_values) = (conn.peer == Peer::Primary, conn.has_values());
         let output_pause = if conn.ignores_output() { usize::MAX } else { limits::output_pause(engine) };
         let hashes = &batch.hashes[requests.clone()];
         for (offset, (request, hash)) in batch.requests[requests.clone()].iter().zip(hashes).enumerate() {
@@ -233,7 +252,10 @@ impl Dispatcher {
             if let Some(name) = first_key(request.command, &args) {
                 engine.store.hint(name, *hash);
             }
-            let flow = engine.execute(host, request.command, &args);
+            let flow = match if has_values { conn.value_of(request) } else { None } {
+                None => engine.execute(host, request.command, &args),
+                Some(value) => execute_long(engine, host, request.command, &args, value),
+            };
             engine.store.clear_hint();
             // What did not run is not ours yet: it is asked for again, or runs when the pause is over.
             if from_primary && !matches!(flow, Flow::Dropped | Flow::Postponed) {
@@ -261,7 +283,10 @@ impl Dispatcher {
         for part in &self.batch.parts {
             end_part(cx, part);
         }
-        cx.connections.retain_late(|conn| count_input(cx.engine, conn));
+        cx.connections.retain_late(|conn| {
+            count_input(cx.engine, conn);
+            limits::exceeds_input_limit(cx.engine, conn)
+        });
     }
 
     /// Gives postponed requests to the engine again. Those that must wait longer keep their order.
@@ -394,8 +419,7 @@ fn end_part(cx: &mut Context, part: &Part) {
     }
     // A part of a request is a sign of life as well.
     client.active_ms = cx.engine.steady_ms;
-    let traffic = &mut client.traffic;
-    (traffic.argument_bytes, traffic.query_bytes, traffic.query_capacity) = conn.input_memory();
+    note_input(&mut client.traffic, conn);
     if client.out.buf.is_empty() {
         cx.engine.count_client_memory(key);
     } else {
@@ -423,9 +447,24 @@ fn protocol_error(cx: &mut Context, id: ConnId, key: ClientKey, error: &resp::Pr
 fn count_input(engine: &mut Engine, conn: &Conn) {
     let Some(key) = key_of(conn) else { return };
     let Some(client) = engine.clients.get_mut(key) else { return };
-    let traffic = &mut client.traffic;
-    (traffic.argument_bytes, traffic.query_bytes, traffic.query_capacity) = conn.input_memory();
+    note_input(&mut client.traffic, conn);
     engine.count_client_memory(key);
+}
+
+#[inline]
+fn note_input(traffic: &mut Traffic, conn: &Conn) {
+    (traffic.argument_bytes, traffic.query_bytes, traffic.query_capacity) = conn.input_memory();
+    traffic.values_capacity = conn.values_capacity();
+}
+
+/// Runs a request whose value was received apart. A postponed request keeps it.
+#[cold]
+fn execute_long(engine: &mut Engine, host: &mut dyn Host, command: Command, args: &Args, value: &Value) -> Flow {
+    let &Value { index, allocated, ref string, .. } = value;
+    let mut left_out = string.take().map(|value| LeftOut { index, value, allocated });
+    let flow = engine.execute_long(host, command, args, &mut left_out);
+    string.replace(left_out.map(|left_out| left_out.value));
+    flow
 }
 
 /// Some requests of the batch. What it says about them before they run are guesses that cost little when they are wrong.

@@ -26,6 +26,13 @@ pub struct Request<C> {
     pub command: C,
 }
 
+impl<C> Request<C> {
+    /// Its range in the connection's bytes, unless it is an inline request.
+    pub(super) fn range(&self) -> Option<std::ops::Range<usize>> {
+        self.owned.is_none().then_some(self.start..self.end)
+    }
+}
+
 /// The bytes of one connection in a batch.
 #[derive(Debug)]
 pub struct Part {

@@ -1,6 +1,8 @@
 //! One connection: its unread input, the state of its output, and why it waits. And the table of all of them.
 
+use super::batch::Request;
 use super::input::Input;
+use super::values::Value;
 use net::ConnId;
 use resp::RequestParser;
 
@@ -152,14 +154,38 @@ impl Conn {
     /// The bytes that were received and not run.
     #[inline]
     pub fn input_len(&self) -> usize {
-        self.input.len()
+        self.input.len_from(0)
     }
 
-    /// Of the unread input: the bytes of complete arguments, the other bytes, and the buffer's capacity.
+    /// Whether its input has long values that are kept apart from their requests.
+    #[inline]
+    pub fn has_values(&self) -> bool {
+        self.input.has_values()
+    }
+
+    /// The value that is left out of one of its requests in the batch.
+    pub fn value_of<C>(&self, request: &Request<C>) -> Option<&Value> {
+        self.input.value_within(request.range()?)
+    }
+
+    /// The memory of those values in bytes.
+    #[inline]
+    pub fn values_capacity(&self) -> usize {
+        self.input.values_capacity()
+    }
+
+    /// Its input will be parsed from the start again.
+    pub(super) fn reset_parser(&mut self) {
+        self.input.put_back();
+        self.parser = RequestParser::default();
+    }
+
+    /// Of the unread input: the bytes of complete arguments, the other bytes, and the capacity of the buffer and the values.
     #[inline]
     pub fn input_memory(&self) -> (usize, usize, usize) {
-        let arguments = self.parser.bytes_done().min(self.input.len());
-        (arguments, self.input.len() - arguments, self.input.capacity())
+        let len = self.input_len();
+        let arguments = self.parser.bytes_done().min(len);
+        (arguments, len - arguments, self.input.capacity() + self.values_capacity())
     }
 
     /// An empty buffer for the next send.

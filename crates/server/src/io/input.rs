@@ -12,8 +12,13 @@
 //! A client may send a pipeline of hundreds of megabytes while its replies wait, and the server then executes it piece
 //! by piece. The buffer is therefore compacted only when more than half of it is consumed: each byte moves at most
 //! once.
+//!
+//! The value of a long `SET` is kept [apart](super::values). Offsets and the slice leave it out.
 
-use std::ops::Deref;
+use super::values::{Value, Values};
+use bytes::BufMut;
+use keyspace::Arriving;
+use std::ops::{Deref, Range};
 
 /// A buffer larger than this is given back to the allocator when it is empty.
 pub const KEPT_BYTES_MAX: usize = 256 << 10;
@@ -22,21 +27,35 @@ pub const KEPT_BYTES_MAX: usize = 256 << 10;
 /// that fits is used, so the buffer never exceeds the bytes received by more than this factor.
 const GROWTH: usize = 4;
 
+/// So much is read behind a long value: the end of its request, and the beginning of the next one up to its value.
+const TAIL_BYTES: usize = 512;
+
 /// The bytes, in order of arrival.
 #[derive(Debug, Default)]
 pub struct Input {
     bytes: Vec<u8>,
     start: usize,
+    /// Never empty.
+    values: Option<Box<Values>>,
 }
 
 impl Input {
     /// Appends received bytes.
     pub fn extend_from_slice(&mut self, more: &[u8]) {
+        let more = self.fill_value(more);
         self.bytes.extend_from_slice(more);
+    }
+
+    /// Gives an arriving value its share of received bytes, and returns the others.
+    #[inline]
+    fn fill_value<'a>(&mut self, more: &'a [u8]) -> &'a [u8] {
+        let end = self.len();
+        self.values.as_mut().map_or(more, |values| values.fill(end, more))
     }
 
     /// Appends received bytes to an unfinished request that needs at least `wanted` bytes.
     pub fn extend_towards(&mut self, wanted: usize, more: &[u8]) {
+        let more = self.fill_value(more);
         let len = self.len() + more.len();
         if len < wanted && self.start + len > self.bytes.capacity() {
             let mut room = wanted;
@@ -52,8 +71,13 @@ impl Input {
     pub fn consume(&mut self, len: usize) {
         self.start = self.start.saturating_add(len).min(self.bytes.len());
         if self.start == self.bytes.len() {
-            self.clear();
-        } else if self.start > self.bytes.len() / 2 {
+            return self.clear();
+        }
+        if let Some(values) = &mut self.values {
+            values.consume(len);
+            self.values.take_if(|values| values.is_empty());
+        }
+        if self.start > self.bytes.len() / 2 {
             self.bytes.drain(..self.start);
             self.start = 0;
         }
@@ -61,7 +85,7 @@ impl Input {
 
     /// Drops all bytes.
     pub fn clear(&mut self) {
-        self.start = 0;
+        (self.start, self.values) = (0, None);
         self.bytes.clear();
         if self.bytes.capacity() > KEPT_BYTES_MAX {
             self.bytes = Vec::new();
@@ -72,11 +96,81 @@ impl Input {
     pub fn capacity(&self) -> usize {
         self.bytes.capacity()
     }
+
+    // Long values.
+
+    /// The bytes from `place` on, those that are here and those that follow, go into `arriving` until it is full. It is argument number
+    /// `index` of its request.
+    pub fn leave_out(&mut self, place: usize, index: usize, arriving: Arriving) {
+        let (values, start) = (self.values.get_or_insert_default(), self.start + place);
+        values.begin(index, arriving);
+        let others = values.fill(place, &self.bytes[start..]).len();
+        self.bytes.drain(start..self.bytes.len() - others);
+        // The buffer may have grown towards the whole request.
+        self.bytes.shrink_to(KEPT_BYTES_MAX);
+    }
+
+    /// Lets `read` fill the arriving value with about `bytes_max` bytes at most, and add a few when it is whole. `read` gives how many it
+    /// has put into the next chunk of its argument; this gives the sum.
+    pub fn receive(&mut self, bytes_max: usize, read: &mut dyn FnMut(&mut dyn BufMut) -> usize) -> usize {
+        let (end, mut total) = (self.len(), 0);
+        while let Some(values) = &mut self.values
+            && let Some(arriving) = values.arriving()
+        {
+            let room = arriving.chunk_mut().len();
+            let len = read(arriving);
+            total += len;
+            if !arriving.has_remaining_mut() {
+                values.finish(end);
+            } else if len < room || total >= bytes_max {
+                return total;
+            }
+        }
+        self.bytes.reserve(TAIL_BYTES);
+        total + read(&mut (&mut self.bytes).limit(TAIL_BYTES))
+    }
+
+    /// Copies the values back between the other bytes.
+    #[inline]
+    pub fn put_back(&mut self) {
+        if let Some(values) = self.values.take() {
+            *self = values.put_back(self).into();
+        }
+    }
+
+    /// Whether any value is kept apart.
+    #[inline]
+    pub fn has_values(&self) -> bool {
+        self.values.is_some()
+    }
+
+    /// Whether the next bytes belong to a value.
+    #[inline]
+    pub fn is_arriving(&self) -> bool {
+        self.values.as_ref().is_some_and(|values| values.is_arriving())
+    }
+
+    /// The value of the request that lies in this range.
+    pub fn value_within(&self, range: Range<usize>) -> Option<&Value> {
+        self.values.as_ref()?.within(range)
+    }
+
+    /// How many bytes were received from `offset` on, those of values included.
+    #[inline]
+    pub fn len_from(&self, offset: usize) -> usize {
+        self.len() - offset + self.values.as_ref().map_or(0, |values| values.len_from(offset))
+    }
+
+    /// The memory of the values in bytes.
+    #[inline]
+    pub fn values_capacity(&self) -> usize {
+        self.values.as_ref().map_or(0, |values| values.allocated())
+    }
 }
 
 impl From<Vec<u8>> for Input {
     fn from(bytes: Vec<u8>) -> Self {
-        Self { bytes, start: 0 }
+        Self { bytes, start: 0, values: None }
     }
 }
 
@@ -127,6 +221,33 @@ mod tests {
         }
         assert!(capacity <= wanted + piece.len(), "{capacity}");
         assert!(copied <= wanted / 3 + wanted / 10, "{copied} bytes were copied");
+    }
+
+    #[test]
+    fn values_that_are_put_back_leave_the_bytes_as_they_were_sent() {
+        let sent: Vec<u8> = (0..200_000u32).flat_map(u32::to_le_bytes).collect();
+        let mut socket = &sent[..];
+        let mut read = |room: &mut dyn BufMut| {
+            let len = room.chunk_mut().len().min(socket.len());
+            room.put_slice(socket.split_off(..len).unwrap());
+            len
+        };
+        let mut input = Input::default();
+        // Each value begins 100 bytes into what was read behind the one before. The last one is not whole.
+        input.receive(0, &mut read);
+        for (place, len) in [(100, 40_000), (200, 300_000), (300, 50), (400, 1 << 20)] {
+            input.leave_out(place, 2, Arriving::new(len, 0));
+            input.receive(usize::MAX, &mut read);
+        }
+        assert!(input.is_arriving());
+        assert_eq!((input.len(), input.len_from(0), input.len_from(150)), (400, sent.len(), sent.len() - 40_150));
+        input.consume(150);
+        assert!(input.value_within(0..50).is_none());
+        let second = input.value_within(0..100).unwrap().string.borrow();
+        assert!(second.as_ref().unwrap().view() == &sent[40_200..340_200]);
+        drop(second);
+        input.put_back();
+        assert!(input[..] == sent[40_150..] && !input.has_values());
     }
 
     #[test]

@@ -9,11 +9,15 @@
 
 mod batch;
 mod conn;
+mod gather;
 mod input;
 pub mod threads;
+mod values;
 
 pub use batch::{Batch, Part};
 pub use conn::{Conn, Peer, Wait};
+pub use gather::Rules;
+pub use values::Value;
 
 use base::text::as_word;
 use conn::{Backlog, Table};
@@ -183,7 +187,8 @@ impl Connections {
     pub fn detach_client(&mut self, id: ConnId, peer: Peer) -> Vec<u8> {
         self.table.unbind(id);
         let Some(conn) = self.table.get_mut(id) else { return Vec::new() };
-        (conn.peer, conn.parser, conn.backlog) = (peer, resp::RequestParser::default(), Backlog::Small);
+        conn.reset_parser();
+        (conn.peer, conn.backlog) = (peer, Backlog::Small);
         (conn.old_output, conn.new_replies) = (0, 0);
         std::mem::take(&mut conn.input).to_vec()
     }
@@ -234,6 +239,7 @@ impl Connections {
         if let Some(conn) = self.table.get_mut(id) {
             conn.closes_when_sent = true;
             conn.input.clear();
+            conn.reset_parser();
         }
     }
 
@@ -267,9 +273,11 @@ impl Connections {
             return Some(Some(slot));
         }
         // An I/O thread has parsed the unfinished request together with its rest.
-        if let Some(noted) = self.net.noted(slot).filter(|noted| noted.repeated == &conn.input[..]) {
+        if let Some(noted) =
+            self.net.noted(slot).filter(|noted| noted.repeated == &conn.input[..] && !conn.has_values())
+        {
             conn.input.clear();
-            conn.parser = resp::RequestParser::default();
+            conn.reset_parser();
             return Some(Some(noted.whole));
         }
         conn.input.extend_towards(conn.parser.bytes_wanted(), self.net.data(slot));
@@ -298,7 +306,7 @@ impl Connections {
             Wait::Blocked | Wait::Script if is_trusted => INPUT_HELD_BYTES,
             Wait::Blocked | Wait::Script | Wait::Turn | Wait::Pause | Wait::Closing => INPUT_PAUSE_BYTES,
         };
-        if conn.input.len() <= input_max {
+        if conn.input_len() <= input_max {
         } else if wait == Wait::Output {
             conn.backlog = Backlog::Ignored;
             self.resume(id);
@@ -344,15 +352,14 @@ impl Connections {
         let id = part.conn;
         let conn = self.table.get_mut(id)?;
         conn.in_batch = false;
-        if part.is_cut() {
-            conn.parser = resp::RequestParser::default();
+        if part.slot.is_none() {
+            conn.input.consume(part.consumed);
         }
-        match part.slot.map(|slot| self.net.data(slot)) {
-            Some(bytes) if part.consumed < bytes.len() => {
-                conn.input.extend_towards(conn.parser.bytes_wanted(), &bytes[part.consumed..]);
-            }
-            Some(_) => {}
-            None => conn.input.consume(part.consumed),
+        if part.is_cut() || part.error.is_some() {
+            conn.reset_parser();
+        }
+        if let Some(bytes) = part.slot.map(|slot| self.net.data(slot)).filter(|bytes| part.consumed < bytes.len()) {
+            conn.input.extend_towards(conn.parser.bytes_wanted(), &bytes[part.consumed..]);
         }
         if is_output_full {
             conn.backlog = Backlog::Full;
@@ -375,15 +382,17 @@ impl Connections {
         Some(conn)
     }
 
-    /// After all parts: keeps the buffers that came late for the next round, and reports each connection to `kept`.
-    pub fn retain_late(&mut self, mut kept: impl FnMut(&Conn)) {
+    /// After all parts: keeps the buffers that came late for the next round, and reports each connection to `kept`, which says whether
+    /// it has too much input.
+    pub fn retain_late(&mut self, mut kept: impl FnMut(&Conn) -> bool) {
         for (id, slot) in self.late.drain(..) {
             let Some(conn) = self.table.get_mut(id) else { continue };
+            let len = conn.input.len();
             conn.input.extend_towards(conn.parser.bytes_wanted(), self.net.data(slot));
-            if !self.resumed.contains(&id) {
+            // Bytes of a long value need no parsing. A resumed connection's next slot would be late again, and never be read behind.
+            if (kept(conn) || conn.input.len() > len) && !self.resumed.contains(&id) {
                 self.resumed.push(id);
             }
-            kept(conn);
         }
     }
 
