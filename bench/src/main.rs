@@ -59,6 +59,8 @@ enum Run {
         #[command(flatten)]
         selection: runs::sizes::Selection,
     },
+    /// CPU per unpipelined request of the command thread and of an I/O thread, and the throughput that follows for more cores
+    Threads(Common),
     /// Latency and replication lag at a rate that the server can bear
     Latency {
         #[command(flatten)]
@@ -234,6 +236,7 @@ fn measure(run: Run) -> Result<Vec<Figure>> {
         Run::Replicas { common, full_speed_only } => runs::replicas::run(&plan(common)?, full_speed_only),
         Run::Memory { common, selection } => runs::memory::run(&plan(common)?, &selection),
         Run::Sizes { common, selection } => runs::sizes::run(&plan(common)?, &selection),
+        Run::Threads(common) => runs::threads::run(&plan(common)?),
         Run::Snapshot(common) => runs::sync::snapshot(&plan(common)?),
         Run::Fullsync { common, how } => runs::sync::full(&plan(common)?, how),
         Run::Stalls(common) => runs::sync::stalls(&plan(common)?).map(no_figures),
@@ -254,8 +257,9 @@ fn measure(run: Run) -> Result<Vec<Figure>> {
         Run::Report(options) => report::run(&options, measure_by_arguments).map(no_figures),
         Run::All(common) => {
             let plan = plan(common)?;
-            let all: [(&str, Measurement); 18] = [
+            let all: [(&str, Measurement); 19] = [
                 ("throughput", |plan| runs::throughput::run(plan, &[], &runs::throughput::PIPELINES)),
+                ("threads", runs::threads::run),
                 ("latency", |plan| runs::latency::run(plan, RATE)),
                 ("messaging", |plan| runs::messaging::run(plan, &[])),
                 ("replicas", |plan| runs::replicas::run(plan, false)),

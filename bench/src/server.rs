@@ -237,6 +237,12 @@ impl Server {
         cpu(self.id())
     }
 
+    /// CPU time used so far by its first thread, which runs the commands, in seconds.
+    pub fn first_thread_cpu(&self) -> Result<f64> {
+        let text = fs::read_to_string(format!("/proc/{0}/task/{0}/schedstat", self.id()))?;
+        Ok(text.split_whitespace().next().context("/proc/PID/schedstat")?.parse::<f64>()? / 1e9)
+    }
+
     /// Resident memory in bytes.
     pub fn rss(&self) -> Result<u64> {
         rss(self.id())

@@ -18,6 +18,7 @@ mod results;
 pub mod scrapes;
 pub mod sizes;
 pub mod sync;
+pub mod threads;
 pub mod throughput;
 pub mod tls;
 
