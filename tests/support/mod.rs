@@ -315,6 +315,8 @@ impl Server {
         // `.ci/nightly` runs the process tests again with I/O threads, on each backend.
         for (variable, option) in [("IO_THREADS", "--io-threads"), ("IO_BACKEND", "--io-backend")] {
             let applies = self.product == Product::Ours && self.program.is_none() && !given(option);
+            let in_file = |file| std::fs::read_to_string(file).is_ok_and(|text| text.contains(&option[2..]));
+            let applies = applies && !file.is_some_and(in_file);
             if let Some(value) = std::env::var_os(variable).filter(|_| applies) {
                 command.arg(option).arg(value);
             }

@@ -213,11 +213,6 @@ pub fn used_memory() -> usize {
     usize::try_from(sum).unwrap_or(0)
 }
 
-/// Leaves bytes out of all figures that are there whatever the data is, and mostly untouched.
-pub fn leave_out(bytes: usize) {
-    registry().ended -= bytes as i64;
-}
-
 /// Runs `work`, and leaves what it allocates and frees out of all figures: for exchanging memory with a thread that is not registered.
 pub fn unmetered(work: impl FnOnce()) {
     let own = || OWN.with(|own| own.map_or(0, |own| own.sum()));
@@ -225,6 +220,29 @@ pub fn unmetered(work: impl FnOnce()) {
     work();
     let grown = own() - before;
     registry().ended -= grown;
+}
+
+/// Counts the memory of a thread that is not registered, at moments of its choice. So the figures never include a buffer that the thread
+/// has allocated and has not yet declared.
+#[derive(Debug)]
+pub struct Declared {
+    counted: i64,
+    thread: PhantomData<*const ()>,
+}
+
+impl Declared {
+    /// What the calling thread has allocated so far is left out of all figures.
+    pub fn from_now() -> Declared {
+        Declared { counted: OWN.with(|own| own.map_or(0, |own| own.sum())), thread: PhantomData }
+    }
+
+    /// Brings the figures up to date, except for so many bytes of buffers.
+    pub fn update(&mut self, buffer_bytes: usize) {
+        let Some(now) = OWN.with(|own| own.map(|own| own.sum() - buffer_bytes as i64)) else { return };
+        if now != self.counted {
+            registry().ended += now - std::mem::replace(&mut self.counted, now);
+        }
+    }
 }
 
 /// Gives freed memory that the allocator keeps back to the system; whether it could.

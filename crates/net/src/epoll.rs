@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::BufMut;
+use memmap2::MmapMut;
 use rustix::event::Timespec;
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::io::Errno;
@@ -90,7 +91,7 @@ pub(crate) struct Epoll {
     /// Until when accepting rests.
     resting: Option<Instant>,
     ready: Vec<epoll::Event>,
-    pool: Vec<u8>,
+    pool: MmapMut,
     used: u32,
     polls: u32,
 }
@@ -105,6 +106,8 @@ impl Epoll {
                 hint: "Probably no file descriptors are left; raise the limit with `ulimit -n`.".to_owned(),
             }
         };
+        let no_memory =
+            |source| Error { hint: "Raise the limit with `ulimit -v`.".to_owned(), ..failed("mmap")(source) };
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).map_err(|e| failed("epoll_create")(e.into()))?;
         let waker = Waker::new().map_err(failed("eventfd"))?;
         let alarm = Alarm::new().map_err(failed("timerfd"))?;
@@ -124,7 +127,7 @@ impl Epoll {
             resting: None,
             ready: Vec::with_capacity(usize::from(limits.slots)),
             // Zeroed memory comes from the kernel page by page as it is used, so a big pool costs only what is in use.
-            pool: vec![0; usize::from(limits.slots) * limits.slot_bytes as usize],
+            pool: MmapMut::map_anon(usize::from(limits.slots) * limits.slot_bytes as usize).map_err(no_memory)?,
             used: 0,
             polls: 0,
         })

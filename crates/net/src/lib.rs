@@ -302,11 +302,6 @@ impl Net {
         Ok((Net { threads: None, backend, secure: secure::Layer::default(), limits }, why))
     }
 
-    /// Bytes of the receive slots, which are there whatever the load.
-    pub fn slot_bytes(&self) -> usize {
-        usize::from(self.limits.slots) * self.limits.slot_bytes as usize
-    }
-
     /// `io_uring` or `epoll`.
     pub fn backend(&self) -> &'static str {
         match &self.backend {

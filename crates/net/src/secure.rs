@@ -336,8 +336,7 @@ impl Net {
 
     /// The memory of decrypted bytes that were received and of encrypted ones that are being sent.
     pub fn tls_buffer_bytes(&self) -> usize {
-        let of_threads = self.threads.as_ref().map_or(0, |threads| threads.tls_buffer_bytes());
-        self.secure.plain.len() * PLAIN_BYTES + self.secure.busy_bytes + of_threads
+        self.secure.plain.len() * PLAIN_BYTES + self.secure.busy_bytes
     }
 
     /// A step of a handshake has been run.

@@ -22,6 +22,10 @@ impl Notes for Lines {
     fn clear(&mut self) {
         self.0.clear();
     }
+
+    fn capacity(&self) -> usize {
+        0
+    }
 }
 
 /// Adds an I/O thread, which ends with the `Net`, and returns its place below `/proc`.
@@ -30,7 +34,7 @@ pub fn add_thread(net: &mut Net) -> PathBuf {
     thread::spawn(move || {
         let (worker, link) = Worker::new(plan, &|| Box::new(Lines::default())).unwrap();
         sender.send((link, std::fs::read_link("/proc/thread-self").unwrap())).unwrap();
-        worker.run().unwrap();
+        worker.run(&mut |_| {}).unwrap();
     });
     let (link, place) = receiver.recv().unwrap();
     net.add_thread(link);

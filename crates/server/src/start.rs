@@ -220,7 +220,6 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
         Some(why) => log!(Notice, "I/O backend: {}, since {why}", net.backend()),
         None => log!(Notice, "I/O backend: {}", net.backend()),
     }
-    keyspace::memory::leave_out(net.slot_bytes());
 
     let mut seeds = [0u8; 40];
     fill_random(&mut seeds);

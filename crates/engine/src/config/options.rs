@@ -286,8 +286,8 @@ options! {
     port: Port = Int(6379), "port", Live, Works(Network), hook Port, marks [Sentinel];
     /// The TCP port for TLS connections; 0 for none. It needs `tls-cert-file` and `tls-key-file`.
     tls_port: Port = Int(0), "tls-port", Live, Works(Tls), hook TlsPort, marks [Sentinel];
-    /// How many threads serve clients, including the one that runs all commands. The others receive, decrypt, parse and send. Each needs a
-    /// core of its own.
+    /// How many threads serve clients, including the one that runs all commands. The others receive, decrypt, parse and send, and each needs
+    /// a core of its own.
     io_threads: Int<1, 128> = Int(1), "io-threads", Fixed, Works(Network), unit "threads";
     /// How much the file must grow, relative to its size after the last rewrite, to be rewritten automatically; 0 for never.
     auto_aof_rewrite_percentage: Natural = Int(100), "auto-aof-rewrite-percentage", Live, Works(AppendOnly), unit "percent";

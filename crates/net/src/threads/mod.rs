@@ -41,12 +41,11 @@ pub struct Link {
     conns: usize,
     /// Buffers that have not come back.
     sends: usize,
-    tls_buffer_bytes: usize,
 }
 
 impl Link {
     fn new(orders: Sender<Vec<Order>>, parcels: Receiver<Parcel>, ended: mpsc::Receiver<()>) -> Self {
-        Self { orders, parcels, ended, pending: Vec::new(), open: None, conns: 0, sends: 0, tls_buffer_bytes: 0 }
+        Self { orders, parcels, ended, pending: Vec::new(), open: None, conns: 0, sends: 0 }
     }
 
     /// Sends the pending orders, unless the thread has all batches.
@@ -235,14 +234,9 @@ impl Threads {
         &parcel.bytes[piece.end - slot.len as usize..piece.end]
     }
 
-    pub(crate) fn tls_buffer_bytes(&self) -> usize {
-        self.links.iter().map(|link| link.tls_buffer_bytes).sum()
-    }
-
     /// Turns the reports of a thread's next parcel into events. Connections that have come back go to `returned`.
     fn open_parcel(&mut self, thread: usize, events: &mut Vec<Event>, returned: &mut Vec<(ConnId, Lent)>) {
         let Some(mut parcel) = self.links[thread].parcels.take_full() else { return };
-        self.links[thread].tls_buffer_bytes = parcel.tls_buffer_bytes;
         for (id, report) in parcel.reports.drain(..) {
             let Some(conn) = find(&mut self.conns, id).filter(|conn| !matches!(conn.output, Output::Broken)) else {
                 continue;

@@ -12,6 +12,9 @@ pub trait Notes: Any + Send {
 
     /// The parcel is used again.
     fn clear(&mut self);
+
+    /// The bytes that the notes have allocated.
+    fn capacity(&self) -> usize;
 }
 
 /// A piece of received bytes, with what its I/O thread has found out.
@@ -71,19 +74,28 @@ pub(super) struct Parcel {
     pub(super) bytes: Vec<u8>,
     pub(super) pieces: Vec<Piece>,
     pub(super) notes: Box<dyn Notes>,
-    /// [`crate::Net::tls_buffer_bytes`] of the thread.
-    pub(super) tls_buffer_bytes: usize,
 }
 
 impl Parcel {
-    pub(super) fn new(bytes: usize, notes: Box<dyn Notes>) -> Self {
-        Self { reports: Vec::new(), bytes: Vec::with_capacity(bytes), pieces: Vec::new(), notes, tls_buffer_bytes: 0 }
+    pub(super) fn new(notes: Box<dyn Notes>) -> Self {
+        Self { reports: Vec::new(), bytes: Vec::new(), pieces: Vec::new(), notes }
     }
 
-    /// Makes it as new, with room for so many bytes.
-    pub(super) fn clear(&mut self, bytes: usize) {
+    /// Adds bytes. The capacity stays a power of two, to which the allocator adds nothing that [`Parcel::capacity`] would miss.
+    pub(super) fn append(&mut self, bytes: &[u8]) {
+        let len = self.bytes.len();
+        self.bytes.reserve_exact((len + bytes.len()).next_power_of_two() - len);
+        self.bytes.extend_from_slice(bytes);
+    }
+
+    /// The memory that grows with the bytes of one poll. Only the I/O thread changes it.
+    pub(super) fn capacity(&self) -> usize {
+        self.bytes.capacity() + self.notes.capacity()
+    }
+
+    /// Makes it as new. It keeps its memory.
+    pub(super) fn clear(&mut self) {
         self.bytes.clear();
-        self.bytes.shrink_to(bytes);
         self.pieces.clear();
         self.notes.clear();
     }

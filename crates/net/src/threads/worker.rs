@@ -70,6 +70,8 @@ pub struct Worker {
     /// A send has begun since the last poll. io_uring tells of a quiet one's end only when that poll returns.
     has_sent: bool,
     hastened: u64,
+    /// The capacity of the parcels that are not being filled.
+    other_parcels_bytes: usize,
     /// The first thread sees its end. It is the last field, so that the sockets have had their last bytes by then.
     _alive: mpsc::Sender<()>,
 }
@@ -83,7 +85,8 @@ impl Worker {
         let (net, _) = Net::new(plan.choice, plan.limits)?;
         let waker = net.waker();
         let bell = Bell::new(move || waker.wake());
-        let empty = (0..BATCHES).map(|_| Parcel::new(net.slot_bytes(), notes())).collect();
+        let empty: Vec<Parcel> = (0..BATCHES).map(|_| Parcel::new(notes())).collect();
+        let other_parcels_bytes = empty.iter().map(Parcel::capacity).sum();
         let (parcels, arriving) = queues::queue(empty, &bell, &plan.bell);
         let (ordering, orders) = queues::queue((0..BATCHES).map(|_| Vec::new()).collect(), &plan.bell, &bell);
         let (_alive, ended) = mpsc::channel();
@@ -99,16 +102,17 @@ impl Worker {
             is_urgent: false,
             has_sent: false,
             hastened: 0,
+            other_parcels_bytes,
             _alive,
         };
         Ok((worker, Link::new(ordering, arriving, ended)))
     }
 
-    /// Works until the first thread drops its [`Net`].
+    /// Works until the first thread drops its [`Net`]. Before it sleeps or reports, `measure` is told the bytes of this thread's buffers.
     ///
     /// # Errors
     /// As [`Net::poll`].
-    pub fn run(mut self) -> io::Result<()> {
+    pub fn run(mut self, measure: &mut dyn FnMut(usize)) -> io::Result<()> {
         let mut events = Vec::new();
         loop {
             let mut parcel = self.empty_parcel();
@@ -121,18 +125,26 @@ impl Worker {
                     }
                     self.orders.give_back(orders);
                 }
+                measure(self.buffer_bytes() + parcel.capacity());
                 self.poll(&mut parcel, &mut events)?;
             }
-            parcel.tls_buffer_bytes = self.net.tls_buffer_bytes();
+            self.other_parcels_bytes += parcel.capacity();
+            // The first thread takes a buffer that has been sent for freed.
+            measure(self.buffer_bytes());
             self.parcels.send(parcel);
         }
+    }
+
+    fn buffer_bytes(&self) -> usize {
+        self.net.tls_buffer_bytes() + self.other_parcels_bytes
     }
 
     /// Waits for a parcel. No socket is read meanwhile, which slows the peers down to the pace of the first thread.
     fn empty_parcel(&mut self) -> Parcel {
         loop {
             if let Some(mut parcel) = self.parcels.take_empty() {
-                parcel.clear(self.net.slot_bytes());
+                self.other_parcels_bytes -= parcel.capacity();
+                parcel.clear();
                 return parcel;
             }
             if self.bell.lie_down(Awaited::Empty, || self.parcels.has_empty()) {
@@ -236,7 +248,7 @@ impl Worker {
             Event::Data { slot, .. } => {
                 let len = self.net.data(slot).len();
                 self.open_piece(own, len, parcel);
-                return parcel.bytes.extend_from_slice(self.net.data(slot));
+                return parcel.append(self.net.data(slot));
             }
             Event::Sent { buf, .. } => {
                 let was = std::mem::replace(&mut conn.sending, Sending::No);
@@ -269,7 +281,7 @@ impl Worker {
         let (start, unfinished) = (parcel.bytes.len(), std::mem::take(&mut conn.unfinished));
         parcel.reports.push((conn.id, Report::Data(parcel.pieces.len() as u32)));
         parcel.pieces.push(Piece { start, repeated: unfinished.len(), end: start });
-        parcel.bytes.extend_from_slice(&unfinished);
+        parcel.append(&unfinished);
         (self.open_piece, self.is_urgent) = (Some(own), true);
     }
 
@@ -285,7 +297,7 @@ impl Worker {
     fn add_whole_piece(&mut self, own: ConnId, bytes: &[u8], parcel: &mut Parcel) {
         if !bytes.is_empty() {
             self.open_piece(own, bytes.len(), parcel);
-            parcel.bytes.extend_from_slice(bytes);
+            parcel.append(bytes);
             self.close_piece(parcel);
         }
     }

@@ -37,7 +37,6 @@ use io_uring::{IoUring, cqueue, opcode, squeue};
 use rustix::event::PollFlags;
 use rustix::io::Errno;
 use rustix::net::SocketFlags;
-use rustix::param::page_size;
 
 use crate::alarm::Alarm;
 use crate::slab::{Slab, TAG_SHIFT};
@@ -103,7 +102,8 @@ impl Uring {
 
     /// `deferred`: the kernel accepted deferred task work, so it is Linux 6.1 or newer.
     fn with_ring(ring: IoUring, deferred: bool, limits: Limits) -> Result<Uring, Error> {
-        let buffers = RingBuffers::new(limits.slots, limits.slots_at_first, limits.slot_bytes, page_size());
+        let buffers =
+            RingBuffers::new(limits.slots, limits.slots_at_first, limits.slot_bytes).map_err(setup::failed("mmap"))?;
         setup::register(&ring, &buffers, limits)?;
         let waker = Waker::new().map_err(setup::failed("eventfd"))?;
         let mut uring = Uring {
@@ -695,7 +695,9 @@ impl Drop for Uring {
         }
         if self.outstanding > 0 {
             mem::forget(mem::replace(&mut self.conns, Slab::new()));
-            mem::forget(mem::replace(&mut self.buffers, RingBuffers::new(1, 0, 1, page_size())));
+            // Without a stand-in the slots would be unmapped while the kernel may write to them.
+            let stand_in = RingBuffers::new(1, 0, 1).unwrap_or_else(|_| std::process::abort());
+            mem::forget(mem::replace(&mut self.buffers, stand_in));
         }
     }
 }

@@ -15,43 +15,19 @@
 //! their number starts small and doubles when the kernel finds none.
 //! A slot is at any time in one place: in the ring (kernel may write), lent to the caller (nobody writes), or not yet in circulation.
 
-use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
-use std::ptr::NonNull;
+use std::io;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use io_uring::types::BufRingEntry;
+use memmap2::{MmapMut, MmapRaw};
 
 /// Bytes between two slots: nine cache lines, an odd number, so that beginnings spread over all sets of a cache.
 const GAP: usize = 576;
 
-/// Zeroed memory that starts at a page.
-struct Pages {
-    start: NonNull<u8>,
-    layout: Layout,
-}
-
-impl Pages {
-    fn new(bytes: usize, page_bytes: usize) -> Pages {
-        let layout = Layout::from_size_align(bytes, page_bytes).expect("a few GiB at most");
-        assert!(bytes > 0, "a ring has entries and a slot has bytes");
-        // SAFETY: the layout's size is not zero.
-        let start = unsafe { alloc_zeroed(layout) };
-        let Some(start) = NonNull::new(start) else { handle_alloc_error(layout) };
-        Pages { start, layout }
-    }
-}
-
-impl Drop for Pages {
-    fn drop(&mut self) {
-        // SAFETY: it was allocated with this layout and is freed only here.
-        unsafe { dealloc(self.start.as_ptr(), self.layout) }
-    }
-}
-
 /// See the module's description.
 pub(super) struct RingBuffers {
-    ring: Pages,
-    slots: Pages,
+    ring: MmapRaw,
+    slots: MmapRaw,
     entries: u16,
     slot_bytes: u32,
     tail: u16,
@@ -61,25 +37,25 @@ pub(super) struct RingBuffers {
 
 impl RingBuffers {
     /// Makes the memory; the kernel does not know of it yet. `at_first` slots are put in circulation.
-    /// The kernel refuses a ring that does not start at one of its pages, which have `page_bytes`.
-    pub(super) fn new(entries: u16, at_first: u16, slot_bytes: u32, page_bytes: usize) -> RingBuffers {
+    /// The kernel refuses a ring that does not start at one of its pages, so the memory is mapped.
+    pub(super) fn new(entries: u16, at_first: u16, slot_bytes: u32) -> io::Result<RingBuffers> {
         assert_eq!(size_of::<BufRingEntry>(), 16, "the kernel's layout");
         assert!(entries.is_power_of_two() && at_first <= entries, "checked with the limits");
         let mut buffers = RingBuffers {
-            ring: Pages::new(usize::from(entries) * size_of::<BufRingEntry>(), page_bytes),
-            slots: Pages::new(usize::from(entries) * (slot_bytes as usize + GAP), page_bytes),
+            ring: MmapMut::map_anon(usize::from(entries) * size_of::<BufRingEntry>())?.into(),
+            slots: MmapMut::map_anon(usize::from(entries) * (slot_bytes as usize + GAP))?.into(),
             entries,
             slot_bytes,
             tail: 0,
             circulating: 0,
         };
         buffers.circulate(at_first);
-        buffers
+        Ok(buffers)
     }
 
     /// Address of the ring, for registering it.
     pub(super) fn ring_addr(&self) -> u64 {
-        self.ring.start.as_ptr() as u64
+        self.ring.as_mut_ptr() as u64
     }
 
     fn offset(&self, slot: u16) -> usize {
@@ -105,17 +81,17 @@ impl RingBuffers {
     pub(super) fn put_back(&mut self, slot: u16) {
         assert!(slot < self.circulating, "the kernel only knows slots in circulation");
         let index = usize::from(self.tail & (self.entries - 1));
-        let addr = self.slots.start.as_ptr() as u64 + self.offset(slot) as u64;
+        let addr = self.slots.as_mut_ptr() as u64 + self.offset(slot) as u64;
         // SAFETY: the index is below `entries`, for which the ring was allocated, zeroed, which is valid for an entry.
         // The kernel does not read this entry before the tail has passed it, and nobody else holds a reference to the ring.
-        let entry = unsafe { &mut *self.ring.start.as_ptr().cast::<BufRingEntry>().add(index) };
+        let entry = unsafe { &mut *self.ring.as_mut_ptr().cast::<BufRingEntry>().add(index) };
         entry.set_addr(addr);
         entry.set_len(self.slot_bytes);
         entry.set_bid(slot);
         self.tail = self.tail.wrapping_add(1);
         // SAFETY: the argument is the first entry of the ring. The tail is two bytes, aligned to two, that only the kernel reads beside us,
         // and no reference to the entry is used any more.
-        let tail = unsafe { &*BufRingEntry::tail(self.ring.start.as_ptr().cast()).cast::<AtomicU16>() };
+        let tail = unsafe { &*BufRingEntry::tail(self.ring.as_mut_ptr().cast()).cast::<AtomicU16>() };
         // The entry must be visible before the tail says that it is there.
         tail.store(self.tail, Ordering::Release);
     }
@@ -126,6 +102,6 @@ impl RingBuffers {
         let offset = self.offset(slot);
         // SAFETY: slot and length are inside the allocation, which was zeroed, so all bytes are initialised. The kernel writes only into slots
         // in the ring; the callers hold a slot outside of it from its completion until they put it back, which needs `&mut self`.
-        unsafe { std::slice::from_raw_parts(self.slots.start.as_ptr().add(offset), len as usize) }
+        unsafe { std::slice::from_raw_parts(self.slots.as_mut_ptr().add(offset), len as usize) }
     }
 }

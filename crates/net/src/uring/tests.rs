@@ -36,9 +36,7 @@ fn a_quiet_send_waits_for_its_count_before_linux_6_1() {
 }
 
 #[test]
-fn the_buffer_ring_starts_at_a_page_of_any_size() {
-    for page_bytes in [4 << 10, 16 << 10, 64 << 10] {
-        let rings: Vec<_> = (0..8).map(|_| RingBuffers::new(4, 4, 16, page_bytes)).collect();
-        assert!(rings.iter().all(|ring| ring.ring_addr() % page_bytes as u64 == 0), "{page_bytes}");
-    }
+fn a_ring_starts_at_a_page_of_the_kernel() {
+    let rings: Vec<_> = (0..8).map(|_| RingBuffers::new(4, 4, 16).unwrap()).collect();
+    assert!(rings.iter().all(|ring| ring.ring_addr() % rustix::param::page_size() as u64 == 0));
 }

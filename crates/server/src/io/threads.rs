@@ -13,7 +13,7 @@ use std::sync::{Arc, mpsc};
 
 /// What a thread parses. Any client that has logged in may send that much.
 const LIMITS: Limits = Limits { bulk_bytes_max: 16 << 10, authenticated: true };
-/// The requests and the words that are parsed ahead for one parcel. The memory for them is allocated once.
+/// The requests and the words that are parsed ahead for one parcel.
 const REQUESTS_MAX: usize = 16 << 10;
 const SPANS_MAX: usize = 64 << 10;
 
@@ -45,8 +45,7 @@ struct Requests<C> {
 
 impl<C> Requests<C> {
     fn new(resolve: Resolve<C>) -> Self {
-        let (requests, spans) = (Vec::with_capacity(REQUESTS_MAX), Vec::with_capacity(SPANS_MAX));
-        Self { resolve, requests, spans, ends: Vec::new() }
+        Self { resolve, requests: Vec::new(), spans: Vec::new(), ends: Vec::new() }
     }
 
     fn of_piece(&self, number: usize) -> Parsed<'_, C> {
@@ -82,6 +81,10 @@ impl<C: Send + 'static> Notes for Requests<C> {
         self.spans.shrink_to(SPANS_MAX);
         self.ends.clear();
     }
+
+    fn capacity(&self) -> usize {
+        self.requests.capacity() * size_of::<Request<C>>() + self.spans.capacity() * size_of::<Span>()
+    }
 }
 
 /// What an I/O thread has parsed of a buffer that begins with a request, if the client's own limits allow no less.
@@ -107,17 +110,15 @@ pub fn start<C: Send + 'static>(
     for number in 1..=count {
         let (plan, resolve, (sender, receiver)) = (net.plan_thread(), resolve.clone(), mpsc::channel());
         let work = move |failed: &LoopHandle<String>| {
-            let (_registered, mut made) = (keyspace::memory::register_thread(), None);
-            // Like the event loop's receive slots, these buffers are there whatever the load, and mostly untouched.
-            keyspace::memory::unmetered(|| {
-                made = Some(Worker::new(plan, &|| Box::new(Requests::new(resolve.clone()))))
-            });
-            match made.expect("the work has run") {
-                Err(error) => _ = sender.send(Err(error.to_string())),
-                Ok((worker, link)) => {
-                    _ = sender.send(Ok(link));
-                    worker.run().unwrap_or_else(|error| failed.send(format!("polling its sockets failed: {error}")));
-                }
+            let (worker, link) = match Worker::new(plan, &|| Box::new(Requests::new(resolve.clone()))) {
+                Ok(made) => made,
+                Err(error) => return sender.send(Err(error.to_string())).unwrap_or(()),
+            };
+            // No key is to be evicted for this thread's buffers, which change while the event loop looks at the figures.
+            let mut memory = keyspace::memory::Declared::from_now();
+            _ = sender.send(Ok(link));
+            if let Err(error) = worker.run(&mut |buffer_bytes| memory.update(buffer_bytes)) {
+                failed.send(format!("polling its sockets failed: {error}"));
             }
         };
         worker::start(&format!("rk-io-{number}"), failed.clone(), work, |why| vec![why.to_owned()]);
