@@ -186,7 +186,7 @@ impl Engine {
     }
 
     fn measure_buffers(&mut self, is_evicting: bool) {
-        let moment = Moment { steady_ms: self.steady_ms, running: (self.current, &self.out.buf), is_evicting };
+        let moment = Moment { steady_ms: self.steady_ms, running: (self.current, &self.out), is_evicting };
         self.client_memory.transit.settle(&mut self.clients, moment);
     }
 

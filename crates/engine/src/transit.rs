@@ -8,13 +8,14 @@
 //! | requests and replies that wait | once the client has stalled for [`STALL_MS`] |
 //! | complete arguments of an unfinished request, queued transaction | at once, as in Redis |
 //! | messages that wait behind an unfinished send | at once: no flow control limits them |
-//! | long values that replies share with the data | always, and once: they are in no buffer |
+//! | long values that replies share with the data | once the client has stalled: before, their keys may have given them up |
 //! | events and invalidations that eviction itself caused | never: evicting for them would cause more |
 //!
 //! Whoever resizes a client's buffers only lists the client. [`Transit::settle`] measures the listed ones before a decision.
 
 use crate::client::{Class, Client, ClientKey, Clients};
 use keyspace::size_class;
+use resp::Out;
 
 /// A client that has had no request run and no send finished for this long is holding its buffers.
 const STALL_MS: i64 = 1000;
@@ -43,7 +44,7 @@ pub struct Share {
 pub(crate) struct Moment<'a> {
     pub steady_ms: i64,
     /// The running client, and its replies, which the engine holds meanwhile.
-    pub running: (ClientKey, &'a Vec<u8>),
+    pub running: (ClientKey, &'a Out),
     /// New output since the last measurement comes from an eviction.
     pub is_evicting: bool,
 }
@@ -84,7 +85,7 @@ impl Transit {
     pub(crate) fn settle(&mut self, clients: &mut Clients, moment: Moment) {
         for key in self.listed.drain(..) {
             let Some(client) = clients.get_mut(key) else { continue };
-            let replies = if key == moment.running.0 { moment.running.1 } else { &client.out.buf };
+            let replies = if key == moment.running.0 { moment.running.1 } else { &client.out };
             let share = measure(client, replies, moment);
             self.exempt = self.exempt + share.exempt - client.transit.exempt;
             client.transit = share;
@@ -92,9 +93,9 @@ impl Transit {
     }
 }
 
-fn measure(client: &Client, replies: &Vec<u8>, moment: Moment) -> Share {
+fn measure(client: &Client, replies: &Out, moment: Moment) -> Share {
     let (traffic, before) = (&client.traffic, client.transit);
-    let output = replies.len() + traffic.sending_bytes - traffic.sending_shared_bytes;
+    let output = replies.buf.len() + traffic.sending_bytes - traffic.sending_shared_bytes;
     let caused = if moment.is_evicting { output.saturating_sub(before.output) } else { 0 };
     let from_eviction = (before.from_eviction + caused).min(output);
     let input = traffic.argument_bytes + traffic.query_bytes;
@@ -110,8 +111,10 @@ fn measure(client: &Client, replies: &Vec<u8>, moment: Moment) -> Share {
         Class::PubSub => (traffic.argument_bytes, traffic.backed_up_bytes),
     };
     let query_buffer = traffic.query_capacity - traffic.values_capacity;
-    let buffers = [query_buffer, replies.capacity(), traffic.sending_capacity, traffic.spare_bytes];
+    let buffers = [query_buffer, replies.buf.capacity(), traffic.sending_capacity, traffic.spare_bytes];
     let held = held_input + held_output.saturating_sub(from_eviction);
     let exempt = (buffers.into_iter().map(allocated).sum::<usize>() + traffic.values_capacity).saturating_sub(held);
-    Share { exempt, output, from_eviction, waits_since_ms, is_listed: false }
+    // Nobody knows which of these only the reply still holds. If the data has them too, the server takes no more than with copies.
+    let shared = if has_stalled { 0 } else { replies.shared_len() + traffic.sending_shared_bytes };
+    Share { exempt: exempt + allocated(shared), output, from_eviction, waits_since_ms, is_listed: false }
 }
