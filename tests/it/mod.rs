@@ -41,6 +41,7 @@ mod install;
 mod io_threads;
 mod least_recently_modified;
 mod links;
+mod long_values;
 mod manuals;
 mod maxmemory;
 mod migrate;

@@ -216,6 +216,16 @@ fn big_files_are_synced_in_steps_on_request() {
 }
 
 #[test]
+fn a_refused_reply_leaves_nothing_of_its_long_value() {
+    let (disk, server) = FaultyDisk::start(&["--appendfsync", "always"]);
+    let (mut client, value) = (server.client(), "v".repeat(300_000));
+    client.ok(&["SET", "long", &value]);
+    disk.set("io-error", true);
+    assert!(client.text(&["GETSET", "long", "short"]).starts_with("MISCONF"));
+    assert_eq!(client.call(&["ECHO", "x"]), bulk("x"));
+}
+
+#[test]
 fn a_client_whose_several_replies_are_refused_is_closed() {
     for (request, is_closed) in [("SET a 1\r\n", false), ("SET a 1\r\nGET a\r\n", true), ("UNSUBSCRIBE a b\r\n", true)]
     {
