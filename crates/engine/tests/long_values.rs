@@ -1,7 +1,6 @@
 //! Long values that are shared instead of being copied. An engine that copies them is the model.
 
 use crate::support::{Nowhere, Server};
-use bytes::BufMut;
 use engine::engine::Flow;
 use engine::long_values::{LeftOut, may_leave_out};
 use keyspace::Arriving;
@@ -57,7 +56,7 @@ fn send(s: &mut Server, line: &str, value: &[u8], apart: bool) -> Flow {
     let awaited = parser.awaited(&request).unwrap();
     assert!(may_leave_out(&awaited.before));
     let (start, mut arriving) = (awaited.span.start as usize, Arriving::new(value.len(), 0));
-    arriving.put_slice(request.drain(start..start + value.len()).as_slice());
+    arriving.extend(request.drain(start..start + value.len()).as_slice());
     parser.leave_out();
     assert_eq!(parser.parse(&request, limits, &mut spans), Ok(Status::Complete { len: request.len() }));
     let args = Args::new(&request, &spans);

@@ -101,6 +101,11 @@ impl Blob {
         blob
     }
 
+    /// How many bytes it has room for in all.
+    pub(crate) fn capacity(&self) -> usize {
+        self.header().capacity
+    }
+
     /// The room behind the bytes of a blob that was never shared.
     pub(crate) fn room(&mut self) -> &mut [MaybeUninit<u8>] {
         assert!(self.is_unique(), "the room of a shared blob is claimed, not lent");

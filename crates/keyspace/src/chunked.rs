@@ -22,7 +22,7 @@ const GROUP_LEN: usize = 64;
 /// The longest string value of a key that is stored contiguously, in bytes.
 pub const FLAT_MAX: usize = 256 << 10;
 
-static ZEROS: [u8; CHUNK_LEN] = [0; CHUNK_LEN];
+pub(crate) static ZEROS: [u8; CHUNK_LEN] = [0; CHUNK_LEN];
 
 type Chunk = Arc<[u8]>;
 type Group = [Option<Chunk>; GROUP_LEN];

@@ -45,7 +45,7 @@ mod value;
 mod value_drain;
 pub mod zset;
 
-pub use arriving::Arriving;
+pub use arriving::{Arriving, Source};
 pub use db::{Db, Expiry, Trash};
 pub use elements::Elements;
 pub use entry::{Entry, EntryRef, INLINE_MAX};

@@ -189,12 +189,12 @@ impl Epoll {
         }
     }
 
-    pub(crate) fn read_more(&mut self, key: u64, after: DataSlot, room: &mut dyn BufMut) -> usize {
+    pub(crate) fn read_more(&mut self, key: u64, after: DataSlot, rooms: &mut [&mut dyn BufMut]) -> usize {
         assert_eq!(after.poll, self.polls, "data is used before the next poll");
         let Some(conn) = self.conns.get_mut(key).filter(|conn| conn.receiving && !conn.ended && !conn.broken) else {
             return 0;
         };
-        sock::read_into(&conn.fd, room).unwrap_or_else(|error| {
+        sock::read_into(&conn.fd, rooms).unwrap_or_else(|error| {
             conn.broken = true;
             self.broken.push((key, error));
             0

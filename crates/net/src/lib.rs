@@ -363,14 +363,14 @@ impl Net {
         }
     }
 
-    /// Receives what follows the bytes of `after`, a slot of this poll, straight into the next chunk of `room`, and returns how much that
-    /// is. It never waits. What it leaves comes as events: everything, if `after` is not the connection's last slot, or if the connection
-    /// is encrypted or delegated. With multishot receives it takes a few polls until a call succeeds.
-    pub fn read_more(&mut self, conn: ConnId, after: DataSlot, room: &mut dyn BufMut) -> usize {
+    /// Receives what follows the bytes of `after`, a slot of this poll, straight into the next chunks of `rooms`, one after another, and
+    /// returns how much that is. It never waits. What it leaves comes as events: everything, if `after` is not the connection's last slot,
+    /// or if the connection is encrypted or delegated. With multishot receives it takes a few polls until a call succeeds.
+    pub fn read_more(&mut self, conn: ConnId, after: DataSlot, rooms: &mut [&mut dyn BufMut]) -> usize {
         if after.index & (secure::PLAIN | threads::IN_PARCEL) != 0 {
             return 0;
         }
-        backend!(self, b => b.read_more(conn.0, after, room))
+        backend!(self, b => b.read_more(conn.0, after, rooms))
     }
 
     /// Stops the delivery of data, of the end of the stream and of errors of receiving: polls after this call give none.

@@ -167,17 +167,26 @@ pub fn raise_nofile(limit: u64) -> u64 {
     soft
 }
 
-/// Receives what is there into the next chunk of `room`. At the end of the stream that is nothing, and the next receive finds it again.
-pub(crate) fn read_into(fd: &OwnedFd, room: &mut dyn bytes::BufMut) -> io::Result<usize> {
-    // SAFETY: the kernel writes only initialised bytes into it.
-    let chunk = unsafe { room.chunk_mut().as_uninit_slice_mut() };
-    let len = match rustix::net::recv(fd, chunk, rustix::net::RecvFlags::DONTWAIT) {
-        Ok(((received, _), _)) => received.len(),
-        Err(rustix::io::Errno::AGAIN | rustix::io::Errno::INTR) => return Ok(0),
-        Err(error) => return Err(error.into()),
+/// Receives what is there into the next chunks of `rooms`, one after another. At the end of the stream that is nothing, and the next
+/// receive finds it again. The socket does not block.
+pub(crate) fn read_into(fd: &OwnedFd, rooms: &mut [&mut dyn bytes::BufMut]) -> io::Result<usize> {
+    let chunks = rooms.iter_mut().map(|room| room.chunk_mut());
+    let vectors: Vec<_> =
+        chunks.map(|chunk| libc::iovec { iov_len: chunk.len(), iov_base: chunk.as_mut_ptr().cast() }).collect();
+    // SAFETY: each vector names a chunk that may be written, and nothing has touched its room since.
+    let result = unsafe { libc::readv(std::os::fd::AsRawFd::as_raw_fd(fd), vectors.as_ptr(), vectors.len() as _) };
+    let Ok(len) = usize::try_from(result) else {
+        let error = io::Error::last_os_error();
+        let is_passing = [io::ErrorKind::WouldBlock, io::ErrorKind::Interrupted].contains(&error.kind());
+        return if is_passing { Ok(0) } else { Err(error) };
     };
-    // SAFETY: so many bytes of the chunk have been written.
-    unsafe { room.advance_mut(len) };
+    let mut left = len;
+    for (room, vector) in rooms.iter_mut().zip(&vectors) {
+        let written = left.min(vector.iov_len);
+        // SAFETY: the kernel has filled the chunks in order, so it has written so many bytes of this one.
+        unsafe { room.advance_mut(written) };
+        left -= written;
+    }
     Ok(len)
 }
 

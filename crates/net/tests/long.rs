@@ -54,7 +54,9 @@ fn direct_reads_and_events_together_give_the_bytes_in_order() {
                 events += 1;
                 // In between, multishot receives resume and run out of slots, and bytes are kept during a pause.
                 if events % 64 < 24 {
-                    direct += net.read_more(conn, slot, &mut (&mut received).limit(10_000));
+                    let mut second = Vec::with_capacity(3000);
+                    direct += net.read_more(conn, slot, &mut [&mut (&mut received).limit(7000), &mut second]);
+                    received.append(&mut second);
                 } else if events % 64 == 50 {
                     net.pause(conn);
                     net.recv(conn);

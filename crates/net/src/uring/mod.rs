@@ -277,7 +277,7 @@ impl Uring {
         }
     }
 
-    pub(crate) fn read_more(&mut self, key: u64, after: DataSlot, room: &mut dyn BufMut) -> usize {
+    pub(crate) fn read_more(&mut self, key: u64, after: DataSlot, rooms: &mut [&mut dyn BufMut]) -> usize {
         assert_eq!(after.poll, self.polls, "data is used before the next poll");
         let Some(conn) = self.open(key).filter(|conn| conn.receiving && !conn.ended) else { return 0 };
         conn.single_receives = SINGLE_RECEIVES;
@@ -289,7 +289,7 @@ impl Uring {
             return 0;
         }
         // The connection is noted already, because its receive has ended.
-        sock::read_into(&conn.fd, room).unwrap_or_else(|error| {
+        sock::read_into(&conn.fd, rooms).unwrap_or_else(|error| {
             conn.kept_end = Some(End::Error(error));
             0
         })

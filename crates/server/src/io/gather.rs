@@ -48,7 +48,7 @@ impl Connections {
             && let Some(newest) = newest.filter(|_| total < ROUND_BYTES_MAX)
         {
             let (id, from, parsed) = (part.conn, part.consumed, conn.input.len());
-            total += conn.input.receive(ROUND_BYTES_MAX - total, &mut |room| self.net.read_more(id, newest, room));
+            total += conn.input.receive(ROUND_BYTES_MAX - total, &mut |rooms| self.net.read_more(id, newest, rooms));
             if conn.input.len() == parsed || conn.input.len_from(from) > rules.input_bytes_max {
                 break;
             }

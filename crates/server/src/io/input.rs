@@ -17,7 +17,7 @@
 
 use super::values::{Value, Values};
 use bytes::BufMut;
-use keyspace::Arriving;
+use keyspace::{Arriving, Source};
 use std::ops::{Deref, Range};
 
 /// A buffer larger than this is given back to the allocator when it is empty.
@@ -110,24 +110,25 @@ impl Input {
         self.bytes.shrink_to(KEPT_BYTES_MAX);
     }
 
-    /// Lets `read` fill the arriving value with about `bytes_max` bytes at most, and add a few when it is whole. `read` gives how many it
-    /// has put into the next chunk of its argument; this gives the sum.
-    pub fn receive(&mut self, bytes_max: usize, read: &mut dyn FnMut(&mut dyn BufMut) -> usize) -> usize {
+    /// Lets `source` fill the arriving value with about `bytes_max` bytes at most, and add a few when it is whole. Returns how many came.
+    pub fn receive(&mut self, bytes_max: usize, source: &mut Source) -> usize {
         let (end, mut total) = (self.len(), 0);
+        self.bytes.reserve(TAIL_BYTES);
+        let mut tail = (&mut self.bytes).limit(TAIL_BYTES);
         while let Some(values) = &mut self.values
             && let Some(arriving) = values.arriving()
         {
-            let room = arriving.chunk_mut().len();
-            let len = read(arriving);
+            let (len, may_have_more) = arriving.read(bytes_max - total, Some(&mut tail), source);
             total += len;
-            if !arriving.has_remaining_mut() {
+            if arriving.is_whole() {
                 values.finish(end);
-            } else if len < room || total >= bytes_max {
+                return total;
+            }
+            if !may_have_more || total >= bytes_max {
                 return total;
             }
         }
-        self.bytes.reserve(TAIL_BYTES);
-        total + read(&mut (&mut self.bytes).limit(TAIL_BYTES))
+        source(&mut [&mut tail])
     }
 
     /// Copies the values back between the other bytes.
@@ -227,17 +228,20 @@ mod tests {
     fn values_that_are_put_back_leave_the_bytes_as_they_were_sent() {
         let sent: Vec<u8> = (0..200_000u32).flat_map(u32::to_le_bytes).collect();
         let mut socket = &sent[..];
-        let mut read = |room: &mut dyn BufMut| {
-            let len = room.chunk_mut().len().min(socket.len());
-            room.put_slice(socket.split_off(..len).unwrap());
-            len
+        let mut read = |rooms: &mut [&mut dyn BufMut]| {
+            let before = socket.len();
+            for room in rooms {
+                let len = room.chunk_mut().len().min(socket.len());
+                room.put_slice(socket.split_off(..len).unwrap());
+            }
+            before - socket.len()
         };
         let mut input = Input::default();
         // Each value begins 100 bytes into what was read behind the one before. The last one is not whole.
         input.receive(0, &mut read);
         for (place, len) in [(100, 40_000), (200, 300_000), (300, 50), (400, 1 << 20)] {
             input.leave_out(place, 2, Arriving::new(len, 0));
-            input.receive(usize::MAX, &mut read);
+            input.receive(2 << 20, &mut read);
         }
         assert!(input.is_arriving());
         assert_eq!((input.len(), input.len_from(0), input.len_from(150)), (400, sent.len(), sent.len() - 40_150));

@@ -6,7 +6,6 @@
 //! ```
 //! Only the connection's parser knows that such a request lacks its value. Whoever resets the parser puts the values back first.
 
-use bytes::BufMut;
 use keyspace::{Arriving, LongString};
 use std::cell::RefCell;
 
@@ -53,9 +52,8 @@ impl Values {
     /// Gives the arriving value its share of these bytes, and returns the others. `end` is the length of the input.
     pub fn fill<'a>(&mut self, end: usize, bytes: &'a [u8]) -> &'a [u8] {
         let Some(arriving) = self.arriving() else { return bytes };
-        let (own, others) = bytes.split_at(bytes.len().min(arriving.remaining_mut()));
-        arriving.put_slice(own);
-        if !arriving.has_remaining_mut() {
+        let others = arriving.extend(bytes);
+        if arriving.is_whole() {
             self.finish(end);
         }
         others
