@@ -120,11 +120,12 @@ impl Dispatcher {
     fn parse(&mut self, cx: &mut Context, id: ConnId, slot: Option<DataSlot>, newest: Option<DataSlot>) {
         let Some(conn) = cx.connections.get(id) else { return };
         let (Some(key), peer, engine) = (key_of(conn), conn.peer, &*cx.engine) else { return };
-        if slot.is_none() && limits::exceeds_input_limit(engine, conn) {
-            return close_for_input(cx, id);
-        }
+        let is_over_limit = slot.is_none() && limits::exceeds_input_limit(engine, conn);
         let Some(client) = engine.clients.get(key) else { return };
         if let Some(wait) = wait_of(engine, conn, client) {
+            if is_over_limit {
+                return close_for_input(cx, id);
+            }
             // No request of a closing client will run, so its full output is no reason to read far ahead.
             let is_closing = client.flags.any(ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY);
             let wait = if is_closing && wait == Wait::Output { Wait::Closing } else { wait };
@@ -140,10 +141,14 @@ impl Dispatcher {
                 (command, first_key(command, args).map_or(0, |key| engine.store.keyspace.hash(key)))
             };
             let has_empty_line = cx.connections.parse(id, slot, limits, &mut self.batch, resolve);
+            let input_bytes_max = engine.config.client_query_buffer_limit.get() as usize;
+            // How far we have read ahead is not the client's doing. What is left after the batch is checked then.
+            if is_over_limit && self.longest_request(cx.connections) > input_bytes_max {
+                return close_for_input(cx, id);
+            }
             // The log takes a primary's requests as they came.
             let has_long_value = peer == Peer::Client && cx.connections.awaits_long_value(id);
             let read = if has_long_value {
-                let input_bytes_max = engine.config.client_query_buffer_limit.get() as usize;
                 cx.connections.gather(
                     newest,
                     &Rules { limits, input_bytes_max, may_leave_out },
@@ -170,6 +175,14 @@ impl Dispatcher {
         if let Some(conn) = cx.connections.get(id) {
             count_input(cx.engine, conn);
         }
+    }
+
+    /// The length of the longest request of the batch's last part.
+    #[cold]
+    fn longest_request(&self, connections: &Connections) -> usize {
+        let Some(part) = self.batch.parts.last() else { return 0 };
+        let requests = self.batch.requests[part.requests.clone()].iter();
+        requests.filter_map(|request| Some(connections.get(part.conn)?.len_of(request))).max().unwrap_or(0)
     }
 
     // Running.

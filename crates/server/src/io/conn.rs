@@ -168,6 +168,11 @@ impl Conn {
         self.input.value_within(request.range()?)
     }
 
+    /// The length of one of its requests in the batch, with such a value. It is 0 for an inline request, which is short.
+    pub fn len_of<C>(&self, request: &Request<C>) -> usize {
+        request.range().map_or(0, |range| range.len()) + self.value_of(request).map_or(0, |value| value.len)
+    }
+
     /// The memory of those values in bytes.
     #[inline]
     pub fn values_capacity(&self) -> usize {

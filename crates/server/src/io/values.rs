@@ -14,7 +14,7 @@ use std::cell::RefCell;
 pub struct Value {
     /// Where it belongs in the input.
     place: usize,
-    len: usize,
+    pub(super) len: usize,
     /// Which argument of its request it is.
     pub index: usize,
     /// Its memory, bytes.
