@@ -52,10 +52,16 @@ fn reply_if_string(e: &mut Engine, key: &[u8]) -> bool {
         e.out.null();
         return true;
     };
-    match entry.value() {
-        ValueRef::Bytes(bytes) if bytes.len() < SHARED_BYTES_MIN => e.out.bulk(bytes),
-        ValueRef::Int(n) => e.out.bulk_int(n),
-        _ => return long_string(entry).map(|string| reply_whole(e, string)).is_some(),
+    let value = entry.value();
+    if let ValueRef::Bytes(bytes) = value
+        && bytes.len() < SHARED_BYTES_MIN
+    {
+        e.out.bulk(bytes);
+    } else if let ValueRef::Int(n) = value {
+        e.out.bulk_int(n);
+    } else {
+        let Some(string) = long_string(entry) else { return false };
+        reply_whole(e, string);
     }
     true
 }
