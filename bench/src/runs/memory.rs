@@ -48,7 +48,12 @@ fn shapes(n: u64) -> Vec<Shape> {
     };
     vec![
         shape("strings, 16 B key, 64 B value", "SET key:00########## @64", &[key], false),
-        shape("strings, integers", "SET key:00########## ##########", &[key, Number::Between(1_000_000_000, 2_000_000_000)], false),
+        shape(
+            "strings, integers",
+            "SET key:00########## ##########",
+            &[key, Number::Between(1_000_000_000, 2_000_000_000)],
+            false,
+        ),
         shape("strings, 64 B, with TTL", "SET key:00########## @64 EX 1000000", &[key], false),
         shape("hashes of 5 fields, per field", "HSET hash:########## field:########## @64", &[owner, member], false),
         shape("one hash, per field", "HSET hash field:########## @64", &[key], true),
