@@ -143,6 +143,11 @@ impl Engine {
         self.routing.routes.is_here(slot)
     }
 
+    /// A hold's thread has freed its buffers.
+    pub fn forget_buffers_of(&mut self, id: HoldId) {
+        self.routing.holds.all.iter_mut().filter(|hold| hold.id == id).for_each(|hold| hold.bytes = 0);
+    }
+
     /// About the memory of the threads' buffers, which is no reason to evict keys.
     #[inline]
     pub fn held_bytes(&self) -> usize {

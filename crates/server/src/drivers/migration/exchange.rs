@@ -16,13 +16,15 @@ use tls::Connector;
 /// A longer payload is sent from its own buffer. Between two writes of this size a thread looks whether it is to stop.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// What has happened to this node since a thread got its work.
+/// What the event loop and a thread tell each other after the thread has got its work.
 #[derive(Debug, Default)]
 pub struct Changes {
     /// Another node of the shard is the primary and has the keys. It may move newer values, which these must not overwrite.
     pub is_replaced: AtomicBool,
     /// The slot has left the shard, so what the target has under these keys may be newer.
     pub has_lost_slot: AtomicBool,
+    /// The thread has freed its requests, and only waits for replies.
+    pub is_sent: AtomicBool,
 }
 
 /// All that one `MIGRATE` sends, and where.
@@ -191,6 +193,7 @@ impl Exchange {
 
     /// The first `opening` replies are those of [`Self::opening`].
     fn read_replies(self, mut target: Connection, first: Value, opening: usize) -> Outcome {
+        self.changes.is_sent.store(true, Ordering::Relaxed);
         let mut first = Some(first);
         let mut answer = || first.take().map_or_else(|| target.reply(), Ok);
         let mut refusal = None;

@@ -174,6 +174,9 @@ impl Migration {
     /// Starts the threads that the engine has work for. If the server `may_write`, it also finishes each job whose thread has ended.
     /// The cluster has to hear of the returned turns before the next request runs.
     pub fn end_round(&mut self, engine: &mut Engine, may_write: bool) -> Vec<Ended> {
+        for job in self.jobs.iter().filter(|job| job.changes.is_sent.load(Ordering::Relaxed)) {
+            engine.forget_buffers_of(job.hold);
+        }
         let mut ended = Vec::new();
         while let Some(decoding) = engine.next_decoding() {
             let id = decoding.id;
