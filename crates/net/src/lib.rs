@@ -437,6 +437,14 @@ impl Net {
         }
     }
 
+    /// Whether the next poll may sleep although a send has ended.
+    fn has_quiet_sends(&self) -> bool {
+        match &self.backend {
+            Backend::Uring(b) => b.has_silent_sends(),
+            Backend::Epoll(_) => false,
+        }
+    }
+
     /// Lets the kernel send what it keeps back of a connection on which more was to follow ([`How::more`]). To be called
     /// when nothing is being sent on it. A stale id is ignored, and so is a socket that keeps nothing back.
     pub fn push(&mut self, conn: ConnId) {

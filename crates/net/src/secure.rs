@@ -456,7 +456,12 @@ impl Net {
         }
         line.lent = false;
         line.sending = Some(Sending { buf, how });
-        self.pump(conn)
+        let sent = self.pump(conn);
+        // What takes several sends ends in a later round, when somebody may have come to wait for it.
+        if let Some(sending) = self.secure.get(conn).and_then(|line| line.sending.as_mut()) {
+            sending.how.quiet = false;
+        }
+        sent
     }
 
     /// Gives the backend what there is to send. The caller's buffer comes back when all of it is with the kernel.

@@ -71,3 +71,20 @@ fn direct_reads_and_events_together_give_the_bytes_in_order() {
         assert!(direct > 0);
     });
 }
+
+#[test]
+fn a_send_to_a_half_closed_peer_that_does_not_read_lets_the_poll_sleep() {
+    each(|make| {
+        let mut net = make(Limits::default());
+        let (peer, conn) = adopt(&mut net);
+        peer.shutdown(std::net::Shutdown::Write).unwrap();
+        let piece = Bytes::from(vec![7; 1 << 20]);
+        assert!(net.send_with(conn, vec![piece; 64], How::default()).is_none());
+        // Once the socket is full, only the timeout ends a poll.
+        crate::support::until(|| {
+            let (started, timeout) = (std::time::Instant::now(), std::time::Duration::from_millis(300));
+            net.poll(Some(timeout), &mut Vec::new()).unwrap();
+            started.elapsed() >= timeout
+        });
+    });
+}

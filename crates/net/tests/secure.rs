@@ -280,3 +280,18 @@ fn no_byte_is_lost_or_reordered_while_connections_move_between_threads() {
         crate::threads::check_moves(&mut net, server, client);
     });
 }
+
+#[test]
+fn the_end_of_a_long_quiet_send_is_told_without_another_event() {
+    each("quiet", |mut net, certificates| {
+        crate::threads::add_thread(&mut net);
+        let (client, server) = pair(&mut net, certificates);
+        net.delegate(server);
+        net.recv(client);
+        net.send(server, vec![0]);
+        drive(&mut net, |_, event| matches!(event, Event::Sent { conn, .. } if conn == server));
+        // It is encrypted in several pieces.
+        assert!(net.send_with(server, vec![7; 600_000], net::How { quiet: true, more: false }).is_none());
+        drive(&mut net, |_, event| matches!(event, Event::Sent { conn, .. } if conn == server));
+    });
+}

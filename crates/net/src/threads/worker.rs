@@ -67,8 +67,6 @@ pub struct Worker {
     returning: Vec<ConnId>,
     /// The parcel has a report that somebody waits for.
     is_urgent: bool,
-    /// A send has begun since the last poll. io_uring tells of a quiet one's end only when that poll returns.
-    has_sent: bool,
     hastened: u64,
     /// The capacity of the parcels that are not being filled.
     other_parcels_bytes: usize,
@@ -100,7 +98,6 @@ impl Worker {
             open_piece: None,
             returning: Vec::new(),
             is_urgent: false,
-            has_sent: false,
             hastened: 0,
             other_parcels_bytes,
             _alive,
@@ -157,7 +154,7 @@ impl Worker {
     fn poll(&mut self, parcel: &mut Parcel, events: &mut Vec<Event>) -> io::Result<()> {
         self.give_back(parcel);
         let may_sleep = !self.is_urgent && self.bell.lie_down(Awaited::Full, || self.orders.has_full());
-        let has_quiet = std::mem::take(&mut self.has_sent) || !parcel.reports.is_empty();
+        let has_quiet = self.net.has_quiet_sends() || !parcel.reports.is_empty();
         let timeout = if may_sleep { has_quiet.then_some(QUIET_WAIT) } else { Some(Duration::ZERO) };
         let outcome = self.net.poll(timeout, events);
         self.bell.get_up();
@@ -232,7 +229,6 @@ impl Worker {
         let Some(own) = self.own_id(id) else { return };
         let Some(conn) = &mut self.conns[own.index()] else { return };
         conn.sending = if how.quiet { Sending::Quietly(self.hastened) } else { Sending::Awaited };
-        self.has_sent = true;
         if let Some(buf) = self.net.send_with(own, buf, how) {
             self.pack(Event::Sent { conn: own, buf }, parcel);
         }

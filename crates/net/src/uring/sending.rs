@@ -27,6 +27,9 @@ pub(super) struct Sending {
     how: How,
     /// The operation that is queued has a completion only if it leaves something over.
     pub(super) silent: bool,
+    /// The last operation could not wait for room. That happens to a vectored send once the peer has closed its side, and repeating it
+    /// would spin. A plain send does wait.
+    is_refused: bool,
 }
 
 /// The arguments of a vectored send.
@@ -58,13 +61,17 @@ impl Uring {
         assert!(!conn.connecting, "a connection sends after it is connected");
         // What takes several operations must see the first one end.
         let silent = how.quiet && allows_silent && buf.left() <= SEND_BYTES_MAX && buf.has_few_pieces();
-        conn.sending = Some(Sending { buf, message: None, how, silent });
+        conn.sending = Some(Sending { buf, message: None, how, silent, is_refused: false });
         self.outstanding += 1;
         if silent {
             self.silent.push(key);
         }
         self.push_send(key);
         None
+    }
+
+    pub(crate) fn has_silent_sends(&self) -> bool {
+        !self.silent.is_empty()
     }
 
     pub(crate) fn hasten(&mut self) {
@@ -87,16 +94,17 @@ impl Uring {
         };
         let more = if sending.how.more { SendFlags::MORE } else { SendFlags::empty() };
         let flags = SendFlags::NOSIGNAL.union(more).bits() | wait;
-        let send = match sending.buf.as_slice() {
-            Some(left) => {
-                let len = left.len().min(SEND_BYTES_MAX) as u32;
-                opcode::Send::new(fd, left.as_ptr(), len).flags((flags | WAITALL) as i32).build()
-            }
-            None => {
-                let message = sending.message.insert(Message::new(&sending.buf));
-                opcode::SendMsg::new(fd, &message.header).flags(flags).build()
-            }
-        };
+        let send =
+            match if sending.is_refused { sending.buf.slices(SEND_BYTES_MAX).next() } else { sending.buf.as_slice() } {
+                Some(left) => {
+                    let len = left.len().min(SEND_BYTES_MAX) as u32;
+                    opcode::Send::new(fd, left.as_ptr(), len).flags((flags | WAITALL) as i32).build()
+                }
+                None => {
+                    let message = sending.message.insert(Message::new(&sending.buf));
+                    opcode::SendMsg::new(fd, &message.header).flags(flags).build()
+                }
+            };
         self.push(send.flags(entry_flags).user_data(key | SEND));
     }
 
@@ -134,6 +142,7 @@ impl Uring {
         if result > 0 {
             sending.buf.advance(result as usize);
         }
+        sending.is_refused = again && !sending.silent;
         sending.silent = false;
         let unfinished = sending.buf.left() > 0;
         if unfinished && (result > 0 || again) && !conn.closing && !conn.broken {

@@ -62,7 +62,7 @@ pub fn tcp_pair() -> (TcpStream, OwnedFd) {
 
 /// Waits until this holds.
 #[track_caller]
-pub fn until(condition: impl Fn() -> bool) {
+pub fn until(mut condition: impl FnMut() -> bool) {
     let limit = Instant::now() + PATIENCE;
     while !condition() {
         assert!(Instant::now() < limit, "this did not come about within {PATIENCE:?}");
