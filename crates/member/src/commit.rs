@@ -42,6 +42,8 @@ pub struct Output {
     pub start: usize,
     /// The position after its last byte.
     pub end: usize,
+    /// The length of the long strings that belong between these bytes, and are shared with the data.
+    pub shared_bytes: usize,
     /// It is the reply to one request, so one error can take its place.
     pub is_one_reply: bool,
 }
@@ -110,6 +112,8 @@ struct Pending {
     ticket: Ticket,
     output: Output,
     since_ns: u64,
+    /// The sum of [`Output::shared_bytes`] over what was pending before it.
+    shared_before: usize,
 }
 
 /// The output that waits for a commit quorum.
@@ -190,7 +194,7 @@ impl CommitGate {
                     assert!(bytes <= output.start, "pending output has left");
                     Output { start: output.start - bytes, end: output.end - bytes, ..*output }
                 }
-                None => Output { start: 0, end: 0, is_one_reply: false },
+                None => Output { start: 0, end: 0, shared_bytes: 0, is_one_reply: false },
             };
         }
     }
@@ -224,7 +228,8 @@ impl CommitGate {
             if last.ticket.probe > 0 {
                 let since_ms = (first.since_ns / 1_000_000) as i64;
                 self.held.since_ms = Some(self.held.since_ms.map_or(since_ms, |oldest_ms| oldest_ms.min(since_ms)));
-                self.held.bytes += last.output.end - first.output.start;
+                let shared = last.shared_before + last.output.shared_bytes - first.shared_before;
+                self.held.bytes += last.output.end - first.output.start + shared;
                 self.held.probe = self.held.probe.max(last.ticket.probe);
             }
             true
@@ -323,6 +328,7 @@ impl Gate<'_> {
             Some(last) => assert!(last.output.end <= output.start, "output is held once, in order"),
             None => waiting.push(client),
         }
-        pending.push_back(Pending { ticket, output, since_ns: self.now_ns });
+        let shared_before = pending.back().map_or(0, |last| last.shared_before + last.output.shared_bytes);
+        pending.push_back(Pending { ticket, output, since_ns: self.now_ns, shared_before });
     }
 }

@@ -30,6 +30,12 @@ impl Inserts {
         self.0.as_ref().map_or(0, |list| list.len)
     }
 
+    /// The length of the pieces from this offset on.
+    #[inline]
+    pub fn len_from(&self, offset: usize) -> usize {
+        self.list().iter().rev().take_while(|(place, _)| *place >= offset).map(|(_, piece)| piece.len()).sum()
+    }
+
     /// Whether there is no piece.
     #[inline]
     pub fn is_empty(&self) -> bool {

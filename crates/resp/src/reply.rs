@@ -68,6 +68,12 @@ impl Out {
         self.inserts.len()
     }
 
+    /// The length of those that follow this offset of the buffer.
+    #[inline]
+    pub fn shared_len_from(&self, offset: usize) -> usize {
+        self.inserts.len_from(offset)
+    }
+
     /// Drops the replies that were written since `buf` was `len` bytes long.
     pub fn truncate(&mut self, len: usize) {
         self.buf.truncate(len);

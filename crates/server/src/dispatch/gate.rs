@@ -115,10 +115,12 @@ fn is_told_of_removals(engine: &Engine, connections: &Connections, id: ConnId) -
 fn hold(gate: &mut Gate, engine: &Engine, connections: &mut Connections, id: ConnId, ticket: Ticket) {
     let Some(conn) = connections.get_mut(id).filter(|conn| conn.peer == Peer::Client) else { return };
     let Some(key) = key_of(conn) else { return };
-    let end = engine.clients.get(key).map_or(0, |client| client.out.buf.len());
+    let Some(out) = engine.clients.get(key).map(|client| &client.out) else { return };
+    let end = out.buf.len();
     if end > conn.old_output {
         let start = std::mem::replace(&mut conn.old_output, end);
-        gate.hold(key.0, ticket, Output { start, end, is_one_reply: std::mem::take(&mut conn.new_replies) == 1 });
+        let (shared_bytes, is_one_reply) = (out.shared_len_from(start), std::mem::take(&mut conn.new_replies) == 1);
+        gate.hold(key.0, ticket, Output { start, end, shared_bytes, is_one_reply });
     }
 }
 

@@ -323,7 +323,7 @@ impl World {
         let start = std::mem::replace(replies_seen, replies.len());
         if let Some(mut gate) = member.commit(now, 0, &mut Vec::new()) {
             let seq = gate.request(Access::Write(None));
-            gate.hold(WRITER, seq, Output { start, end: replies.len(), is_one_reply: false });
+            gate.hold(WRITER, seq, Output { start, end: replies.len(), shared_bytes: 0, is_one_reply: false });
         }
         member.handle(now, Event::Append);
         self.run_actions(s);

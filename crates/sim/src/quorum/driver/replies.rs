@@ -257,7 +257,7 @@ impl Driver<'_> {
                     gate.hold(
                         slot as u32,
                         ticket,
-                        Output { start: session.seen - 1, end: session.seen, is_one_reply: true },
+                        Output { start: session.seen - 1, end: session.seen, shared_bytes: 0, is_one_reply: true },
                     );
                 }
             }
@@ -266,7 +266,7 @@ impl Driver<'_> {
                     gate.hold(
                         slot,
                         ticket,
-                        Output { start: session.seen, end: session.output.len(), is_one_reply: false },
+                        Output { start: session.seen, end: session.output.len(), shared_bytes: 0, is_one_reply: false },
                     );
                 }
             }
