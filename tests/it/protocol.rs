@@ -1,7 +1,7 @@
 //! The wire: what is malformed, cut anywhere, huge, too much, too many, too slow, and the ways to connect.
 
 use crate::support::client::{bulk, encoded, text, texts};
-use crate::support::{Client, Folder, PATIENCE, holds_within, ours, wait_until};
+use crate::support::{Client, Folder, PATIENCE, Server, holds_within, ours, products, wait_until};
 use resp::Value;
 use std::io::Write;
 use std::net::{Ipv6Addr, TcpListener};
@@ -383,4 +383,23 @@ fn what_a_client_sent_before_it_left_is_run() {
     wait_until(PATIENCE, || server.info("blocked_clients") == "0" && server.info("connected_clients") == "1");
     assert_eq!(server.int(&["RPUSH", "list", "x"]), 1);
     assert_eq!(server.int(&["LLEN", "list"]), 1);
+}
+
+#[test]
+fn requests_behind_a_login_in_the_same_write_have_the_limits_of_a_user() {
+    let long = vec![b'v'; 20_000];
+    let requests = [encoded(&[b"AUTH", b"secret"]), encoded(&[&b"EXISTS"[..]; 11]), encoded(&[b"SET", b"k", &long])];
+    for product in products() {
+        let server = Server::start(product, &[]);
+        server.ok(&["CONFIG", "SET", "requirepass", "secret"]);
+        for (second, reply) in [(1, Value::Int(0)), (2, Value::Simple("OK".into()))] {
+            let mut client = Client::tcp(server.port).unwrap();
+            client.raw(&[&requests[0][..], &requests[second]].concat()).unwrap();
+            assert_eq!([client.reply(), client.reply()], [Value::Simple("OK".into()), reply], "{product:?}");
+        }
+        let mut stranger = Client::tcp(server.port).unwrap();
+        stranger.raw(&[&encoded(&[b"AUTH", b"wrong"])[..], &requests[1]].concat()).unwrap();
+        assert!(text(&stranger.reply()).starts_with("WRONGPASS"));
+        assert!(text(&stranger.reply()).contains("unauthenticated multibulk length") && stranger.is_closed());
+    }
 }

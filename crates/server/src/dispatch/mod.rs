@@ -439,6 +439,8 @@ fn end_part(cx: &mut Context, part: &Part) {
         cx.connections.touch(id);
     }
     match &part.error {
+        // The requests before it may have changed the limits, as `AUTH` does. So the next round parses it again.
+        Some(_) if !part.is_cut() && !part.requests.is_empty() => cx.connections.resume(id),
         Some(error) if !part.is_cut() => protocol_error(cx, id, key, error),
         None if is_over_limit => close_for_input(cx, id),
         Some(_) | None => {}
