@@ -161,9 +161,11 @@ impl Client {
         self.input.resize(start + start.clamp(64 << 10, 1 << 20), 0);
         let result = self.socket.read(&mut self.input[start..]);
         self.input.truncate(start + *result.as_ref().unwrap_or(&0));
-        match result? {
-            0 => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the server closed the connection")),
-            _ => Ok(()),
+        match result {
+            Ok(0) => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the server closed the connection")),
+            // The system does not restart a read that has a time limit. The caller reads again.
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(()),
+            other => other.map(drop),
         }
     }
 
