@@ -3,6 +3,7 @@
 use crate::support::client::{bulk, encoded};
 use crate::support::{PATIENCE, Server, ours, wait_until};
 use resp::Value;
+use std::io::{Read, Write};
 
 fn on_each_backend(options: &[&str], test: impl Fn(Server)) {
     for backend in ["io_uring", "epoll"] {
@@ -103,6 +104,32 @@ fn a_replica_gets_a_full_sync_and_resumes() {
         replica.wait_for_offset_of(&primary);
         assert_eq!(replica.call(&["MGET", "before", "after"]), Value::Array(vec![bulk("1"), bulk("2")]));
         assert_eq!((primary.number("sync_full"), primary.number("sync_partial_ok")), (1, 1));
+    });
+}
+
+/// A replica's connection comes back from its thread first, so its full sync begins at a tick, which also sends signs of life.
+#[test]
+fn no_sign_of_life_gets_into_the_stream_behind_a_full_sync() {
+    on_each_backend(&[], |primary| {
+        let mut replica = std::net::TcpStream::connect(("127.0.0.1", primary.port)).unwrap();
+        replica.set_read_timeout(Some(PATIENCE)).unwrap();
+        replica.write_all(&encoded(&[b"REPLCONF", b"capa", b"eof"])).unwrap();
+        let mut input = std::io::BufReader::new(replica.try_clone().unwrap()).bytes().map(Result::unwrap);
+        let mut read_until = |end: &[u8]| {
+            let mut bytes = Vec::new();
+            while !bytes.ends_with(end) {
+                bytes.push(input.next().unwrap());
+            }
+            bytes
+        };
+        read_until(b"+OK\r\n");
+        replica.write_all(&encoded(&[b"PSYNC", b"?", b"-1"])).unwrap();
+        read_until(b"$EOF:");
+        let mark = read_until(b"\r\n");
+        read_until(&mark[..40]);
+        replica.write_all(&encoded(&[b"REPLCONF", b"ACK", b"0"])).unwrap();
+        primary.ok(&["SET", "k", "v"]);
+        assert_eq!(read_until(b"*"), b"*");
     });
 }
 

@@ -120,7 +120,9 @@ impl Replication {
             Action::AskToTakeOver(host, port) => successor::ask(cx, &self.threads, host, port),
             Action::KeepAlive(replica) => {
                 let (Some(key), Some(id)) = (client_of(cx.engine, replica), conn_of(cx, replica)) else { return };
-                if cx.engine.clients[key].out.buf.is_empty() {
+                // Its transfer may have begun since. The line would then follow the data, and count as a byte of the stream.
+                let is_waiting = cx.membership.node().replicas().get(replica).is_some_and(repl::Progress::is_waiting);
+                if is_waiting && cx.engine.clients[key].out.buf.is_empty() {
                     cx.engine.clients[key].out.raw(b"\n");
                 }
                 cx.connections.touch(id);
