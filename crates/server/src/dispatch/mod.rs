@@ -360,7 +360,11 @@ impl Dispatcher {
     /// The peer has closed a connection, or it broke. What it sent before still runs.
     pub fn peer_left(&mut self, cx: &mut Context, id: ConnId, error: Option<io::Error>) {
         let is_held = cx.key(id).is_some_and(|key| cx.membership.sendable(key.0).is_some());
+        // With I/O threads the end can come in a later round than the last requests, while their replies are still on their way.
+        let is_sending = error.is_none()
+            && cx.connections.get(id).is_some_and(|conn| conn.peer == Peer::Client && conn.is_sending());
         if is_held
+            || is_sending
             || cx.connections.get(id).is_some_and(Conn::is_in_batch)
             || cx.wait(id).is_some_and(Wait::outlasts_peer)
         {

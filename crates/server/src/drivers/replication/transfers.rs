@@ -109,6 +109,14 @@ impl Transfers {
         cx.engine.propagation.forget_selected();
         let replicas = cx.membership.node().replicas();
         let waiting: Vec<ReplicaId> = replicas.iter().filter(|(_, r)| r.is_waiting()).map(|(id, _)| id).collect();
+        // A replica whose connection is about to come back from an I/O thread is to share the transfer. The next tick asks again.
+        for id in waiting.iter().filter_map(|id| super::conn_of(cx, *id)).collect::<Vec<_>>() {
+            if cx.connections.get(id).is_some_and(|conn| !conn.is_sending())
+                && cx.connections.net_mut().is_delegated(id)
+            {
+                return;
+            }
+        }
         // Replicas that need the same data in the same format share a transfer.
         let mut planned = BTreeMap::new();
         let is_short = waiting.into_iter().any(|id| self.plan(cx, id, &mut planned) == Err(Delay::NoDescriptor));
