@@ -187,7 +187,8 @@ fn what_both_write_is_what_both_read() {
     let file = folder.file("a.conf");
     std::fs::write(&file, "save 60 1\nbind 127.0.0.1 -::1\nmasterauth \"-a'b\"\nrequirepass \"p'w\"\nlogfile ''\n")
         .unwrap();
-    let mut ours = Server::prepare(Product::Ours, &[&file]);
+    // Redis knows no `io-backend`, so that keeps its default even where `IO_BACKEND` is set.
+    let mut ours = Server::prepare(Product::Ours, &[&file, "--io-backend", "auto"]);
     assert!(ours.launch(), "{}", ours.log());
     let mut client = ours.client();
     client.ok(&["AUTH", "p'w"]);

@@ -108,7 +108,8 @@ fn slow_full_syncs_wait_for_descriptors_and_leave_enough_for_saves_and_clients()
         let primary = Server::prepare(Product::Ours, &options);
         // In a user namespace of its own even root cannot raise the limit again.
         let before: &[&str] = if rustix::process::geteuid().is_root() { &["unshare", "-r", "sh"] } else { &["sh"] };
-        let _running = start_after(&primary, before, "ulimit -n 200");
+        let io_threads = std::env::var("IO_THREADS").map_or(0, |count| count.parse::<u32>().unwrap() - 1);
+        let _running = start_after(&primary, before, &format!("ulimit -n {}", 200 + 3 * io_threads));
         // More than a socket takes, and nothing that compresses.
         let mut rng = base::rng::Rng::new(1);
         let value: String = (0..100_000).map(|_| char::from(b'!' + rng.below(90) as u8)).collect();
