@@ -18,6 +18,8 @@ use crate::entry::EntryRef;
 
 /// After so many refusals the next entry found is taken.
 const TRIES: usize = 128;
+/// The most candidates from one leaf. Eviction can use up a leaf's good ones, so a large sample must not consist of one leaf.
+const NEIGHBOURS_MAX: usize = 5;
 
 /// Where among the positions, which have 63 bits, the entries of a trie are to be expected.
 pub(crate) trait Spread {
@@ -96,8 +98,9 @@ impl<H> Trie<H> {
                 continue;
             }
             let first = (random() % leaf.len() as u64) as usize;
+            let enough = count.min(given + NEIGHBOURS_MAX);
             for entry in (first..leaf.len()).chain(0..first).map(|at| leaf.entry(at)) {
-                if given == count {
+                if given == enough {
                     break;
                 }
                 if !volatile_only || entry.expire_at().is_some() {
