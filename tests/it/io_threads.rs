@@ -127,6 +127,7 @@ fn no_sign_of_life_gets_into_the_stream_behind_a_full_sync() {
         read_until(b"$EOF:");
         let mark = read_until(b"\r\n");
         read_until(&mark[..40]);
+        wait_until(PATIENCE, || primary.info("slave0").contains("state=online"));
         replica.write_all(&encoded(&[b"REPLCONF", b"ACK", b"0"])).unwrap();
         primary.ok(&["SET", "k", "v"]);
         assert_eq!(read_until(b"*"), b"*");
