@@ -56,7 +56,7 @@ impl LongString {
 }
 
 impl Drop for LongString {
-    /// What a key goes on holding is not kept for a snapshot.
+    /// What a key still holds is not kept for a snapshot.
     fn drop(&mut self) {
         drop_weighed(self.0.take());
     }

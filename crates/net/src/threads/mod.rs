@@ -1,4 +1,4 @@
-//! I/O threads: a [`Net`] can delegate connections to them, and goes on looking to its caller as if it served them itself.
+//! I/O threads: a [`Net`] can delegate connections to them, and its caller sees no difference.
 //!
 //! ```text
 //!   caller ── send, recv, pause, close ──► orders ──► I/O thread: a Net of its own, with the sockets and their TLS
@@ -62,7 +62,7 @@ impl Link {
     }
 }
 
-/// Who serves a connection.
+/// The thread that serves a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Place {
     /// Still the first thread, until its last send has ended.

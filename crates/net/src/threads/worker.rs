@@ -168,7 +168,7 @@ impl Worker {
         outcome
     }
 
-    /// Returns whether the thread is to go on.
+    /// Returns whether the thread is to continue.
     fn carry_out(&mut self, order: Order, parcel: &mut Parcel) -> bool {
         match order {
             Order::Adopt(id, detached) => self.adopt(id, *detached, parcel),

@@ -31,7 +31,7 @@ impl Connections {
         self.table.get(id).is_some_and(|conn| conn.parser.awaited_len() >= VALUE_BYTES_MIN || conn.input.is_arriving())
     }
 
-    /// Goes on with the connection that was parsed last: receives its long values, and adds their requests to its part. `newest` is the
+    /// Continues with the connection that was parsed last: receives its long values, and adds their requests to its part. `newest` is the
     /// slot that led to the parse. Returns how many bytes were read from the socket.
     #[inline(never)]
     pub fn gather<C>(
