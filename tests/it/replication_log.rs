@@ -54,9 +54,9 @@ fn a_sleeping_replica(primary: Server, replica: Server) {
     replica.wait_for_offset_of(&primary);
     wait_until(PATIENCE, || primary.number("repl_log_spilled_bytes") == 0);
     assert_same(&primary, &replica);
-    // And again, now that the file has been given back.
+    // And again, now that the file has been given back. After catching up, the replica's socket may take 32 MB.
     replica.signal("STOP");
-    write_much(&primary, 300);
+    write_much(&primary, 600);
     wait_until(PATIENCE, || primary.number("repl_log_spilled_bytes") > 10_000_000);
     replica.signal("CONT");
     replica.wait_for_offset_of(&primary);
