@@ -237,7 +237,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
     let freer = Freer::start(engine.config.bio_cpulist.get()).map_err(|e| format!("Can't start a thread: {e}"))?;
     let (sender, workers) = channel();
     let threads = LoopHandle::new(sender, net.waker());
-    dispatch::start_io_threads(&engine, &mut net, &threads.map(WorkerEvent::IoFailed))?;
+    dispatch::start_io_threads(&engine, &mut net, &threads.map(WorkerEvent::IoFailed)).map_err(|e| e.to_string())?;
     let mut services = Services {
         mode: sentinel.map_or(Mode::Standalone, |driver| Mode::Sentinel(driver, threads.map(WorkerEvent::Sentinel))),
         membership: Membership::new(entropy, &engine.config),

@@ -17,6 +17,7 @@ pub use context::Context;
 pub use limits::{close_for_input, close_for_output, evict_clients};
 pub use membership::Membership;
 
+use crate::io::threads::StartError;
 use crate::io::{Batch, Conn, Connections, Part, Peer, Rules, Value, Wait};
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
@@ -50,7 +51,7 @@ fn first_key<'a>(command: Command, args: &Args<'a>) -> Option<&'a [u8]> {
 ///
 /// # Errors
 /// If a thread or its backend cannot be had.
-pub fn start_io_threads(engine: &Engine, net: &mut net::Net, failed: &LoopHandle<String>) -> Result<(), String> {
+pub fn start_io_threads(engine: &Engine, net: &mut net::Net, failed: &LoopHandle<String>) -> Result<(), StartError> {
     let (table, has_own_names, order) = (engine.table, engine.renamed.is_empty(), engine.store.keyspace.order());
     let resolve = move |args: &Args| -> (Command, u64) {
         let command = table.resolve_plain(args).filter(|_| has_own_names);

@@ -96,6 +96,25 @@ pub(super) fn parsed<C: 'static>(net: &Net, slot: DataSlot, limits: Limits) -> O
     notes.downcast_ref::<Requests<C>>().filter(|_| is_allowed).map(|requests| requests.of_piece(noted.number))
 }
 
+/// Why the I/O thread with this number has not started.
+#[derive(Debug)]
+pub enum StartError {
+    /// The system refuses the thread.
+    Thread(usize),
+    /// The thread cannot have a backend of its own.
+    Backend(usize, net::Error),
+}
+
+impl std::fmt::Display for StartError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (number, why): (_, &dyn std::fmt::Display) = match self {
+            Self::Thread(number) => (number, &"the system refuses the thread"),
+            Self::Backend(number, error) => (number, error),
+        };
+        write!(f, "Can't start I/O thread {number}, so lower `io-threads`: {why}")
+    }
+}
+
 /// Starts so many threads. `resolve` must be the function that [`super::Connections::parse`] gets. `failed` hears of a thread's end.
 ///
 /// # Errors
@@ -105,14 +124,14 @@ pub fn start<C: Send + 'static>(
     count: usize,
     resolve: impl Fn(&Args) -> (C, u64) + Send + Sync + 'static,
     failed: &LoopHandle<String>,
-) -> Result<(), String> {
+) -> Result<(), StartError> {
     let resolve: Resolve<C> = Arc::new(resolve);
     for number in 1..=count {
         let (plan, resolve, (sender, receiver)) = (net.plan_thread(), resolve.clone(), mpsc::channel());
         let work = move |failed: &LoopHandle<String>| {
             let (worker, link) = match Worker::new(plan, &|| Box::new(Requests::new(resolve.clone()))) {
                 Ok(made) => made,
-                Err(error) => return sender.send(Err(error.to_string())).unwrap_or(()),
+                Err(error) => return sender.send(Err(StartError::Backend(number, error))).unwrap_or(()),
             };
             // No key is to be evicted for this thread's buffers, which change while the event loop looks at the figures.
             let mut memory = keyspace::memory::Declared::from_now();
@@ -122,8 +141,7 @@ pub fn start<C: Send + 'static>(
             }
         };
         worker::start(&format!("rk-io-{number}"), failed.clone(), work, |why| vec![why.to_owned()]);
-        let link = receiver.recv().unwrap_or_else(|_| Err("the system refuses the thread".into()));
-        net.add_thread(link.map_err(|why| format!("Can't start I/O thread {number}, so lower `io-threads`: {why}"))?);
+        net.add_thread(receiver.recv().unwrap_or(Err(StartError::Thread(number)))?);
     }
     Ok(())
 }
