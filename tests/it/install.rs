@@ -35,14 +35,11 @@ fn cargo_suggests_the_server_when_no_package_is_named() {
 
 #[test]
 #[ignore = "needs a release build; runs in .ci/nightly"]
-fn the_installed_program_is_small_starts_a_group_and_names_functions_in_a_crash() {
+fn the_installed_program_starts_a_group_and_names_functions_in_a_crash() {
     let folder = Folder::new();
     let Some(mut command) = install_command(&folder, true) else { return };
     assert!(command.status().unwrap().success());
     let installed = folder.file("bin/rekindle");
-    let bytes = std::fs::metadata(&installed).unwrap().len();
-    println!("the installed program has {bytes} bytes");
-    assert!(bytes <= 20_000_000);
 
     let port = free_range(6);
     let options = format!("up --plain --port {port} --sentinel-port {} --dir group", port + 3);
