@@ -406,10 +406,7 @@ impl Db {
 
     /// An entry, each with the same chance. `random` gives 64-bit random numbers.
     pub fn random(&self, random: impl FnMut() -> u64) -> Option<EntryRef<'_>> {
-        match self.counts.by_slot(false) {
-            Some(spread) => self.trie.random_by(spread, random),
-            None => self.trie.random(random),
-        }
+        self.trie.random(random)
     }
 
     /// Gives about `count` candidates for eviction to `f`; returns how many.

@@ -102,15 +102,6 @@ impl Histogram {
             *count = count.wrapping_add_signed(by);
         }
     }
-
-    /// How many keys are expected before a position.
-    fn before(&self, position: u64) -> f64 {
-        let slot = (position >> POSITION_SHIFT) as usize;
-        let Some(&own) = self.slots.get(slot) else { return self.total as f64 };
-        let whole: usize = self.groups[..slot / GROUP].iter().chain(&self.slots[slot / GROUP * GROUP..slot]).sum();
-        let part = (position & ((1 << POSITION_SHIFT) - 1)) as f64 / (1u64 << POSITION_SHIFT) as f64;
-        whole as f64 + own as f64 * part
-    }
 }
 
 /// Which of the counts the key of this rank is in. Its rank within that count is left in `rank`.
@@ -128,9 +119,5 @@ impl Spread for Histogram {
         let first = find_rank(&self.groups, &mut rank) * GROUP;
         let slot = first + find_rank(&self.slots[first..first + GROUP], &mut rank);
         (slot as u64) << POSITION_SHIFT | random() >> (64 - POSITION_SHIFT)
-    }
-
-    fn share(&self, start: u64, end: u64) -> f64 {
-        (self.before(end) - self.before(start)) / self.total as f64
     }
 }

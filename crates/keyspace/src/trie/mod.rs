@@ -275,6 +275,7 @@ impl<H: KeyHash> Trie<H> {
             if leaf.fill() < LEAF_MAX || !Self::split(self.hasher, &mut path, hash) {
                 break;
             }
+            self.forget_leaf_counts(hash);
         }
         let mut leaf = leaf_of(&path);
         let at = leaf.push(tag_of(hash), new);

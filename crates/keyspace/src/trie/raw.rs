@@ -1,15 +1,15 @@
 //! The memory of nodes, and the links that lead to them and to [leaves](super::leaf).
 //!
 //! ```text
-//!   node:  refs u32 | len u16 | cap u16 | bound i64 | index, 256 bytes              | children, one link each
-//!          0          4         6         8           16                              272
+//!   node:  refs u32 | len u16 | cap u16 | bound i64 | index, 256 bytes              | children, one link each | leaf counts u64
+//!          0          4         6         8           16                              272                       272 + 8 × cap
 //!   small: refs u32 | len u16 | cap u16 | bound i64 | each child's last byte, 16 bytes | children, in the order of their bytes
 //!          0          4         6         8           16                                 32
 //! ```
 //! A link is a pointer whose lowest bit tells a node (1) from a leaf (0); the next bit marks a small node. `index[byte]` is the number of
 //! the child that owns the byte; the bytes of one child are neighbours, and a child that is a node owns exactly one. Most nodes of the
 //! lowest level have two or three children, and a full index would cost their keys five bytes each.
-//! `bound` is a lower bound of the expiries below (`i64::MAX`: none).
+//! `bound` is a lower bound of the expiries below (`i64::MAX`: none). The leaf counts are a cache for [random picks](super::sample).
 //!
 //! A `Node` here is a bare handle: whoever makes one from a `Link` keeps that link in place while using it.
 //! Changing anything but a bound takes a part that nobody else holds (`Link::make_unique`).
@@ -21,7 +21,7 @@ use crate::memory::Usage;
 use crate::size_class::size_class;
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::ptr::NonNull;
-use std::sync::atomic::{AtomicI64, AtomicU32, Ordering, fence};
+use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering, fence};
 
 /// What leaves and nodes begin with.
 #[repr(C)]
@@ -109,13 +109,14 @@ const fn index_len(is_small: bool) -> usize {
 }
 
 fn node_layout(cap: usize) -> Layout {
-    let len = HEAD + index_len(cap <= SMALL_NODE_MAX) + cap * 8;
+    let is_small = cap <= SMALL_NODE_MAX;
+    let len = HEAD + index_len(is_small) + cap * 8 + if is_small { 0 } else { size_of::<AtomicU64>() };
     Layout::from_size_align(size_class(len), 8).expect("a node is small")
 }
 
 /// The smallest node capacity for `len` children; each fills a class of the allocator.
 fn node_cap(len: usize) -> usize {
-    const CAPS: [usize; 14] = [2, 4, 6, 10, SMALL_NODE_MAX, 30, 46, 62, 78, 94, 126, 158, 190, 222];
+    const CAPS: [usize; 14] = [2, 4, 6, 10, SMALL_NODE_MAX, 29, 45, 61, 77, 93, 125, 157, 189, 221];
     CAPS.iter().copied().find(|cap| *cap >= len).unwrap_or(256)
 }
 
@@ -329,6 +330,12 @@ impl Node {
     pub(crate) fn all<'a>(self) -> &'a [Link] {
         // SAFETY: the first `len` children are initialised, and the caller keeps the node alive and unchanged.
         unsafe { std::slice::from_raw_parts(self.children(), self.len()) }
+    }
+
+    /// The cache of leaf counts, which is 0 in a new node. A small node has none.
+    pub(super) fn leaf_counts(&self) -> Option<&AtomicU64> {
+        // SAFETY: behind the room for its children a big node has this aligned word, zeroed at its allocation.
+        (!self.is_small).then(|| unsafe { &*self.children().add(usize::from(self.head().cap)).cast::<AtomicU64>() })
     }
 
     /// The smallest bound of the children.

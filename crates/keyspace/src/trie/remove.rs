@@ -71,27 +71,43 @@ impl<H: KeyHash> Trie<H> {
             self.root = None;
             return entry;
         }
+        let mut has_joined = false;
         while depth > 0 {
             // SAFETY: all links on the way are inside parts that this trie alone holds; a turn changes only the two lowest ones
             // still in use, and the next one looks at the parts anew.
             let parent = unsafe { &mut *links[depth - 1] };
-            if !join_neighbours(parent, byte_at(hash, depth - 1)) {
-                break;
+            match join_neighbours(parent, byte_at(hash, depth - 1)) {
+                Joined::Nothing => break,
+                Joined::Leaves => depth = 0,
+                Joined::WithNode => depth -= 1,
             }
-            depth -= 1;
+            has_joined = true;
+        }
+        if has_joined {
+            self.forget_leaf_counts(hash);
         }
         entry
     }
 }
 
-/// Joins the small leaf that owns `byte` with its neighbours; true if it has taken the place of the node.
-fn join_neighbours(parent: &mut Link, byte: u8) -> bool {
+/// What became of a leaf that has lost an entry.
+enum Joined {
+    Nothing,
+    /// It has taken in a neighbour.
+    Leaves,
+    /// It has taken the place of its node.
+    WithNode,
+}
+
+/// Joins the small leaf that owns `byte` with its neighbours.
+fn join_neighbours(parent: &mut Link, byte: u8) -> Joined {
     let Part::Node(node) = parent.part() else { unreachable!("a link above another leads to a node") };
     // SAFETY: the caller holds the node alone.
     let own_fill = match unsafe { (*node.child(byte)).part() } {
         Part::Leaf(leaf) => leaf.fill(),
-        Part::Node(_) => return false,
+        Part::Node(_) => return Joined::Nothing,
     };
+    let children = node.len();
     if own_fill <= SMALL {
         let (lo, _) = node.range(byte);
         if lo > 0 {
@@ -106,11 +122,11 @@ fn join_neighbours(parent: &mut Link, byte: u8) -> bool {
     let only_and_small = node.len() == 1
         && matches!(unsafe { (*node.child(byte)).part() }, Part::Leaf(leaf) if leaf.fill() <= GIVES_WAY);
     if !only_and_small {
-        return false;
+        return if node.len() < children { Joined::Leaves } else { Joined::Nothing };
     }
     let child = Node::take_only_child(parent);
     *parent = child;
-    true
+    Joined::WithNode
 }
 
 /// Moves the entries of a neighbouring leaf into the leaf of `byte`, if both fit.

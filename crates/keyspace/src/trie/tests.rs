@@ -377,12 +377,59 @@ fn random_entries_are_drawn_evenly() {
     assert!(Trie::<Seeded>::new().random(next).is_none());
 }
 
+/// Asserts that no entry is drawn twice as often as its share, or half as often. For 200 draws each, that is seven sigmas away.
+#[track_caller]
+fn assert_fair<H: KeyHash>(trie: &Trie<H>, case: &str) {
+    const EACH: usize = 200;
+    let mut drawn: BTreeMap<Vec<u8>, usize> = trie.iter().map(|entry| (entry.key().to_vec(), 0)).collect();
+    let mut next = numbers(5);
+    for _ in 0..trie.len() * EACH {
+        *drawn.get_mut(&*trie.random(&mut next).unwrap().key()).unwrap() += 1;
+    }
+    let (least, most) = (drawn.values().min().unwrap(), drawn.values().max().unwrap());
+    assert!(*least > EACH / 2 && *most < EACH * 2, "{case}: entries came {least} to {most} times, not about {EACH}");
+}
+
+#[test]
+#[cfg_attr(miri, ignore)]
+fn random_entries_are_drawn_evenly_whatever_part_of_a_scan_is_left() {
+    let whole = filled::<Seeded>(60_000, |_| None);
+    let mut in_order = Vec::new();
+    whole.scan(0, usize::MAX, |entry| in_order.push(entry.key().to_vec()));
+    let parts: [(&str, fn(usize) -> bool); 5] = [
+        ("the end", |at| at >= 59_800),
+        ("the start", |at| at < 700),
+        ("a piece of the middle", |at| (30_000..30_300).contains(&at)),
+        ("two pieces", |at| at % 30_000 < 400),
+        ("a piece, and a few everywhere", |at| at < 600 || at % 100 == 0),
+    ];
+    for (case, is_left) in parts {
+        let (mut emptied, mut copy) = (whole.clone(), Trie::<Seeded>::new());
+        for (at, key) in in_order.iter().enumerate() {
+            if is_left(at) {
+                set(&mut copy, key, b"", None);
+            } else {
+                assert!(emptied.delete(Seeded.hash(key), key));
+            }
+            // The nodes learn counts, which later splits and joins outdate.
+            if at % 50 == 0 {
+                assert!(emptied.random(numbers(at as u64)).is_some());
+                copy.random(numbers(at as u64));
+            }
+        }
+        assert_fair(&emptied, &format!("{case}, after deletions"));
+        assert_fair(&copy, &format!("{case}, copied"));
+        (100_000..101_000).for_each(|number| set(&mut emptied, &key(number), b"", None));
+        assert_fair(&emptied, &format!("{case}, with new entries"));
+    }
+}
+
 #[test]
 fn skewed_hashes_still_give_random_entries() {
     let trie = filled::<Low>(500, |_| None);
     let mut next = numbers(7);
+    assert_fair(&trie, "hashes that differ only in their lowest bits");
     // Nearly all positions belong to empty leaves here, so this is about what happens when draws run out.
-    assert!(trie.random(&mut next).is_some());
     let mut given = 0;
     assert_eq!(trie.sample(&super::Even, 5, false, &mut next, |_| given += 1), 5);
     assert_eq!(given, 5);

@@ -107,7 +107,6 @@ impl<'a, H> IntoIterator for &'a Trie<H> {
 pub(super) struct Found {
     /// Good while the trie stays borrowed.
     pub(super) leaf: Leaf,
-    pub(super) start: u64,
     pub(super) end: u64,
 }
 
@@ -116,20 +115,19 @@ impl<H> Trie<H> {
     pub(super) fn leaf_at(&self, position: u64) -> Option<Found> {
         let mut link = self.root.as_ref()?;
         let hash = position << 1;
-        let (mut level, mut start, mut end) = (0, 0u64, 0u64);
+        let (mut level, mut end) = (0, 0u64);
         loop {
             match link.part() {
                 Part::Leaf(leaf) => {
-                    return Some(Found { leaf, start, end });
+                    return Some(Found { leaf, end });
                 }
                 Part::Node(node) => {
                     let byte = byte_at(hash, level);
-                    let (lo, hi) = node.range(byte);
+                    let (_, hi) = node.range(byte);
                     let shift = 56 - 8 * level;
                     let above = if level == 0 { 0 } else { hash >> (shift + 8) << (shift + 8) };
                     // Halved upwards: a hash with an odd lowest bit belongs to no position. The end of the last range of all is 2^64,
                     // which wraps to 0.
-                    start = (above | (lo as u64) << shift).wrapping_add(1) >> 1;
                     let behind = if level == 0 && hi == 256 { 0 } else { above.wrapping_add((hi as u64) << shift) };
                     end = behind.wrapping_add(1) >> 1;
                     // SAFETY: `self` keeps the node and so the child's link.
