@@ -246,3 +246,38 @@ fn an_announced_length_allocates_nothing_and_a_client_that_leaves_frees_its_valu
         assert_eq!(server.int(&["DBSIZE"]), 0);
     });
 }
+
+#[test]
+fn saving_a_long_value_takes_no_copy_of_it() {
+    const LEN: usize = 32 << 20;
+    let mut random = crate::support::data::Random::new(1);
+    // LZF looks back 8 KB, so the first does not shrink at all, and the second to a half.
+    let noise: Vec<u8> = (0..1 << 16).map(|_| random.below(256) as u8).collect();
+    let halves: Vec<u8> = noise.chunks(100).flat_map(|chunk| chunk.repeat(2)).collect();
+    for (command, block) in [("SET", &noise), ("SET", &halves), ("RPUSH", &halves)] {
+        let mut server = ours(&["--aof-use-rdb-preamble", "no"]);
+        let mut client = server.client();
+        client.raw(&encoded(&[command.as_bytes(), b"k", &block.repeat(LEN / block.len())])).unwrap();
+        client.reply();
+        client.ok(&["MEMORY", "PURGE"]);
+        let peak_kb = || -> usize {
+            let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
+            status
+                .lines()
+                .find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB")?.parse().ok())
+                .unwrap()
+        };
+        // This resets the peak of the resident memory.
+        std::fs::write(format!("/proc/{}/clear_refs", server.pid()), "5").unwrap();
+        let before_kb = peak_kb();
+        for (start, running) in [("BGSAVE", "rdb_bgsave_in_progress"), ("BGREWRITEAOF", "aof_rewrite_in_progress")] {
+            client.call(&[start]);
+            wait_until(PATIENCE, || server.number(running) == 0);
+            assert!(peak_kb() - before_kb < LEN / 4 / 1024, "{command}, {start}: {} kB more", peak_kb() - before_kb);
+        }
+        let digest = server.text(&["DEBUG", "DIGEST"]);
+        server.kill();
+        server.restart();
+        assert_eq!(server.text(&["DEBUG", "DIGEST"]), digest);
+    }
+}

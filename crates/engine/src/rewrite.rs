@@ -142,6 +142,10 @@ impl Commands for Encoder<'_> {
     }
 
     fn item(&mut self, name: &'static str, key: &[u8], item: &[&[u8]]) -> Written {
+        // A command of its own does not copy a long word.
+        if item.iter().any(|word| word.len() >= BUFFER_LEN) {
+            return self.command(&[&[name.as_bytes(), key], item].concat());
+        }
         let is_long = self.open_words.buf.len() >= BUFFER_LEN;
         if self.open.as_ref().is_some_and(|open| open.name != name || open.items == ITEMS_MAX || is_long) {
             self.close()?;

@@ -29,6 +29,10 @@ mod stream;
 const BUFFER_LEN: usize = 64 * 1024;
 /// From this length in bytes on, copying into the buffer costs more than an additional call of the sink.
 const DIRECT_LEN: usize = 16 * 1024;
+/// The most bytes that the sink gets at once, since it may copy them.
+const SEND_LEN_MAX: usize = 256 * 1024;
+/// The most compressed bytes of one string that are kept in memory. A longer result is only measured, and made again as it is written.
+const COMPRESSED_LEN_MAX: usize = 1024 * 1024;
 /// Strings up to this length in bytes are not compressed.
 const COMPRESS_MIN: usize = 20;
 /// Lengths of the strings that are tried for a sink that prefers speed. If one shrinks to a quarter it consists of long matches, and finding
@@ -100,6 +104,15 @@ pub struct Written {
 }
 
 type Result<T = ()> = core::result::Result<T, SinkError>;
+
+/// What a long string compresses to.
+struct Compressed {
+    /// The length of the whole result in bytes.
+    len: usize,
+    /// The result for the first `start_pieces` pieces.
+    start: Vec<u8>,
+    start_pieces: usize,
+}
 
 /// Writes one RDB file or stream.
 pub struct Writer<K> {
@@ -200,30 +213,9 @@ impl<K: Sink> Writer<K> {
     }
 
     /// A long string that is given in pieces.
-    pub fn string_pieces<'a>(
-        &mut self,
-        meta: &KeyMeta<'_>,
-        mut pieces: impl Iterator<Item = &'a [u8]> + Clone,
-    ) -> Result {
+    pub fn string_pieces<'a>(&mut self, meta: &KeyMeta<'_>, pieces: impl Iterator<Item = &'a [u8]> + Clone) -> Result {
         self.head(meta, kind::STRING)?;
-        let len: usize = pieces.clone().map(<[u8]>::len).sum();
-        if self.options.compress && self.sink.saves_bytes() {
-            // LZF has no header and only relative references, so compressed pieces can be concatenated.
-            let mut all = Vec::new();
-            let shorter = pieces.clone().all(|piece| {
-                let fits = self.compressor.compress(piece, len.saturating_sub(all.len() + 4), &mut self.compressed);
-                all.extend_from_slice(&self.compressed);
-                fits
-            });
-            if shorter {
-                self.put(&[0xc3])?;
-                self.len(all.len() as u64)?;
-                self.len(len as u64)?;
-                return self.put(&all);
-            }
-        }
-        self.len(len as u64)?;
-        pieces.try_for_each(|piece| self.put(piece))
+        self.long_text(pieces)
     }
 
     /// A string that is the text of an integer.
@@ -445,7 +437,51 @@ impl<K: Sink> Writer<K> {
         }
     }
 
+    /// Writes a string of any length with bounded memory. LZF has no header and only relative references, so compressed pieces can be
+    /// concatenated.
+    fn long_text<'a>(&mut self, pieces: impl Iterator<Item = &'a [u8]> + Clone) -> Result {
+        let len: usize = pieces.clone().map(<[u8]>::len).sum();
+        let mut pieces = pieces.flat_map(|piece| piece.chunks(BUFFER_LEN));
+        let is_wanted = self.options.compress && self.sink.saves_bytes();
+        let tried = if is_wanted { self.try_compressing(pieces.clone(), len.saturating_sub(4)) } else { None };
+        let Some(tried) = tried else {
+            self.len(len as u64)?;
+            return pieces.try_for_each(|piece| self.put(piece));
+        };
+        self.put(&[0xc3])?;
+        self.len(tried.len as u64)?;
+        self.len(len as u64)?;
+        let end = self.bytes() + tried.len as u64;
+        self.put(&tried.start)?;
+        let mut compressed = tried.start;
+        for piece in pieces.skip(tried.start_pieces) {
+            self.compressor.compress(piece, usize::MAX, &mut compressed);
+            self.put(&compressed)?;
+        }
+        assert_eq!(self.bytes(), end, "a piece compresses to the same bytes each time");
+        Ok(())
+    }
+
+    /// Compresses pieces, unless that takes more than `len_max` bytes.
+    fn try_compressing<'a>(&mut self, pieces: impl Iterator<Item = &'a [u8]>, len_max: usize) -> Option<Compressed> {
+        let mut result = Compressed { len: 0, start: Vec::new(), start_pieces: 0 };
+        for piece in pieces {
+            if !self.compressor.compress(piece, len_max - result.len, &mut self.compressed) {
+                return None;
+            }
+            result.len += self.compressed.len();
+            if result.len <= COMPRESSED_LEN_MAX {
+                result.start.extend_from_slice(&self.compressed);
+                result.start_pieces += 1;
+            }
+        }
+        Some(result)
+    }
+
     fn bytes_text(&mut self, text: &[u8]) -> Result {
+        if text.len() > SEND_LEN_MAX {
+            return self.long_text([text].into_iter());
+        }
         if let Some(len_max) = self.compressed_len_max(text.len()) {
             let mut compressed = core::mem::take(&mut self.compressed);
             let shorter = self.compressor.compress(text, len_max, &mut compressed);
@@ -456,10 +492,7 @@ impl<K: Sink> Writer<K> {
                 self.len(text.len() as u64)?;
                 self.put(&compressed)?;
             }
-            // One long string must not cost memory until the end of the file.
-            if compressed.capacity() <= 16 * BUFFER_LEN {
-                self.compressed = compressed;
-            }
+            self.compressed = compressed;
             if shorter {
                 return Ok(());
             }
@@ -509,7 +542,7 @@ impl<K: Sink> Writer<K> {
             digest.update(bytes);
         }
         self.sent += bytes.len() as u64;
-        self.sink.write(bytes)
+        bytes.chunks(SEND_LEN_MAX).try_for_each(|chunk| self.sink.write(chunk))
     }
 
     fn flush(&mut self) -> Result {
