@@ -1,4 +1,5 @@
-//! Keys are evicted for data, and not for what only passes through the server's buffers.
+//! `maxmemory` in both directions: keys are evicted for data, and not for what only passes through the server's buffers; and whatever those
+//! buffers hold, the data stays within the limit.
 
 use crate::support::certificates::Certificates;
 use crate::support::client::encoded;
@@ -131,4 +132,129 @@ fn what_a_stalled_client_holds_counts() {
     let mut client = server.client();
     client.raw(&encoded(&[b"SET", b"k", &vec![b'x'; 9_000_000]])[..8_000_000]).unwrap();
     wait_until(PATIENCE, || server.number("evicted_keys") * key_bytes > 7_000_000);
+}
+
+/// Memory beside the data. Each case holds it until the test has looked.
+#[derive(Clone, Copy, Debug)]
+enum Burden {
+    /// One unread reply that names a long value many times.
+    RepeatedValue,
+    /// Replies of values that their keys have given up, during a save.
+    ReplacedValues,
+    /// Short parts of values that their keys have given up, during a save.
+    ReplacedParts,
+    /// Copies of a key that are deleted again, during a save.
+    DeletedCopies,
+    /// Ten full syncs to replicas that do not read.
+    SlowFullSyncs,
+    /// A save and a rewrite of the append-only file.
+    SaveAndRewrite,
+}
+
+const BURDENS: [Burden; 6] = [
+    Burden::RepeatedValue,
+    Burden::ReplacedValues,
+    Burden::ReplacedParts,
+    Burden::DeletedCopies,
+    Burden::SlowFullSyncs,
+    Burden::SaveAndRewrite,
+];
+
+/// Bytes that do not compress.
+fn noise(len: usize) -> Vec<u8> {
+    let mut random = Random::new(len as u64);
+    (0..len).map(|_| random.below(256) as u8).collect()
+}
+
+/// Returns the connections that keep the burden up. It leaves the data as it was.
+fn impose(server: &Server, burden: Burden, long: &[u8]) -> Vec<Client> {
+    let begin_slow_save = || {
+        server.ok(&["CONFIG", "SET", "rdb-key-save-delay", "100000"]);
+        server.call(&["BGSAVE"]);
+    };
+    let set = encoded(&[b"SET", b"long", long]);
+    match burden {
+        Burden::RepeatedValue => {
+            let mut client = server.client();
+            client.send(&[&["MGET"][..], &vec!["long"; (300 << 20) / long.len()]].concat());
+            wait_until(PATIENCE, || server.text(&["INFO", "commandstats"]).contains("cmdstat_mget"));
+            return vec![client];
+        }
+        Burden::ReplacedValues => {
+            begin_slow_save();
+            pipe(server, &vec![encoded(&[b"GETSET", b"long", long]); (40 << 20) / long.len()]);
+        }
+        Burden::ReplacedParts => {
+            begin_slow_save();
+            let part = encoded(&[b"GETRANGE", b"long", b"0", b"9999"]);
+            pipe(server, &[&[part, set][..]].repeat((40 << 20) / long.len()).concat());
+        }
+        Burden::DeletedCopies => {
+            begin_slow_save();
+            let twice = [encoded(&[b"COPY", b"long", b"copy"]), encoded(&[b"DEL", b"copy"])];
+            pipe(server, &[&twice[..]].repeat(200).concat());
+        }
+        Burden::SlowFullSyncs => {
+            let begin = |count: i64| {
+                let mut replica = server.client();
+                replica.ok(&["REPLCONF", "capa", "eof"]);
+                replica.send(&["PSYNC", "?", "-1"]);
+                // One after another, so that each has a transfer of its own.
+                wait_until(PATIENCE, || server.log().matches("RDB transfer started").count() as i64 == count);
+                replica
+            };
+            return (1..=10).map(begin).collect();
+        }
+        Burden::SaveAndRewrite => {
+            begin_slow_save();
+            server.call(&["BGREWRITEAOF"]);
+        }
+    }
+    Vec::new()
+}
+
+fn check_both_directions(backend: &str, threads: &str) {
+    for (number, burden) in BURDENS.into_iter().enumerate() {
+        for long in [noise(100_000), noise(1 << 20)] {
+            let case = format!("{burden:?} with {} bytes, {backend}, io-threads {threads}", long.len());
+            let options = ["--io-backend", backend, "--io-threads", threads, "--repl-diskless-sync-delay", "0"];
+            // Reading ahead is most of what a full sync takes, so the data must not be sent at once.
+            let (server, key_bytes) = full_cache(&[&options[..], &["--rdbcompression", "no"]].concat(), 1000);
+            pipe(&server, &[encoded(&[b"SET", b"long", &long])]);
+            limit_to_use(&server);
+            let _holders = impose(&server, burden, &long);
+
+            // A copy counts while it exists, and a value until it is replaced.
+            server.ok(&["SET", "small", "1"]);
+            let evicted_bytes = server.number("evicted_keys") * key_bytes;
+            assert!(evicted_bytes <= long.len() as i64 + SLACK_BYTES, "{case}: {evicted_bytes} bytes were evicted");
+
+            let value = vec![b'n'; 1000];
+            let write = |i| encoded(&[b"SET", format!("n{number}k:{i:06}").as_bytes(), &value, b"EX", b"9999"]);
+            pipe(&server, &(0..KEYS / 2).map(write).collect::<Vec<_>>());
+            let grown_bytes = (server.int(&["DBSIZE"]) - KEYS) * key_bytes;
+            assert!(grown_bytes <= SLACK_BYTES, "{case}: the data is {grown_bytes} bytes above the limit");
+        }
+    }
+}
+
+#[test]
+fn the_data_fills_the_limit_and_no_more_whatever_replies_and_snapshots_hold() {
+    check_both_directions("auto", "1");
+}
+
+#[test]
+fn the_data_fills_the_limit_and_no_more_with_io_threads() {
+    check_both_directions("epoll", "3");
+}
+
+#[test]
+fn a_replaced_value_that_a_stalled_client_holds_counts() {
+    let (server, key_bytes) = full_cache(&[], 1000);
+    let set = [encoded(&[b"SET", b"long", &vec![b'x'; 8 << 20]])];
+    pipe(&server, &set);
+    limit_to_use(&server);
+    let _stalled = impose(&server, Burden::RepeatedValue, &vec![0; 8 << 20]);
+    pipe(&server, &set);
+    wait_until(PATIENCE, || server.number("evicted_keys") * key_bytes > 7 << 20);
 }

@@ -6,8 +6,8 @@
 //! that expires next.
 //!
 //! Keys are evicted for data, not for bytes that only pass through: effects on their way to the log, what slow replicas have still to
-//! read, the parsed batch, and the buffers of clients that keep up ([`crate::transit`]). Otherwise the `DEL` of each evicted key would
-//! evict the next one.
+//! read, the parsed batch, the buffers of saves and full syncs, and those of clients that keep up ([`crate::transit`]). Otherwise the `DEL`
+//! of each evicted key would evict the next one.
 
 use crate::config::values::MaxMemoryPolicy::{self, *};
 use crate::engine::Engine;
@@ -168,21 +168,27 @@ impl Engine {
     /// thread has freed it.
     #[inline]
     fn counted_memory(&self) -> usize {
-        let used = self.store.meter.used();
+        let used =
+            self.store.meter.used().saturating_sub(self.exempt_bytes() + self.freeing_bytes + self.scripts.bytes);
         let kept = match self.store.keyspace.kept() {
             0 => 0,
             // It is in part an estimate. A snapshot keeps no more than the data that there was, however long it is read.
             kept => kept.min(used - used / (self.store.keyspace.snapshots_alive() + 1)),
         };
-        used.saturating_sub(self.exempt_bytes() + self.freeing_bytes + self.scripts.bytes + kept)
+        used - kept
     }
 
     /// The memory of buffers that `maxmemory` does not count, bytes.
     #[inline]
     pub fn exempt_bytes(&self) -> usize {
-        let buffers =
-            self.client_memory.transit.exempt() + self.propagation.buffer_bytes() + self.store.fx.buffer_bytes();
-        self.uncounted_bytes + (buffers + self.deferred.buf.capacity()).saturating_sub(BUFFERS_COUNTED)
+        let (transit, meter) = (&self.client_memory.transit, &self.store.meter);
+        let buffers = transit.exempt()
+            + transit.exempt_of_lent(meter.only_lent())
+            + meter.reader_buffers()
+            + self.propagation.buffer_bytes()
+            + self.store.fx.buffer_bytes()
+            + self.deferred.buf.capacity();
+        self.uncounted_bytes + buffers.saturating_sub(BUFFERS_COUNTED)
     }
 
     fn measure_buffers(&mut self, is_evicting: bool) {

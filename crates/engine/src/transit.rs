@@ -8,7 +8,7 @@
 //! | requests and replies that wait | once the client has stalled for [`STALL_MS`] |
 //! | complete arguments of an unfinished request, queued transaction | at once, as in Redis |
 //! | messages that wait behind an unfinished send | at once: no flow control limits them |
-//! | long values that replies share with the data | once the client has stalled: before, their keys may have given them up |
+//! | long values that only replies still hold | once the client has stalled; while a key owns them they are data |
 //! | events and invalidations that eviction itself caused | never: evicting for them would cause more |
 //!
 //! Whoever resizes a client's buffers only lists the client. [`Transit::settle`] measures the listed ones before a decision.
@@ -30,6 +30,8 @@ pub fn allocated(capacity: usize) -> usize {
 pub struct Share {
     /// What it adds to the total, bytes.
     exempt: usize,
+    /// The long values in its replies, once for each mention.
+    shared: Shared,
     /// Its waiting output when it was last measured, bytes.
     output: usize,
     /// How much of that eviction caused.
@@ -37,6 +39,15 @@ pub struct Share {
     /// Since when it has had waiting input or output at every measurement, milliseconds on the steady clock.
     waits_since_ms: Option<i64>,
     is_listed: bool,
+}
+
+/// Bytes of replies that are shared instead of copied.
+#[derive(Clone, Copy, Debug, Default)]
+struct Shared {
+    /// Those of clients that keep up.
+    moving: usize,
+    /// Those of clients that have stalled.
+    stalled: usize,
 }
 
 /// What the clients are measured against.
@@ -53,6 +64,7 @@ pub(crate) struct Moment<'a> {
 #[derive(Debug, Default)]
 pub struct Transit {
     exempt: usize,
+    shared: Shared,
     listed: Vec<ClientKey>,
 }
 
@@ -61,6 +73,13 @@ impl Transit {
     #[inline]
     pub fn exempt(&self) -> usize {
         self.exempt
+    }
+
+    /// Of the long values that only replies hold, the bytes that do not count. It is not known which client holds which, so beside a
+    /// stalled client the others get no more than the length of their replies.
+    #[inline]
+    pub fn exempt_of_lent(&self, only_lent: usize) -> usize {
+        if self.shared.stalled == 0 { only_lent } else { only_lent.min(self.shared.moving) }
     }
 
     #[inline]
@@ -78,17 +97,24 @@ impl Transit {
 
     /// Takes a client out of the sum.
     pub(crate) fn forget(&mut self, client: &mut Client) {
-        self.exempt -= std::mem::take(&mut client.transit.exempt);
+        let gone = Share { exempt: 0, shared: Shared::default(), ..client.transit };
+        self.replace(&mut client.transit, gone);
+    }
+
+    fn replace(&mut self, old: &mut Share, new: Share) {
+        self.exempt = self.exempt + new.exempt - old.exempt;
+        self.shared.moving = self.shared.moving + new.shared.moving - old.shared.moving;
+        self.shared.stalled = self.shared.stalled + new.shared.stalled - old.shared.stalled;
+        *old = new;
     }
 
     /// Measures the listed clients.
     pub(crate) fn settle(&mut self, clients: &mut Clients, moment: Moment) {
-        for key in self.listed.drain(..) {
+        while let Some(key) = self.listed.pop() {
             let Some(client) = clients.get_mut(key) else { continue };
             let replies = if key == moment.running.0 { moment.running.1 } else { &client.out };
             let share = measure(client, replies, moment);
-            self.exempt = self.exempt + share.exempt - client.transit.exempt;
-            client.transit = share;
+            self.replace(&mut client.transit, share);
         }
     }
 }
@@ -114,7 +140,11 @@ fn measure(client: &Client, replies: &Out, moment: Moment) -> Share {
     let buffers = [query_buffer, replies.buf.capacity(), traffic.sending_capacity, traffic.spare_bytes];
     let held = held_input + held_output.saturating_sub(from_eviction);
     let exempt = (buffers.into_iter().map(allocated).sum::<usize>() + traffic.values_capacity).saturating_sub(held);
-    // Nobody knows which of these only the reply still holds. If the data has them too, the server takes no more than with copies.
-    let shared = if has_stalled { 0 } else { replies.shared_len() + traffic.sending_shared_bytes };
-    Share { exempt: exempt + allocated(shared), output, from_eviction, waits_since_ms, is_listed: false }
+    let shared_bytes = allocated(replies.shared_len() + traffic.sending_shared_bytes);
+    let shared = if has_stalled {
+        Shared { moving: 0, stalled: shared_bytes }
+    } else {
+        Shared { moving: shared_bytes, stalled: 0 }
+    };
+    Share { exempt, shared, output, from_eviction, waits_since_ms, is_listed: false }
 }

@@ -3,13 +3,13 @@
 //! Its announced length decides no allocation of more than a chunk. Beyond that it takes at most four times the bytes that have arrived.
 
 use crate::blob::Blob;
-use crate::chunked::{CHUNK_ALLOCATION, CHUNK_LEN, Chunked, FLAT_MAX, ZEROS};
+use crate::chunked::{CHUNK_ALLOCATION, CHUNK_LEN, Chunked, FLAT_MAX, NewChunk};
+use crate::holders::Lendable;
 use crate::long::{Form, LongString};
 use bytes::BufMut;
 use bytes::buf::UninitSlice;
 use std::collections::VecDeque;
-use std::mem::MaybeUninit;
-use triomphe::{Arc, UniqueArc};
+use triomphe::Arc;
 
 /// See the module's description for the factor.
 const GROWTH: usize = 4;
@@ -45,7 +45,7 @@ struct OpenBlob {
 
 /// A chunk that is filled up to `len`.
 struct OpenChunk {
-    bytes: UniqueArc<[MaybeUninit<u8>]>,
+    bytes: NewChunk,
     /// So many bytes have been written.
     filled: usize,
     len: usize,
@@ -128,7 +128,7 @@ impl Arriving {
                     && (open.is_empty() || (end + CHUNK_LEN <= GROWTH * received && open.len() < OPEN_CHUNKS_MAX))
                 {
                     let len = CHUNK_LEN.min(self.len - end);
-                    open.push_back(OpenChunk { bytes: UniqueArc::new_uninit_slice(CHUNK_LEN), filled: 0, len });
+                    open.push_back(OpenChunk { bytes: NewChunk::allocate(), filled: 0, len });
                     end += CHUNK_LEN;
                 }
             }
@@ -139,11 +139,10 @@ impl Arriving {
     fn close_chunks(&mut self, done: fn(&OpenChunk) -> bool) {
         let Parts::Chunks { full, stored, open } = &mut self.parts else { return };
         while open.front().is_some_and(done)
-            && let Some(OpenChunk { mut bytes, filled, .. }) = open.pop_front()
+            && let Some(OpenChunk { bytes, filled, .. }) = open.pop_front()
         {
-            UninitSlice::uninit(&mut bytes[filled..]).copy_from_slice(&ZEROS[filled..]);
-            // SAFETY: the callers of `advance_mut` have written the first `filled` bytes, and the others were just set.
-            let chunk = unsafe { UniqueArc::assume_init_slice(bytes) }.shareable();
+            // SAFETY: the callers of `advance_mut` have written the first `filled` bytes.
+            let chunk = unsafe { bytes.finish(filled) };
             *stored += usize::from(full.push(chunk, filled));
         }
     }
@@ -183,7 +182,7 @@ unsafe impl BufMut for OpenChunk {
     }
 
     fn chunk_mut(&mut self) -> &mut UninitSlice {
-        UninitSlice::uninit(&mut self.bytes[self.filled..self.len])
+        UninitSlice::uninit(&mut self.bytes.room()[self.filled..self.len])
     }
 
     unsafe fn advance_mut(&mut self, len: usize) {

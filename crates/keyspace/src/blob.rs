@@ -8,8 +8,8 @@
 //! length. A second holder that tries the same finds `filled` moved and takes a copy.
 //!
 //! ```text
-//!   buffer:  refs u32 | pad u32 | capacity u64 | filled u64 | bytes ...
-//!            0          4         8              16           24        24 + capacity
+//!   buffer:  holders u64 | capacity u64 | filled u64 | bytes ...
+//!            0             8              16           24        24 + capacity
 //!   holder:  pointer to buffer u64 | length u64          (in the payload of the entry)
 //!
 //!   snapshot sees |#########|
@@ -20,16 +20,17 @@
 //! that a snapshot (or a `COPY`) shares copies it once, and growing past the capacity may copy it: a bound of the length of
 //! this one string, at most [`FLAT_MAX`](crate::chunked::FLAT_MAX). Overwriting a blob whole never copies the old bytes.
 
+use crate::holders::{Holders, Left, Lendable};
 use crate::memory::note_kept;
 use crate::size_class::size_class;
 use std::alloc::{Layout, alloc, alloc_zeroed, dealloc, handle_alloc_error, realloc};
 use std::mem::MaybeUninit;
 use std::ptr::NonNull;
-use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering, fence};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 #[repr(C)]
 struct Buffer {
-    refs: AtomicU32,
+    holders: Holders,
     capacity: usize,
     filled: AtomicUsize,
 }
@@ -85,7 +86,7 @@ impl Blob {
         let raw = unsafe { allocate(layout) };
         let Some(buffer) = NonNull::new(raw.cast::<Buffer>()) else { handle_alloc_error(layout) };
         // SAFETY: the allocation is fresh, aligned to 8 and at least as long as the header.
-        unsafe { buffer.write(Buffer { refs: AtomicU32::new(1), capacity, filled: AtomicUsize::new(0) }) };
+        unsafe { buffer.write(Buffer { holders: Holders::one_owner(), capacity, filled: AtomicUsize::new(0) }) };
         Blob { buffer, len: 0 }
     }
 
@@ -132,7 +133,7 @@ impl Blob {
     }
 
     fn header(&self) -> &Buffer {
-        // SAFETY: the buffer lives as long as one holder does, and only `refs` and `filled`, both atomic, ever change while shared.
+        // SAFETY: the buffer lives as long as one holder does, and only `holders` and `filled`, both atomic, ever change while shared.
         unsafe { self.buffer.as_ref() }
     }
 
@@ -143,7 +144,7 @@ impl Blob {
 
     /// Whether nobody else holds the buffer.
     pub(crate) fn is_unique(&self) -> bool {
-        self.header().refs.load(Ordering::Acquire) == 1
+        self.holders().is_unique()
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -154,11 +155,6 @@ impl Blob {
         // SAFETY: the first `len` bytes were written before this holder's length came to include them, and change only through `&mut`
         // of a sole holder.
         unsafe { std::slice::from_raw_parts(self.bytes_ptr(), self.len) }
-    }
-
-    /// Bytes of the allocation, with the allocator's rounding.
-    pub(crate) fn allocated(&self) -> usize {
-        size_class(HEADER + self.header().capacity)
     }
 
     /// Appends in place where there is room, even when the buffer is shared; grows or copies otherwise.
@@ -220,7 +216,7 @@ impl Blob {
 
 impl Clone for Blob {
     fn clone(&self) -> Blob {
-        self.header().refs.fetch_add(1, Ordering::Relaxed);
+        self.holders().add_owner();
         Blob { buffer: self.buffer, len: self.len }
     }
 }
@@ -228,13 +224,35 @@ impl Clone for Blob {
 impl Drop for Blob {
     fn drop(&mut self) {
         let allocated = self.allocated();
-        if self.header().refs.fetch_sub(1, Ordering::Release) != 1 {
-            note_kept(allocated);
-            return;
+        match self.holders().remove_owner(allocated) {
+            Left::Owners => note_kept(allocated),
+            Left::OnlyLoans => {}
+            // SAFETY: this was the last holder.
+            Left::Nobody => unsafe { self.free() },
         }
-        fence(Ordering::Acquire);
+    }
+}
+
+impl AsRef<[u8]> for Blob {
+    fn as_ref(&self) -> &[u8] {
+        self.bytes()
+    }
+}
+
+// SAFETY: the handle is a pointer and a length. The buffer moves or changes below that length only when it has a single holder, and it is
+// freed by its last one.
+unsafe impl Lendable for Blob {
+    fn holders(&self) -> &Holders {
+        &self.header().holders
+    }
+
+    fn allocated(&self) -> usize {
+        size_class(HEADER + self.header().capacity)
+    }
+
+    unsafe fn free(&mut self) {
         let layout = layout(self.header().capacity);
-        // SAFETY: this was the last holder, and the buffer was allocated with this layout.
+        // SAFETY: the caller was the last holder, and the buffer was allocated with this layout.
         unsafe { dealloc(self.buffer.as_ptr().cast(), layout) };
     }
 }

@@ -8,15 +8,16 @@
 //!
 //! Limits: the last chunk is allocated in full, which wastes at most as much as the allocator's rounding of a flat string.
 
-use crate::long::lend;
+mod chunk;
+
+pub(crate) use chunk::{CHUNK_ALLOCATION, CHUNK_LEN, Chunk, NewChunk};
+
+use crate::holders::Lendable;
 use crate::memory::{Usage, note_kept};
 use crate::size_class::size_class;
 use bytes::Bytes;
 use triomphe::Arc;
 
-/// With its reference count, a chunk takes exactly 64 KiB.
-pub(crate) const CHUNK_LEN: usize = CHUNK_ALLOCATION - size_of::<usize>();
-pub(crate) const CHUNK_ALLOCATION: usize = 64 << 10;
 const GROUP_LEN: usize = 64;
 
 /// The longest string value of a key that is stored contiguously, in bytes.
@@ -24,7 +25,6 @@ pub const FLAT_MAX: usize = 256 << 10;
 
 pub(crate) static ZEROS: [u8; CHUNK_LEN] = [0; CHUNK_LEN];
 
-type Chunk = Arc<[u8]>;
 type Group = [Option<Chunk>; GROUP_LEN];
 
 /// The chunks of a long string; read it through [`StrRef`](crate::StrRef).
@@ -63,13 +63,13 @@ impl Chunked {
     /// The bytes from `offset` to the end of its chunk or of the string.
     #[inline]
     pub(crate) fn piece_at(&self, offset: usize) -> &[u8] {
-        let piece = &self.chunk(offset).map_or(&ZEROS[..], |chunk| chunk)[offset % CHUNK_LEN..];
+        let piece = &self.chunk(offset).map_or(&ZEROS[..], Chunk::as_ref)[offset % CHUNK_LEN..];
         &piece[..piece.len().min(self.len.saturating_sub(offset))]
     }
 
     /// The bytes from `offset` to the end of its chunk, which may lie past the end of the string.
     pub(crate) fn share_at(&self, offset: usize) -> Bytes {
-        let chunk = self.chunk(offset).map_or(Bytes::from_static(&ZEROS), |chunk| lend(chunk.clone()));
+        let chunk = self.chunk(offset).map_or(Bytes::from_static(&ZEROS), Chunk::lend);
         chunk.slice(offset % CHUNK_LEN..)
     }
 
@@ -97,7 +97,7 @@ impl Chunked {
             match self.slot(offset) {
                 // A sparse bitmap stays sparse when it is loaded.
                 None if piece == ZEROS => {}
-                slot @ None if piece.len() == CHUNK_LEN => *slot = Some(piece.into()),
+                slot @ None if piece.len() == CHUNK_LEN => *slot = Some(Chunk::new(piece)),
                 slot => unshared(slot)[within..within + piece.len()].copy_from_slice(piece),
             }
             (offset, bytes) = (offset + piece.len(), rest);
@@ -108,8 +108,8 @@ impl Chunked {
     /// Appends the first `len` bytes of a chunk, whose others are zero, to a string that ends where a chunk does. Returns
     /// whether the chunk is kept: a sparse bitmap stays sparse.
     pub(crate) fn push(&mut self, chunk: Chunk, len: usize) -> bool {
-        debug_assert!(self.len.is_multiple_of(CHUNK_LEN) && chunk.len() == CHUNK_LEN);
-        let is_kept = chunk[..] != ZEROS;
+        debug_assert!(self.len.is_multiple_of(CHUNK_LEN));
+        let is_kept = chunk.as_ref() != ZEROS;
         *self.slot(self.len) = is_kept.then_some(chunk);
         self.len += len;
         is_kept
@@ -129,7 +129,7 @@ impl Chunked {
             let shared = shared || !group.is_unique();
             usage = usage + Usage::new(counted(size_of::<Group>()), shared);
             for chunk in group.iter().flatten() {
-                usage = usage + Usage::new(CHUNK_ALLOCATION, shared || !chunk.is_unique());
+                usage = usage + Usage::new(CHUNK_ALLOCATION, shared || chunk.holders().has_other_owners());
             }
         }
         usage
@@ -138,12 +138,14 @@ impl Chunked {
 
 /// The bytes of a chunk, which is allocated or copied first if necessary.
 fn unshared(slot: &mut Option<Chunk>) -> &mut [u8] {
-    let chunk = slot.get_or_insert_with(|| ZEROS[..].into());
-    if !chunk.is_unique() {
-        note_kept(CHUNK_ALLOCATION);
-        *chunk = chunk[..].into();
+    let chunk = slot.get_or_insert_with(|| Chunk::new(b""));
+    if !chunk.holders().is_unique() {
+        if chunk.holders().has_other_owners() {
+            note_kept(CHUNK_ALLOCATION);
+        }
+        *chunk = Chunk::new(chunk.as_ref());
     }
-    Arc::get_mut(chunk).expect("it was just unshared")
+    chunk.bytes_mut()
 }
 
 #[cfg(test)]

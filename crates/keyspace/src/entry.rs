@@ -30,6 +30,7 @@
 use crate::Hash;
 use crate::blob::Blob;
 use crate::hash::{Form, HashMut, HashRef, Shape, Table};
+use crate::holders::Lendable;
 use crate::memory::Usage;
 use crate::size_class::size_class;
 use crate::trie::SURVEYED_ENTRIES;
@@ -623,7 +624,7 @@ impl Entry {
         match self.kind() {
             Kind::Blob => {
                 let blob = self.blob_bits();
-                own + Usage::new(blob.allocated(), shared || !blob.is_unique())
+                own + Usage::new(blob.allocated(), shared || blob.holders().has_other_owners())
             }
             Kind::Chunked => own + self.chunks_bits().usage(shared || !self.chunks_bits().is_unique()),
             Kind::None | Kind::Bytes | Kind::Int | Kind::Score | Kind::Fields | packed!() => own,

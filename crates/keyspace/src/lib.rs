@@ -27,6 +27,7 @@ pub mod elements;
 pub mod entry;
 pub mod hash;
 mod hasher;
+mod holders;
 pub mod hyperloglog;
 pub mod limits;
 pub mod list;

@@ -4,7 +4,8 @@
 
 use crate::blob::Blob;
 use crate::chunked::Chunked;
-use crate::memory::{drop_lent, drop_weighed};
+use crate::holders::Lendable;
+use crate::memory::drop_weighed;
 use crate::string::StrRef;
 use bytes::Bytes;
 use std::ops::Range;
@@ -45,7 +46,7 @@ impl LongString {
                 return None;
             }
             let mut piece = match self.form() {
-                Form::Flat(blob) => lend(blob.clone()).slice(range.start..),
+                Form::Flat(blob) => blob.lend().slice(range.start..),
                 Form::Chunked(chunked) => chunked.share_at(range.start),
             };
             piece.truncate(range.len());
@@ -65,31 +66,6 @@ impl Drop for LongString {
 impl std::fmt::Debug for LongString {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("LongString").field("len", &self.view().len()).finish_non_exhaustive()
-    }
-}
-
-/// A chunk or a blob as a piece that may outlive its key.
-pub(crate) fn lend(part: impl AsRef<[u8]> + Send + 'static) -> Bytes {
-    Bytes::from_owner(Lent(Some(part)))
-}
-
-struct Lent<T>(Option<T>);
-
-impl<T: AsRef<[u8]>> AsRef<[u8]> for Lent<T> {
-    fn as_ref(&self) -> &[u8] {
-        self.0.as_ref().map_or(&[], T::as_ref)
-    }
-}
-
-impl<T> Drop for Lent<T> {
-    fn drop(&mut self) {
-        drop_lent(self.0.take());
-    }
-}
-
-impl AsRef<[u8]> for Blob {
-    fn as_ref(&self) -> &[u8] {
-        self.bytes()
     }
 }
 

@@ -12,7 +12,11 @@
 //! ```
 //! While a snapshot is read, what a write replaces or removes stays in use, and copies of shared parts come on top. Somebody who counts the
 //! data leaves that out ([`Keyspace::kept`](crate::Keyspace::kept)): the thread that writes notes what it gives up while a snapshot has it
-//! ([`note_kept`]), and whoever reads or drops a snapshot measures what that frees ([`deallocated`]).
+//! ([`note_kept`]), and whoever reads or drops a snapshot measures what that frees ([`releasing`]).
+//!
+//! Two more kinds of memory are no data, and each thread counts them beside the allocator's counters, so that a [`Meter`] sees all three
+//! figures as of the same moment: long values that only replies still hold ([`crate::holders`]), and the buffers of the threads that read
+//! snapshots ([`register_snapshot_reader`]).
 //!
 //! Limits: threads that never register are not seen; they must not keep or free much. With another allocator all figures are 0.
 
@@ -20,16 +24,55 @@ use std::cell::Cell;
 use std::ffi::{c_uint, c_void};
 use std::marker::PhantomData;
 use std::ptr::NonNull;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use tikv_jemalloc_ctl::raw;
 use tikv_jemalloc_sys::{extent_alloc_t, extent_hooks_t};
 
-/// The two counters of a thread, inside its own storage.
-#[derive(Clone, Copy, PartialEq, Eq)]
+/// Bytes of one thread or of several. A thread's own figures are negative if it frees what others have allocated.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Tally {
+    used: i64,
+    /// Of those, the long values that only loans hold.
+    only_lent: i64,
+    /// Of those, the buffers of threads that read snapshots.
+    reader_buffers: i64,
+}
+
+impl std::ops::Add for Tally {
+    type Output = Tally;
+
+    fn add(self, other: Tally) -> Tally {
+        Tally {
+            used: self.used + other.used,
+            only_lent: self.only_lent + other.only_lent,
+            reader_buffers: self.reader_buffers + other.reader_buffers,
+        }
+    }
+}
+
+impl std::ops::Sub for Tally {
+    type Output = Tally;
+
+    fn sub(self, other: Tally) -> Tally {
+        self + Tally { used: -other.used, only_lent: -other.only_lent, reader_buffers: -other.reader_buffers }
+    }
+}
+
+/// What a thread counts itself. Other threads only read it.
+struct Notes {
+    /// Bytes whose last owner has left on this thread while loans remained, less those that the end of a loan has freed here.
+    only_lent: AtomicI64,
+    /// Bytes of snapshots that this thread has released.
+    released: AtomicI64,
+}
+
+/// The counters of a thread, inside its own storage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Counters {
     allocated: NonNull<AtomicU64>,
     deallocated: NonNull<AtomicU64>,
+    notes: NonNull<Notes>,
 }
 
 // SAFETY: the counters are read under the registry's lock only while their thread is registered, which ends before its storage does,
@@ -44,17 +87,28 @@ impl Counters {
             let counter = unsafe { raw::read::<*mut u64>(name) }.ok()?;
             NonNull::new(counter.cast::<AtomicU64>())
         };
-        Some(Counters { allocated: pointer(b"thread.allocatedp\0")?, deallocated: pointer(b"thread.deallocatedp\0")? })
+        Some(Counters {
+            allocated: pointer(b"thread.allocatedp\0")?,
+            deallocated: pointer(b"thread.deallocatedp\0")?,
+            notes: NOTES.with(|notes| NonNull::from(notes)),
+        })
     }
 
     #[inline]
-    fn sum(self) -> i64 {
+    fn notes(&self) -> &Notes {
+        // SAFETY: see `Send`: the thread is registered, so its storage exists.
+        unsafe { self.notes.as_ref() }
+    }
+
+    #[inline]
+    fn tally(self) -> Tally {
         // SAFETY: see `Send`: the thread is registered, so its counters exist. jemalloc writes them as whole aligned words, so a
         // relaxed load sees one value or the other.
         let (allocated, deallocated) = unsafe {
             (self.allocated.as_ref().load(Ordering::Relaxed), self.deallocated.as_ref().load(Ordering::Relaxed))
         };
-        allocated.wrapping_sub(deallocated) as i64
+        let only_lent = self.notes().only_lent.load(Ordering::Relaxed);
+        Tally { used: allocated.wrapping_sub(deallocated) as i64, only_lent, reader_buffers: 0 }
     }
 }
 
@@ -64,16 +118,38 @@ struct Thread {
     counters: Counters,
     /// How often it has registered, and not ended that.
     times: usize,
+    is_snapshot_reader: bool,
+}
+
+impl Thread {
+    fn tally(&self) -> Tally {
+        let mut tally = self.counters.tally();
+        if self.is_snapshot_reader {
+            // All that such a thread has done to the memory, apart from releasing parts of its snapshot.
+            let released = self.counters.notes().released.load(Ordering::Relaxed);
+            tally.reader_buffers = tally.used - tally.only_lent + released;
+        }
+        tally
+    }
 }
 
 struct Registry {
     threads: Vec<Thread>,
     next_id: u64,
     /// What ended threads left behind: their sums, negative if they freed what others had allocated. Less what is left out.
-    ended: i64,
+    ended: Tally,
 }
 
-static REGISTRY: Mutex<Registry> = Mutex::new(Registry { threads: Vec::new(), next_id: 0, ended: 0 });
+impl Registry {
+    /// The sum of all threads but the one with this id.
+    fn tally_without(&self, id: Option<u64>) -> Tally {
+        let threads = self.threads.iter().filter(|thread| Some(thread.id) != id);
+        threads.fold(self.ended, |sum, thread| sum + thread.tally())
+    }
+}
+
+static REGISTRY: Mutex<Registry> =
+    Mutex::new(Registry { threads: Vec::new(), next_id: 0, ended: Tally { used: 0, only_lent: 0, reader_buffers: 0 } });
 
 fn registry() -> MutexGuard<'static, Registry> {
     // Nothing in here can panic halfway through a change.
@@ -90,6 +166,15 @@ pub struct Registered {
 
 /// Registers the calling thread, at its start. One that registers again is counted once.
 pub fn register_thread() -> Registered {
+    register(false)
+}
+
+/// Registers a new thread that reads a snapshot or sends what was read: what it allocates is no data. Only such threads may free its buffers.
+pub fn register_snapshot_reader() -> Registered {
+    register(true)
+}
+
+fn register(is_snapshot_reader: bool) -> Registered {
     if let Some(advice) = ADVICE.get() {
         advice.hook_own_arena();
     }
@@ -102,7 +187,7 @@ pub fn register_thread() -> Registered {
     let id = registry.next_id;
     registry.next_id += 1;
     if let Some(counters) = own {
-        registry.threads.push(Thread { id, counters, times: 1 });
+        registry.threads.push(Thread { id, counters, times: 1, is_snapshot_reader });
     }
     Registered { id, thread: PhantomData }
 }
@@ -114,7 +199,11 @@ impl Drop for Registered {
         registry.threads[at].times -= 1;
         if registry.threads[at].times == 0 {
             let thread = registry.threads.swap_remove(at);
-            registry.ended += thread.counters.sum();
+            registry.ended = registry.ended + thread.tally();
+            // One reader may leave its buffers to another. What the last one leaves behind is no buffer.
+            if !registry.threads.iter().any(|thread| thread.is_snapshot_reader) {
+                registry.ended.reader_buffers = 0;
+            }
         }
     }
 }
@@ -164,7 +253,32 @@ impl std::ops::Add for Usage {
 
 thread_local! {
     static KEPT: Cell<usize> = const { Cell::new(0) };
+    static NOTES: Notes = const { Notes { only_lent: AtomicI64::new(0), released: AtomicI64::new(0) } };
     static OWN: Option<Counters> = Counters::own();
+}
+
+/// Adds to a counter that only this thread writes.
+fn add_to(counter: &AtomicI64, bytes: i64) {
+    counter.store(counter.load(Ordering::Relaxed) + bytes, Ordering::Relaxed);
+}
+
+fn own_tally() -> Tally {
+    OWN.with(|own| own.map_or(Tally::default(), Counters::tally))
+}
+
+/// So many more bytes, or fewer, are held by loans alone.
+pub(crate) fn note_only_lent(bytes: i64) {
+    NOTES.with(|notes| add_to(&notes.only_lent, bytes));
+}
+
+/// Lets `release` drop parts of a snapshot. Returns also how many bytes it has freed, or left to loans.
+pub(crate) fn releasing<R>(release: impl FnOnce() -> R) -> (R, u64) {
+    let given_up = || deallocated() as i64 + NOTES.with(|notes| notes.only_lent.load(Ordering::Relaxed));
+    let before = given_up();
+    let result = release();
+    let bytes = (given_up() - before).max(0);
+    NOTES.with(|notes| add_to(&notes.released, bytes));
+    (result, bytes as u64)
 }
 
 /// Bytes that this thread has ever freed, 0 where the allocator does not count them.
@@ -187,13 +301,6 @@ pub(crate) fn drop_weighed<T>(weighed: T) {
     KEPT.set(noted);
 }
 
-/// Drops a part of a value that a reply has held. If that frees it, its key has given it up before and noted it as kept.
-pub(crate) fn drop_lent<T>(part: T) {
-    let (noted, before) = (KEPT.get(), deallocated());
-    drop(part);
-    KEPT.set(noted.saturating_sub((deallocated() - before) as usize));
-}
-
 /// All bytes that were noted since the last [`forget_kept`].
 #[inline]
 pub(crate) fn kept() -> usize {
@@ -208,39 +315,39 @@ pub(crate) fn forget_kept() {
 
 /// Bytes in use by all registered threads, counted now. Takes a lock; for the event loop there is [`Meter`].
 pub fn used_memory() -> usize {
-    let registry = registry();
-    let sum: i64 = registry.ended + registry.threads.iter().map(|thread| thread.counters.sum()).sum::<i64>();
-    usize::try_from(sum).unwrap_or(0)
+    usize::try_from(registry().tally_without(None).used).unwrap_or(0)
 }
 
 /// Runs `work`, and leaves what it allocates and frees out of all figures: for exchanging memory with a thread that is not registered.
 pub fn unmetered(work: impl FnOnce()) {
-    let own = || OWN.with(|own| own.map_or(0, |own| own.sum()));
-    let before = own();
+    let before = own_tally();
     work();
-    let grown = own() - before;
-    registry().ended -= grown;
+    let grown = own_tally() - before;
+    let mut registry = registry();
+    registry.ended = registry.ended - grown;
 }
 
 /// Counts the memory of a thread that is not registered, at moments of its choice. So the figures never include a buffer that the thread
 /// has allocated and has not yet declared.
 #[derive(Debug)]
 pub struct Declared {
-    counted: i64,
+    counted: Tally,
     thread: PhantomData<*const ()>,
 }
 
 impl Declared {
     /// What the calling thread has allocated so far is left out of all figures.
     pub fn from_now() -> Declared {
-        Declared { counted: OWN.with(|own| own.map_or(0, |own| own.sum())), thread: PhantomData }
+        Declared { counted: own_tally(), thread: PhantomData }
     }
 
     /// Brings the figures up to date, except for so many bytes of buffers.
     pub fn update(&mut self, buffer_bytes: usize) {
-        let Some(now) = OWN.with(|own| own.map(|own| own.sum() - buffer_bytes as i64)) else { return };
+        let Some(mut now) = OWN.with(|own| own.map(Counters::tally)) else { return };
+        now.used -= buffer_bytes as i64;
         if now != self.counted {
-            registry().ended += now - std::mem::replace(&mut self.counted, now);
+            let mut registry = registry();
+            registry.ended = registry.ended + now - std::mem::replace(&mut self.counted, now);
         }
     }
 }
@@ -358,39 +465,44 @@ pub fn report() -> String {
 #[derive(Debug)]
 pub struct Meter {
     registered: Registered,
-    own: Option<OwnCounters>,
-    others: Cell<i64>,
-}
-
-struct OwnCounters(Counters);
-
-impl std::fmt::Debug for OwnCounters {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("OwnCounters").field(&self.0.sum()).finish()
-    }
+    own: Option<Counters>,
+    others: Cell<Tally>,
 }
 
 impl Meter {
     /// Registers the calling thread and meters from it.
     pub fn new() -> Meter {
-        let meter =
-            Meter { registered: register_thread(), own: Counters::own().map(OwnCounters), others: Cell::new(0) };
+        let meter = Meter { registered: register_thread(), own: Counters::own(), others: Cell::default() };
         meter.refresh();
         meter
+    }
+
+    #[inline]
+    fn tally(&self) -> Tally {
+        self.own.map_or(Tally::default(), Counters::tally) + self.others.get()
     }
 
     /// Bytes in use: this thread's to the moment, the others' as of the last [`Meter::refresh`].
     #[inline]
     pub fn used(&self) -> usize {
-        let own = self.own.as_ref().map_or(0, |own| own.0.sum());
-        usize::try_from(own + self.others.get()).unwrap_or(0)
+        usize::try_from(self.tally().used).unwrap_or(0)
+    }
+
+    /// Of those bytes, the long values that no key and no snapshot owns any more, and that replies or propagated writes still hold.
+    #[inline]
+    pub fn only_lent(&self) -> usize {
+        usize::try_from(self.tally().only_lent).unwrap_or(0)
+    }
+
+    /// Of those bytes, the buffers of saves, rewrites and full syncs.
+    #[inline]
+    pub fn reader_buffers(&self) -> usize {
+        usize::try_from(self.others.get().reader_buffers).unwrap_or(0)
     }
 
     /// Looks at the other threads.
     pub fn refresh(&self) {
-        let registry = registry();
-        let others = registry.threads.iter().filter(|thread| thread.id != self.registered.id);
-        self.others.set(registry.ended + others.map(|thread| thread.counters.sum()).sum::<i64>());
+        self.others.set(registry().tally_without(Some(self.registered.id)));
     }
 }
 

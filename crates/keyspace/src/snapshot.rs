@@ -14,7 +14,7 @@
 //! Limits: any number of snapshots may be alive; each costs what has been written since, up to where its reader has come.
 
 use crate::db::{Db, StreamIndex, Trash, cursors_of};
-use crate::entry::EntryRef;
+use crate::entry::{Entry, EntryRef, GLANCE};
 use crate::hasher::{KeyHash, Order};
 use crate::memory;
 use crate::stream::StreamFormat;
@@ -190,10 +190,18 @@ impl Keyspace {
         }
     }
 
+    /// A key is about to share its value with this entry. Either will look like a snapshot to the other when that is changed or
+    /// deleted, and be noted as kept. So while a snapshot is alive, the copy counts in full from the start.
+    pub fn note_copy(&self, copy: &Entry) {
+        if self.snapshots_alive() > 0 {
+            self.snapshots.freed.fetch_add(copy.usage(GLANCE, false).shared as u64, Ordering::Relaxed);
+        }
+    }
+
     /// Begins to count anew what snapshots hold, if none is alive.
     #[inline]
     pub fn forget_kept(&self) {
-        if self.snapshots_alive() == 0 && memory::kept() > 0 {
+        if self.snapshots_alive() == 0 && (memory::kept() > 0 || self.snapshots.freed.load(Ordering::Relaxed) > 0) {
             memory::forget_kept();
             self.snapshots.freed.store(0, Ordering::Relaxed);
         }
@@ -287,16 +295,15 @@ impl Keyspace {
 #[derive(Debug, Default)]
 pub(crate) struct Snapshots {
     alive: AtomicUsize,
-    /// Bytes that reading and dropping them has freed.
+    /// Bytes that reading and dropping them has freed, and those of [`Keyspace::note_copy`].
     freed: AtomicU64,
 }
 
 impl Snapshots {
     /// Lets `free` drop parts of a snapshot.
     pub(crate) fn freeing<R>(&self, free: impl FnOnce() -> R) -> R {
-        let before = memory::deallocated();
-        let result = free();
-        self.freed.fetch_add(memory::deallocated() - before, Ordering::Relaxed);
+        let (result, bytes) = memory::releasing(free);
+        self.freed.fetch_add(bytes, Ordering::Relaxed);
         result
     }
 }

@@ -1,6 +1,6 @@
 //! The memory counters of several threads. A binary of its own, as only here jemalloc is the allocator.
 
-use keyspace::memory::{Meter, register_thread, used_memory};
+use keyspace::memory::{Declared, Meter, register_snapshot_reader, register_thread, used_memory};
 use keyspace::stream::{Delivery, NewEntry, Precision, Progress, Stream, StreamId, Threshold};
 use keyspace::{Expiry, Hash, Keyspace, Limits, List, Set, Value, ValueMut, ZSet};
 use std::sync::Mutex;
@@ -51,6 +51,79 @@ fn own_others_and_ended_threads_are_counted() {
     assert!(used_memory().abs_diff(meter.used()) < NOISE);
     drop(gift);
     assert!(near(meter.used(), start), "freed here, allocated there: the sum is right");
+}
+
+/// Whoever lets go last, and on whatever thread: the memory in use without that of loans and snapshots is that of the keys.
+#[test]
+fn long_values_that_only_replies_hold_are_known_exactly() {
+    let _alone = ALONE.lock();
+    let meter = Meter::new();
+    for seed in 1..=20 {
+        let mut rng = base::rng::Rng::new(seed);
+        let mut below = |count: usize| rng.next_u64() as usize % count;
+        let value = vec![1; 1 << 20];
+        meter.refresh();
+        let (start, mut keyspace) = (meter.used(), Keyspace::new(1));
+        let (mut replies, mut snapshots) = (Vec::new(), Vec::new());
+        for step in 0..200 {
+            let (key, db) = ([below(3) as u8], keyspace.db_mut(0));
+            match below(9) {
+                0 | 1 => drop(db.set(&key, &value[..[100_000, 1 << 20][below(2)]], Expiry::Clear)),
+                2 => drop(db.get_mut(&key).map(|entry| entry.set_range(below(100_000), b"x"))),
+                3 => drop(db.delete(&key)),
+                4 | 5 => {
+                    if let Some(string) = db.get(&key).and_then(|entry| entry.long_string()) {
+                        replies.push(string.share(below(90_000)..string.view().len()).collect::<Vec<_>>());
+                    }
+                }
+                6 if !replies.is_empty() => {
+                    let reply = replies.swap_remove(below(replies.len()));
+                    let as_io_thread = move || {
+                        let mut memory = Declared::from_now();
+                        drop(reply);
+                        memory.update(0);
+                    };
+                    std::thread::spawn(as_io_thread).join().unwrap();
+                }
+                7 if snapshots.is_empty() => snapshots.push(keyspace.snapshot()),
+                _ => snapshots.clear(),
+            }
+            keyspace.take_trash().free_here();
+            keyspace.forget_kept();
+            meter.refresh();
+            let data: usize = keyspace.db(0).trie().iter().map(|entry| entry.memory_usage()).sum();
+            let counted = meter.used() - meter.only_lent() - keyspace.kept() - start;
+            assert!(counted.abs_diff(data) < 3 * NOISE, "seed {seed}, step {step}: {counted} bytes for {data} of data");
+        }
+        drop((keyspace, replies, snapshots));
+        assert_eq!(meter.only_lent(), 0);
+    }
+}
+
+#[test]
+fn the_buffers_of_a_snapshot_s_reader_are_told_from_what_it_releases() {
+    const BIG: usize = 8 << 20;
+    let _alone = ALONE.lock();
+    let (meter, mut keyspace) = (Meter::new(), Keyspace::new(1));
+    keyspace.db_mut(0).set(b"k", &vec![1; 2 * BIG], Expiry::Clear);
+    let snapshot = keyspace.snapshot();
+    drop(keyspace);
+    let ((has_read, read), (may_end, end)) = (std::sync::mpsc::channel(), std::sync::mpsc::channel::<()>());
+    let reader = std::thread::spawn(move || {
+        let _registered = register_snapshot_reader();
+        let buffer = vec![1u8; BIG];
+        drop(snapshot);
+        has_read.send(()).unwrap();
+        end.recv().unwrap_err();
+        buffer
+    });
+    read.recv().unwrap();
+    meter.refresh();
+    assert!(near(meter.reader_buffers(), BIG), "{}", meter.reader_buffers());
+    drop(may_end);
+    let _left_behind = reader.join().unwrap();
+    meter.refresh();
+    assert_eq!(meter.reader_buffers(), 0);
 }
 
 /// Random writes of every kind while a snapshot is alive, some of them after a part of it has been read: what is noted as kept by the

@@ -71,7 +71,10 @@ fn exists(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn touch(e: &mut Engine, a: &Args) -> Result {
+    // `CLIENT NO-TOUCH` does not apply to this command.
+    let no_touch = std::mem::take(&mut e.store.no_touch);
     let n = count_keys(e, a, |store, key| store.get(key).is_some());
+    e.store.no_touch = no_touch;
     e.out.int(n as i64);
     Ok(())
 }
@@ -172,6 +175,7 @@ fn copy(e: &mut Engine, a: &Args) -> Result {
     }
     let entry = e.store.get(from_key).map(|entry| entry.copied(to_key, entry.expire_at()));
     let copied = entry.is_some_and(|entry| {
+        e.store.keyspace.note_copy(&entry);
         within(e, to, |e| {
             if !replace && e.store.exists(to_key) {
                 return false;

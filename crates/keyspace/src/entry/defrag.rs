@@ -4,6 +4,7 @@ use super::objects::Kind;
 use super::{Entry, layout};
 use crate::blob::Blob;
 use crate::defrag::Mover;
+use crate::holders::Lendable;
 use std::alloc::{alloc, dealloc, handle_alloc_error};
 use std::ptr::NonNull;
 

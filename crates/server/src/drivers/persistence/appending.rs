@@ -212,7 +212,7 @@ impl Appending {
             (engine.config.aof_rewrite_cpulist.get().to_owned(), engine.config.background_nice.get());
         let work = move |handle: &LoopHandle<_>| {
             process::bind_to_processors(&processors);
-            let _registered = keyspace::memory::register_thread();
+            let _registered = keyspace::memory::register_snapshot_reader();
             process::lower_priority(nice);
             handle.send(WorkerEvent::BaseWritten(rewrite, base.write(file)));
         };

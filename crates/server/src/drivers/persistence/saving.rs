@@ -165,7 +165,7 @@ impl Saving {
         let left_over = temporary.clone();
         let work = move |handle: &LoopHandle<_>| {
             process::bind_to_processors(&processors);
-            let _registered = keyspace::memory::register_thread();
+            let _registered = keyspace::memory::register_snapshot_reader();
             process::lower_priority(nice);
             let started = Instant::now();
             let error = save_snapshot(snapshot, &options, &path, &temporary).err();

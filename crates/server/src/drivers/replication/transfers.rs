@@ -197,7 +197,7 @@ impl Transfers {
         let nice = cx.engine.config.background_nice.get();
         log!(Notice, "Background RDB transfer started by thread rk-sync");
         let work = move |handle: &LoopHandle<_>| {
-            let (_registered, _lease) = (keyspace::memory::register_thread(), lease);
+            let (_registered, _lease) = (keyspace::memory::register_snapshot_reader(), lease);
             crate::os::process::lower_priority(nice);
             let ids: Vec<_> = targets.iter().map(|target| (target.id, target.has_begun.clone())).collect();
             let mut outputs = Outputs { targets, bytes: 0 };
@@ -321,7 +321,7 @@ fn read_ahead(
 ) -> Result<spool::Reader, TransferError> {
     let (mut writer, reader) = spool::channel(Path::new(dir), reserve);
     let read = move || {
-        let _registered = keyspace::memory::register_thread();
+        let _registered = keyspace::memory::register_snapshot_reader();
         crate::os::process::lower_priority(nice);
         let result = write_snapshot(snapshot, &mut writer, &options);
         writer.end(result.map_err(TransferError::Failed));

@@ -72,7 +72,7 @@ impl Streams {
 
     /// The memory of the writes that wait to be sent, in bytes.
     pub fn queued_bytes(&self) -> usize {
-        self.exports.values().map(|export| export.outflow.queued_bytes() as usize).sum()
+        self.exports.values().map(|export| export.outflow.memory_bytes()).sum()
     }
 
     /// The next thing that the core has to hear.

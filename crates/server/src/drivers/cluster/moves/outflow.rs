@@ -8,9 +8,12 @@ use crate::os::{process, worker};
 use base::slots::SlotSet;
 use engine::engine::Engine;
 use engine::rdb::SaveOptions;
+use engine::transit::allocated;
 use net::Waker;
 use persist::{Sink, SinkError};
 use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 
 /// The size of one send, unless a single write is larger.
@@ -37,6 +40,8 @@ pub struct Outflow {
     selected: Option<usize>,
     has_sent_snapshot: bool,
     queued_bytes: u64,
+    /// The bytes of the snapshot that the thread has encoded ahead.
+    ahead_bytes: Arc<AtomicUsize>,
     /// All bytes that were ever queued, and all that were sent, which include the snapshot.
     added_bytes: u64,
     sent_bytes: u64,
@@ -63,7 +68,8 @@ impl Outflow {
     pub fn push_snapshot(&mut self, engine: &Engine, slots: Box<SlotSet>, waker: &Waker) {
         let (snapshot, options) = (engine.store.keyspace.snapshot(), SaveOptions::new(engine, 0, None));
         let (sender, receiver) = sync_channel(CHUNKS_AHEAD);
-        let (mut chunks, wanted, alarm) = (Chunks(sender, waker.clone()), slots.clone(), waker.clone());
+        let mut chunks = Chunks { sender, ahead_bytes: self.ahead_bytes.clone(), waker: waker.clone() };
+        let (wanted, alarm) = (slots.clone(), waker.clone());
         let nice = engine.config.background_nice.get();
         let work = move || {
             let _registered = keyspace::memory::register_thread();
@@ -111,6 +117,7 @@ impl Outflow {
                 chunk => {
                     self.pieces.push_front(Piece::Snapshot(chunks));
                     let Ok(chunk) = chunk else { return Ok(None) };
+                    self.ahead_bytes.fetch_sub(allocated(chunk.len()), Ordering::Relaxed);
                     chunk
                 }
             },
@@ -122,6 +129,11 @@ impl Outflow {
     /// The bytes of writes and messages that wait.
     pub fn queued_bytes(&self) -> u64 {
         self.queued_bytes
+    }
+
+    /// The memory of all that waits, the snapshot's chunks too, in bytes.
+    pub fn memory_bytes(&self) -> usize {
+        self.queued_bytes as usize + self.ahead_bytes.load(Ordering::Relaxed)
     }
 
     /// Whether all of the snapshot has left.
@@ -136,12 +148,17 @@ impl Outflow {
     }
 }
 
-struct Chunks(SyncSender<Vec<u8>>, Waker);
+struct Chunks {
+    sender: SyncSender<Vec<u8>>,
+    ahead_bytes: Arc<AtomicUsize>,
+    waker: Waker,
+}
 
 impl Chunks {
     fn send(&self, chunk: Vec<u8>) -> Result<(), SinkError> {
-        self.0.send(chunk).map_err(|_| SinkError::new("the job has ended"))?;
-        self.1.wake();
+        self.ahead_bytes.fetch_add(allocated(chunk.len()), Ordering::Relaxed);
+        self.sender.send(chunk).map_err(|_| SinkError::new("the job has ended"))?;
+        self.waker.wake();
         Ok(())
     }
 }
