@@ -262,6 +262,61 @@ fn a_transaction_frees_what_its_steps_give_up() {
     assert!(used.parse::<usize>().unwrap() < 100 << 20, "{used} of 1000 MB");
 }
 
+/// The peers agree with each other on these.
+#[test]
+fn under_no_touch_the_same_commands_reset_the_idle_time_as_in_the_peers() {
+    let commands = [
+        "SET key 2",
+        "SET key 2 XX",
+        "SET key 2 GET",
+        "SET key 2 KEEPTTL",
+        "SET key 2 EX 99",
+        "SETEX key 99 2",
+        "GETSET key 2",
+        "MSET key 2",
+        "SETNX key 2",
+        "APPEND key 2",
+        "SETRANGE key 0 2",
+        "INCR key",
+        "INCRBYFLOAT key 0.5",
+        "SETBIT key 0 1",
+        "GETEX key EX 99",
+        "EXPIRE key 99",
+        "GET key",
+        "TOUCH key",
+        "RENAME other key",
+        "COPY other key REPLACE",
+        "BITOP NOT key other",
+        "SUNIONSTORE key set",
+        "ZUNIONSTORE key 1 set",
+        "SORT set STORE key",
+    ];
+    let long = format!("SET key {}", "x".repeat(100_000));
+    let resets = |product| -> Vec<&str> {
+        let server = Server::start(product, &["--maxmemory-policy", "allkeys-lru"]);
+        let mut client = server.client();
+        client.ok(&["SET", "key", "1"]);
+        client.call(&["SADD", "set", "1"]);
+        let Value::Bulk(payload) = client.call(&["DUMP", "key"]) else { panic!("DUMP") };
+        client.ok(&["CLIENT", "NO-TOUCH", "ON"]);
+        let is_reset = |command: &&str| {
+            for key in [&b"key"[..], b"other"] {
+                let words: [&[u8]; 7] = [b"RESTORE", key, b"0", &payload, b"REPLACE", b"IDLETIME", b"100"];
+                server.client().pipeline(&[words.iter().map(|word| word.to_vec()).collect()]);
+            }
+            let reply = client.call(&command.split(' ').collect::<Vec<_>>());
+            assert!(!matches!(reply, Value::Error(_)), "{product:?} {command}");
+            server.int(&["OBJECT", "IDLETIME", "key"]) < 90
+        };
+        commands.into_iter().chain([&*long]).filter(is_reset).map(|command| &command[..command.len().min(30)]).collect()
+    };
+    let own = resets(crate::support::Product::Ours);
+    assert!(own.contains(&"TOUCH key") && !own.contains(&"SET key 2"), "{own:?}");
+    for peer in crate::support::newest_products() {
+        assert_eq!(own, resets(peer), "{peer:?}");
+    }
+}
+
 /// What eviction goes by, whoever uses the key how.
 #[test]
 fn writes_to_a_key_are_accesses_to_it() {

@@ -554,15 +554,13 @@ impl Store {
     /// The access value of an entry that takes the place of what is under its key: to set a key anew is an access to it.
     #[inline]
     fn access_of_successor(&mut self, hash: u64, key: &[u8]) -> u32 {
-        match self.access {
-            Access::Clock | Access::Modification => self.clock,
-            Access::Frequency => self.frequency_of_successor(hash, key),
-        }
+        if self.no_touch || self.access == Access::Frequency { self.inherited_access(hash, key) } else { self.clock }
     }
 
+    /// The same where the old entry's access value matters.
     #[cold]
-    fn frequency_of_successor(&mut self, hash: u64, key: &[u8]) -> u32 {
-        let old = self.current().get_hashed(hash, key).map(EntryRef::access);
+    fn inherited_access(&mut self, hash: u64, key: &[u8]) -> u32 {
+        let old = self.current().get_hashed(hash, key).filter(|entry| !self.is_expired(*entry)).map(EntryRef::access);
         match old {
             None => self.fresh_access(),
             Some(old) if self.no_touch => old,
