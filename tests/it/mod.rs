@@ -40,6 +40,7 @@ mod info;
 mod install;
 mod io_threads;
 mod least_recently_modified;
+mod leaving;
 mod links;
 mod long_values;
 mod manuals;

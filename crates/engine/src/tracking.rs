@@ -333,7 +333,9 @@ impl Engine {
             });
             return;
         };
-        let Some(target) = self.clients.key_of(id) else {
+        // With I/O threads a client that has quit stays until its last reply is known to have left. It is sent nothing more.
+        let closing = ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY;
+        let Some(target) = self.clients.key_of(id).filter(|target| !self.clients[*target].flags.any(closing)) else {
             self.clients[key].tracking.as_mut().expect("it was just there").broken = true;
             self.tell(key, |out| {
                 if out.protocol == Protocol::V3 {

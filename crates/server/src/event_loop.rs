@@ -633,6 +633,8 @@ impl EventLoop {
             }
             EngineAction::CloseAfterReply(key) => {
                 let Some(id) = cx.conn_of(key) else { return };
+                // With I/O threads the client may have its last reply before it is closed here. `PUBLISH` must not count it then.
+                cx.engine.forget_subscriptions(key);
                 cx.connections.close_when_sent(id);
                 cx.connections.touch(id);
             }

@@ -362,11 +362,10 @@ impl Dispatcher {
     pub fn peer_left(&mut self, cx: &mut Context, id: ConnId, error: Option<io::Error>) {
         let is_held = cx.key(id).is_some_and(|key| cx.membership.sendable(key.0).is_some());
         // With I/O threads the end can come in a later round than the last requests, while their replies are still on their way.
-        let is_sending = error.is_none()
-            && cx.connections.get(id).is_some_and(|conn| conn.peer == Peer::Client && conn.is_sending());
         if is_held
-            || is_sending
+            || (error.is_none() && is_owed_replies(cx, id))
             || cx.connections.get(id).is_some_and(Conn::is_in_batch)
+            || cx.connections.is_resumed(id)
             || cx.wait(id).is_some_and(Wait::outlasts_peer)
         {
             self.leaving.push((id, error));
@@ -378,10 +377,10 @@ impl Dispatcher {
     /// Closes those of these connections whose requests have run. A peer that has closed only its own side still gets the replies.
     pub fn close_leaving(&mut self, cx: &mut Context) {
         for (id, error) in std::mem::take(&mut self.leaving) {
-            let (Some(conn), wait) = (cx.connections.get(id), cx.wait(id)) else { continue };
-            let has_output =
-                key_of(conn).and_then(|key| cx.engine.clients.get(key)).is_some_and(|c| !c.out.buf.is_empty());
-            let has_replies = (conn.is_sending() || has_output) && !wait.is_some_and(Wait::is_unanswered);
+            if cx.connections.get(id).is_none() {
+                continue;
+            }
+            let wait = cx.wait(id);
             if cx.connections.is_resumed(id) || wait.is_some_and(Wait::outlasts_peer) {
                 if wait == Some(Wait::Output) && error.is_some() {
                     // Nobody takes the replies, so its requests need not wait for that.
@@ -389,9 +388,8 @@ impl Dispatcher {
                     cx.flush(id);
                 }
                 self.leaving.push((id, error));
-            } else if has_replies && error.is_none() && conn.peer == Peer::Client {
-                cx.connections.close_when_sent(id);
-                cx.connections.net_mut().hasten();
+            } else if let Some(key) = cx.key(id).filter(|_| error.is_none() && is_owed_replies(cx, id)) {
+                cx.engine.close_after_reply(key);
             } else {
                 cx.ended(id, error);
             }
@@ -415,6 +413,14 @@ impl Dispatcher {
         let before = std::mem::replace(&mut self.exempt_bytes, all.saturating_sub(COUNTED_BYTES));
         self.exempt_bytes.saturating_sub(before)
     }
+}
+
+/// Whether a client has replies that the kernel has not taken yet, and no request that still waits for its reply.
+fn is_owed_replies(cx: &Context, id: ConnId) -> bool {
+    let Some(conn) = cx.connections.get(id).filter(|conn| conn.peer == Peer::Client) else { return false };
+    let client = key_of(conn).and_then(|key| cx.engine.clients.get(key));
+    let has_output = client.is_some_and(|client| !client.out.buf.is_empty());
+    (conn.is_sending() || has_output) && !cx.wait(id).is_some_and(Wait::is_unanswered)
 }
 
 #[inline]
