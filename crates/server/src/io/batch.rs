@@ -6,6 +6,8 @@ use resp::{Args, Limits, RequestParser, Span, Status};
 
 /// Requests that one connection brings to a batch. What it has sent beyond them is left for the next round.
 pub(super) const PART_REQUESTS_MAX: usize = 4096;
+/// So many are parsed at least, however few of the last ones ran.
+const PART_REQUESTS_MIN: usize = 16;
 /// Room for arguments that is kept from one batch to the next; one request may need much more.
 const SPANS_KEPT: usize = 1 << 18;
 
@@ -63,6 +65,18 @@ impl Part {
         self.cut.is_some()
     }
 
+    /// How many requests to parse for the connection's next part; `limit` was the number for this one. Requests behind a cut are parsed
+    /// again. So that a deep pipeline of long replies or of blocking commands costs no more than its length, the number follows what runs.
+    pub(super) fn next_limit(&self, limit: usize) -> usize {
+        match self.cut {
+            Some(answered) if self.requests.len() - answered > PART_REQUESTS_MIN => {
+                (2 * answered).clamp(PART_REQUESTS_MIN, PART_REQUESTS_MAX)
+            }
+            Some(_) => limit,
+            None => (4 * limit).min(PART_REQUESTS_MAX),
+        }
+    }
+
     /// How many of its requests were answered.
     pub fn answered(&self) -> usize {
         self.cut.unwrap_or(self.requests.len())
@@ -116,7 +130,7 @@ impl<C> Batch<C> {
         start
     }
 
-    /// Parses a connection's bytes from `from` on into a new part, and returns whether there was an empty line.
+    /// Parses a connection's bytes from `from` on into a new part of at most `requests_max` requests, and returns whether there was an empty line.
     // As a function of its own, the compiler knows that its arguments do not overlap, and keeps them in registers.
     #[inline(never)]
     pub(super) fn add_part(
@@ -124,14 +138,14 @@ impl<C> Batch<C> {
         conn: ConnId,
         slot: Option<DataSlot>,
         (bytes, from): (&[u8], usize),
-        parser: &mut RequestParser,
+        (parser, requests_max): (&mut RequestParser, usize),
         limits: Limits,
         resolve: impl Fn(&Args) -> (C, u64),
     ) -> bool {
         let (first, part) = (self.parts.last().map_or(0, |last| last.requests.end), self.parts.len());
         let (mut at, mut error, mut more, mut has_empty_line) = (from, None, false, false);
         while at < bytes.len() {
-            if self.requests.len() - first == PART_REQUESTS_MAX {
+            if self.requests.len() - first >= requests_max {
                 more = true;
                 break;
             }
@@ -188,5 +202,52 @@ impl<C> Batch<C> {
     pub fn args<'a>(&'a self, bytes: &'a [u8], request: &Request<C>) -> Args<'a> {
         let whole = request.owned.map_or(bytes, |i| &self.owned[i as usize]);
         Args::new(&whole[request.start..request.end], &self.spans[request.spans.0 as usize..request.spans.1 as usize])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Takes a pipeline through batches, as a connection does. `is_cut` says behind which requests the connection waits. Returns how many
+    /// requests were parsed, and in how many batches.
+    fn parsed_of(count: usize, is_cut: impl Fn(usize) -> bool) -> (usize, usize) {
+        let (mut net, _) = net::Net::new(net::Choice::Epoll, net::Limits::default()).unwrap();
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let conn = net.connect(listener.local_addr().unwrap(), None).unwrap();
+        let request = b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n";
+        let (bytes, limits) = (request.repeat(count), Limits { bulk_bytes_max: 100, authenticated: true });
+        let (mut done, mut limit, mut parsed, mut batches) = (0, PART_REQUESTS_MAX, 0, 0);
+        while done < count {
+            let (mut batch, rest) = (Batch::default(), &bytes[done * request.len()..]);
+            batch.add_part(conn, None, (rest, 0), (&mut RequestParser::default(), limit), limits, |_| ((), 0));
+            let part = &mut batch.parts[0];
+            if let Some(last) = part.requests.clone().find(|at| is_cut(done + at)) {
+                part.cut(batch.requests[last].next, last + 1);
+            }
+            done += part.answered();
+            limit = part.next_limit(limit);
+            parsed += part.requests.len();
+            batches += 1;
+        }
+        (parsed, batches)
+    }
+
+    #[test]
+    fn a_pipeline_that_waits_again_and_again_is_parsed_a_bounded_number_of_times() {
+        const COUNT: usize = 20_000;
+        for period in [1, 2, 15, 17, 100, 5000] {
+            let (parsed, _) = parsed_of(COUNT, |at| at % period == 0);
+            assert!(
+                parsed <= PART_REQUESTS_MAX + 2 * PART_REQUESTS_MIN * COUNT,
+                "a wait each {period}: {parsed} parses"
+            );
+        }
+    }
+
+    #[test]
+    fn batches_are_large_again_soon_after_a_wait() {
+        let (_, batches) = parsed_of(10 * PART_REQUESTS_MAX, |at| at == 0);
+        assert!(batches <= 16, "{batches}");
     }
 }

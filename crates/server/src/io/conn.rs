@@ -1,6 +1,6 @@
 //! One connection: its unread input, the state of its output, and why it waits. And the table of all of them.
 
-use super::batch::Request;
+use super::batch::{PART_REQUESTS_MAX, Request};
 use super::input::Input;
 use super::values::Value;
 use net::ConnId;
@@ -83,6 +83,8 @@ pub struct Conn {
     pub peer: Peer,
     /// The state of an unfinished request.
     pub(super) parser: RequestParser,
+    /// How many requests are parsed for the next batch.
+    pub(super) requests_max: usize,
     /// Bytes received and not run yet; empty unless a request is unfinished or the connection waits.
     pub(super) input: Input,
     /// The length of the buffer that the kernel has, if it has one.
@@ -232,6 +234,7 @@ impl Table {
             client: None,
             peer,
             parser: RequestParser::default(),
+            requests_max: PART_REQUESTS_MAX,
             input: Input::default(),
             sending: None,
             unsent_bytes: 0,

@@ -53,7 +53,7 @@ impl Connections {
                 break;
             }
             batch.parts.pop();
-            batch.add_part(id, None, (&conn.input, from), &mut conn.parser, rules.limits, resolve);
+            batch.add_part(id, None, (&conn.input, from), (&mut conn.parser, conn.requests_max), rules.limits, resolve);
         }
         total
     }

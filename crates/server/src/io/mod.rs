@@ -334,7 +334,7 @@ impl Connections {
         conn.in_batch = true;
         let parsed = slot.and_then(|slot| threads::parsed(&self.net, slot, limits));
         let from = parsed.map_or(0, |parsed| batch.add_parsed(&parsed));
-        batch.add_part(id, slot, (bytes, from), &mut conn.parser, limits, resolve)
+        batch.add_part(id, slot, (bytes, from), (&mut conn.parser, conn.requests_max), limits, resolve)
     }
 
     /// The bytes of a part while its batch runs.
@@ -352,6 +352,7 @@ impl Connections {
         let id = part.conn;
         let conn = self.table.get_mut(id)?;
         conn.in_batch = false;
+        conn.requests_max = part.next_limit(conn.requests_max);
         if part.slot.is_none() {
             conn.input.consume(part.consumed);
         }
