@@ -5,7 +5,7 @@ use super::Severity::{Critical, Note, Warning};
 use crate::access::size;
 use crate::doctor::facts::{Facts, Server};
 use client::Admission;
-use client::topology::{Product, Role};
+use client::topology::Role;
 use std::net::IpAddr;
 
 /// The share of `maxmemory` from which a server that cannot evict is about to refuse writes.
@@ -93,15 +93,13 @@ fn memory(server: Server, found: &mut Findings) {
             "Raise maxmemory, delete data, or choose a maxmemory-policy that evicts.",
         );
     }
-    // What is written during a save or a full sync is in memory twice: whole pages after a fork, and only the changed keys in Rekindle.
-    let safe_percent = match report.product().0 {
-        Product::Rekindle => 85,
-        Product::Redis | Product::Valkey => 66,
-    };
-    let (planned, safe) = (limit.max(report.memory_bytes()), machine / 100 * safe_percent);
+    // What changes during a save or a full sync is in memory twice. If that takes long, all the data can change, whether the server
+    // forks or not. The allocator and the buffers need the rest.
+    const SAFE_PERCENT: u64 = 45;
+    let (planned, safe) = (limit.max(report.memory_bytes()), machine / 100 * SAFE_PERCENT);
     if machine > 0 && planned > safe {
         let reason = format!(
-            "The data may take {} of the machine's {}, which leaves no room for a save or a full sync under writes.",
+            "The data may take {} of the machine's {}. A slow save or full sync under many writes can double that.",
             size(planned),
             size(machine)
         );

@@ -53,14 +53,15 @@ fn a_primary_and_a_replica_have_the_findings_of_the_table() {
 #[test]
 fn a_single_server_has_the_findings_of_the_table() {
     let open = "user0:user|default|on|nopass|~*|+@all";
-    let cases: [(&str, &[&str]); 11] = [
+    let cases: [(&str, &[&str]); 12] = [
         ("appendonly:no save: maxmemory:9 maxmemory_policy:allkeys-lru", &["note no-persistence"]),
         ("aof_last_write_status:err", &["critical persistence-failing"]),
         ("used_memory:900 maxmemory:1000 maxmemory_policy:volatile-lru db0:keys=1,expires=0", &["warning memory-full"]),
         ("used_memory:900 maxmemory:1000 maxmemory_policy:volatile-lru db0:keys=1,expires=1", &[]),
         ("used_memory:899 maxmemory:1000 maxmemory_policy:noeviction", &[]),
-        ("maxmemory:800 total_system_memory:1000", &["warning memory-headroom"]),
-        ("maxmemory:800 total_system_memory:1000 rekindle_version:0.1.0", &[]),
+        ("maxmemory:500 total_system_memory:1000", &["warning memory-headroom"]),
+        ("maxmemory:500 total_system_memory:1000 rekindle_version:0.1.0", &["warning memory-headroom"]),
+        ("maxmemory:450 total_system_memory:1000 rekindle_version:0.1.0", &[]),
         (&format!("{open} bind:127.0.0.1|0.0.0.0 protected-mode:no"), &["critical open-access"]),
         (&format!("{open} bind:127.0.0.1|-::1 protected-mode:no"), &["note open-access"]),
         (&format!("{open} bind:* protected-mode:yes"), &["note open-access"]),
