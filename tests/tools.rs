@@ -1,5 +1,6 @@
 //! The tools beside the server, as programs: `cli` against the stock client byte for byte, bulk loading, snapshots, `benchmark`, `check-rdb`.
 
+use crate::support::waiting::{Ending, impatient};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
@@ -7,6 +8,11 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_rekindle");
+
+fn our_program() -> Command {
+    crate::support::watchdog::watch();
+    Command::new(PROGRAM)
+}
 
 /// A server in a folder of its own; both go when it is dropped.
 struct Server {
@@ -167,7 +173,7 @@ fn stopping_the_server_is_no_error() {
         let mut server = Server::ours();
         let Output { status, stdout, stderr } = server.run(PROGRAM, &["cli"], args, input);
         assert!(status.success() && stdout.is_empty() && stderr.is_empty(), "{}", String::from_utf8_lossy(&stderr));
-        assert!(server.child.wait().unwrap().success());
+        assert!(server.child.wait_for_end().success());
     }
 }
 
@@ -199,7 +205,7 @@ fn bulk_loading_scanning_and_snapshots() {
         "{fetched:?}"
     );
     let check = |expected: bool| {
-        let output = Command::new(PROGRAM).args(["check-rdb", path]).output().unwrap();
+        let output = our_program().args(["check-rdb", path]).output().unwrap();
         assert_eq!(output.status.success(), expected, "{}", text(&output));
         text(&output)
     };
@@ -228,7 +234,7 @@ fn what_the_server_refuses_is_not_called_good() {
     for (name, body, options, error) in files {
         let path = folder.join("it.rdb");
         std::fs::write(&path, [&b"REDIS0012"[..], body, b"\xff\0\0\0\0\0\0\0\0"].concat()).unwrap();
-        let output = Command::new(PROGRAM).arg("check-rdb").arg(&path).args(options).output().unwrap();
+        let output = our_program().arg("check-rdb").arg(&path).args(options).output().unwrap();
         let said = text(&output);
         assert_eq!(output.status.success(), error.is_empty(), "{name}: {said}");
         assert!(said.contains(error) && said.contains("RDB looks OK") == error.is_empty(), "{name}: {said}");
@@ -238,7 +244,7 @@ fn what_the_server_refuses_is_not_called_good() {
 
 #[test]
 fn refused_connections_say_so() {
-    let output = Command::new(PROGRAM).args(["cli", "-p", "1", "ping"]).output().unwrap();
+    let output = our_program().args(["cli", "-p", "1", "ping"]).output().unwrap();
     assert_eq!(
         String::from_utf8_lossy(&output.stderr),
         "Could not connect to Redis at 127.0.0.1:1: Connection refused\n"
@@ -295,7 +301,7 @@ fn answering(replies: Vec<Vec<u8>>) -> (u16, std::thread::JoinHandle<Vec<String>
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     let thread = std::thread::spawn(move || {
-        let (mut stream, _) = listener.accept().unwrap();
+        let (mut stream, _) = impatient(&listener).accept().unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
         let (mut asked, mut input) = (Vec::new(), Vec::new());
         for reply in replies {
@@ -326,7 +332,7 @@ fn the_client_follows_redirections_where_it_is_told_to() {
         let redirection = format!("-{word} 12182 127.0.0.1:{there}\r\n").into_bytes();
         let (here, first) = answering(vec![redirection.clone()]);
         let cli = |port: u16, args: &[&str]| {
-            let output = Command::new(PROGRAM).args(["cli", "-p", &port.to_string()]).args(args).output().unwrap();
+            let output = our_program().args(["cli", "-p", &port.to_string()]).args(args).output().unwrap();
             String::from_utf8_lossy(&output.stdout).into_owned()
         };
         assert_eq!(
@@ -350,8 +356,7 @@ fn what_a_server_refuses_is_not_fetched() {
     let refusal = b"-ERR Unrecognized REPLCONF option: rdb-filter-only\r\n";
     let (port, server) = answering(vec![b"+OK\r\n".to_vec(), b"+OK\r\n".to_vec(), refusal.to_vec()]);
     let path = std::env::temp_dir().join(format!("functions-{port}.rdb"));
-    let output =
-        Command::new(PROGRAM).args(["cli", "-p", &port.to_string(), "--functions-rdb"]).arg(&path).output().unwrap();
+    let output = our_program().args(["cli", "-p", &port.to_string(), "--functions-rdb"]).arg(&path).output().unwrap();
     assert!(!output.status.success() && !path.exists());
     assert!(String::from_utf8_lossy(&output.stderr).contains("rdb-filter-only"), "{output:?}");
     assert_eq!(server.join().unwrap().last().unwrap(), "REPLCONF rdb-filter-only functions");
@@ -378,7 +383,7 @@ fn hints_come_from_a_file_of_examples() {
 #[test]
 fn help_is_there_for_who_types_h_alone() {
     let (help, h) = (["cli", "--help"], ["cli", "-h"]);
-    let run = |args: &[&str]| Command::new(PROGRAM).args(args).output().unwrap();
+    let run = |args: &[&str]| our_program().args(args).output().unwrap();
     let (help, h) = (run(&help), run(&h));
     assert!(h.status.success() && text(&h).starts_with("Usage: rekindle cli"), "{h:?}");
     assert_eq!((h.stdout, h.stderr), (help.stdout, help.stderr));
@@ -397,7 +402,7 @@ fn connecting_takes_no_longer_than_it_may() {
     }
     let started = Instant::now();
     let port = address.port().to_string();
-    let output = Command::new(PROGRAM).args(["cli", "-t", "0.2", "-p", &port, "ping"]).output().unwrap();
+    let output = our_program().args(["cli", "-t", "0.2", "-p", &port, "ping"]).output().unwrap();
     let took = started.elapsed();
     assert_eq!(
         String::from_utf8_lossy(&output.stderr),
@@ -431,14 +436,14 @@ fn a_preferred_kind_of_address_is_tried_first() {
     let ask = |args: &[&str]| {
         let port = port.to_string();
         let args = [&["cli", "-h", "localhost", "-p", &port], args, &["ping"]].concat();
-        text(&Command::new(PROGRAM).args(args).output().unwrap())
+        text(&our_program().args(args).output().unwrap())
     };
     let got = [ask(&["-4"]), ask(&["-6"]), ask(&[])];
     assert_eq!(got[0], "four\n");
     assert_eq!(got[2], "four\n", "as hiredis, without an option");
     let six = std::net::ToSocketAddrs::to_socket_addrs(&("localhost", port)).unwrap().any(|a| a.is_ipv6());
     assert_eq!(got[1], if six { "six\n" } else { "four\n" }, "localhost has an IPv6 address: {six}");
-    let both = Command::new(PROGRAM).args(["cli", "-4", "-6", "ping"]).output().unwrap();
+    let both = our_program().args(["cli", "-4", "-6", "ping"]).output().unwrap();
     assert_eq!(both.status.code(), Some(1));
     assert_eq!(String::from_utf8_lossy(&both.stderr), "Options -4 and -6 are mutually exclusive.\n");
 }

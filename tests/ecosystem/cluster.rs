@@ -5,6 +5,7 @@
 use super::Language;
 use crate::it::cluster::{Nodes, expect, ok, reshard};
 use crate::support::Product;
+use crate::support::waiting::{Ending, SILENCE_LIMIT};
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::sync::mpsc;
@@ -19,7 +20,9 @@ fn rides_through(language: Language, job: &str) {
     let (output, (sender, lines)) = (BufReader::new(writer.stdout.take().unwrap()), mpsc::channel());
     std::thread::spawn(move || output.lines().try_for_each(|line| sender.send(line.unwrap())));
     let await_writes = || {
-        for line in lines.try_iter().chain((0..2).map(|_| lines.recv().expect("the writer has ended"))) {
+        for line in
+            lines.try_iter().chain((0..2).map(|_| lines.recv_timeout(3 * SILENCE_LIMIT).expect("the writer goes on")))
+        {
             assert_eq!(line, "written");
         }
     };
@@ -42,7 +45,7 @@ fn rides_through(language: Language, job: &str) {
     await_writes();
     drop(writer.stdin.take());
     assert_eq!(lines.iter().last().as_deref(), Some("wrong: 0"));
-    assert!(writer.wait().unwrap().success());
+    assert!(writer.wait_for_end().success());
 }
 
 #[test]

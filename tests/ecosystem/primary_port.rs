@@ -9,6 +9,7 @@
 use super::group::{Change, Group, Layout};
 use super::{JOBS, Language};
 use crate::support::client::texts;
+use crate::support::waiting::Ending;
 use crate::support::{Killed, PATIENCE, Server, free_port, have, missing, wait_until};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -147,7 +148,7 @@ impl Writer {
     /// Ends it, and compares what it has sent and was told with what the primary has.
     fn check(mut self, layout: Layout, change: Change, primary: &Server) {
         drop(self.process.0.stdin.take());
-        assert!(self.process.0.wait().unwrap().success());
+        assert!(self.process.0.wait_for_end().success());
         self.reader.join().unwrap();
         let (key, printed, sent) = (&self.key, self.printed.lock().unwrap(), self.tap.requests());
         let hash = texts(&primary.call(&["HGETALL", key]));

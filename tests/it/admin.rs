@@ -2,6 +2,7 @@
 
 use crate::support::client::{bulk, text, texts};
 use crate::support::data::fill;
+use crate::support::waiting::Ending;
 use crate::support::{Folder, PATIENCE, Product, Server, ours, products, program, wait_until};
 use resp::Value;
 use std::net::TcpListener;
@@ -321,7 +322,7 @@ fn a_damaged_file_is_refused_and_left_alone() {
         let mut command = server.command();
         let mut child = command.spawn().unwrap();
         wait_until(PATIENCE, || child.try_wait().unwrap().is_some());
-        assert!(!child.wait().unwrap().success());
+        assert!(!child.wait_for_end().success());
         let log = server.log();
         let last: Vec<&str> = log.lines().rev().take(6).collect();
         assert!(last.iter().any(|l| l.contains("Fatal error loading the DB") && l.contains("byte")), "{last:?}");

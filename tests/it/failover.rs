@@ -2,6 +2,7 @@
 
 use crate::support::client::{bulk, text};
 use crate::support::data::{assert_same, fill};
+use crate::support::waiting::StopAtEnd;
 use crate::support::{Client, PATIENCE, Product, Server, have, holds_within, ours, wait_until};
 use resp::Value;
 use std::sync::Arc;
@@ -57,8 +58,8 @@ fn no_acknowledged_write_is_lost(first: Product, second: Product) {
         return;
     }
     let (a, b) = pair(first, second);
-    let stop = Arc::new(AtomicBool::new(false));
-    let (ports, stop_too) = ([a.port, b.port], stop.clone());
+    let stop = StopAtEnd(Arc::new(AtomicBool::new(false)));
+    let (ports, stop_too) = ([a.port, b.port], stop.0.clone());
     let writer = std::thread::spawn(move || count_up(ports, &stop_too));
     wait_until(PATIENCE, || counter(&a) > 100);
     let syncs = b.number("sync_full");
@@ -69,7 +70,7 @@ fn no_acknowledged_write_is_lost(first: Product, second: Product) {
     a.wait_for_link();
     let seen = counter(&b);
     wait_until(PATIENCE, || counter(&b) > seen);
-    stop.store(true, Ordering::Relaxed);
+    drop(stop);
     let last = writer.join().unwrap();
     assert_eq!(b.call(&["GET", "counter"]), bulk(&last.to_string()), "a number that was acknowledged is lost");
     assert_eq!(b.number("sync_full"), syncs, "the old primary needs no copy");

@@ -2,9 +2,9 @@
 
 use crate::support::client::encoded;
 use crate::support::impostor::{ID, Impostor};
+use crate::support::waiting::{StopAtEnd, connection};
 use crate::support::{PATIENCE, Server, ours, wait_until};
 use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Bytes of commands that are sent.
@@ -23,8 +23,8 @@ fn growth(server: &Server, act: impl FnOnce() + Send) -> u64 {
     let (done, most) = (AtomicBool::new(false), AtomicU64::new(0));
     std::thread::scope(|scope| {
         scope.spawn(|| {
+            let _done = StopAtEnd(&done);
             act();
-            done.store(true, Ordering::Relaxed);
         });
         // A debug build runs millions of commands meanwhile, and these tests are about memory, not speed.
         wait_until(PATIENCE * 6, || {
@@ -40,7 +40,7 @@ fn growth(server: &Server, act: impl FnOnce() + Send) -> u64 {
 fn a_pipeline_of_short_commands_is_not_read_faster_than_it_is_run() {
     for backend in ["io_uring", "epoll"] {
         let server = ours(&["--io-backend", backend]);
-        let mut writer = TcpStream::connect(("127.0.0.1", server.port)).unwrap();
+        let mut writer = connection(server.port);
         let mut reader = writer.try_clone().unwrap();
         let chunk = commands();
         let chunks = SENT / chunk.len();
@@ -96,14 +96,14 @@ fn what_was_sent_before_the_end_is_run() {
         let server = ours(&["--io-backend", backend]);
         server.ok(&["SET", "long", &"x".repeat(8_000_000)]);
         // It ends its side while more replies wait than are kept for it, and reads on.
-        let mut half = TcpStream::connect(("127.0.0.1", server.port)).unwrap();
+        let mut half = connection(server.port);
         half.write_all(&encoded(&[b"INCR", b"n"]).repeat(INCREMENTS)).unwrap();
         half.shutdown(std::net::Shutdown::Write).unwrap();
         let mut replies = Vec::new();
         half.read_to_end(&mut replies).unwrap();
         assert!(replies.ends_with(format!("\r\n:{INCREMENTS}\r\n").as_bytes()));
         // It goes away without reading anything.
-        let mut gone = TcpStream::connect(("127.0.0.1", server.port)).unwrap();
+        let mut gone = connection(server.port);
         gone.write_all(&[encoded(&[b"GET", b"long"]).repeat(3), encoded(&[b"SET", b"last", b"1"])].concat()).unwrap();
         drop(gone);
         wait_until(PATIENCE, || server.call(&["EXISTS", "last"]) == resp::Value::Int(1));
@@ -116,7 +116,7 @@ fn a_client_may_write_any_pipeline_before_it_reads() {
     for backend in ["io_uring", "epoll"] {
         let server = ours(&["--io-backend", backend]);
         server.ok(&["SET", "long", &"x".repeat(60_000)]);
-        let mut client = TcpStream::connect(("127.0.0.1", server.port)).unwrap();
+        let mut client = connection(server.port);
         client.set_write_timeout(Some(PATIENCE)).unwrap();
         client.write_all(&encoded(&[b"GET", b"long"]).repeat(100)).unwrap();
         let large = encoded(&[b"SET", b"k", &vec![b'v'; 10_000_000]]);

@@ -3,6 +3,7 @@
 use crate::support::certificates::Certificates;
 use crate::support::sentinel::{NAME, Sentinel};
 use crate::support::system::System;
+use crate::support::waiting::impatient;
 use crate::support::{Folder, Killed, PATIENCE, Product, Server, ours, program, wait_until};
 use std::io::Read;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -64,7 +65,7 @@ fn a_replica_tries_the_next_address_when_the_first_stays_silent() {
 
 /// Whether the ClientHello of the next connection has this name in its extension `server_name` (RFC 6066, section 3).
 fn asks_for(listener: &TcpListener, name: &str) -> bool {
-    let (mut stream, mut header) = (listener.accept().unwrap().0, [0; 5]);
+    let (mut stream, mut header) = (impatient(listener).accept().unwrap().0, [0; 5]);
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     stream.read_exact(&mut header).unwrap();
     assert_eq!(header[0], 0x16, "a TLS handshake");

@@ -169,13 +169,13 @@ fn a_transaction_without_an_end_does_not_fill_a_replica_or_a_primary() {
     stream.write_all(b"*1\r\n$5\r\nMULTI\r\n").unwrap();
     let value = vec![b'x'; 10_000];
     let request = encoded(&[b"SET", b"k", &value]);
-    while stream.write_all(&request).is_ok() {}
+    assert!((0..100_000).any(|_| stream.write_all(&request).is_err()), "the replica takes a gigabyte");
     assert!(replica.log().contains("a transaction that exceeds client-query-buffer-limit"));
 
     replica.ok(&["REPLICAOF", "NO", "ONE"]);
     let mut client = replica.client();
     client.ok(&["MULTI"]);
-    while client.raw(&request).is_ok() {}
+    assert!((0..100_000).any(|_| client.raw(&request).is_err()), "the server takes a gigabyte");
     wait_until(PATIENCE, || replica.log().contains("Closing client that reached max query buffer length"));
     assert_eq!(replica.text(&["PING"]), "PONG");
 }

@@ -1,6 +1,7 @@
 //! `io-threads`: clients see no difference. `.ci/nightly` also runs the other process tests with I/O threads.
 
 use crate::support::client::{bulk, encoded};
+use crate::support::waiting::connection;
 use crate::support::{PATIENCE, Server, ours, wait_until};
 use resp::Value;
 use std::io::{Read, Write};
@@ -111,13 +112,14 @@ fn a_replica_gets_a_full_sync_and_resumes() {
 #[test]
 fn no_sign_of_life_gets_into_the_stream_behind_a_full_sync() {
     on_each_backend(&[], |primary| {
-        let mut replica = std::net::TcpStream::connect(("127.0.0.1", primary.port)).unwrap();
-        replica.set_read_timeout(Some(PATIENCE)).unwrap();
+        let mut replica = connection(primary.port);
         replica.write_all(&encoded(&[b"REPLCONF", b"capa", b"eof"])).unwrap();
         let mut input = std::io::BufReader::new(replica.try_clone().unwrap()).bytes().map(Result::unwrap);
         let mut read_until = |end: &[u8]| {
-            let mut bytes = Vec::new();
+            // Signs of life keep the socket's own limit from running out.
+            let (mut bytes, began) = (Vec::new(), std::time::Instant::now());
             while !bytes.ends_with(end) {
+                assert!(began.elapsed() < PATIENCE, "{} is not in {}", end.escape_ascii(), bytes.escape_ascii());
                 bytes.push(input.next().unwrap());
             }
             bytes

@@ -1,6 +1,7 @@
 //! What the process tells the system that runs it, and asks of it.
 
 use crate::support::sentinel::Sentinel;
+use crate::support::waiting::Ending;
 use crate::support::{Folder, PATIENCE, Product, Server, holds_within, ours, wait_until};
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixDatagram;
@@ -27,7 +28,7 @@ fn systemd_hears_of_the_start_and_the_stop() {
     let mut client = server.client();
     client.send(&["SHUTDOWN", "NOSAVE"]);
     assert_eq!(hear(), "STOPPING=1\n");
-    assert!(child.wait().unwrap().success());
+    assert!(child.wait_for_end().success());
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The wire: what is malformed, cut anywhere, huge, too much, too many, too slow, and the ways to connect.
 
 use crate::support::client::{bulk, encoded, text, texts};
+use crate::support::waiting::connection;
 use crate::support::{Client, Folder, PATIENCE, Server, holds_within, ours, products, wait_until};
 use resp::Value;
 use std::io::Write;
@@ -354,9 +355,9 @@ fn the_output_limit_ends_a_reply_without_end_and_lets_small_ones_through() {
 #[test]
 fn what_a_client_sent_before_it_left_is_run() {
     use std::io::{Read, Write};
-    use std::net::{Shutdown, TcpStream};
+    use std::net::Shutdown;
     let server = ours(&[]);
-    let connect = || TcpStream::connect(("127.0.0.1", server.port)).unwrap();
+    let connect = || connection(server.port);
     for _ in 0..100 {
         // Gone at once, without waiting for the reply.
         connect().write_all(b"INCR closed\r\n").unwrap();

@@ -93,7 +93,7 @@ fn what_does_not_begin_like_data_is_not_received() {
     impostor.be_followed_by(&replica);
     let mut stream = impostor.grant(ID);
     stream.write_all(format!("$EOF:{ID}\r\n").as_bytes()).unwrap();
-    while stream.write_all(&[b'x'; 50_000]).is_ok() {}
+    assert!((0..20_000).any(|_| stream.write_all(&[b'x'; 50_000]).is_err()), "the replica takes a gigabyte");
     wait_until(PATIENCE, || replica.log().contains("does not begin like a data file"));
     assert_eq!((temporary_files(&replica), replica.text(&["GET", "old"])), (0, "data".into()));
 }

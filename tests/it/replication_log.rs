@@ -183,7 +183,9 @@ fn a_partial_resync_begins_at_once() {
             let start = Instant::now();
             link.send(&["PSYNC", &history, &(have + 1).to_string()]);
             assert!(matches!(link.reply(), Value::Simple(answer) if answer.starts_with(b"CONTINUE")));
-            while !texts(&link.reply()).contains(&"missed".to_owned()) {}
+            while !texts(&link.reply()).contains(&"missed".to_owned()) {
+                assert!(start.elapsed() < PATIENCE, "the missed write does not come");
+            }
             start.elapsed() < AT_ONCE
         });
         let quick = quick.count();

@@ -2,6 +2,7 @@
 //! acknowledged write is lost, with no option set.
 
 use crate::support::sentinel::{Group, Sentinel};
+use crate::support::waiting::StopAtEnd;
 use crate::support::{Client, PATIENCE, Product, Server, have, wait_until};
 use resp::Value;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -11,7 +12,7 @@ use std::time::{Duration, Instant};
 
 /// Writes key after key at a steady rate to whichever of the servers takes writes.
 struct Writer {
-    stop: Arc<AtomicBool>,
+    stop: StopAtEnd<Arc<AtomicBool>>,
     written: Arc<Mutex<Vec<(u32, Instant)>>>,
     thread: JoinHandle<()>,
 }
@@ -38,7 +39,7 @@ impl Writer {
                 }
             }
         });
-        Self { stop, written, thread }
+        Self { stop: StopAtEnd(stop), written, thread }
     }
 
     fn count(&self) -> usize {
@@ -51,7 +52,7 @@ impl Writer {
     }
 
     fn finish(self) -> Vec<(u32, Instant)> {
-        self.stop.store(true, Ordering::Relaxed);
+        drop(self.stop);
         self.thread.join().unwrap();
         std::mem::take(&mut *self.written.lock().unwrap())
     }

@@ -5,6 +5,7 @@
 //! the new primary. Fifty fail-overs take less than half a minute; `FAILOVERS` asks for another number.
 
 use crate::support::sentinel::{Group, NAME, Sentinel};
+use crate::support::waiting::StopAtEnd;
 use crate::support::{Folder, PATIENCE, Product, have, holds_within, missing, wait_until};
 use redis::sentinel::{SentinelClient, SentinelServerType};
 use redis::{AsyncCommands, Commands, RedisResult};
@@ -201,13 +202,5 @@ fn clients_keep_writing_across_failovers() {
     wait_until(PATIENCE, || switches() == rounds);
     for sentinel in &sentinels {
         assert_eq!(sentinel.logged_events().iter().filter(|(name, _)| name == "+switch-master").count(), rounds);
-    }
-}
-
-struct StopAtEnd<'a>(&'a AtomicBool);
-
-impl Drop for StopAtEnd<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
     }
 }

@@ -4,6 +4,7 @@
 use crate::support::client::{bulk, text};
 use crate::support::data::fill;
 use crate::support::sentinel::{Group, NAME, Published, Sentinel, event_of_line};
+use crate::support::waiting::StopAtEnd;
 use crate::support::{Folder, PATIENCE, Product, Server, holds_within, ours, products, program, wait_until};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -84,6 +85,7 @@ fn the_configuration_file_is_always_complete() {
     sentinel.ok(&["SENTINEL", "FLUSHCONFIG"]);
     let (done, path) = (AtomicBool::new(false), sentinel.folder.file("sentinel.conf"));
     std::thread::scope(|scope| {
+        let stop = StopAtEnd(&done);
         let reader = scope.spawn(|| {
             let mut reads = 0;
             while !done.load(Ordering::Relaxed) {
@@ -98,7 +100,7 @@ fn the_configuration_file_is_always_complete() {
             sentinel.ok(&["SENTINEL", "SET", NAME, "parallel-syncs", &(i % 7 + 1).to_string()]);
             sentinel.ok(&["SENTINEL", "FLUSHCONFIG"]);
         }
-        done.store(true, Ordering::Relaxed);
+        drop(stop);
         assert!(reader.join().unwrap() > 0);
     });
     let mut names: Vec<String> = std::fs::read_dir(sentinel.folder.path())

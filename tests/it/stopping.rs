@@ -2,6 +2,7 @@
 //! where nobody can take over it stops all the same and says why.
 
 use crate::support::client::text;
+use crate::support::waiting::StopAtEnd;
 use crate::support::{Client, PATIENCE, Product, Server, have, holds_within, ours, wait_until};
 use resp::Value;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use std::time::{Duration, Instant};
 /// Writes key after key to whichever of the servers takes writes. Gives the keys that were acknowledged and the longest time
 /// between two of them.
 struct Keys {
-    stop: Arc<AtomicBool>,
+    stop: StopAtEnd<Arc<AtomicBool>>,
     count: Arc<AtomicU64>,
     thread: std::thread::JoinHandle<(Vec<u64>, Duration)>,
 }
@@ -42,7 +43,7 @@ impl Keys {
             }
             (written, longest)
         });
-        Self { stop, count, thread }
+        Self { stop: StopAtEnd(stop), count, thread }
     }
 
     fn wait_for_more(&self, more: u64) {
@@ -51,7 +52,7 @@ impl Keys {
     }
 
     fn finish(self) -> (Vec<u64>, Duration) {
-        self.stop.store(true, Ordering::Relaxed);
+        drop(self.stop);
         self.thread.join().unwrap()
     }
 }

@@ -1,6 +1,7 @@
 //! `rekindle up`: a primary, its replicas and sentinels with one command.
 
 use crate::support::client::{bulk, text};
+use crate::support::waiting::Ending;
 use crate::support::{Client, Folder, PATIENCE, free_range, have, holds_within, program, wait_until};
 use resp::Value;
 use std::io::{BufRead, BufReader, Write};
@@ -84,7 +85,7 @@ fn one_command_starts_a_primary_its_replicas_and_sentinels() {
     }
     Command::new("kill").arg(running.0.id().to_string()).status().unwrap();
     lines.for_each(|line| out += &format!("{line}\n"));
-    assert!(running.0.wait().unwrap().success(), "{out}");
+    assert!(running.0.wait_for_end().success(), "{out}");
     assert!(shown(&out, &["event ", &format!(" sees the primary move from 127.0.0.1:{port} to ")]), "{out}");
     for pid in pids {
         let command = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
@@ -115,7 +116,7 @@ fn no_process_outlives_it_however_it_ends() {
         // The kernel ends a frozen one, too.
         Command::new("kill").args(["-STOP", &pids[1]]).status().unwrap();
         Command::new("kill").args([format!("-{signal}"), running.0.id().to_string()]).status().unwrap();
-        assert_eq!(running.0.wait().unwrap().success(), signal == "QUIT");
+        assert_eq!(running.0.wait_for_end().success(), signal == "QUIT");
         let is_gone = |pid: &String| process_state(pid).is_none_or(|state| state == 'Z');
         wait_until(PATIENCE, || pids.iter().all(is_gone));
         let scratch = std::env::temp_dir().join(format!("rekindle-up-{}", running.0.id()));
@@ -245,7 +246,7 @@ fn a_key_kills_the_primary_and_the_sentinels_fail_over() {
     keys.write_all(b"r").unwrap();
     wait_until(PATIENCE, || is(port, "slave"));
     keys.write_all(b"q").unwrap();
-    assert!(terminal.0.wait().unwrap().success());
+    assert!(terminal.0.wait_for_end().success());
     assert!((port..port + 6).all(|port| Client::tcp(port).is_err()), "all have been stopped");
 }
 
@@ -321,7 +322,7 @@ fn keys_freeze_cut_off_hand_over_kill_restart_and_load() {
     press("r");
     wait_until(PATIENCE, || follows(port) || is(port, "master"));
     press("q");
-    assert!(terminal.0.wait().unwrap().success());
+    assert!(terminal.0.wait_for_end().success());
     assert!((port..port + 6).all(|port| Client::tcp(port).is_err()), "all have been stopped");
 }
 

@@ -1,12 +1,13 @@
 //! A blocking client, small enough to send anything, also what is wrong.
 
+use super::waiting::SILENCE_LIMIT;
 use resp::Value;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-/// Bounds waiting for a reply.
+/// Bounds waiting for a reply, and for the server to take any bytes of a request.
 const REPLY_LIMIT: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
@@ -99,6 +100,7 @@ impl Client {
     pub fn over(socket: TcpStream) -> Self {
         socket.set_nodelay(true).unwrap();
         socket.set_read_timeout(Some(REPLY_LIMIT)).unwrap();
+        socket.set_write_timeout(Some(REPLY_LIMIT)).unwrap();
         Self { socket: Socket::Tcp(socket), input: Vec::new(), at: 0 }
     }
 
@@ -107,6 +109,7 @@ impl Client {
         let socket = TcpStream::connect(("127.0.0.1", port)).map_err(|e| e.to_string())?;
         socket.set_nodelay(true).unwrap();
         socket.set_read_timeout(Some(REPLY_LIMIT)).unwrap();
+        socket.set_write_timeout(Some(REPLY_LIMIT)).unwrap();
         Ok(Self { socket: Socket::Tls(Box::new(settings.connect(socket)?)), input: Vec::new(), at: 0 })
     }
 
@@ -114,6 +117,7 @@ impl Client {
     pub fn unix(path: &str) -> io::Result<Self> {
         let socket = UnixStream::connect(path)?;
         socket.set_read_timeout(Some(REPLY_LIMIT))?;
+        socket.set_write_timeout(Some(REPLY_LIMIT))?;
         Ok(Self { socket: Socket::Unix(socket), input: Vec::new(), at: 0 })
     }
 
@@ -249,11 +253,12 @@ impl Client {
 
     /// Whether the server closes the connection, after replies that are passed over.
     pub fn is_closed(&mut self) -> bool {
-        loop {
-            match self.try_reply() {
-                Ok(_) => {}
-                Err(error) => return is_closing(error.kind()),
+        let began = Instant::now();
+        while began.elapsed() < SILENCE_LIMIT {
+            if let Err(error) = self.try_reply() {
+                return is_closing(error.kind());
             }
         }
+        false
     }
 }

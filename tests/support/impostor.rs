@@ -1,5 +1,6 @@
 //! A primary that is none: what a replica does with a peer that says anything at all.
 
+use super::waiting::impatient;
 use super::{PATIENCE, Server};
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -29,7 +30,7 @@ impl Impostor {
 
     /// The next connection that comes in, before anything is said on it.
     pub fn accept(&self) -> TcpStream {
-        let (stream, _) = self.listener.accept().unwrap();
+        let (stream, _) = impatient(&self.listener).accept().unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         stream
     }
@@ -43,7 +44,7 @@ impl Impostor {
     }
 
     pub fn handshake(&self, id: &str) -> io::Result<TcpStream> {
-        let (mut stream, _) = self.listener.accept()?;
+        let (mut stream, _) = impatient(&self.listener).accept()?;
         stream.set_read_timeout(Some(PATIENCE))?;
         let mut input = Vec::new();
         loop {

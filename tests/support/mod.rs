@@ -11,6 +11,8 @@ pub mod sentinel;
 pub mod session;
 pub mod shell;
 pub mod system;
+pub mod waiting;
+pub mod watchdog;
 
 pub use client::Client;
 pub use ports::{BUS_OFFSET, free_node_port, free_node_range, free_port, free_range};
@@ -50,6 +52,7 @@ pub struct Folder(PathBuf);
 
 impl Folder {
     pub fn new() -> Self {
+        watchdog::watch();
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let n = NEXT.fetch_add(1, Ordering::Relaxed);
         let path = std::env::temp_dir().join(format!("rekindle-it-{}-{n}", std::process::id()));
@@ -75,12 +78,14 @@ impl Drop for Folder {
 
 /// Our program, or the other build of it that `REKINDLE_PROGRAM` names.
 pub fn program() -> &'static str {
+    watchdog::watch();
     static OTHER: OnceLock<Option<String>> = OnceLock::new();
     OTHER.get_or_init(|| std::env::var("REKINDLE_PROGRAM").ok()).as_deref().unwrap_or(env!("CARGO_BIN_EXE_rekindle"))
 }
 
 /// Whether `name` can be started; where it is missing but required, the test fails.
 pub fn have(name: &str) -> bool {
+    watchdog::watch();
     let path = std::env::var_os("PATH").unwrap_or_default();
     if std::env::split_paths(&path).any(|dir| dir.join(name).is_file()) {
         return true;

@@ -33,6 +33,7 @@ pub fn free_port() -> u16 {
 /// The first of `count` consecutive ports that no other test uses.
 pub fn free_range(count: u16) -> u16 {
     assert!(count <= BLOCK);
+    super::watchdog::watch();
     let mut reserved = RESERVED.lock().unwrap();
     loop {
         let first = reserved.unused.start;
@@ -58,6 +59,7 @@ pub fn free_node_port() -> u16 {
 /// The first of so many ports in a row, each as [`free_node_port`] gives it.
 pub fn free_node_range(count: u16) -> u16 {
     assert!(count <= BLOCK);
+    super::watchdog::watch();
     let is_free = |port| has_no_listener(port) && has_no_listener(port + BUS_OFFSET);
     let mut reserved = FOR_NODES.lock().unwrap();
     loop {

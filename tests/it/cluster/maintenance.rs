@@ -5,6 +5,7 @@ use super::nodes::{Nodes, ok, run, start, wait_for};
 use super::tools::{check, cli};
 use super::traffic::{Load, Writer};
 use crate::support::client::texts;
+use crate::support::waiting::Ending;
 use crate::support::{BUS_OFFSET, PATIENCE, Product, Server, have, holds_within, newest, wait_until};
 use std::process::{Command, Stdio};
 
@@ -149,7 +150,7 @@ fn an_interrupted_reshard_is_fixed(victim: Option<usize>) {
         Command::new("redis-cli").args(line.split(' ')).stdin(Stdio::null()).stdout(Stdio::null()).spawn().unwrap();
     let has_begun = holds_within(PATIENCE, || nodes[1].int(&["DBSIZE"]) > 0);
     tool.kill().unwrap();
-    tool.wait().unwrap();
+    tool.wait_for_end();
     assert!(has_begun);
     // The tool's last request may still be on its way.
     let commands = ["cmd=migrate", "cmd=cluster|getkeysinslot", "cmd=cluster|setslot"];

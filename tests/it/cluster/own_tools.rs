@@ -2,6 +2,7 @@
 
 use super::nodes::{KEYS, Nodes, ok, run, start, view, wait_for};
 use super::traffic::{PASSWORD, Writer};
+use crate::support::waiting::Ending;
 use crate::support::{BUS_OFFSET, Folder, PATIENCE, Product, Server, have, newest, ours, program, wait_until};
 use std::process::{Command, Stdio};
 
@@ -65,7 +66,7 @@ fn the_benchmark_follows_a_failover() {
     wait_until(PATIENCE, || run(&nodes[3], &read) != before);
     // The end of its nodes ends it.
     drop(nodes);
-    assert!(!benchmark.wait().unwrap().success());
+    assert!(!benchmark.wait_for_end().success());
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! What clients of a cluster see: redirections, reads from replicas, Pub/Sub, a slot that moves, and announced addresses.
 
 use super::nodes::{Nodes, flat, ok, run, start, wait_for};
+use crate::support::waiting::connection;
 use crate::support::{Client, Product, free_port};
 use std::io::{Read, Write};
 
@@ -100,8 +101,7 @@ fn one_node_changes_its_slots_in_a_transaction_and_reports_its_state() {
     let admin_port = free_port();
     let node = start(Product::Ours, &["--admin-port", &admin_port.to_string()]);
     let get = |path: &str| {
-        let (mut socket, mut answer) =
-            (std::net::TcpStream::connect(("127.0.0.1", admin_port)).unwrap(), String::new());
+        let (mut socket, mut answer) = (connection(admin_port), String::new());
         socket.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).unwrap();
         socket.read_to_string(&mut answer).unwrap();
         answer

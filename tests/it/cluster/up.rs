@@ -3,6 +3,7 @@
 use super::nodes::flat;
 use super::own_tools::expect;
 use crate::it::up::{Running, in_terminal};
+use crate::support::waiting::Ending;
 use crate::support::{Client, Folder, PATIENCE, free_node_range, have, holds_within, program};
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
@@ -92,6 +93,6 @@ fn keys_cut_off_kill_restart_and_move_slots() {
         ask(port + 1, "GET {06S}") == format!("MOVED 0 127.0.0.1:{}", port + 2)
     }));
     press("q");
-    assert!(terminal.0.wait().unwrap().success());
+    assert!(terminal.0.wait_for_end().success());
     assert!((port..port + 6).all(|port| Client::tcp(port).is_err()), "all have been stopped");
 }

@@ -4,6 +4,7 @@ use super::*;
 use crate::support::client::texts;
 use crate::support::data::{Writer, fill};
 use crate::support::impostor::Impostor;
+use crate::support::waiting::Ending;
 use crate::support::{peers, program};
 use rustix::process::{Pid, Signal, kill_process};
 use std::os::unix::process::ExitStatusExt;
@@ -167,7 +168,7 @@ fn a_backup_that_a_signal_ends_leaves_no_temporary_file() {
         let _connection = silent.accept();
         assert_eq!(files(), 1);
         signals.iter().for_each(|signal| kill_process(Pid::from_child(&backup), *signal).unwrap());
-        assert_eq!(backup.wait().unwrap().signal(), signals.last().map(|signal| signal.as_raw()));
+        assert_eq!(backup.wait_for_end().signal(), signals.last().map(|signal| signal.as_raw()));
         assert_eq!(files(), 0, "{signals:?}");
     }
 }

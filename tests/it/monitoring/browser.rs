@@ -1,5 +1,6 @@
 //! Drives headless Chromium through the DevTools protocol, over a pipe.
 
+use crate::support::waiting::Ending;
 use crate::support::{Folder, PATIENCE, have, holds_within};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
@@ -132,7 +133,7 @@ impl Browser {
         let file = std::fs::File::create(format!("{folder}/page-{name}.png")).unwrap();
         let mut decoder = Command::new("base64").arg("-d").stdin(Stdio::piped()).stdout(file).spawn().unwrap();
         decoder.stdin.take().unwrap().write_all(shot["data"].as_str().unwrap().as_bytes()).unwrap();
-        assert!(decoder.wait().unwrap().success());
+        assert!(decoder.wait_for_end().success());
     }
 
     /// The exceptions of scripts, and what the content security policy has blocked.

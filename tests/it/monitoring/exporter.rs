@@ -1,6 +1,7 @@
 //! `/metrics` beside redis_exporter. `REDIS_EXPORTER` names another build of it than Debian's.
 
 use super::{Labels, Page, busy_group, get};
+use crate::support::waiting::StopAtEnd;
 use crate::support::{Killed, PATIENCE, Server, free_port, have, holds_within, wait_until};
 use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
@@ -95,6 +96,7 @@ fn primary_replica_and_sentinel_report_what_the_exporter_does() {
     }
     let (group, sentinel, ports) = busy_group();
     static DONE: AtomicBool = AtomicBool::new(false);
+    let stop = StopAtEnd(&DONE);
     let mut client = group.0[0].client();
     let load = std::thread::spawn(move || {
         while !DONE.load(Ordering::Relaxed) && client.try_call(&["INCR", "load"]).is_ok() {
@@ -104,6 +106,6 @@ fn primary_replica_and_sentinel_report_what_the_exporter_does() {
     compare(&group.0[0], ports[0]);
     compare(&group.0[1], ports[1]);
     compare(&sentinel, ports[3]);
-    DONE.store(true, Ordering::Relaxed);
+    drop(stop);
     load.join().unwrap();
 }

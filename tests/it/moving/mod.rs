@@ -8,6 +8,7 @@ use crate::support::certificates::Certificates;
 use crate::support::client::texts;
 use crate::support::data::{assert_same, fill};
 use crate::support::sentinel::NAME;
+use crate::support::waiting::Ending;
 use crate::support::{Client, Killed, PATIENCE, Product, Server, have, peer_products, program, wait_until};
 use resp::Value;
 use std::collections::BTreeSet;
@@ -93,7 +94,7 @@ impl Tool {
     #[track_caller]
     fn ends(mut self, status: i32, words: &str) -> String {
         self.output.read_to_string(&mut self.printed).unwrap();
-        assert_eq!(self.process.0.wait().unwrap().code(), Some(status), "{}", self.printed);
+        assert_eq!(self.process.0.wait_for_end().code(), Some(status), "{}", self.printed);
         assert!(self.printed.contains(words), "{words} is not in:\n{}", self.printed);
         println!("{}", self.printed);
         self.printed

@@ -4,6 +4,7 @@ use super::{Node, assert_cut, group, runs_on};
 use crate::it::quorum::{Voters, state};
 use crate::support::client::{bulk, encoded, text, texts};
 use crate::support::sentinel::{NAME, Sentinel};
+use crate::support::waiting::StopAtEnd;
 use crate::support::{Client, PATIENCE, Product, free_port, have, ours, wait_until};
 use resp::Value;
 use std::collections::BTreeSet;
@@ -12,16 +13,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 /// Runs two writers through each port while `change` is called `rounds` times. Each increments a counter, one of them in pipelines, and
 /// each reply must be the next number.
 fn count_through(ports: &[u16], rounds: usize, mut change: impl FnMut(usize)) {
-    /// Stops the writers also when the test fails.
-    struct Stop<'a>(&'a AtomicBool);
-    impl Drop for Stop<'_> {
-        fn drop(&mut self) {
-            self.0.store(true, Relaxed);
-        }
-    }
     let (stops, counts) = (AtomicBool::new(false), [(); 6].map(|()| AtomicUsize::new(0)));
     std::thread::scope(|scope| {
-        let _stop = Stop(&stops);
+        let _stop = StopAtEnd(&stops);
         let writers = ports.iter().flat_map(|port| [(*port, 1), (*port, 20)]).zip(&counts);
         let writers = writers.map(|((port, depth), count)| {
             let (stops, key) = (&stops, format!("{port}:{depth}"));

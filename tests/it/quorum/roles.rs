@@ -5,6 +5,7 @@ use crate::it::monitoring::{get, monitored};
 use crate::support::client::{bulk, texts};
 use crate::support::sentinel::{Group, Sentinel};
 use crate::support::session::document;
+use crate::support::waiting::StopAtEnd;
 use crate::support::{Product, Server, have, holds_within, ours, redis};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -50,7 +51,7 @@ fn the_option_is_switched_on_and_off_under_a_writer_that_notices_nothing() {
     group.0[3..].iter().for_each(|other| other.follow(&group.0[0]));
     let (primary, is_done) = (&group.0[0], AtomicBool::new(false));
     let count = std::thread::scope(|scope| {
-        let mut client = primary.client();
+        let (stop, mut client) = (StopAtEnd(&is_done), primary.client());
         let is_running = || !is_done.load(Ordering::Relaxed);
         let writer = scope.spawn(move || {
             (1..)
@@ -58,18 +59,15 @@ fn the_option_is_switched_on_and_off_under_a_writer_that_notices_nothing() {
                 .inspect(|n| assert_eq!(client.call(&["INCR", "n"]), resp::Value::Int(*n)))
                 .count()
         });
-        let steps = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            for _ in 0..2 {
-                primary.ok(&["CONFIG", "SET", "quorum-voters", "3"]);
-                group.wait_for(0, "leading");
-                assert_eq!(texts(&group.0[1].call(&["CONFIG", "GET", "quorum-voters"]))[1], "3");
-                assert!(group.0[1].text(&["CONFIG", "SET", "quorum-voters", "0"]).contains("set it on the primary"));
-                primary.ok(&["CONFIG", "SET", "quorum-voters", "0"]);
-                (0..3).for_each(|number| group.wait_for(number, "off"));
-            }
-        }));
-        is_done.store(true, Ordering::Relaxed);
-        steps.unwrap();
+        for _ in 0..2 {
+            primary.ok(&["CONFIG", "SET", "quorum-voters", "3"]);
+            group.wait_for(0, "leading");
+            assert_eq!(texts(&group.0[1].call(&["CONFIG", "GET", "quorum-voters"]))[1], "3");
+            assert!(group.0[1].text(&["CONFIG", "SET", "quorum-voters", "0"]).contains("set it on the primary"));
+            primary.ok(&["CONFIG", "SET", "quorum-voters", "0"]);
+            (0..3).for_each(|number| group.wait_for(number, "off"));
+        }
+        drop(stop);
         writer.join().unwrap()
     });
     for replica in &group.0[1..] {
