@@ -25,3 +25,5 @@ mod support;
 mod tracking;
 mod types;
 mod users;
+#[path = "../../../tests/support/watchdog.rs"]
+mod watchdog;

@@ -5,3 +5,5 @@ mod net;
 mod secure;
 mod support;
 mod threads;
+#[path = "../../../tests/support/watchdog.rs"]
+mod watchdog;

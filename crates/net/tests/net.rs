@@ -618,7 +618,9 @@ fn a_quiet_send_is_told_with_what_comes_next() {
             (client, other)
         });
         let (mut sent, mut heard, mut polls) = (!told_later, false, 0);
+        let start = Instant::now();
         while !(sent && heard) {
+            assert!(start.elapsed() < PATIENCE, "sent: {sent}, heard: {heard}");
             net.poll(Some(PATIENCE), &mut events).unwrap();
             polls += 1;
             for event in events.drain(..) {
@@ -662,6 +664,7 @@ fn what_the_socket_does_not_take_at_once_follows_by_itself() {
             let mut sending = net.send_with(conn, pattern(size), How { quiet: true, more: false }).is_none();
             let (mut asked, mut events) = (false, Vec::new());
             while sending || !asked {
+                assert!(start.elapsed() < PATIENCE, "{size} bytes: sending: {sending}, asked: {asked}");
                 net.poll(Some(PATIENCE), &mut events).unwrap();
                 for event in events.drain(..) {
                     sending &= !matches!(event, Event::Sent { .. });

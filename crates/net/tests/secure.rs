@@ -54,6 +54,7 @@ impl Drop for Certificates {
 
 /// Runs the test over each backend that there is.
 fn each(name: &str, body: impl Fn(Net, &Certificates)) {
+    crate::watchdog::watch();
     let certificates = Certificates::new(name);
     let limits = Limits { slots: 64, slot_bytes: 4096, ..Limits::default() };
     body(Net::new(Choice::Epoll, limits).unwrap().0, &certificates);

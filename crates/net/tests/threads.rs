@@ -36,7 +36,7 @@ pub fn add_thread(net: &mut Net) -> PathBuf {
         sender.send((link, std::fs::read_link("/proc/thread-self").unwrap())).unwrap();
         worker.run(&mut |_| {}).unwrap();
     });
-    let (link, place) = receiver.recv().unwrap();
+    let (link, place) = receiver.recv_timeout(PATIENCE).unwrap();
     net.add_thread(link);
     place
 }
@@ -180,9 +180,10 @@ fn a_connection_is_lent_only_after_it_has_come_back() {
         let (_peer, conn) = delegated(&mut net);
         net.recall(conn);
         assert!(net.lend(conn).is_none());
-        while net.is_delegated(conn) {
-            net.poll(Some(PATIENCE), &mut Vec::new()).unwrap();
-        }
+        until(|| {
+            net.poll(Some(Duration::from_millis(10)), &mut Vec::new()).unwrap();
+            !net.is_delegated(conn)
+        });
         assert!(net.lend(conn).is_some());
     });
 }

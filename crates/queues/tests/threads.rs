@@ -8,6 +8,7 @@ use std::{sync, thread};
 
 use queues::{Awaited, Bell, Receiver, Sender, queue};
 use std::sync::Arc;
+use std::time::Duration;
 
 const BATCHES: usize = if cfg!(loom) { 3 } else { 3000 };
 
@@ -44,7 +45,10 @@ impl Sleeper {
         if self.bell.lie_down(awaited, has_come) {
             let mut woken = self.woken.0.lock().unwrap();
             while !std::mem::take(&mut *woken) {
-                woken = self.woken.1.wait(woken).unwrap();
+                // Loom ignores the limit, and reports a deadlock.
+                let (guard, waited) = self.woken.1.wait_timeout(woken, Duration::from_secs(60)).unwrap();
+                assert!(!waited.timed_out(), "a wake-up is lost");
+                woken = guard;
             }
         } else {
             // Loom needs to be told that the other thread is about to finish its push.

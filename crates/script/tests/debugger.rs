@@ -1,10 +1,12 @@
 //! What a script tells a debugger, and what it answers, without a server.
 
+use crate::common::step_until;
 use resp::Out;
 use script::{Answer, Event, Found, Job, Kind, Question, Running, Step, Vm};
 
 /// A script that stands before its first line.
 fn debug(code: &str) -> Running {
+    crate::watchdog::watch();
     let mut vm = Vm::new(Kind::Scripts, 32 << 20, 1);
     let function = vm.compile(code.as_bytes()).unwrap();
     let mut run = vm.start_debugged(Job::Call { function, keys: &[b"key"], args: &[] }, Out::default());
@@ -15,7 +17,7 @@ fn debug(code: &str) -> Running {
 /// Lets it go on to this line.
 #[track_caller]
 fn go_to(run: &mut Running, line: i32) {
-    while run.step(Answer::Go) != Step::Debug(Event::Line(line)) {}
+    step_until(run, Answer::Go, Step::Debug(Event::Line(line)));
 }
 
 /// Asks; code that pauses so often is ended.
@@ -43,7 +45,7 @@ fn ask(run: &mut Running, question: Question, words: &[&str]) -> Vec<String> {
 
 /// Lets it go on to its end, with this answer to all that it says; its reply or its error.
 fn finish(mut run: Running, answer: Answer) -> String {
-    while run.step(answer) != Step::Done {}
+    step_until(&mut run, answer, Step::Done);
     let failure = run.take_failure().map(|failure| String::from_utf8(failure.text).unwrap());
     let reply = String::from_utf8(run.out().buf.clone()).unwrap();
     drop(run.finish());

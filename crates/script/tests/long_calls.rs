@@ -1,5 +1,6 @@
 //! Every function that scripts can call lets whoever runs the script look at the clock while it works on much data.
 
+use crate::common::step_until;
 use resp::Out;
 use script::{Answer, Job, Kind, Step, Vm};
 
@@ -79,6 +80,7 @@ const OPERATORS: &[(&str, &str)] = &[
 
 /// Runs code up to its end or so many pauses behind the last `BEGIN`, and gives the pauses.
 fn pauses(code: &str, max: usize) -> usize {
+    crate::watchdog::watch();
     let mut vm = Vm::new(Kind::Scripts, 512 << 20, 1);
     let data: Vec<&str> = DATA.iter().filter(|(name, _)| code.contains(name)).map(|(_, data)| *data).collect();
     let code = format!("{} redis.call('BEGIN'); {code}", data.join(" "));
@@ -134,7 +136,7 @@ fn every_function_has_been_thought_of() {
     let mut vm = Vm::new(Kind::Scripts, 32 << 20, 1);
     let function = vm.compile(code.as_bytes()).unwrap();
     let mut run = vm.start(Job::Call { function, keys: &[], args: &[] }, Out::default());
-    while run.step(Answer::Go) != Step::Done {}
+    step_until(&mut run, Answer::Go, Step::Done);
     let text = String::from_utf8(run.out().buf.clone()).unwrap();
     let known: Vec<&str> = LONG.iter().map(|(name, _)| *name).chain(SHORT.iter().flat_map(|s| s.split(' '))).collect();
     let names: Vec<&str> = text.lines().nth(1).unwrap().split(' ').collect();

@@ -5,3 +5,5 @@ mod debugger;
 mod known_faults;
 mod long_calls;
 mod scripts;
+#[path = "../../../tests/support/watchdog.rs"]
+mod watchdog;

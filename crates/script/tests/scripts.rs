@@ -1,6 +1,6 @@
 //! What scripts get and give, and what they cannot do.
 
-use crate::common::{run, run_for};
+use crate::common::{run, run_for, step_until};
 use resp::Out;
 use script::{Job, Kind, LibraryError, Step, Vm};
 
@@ -119,12 +119,12 @@ fn functions_change_nothing_global_either() {
         let (vm, registered) = run.finish_library();
         let mut run =
             vm.start(Job::Call { function: registered.unwrap()[0].function, keys: &[], args: &[] }, Out::default());
-        while run.step(script::Answer::Go) != Step::Done {}
+        step_until(&mut run, script::Answer::Go, Step::Done);
         let error = String::from_utf8(run.take_failure().expect(code).text).unwrap();
         assert!(REFUSALS.iter().any(|why| error.contains(why)), "{code}: {error}");
         // While a library is loaded, it has less.
         let mut run = run.finish().start(Job::Library { code: code.as_bytes() }, Out::default());
-        while run.step(script::Answer::Go) != Step::Done {}
+        step_until(&mut run, script::Answer::Go, Step::Done);
         assert!(run.finish_library().1.is_err(), "{code}");
     }
 }
@@ -273,7 +273,7 @@ fn what_was_written_before_a_reply_outlives_its_failure() {
     let mut out = resp::Out::default();
     out.simple("PONG");
     let mut run = vm.start(script::Job::Call { function, keys: &[], args: &[] }, out);
-    while run.step(script::Answer::Go) != script::Step::Done {}
+    step_until(&mut run, script::Answer::Go, script::Step::Done);
     assert!(run.take_failure().is_some());
     assert_eq!(run.out().buf, b"+PONG\r\n");
 }

@@ -260,8 +260,10 @@ fn a_peer_that_only_asks_for_new_keys_is_left() {
     let mut ssl = Ssl::new(&context).unwrap();
     ssl.set_connect_state();
     let mut client = SslStream::new(ssl, Wire::default()).unwrap();
-    let mut is_over = false;
+    let (mut is_over, mut flights) = (false, 0);
     while client.do_handshake().is_err() || !is_over {
+        flights += 1;
+        assert!(flights < 100, "the handshake does not end");
         server.feed(&std::mem::take(&mut client.get_mut().output));
         is_over = server.handshake().unwrap();
         client.get_mut().input.extend(server.take_output());

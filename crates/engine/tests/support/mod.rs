@@ -64,6 +64,7 @@ impl Server {
 
     /// The same with settings that only a start can change.
     pub fn with_config(config: Config, monotonic_ns: fn() -> u64) -> Self {
+        crate::watchdog::watch();
         let mut engine = Engine::new(config, 1, monotonic_ns);
         engine.propagation.enabled = true;
         engine.set_time(START_MS);

@@ -60,6 +60,7 @@ impl Peer {
 
     /// Starts a program. `prepare` may put files into its folder, and add options.
     pub fn start_program(program: &Path, name: &str, prepare: impl FnOnce(&Path, &mut Command)) -> Option<Self> {
+        crate::watchdog::watch();
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let folder = std::env::temp_dir().join(format!("rekindle-peer-{}-{number}-{name}", std::process::id()));
@@ -137,7 +138,11 @@ fn connect(socket: &Path) -> UnixStream {
     let deadline = Instant::now() + PATIENCE;
     loop {
         match UnixStream::connect(socket) {
-            Ok(stream) => return stream,
+            Ok(stream) => {
+                stream.set_read_timeout(Some(3 * PATIENCE)).unwrap();
+                stream.set_write_timeout(Some(3 * PATIENCE)).unwrap();
+                return stream;
+            }
             Err(error) => assert!(Instant::now() < deadline, "the peer does not listen on its socket: {error}"),
         }
         std::thread::sleep(Duration::from_millis(5));

@@ -26,9 +26,10 @@ fn a_quiet_send_waits_for_its_count_before_linux_6_1() {
         let mut received = Vec::new();
         theirs.read_to_end(&mut received).map(|_| received)
     });
-    let mut events = Vec::new();
+    let (mut events, start, limit) = (Vec::new(), std::time::Instant::now(), std::time::Duration::from_secs(30));
     while events.is_empty() {
-        uring.poll(None, &mut events).unwrap();
+        uring.poll(Some(limit), &mut events).unwrap();
+        assert!(start.elapsed() < limit, "the end of the send wakes nobody");
     }
     assert!(matches!(events[..], [Event::Sent { .. }]), "{events:?}");
     drop(uring);

@@ -11,6 +11,7 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Runs a test body with epoll, with io_uring's single receives and with its multishot receives.
 pub fn each(body: impl Fn(&dyn Fn(Limits) -> Net)) {
+    crate::watchdog::watch();
     body(&|limits| Net::new(Choice::Epoll, limits).unwrap().0);
     if std::env::var_os("NET_TEST_WITHOUT_IO_URING").is_some() {
         return;

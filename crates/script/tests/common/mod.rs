@@ -1,13 +1,14 @@
 //! Runs scripts without a server: a few commands answer what the tests need.
 
 use resp::Out;
-use script::{Answer, CompileError, Job, Kind, Step, Vm};
+use script::{Answer, CompileError, Job, Kind, Running, Step, Vm};
 
 /// What came of a script: its encoded reply, or its error.
 pub type Outcome = Result<String, String>;
 
 /// Runs a script; after so many pauses it is killed.
 pub fn run_for(vm: Vm, code: &str, pauses_max: usize) -> (Vm, Outcome) {
+    crate::watchdog::watch();
     let mut vm = vm;
     let function = match vm.compile(code.as_bytes()) {
         Ok(function) => function,
@@ -49,6 +50,16 @@ pub fn run_for(vm: Vm, code: &str, pauses_max: usize) -> (Vm, Outcome) {
     let mut vm = run.finish();
     vm.forget(function);
     (vm, outcome)
+}
+
+/// Gives a script this answer until it comes to this step.
+#[track_caller]
+pub fn step_until(run: &mut Running, answer: Answer, wanted: Step) {
+    crate::watchdog::watch();
+    let began = std::time::Instant::now();
+    while run.step(answer) != wanted {
+        assert!(began.elapsed().as_secs() < 120, "the script does not come to {wanted:?}");
+    }
 }
 
 /// Runs a script in an interpreter of its own, with 32 MB.
