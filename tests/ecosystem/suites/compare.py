@@ -2,6 +2,7 @@
 
 Each test that passes with Redis has to pass with Rekindle. The tests come from the library's package, and are kept in FOLDER with the
 logs. They use fixed ports and made-up addresses, so each run has its own namespaces for the network and for processes.
+`compare.py --install SUITE FOLDER` only fetches and builds them.
 """
 
 import json
@@ -175,11 +176,15 @@ def start(suite, log, server_command, names=()):
     return passed
 
 
-def compare(suite, folder, program):
-    rekindle = shlex.join([os.path.abspath(program), "server"])
+def install(suite, folder):
     os.makedirs(folder, exist_ok=True)
     os.chdir(folder)
     SUITES[suite][0]()
+
+
+def compare(suite, folder, program):
+    rekindle = shlex.join([os.path.abspath(program), "server"])
+    install(suite, folder)
     runs = [start(suite, "redis.log", "redis-server"), start(suite, "rekindle.log", rekindle)]
     theirs, ours = (passed() for passed in runs)
     assert len(theirs) > 100, f"too few tests have run; see {folder}/redis.log"
@@ -194,5 +199,7 @@ def compare(suite, folder, program):
 
 if sys.argv[1] == "--inside":
     run_inside(*sys.argv[2:])
+elif sys.argv[1] == "--install":
+    install(*sys.argv[2:])
 else:
     compare(*sys.argv[1:])
