@@ -2,6 +2,7 @@
 
 mod compat;
 mod containers;
+mod deadlines;
 mod ecosystem;
 mod faults;
 mod it;

@@ -1,0 +1,166 @@
+//! Nothing waits for ever: neither a test nor a step of the scripts in `.ci`. The scripts run here with stubs in place of all tools.
+
+use crate::support::{Folder, PATIENCE, wait_until};
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::process::Command;
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+
+/// Whether a command succeeds, and all that it prints.
+fn outcome(command: &mut Command) -> (bool, String) {
+    let output = command.output().unwrap();
+    (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
+/// Waits for the end of the `sleep` whose id is in this file.
+#[track_caller]
+fn wait_for_end_of_sleep(file: &str) {
+    let command_line = format!("/proc/{}/cmdline", fs::read_to_string(file).unwrap().trim());
+    wait_until(PATIENCE, || !fs::read(&command_line).is_ok_and(|line| line.starts_with(b"sleep")));
+}
+
+#[test]
+fn a_test_that_hangs_is_named_and_leaves_no_process() {
+    const NAME: &str = "deadlines::a_test_that_hangs_is_named_and_leaves_no_process";
+    if let Ok(file) = std::env::var("HANG_AND_NOTE_IN") {
+        crate::support::watchdog::watch();
+        outcome(Command::new("sh").args(["-c", "sleep 100 & echo $! >\"$0\"; wait", &file]));
+        // The watchdog kills the processes before it ends the binary.
+        return std::thread::sleep(PATIENCE);
+    }
+    let folder = Folder::new();
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command.args(["--exact", NAME]).env("HANG_AND_NOTE_IN", folder.file("pid")).env("TEST_SECONDS", "3");
+    let (has_passed, printed) = outcome(&mut command);
+    assert!(!has_passed && printed.contains(&format!("Still running:\n  {NAME}, for ")), "{printed}");
+    wait_for_end_of_sleep(&folder.file("pid"));
+}
+
+/// A tree with the scripts under test. The tools that they call are `fixtures/stub`.
+struct Stubbed(Folder);
+
+impl Stubbed {
+    fn new() -> Self {
+        let folder = Folder::new();
+        for name in [".ci", "bin", "fuzz/fuzz_targets", "fuzz/target/release"] {
+            fs::create_dir_all(folder.file(name)).unwrap();
+        }
+        for name in ["nightly", "steps", "prepare", "tests", "fuzz"] {
+            // A link, not a copy: a file that was just written can't be run while a process that is being started has it open.
+            symlink(format!("{ROOT}/.ci/{name}"), folder.file(&format!(".ci/{name}"))).unwrap();
+        }
+        for name in ["glob", "resp"] {
+            fs::write(folder.file(&format!("fuzz/fuzz_targets/{name}.rs")), "").unwrap();
+        }
+        let tools = ".ci/install .ci/peers bin/cargo bin/rustc bin/c++ bin/python3 fuzz/target/release/glob fuzz/target/release/resp";
+        for name in tools.split(' ') {
+            symlink(format!("{ROOT}/tests/fixtures/stub"), folder.file(name)).unwrap();
+        }
+        Self(folder)
+    }
+
+    /// Runs lines of bash in the tree.
+    fn run(&self, lines: &str) -> (bool, String) {
+        let mut command = Command::new("bash");
+        command.args(["-c", lines]).current_dir(self.0.path()).env_clear().env("CALLS", self.0.file("calls"));
+        outcome(command.env("PATH", format!("{}:{}", self.0.file("bin"), std::env::var("PATH").unwrap())))
+    }
+
+    fn calls(&self) -> String {
+        fs::read_to_string(self.0.file("calls")).unwrap_or_default()
+    }
+}
+
+#[test]
+fn a_step_that_runs_out_of_time_is_named_and_leaves_no_process() {
+    let tree = Stubbed::new();
+    let (has_passed, printed) = tree.run("source .ci/steps; step 3s dozing sh -c 'sleep 100 & echo $! >pid; wait'");
+    assert!(!has_passed && printed.contains("ci: dozing ran out of time after 3s"), "{printed}");
+    wait_for_end_of_sleep(&tree.0.file("pid"));
+}
+
+#[test]
+fn a_step_passes_on_its_output_and_its_status() {
+    let (_, printed) = Stubbed::new().run("source .ci/steps; step 1m failing sh -c 'echo said; exit 7'; echo $?");
+    assert_eq!(printed, "said\n7\n");
+}
+
+#[test]
+fn a_script_that_is_stopped_stops_its_step() {
+    let tree = Stubbed::new();
+    let script = "source .ci/steps; step 5m dozing sh -c 'sleep 100 & echo $! >pid; kill $0; wait' $$; echo went on";
+    let (has_passed, printed) = tree.run(&format!("exec >printed 2>&1; {script}"));
+    assert!(!has_passed, "{printed}");
+    wait_for_end_of_sleep(&tree.0.file("pid"));
+}
+
+#[test]
+fn nightly_lists_its_parts_without_building_or_installing() {
+    let tree = Stubbed::new();
+    let (has_passed, printed) = tree.run(".ci/nightly --list");
+    assert!(has_passed && tree.calls().is_empty(), "{printed}{}", tree.calls());
+    let names: Vec<_> =
+        printed.lines().map(|line| line.split_once("  ").expect("a name and a description").0).collect();
+    assert_eq!(BTreeSet::from_iter(&names).len(), names.len(), "a name is used twice:\n{printed}");
+    assert!(
+        ["io-threads-io_uring-1", "io-threads-epoll-1", "fuzz-1"].iter().all(|name| names.contains(name)),
+        "{printed}"
+    );
+}
+
+#[test]
+fn nightly_refuses_an_unknown_name_before_it_runs_anything() {
+    let tree = Stubbed::new();
+    for wrong in ["no-such-part", "--no-such-option", "fuzz-0", "''"] {
+        let (has_passed, printed) = tree.run(&format!(".ci/nightly kills {wrong}"));
+        assert!(!has_passed && printed.contains("--list") && tree.calls().is_empty(), "{wrong}: {printed}");
+    }
+}
+
+#[test]
+fn nightly_goes_on_after_a_failed_part_and_names_it_at_the_end() {
+    let tree = Stubbed::new();
+    let (has_passed, printed) = tree.run("FAILING='of io_uring' .ci/nightly io-threads-io_uring-1 io-threads-epoll-1");
+    assert!(!has_passed && tree.calls().contains("on 3 threads of epoll"), "{printed}");
+    let verdicts: Vec<_> = printed.lines().filter_map(|line| line.strip_prefix("  ")?.rsplit_once(" (")).collect();
+    let verdicts: Vec<_> = verdicts.into_iter().map(|(verdict, _time)| verdict).collect();
+    assert_eq!(verdicts, ["passed  io-threads-epoll-1", "FAILED  io-threads-io_uring-1"], "{printed}");
+}
+
+#[test]
+fn nightly_cuts_the_seconds_of_fuzzing_into_short_parts() {
+    let tree = Stubbed::new();
+    assert!(tree.run(".ci/nightly 1800 fuzz").0);
+    assert_eq!(tree.calls().matches(" -max_total_time=450 ").count(), 4, "{}", tree.calls());
+}
+
+#[test]
+fn the_shares_of_a_part_run_each_test_once() {
+    let tree = Stubbed::new();
+    assert!(tree.run(".ci/nightly cut-streams").0);
+    let calls = tree.calls();
+    let shares: Vec<_> = calls.lines().filter_map(|line| Some(line.split_once(" --exact ")?.1)).collect();
+    assert_eq!(shares, ["a d", "b", "c"]);
+}
+
+#[test]
+fn a_part_fails_unrun_if_its_build_fails() {
+    let tree = Stubbed::new();
+    let (has_passed, printed) = tree.run("FAILING='fuzz build' .ci/nightly 60 fuzz-1");
+    assert!(
+        !has_passed && printed.contains("FAILED  fuzz-1") && !tree.calls().contains("-max_total_time"),
+        "{printed}"
+    );
+}
+
+#[test]
+fn nightly_splits_a_range_of_seeds_without_a_gap() {
+    let tree = Stubbed::new();
+    assert!(tree.run("SIM_SEEDS=90000 .ci/nightly sentinel-seeds").0);
+    let calls = tree.calls();
+    let runs = calls.lines().filter(|line| !line.contains("--list"));
+    let ranges: Vec<_> = runs.filter_map(|line| Some(line.split_once(" from ")?.1)).collect();
+    assert_eq!(ranges, ["1 for 40000", "40001 for 40000", "80001 for 10000"]);
+}
