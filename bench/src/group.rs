@@ -233,6 +233,7 @@ impl Connection {
         let stream = TcpStream::connect_timeout(&address, Duration::from_millis(200))?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(timeout))?;
+        stream.set_write_timeout(Some(timeout))?;
         Ok(Connection { stream, port })
     }
 

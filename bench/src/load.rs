@@ -11,7 +11,7 @@
 //!
 //! Limits: requests of one batch count with the latency of the whole batch.
 
-use crate::resp::Counter;
+use crate::resp::{self, Counter};
 use crate::work::Work;
 use anyhow::{Context, Result, bail};
 use hdrhistogram::Histogram;
@@ -53,6 +53,16 @@ pub struct Outcome {
     pub latency: Histogram<u64>,
 }
 
+/// Sets a load's flag `stop` when it is dropped. Without it, a panic beside an endless load would wait for that load for ever.
+#[derive(Debug)]
+pub struct StopOnDrop<'a>(pub &'a AtomicBool);
+
+impl Drop for StopOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
 /// An empty histogram of nanoseconds.
 pub fn histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, 60_000_000_000, 3).expect("the bounds are valid")
@@ -90,8 +100,7 @@ impl Load {
         let poll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
         let mut clients = Vec::with_capacity(self.clients);
         for i in 0..self.clients {
-            let stream = TcpStream::connect(("127.0.0.1", self.port))?;
-            stream.set_nodelay(true)?;
+            let stream = resp::connect(self.port)?;
             stream.set_nonblocking(true)?;
             epoll::add(&poll, &stream, epoll::EventData::new_u64(i as u64), epoll::EventFlags::IN)?;
             let (counter, due) = (Counter::default(), Instant::now());

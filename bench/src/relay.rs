@@ -64,14 +64,16 @@ impl Drop for Relays {
         self.shared.has_ended.store(true, Ordering::Relaxed);
         for port in &self.ports {
             // This wakes the thread that accepts.
-            TcpStream::connect(("127.0.0.1", *port)).ok();
+            crate::resp::connect(*port).ok();
         }
     }
 }
 
 fn relay(incoming: TcpStream, position: usize, target: u16, shared: &Arc<Shared>) -> io::Result<()> {
     let origin = incoming.peer_addr()?.ip();
-    let outgoing = TcpStream::connect(("127.0.0.1", target))?;
+    let outgoing = crate::resp::connect(target)?;
+    // A link between servers may be silent for long, and its reader ends with either of them.
+    outgoing.set_read_timeout(None)?;
     for (mut from, mut to) in [(incoming.try_clone()?, outgoing.try_clone()?), (outgoing, incoming)] {
         to.set_nodelay(true)?;
         let shared = shared.clone();

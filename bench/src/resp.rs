@@ -16,6 +16,18 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+/// How long connecting, a read or a write may take.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Connects to a port of the loopback. No call on the socket waits longer than a minute.
+pub fn connect(port: u16) -> std::io::Result<TcpStream> {
+    let stream = TcpStream::connect_timeout(&([127, 0, 0, 1], port).into(), PATIENCE)?;
+    stream.set_nodelay(true)?;
+    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_write_timeout(Some(PATIENCE))?;
+    Ok(stream)
+}
+
 /// Appends a command in its wire form.
 pub fn command(out: &mut Vec<u8>, args: &[&[u8]]) {
     out.extend_from_slice(format!("*{}\r\n", args.len()).as_bytes());
@@ -127,10 +139,7 @@ pub struct Control {
 impl Control {
     /// Connects to a server on this machine. No answer may take longer than a minute.
     pub fn connect(port: u16) -> Result<Control> {
-        let stream = TcpStream::connect(("127.0.0.1", port))?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(Duration::from_secs(60)))?;
-        Ok(Control { stream: BufReader::new(stream), out: Vec::new() })
+        Ok(Control { stream: BufReader::new(connect(port)?), out: Vec::new() })
     }
 
     /// Sends a command of words between spaces and gives the answer's text: a status, a number or a string as

@@ -3,7 +3,6 @@
 use super::{Plan, fill_keys, measure, note, overwrite};
 use crate::table::Table;
 use anyhow::{Context, Result};
-use std::net::TcpStream;
 
 const IDLE: usize = 10_000;
 const KEYS: u64 = 100_000;
@@ -24,7 +23,7 @@ pub fn run(plan: &Plan) -> Result<()> {
                 let before = server.rss_at_rest()?;
                 let mut idle = Vec::new();
                 while with && idle.len() < IDLE {
-                    let stream = TcpStream::connect(("127.0.0.1", server.port));
+                    let stream = crate::resp::connect(server.port);
                     idle.push(stream.context("opening idle connections; see ulimit -n")?);
                 }
                 if with {

@@ -239,8 +239,7 @@ struct Connection {
 
 impl Connection {
     fn open(server: &Server) -> Result<Self> {
-        let socket = TcpStream::connect(("127.0.0.1", server.port))?;
-        socket.set_nodelay(true)?;
+        let socket = crate::resp::connect(server.port)?;
         socket.set_read_timeout(Some(LIMIT))?;
         Ok(Self { socket, counter: crate::resp::Counter::default() })
     }
@@ -289,9 +288,7 @@ fn waiting(server: &Server, sizes: &[usize]) -> Result<Vec<f64>> {
         let request = one(&format!("BLPOP {} 0", names.join(" ")));
         waiter.socket.write_all(&request.bytes)?;
         let mut control = server.control()?;
-        while control.info("clients", "blocked_clients")? != "1" {
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        super::sync::until("the wait for BLPOP to block", || Ok(control.info("clients", "blocked_clients")? == "1"))?;
         let mut pusher = Connection::open(server)?;
         let pushes = one("MULTI").many(n, |i| format!("RPUSH w:{i} x")).line("EXEC");
         found.push(pusher.run(pushes)?.as_nanos() as f64 / n as f64);

@@ -5,13 +5,13 @@
 
 use super::{Plan, fill_keys, note, overwrite};
 use crate::figure::Figure;
-use crate::load::{Load, histogram};
+use crate::load::{Load, StopOnDrop, histogram};
 use crate::server::Server;
 use crate::table::{Table, median};
 use crate::work::{Number, Work};
 use anyhow::{Result, anyhow};
 use hdrhistogram::Histogram;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 const KEYS: u64 = 100_000;
@@ -22,6 +22,7 @@ fn lag(primary: &Server, replica: &Server, rate: u32, seconds: u64) -> Result<Hi
     replica.follow(primary)?;
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
+        let stopper = StopOnDrop(&stop);
         let load = Load {
             port: primary.port,
             clients: 50,
@@ -32,7 +33,7 @@ fn lag(primary: &Server, replica: &Server, rate: u32, seconds: u64) -> Result<Hi
         };
         let writes = scope.spawn(|| load.run(&stop));
         let lags = probe(primary, replica, Duration::from_secs(seconds));
-        stop.store(true, Ordering::Relaxed);
+        drop(stopper);
         writes.join().map_err(|_| anyhow!("the load failed"))??;
         lags
     })

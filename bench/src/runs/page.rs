@@ -4,14 +4,14 @@
 //! nothing else runs, and set against that of the load.
 
 use super::{Plan, fill_keys};
-use crate::load::Load;
+use crate::load::{Load, StopOnDrop};
 use crate::server::Server;
 use crate::table::{Table, median};
 use crate::work::{Number, Work};
 use anyhow::{Result, ensure};
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::net::TcpListener;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 const KEYS: u64 = 100_000;
@@ -24,7 +24,7 @@ fn cpu_ms(server: &Server, admin: Option<u16>, seconds: u32) -> Result<f64> {
     let (began, before, mut page) = (Instant::now(), server.cpu()?, String::new());
     for second in 1..=seconds {
         if let Some(port) = admin {
-            let mut socket = TcpStream::connect(("127.0.0.1", port))?;
+            let mut socket = crate::resp::connect(port)?;
             socket.write_all(b"GET /topology HTTP/1.0\r\n\r\n")?;
             page.clear();
             socket.read_to_string(&mut page)?;
@@ -53,10 +53,11 @@ pub fn run(plan: &Plan) -> Result<()> {
     let load = Load { port: server.port, clients: 50, pipeline: 1, rate: Some(RATE), ops: u64::MAX, work };
     let stop = AtomicBool::new(false);
     let (rounds, outcome) = std::thread::scope(|scope| {
+        let stopper = StopOnDrop(&stop);
         let load = scope.spawn(|| load.run(&stop));
         let round = |_| Ok((cpu_ms(&server, None, loaded_s)?, cpu_ms(&server, Some(admin), loaded_s)?));
         let rounds: Result<(Vec<f64>, Vec<f64>)> = (0..plan.rounds).map(round).collect();
-        stop.store(true, Ordering::Relaxed);
+        drop(stopper);
         (rounds, load.join().expect("the load does not panic"))
     });
     let ((without, with), outcome) = (rounds?, outcome?);

@@ -5,14 +5,14 @@
 
 use super::{Plan, fill_keys};
 use crate::figure::Figure;
-use crate::load::Load;
+use crate::load::{Load, StopOnDrop};
 use crate::table::{Table, median};
 use crate::work::{Number, Work};
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::net::TcpListener;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 const KEYS: u64 = 100_000;
@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 const INTERVAL_S: f64 = 5.0;
 
 fn scrape(port: u16) -> Result<String> {
-    let (mut socket, mut page) = (TcpStream::connect(("127.0.0.1", port))?, String::new());
+    let (mut socket, mut page) = (crate::resp::connect(port)?, String::new());
     socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
     socket.read_to_string(&mut page)?;
     Ok(page)
@@ -63,10 +63,11 @@ pub fn run(plan: &Plan) -> Result<Vec<Figure>> {
     let load = Load { port: server.port, clients: CLIENTS, pipeline: 4, rate: Some(100_000.0), ops: u64::MAX, work };
     let (stop, began, cpu_before) = (AtomicBool::new(false), Instant::now(), server.cpu()?);
     let (pages, outcome) = std::thread::scope(|scope| {
+        let stopper = StopOnDrop(&stop);
         let load = scope.spawn(|| load.run(&stop));
         let pages = (0..20 * plan.rounds).inspect(|_| std::thread::sleep(PAUSE)).map(|_| scrape(admin));
         let pages: Result<Vec<_>> = pages.collect();
-        stop.store(true, Ordering::Relaxed);
+        drop(stopper);
         (pages, load.join().expect("the load does not panic"))
     });
     let (pages, outcome) = (pages?, outcome?);

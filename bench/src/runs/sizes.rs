@@ -4,12 +4,12 @@
 
 use super::{Plan, note};
 use crate::figure::Figure;
-use crate::load::Load;
+use crate::load::{Load, StopOnDrop};
 use crate::server::{Product, Server};
 use crate::table::{Table, median};
 use crate::work::{Number, Work};
 use anyhow::{Context, Result, anyhow};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 /// The least CPU time of a case, milliseconds. The kernel counts it in steps of 10.
@@ -84,11 +84,12 @@ fn cpu_per_request(cpu_ms: u64, server: &Server, load: Load) -> Result<f64> {
     let (before, stop) = (server.cpu()?, AtomicBool::new(false));
     let enough = before + cpu_ms as f64 / 1000.0;
     let outcome = std::thread::scope(|scope| {
+        let stopper = StopOnDrop(&stop);
         let running = scope.spawn(|| load.run(&stop));
         while !running.is_finished() && server.cpu().is_ok_and(|cpu| cpu < enough) {
             std::thread::sleep(Duration::from_millis(20));
         }
-        stop.store(true, Ordering::Relaxed);
+        drop(stopper);
         running.join().map_err(|_| anyhow!("the load panicked"))?
     })?;
     Ok((server.cpu()? - before) * 1e6 / outcome.ops as f64)

@@ -7,14 +7,14 @@
 use super::{Plan, fill_keys, note, overwrite};
 use crate::cores::Apart;
 use crate::figure::Figure;
-use crate::load::Load;
+use crate::load::{Load, StopOnDrop};
 use crate::server::{Product, Server};
 use crate::table::{Table, median};
 use crate::watch::{Seen, Watch};
 use crate::work::{Number, Work};
 use anyhow::{Result, anyhow, bail};
 use rustix::process::Signal;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 /// How long any of it may take.
@@ -24,9 +24,10 @@ const LIMIT: Duration = Duration::from_secs(180);
 pub fn under_load<T>(load: Load, what: impl FnOnce() -> Result<T>) -> Result<(T, f64)> {
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
+        let stopper = StopOnDrop(&stop);
         let writes = scope.spawn(|| load.run(&stop));
         let found = what();
-        stop.store(true, Ordering::Relaxed);
+        drop(stopper);
         let outcome = writes.join().map_err(|_| anyhow!("the load failed"))??;
         Ok((found?, outcome.ops as f64 / outcome.took.as_secs_f64()))
     })

@@ -5,12 +5,12 @@ use super::nodes::{SLOTS, await_agreement, id, primaries, wait_until};
 use super::{Plan, Results};
 use crate::figure::Better::{Less, More};
 use crate::group::longest_gap;
-use crate::load::{Load, fill};
+use crate::load::{Load, StopOnDrop, fill};
 use crate::runs::{fill_keys, overwrite};
 use crate::server::{Product, Server};
 use crate::work::{Number, Work};
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 /// The key whose slot stays with the source.
@@ -158,10 +158,11 @@ fn move_under_load(pair: &Pair) -> Result<Move> {
     let (load, stop) =
         (Load { port, clients: 1, pipeline: 1000, rate: None, ops: u64::MAX, work }, AtomicBool::new(false));
     std::thread::scope(|scope| {
+        let stopper = StopOnDrop(&stop);
         let writer = scope.spawn(|| load.run(&stop));
         std::thread::sleep(Duration::from_millis(200));
         let moved = pair.move_atomically(BUSY_LIMIT);
-        stop.store(true, Ordering::Relaxed);
+        drop(stopper);
         match writer.join().map_err(|_| anyhow!("the writer panicked"))? {
             // The writer ends at the first redirection.
             Err(error) if !error.to_string().contains("-MOVED ") => Err(error),
