@@ -23,13 +23,16 @@ pub struct Figure {
     pub better: Better,
     /// The values of the rounds for each product, Rekindle first. A product that lacks the feature has none.
     pub rounds: Vec<Vec<f64>>,
+    /// The values of the rounds for the server that only answers, where that was measured too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub floor: Vec<f64>,
 }
 
 impl Figure {
     /// A figure of which less is better.
     pub fn cost(case: &str, unit: &str, rounds: impl IntoIterator<Item = Vec<f64>>) -> Figure {
         let rounds = rounds.into_iter().collect();
-        Figure { case: case.to_owned(), unit: unit.to_owned(), better: Better::Less, rounds }
+        Figure { case: case.to_owned(), unit: unit.to_owned(), better: Better::Less, rounds, floor: Vec::new() }
     }
 
     /// A figure of which more is better.

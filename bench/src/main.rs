@@ -2,9 +2,12 @@
 //! snapshots and full syncs do to clients. `README.md` says how to read it, `docs/performance.md` holds the results.
 
 mod cores;
+mod deadline;
 mod figure;
+mod floor;
 mod group;
 mod load;
+mod process;
 mod relay;
 mod report;
 mod resp;
@@ -13,15 +16,17 @@ mod server;
 mod table;
 mod watch;
 mod work;
+mod zipf;
 
 use anyhow::{Context, Result};
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use figure::Figure;
 use runs::Plan;
 use server::Product;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 /// Measures Rekindle side by side with its peers.
 #[derive(Debug, Parser)]
@@ -29,6 +34,12 @@ use std::process::ExitCode;
 struct Cli {
     #[command(subcommand)]
     run: Run,
+    /// Seconds after which a measurement is ended and fails [default: 600 for each round; in a report, 600 for each part]
+    #[arg(long, global = true, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
+    deadline: Option<u32>,
+    /// The file through which a measurement in a child process returns its figures
+    #[arg(long, global = true, hide = true)]
+    figures_to: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -61,6 +72,13 @@ enum Run {
     },
     /// CPU per unpipelined request of the command thread and of an I/O thread, and the throughput that follows for more cores
     Threads(Common),
+    /// CPU per SET and GET beside that of a server that answers without looking at the request
+    Floor(Common),
+    /// The server that `floor` starts
+    #[command(hide = true)]
+    FloorServer(floor::Options),
+    /// The hit ratio of a cache with the same maxmemory, under a Zipf load
+    Cache(Common),
     /// Latency and replication lag at a rate that the server can bear
     Latency {
         #[command(flatten)]
@@ -118,7 +136,13 @@ enum Run {
     /// What one open live picture costs at 100 000 requests/s
     Page(Common),
     /// How long writes stop when the primary dies or hands over, and what is lost
-    Failover(Common),
+    Failover {
+        #[command(flatten)]
+        common: Common,
+        /// Only these kinds
+        #[arg(long, value_delimiter = ',')]
+        only: Vec<runs::failover::Kind>,
+    },
     /// What a commit quorum costs beside asynchronous replication and WAIT, and how long its failovers take
     Quorum {
         #[command(flatten)]
@@ -181,6 +205,11 @@ enum Run {
 const RATE: u32 = 20_000;
 /// Sentinel's default for `down-after-milliseconds`.
 const DOWN_AFTER_MS: u32 = 30_000;
+/// The default deadline of a measurement is this for each of its rounds.
+const ROUND_LIMIT: Duration = Duration::from_secs(600);
+/// The measurements of `all`.
+const ALL: &str = "throughput floor threads cache latency messaging replicas memory families snapshot fullsync stalls \
+                   durability scrapes connections failover quorum cluster relay watching tls";
 
 #[derive(Debug, Args)]
 struct Common {
@@ -201,6 +230,12 @@ struct Common {
     csv: bool,
 }
 
+impl Common {
+    fn default_deadline(&self) -> Duration {
+        ROUND_LIMIT * u32::from(self.rounds)
+    }
+}
+
 fn peer(text: &str) -> Result<Product, String> {
     let (name, path) = text.split_once('=').ok_or("a peer is given as NAME=PATH")?;
     // Servers start in folders of their own, so a relative path would lead nowhere. A bare name is looked up in `PATH`.
@@ -215,19 +250,28 @@ fn plan(common: Common) -> Result<Plan> {
     Ok(Plan { products, rounds: usize::from(common.rounds), quick: common.quick, csv: common.csv })
 }
 
-type Measurement = fn(&Plan) -> Result<Vec<Figure>>;
+/// The arguments that name these products to a child process.
+fn product_arguments(ours: &Path, peers: &[Product]) -> Vec<OsString> {
+    let mut arguments: Vec<OsString> = vec!["--ours".into(), ours.into()];
+    for peer in peers {
+        let mut argument = OsString::from(format!("--peer={}=", peer.name));
+        argument.push(&peer.path);
+        arguments.push(argument);
+    }
+    arguments
+}
 
 /// The result of a measurement that only prints, because the report does not use it.
 fn no_figures((): ()) -> Vec<Figure> {
     Vec::new()
 }
 
-/// Runs the measurement that these arguments name, so that the report runs exactly the commands that it shows.
-fn measure_by_arguments(arguments: Vec<OsString>) -> Result<Vec<Figure>> {
-    measure(Cli::try_parse_from(std::iter::once("bench".into()).chain(arguments))?.run)
-}
-
-fn measure(run: Run) -> Result<Vec<Figure>> {
+fn measure(name: &str, run: Run, limit: Option<Duration>) -> Result<Vec<Figure>> {
+    // Every measurement needs a plan, so none can begin without a deadline.
+    let plan = |common: Common| {
+        deadline::set(name, limit.unwrap_or(common.default_deadline()));
+        plan(common)
+    };
     match run {
         Run::Throughput { common, only, pipelines } => runs::throughput::run(&plan(common)?, &only, &pipelines),
         Run::Families { common, only } => runs::families::run(&plan(common)?, &only),
@@ -237,6 +281,9 @@ fn measure(run: Run) -> Result<Vec<Figure>> {
         Run::Memory { common, selection } => runs::memory::run(&plan(common)?, &selection),
         Run::Sizes { common, selection } => runs::sizes::run(&plan(common)?, &selection),
         Run::Threads(common) => runs::threads::run(&plan(common)?),
+        Run::Floor(common) => runs::floor::run(&plan(common)?),
+        Run::FloorServer(options) => floor::run(&options).map(no_figures),
+        Run::Cache(common) => runs::cache::run(&plan(common)?),
         Run::Snapshot(common) => runs::sync::snapshot(&plan(common)?),
         Run::Fullsync { common, how } => runs::sync::full(&plan(common)?, how),
         Run::Stalls(common) => runs::sync::stalls(&plan(common)?).map(no_figures),
@@ -244,7 +291,7 @@ fn measure(run: Run) -> Result<Vec<Figure>> {
         Run::Scrapes(common) => runs::scrapes::run(&plan(common)?),
         Run::Page(common) => runs::page::run(&plan(common)?).map(no_figures),
         Run::Connections(common) => runs::connections::run(&plan(common)?).map(no_figures),
-        Run::Failover(common) => runs::failover::run(&plan(common)?),
+        Run::Failover { common, only } => runs::failover::run(&plan(common)?, &only),
         Run::Quorum { common, only } => runs::quorum::run(&plan(common)?, &only),
         Run::Cluster { common, only } => runs::cluster::run(&plan(common)?, &only),
         Run::Relay { common, only } => runs::relay::run(&plan(common)?, &only).map(no_figures),
@@ -254,66 +301,62 @@ fn measure(run: Run) -> Result<Vec<Figure>> {
         }
         Run::Tls(common) => runs::tls::run(&plan(common)?),
         Run::Watching { common, down_after } => runs::failover::watching(&plan(common)?, down_after),
-        Run::Report(options) => report::run(&options, measure_by_arguments).map(no_figures),
-        Run::All(common) => {
-            let plan = plan(common)?;
-            let all: [(&str, Measurement); 19] = [
-                ("throughput", |plan| runs::throughput::run(plan, &[], &runs::throughput::PIPELINES)),
-                ("threads", runs::threads::run),
-                ("latency", |plan| runs::latency::run(plan, RATE)),
-                ("messaging", |plan| runs::messaging::run(plan, &[])),
-                ("replicas", |plan| runs::replicas::run(plan, false)),
-                ("memory", |plan| runs::memory::run(plan, &runs::memory::Selection::default())),
-                ("families", |plan| runs::families::run(plan, &[])),
-                ("snapshot", runs::sync::snapshot),
-                ("fullsync", |plan| runs::sync::full(plan, runs::sync::Syncs::default())),
-                ("stalls", |plan| runs::sync::stalls(plan).map(no_figures)),
-                ("durability", |plan| runs::durability::run(plan, &[])),
-                ("scrapes", runs::scrapes::run),
-                ("connections", |plan| runs::connections::run(plan).map(no_figures)),
-                ("failover", runs::failover::run),
-                ("quorum", |plan| runs::quorum::run(plan, &[])),
-                ("cluster", |plan| runs::cluster::run(plan, &[])),
-                ("relay", |plan| runs::relay::run(plan, &[]).map(no_figures)),
-                ("watching", |plan| runs::failover::watching(plan, DOWN_AFTER_MS)),
-                ("tls", runs::tls::run),
-            ];
-            // One measurement that fails does not take the others with it.
-            let mut failed = Vec::new();
-            for (name, run) in all {
-                if let Err(e) = run(&plan) {
-                    eprintln!("bench: {name}: {e:#}");
-                    failed.push(name);
-                }
-            }
-            anyhow::ensure!(failed.is_empty(), "not measured: {}", failed.join(", "));
-            Ok(Vec::new())
-        }
+        Run::Report(options) => report::run(&options, limit, deadline::measure_in_child).map(no_figures),
+        Run::All(common) => measure_all(&common, limit.unwrap_or(common.default_deadline())).map(no_figures),
     }
 }
 
-fn main() -> ExitCode {
-    let cli = Cli::parse();
-    let signals = signal_hook::iterator::Signals::new([signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM]);
-    match signals {
-        Ok(mut signals) => {
-            std::thread::spawn(move || {
-                if signals.forever().next().is_some() {
-                    server::end_all();
-                    std::process::exit(130);
-                }
-            });
-        }
-        Err(e) => {
-            eprintln!("bench: cannot catch Ctrl-C: {e}");
-            return ExitCode::FAILURE;
+fn measure_all(common: &Common, limit: Duration) -> Result<()> {
+    let mut shared = product_arguments(&common.ours, &common.peer);
+    shared.push(format!("--rounds={}", common.rounds).into());
+    shared.extend(common.quick.then(|| "--quick".into()));
+    shared.extend(common.csv.then(|| "--csv".into()));
+    // One measurement that fails does not take the others with it.
+    let mut failed = Vec::new();
+    for name in ALL.split(' ') {
+        if let Err(e) = deadline::measure_in_child(&[&[name.into()], &shared[..]].concat(), limit) {
+            eprintln!("bench: {name}: {e:#}");
+            failed.push(name);
         }
     }
-    match measure(cli.run) {
-        Ok(_) => ExitCode::SUCCESS,
-        Err(e) => {
-            eprintln!("bench: {e:#}");
-            ExitCode::FAILURE
+    anyhow::ensure!(failed.is_empty(), "not measured: {}", failed.join(", "));
+    Ok(())
+}
+
+fn run() -> Result<()> {
+    let matches = Cli::command().get_matches();
+    let cli = Cli::from_arg_matches(&matches)?;
+    let signals = signal_hook::iterator::Signals::new([signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM]);
+    let mut signals = signals.context("cannot catch Ctrl-C")?;
+    std::thread::spawn(move || {
+        if signals.forever().next().is_some() {
+            process::abort("interrupted", 130);
+        }
+    });
+    let limit = cli.deadline.map(|seconds| Duration::from_secs(seconds.into()));
+    let figures = measure(matches.subcommand_name().unwrap_or_default(), cli.run, limit)?;
+    if let Some(path) = cli.figures_to {
+        std::fs::write(path, serde_json::to_vec(&figures)?)?;
+    }
+    Ok(())
+}
+
+fn main() -> ExitCode {
+    if let Err(e) = run() {
+        eprintln!("bench: {e:#}");
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_measurement_of_all_is_a_valid_command() {
+        for name in ALL.split(' ') {
+            Cli::try_parse_from(["bench", name, "--ours", "rekindle", "--deadline", "1"]).unwrap();
         }
     }
 }

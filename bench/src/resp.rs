@@ -162,6 +162,11 @@ impl Control {
         Ok(self.stream.get_mut().write_all(&self.out)?)
     }
 
+    /// Sends requests that are in their wire form, without waiting for answers.
+    pub fn send_bytes(&mut self, requests: &[u8]) -> Result<()> {
+        Ok(self.stream.get_mut().write_all(requests)?)
+    }
+
     /// Waits for an answer or a message, as [`Control::ask`] gives it.
     pub fn answer(&mut self) -> Result<String> {
         let mut line = String::new();

@@ -1,35 +1,15 @@
-//! Servers under test: starting them, reading what they cost from `/proc`, and ending them whatever happens.
-//!
-//! Every started process and its folder are in one list. A [`Server`] that is dropped takes itself out of it;
-//! [`end_all`] empties it, and is what an interrupt calls. So nothing is left behind after an error or Ctrl-C
-//! either (only after a `kill -9` of the tool).
+//! Servers under test: starting them, and reading what they cost from `/proc`.
 
+use crate::process::{Folder, Process, children};
 use crate::resp::Control;
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
-use std::collections::HashMap;
 use std::ffi::OsString;
 use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::sync::Mutex;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
-
-/// Processes that are running, with their folders.
-static RUNNING: Mutex<Option<HashMap<u32, PathBuf>>> = Mutex::new(None);
-
-/// Ends every server that this tool has started and removes their folders.
-pub fn end_all() {
-    let all = RUNNING.lock().map(|mut list| list.take()).unwrap_or_default();
-    for (id, folder) in all.into_iter().flatten() {
-        if let Some(pid) = Pid::from_raw(id as i32) {
-            // A failure means that the process has ended already.
-            kill_process(pid, Signal::KILL).ok();
-        }
-        fs::remove_dir_all(folder).ok();
-    }
-}
 
 /// A server program to be measured.
 #[derive(Debug, Clone)]
@@ -48,26 +28,26 @@ impl Product {
 
     /// Starts the program on a free port of the loopback, without saving unless `options` ask for it.
     pub fn start(&self, options: &[&str]) -> Result<Server> {
-        let folder = folder()?;
-        let (args, port) = self.arguments(&folder, "server", &[], options)?;
+        let folder = Folder::new()?;
+        let (args, port) = self.arguments(folder.path(), "server", &[], options)?;
         self.launch(self.path.clone(), args, folder, port)
     }
 
     /// Starts the program as a server under a tool that takes its options first and the command line after them.
     pub fn start_under(&self, tool: &str, tool_options: &[&str], options: &[&str]) -> Result<Server> {
-        let folder = folder()?;
-        let (own, port) = self.arguments(&folder, "server", &[], options)?;
+        let folder = Folder::new()?;
+        let (own, port) = self.arguments(folder.path(), "server", &[], options)?;
         let args = tool_options.iter().map(OsString::from).chain([self.path.clone().into()]).chain(own).collect();
         self.launch(tool.into(), args, folder, port)
     }
 
     /// Starts the program as a sentinel with these lines in its file.
     pub fn start_sentinel(&self, lines: &str) -> Result<Server> {
-        let folder = folder()?;
-        let file = folder.join("sentinel.conf");
+        let folder = Folder::new()?;
+        let file = folder.path().join("sentinel.conf");
         fs::write(&file, lines)?;
         let file = file.display().to_string();
-        let (args, port) = self.arguments(&folder, "sentinel", &[&file, "--sentinel"], &[])?;
+        let (args, port) = self.arguments(folder.path(), "sentinel", &[&file, "--sentinel"], &[])?;
         self.launch(self.path.clone(), args, folder, port)
     }
 
@@ -88,7 +68,7 @@ impl Product {
         Ok((args, port))
     }
 
-    fn launch(&self, program: PathBuf, args: Vec<OsString>, folder: PathBuf, port: u16) -> Result<Server> {
+    fn launch(&self, program: PathBuf, args: Vec<OsString>, folder: Folder, port: u16) -> Result<Server> {
         let child = spawn(&program, &args, &folder)?;
         let mut server = Server { product: self.clone(), program, args, child, folder, port };
         server.wait_until_up()?;
@@ -96,26 +76,20 @@ impl Product {
     }
 }
 
-fn folder() -> Result<PathBuf> {
-    Ok(tempfile::Builder::new().prefix("rekindle-bench-").tempdir()?.keep())
-}
-
-/// Starts a process whose output goes to a file in its folder, and puts it on the list.
-fn spawn(path: &Path, args: &[OsString], folder: &Path) -> Result<Child> {
+/// Starts a process whose output goes to a file in its folder.
+fn spawn(path: &Path, args: &[OsString], folder: &Folder) -> Result<Process> {
     let mut command = Command::new(path);
-    let log = fs::OpenOptions::new().create(true).append(true).open(folder.join("log"))?;
-    command.args(args).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).current_dir(folder);
-    let child = command.spawn().with_context(|| format!("starting {}", path.display()))?;
-    let mut list = RUNNING.lock().expect("no thread panics while it holds the list");
-    list.get_or_insert_default().insert(child.id(), folder.to_owned());
-    Ok(child)
+    let log = fs::OpenOptions::new().create(true).append(true).open(folder.path().join("log"))?;
+    command.args(args).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).current_dir(folder.path());
+    Process::start(&mut command)
 }
 
 /// A process that helps to measure; dropping it ends it.
 #[derive(Debug)]
 pub struct Helper {
-    child: Child,
-    folder: PathBuf,
+    // Fields are dropped in order: the process ends before its folder goes.
+    child: Process,
+    folder: Folder,
 }
 
 impl Helper {
@@ -123,39 +97,21 @@ impl Helper {
     ///
     /// # Errors
     /// When it cannot be started.
-    pub fn start(program: &str, args: &[&str]) -> Result<Helper> {
-        let folder = folder()?;
+    pub fn start(program: impl AsRef<Path>, args: &[&str]) -> Result<Helper> {
+        let folder = Folder::new()?;
         let args: Vec<OsString> = args.iter().map(OsString::from).collect();
-        Ok(Helper { child: spawn(Path::new(program), &args, &folder)?, folder })
+        Ok(Helper { child: spawn(program.as_ref(), &args, &folder)?, folder })
     }
 
     /// The id of the process.
     pub fn id(&self) -> u32 {
         self.child.id()
     }
-}
 
-impl Drop for Helper {
-    fn drop(&mut self) {
-        end(&mut self.child, &self.folder);
-    }
-}
-
-/// Ends a process and removes its folder.
-fn end(child: &mut Child, folder: &Path) {
-    // Each of these may fail only because the process has ended already.
-    child.kill().ok();
-    child.wait().ok();
-    fs::remove_dir_all(folder).ok();
-    forget(child);
-}
-
-/// Takes a process that has ended off the list.
-fn forget(child: &Child) {
-    if let Ok(mut list) = RUNNING.lock()
-        && let Some(list) = list.as_mut()
-    {
-        list.remove(&child.id());
+    /// Waits at most `limit` for its end, and returns what it has printed.
+    pub fn output(mut self, limit: Duration) -> Result<String> {
+        self.child.wait(limit)?;
+        Ok(fs::read_to_string(self.folder.path().join("log"))?)
     }
 }
 
@@ -166,16 +122,11 @@ pub struct Server {
     /// The product's program, or the tool that it runs under.
     program: PathBuf,
     args: Vec<OsString>,
-    child: Child,
-    folder: PathBuf,
+    // Fields are dropped in order: the process ends before its folder goes.
+    child: Process,
+    folder: Folder,
     /// Its port on the loopback.
     pub port: u16,
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        end(&mut self.child, &self.folder);
-    }
 }
 
 impl Server {
@@ -184,7 +135,7 @@ impl Server {
         loop {
             match Control::connect(self.port).and_then(|mut c| c.ask("PING")) {
                 Ok(_) => return Ok(()),
-                Err(e) if Instant::now() > limit || self.child.try_wait()?.is_some() => {
+                Err(e) if Instant::now() > limit || self.child.status()?.is_some() => {
                     bail!("{} does not answer: {e:#}\n{}", self.product.name, self.log())
                 }
                 Err(_) => std::thread::sleep(Duration::from_millis(20)),
@@ -200,10 +151,7 @@ impl Server {
 
     /// Ends it as a power cut would.
     pub fn kill(&mut self) -> Result<()> {
-        self.child.kill()?;
-        self.child.wait()?;
-        forget(&self.child);
-        Ok(())
+        self.child.kill()
     }
 
     /// Starts it again after [`Server::kill`], on the same port and in the same folder.
@@ -219,12 +167,12 @@ impl Server {
 
     /// Its working directory.
     pub fn folder(&self) -> &Path {
-        &self.folder
+        self.folder.path()
     }
 
     /// What it has written to its log.
     pub fn log(&self) -> String {
-        fs::read_to_string(self.folder.join("log")).unwrap_or_default()
+        fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
     }
 
     /// A connection for single commands.
@@ -295,12 +243,8 @@ pub fn rss(id: u32) -> Result<u64> {
 
 /// Memory that children of a process (a forked writer) have to themselves, in bytes: what copy-on-write has cost.
 pub fn children_private(id: u32) -> u64 {
-    let Ok(threads) = fs::read_dir(format!("/proc/{id}/task")) else { return 0 };
-    let lists = threads.flatten().filter_map(|t| fs::read_to_string(t.path().join("children")).ok());
-    let children: Vec<String> =
-        lists.flat_map(|l| l.split_whitespace().map(str::to_owned).collect::<Vec<_>>()).collect();
     let mut total = 0;
-    for child in children {
+    for child in children(id) {
         // A child may end between the two looks.
         let Ok(text) = fs::read_to_string(format!("/proc/{child}/smaps_rollup")) else { continue };
         let lines = text.lines().filter(|l| l.starts_with("Private_"));

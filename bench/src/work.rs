@@ -101,6 +101,11 @@ impl Work {
         self
     }
 
+    /// The length of each of its requests.
+    pub fn request_bytes(&self) -> usize {
+        self.form.len()
+    }
+
     /// Appends the next request.
     #[inline]
     pub fn write(&mut self, out: &mut Vec<u8>) {

@@ -1,7 +1,8 @@
 //! `bench report`: measures a fixed selection, and renders `docs/performance.md` and its charts from the saved results.
 //!
 //! ```text
-//! parts ── measure ──► bench/results/PART.json ── render ──► docs/performance.md, docs/pictures/performance-*.svg
+//! parts ── measure ──► bench/results/PART.json ── render ──► docs/performance.md, docs/pictures/performance-*.svg,
+//!                                                            the table of figures in README.md
 //! ```
 //!
 //! Rendering reads only the files, so a failed part or a change of wording does not need a whole new run.
@@ -17,14 +18,18 @@ mod setup;
 use crate::figure::Figure;
 use crate::runs::note;
 use crate::server::Product;
-use anyhow::{Context, Result, ensure};
-use parts::PARTS;
+use anyhow::{Context, Result, bail, ensure};
+use page::Results;
+use parts::{PARTS, Part};
 use saved::Saved;
 use setup::Setup;
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+/// The deadline of a part with its own number of rounds. No part should need half of it.
+const PART_LIMIT: Duration = Duration::from_secs(600);
 
 /// The arguments of `bench report`.
 #[derive(Debug, clap::Args)]
@@ -38,74 +43,118 @@ pub struct Options {
     /// Measure only these parts, and keep the saved results of the others
     #[arg(long, value_delimiter = ',', value_parser = clap::builder::PossibleValuesParser::new(PARTS.iter().map(|part| part.name)))]
     only: Vec<String>,
+    /// Skip the parts whose saved results are of the same builds, machine and arguments
+    #[arg(long)]
+    resume: bool,
     /// Measure this many rounds instead of each part's own number
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=99))]
     rounds: Option<u16>,
     /// Measure nothing; render the saved results
-    #[arg(long, conflicts_with_all = ["ours", "peer", "only", "rounds"])]
+    #[arg(long, conflicts_with_all = ["ours", "peer", "only", "resume", "rounds"])]
     render_only: bool,
     /// The root of the repository
     #[arg(long, default_value = ".")]
     root: PathBuf,
 }
 
-/// Runs the measurement that a command line of `bench` names.
-type Measure = fn(Vec<OsString>) -> Result<Vec<Figure>>;
-
-/// Measures, unless it is only to render, and renders.
-pub fn run(options: &Options, measure: Measure) -> Result<()> {
+/// Measures, unless it is only to render, and renders. `measure` runs a command line of `bench` with a deadline.
+pub fn run(
+    options: &Options,
+    limit: Option<Duration>,
+    measure: impl Fn(&[OsString], Duration) -> Result<Vec<Figure>>,
+) -> Result<()> {
     let root = &options.root;
     ensure!(root.join("docs").is_dir(), "{} has no docs/: name the repository with --root", root.display());
     if let Some(ours) = &options.ours {
-        measure_parts(options, ours, measure)?;
+        let path = ours.canonicalize().with_context(|| ours.display().to_string())?;
+        let products = [&[Product { name: "rekindle".to_owned(), path }], &options.peer[..]].concat();
+        let setup = Setup::read(&products)?;
+        let failed = measure_parts(options, &setup, |part, arguments| {
+            let mut words: Vec<OsString> = arguments.iter().map(OsString::from).collect();
+            words.extend(crate::product_arguments(ours, &options.peer));
+            let longer = options.rounds.unwrap_or(part.rounds).div_ceil(part.rounds);
+            let figures = measure(&words, limit.unwrap_or(PART_LIMIT * u32::from(longer)))?;
+            ensure!(Setup::read(&products)? == setup, "a program has changed since the report began");
+            Ok(figures)
+        });
+        let missing = missing_parts(root, &setup).join(",");
+        if !missing.is_empty() {
+            note(&format!(
+                "the page is not rendered until all parts are of the same builds and machine; \
+                 --resume measures the missing ones: {missing}"
+            ));
+        }
+        ensure!(failed.is_empty(), "these parts failed, and their saved results are unchanged: {}", failed.join(","));
+        if !missing.is_empty() {
+            return Ok(());
+        }
     }
     for (path, text) in render(root)? {
-        fs::create_dir_all(path.parent().context("a folder")?)?;
-        fs::write(&path, text).with_context(|| path.display().to_string())?;
+        saved::replace(&path, &text)?;
         note(&format!("wrote {}", path.display()));
     }
     Ok(())
 }
 
-/// The files that the saved results give, each with its text.
-fn render(root: &Path) -> Result<Vec<(PathBuf, String)>> {
-    let results = PARTS.iter().map(|part| Ok((part.name, Saved::read(root, part.name)?))).collect::<Result<_>>()?;
-    Ok(page::render(&results)?.into_iter().map(|(path, text)| (root.join("docs").join(path), text)).collect())
-}
-
-fn measure_parts(options: &Options, ours: &Path, measure: Measure) -> Result<()> {
-    let rekindle = Product { name: "rekindle".to_owned(), path: ours.to_owned() };
-    let setup = Setup::read(&[&[rekindle], &options.peer[..]].concat())?;
-    let mut products: Vec<OsString> = vec!["--ours".into(), ours.into()];
-    for peer in &options.peer {
-        let mut argument = OsString::from(format!("--peer={}=", peer.name));
-        argument.push(&peer.path);
-        products.push(argument);
-    }
-    let wanted = || PARTS.iter().filter(|part| options.only.is_empty() || options.only.iter().any(|o| o == part.name));
-    // After a failure or Ctrl-C, the results of another build must not pass for those of this one.
-    for path in wanted().map(|part| saved::path(&options.root, part.name)).filter(|path| path.exists()) {
-        fs::remove_file(path)?;
-    }
+/// Measures and saves the parts that are wanted, and returns those that failed.
+fn measure_parts(
+    options: &Options,
+    setup: &Setup,
+    mut measure: impl FnMut(&Part, &[String]) -> Result<Vec<Figure>>,
+) -> Vec<&'static str> {
     let mut failed = Vec::new();
-    for part in wanted() {
+    for part in PARTS.iter().filter(|part| options.only.is_empty() || options.only.iter().any(|o| o == part.name)) {
         let mut arguments: Vec<String> = part.arguments.iter().map(|&word| word.to_owned()).collect();
         arguments.extend(["--rounds".to_owned(), options.rounds.unwrap_or(part.rounds).to_string()]);
+        if options.resume
+            && let Ok(saved) = Saved::read(&options.root, part.name)
+            && saved.setup == *setup
+            && saved.arguments == arguments
+        {
+            note(&format!("{} is measured already", part.name));
+            continue;
+        }
         let began = Instant::now();
-        match measure(arguments.iter().map(OsString::from).chain(products.clone()).collect()) {
-            Ok(figures) => {
-                let seconds = began.elapsed().as_secs();
-                Saved { arguments, setup: setup.clone(), seconds, figures }.write(&options.root, part.name)?;
-                note(&format!("{} is saved, after {seconds} s", part.name));
-            }
+        let outcome = measure(part, &arguments).and_then(|figures| {
+            let seconds = began.elapsed().as_secs();
+            Saved { arguments, setup: setup.clone(), seconds, figures }.write(&options.root, part.name)
+        });
+        match outcome {
+            Ok(()) => note(&format!("{} is saved, after {} s", part.name, began.elapsed().as_secs())),
             Err(e) => {
-                note(&format!("{}: {e:#}", part.name));
+                note(&format!("part {}: {e:#}", part.name));
                 failed.push(part.name);
             }
         }
     }
-    ensure!(failed.is_empty(), "some parts failed; repeat them with --only {}", failed.join(","));
-    Ok(())
+    failed
+}
+
+/// The parts that have no readable result of these builds and this machine.
+fn missing_parts(root: &Path, setup: &Setup) -> Vec<&'static str> {
+    let is_there = |part: &str| Saved::read(root, part).is_ok_and(|saved| saved.setup == *setup);
+    PARTS.iter().map(|part| part.name).filter(|part| !is_there(part)).collect()
+}
+
+/// The files that the saved results give, each with its text.
+fn render(root: &Path) -> Result<Vec<(PathBuf, String)>> {
+    let (mut results, mut missing) = (Results::new(), Vec::new());
+    for part in PARTS {
+        if saved::path(root, part.name).exists() {
+            results.insert(part.name, Saved::read(root, part.name)?);
+        } else {
+            missing.push(part.name);
+        }
+    }
+    if !missing.is_empty() {
+        bail!("these parts have no saved results, so measure them with `bench report --resume`: {}", missing.join(","));
+    }
+    let pages = page::render(&results)?.into_iter();
+    let mut files: Vec<_> = pages.map(|(path, text)| (root.join("docs").join(path), text)).collect();
+    let readme = root.join("README.md");
+    let text = fs::read_to_string(&readme).with_context(|| readme.display().to_string())?;
+    files.push((readme, page::with_headlines(&text, &results)?));
+    Ok(files)
 }
 
 #[cfg(test)]
@@ -120,8 +169,64 @@ mod tests {
         }
     }
 
+    fn options(root: &Path, words: &str) -> Options {
+        let first = ["bench", "report", "--ours=rekindle", "--peer=valkey=valkey-server", "--root"];
+        let words = first.into_iter().chain(root.to_str()).chain(words.split_whitespace());
+        let crate::Run::Report(options) = crate::Cli::parse_from(words).run else { panic!("another subcommand") };
+        options
+    }
+
+    /// Runs a report in which every part succeeds, and returns the parts that it measured.
+    fn measured(root: &Path, words: &str, setup: &Setup) -> Vec<&'static str> {
+        let mut measured = Vec::new();
+        let failed = measure_parts(&options(root, words), setup, |part, _| {
+            measured.push(part.name);
+            Ok(Vec::new())
+        });
+        assert!(failed.is_empty());
+        measured
+    }
+
     #[test]
-    fn the_committed_page_follows_from_the_committed_results() {
+    fn a_failed_part_keeps_its_old_result_and_later_parts_are_saved() {
+        let folder = tempfile::tempdir().unwrap();
+        let (root, old, new) = (folder.path(), Setup::example(), Setup { cores: 64, ..Setup::example() });
+        measured(root, "", &old);
+        let failed = measure_parts(&options(root, ""), &new, |part, _| {
+            assert_eq!(Saved::read(root, part.name).unwrap().setup, old, "the old result went too early");
+            ensure!(part.name != "memory", "no memory");
+            Ok(Vec::new())
+        });
+        assert_eq!(failed, ["memory"]);
+        assert_eq!(Saved::read(root, "memory").unwrap().setup, old);
+        assert_eq!(missing_parts(root, &new), ["memory"]);
+    }
+
+    #[test]
+    fn resuming_measures_only_what_is_absent_or_unreadable() {
+        let (folder, setup) = (tempfile::tempdir().unwrap(), Setup::example());
+        let root = folder.path();
+        measured(root, "", &setup);
+        assert!(measured(root, "--resume", &setup).is_empty());
+        fs::remove_file(saved::path(root, "memory")).unwrap();
+        fs::write(saved::path(root, "load"), "{").unwrap();
+        assert_eq!(measured(root, "--resume", &setup), ["memory", "load"]);
+        assert_eq!(measured(root, "--only load", &setup), ["load"]);
+    }
+
+    #[test]
+    fn resuming_repeats_a_part_of_another_build_machine_or_arguments() {
+        let rebuilt = Setup { builds: vec!["cc".to_owned(), "bb".to_owned()], ..Setup::example() };
+        let moved = Setup { processor: "Another CPU".to_owned(), ..Setup::example() };
+        for (words, setup) in [("", rebuilt), ("", moved), ("--rounds 7", Setup::example())] {
+            let folder = tempfile::tempdir().unwrap();
+            measured(folder.path(), "--only load", &Setup::example());
+            assert_eq!(measured(folder.path(), &format!("--resume --only load {words}"), &setup), ["load"]);
+        }
+    }
+
+    #[test]
+    fn the_committed_page_and_readme_follow_from_the_committed_results() {
         for (path, text) in render(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).unwrap() {
             let same = fs::read_to_string(&path).is_ok_and(|committed| committed == text);
             assert!(same, "{} is stale: run `bench report --render-only`", path.display());

@@ -16,22 +16,27 @@ const fn part(name: &'static str, rounds: u16, arguments: &'static [&'static str
 }
 
 const COMMANDS: &str = "SET,GET,LPUSH,HSET,ZADD,MSET (10 keys),EVALSHA of 1 call";
-const FAMILIES: &str = "BITCOUNT,PFADD dense,GEOSEARCH,HSETEX,SET of 300 kB,GET of 1 MB";
+const FAMILIES: &str = "BITCOUNT,PFADD dense,GEOSEARCH,HSETEX";
 
 /// In the order of measuring: those with a headline figure come first.
 pub const PARTS: &[Part] = &[
     part("throughput", 3, &["throughput", "--quick", "--pipelines", "1,16", "--only", COMMANDS]),
     part("memory", 1, &["memory", "--quick"]),
-    part("always", 3, &["durability", "--quick", "--only", "always"]),
+    part("always", 2, &["durability", "--quick", "--only", "always"]),
     part("fullsync", 3, &["fullsync", "--quick"]),
     part("snapshot", 3, &["snapshot", "--quick"]),
-    part("failover", 3, &["failover"]),
-    part("quorum", 5, &["quorum"]),
-    part("cluster", 3, &["cluster"]),
+    part("failover", 3, &["failover", "--only", "kill"]),
+    part("handover", 2, &["failover", "--only", "by-hand,coordinated"]),
+    part("floor", 3, &["floor", "--quick"]),
+    part("sizes", 3, &["sizes", "--quick", "--sizes", "1K,16K,300K,1M,16M"]),
+    part("threads", 2, &["threads", "--quick"]),
+    part("cache", 1, &["cache"]),
+    part("quorum", 3, &["quorum"]),
+    part("cluster", 1, &["cluster", "--quick"]),
     part("families", 3, &["families", "--quick", "--only", FAMILIES]),
     part("watching", 1, &["watching", "--quick", "--down-after", "1000"]),
-    part("messaging", 3, &["messaging", "--quick", "--only", "XADD,XREAD,PUBLISH"]),
-    part("replicas", 3, &["replicas", "--quick", "--full-speed-only"]),
+    part("messaging", 2, &["messaging", "--quick", "--only", "XADD,XREAD,PUBLISH"]),
+    part("replicas", 2, &["replicas", "--quick", "--full-speed-only"]),
     part("scrapes", 1, &["scrapes"]),
     part("latency", 2, &["latency", "--quick"]),
     part("load", 1, &["durability", "--quick", "--only", "load"]),

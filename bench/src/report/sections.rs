@@ -13,7 +13,7 @@ pub const HEADLINES: &[[&str; 4]] = &[
     ["Failover after `kill -9`: time without writes, ms", "failover", "kill -9", "writes stop, ms"],
     [
         "Acknowledged writes lost in a plain `SENTINEL FAILOVER` at 5,000 writes/s",
-        "failover",
+        "handover",
         "by hand",
         "acknowledged writes lost",
     ],
@@ -51,11 +51,31 @@ pub const SECTIONS: &[Section] = &[
         )
     },
     section(
-        "families",
-        "Other types and large values",
-        "50 connections send pipelines of 16; CPU is per request. Rekindle copies a large value from the input to the\n\
-         store, and from the store to the output.",
+        "floor",
+        "The floor",
+        "The floor is a server within `bench` that answers without looking at the request: it counts the bytes that arrive, and\n\
+         sends a fixed reply of the right length for each request's worth. It has one thread and uses epoll, with one `read` and\n\
+         one `write` for each batch, so nearly all of its CPU is the kernel's. The load is that of the common commands.\n\n\
+         It is not a strict lower bound. Rekindle uses io_uring where it may, which needs fewer system calls, and a server that\n\
+         waits for the load more often pays for more wake-ups.",
     ),
+    section(
+        "sizes",
+        "Values by size",
+        "50 connections send pipelines of 16; there are fewer of both where a batch would exceed 16 MB, or all batches 128 MB.\n\
+         Rekindle reads a value of 32 KB or more into the memory that the key keeps, and sends one of 8 KB or more from there;\n\
+         [Limits](limits.md#long-values) has the exceptions. The kernel still copies the bytes to and from the sockets, for every product.",
+    ),
+    section(
+        "threads",
+        "I/O threads",
+        "200 connections send requests without pipelining, to each product with `io-threads 1` and then with `io-threads 2`.\n\
+         Two cores cannot show scaling, so **the rates for 8 and 16 cores are a projection**, and a ceiling. They assume that one core\n\
+         runs the commands and that the other N − 1 share the I/O thread's work without loss: 1 s divided by the larger of the\n\
+         command thread's CPU and the I/O thread's CPU / (N − 1). The peers get no projection, because threads that spin while\n\
+         they wait would make it too low.",
+    ),
+    section("families", "Other types", "50 connections send pipelines of 16; CPU is per request."),
     section(
         "messaging",
         "Streams and Pub/Sub",
@@ -67,10 +87,20 @@ pub const SECTIONS: &[Section] = &[
             "memory",
             "Memory",
             "The growth of a fresh server's resident memory, divided by the 500,000 keys or elements that it was given. This is a\n\
-             single round: most shapes repeat to a few percent, but small sets can differ by a tenth. List elements and hash\n\
+             single round. List elements and hash\n\
              values have 64 bytes, so only compression could make a long list much smaller.",
         )
     },
+    section(
+        "cache",
+        "A cache at equal memory",
+        "Each product has `maxmemory 32mb` and `allkeys-lru`. One client sends `GET`, and `SET` after a miss, in batches of 100.\n\
+         It draws from 10 million keys of 16 bytes by Zipf's law with the exponent 0.99; values have 64 bytes. Two million `GET`s\n\
+         fill the cache, and the next million count. The peers' LRU clock counts seconds, so speed would change the result:\n\
+         all products get the same keys at the same time, at 100,000 `GET`s a second.\n\n\
+         The hit ratio depends on the load: with longer values, the bytes that a product adds to each key matter less.\n\
+         `maxmemory` does not cap the process, so the table also has the resident memory.",
+    ),
     section(
         "latency",
         "Latency and replication lag",
@@ -107,19 +137,26 @@ pub const SECTIONS: &[Section] = &[
          By default the peers try to compress each value, and Rekindle does so only for a slow replica.",
     ),
     Section {
+        chart: &[["Time without writes, ms (less is better)", "writes stop, ms", ""]],
+        ..section(
+            "failover",
+            "Failover",
+            "Each product runs its own three sentinels, a primary and two replicas, with `down-after-milliseconds 1000`. One\n\
+             client writes 1,200 times a second, and asks the sentinels for the primary when a write fails. The full sync that\n\
+             the killed primary may need after its restart is not counted.\n\n\
+             The time after `kill -9` includes detecting the failure. Frozen primaries and partitions are not measured here;\n\
+             [Replication](replication.md#when-writes-can-be-lost) lists the cases that can lose writes.",
+        )
+    },
+    Section {
         chart: &[
             ["Time without writes, ms (less is better)", "writes stop, ms", ""],
             ["Acknowledged writes lost", "acknowledged writes lost", ""],
         ],
         ..section(
-            "failover",
-            "Failover",
-            "Each product runs its own three sentinels, a primary and two replicas, with `down-after-milliseconds 1000`. One\n\
-             client writes, and asks the sentinels for the primary when a write fails: 1,200 times a second around `kill -9`,\n\
-             and 5,000 times around `SENTINEL FAILOVER` (\"by hand\"). The full sync that the killed primary may need\n\
-             after its restart is not counted.\n\n\
-             The time after `kill -9` includes detecting the failure. Frozen primaries and partitions are not measured here;\n\
-             [Replication](replication.md#when-writes-can-be-lost) lists the cases that can lose writes.",
+            "handover",
+            "Planned failover",
+            "The same group hands over on `SENTINEL FAILOVER` (\"by hand\"), while the client writes 5,000 times a second.",
         )
     },
     section(
@@ -139,7 +176,8 @@ pub const SECTIONS: &[Section] = &[
     section(
         "cluster",
         "Cluster mode",
-        "CPU and memory are those of one node that owns all slots, with 1 million keys and 50 connections, beside a\n\
+        "This is a single round, except for three tries of `CLUSTER FAILOVER` and five of the move under a writer.\n\
+         CPU and memory are those of one node that owns all slots, with 500,000 keys and 50 connections, beside a\n\
          standalone server of the same product. The failovers happen among three primaries with a replica each, under one\n\
          client that writes up to 5,000 times a second (1,000 around `kill -9`) and follows redirections.\n\n\
          An atomic move (`CLUSTER MIGRATESLOTS`) takes all slots but one to an empty primary; a product with a dash refuses\n\

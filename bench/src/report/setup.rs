@@ -1,16 +1,21 @@
 //! What was measured, and on what: versions and hardware, read from the programs and the machine.
 
-use crate::server::Product;
+use crate::server::{Helper, Product};
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 use std::fs;
-use std::process::Command;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// The products and the machine. It holds no path and no host name, because it is published.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Setup {
     /// The name and the version of each product, Rekindle first.
     pub products: Vec<(String, String)>,
+    /// The SHA-256 of each product's program, because many builds share one version.
+    #[serde(default)]
+    pub builds: Vec<String>,
     /// The processor's model.
     pub processor: String,
     /// The cores that the run could use.
@@ -41,6 +46,7 @@ impl Setup {
         let mount = mounts.filter(|(point, _)| folder.starts_with(point)).max_by_key(|(point, _)| point.len());
         Ok(Setup {
             products: products.iter().map(version).collect::<Result<_>>()?,
+            builds: products.iter().map(|product| hash(&product.path)).collect::<Result<_>>()?,
             processor: field(&cpu, "model name").unwrap_or("unknown").to_owned(),
             cores: std::thread::available_parallelism()?.get(),
             virtual_machine: field(&cpu, "flags").is_some_and(|flags| flags.contains("hypervisor")),
@@ -49,6 +55,34 @@ impl Setup {
             file_system: mount.map_or("unknown", |(_, kind)| kind).to_owned(),
         })
     }
+
+    /// A setup for tests.
+    #[cfg(test)]
+    pub fn example() -> Setup {
+        Setup {
+            products: [("Rekindle", "1.0"), ("Valkey", "9.1")].map(|(n, v)| (n.to_owned(), v.to_owned())).into(),
+            builds: vec!["aa".to_owned(), "bb".to_owned()],
+            processor: "Some CPU".to_owned(),
+            cores: 2,
+            virtual_machine: true,
+            memory_gib: 8,
+            system: "Linux 6.1, x86_64".to_owned(),
+            file_system: "ext4".to_owned(),
+        }
+    }
+}
+
+fn hash(program: &Path) -> Result<String> {
+    let bytes = fs::read(locate(program)).with_context(|| program.display().to_string())?;
+    Ok(format!("{:x}", Sha256::digest(bytes)))
+}
+
+/// The file that starting a program runs: a bare name is looked up in `PATH`.
+fn locate(program: &Path) -> PathBuf {
+    let folders = std::env::var_os("PATH").unwrap_or_default();
+    // Joining an absolute path gives that path.
+    let mut files = std::env::split_paths(&folders).map(|folder| folder.join(program));
+    files.find(|file| file.is_file()).unwrap_or_else(|| program.to_owned())
 }
 
 fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
@@ -56,9 +90,9 @@ fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
 }
 
 fn version(product: &Product) -> Result<(String, String)> {
-    let output = Command::new(&product.path).arg("--version").output();
-    let output = output.with_context(|| format!("starting {}", product.path.display()))?;
-    parse_version(&String::from_utf8_lossy(&output.stdout)).with_context(|| format!("no version of {}", product.name))
+    let output = Helper::start(&product.path, &["--version"])?.output(Duration::from_secs(10));
+    let output = output.with_context(|| format!("{} --version", product.path.display()))?;
+    parse_version(&output).with_context(|| format!("no version of {}", product.name))
 }
 
 fn parse_version(line: &str) -> Option<(String, String)> {
@@ -72,6 +106,14 @@ fn parse_version(line: &str) -> Option<(String, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_build_is_known_by_the_sha_256_of_its_program() {
+        let program = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&program, "abc").unwrap();
+        // The first example of FIPS 180-2.
+        assert_eq!(hash(program.path()).unwrap(), "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
+    }
 
     #[test]
     fn versions_are_read_in_both_forms() {

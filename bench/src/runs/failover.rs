@@ -29,20 +29,40 @@ struct Figures {
     old_partial: u64,
 }
 
-/// A kind of failover: its name, and the words after SENTINEL FAILOVER (none where the primary is killed).
-const KINDS: [(&str, Option<&str>); 3] =
-    [("kill -9", None), ("by hand", Some("")), ("by hand, COORDINATED", Some("COORDINATED"))];
+/// A kind of failover.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Kind {
+    /// After kill -9 of the primary
+    Kill,
+    /// SENTINEL FAILOVER
+    ByHand,
+    /// SENTINEL FAILOVER with COORDINATED, where a product has it
+    Coordinated,
+}
 
-/// Measures and prints.
-pub fn run(plan: &Plan) -> Result<Vec<Figure>> {
-    let mut figures = vec![vec![Figures::default(); plan.products.len()]; KINDS.len()];
+impl Kind {
+    /// Its name, and the words after SENTINEL FAILOVER (none where the primary is killed).
+    fn name_and_words(self) -> (&'static str, Option<&'static str>) {
+        match self {
+            Kind::Kill => ("kill -9", None),
+            Kind::ByHand => ("by hand", Some("")),
+            Kind::Coordinated => ("by hand, COORDINATED", Some("COORDINATED")),
+        }
+    }
+}
+
+/// Measures these kinds, or all, and prints them.
+pub fn run(plan: &Plan, only: &[Kind]) -> Result<Vec<Figure>> {
+    let kinds = if only.is_empty() { clap::ValueEnum::value_variants() } else { only };
+    let kinds: Vec<_> = kinds.iter().map(|kind| kind.name_and_words()).collect();
+    let mut figures = vec![vec![Figures::default(); plan.products.len()]; kinds.len()];
     // A group needs seconds to find all its members, so the groups start at the same time.
     let mut groups = plan.in_parallel(|product| Group::start(product, DOWN_AFTER_MS))?;
     let mut first = vec![1; plan.products.len()];
     for round in 0..plan.rounds {
         note(&format!("failover, round {} of {}", round + 1, plan.rounds));
         for i in plan.order(round) {
-            for (kind, (_, words)) in KINDS.iter().enumerate() {
+            for (kind, (_, words)) in kinds.iter().enumerate() {
                 if let Some(words) = words
                     && !groups[i].accepts(words)?
                 {
@@ -55,7 +75,7 @@ pub fn run(plan: &Plan) -> Result<Vec<Figure>> {
                     Some(words) => by_hand(&groups[i], words, first[i], phase, &mut figures[kind][i]),
                 };
                 let acknowledged =
-                    acknowledged.with_context(|| format!("{}, {}", plan.products[i].name, KINDS[kind].0))?;
+                    acknowledged.with_context(|| format!("{}, {}", plan.products[i].name, kinds[kind].0))?;
                 first[i] += acknowledged.len() as u64 + 1;
             }
         }
@@ -73,7 +93,7 @@ pub fn run(plan: &Plan) -> Result<Vec<Figure>> {
         "partial",
     ];
     let mut table = Table::new("Failovers with three sentinels and two replicas", &columns);
-    for (kind, (name, _)) in KINDS.iter().enumerate() {
+    for (kind, (name, _)) in kinds.iter().enumerate() {
         for (i, product) in plan.products.iter().enumerate() {
             let f = &figures[kind][i];
             if f.gap_ms.is_empty() {
@@ -96,7 +116,7 @@ pub fn run(plan: &Plan) -> Result<Vec<Figure>> {
     }
     table.print(plan.csv);
     let mut found = Vec::new();
-    for ((name, _), of) in KINDS.iter().zip(&figures) {
+    for ((name, _), of) in kinds.iter().zip(&figures) {
         let full = |f: &Figures| if f.gap_ms.is_empty() { Vec::new() } else { vec![f.full as f64] };
         found.push(Figure::cost(name, "writes stop, ms", of.iter().map(|f| f.gap_ms.clone())));
         found.push(Figure::cost(name, "acknowledged writes lost", of.iter().map(|f| f.lost.clone())));

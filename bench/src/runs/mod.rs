@@ -1,10 +1,12 @@
 //! The measurements. Each starts its servers fresh in every round and measures the products one after the other.
 
+pub mod cache;
 pub mod cluster;
 pub mod connections;
 pub mod durability;
 pub mod failover;
 pub mod families;
+pub mod floor;
 pub mod growth;
 pub mod instructions;
 pub mod latency;
@@ -23,7 +25,7 @@ pub mod throughput;
 pub mod tls;
 
 use crate::load::{Load, Outcome};
-use crate::server::{Product, Server};
+use crate::server::{Product, Server, cpu};
 use crate::table::{ratio, spread};
 use crate::work::{Number, Work};
 use anyhow::{Result, anyhow, ensure};
@@ -91,10 +93,15 @@ pub fn note(text: &str) {
 
 /// Puts a load of 50 connections at full speed on a server: gives what came of it and the server's CPU µs per request.
 pub fn measure(server: &Server, pipeline: usize, ops: u64, work: Work) -> Result<(Outcome, f64)> {
-    let before = server.cpu()?;
-    let load = Load { port: server.port, clients: 50, pipeline, rate: None, ops, work };
+    measure_process(server.id(), server.port, pipeline, ops, work)
+}
+
+/// The same for any process that listens on `port`.
+pub fn measure_process(id: u32, port: u16, pipeline: usize, ops: u64, work: Work) -> Result<(Outcome, f64)> {
+    let before = cpu(id)?;
+    let load = Load { port, clients: 50, pipeline, rate: None, ops, work };
     let outcome = load.run(&AtomicBool::new(false))?;
-    let cpu = (server.cpu()? - before) * 1e6 / outcome.ops as f64;
+    let cpu = (cpu(id)? - before) * 1e6 / outcome.ops as f64;
     Ok((outcome, cpu))
 }
 

@@ -13,7 +13,7 @@ use std::sync::atomic::AtomicBool;
 
 const CLIENTS: usize = 200;
 const KEYS: u64 = 100_000;
-const REQUESTS: u64 = 400_000;
+const REQUESTS: u64 = 240_000;
 const COMMANDS: [&str; 2] = ["SET", "GET"];
 
 /// CPU µs per request.

@@ -4,6 +4,7 @@
 
 use super::{Plan, note};
 use crate::figure::Figure;
+use crate::process::Folder;
 use crate::server::Server;
 use crate::table::Table;
 use anyhow::{Context, Result, ensure};
@@ -17,7 +18,7 @@ const CASES: [(&str, usize, u64); 4] =
 
 /// Measures and prints.
 pub fn run(plan: &Plan) -> Result<Vec<Figure>> {
-    let folder = tempfile::Builder::new().prefix("rekindle-bench-").tempdir()?;
+    let folder = Folder::new()?;
     let (certificate, key) = (folder.path().join("crt"), folder.path().join("key"));
     let mut openssl = Command::new("openssl");
     openssl.args(["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "1", "-subj", "/CN=bench", "-out"]);
