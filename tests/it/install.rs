@@ -1,5 +1,6 @@
 //! Installing with Cargo from a git URL, as the README says, and the links to the installed program.
 
+use crate::support::waiting::Ending;
 use crate::support::{Client, Folder, Killed, PATIENCE, free_port, free_range, missing, program, wait_until};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -55,7 +56,7 @@ fn the_installed_program_starts_a_group_and_names_functions_in_a_crash() {
         Killed(Command::new(&installed).args(options.split(' ')).current_dir(folder.path()).spawn().unwrap());
     wait_until(PATIENCE, || Client::tcp(port).is_ok_and(|mut client| client.answers()));
     Client::tcp(port).unwrap().send(&["DEBUG", "SEGFAULT"]);
-    server.0.wait().unwrap();
+    server.0.wait_for_end();
     let log = std::fs::read_to_string(folder.file("log")).unwrap();
     assert!(log.contains("commands::debug::debug"), "{log}");
 }
