@@ -34,6 +34,31 @@ fn a_client_that_closes_its_writing_side_gets_all_replies() {
 }
 
 #[test]
+fn a_half_closed_client_gets_the_replies_before_a_request_that_waits_and_takes_nothing() {
+    on_each_path(|server, path| {
+        let waiting: [&[&[u8]]; 4] = [
+            &[b"BLPOP", b"list", b"0"],
+            &[b"XREAD", b"BLOCK", b"0", b"STREAMS", b"s", b"$"],
+            &[b"WAIT", b"1", b"0"],
+            &[b"SET", b"k", b"v"],
+        ];
+        for request in waiting.repeat(5) {
+            let is_paused = request[0] == b"SET";
+            if is_paused {
+                server.ok(&["CLIENT", "PAUSE", "60000", "WRITE"]);
+            }
+            let mut socket = TcpStream::connect(("127.0.0.1", server.port)).unwrap();
+            socket.set_read_timeout(Some(PATIENCE)).unwrap();
+            socket.write_all(&[encoded(&[b"PING"]).repeat(3000), encoded(request)].concat()).unwrap();
+            socket.shutdown(Shutdown::Write).unwrap();
+            assert_eq!(socket.read_to_end(&mut Vec::new()).unwrap(), 3000 * 7, "{path}: {request:?}");
+            server.ok(&["CLIENT", "UNPAUSE"]);
+            assert_eq!((server.int(&["RPUSH", "list", "x"]), server.int(&["DEL", "list", "k"])), (1, 1), "{path}");
+        }
+    });
+}
+
+#[test]
 fn a_subscriber_that_has_quit_is_gone_for_tracking_and_for_publish() {
     on_each_path(|server, path| {
         for _ in 0..50 {

@@ -376,6 +376,11 @@ impl Engine {
         true
     }
 
+    /// A client has left while its request was blocked or paused. That request gets no reply and takes no element.
+    pub fn give_up_request(&mut self, key: ClientKey) {
+        self.forget_blocked(key);
+    }
+
     /// Ends a client's waiting; it has got its reply.
     pub(crate) fn unblock(&mut self, key: ClientKey) {
         self.forget_blocked(key);

@@ -389,6 +389,7 @@ impl Dispatcher {
                 }
                 self.leaving.push((id, error));
             } else if let Some(key) = cx.key(id).filter(|_| error.is_none() && is_owed_replies(cx, id)) {
+                cx.engine.give_up_request(key);
                 cx.engine.close_after_reply(key);
             } else {
                 cx.ended(id, error);
@@ -415,12 +416,12 @@ impl Dispatcher {
     }
 }
 
-/// Whether a client has replies that the kernel has not taken yet, and no request that still waits for its reply.
+/// Whether a client has replies that the kernel has not taken yet.
 fn is_owed_replies(cx: &Context, id: ConnId) -> bool {
     let Some(conn) = cx.connections.get(id).filter(|conn| conn.peer == Peer::Client) else { return false };
     let client = key_of(conn).and_then(|key| cx.engine.clients.get(key));
     let has_output = client.is_some_and(|client| !client.out.buf.is_empty());
-    (conn.is_sending() || has_output) && !cx.wait(id).is_some_and(Wait::is_unanswered)
+    conn.is_sending() || has_output
 }
 
 #[inline]
