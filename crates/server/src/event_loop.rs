@@ -262,6 +262,7 @@ impl EventLoop {
         dispatch::evict_clients(context!(self));
         self.services.replication.trim_log(context!(self));
         self.engine.uncounted_bytes = self.services.membership.uncounted_bytes(&self.engine)
+            + self.services.replication.spilling_bytes(self.services.membership.node().log())
             + self.engine.debug_copies_bytes()
             + self.engine.held_bytes()
             + self.services.mode.cluster().map_or(0, cluster::Driver::export_bytes)

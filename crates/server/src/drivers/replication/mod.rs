@@ -168,6 +168,12 @@ impl Replication {
             self.spill.move_out(&mut feeder, window, cx.engine.config.dir.get(), reserve);
         }
     }
+
+    /// The memory of former parts of the log that are on their way to the disk, bytes.
+    #[inline]
+    pub fn spilling_bytes(&self, log: &repl::Log) -> usize {
+        self.spill.lent_bytes(log)
+    }
 }
 
 /// A client has become a replica: from now on its connection is fed from the log.

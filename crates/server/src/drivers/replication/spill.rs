@@ -23,6 +23,7 @@ use datafiles::files;
 use member::Feeder;
 use persist::disk::Handle;
 use repl::Log;
+use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -55,6 +56,8 @@ struct Open {
     freed: u64,
     progress: Arc<Progress>,
     blocks: SyncSender<(u64, Arc<Vec<u8>>)>,
+    /// The blocks that the thread has still to write, by position. The event loop frees them, so `maxmemory` knows how long they live.
+    lent: VecDeque<(u64, Arc<Vec<u8>>)>,
 }
 
 /// Disk space that all readers have passed is freed in pieces of this size.
@@ -69,6 +72,12 @@ pub struct Spill {
 }
 
 impl Open {
+    fn is_writing(&self) -> bool {
+        let written = self.progress.written.load(Ordering::Acquire);
+        self.lent.back().is_some_and(|(position, _)| *position >= written)
+            && !self.progress.failed.load(Ordering::Acquire)
+    }
+
     /// `reserve` is the number of bytes to leave free on the disk.
     fn new(dir: &Path, log: &Log, reserve: u64) -> io::Result<Open> {
         let base = log.held();
@@ -84,12 +93,14 @@ impl Open {
                     there.failed.store(true, Ordering::Release);
                     return;
                 }
-                there.written.store(position + block.len() as u64, Ordering::Release);
+                let end = position + block.len() as u64;
+                drop(block);
+                there.written.store(end, Ordering::Release);
             }
         };
         let panicking = progress.clone();
         crate::os::worker::run("rk-spill", write, move || panicking.failed.store(true, Ordering::Release))?;
-        Ok(Open { file, restarts: log.restarts(), base, next: base, freed: 0, progress, blocks })
+        Ok(Open { file, restarts: log.restarts(), base, next: base, freed: 0, progress, blocks, lent: VecDeque::new() })
     }
 }
 
@@ -97,6 +108,12 @@ impl Spill {
     /// Bytes of the log that are on the disk only.
     pub fn bytes(log: &Log) -> u64 {
         log.held() - log.first()
+    }
+
+    /// The memory of blocks that the log has dropped and that the thread has still to write, bytes.
+    pub fn lent_bytes(&self, log: &Log) -> usize {
+        let Some(open) = &self.open else { return 0 };
+        open.lent.iter().take_while(|(position, _)| *position < log.held()).map(|(_, block)| block.capacity()).sum()
     }
 
     /// Moves what the log holds beyond `window` bytes to the disk, which keeps `reserve` bytes free. Called after each batch, when the log
@@ -124,6 +141,10 @@ impl Spill {
         }
         let Some(open) = &mut self.open else { return };
         let written = open.progress.written.load(Ordering::Acquire);
+        let has_failed = open.progress.failed.load(Ordering::Acquire);
+        while open.lent.front().is_some_and(|(position, _)| has_failed || *position < written) {
+            open.lent.pop_front();
+        }
         if written > log.held() {
             feeder.stored(written);
         }
@@ -134,9 +155,10 @@ impl Spill {
             && let Some(block) = log.lend(open.next)
         {
             let len = block.len() as u64;
-            if open.blocks.try_send((open.next, block)).is_err() {
+            if open.blocks.try_send((open.next, block.clone())).is_err() {
                 break;
             }
+            open.lent.push_back((open.next, block));
             open.next += len;
         }
     }
@@ -154,6 +176,7 @@ impl Spill {
         if let Some(open) = &self.open
             && log.first() == log.held()
             && log.held() >= open.next
+            && !open.is_writing()
         {
             self.refused = open.progress.failed.load(Ordering::Acquire);
             self.open = None;
