@@ -99,7 +99,7 @@ fn memory(server: Server, found: &mut Findings) {
     let (planned, safe) = (limit.max(report.memory_bytes()), machine / 100 * SAFE_PERCENT);
     if machine > 0 && planned > safe {
         let reason = format!(
-            "The data may take {} of the machine's {}. A slow save or full sync under many writes can double that.",
+            "The data may take {} of the machine's {}. Under many writes, each slow save or full sync can keep another copy of it.",
             size(planned),
             size(machine)
         );
