@@ -89,6 +89,21 @@ fn nothing_that_depends_on_data_leaves_before_a_majority_has_it() {
 }
 
 #[test]
+fn a_read_waits_for_the_write_of_a_client_that_became_a_replica_in_the_same_batch() {
+    for sync in ["SYNC", "PSYNC ? -1"] {
+        let group = Voters::start(&[]);
+        group.signal_replicas("STOP");
+        let mut writer = group.0[0].client();
+        writer.raw(format!("CLIENT REPLY OFF\r\nSET k v\r\n{sync}\r\n").as_bytes()).unwrap();
+        group.wait(|| group.0[0].text(&["INFO", "commandstats"]).contains("cmdstat_set"));
+        let mut reader = begin(&group, &group.0[0], &["GET", "k"]);
+        assert!(is_silent(&mut reader), "{sync}");
+        group.0[2].signal("CONT");
+        assert_eq!(reader.reply(), bulk("v"));
+    }
+}
+
+#[test]
 fn under_confirm_a_read_of_committed_data_waits_for_a_majority() {
     let group = Voters::start(&["--quorum-reads", "confirm"]);
     group.0[0].ok(&["SET", "k", "v"]);

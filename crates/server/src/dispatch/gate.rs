@@ -82,7 +82,9 @@ pub fn hold_replies(cx: &mut Context, batch: Option<&Batch<Command>>, unprompted
     for (batch, part) in batch.iter().flat_map(|batch| batch.parts.iter().map(move |part| (batch, part))) {
         // A replica serves what its primary has accepted, whatever its own disk has.
         let is_unprompted = match connections.get_mut(part.conn) {
-            Some(conn) if conn.peer != Peer::Client => continue,
+            Some(conn) if conn.peer == Peer::Primary => continue,
+            // A client may have written in this batch before it became a replica, and others must wait for those writes.
+            Some(conn) if conn.peer != Peer::Client => false,
             Some(conn) => {
                 conn.new_replies += replies(batch, part);
                 conn.has_unprompted_output
