@@ -228,7 +228,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
     let (mut run_id, mut entropy) = ([0; 20], [0; 20]);
     fill_random(&mut run_id);
     fill_random(&mut entropy);
-    let mut engine = Engine::new(config, word(4), clock::monotonic_ns);
+    let mut engine = Engine::new(config, word(4), clock::stopwatch_ns);
     engine.set_clocks(clock::unix_us(), clock::steady_ms());
     if !engine.config.aclfile.get().is_empty() {
         let users = crate::commands::acl::read(&engine);

@@ -2,7 +2,7 @@
 
 use super::context::Context;
 use super::limits;
-use crate::os::clock::monotonic_ns;
+use crate::os::clock::{monotonic_ns, stopwatch_ns};
 use crate::os::freer::{Freer, Size};
 use crate::os::log::log;
 use base::restart_timers::Timer;
@@ -108,7 +108,7 @@ impl Round {
     /// The round is over.
     #[inline]
     pub fn finish(self, engine: &mut Engine) {
-        let (rounds, took_ns) = (&mut engine.stats.rounds, monotonic_ns().saturating_sub(self.began_ns));
+        let (rounds, took_ns) = (&mut engine.stats.rounds, stopwatch_ns().saturating_sub(self.began_ns));
         rounds.count += 1;
         rounds.durations.add(took_ns);
         rounds.longest_ns = rounds.longest_ns.max(took_ns);

@@ -1,8 +1,9 @@
 //! The server's only source of time.
 //!
-//! The thread that owns the data reads the clock after each command. If the kernel keeps time by the processor's
-//! counter, that thread does so too: the timers [`adjust`] it to the system clock ten times a second, and between
-//! adjustments a read costs one instruction, a multiplication and an addition.
+//! Timers and timeouts run on the system's monotonic clock. The durations of commands have a cheaper one, [`stopwatch_ns`], since the
+//! thread that owns the data reads it after each command. If the kernel keeps time by the processor's counter, that clock does so too:
+//! the timers [`adjust`] it to the system clock ten times a second, and between adjustments a read costs one instruction, a
+//! multiplication and an addition.
 //!
 //! ```text
 //! nanoseconds ▲        ╱ rate of the last interval
@@ -12,7 +13,7 @@
 //! ```
 //!
 //! Limits: the interval between two reads on either side of an adjustment may be off by some nanoseconds, and may even
-//! be negative.
+//! be negative. A suspend can reset the counter, and the stopwatch then stalls until the next adjustment, so no timer may use it.
 
 use std::cell::Cell;
 use std::sync::OnceLock;
@@ -43,16 +44,18 @@ pub fn boot_ms() -> i64 {
     now.tv_sec * 1000 + now.tv_nsec / 1_000_000
 }
 
-/// A clock for durations, nanoseconds since the first call.
+/// A clock for the durations of commands, nanoseconds.
 #[inline]
-pub fn monotonic_ns() -> u64 {
+pub fn stopwatch_ns() -> u64 {
     match FROM_COUNTER.get() {
         Some(line) => line.at(counter::read()),
-        None => system_ns(),
+        None => monotonic_ns(),
     }
 }
 
-fn system_ns() -> u64 {
+/// A clock for timers and durations, nanoseconds since the first call.
+#[inline]
+pub fn monotonic_ns() -> u64 {
     static START: OnceLock<Instant> = OnceLock::new();
     START.get_or_init(Instant::now).elapsed().as_nanos() as u64
 }
@@ -76,7 +79,7 @@ impl Sample {
     fn take() -> Sample {
         let tries = (0..4).map(|_| {
             let before = counter::read();
-            let nanos = system_ns();
+            let nanos = monotonic_ns();
             let width = counter::read().saturating_sub(before);
             (width, Sample { count: before + width / 2, nanos })
         });
@@ -165,12 +168,21 @@ mod tests {
     }
 
     #[test]
+    fn timers_run_while_the_counter_is_behind_its_last_reading() {
+        FROM_COUNTER.set(Some(Line { from: Sample { count: u64::MAX, nanos: monotonic_ns() }, rate: 1 << 32 }));
+        let (stopwatch, steady) = (stopwatch_ns(), steady_ms());
+        std::thread::sleep(std::time::Duration::from_millis(5));
+        assert_eq!(stopwatch_ns(), stopwatch);
+        assert!(steady_ms() >= steady + 5);
+    }
+
+    #[test]
     fn the_adjusted_clock_follows_the_systems() {
         for _ in 0..3 {
             adjust();
             std::thread::sleep(std::time::Duration::from_millis(25));
         }
-        let (before, ours, after) = (system_ns(), monotonic_ns(), system_ns());
+        let (before, ours, after) = (monotonic_ns(), stopwatch_ns(), monotonic_ns());
         // A machine's clocks may drift apart a little in 25 ms, but not by this much.
         let slack = 1_000_000;
         assert!(before.saturating_sub(slack) <= ours && ours <= after + slack, "{before} {ours} {after}");
