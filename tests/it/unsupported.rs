@@ -182,8 +182,9 @@ fn another_value(option: &OptionSpec) -> Option<String> {
 }
 
 /// Options whose values must fit this machine or the test.
-const NOT_TRIED: [&str; 24] = [
+const NOT_TRIED: [&str; 25] = [
     "quorum-voters",
+    "quorum-group",
     "cluster-enabled",
     "admin-port",
     "tls-port",

@@ -437,9 +437,11 @@ fn fits<'a>(command: &'a Command, args: &Args) -> std::result::Result<&'a Comman
     Ok(command)
 }
 
-/// `FORCE` is Rekindle's own fourth word. The facts keep Redis's arity, so any other fourth word gets Redis's error.
+/// `FORCE` and the word behind it are Rekindle's own. The facts keep Redis's arity, so any other further word gets Redis's error.
 fn is_forced_replicaof(command: &Command, args: &Args) -> bool {
-    matches!(command.spec.name, "replicaof" | "slaveof") && args.len() == 4 && args[3].eq_ignore_ascii_case(b"force")
+    let is = |at: usize, word: &str| args.get(at).is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()));
+    let has_mode = args.len() == 5 && is(1, "no") && is(2, "one") && (is(4, "preview") || is(4, "anyway"));
+    matches!(command.spec.name, "replicaof" | "slaveof") && is(3, "force") && (args.len() == 4 || has_mode)
 }
 
 #[cold]

@@ -281,6 +281,12 @@ impl Member {
         self.quorum.seat.report(now, self.durability.gate.held().bytes, &self.cx)
     }
 
+    /// The name of the server's commit quorum, if it is in one.
+    #[inline]
+    pub fn group(&self) -> Option<u64> {
+        self.quorum.seat.own.affiliation.group().map(|group| group.0)
+    }
+
     /// The last record of a commit quorum, which a snapshot with a position must carry.
     pub fn record_text(&self) -> Option<String> {
         self.quorum.seat.record_text()
@@ -385,7 +391,7 @@ impl Member {
     pub fn promote(&mut self, now: Now, by_sentinel: bool) -> Result<(), PromoteError> {
         let Self { cx, quorum, sentinels, .. } = self;
         if quorum.seat.is_bound() {
-            return quorum.seat.stand(now, false, cx).map_err(PromoteError::Quorum);
+            return quorum.seat.stand(now, None, cx).map_err(PromoteError::Quorum);
         }
         if cx.node.link().and_then(Link::receiving) == Some(OldData::Dropped) {
             return Err(PromoteError::Loading);
@@ -405,9 +411,25 @@ impl Member {
     /// `REPLICAOF NO ONE FORCE`: the server founds its commit quorum again, with the furthest data that it can reach.
     ///
     /// # Errors
-    /// If it knows of no group, or has dropped its data.
-    pub fn force(&mut self, now: Now) -> Result<(), CommandError> {
-        self.quorum.seat.stand(now, true, &mut self.cx)
+    /// If it knows of no group, has dropped its data, or might overlook a member's data.
+    pub fn force(&mut self, now: Now, force: quorum::Force) -> Result<(), CommandError> {
+        self.quorum.seat.stand(now, Some(force), &mut self.cx)
+    }
+
+    /// `REPLICAOF NO ONE FORCE PREVIEW`: the other members that the server knows of, and what each has.
+    ///
+    /// # Errors
+    /// If it knows of no group.
+    pub fn preview_force(&self) -> Result<Vec<quorum::Sighting>, CommandError> {
+        if self.quorum.seat.is_bound() { Ok(self.quorum.sightings()) } else { Err(CommandError::NoGroup) }
+    }
+
+    /// `QUORUM FOUND`.
+    ///
+    /// # Errors
+    /// If the server has a group, is a replica, or lacks `quorum-voters`.
+    pub fn found(&mut self) -> Result<(), CommandError> {
+        self.quorum.seat.order_founding(&mut self.cx)
     }
 
     /// `REPLICAOF host port FORCE`: the server leaves its commit quorum, and takes whatever data that primary has.
@@ -594,7 +616,7 @@ impl Member {
         if self.quorum.seat.is_bound() || cx.node.is_clustered() {
             self.restart.stand_aside();
         }
-        self.quorum.serve(now);
+        self.quorum.serve(now, is_empty);
         sentinels.store_changes(cx);
         cx.push(Action::Ready);
     }

@@ -180,6 +180,20 @@ pub enum Mutant {
     QuorumErrorInsteadOfClose,
     /// A primary that steps down sends the replies that it held.
     QuorumReleasesAtStepDown,
+    /// A voter is looked for only at its address in the record.
+    QuorumTrustsAddress,
+    /// A link stays open although its name has led to the wrong server.
+    QuorumKeepsWrongLink,
+    /// A server with data of its own joins a group that has its address.
+    QuorumClaimsStranger,
+    /// A server founds a group although `quorum-bootstrap` is off.
+    QuorumFoundsUnasked,
+    /// `FORCE` passes over members that load or do not answer.
+    QuorumForcesPastLoading,
+    /// After a full sync a voter acknowledges from memory until its append-only file has a base.
+    QuorumAcksBeforeBase,
+    /// A primary whose disk fails steps down although nobody else could do better.
+    QuorumLeavesForNobody,
 }
 
 /// Whether this rule is broken now.

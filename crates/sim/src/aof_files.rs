@@ -35,7 +35,12 @@ impl AofFiles {
 
     /// Runs the job that is due, and says whether it was a sync.
     pub fn run_job(&mut self) -> Option<(Outcome, bool)> {
-        let (job, directory) = (self.job.take()?, self.directory.as_mut()?);
+        let job = self.job.take()?;
+        // A process that started without `appendonly` has read no directory.
+        let directory = match &mut self.directory {
+            Some(directory) => directory,
+            None => self.attach(),
+        };
         let is_sync = job.is_sync();
         Some((directory.run(job), is_sync))
     }

@@ -74,7 +74,7 @@ fn a_lone_voter_takes_nothing_over_until_it_is_forced_and_has_replicas() {
     wait_until(PATIENCE, || nodes[2].log().contains("no majority of the voters answers"));
     assert!(run(&nodes[2], "SET k other").starts_with("MOVED"));
     assert!(run(&nodes[2], "REPLICAOF NO ONE").contains("not allowed in cluster mode"));
-    ok(&nodes[2], "REPLICAOF NO ONE FORCE");
+    ok(&nodes[2], "REPLICAOF NO ONE FORCE ANYWAY");
     nodes.wait_for_primary(2);
     // One old node has only its place in the cluster left, and a new machine replaces the other.
     let voter_file = nodes[0].folder.file(&format!("quorum-{}.voter", nodes[0].port));

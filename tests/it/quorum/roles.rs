@@ -122,13 +122,15 @@ fn a_primary_that_cannot_log_in_at_its_replicas_goes_on_serving_and_founds_the_g
 }
 
 #[test]
-fn a_voter_that_follows_a_replica_says_that_it_does_not_count() {
+fn a_voter_that_follows_a_replica_says_that_it_does_not_count_and_returns_to_the_primary() {
     let group = Voters::start(&[]);
     group.0[2].ok(&["REPLICAOF", "127.0.0.1", &group.0[1].port.to_string()]);
     group.wait(|| {
         group.0[2].call(&["CLIENT", "KILL", "TYPE", "master"]);
         group.0[2].log().contains("this voter does not count")
     });
+    group.wait(|| group.0[2].number("master_port") == i64::from(group.0[0].port));
+    group.settle(3);
 }
 
 #[test]
@@ -235,7 +237,7 @@ fn without_a_majority_that_kept_its_memory_the_group_stops_until_force() {
     assert_eq!([state(&group.0[2]), group.0[2].info("role")], ["candidate", "slave"]);
     group.wait(|| group.0[2].log().contains("REPLICAOF NO ONE FORCE founds the group again"));
     // Any server will do, since it fetches from the furthest.
-    group.0[1].ok(&["REPLICAOF", "NO", "ONE", "FORCE"]);
+    group.wait(|| group.0[1].text(&["REPLICAOF", "NO", "ONE", "FORCE"]) == "OK");
     assert_eq!(group.settle(3), 1);
     assert_eq!(group.0[1].text(&["GET", "k"]), "v");
 }

@@ -61,7 +61,7 @@ fn failover(e: &mut Engine, host: &mut dyn Host, a: &Args) -> Result {
 
 fn replicaof(e: &mut Engine, host: &mut dyn Host, a: &Args) -> Result {
     // Nothing else revives a shard that has lost the majority of its commit quorum.
-    let founds_again = a.len() == 4 && is(&a[1], "NO") && is(&a[2], "ONE") && e.config.quorum_voters.get() > 0;
+    let founds_again = a.len() >= 4 && is(&a[1], "NO") && is(&a[2], "ONE") && e.config.quorum_voters.get() > 0;
     if e.is_cluster() && !founds_again {
         return Err(Error::fixed("ERR REPLICAOF not allowed in cluster mode."));
     }

@@ -604,6 +604,12 @@ options! {
     /// How many servers vote in a commit quorum, where the primary replies only once a majority of them has the data; 0 replicates
     /// asynchronously. Once a group exists, only `CONFIG SET` on its primary changes the number.
     quorum_voters: Voters = Voters(0), "quorum-voters", Live, Works(Quorum), hook Voters, marks [Own];
+    /// Whether a primary that starts with `quorum-voters` and no group founds one by itself. With `no` only `QUORUM FOUND` does, so servers
+    /// that have lost their data never found a second group.
+    quorum_bootstrap: bool = true, "quorum-bootstrap", Live, Works(Quorum), marks [Own];
+    /// The commit quorum that the server belongs to, which `CONFIG REWRITE` records. A server that starts with it and without data founds
+    /// no group, and joins no other.
+    quorum_group: GroupName = GroupName(None), "quorum-group", Fixed, Works(Quorum), marks [Own];
     /// How long a reply may wait for a majority of the voters. Then its connection is closed, and the write may still commit.
     quorum_timeout: Int<100, 3_600_000> = Int(5000), "quorum-timeout", Live, Works(Quorum), unit "milliseconds", marks [Own];
     /// How a primary knows that no other has replaced it when it answers a read. `lease` trusts the rates of clocks for half a second;

@@ -2,7 +2,7 @@
 
 use super::Config;
 use super::facts::Form;
-use super::values::{Int, OptionValue, PropagationError};
+use super::values::{Int, OptionValue, PropagationError, Text};
 use std::fmt;
 
 /// `quorum-voters`: 0, 3 or 5.
@@ -36,6 +36,35 @@ impl OptionValue for Voters {
 
     fn choices() -> Vec<&'static str> {
         vec!["0", "3", "5"]
+    }
+}
+
+/// `quorum-group`: the name of a group, or none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GroupName(pub Option<u64>);
+
+impl fmt::Display for GroupName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.map_or(Ok(()), |name| write!(f, "{name:016x}"))
+    }
+}
+
+impl OptionValue for GroupName {
+    const FORM: Form = Form::Other("sixteen hexadecimal digits, or `\"\"`");
+
+    fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
+        let mut text = Text::default();
+        text.parse(words)?;
+        let is_hex = text.get().len() == 16 && text.get().bytes().all(|byte| byte.is_ascii_hexdigit());
+        if !is_hex && !text.get().is_empty() {
+            return Err("argument must be sixteen hexadecimal digits, as quorum_group in INFO replication".into());
+        }
+        self.0 = u64::from_str_radix(text.get(), 16).ok();
+        Ok(())
+    }
+
+    fn show(&self) -> String {
+        self.to_string()
     }
 }
 

@@ -29,6 +29,8 @@ pub struct Settings {
     pub failover_after_ms: i64,
     /// `replica-priority`.
     pub priority: u32,
+    /// `quorum-bootstrap`.
+    pub bootstraps: bool,
     /// No option lets the data differ from the stream. Otherwise the server only follows.
     pub is_exact: bool,
 }
@@ -36,7 +38,15 @@ pub struct Settings {
 impl Default for Settings {
     fn default() -> Self {
         let priority = repl::PRIORITY;
-        Self { timeout_ms: 5000, reads: Reads::Lease, votes: true, failover_after_ms: 0, priority, is_exact: true }
+        Self {
+            timeout_ms: 5000,
+            reads: Reads::Lease,
+            votes: true,
+            failover_after_ms: 0,
+            priority,
+            bootstraps: true,
+            is_exact: true,
+        }
     }
 }
 
@@ -45,10 +55,14 @@ impl Default for Settings {
 pub struct Start {
     /// `quorum-voters`.
     pub voters: u8,
+    /// `quorum-group`, or nothing.
+    pub group: String,
     /// The voter file, if there is one. An unreadable one is empty.
     pub voter_file: Option<Vec<u8>>,
     /// One word that tells this server's voter file from that of another server in the same folder.
     pub owner: String,
+    /// The words that earlier releases may have written for that.
+    pub former_owners: Vec<String>,
     /// One word that changes whenever the kernel restarts, if the system has one and no other server can write our append-only file.
     pub boot_id: Option<String>,
 }
@@ -57,8 +71,13 @@ impl Start {
     /// Whether the last run was a voter that ended without a clean stop, and that has acknowledged nothing after the last position mark
     /// of its append-only file. After any other run, what follows that mark may be another server's writes.
     pub fn may_cut_to_mark(&self) -> bool {
-        let file = self.voter_file.as_deref().and_then(VoterFile::parse).filter(|file| file.owner == self.owner);
-        file.is_some_and(|file| matches!(file.claim, Claim::Boot(_) | Claim::Synced))
+        self.own_voter_file().is_some_and(|file| matches!(file.claim, Claim::Boot(_) | Claim::Synced))
+    }
+
+    /// The voter file, if it is whole and this server's.
+    pub(super) fn own_voter_file(&self) -> Option<VoterFile> {
+        let file = VoterFile::parse(self.voter_file.as_deref()?)?;
+        (file.owner == self.owner || self.former_owners.contains(&file.owner)).then_some(file)
     }
 }
 
@@ -207,6 +226,12 @@ pub enum CommandError {
     NoGroup,
     /// The server's data is not that of its group, or is being replaced.
     NoData,
+    /// `FORCE` might overlook the data of a member that does not answer.
+    SilentMember,
+    /// `QUORUM FOUND` is given to a server that belongs to a group.
+    HasGroup,
+    /// `QUORUM FOUND` is given to a replica, or without `quorum-voters`.
+    CannotFound,
 }
 
 impl fmt::Display for CommandError {
@@ -215,6 +240,11 @@ impl fmt::Display for CommandError {
             Self::NotPrimary => "the group's record decides this: set it on the primary",
             Self::NoGroup => "this server knows of no commit quorum: leave FORCE out",
             Self::NoData => "this server does not have the data of its commit quorum: choose one that has",
+            Self::SilentMember => {
+                "a member that does not answer may have more data, which all servers would lose. REPLICAOF NO ONE FORCE PREVIEW shows who answers. Start that member, or give its data up with REPLICAOF NO ONE FORCE ANYWAY"
+            }
+            Self::HasGroup => "this server belongs to a commit quorum already: see quorum_group in INFO replication",
+            Self::CannotFound => "only a primary with quorum-voters 3 or 5 can found a commit quorum",
         })
     }
 }
@@ -300,6 +330,8 @@ pub struct Report {
     pub voters: Vec<(String, HostPort)>,
     /// On the primary, the voters that acknowledge and answer its probes, itself included.
     pub voters_up: usize,
+    /// On the primary, whether the other voters could elect one of themselves now.
+    pub survives_primary_loss: bool,
     /// The list has this server's id.
     pub is_voter: bool,
     /// `REPLICAOF NO ONE` would make it a candidate.

@@ -101,7 +101,7 @@ impl Ballot {
                 self.refused_ms.get_or_insert(now_ms);
             }
             Reply::State(_) => self.alive.push(address),
-            Reply::Promise(_) | Reply::Refused(_) | Reply::Alive(..) | Reply::Ok => {}
+            Reply::Promise(_) | Reply::Refused(_) | Reply::Alive(..) | Reply::Peers(..) | Reply::Ok => {}
         }
     }
 
@@ -124,12 +124,12 @@ impl Ballot {
                 .awaits(address, |request| matches!(request, Request::Elect { epoch: asked, .. } if *asked == epoch))
         };
         let request = Request::Elect { group: record.group, epoch, candidate: own.id() };
-        for voter in record.voters.iter().filter(|voter| voter.id != own.identity.id()).collect::<Vec<_>>() {
-            let is_source = self.fetch.as_ref().is_some_and(|fetch| fetch.source == voter.address);
-            let is_due = self.asked.get(&voter.address).is_none_or(|at_ms| is_source && now_ms - at_ms >= RECHECK_MS);
-            if is_due && !is_open(own, &voter.address) {
-                self.asked.insert(voter.address.clone(), now_ms);
-                own.peers.ask(now_ms, cx, &voter.address, request.clone());
+        for address in own.voter_addresses() {
+            let is_source = self.fetch.as_ref().is_some_and(|fetch| fetch.source == address);
+            let is_due = self.asked.get(&address).is_none_or(|at_ms| is_source && now_ms - at_ms >= RECHECK_MS);
+            if is_due && !is_open(own, &address) {
+                own.peers.ask(now_ms, cx, &address, request.clone());
+                self.asked.insert(address, now_ms);
             }
         }
         let is_stuck = self.fetch.as_mut().is_some_and(|fetch| fetch.is_still(now_ms, cx));

@@ -7,6 +7,7 @@
 //! ```
 
 use super::ballot::{Ballot, Fetch, Outcome};
+use super::force::{self, Finding, Force};
 use super::identity::FORCE_EPOCHS;
 use super::own::Own;
 use super::peers::Exchange;
@@ -15,6 +16,7 @@ use super::record::{Id, Position, Record};
 use super::wire::{PeerState, Reply, Request, Role};
 use crate::api::HostPort;
 use crate::context::Context;
+use repl::mutants::{Mutant, breaks};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -43,7 +45,13 @@ pub enum Order {
     /// The primary of this epoch has stepped down for it.
     Handover(u64),
     /// `REPLICAOF NO ONE FORCE`.
-    Force,
+    Force(Force),
+}
+
+impl Order {
+    fn is_force(self) -> bool {
+        matches!(self, Self::Force(_))
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -102,8 +110,7 @@ pub struct Circumstances {
     pub steady_ms: i64,
     /// A primary of this epoch or an earlier one is no reason to change the link.
     pub followed_epoch: u64,
-    /// The server is not stopping, and its append-only file works.
-    pub is_fit: bool,
+    pub is_stopping: bool,
 }
 
 /// See the module's description.
@@ -145,11 +152,11 @@ impl Election {
 
     /// Whether the server asks for its source's data in order to found the group again.
     pub fn is_forced(&self) -> bool {
-        self.order.is_some_and(|ordered| ordered.order == Order::Force)
+        self.order.is_some_and(|ordered| ordered.order.is_force())
     }
 
     pub fn order(&mut self, now_ms: i64, steady_ms: i64, order: Order, own: &Own, cx: &mut Context) {
-        if order == Order::Force {
+        if order.is_force() {
             self.go_home(steady_ms, cx);
         } else if self.is_forced() {
             return;
@@ -176,7 +183,7 @@ impl Election {
     /// The primary of this epoch has sent a probe.
     pub fn meet_primary(&mut self, epoch: u64, cx: &mut Context) {
         self.deferrals = 0;
-        if self.order.take_if(|ordered| epoch > ordered.epoch && ordered.order != Order::Force).is_some() {
+        if self.order.take_if(|ordered| epoch > ordered.epoch && !ordered.order.is_force()).is_some() {
             cx.notice(format!("Commit quorum: no longer a candidate, since epoch {epoch} has a primary"));
         }
     }
@@ -207,7 +214,7 @@ impl Election {
             (Phase::Polling(poll), Reply::State(state)) if sent_ms >= poll.began_ms => {
                 poll.answers.insert(address, state);
             }
-            (Phase::Standing(ballot, _), _) => ballot.hear(now_ms, address, &request, reply),
+            (Phase::Standing(ballot, _), reply) => ballot.hear(now_ms, address, &request, reply),
             (Phase::Idle | Phase::Polling(_) | Phase::Forcing(..), _) => {}
         }
     }
@@ -226,8 +233,10 @@ impl Election {
                 if self.order.take_if(|ordered| now_ms - ordered.progress_ms > timeout_ms).is_some() {
                     cx.warn("Commit quorum: no longer a candidate, since it has made no progress for repl-timeout");
                 }
-                let (own_address, mut asked) = (own.address(), own.affiliation.addresses());
-                asked.retain(|address| Some(address) != own_address.as_ref());
+                let mut asked = match self.is_forced() {
+                    true => force::sightings(own).into_iter().map(|sighting| sighting.address).collect(),
+                    false => own.voter_addresses(),
+                };
                 asked.retain(|address| own.peers.ask(now_ms, cx, address, Request::Status));
                 self.phase =
                     Phase::Polling(Poll { began_ms: now_ms, asked, answers: BTreeMap::new(), majority_ms: None });
@@ -239,7 +248,7 @@ impl Election {
                 }
                 let patience_ms = match self.order.map(|ordered| ordered.order) {
                     Some(Order::Command | Order::Verdict | Order::Handover(_)) => 0,
-                    Some(Order::Force) => POLL_MS,
+                    Some(Order::Force(_)) => POLL_MS,
                     None => STRAGGLERS_MS,
                 };
                 let is_over = poll.majority_ms.is_some_and(|since_ms| now_ms - since_ms >= patience_ms)
@@ -307,6 +316,9 @@ impl Election {
         });
         self.lacks_voter_ms = (!self.has_seen_all).then(|| self.lacks_voter_ms.unwrap_or(now_ms));
         if self.is_forced() {
+            if self.must_wait_to_force(now_ms, poll, own) {
+                return None;
+            }
             let known = poll.answers.iter().filter_map(|(address, state)| Some((state.position?, address)));
             let Some((target, source)) = known.max().filter(|(position, _)| Some(*position) > own.position(cx)) else {
                 return Some(Decision::Found { epoch: promised + FORCE_EPOCHS });
@@ -350,6 +362,24 @@ impl Election {
         self.step(at, own, cx)
     }
 
+    /// Whether a known member may have more data than the answers of this poll show (rule 14).
+    fn must_wait_to_force(&mut self, now_ms: i64, poll: &Poll, own: &Own) -> bool {
+        if breaks(Mutant::QuorumForcesPastLoading) {
+            return false;
+        }
+        let ordered = self.order.as_mut().expect("FORCE is an order");
+        let sightings = force::sightings(own);
+        if sightings.iter().any(|sighting| sighting.finding == Finding::Loading) {
+            // Loading takes as long as it takes, and ends by itself.
+            ordered.progress_ms = now_ms;
+            return true;
+        }
+        let missed_poll = sightings.iter().any(|sighting| {
+            matches!(sighting.finding, Finding::Data { .. }) && !poll.answers.contains_key(&sighting.address)
+        });
+        missed_poll || ordered.order == Order::Force(Force::IfAllAnswer) && force::may_overlook_data(own, &sightings)
+    }
+
     /// Logs once why polls lead to no primary, if that lasts.
     fn explain(&mut self, now_ms: i64, poll: &Poll, own: &Own, cx: &mut Context) {
         let has_primary = |state: &PeerState| matches!(state.role, Role::Primary | Role::Closed);
@@ -361,7 +391,9 @@ impl Election {
                 "no majority of the voters answers with its id and its data. If those are lost for good, REPLICAOF NO ONE FORCE founds the group again",
             ),
             () if self.order.is_none() && cx.settings.quorum.priority == 0 && !poll.answers.values().any(may_stand) => {
-                Some("all voters that answer have replica-priority 0. REPLICAOF NO ONE makes one stand all the same")
+                Some(
+                    "all voters that answer have replica-priority 0 or a failing append-only file. REPLICAOF NO ONE makes one stand all the same",
+                )
             }
             () => None,
         };
@@ -387,12 +419,15 @@ impl Election {
 
     /// Why the server stands, if it does. A majority has answered, and no later primary or candidate is among it.
     fn reason(&mut self, at: Circumstances, poll: &Poll, record: &Record, own: &Own, cx: &Context) -> Option<String> {
+        let is_fit = |state: &PeerState| state.priority > 0 && state.position.is_some() && record.lists(state.id);
         match self.order.map(|ordered| ordered.order) {
             Some(Order::Command) if cx.node.is_clustered() => return Some("it was told CLUSTER FAILOVER".into()),
-            Some(Order::Command | Order::Force) => return Some("it was told REPLICAOF NO ONE".into()),
+            Some(Order::Command | Order::Force(_)) => return Some("it was told REPLICAOF NO ONE".into()),
             Some(Order::Verdict) => return Some("the cluster has marked the primary as failed".into()),
             Some(Order::Handover(_)) => return Some("the primary has handed its role over".into()),
-            None if !at.is_fit => return None,
+            None if at.is_stopping => return None,
+            // Without its append-only file a primary still serves reads, which is better than none.
+            None if own.aof_failed_ms.is_some() && poll.answers.values().any(is_fit) => return None,
             None => {}
         }
         let settings = cx.settings.quorum;
@@ -407,10 +442,8 @@ impl Election {
             state.role != Role::Primary
                 && state.silent_ms.saturating_add(PROBE_MS as u64) >= settings.failover_after_ms as u64
         };
-        let own_state = own.state(at.now_ms, cx, Role::Follower);
-        let may_stand = |state: &PeerState| {
-            state.priority > 0 && state.position.is_some() && record.lists(state.id) && is_silent(state)
-        };
+        let own_state = PeerState { priority: settings.priority, ..own.state(at.now_ms, cx, Role::Follower) };
+        let may_stand = |state: &PeerState| is_fit(state) && is_silent(state);
         if settings.failover_after_ms == 0 || !may_stand(&own_state) || !poll.has_majority(own, is_silent) {
             return None;
         }

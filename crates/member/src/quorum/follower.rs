@@ -3,13 +3,15 @@
 use super::own::Own;
 use super::record::Id;
 use super::wire::{PeerState, Role};
-use crate::api::Action;
+use crate::api::{Action, HostPort};
 use crate::context::Context;
 use repl::LinkState;
 use repl::mutants::{Mutant, breaks};
 
 /// A handshake this young may be with the sender of a probe, under another name. Milliseconds.
 const HANDSHAKE_MS: i64 = 200;
+/// A voter that follows a replica for this long while a primary sends it probes follows that primary instead. Milliseconds.
+const CHAINED_MS: i64 = 2000;
 
 /// What was said in the handshake of one attempt.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +35,10 @@ pub struct Follower {
     commit: (u64, u64),
     /// The data may end in writes of this server that never commit.
     is_deposed: bool,
+    /// The address that the protocol, and no operator, has last made it follow.
+    followed_address: Option<HostPort>,
+    /// Since when each probe has found this voter linked to a replica.
+    chained_ms: Option<i64>,
 }
 
 fn offer(state: &PeerState) -> (Id, bool) {
@@ -105,6 +111,22 @@ impl Follower {
             (Some(_) | None, _) => 0,
         };
         self.followed_epoch.max(by_link)
+    }
+
+    pub fn note_followed_address(&mut self, address: HostPort) {
+        (self.followed_address, self.chained_ms) = (Some(address), None);
+    }
+
+    /// A probe has come from the primary of the epoch that the server follows already. Returns whether its link does not lead there: the
+    /// primary has learned of another address of its own, or a name or an operator has led this voter to a replica (rule 25).
+    pub fn is_misled(&mut self, now_ms: i64, primary: &HostPort, own: &Own, cx: &Context) -> bool {
+        let source = self.present(cx).and_then(|handshake| handshake.source.flatten());
+        let is_chained = own.is_listed() && cx.node.is_linked() && source.is_some_and(|at| at.role != Role::Primary);
+        self.chained_ms = is_chained.then(|| self.chained_ms.unwrap_or(now_ms));
+        let has_source = cx.node.is_linked() || cx.node.link().and_then(repl::Link::receiving).is_some();
+        let has_old_address =
+            self.followed_address.as_ref().is_some_and(|old| cx.node.primary() == Some(old) && old != primary);
+        has_old_address && !has_source || self.chained_ms.is_some_and(|since_ms| now_ms - since_ms >= CHAINED_MS)
     }
 
     pub fn note_followed(&mut self, epoch: u64) {

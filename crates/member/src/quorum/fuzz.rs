@@ -51,7 +51,7 @@ impl Server {
         let member = Member::new([7; 20], Settings::default());
         let mut server = Self { member, ms: 1000, file, links: BTreeMap::new() };
         let voter_file = server.file.clone().map(String::into_bytes);
-        let quorum = super::Start { voters: 3, voter_file, owner: "owner".into(), boot_id: None };
+        let quorum = super::Start { voters: 3, voter_file, owner: "owner".into(), ..super::Start::default() };
         let own = server.member.quorum_report(server.now()).id;
         let record = Some(format!("quorum {GROUP} 1 3 {own}@a:1 0000000000000002@b:2 0000000000000003@c:3"));
         let position = Some((ReplicationId::from_random([1; 20]), 100));
@@ -62,6 +62,7 @@ impl Server {
         })));
         server.handle(crate::Event::Loaded(Box::new(Loaded { position, record, ..Loaded::default() })));
         server.handle(crate::Event::Installed { is_empty: false });
+        server.handle(crate::Event::Quorum(Event::Address { host: String::new(), port: 1 }));
         server
     }
 
@@ -132,6 +133,7 @@ impl Server {
                 let state = |promised: &str| format!("{GROUP} {port:016x} {promised} 1 0 follower 1 100 9999");
                 let agree = |words: &[String]| match words[1].as_str() {
                     "ELECT" => format!("+PROMISE 9999 {}", state(&words[3])).into_bytes(),
+                    "PEERS" => format!("+PEERS 0 {}", state("1")).into_bytes(),
                     _ => format!("+{}", state("1")).into_bytes(),
                 };
                 while self.answer(port, agree) {}

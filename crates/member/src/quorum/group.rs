@@ -7,10 +7,11 @@ use super::api::{Action, Event, Introduction, PeerAnswer, PeerError, PeerRequest
 use super::complaints::Complaints;
 use super::election::{Circumstances, Election, LIVE_MS, Order};
 use super::follower::Follower;
+use super::force::{self, Sighting};
 use super::identity::Found;
 use super::leader::Origin;
 use super::own::{Own, fresh_ms};
-use super::record::{Position, RECORD_FORM, Record, Voter, is_address};
+use super::record::{Id, Position, RECORD_FORM, Record, Voter, is_address};
 use super::seat::{Intent, Part, Seat};
 use super::shard;
 use super::voter_file::Claim;
@@ -57,8 +58,6 @@ pub(crate) struct Quorum {
     life: Life,
     /// Since the last full sync, an option has allowed this replica's data to differ from the stream.
     may_differ: bool,
-    /// Since when its append-only file fails.
-    aof_failed_ms: Option<i64>,
     /// The last round, and the end of the last stall.
     round_ms: i64,
     awake_ms: i64,
@@ -74,7 +73,6 @@ impl Quorum {
             complaints: Complaints::default(),
             life: Life::Loading,
             may_differ: false,
-            aof_failed_ms: None,
             round_ms: 0,
             awake_ms: 0,
             boot_ms: 0,
@@ -112,6 +110,11 @@ impl Quorum {
         at_ms.map(|at_ms| (at_ms - now_ms).max(0))
     }
 
+    /// The other members that `FORCE` would ask, and what they have answered last.
+    pub fn sightings(&self) -> Vec<Sighting> {
+        force::sightings(&self.seat.own)
+    }
+
     pub fn reset_stats(&mut self) {
         self.seat.own.counts = Default::default();
     }
@@ -123,8 +126,11 @@ impl Quorum {
         (self.seat.size, self.seat.own.probed_ms) = (start.voters, fresh_ms(now));
         self.seat.intent = if start.voters > 0 { Intent::AwaitGroup } else { Intent::Serve };
         let has_file = start.voter_file.is_some();
+        let remembered = Id::parse(&start.group).filter(|_| start.voters > 0);
         if let Some(file) = self.seat.own.identity.start(start) {
             self.seat.own.affiliation = Affiliation::Met { group: file.group, peers: file.peers.clone() };
+        } else if let Some(group) = remembered {
+            self.seat.own.affiliation = Affiliation::Met { group, peers: Vec::new() };
         } else if has_file {
             // Without a record nothing else would keep the server from serving what is left.
             self.seat.intent = Intent::AwaitGroup;
@@ -156,7 +162,9 @@ impl Quorum {
         }
         let Some(group) = self.seat.own.affiliation.group() else {
             if self.seat.intent == Intent::AwaitGroup && !cx.node.is_replica() {
-                cx.notice(if self.seat.size > 0 {
+                cx.notice(if self.seat.size > 0 && !cx.settings.quorum.bootstraps {
+                    "Commit quorum: this server serves no data until it has joined a group, or QUORUM FOUND has made it found one"
+                } else if self.seat.size > 0 {
                     "Commit quorum: this server serves no data until it has founded a group or has joined one"
                 } else {
                     "Commit quorum: the voter file is damaged or another server's, so this server serves no data until it has joined a group. CONFIG SET quorum-voters 0 removes the file"
@@ -180,7 +188,8 @@ impl Quorum {
         }
     }
 
-    pub fn serve(&mut self, now: Now) {
+    pub fn serve(&mut self, now: Now, is_empty: bool) {
+        self.seat.has_keys = !is_empty;
         (self.life, self.round_ms, self.seat.has_news) = (Life::Running, fresh_ms(now), self.is_active());
     }
 
@@ -217,8 +226,12 @@ impl Quorum {
                 if let Some(state) = exchange.reply.state() {
                     self.seat.meet_state(now, state, cx);
                 }
-                match (&mut self.seat.part, &exchange.request, exchange.reply) {
-                    (Part::Leader(leader), &Request::Probe { group, epoch, .. }, Reply::Alive(number, id)) => {
+                match (&mut self.seat.part, &exchange.request, &exchange.reply) {
+                    (_, _, Reply::Peers(state, found)) => {
+                        let Own { directory, affiliation, .. } = &mut self.seat.own;
+                        directory.hear(now_ms, state.id, found.clone(), affiliation.record());
+                    }
+                    (Part::Leader(leader), &Request::Probe { group, epoch, .. }, &Reply::Alive(number, id)) => {
                         let record = self.seat.own.affiliation.record().expect("a primary has its record");
                         if (group, epoch) == (record.group, record.epoch) {
                             leader.probes.answered(now_ms, record, self.seat.own.id(), id, number);
@@ -363,6 +376,7 @@ impl Quorum {
             self.seat.leave("the data of the full sync does not continue its own", cx);
         }
         self.seat.own.identity.data_replaced();
+        self.seat.has_keys = true;
         self.may_differ = false;
         record.into_iter().for_each(|record| self.seat.adopt(now, record, cx));
     }
@@ -394,12 +408,12 @@ impl Quorum {
             }
             self.voters.forget(client);
             return Ok(self.seat.state(fresh_ms(now), cx).to_string());
-        } else if let Some(group) = theirs.filter(|_| {
-            self.seat.may_be_claimed(cx)
-                && ours.is_none()
-                && !cx.node.is_replica()
-                && !breaks(Mutant::QuorumFoundsBesideGroup)
-        }) {
+        } else if let Some(group) = theirs
+            && ours.is_none()
+            && !cx.node.is_replica()
+            && !breaks(Mutant::QuorumFoundsBesideGroup)
+            && self.seat.accept_claim(group, cx)
+        {
             self.seat.meet_group(now, group, cx);
         } else if let Some(group) = theirs.filter(|_| founds && self.seat.intent == Intent::Serve) {
             cx.warn(format!(
@@ -463,6 +477,7 @@ impl Quorum {
         let (now_ms, line) = (fresh_ms(now), |reply: Reply| Ok(Some(PeerAnswer::Line(reply.to_string()))));
         let (group, epoch) = match request {
             Request::Status => return line(Reply::State(self.seat.state(now_ms, cx))),
+            Request::Peers { group, sender } => return line(self.answer_peers(now_ms, group, sender, seen_ip, cx)),
             Request::Elect { group, epoch, .. }
             | Request::Probe { group, epoch, .. }
             | Request::Stand { group, epoch } => (group, epoch),
@@ -479,7 +494,7 @@ impl Quorum {
             let was_reopened =
                 self.seat.own.affiliation.last_record().is_some_and(|last| last.group == group && last.epoch < epoch);
             if was_reopened && cx.node.is_replica()
-                || self.seat.may_be_claimed(cx) && cx.node.link().and_then(repl::Link::receiving).is_none()
+                || cx.node.link().and_then(repl::Link::receiving).is_none() && self.seat.accept_claim(group, cx)
             {
                 self.seat.leave("", cx);
                 self.seat.meet_group(now, group, cx);
@@ -489,7 +504,7 @@ impl Quorum {
             return Err(PeerError::OtherGroup);
         }
         match request {
-            Request::Status => unreachable!("it was answered"),
+            Request::Status | Request::Peers { .. } => unreachable!("it was answered"),
             Request::Elect { candidate, .. } => Ok(self.seat.promise(now, epoch, candidate, cx)),
             Request::Probe { number, primary: (host, port), commit, .. } => {
                 let primary = (if host == SEEN_HOST { seen_ip.to_owned() } else { host }, port);
@@ -509,6 +524,22 @@ impl Quorum {
                 line(Reply::Ok)
             }
         }
+    }
+
+    /// Rule 25.
+    fn answer_peers(&mut self, now_ms: i64, group: Id, mut sender: Voter, seen_ip: &str, cx: &Context) -> Reply {
+        let state = self.seat.state(now_ms, cx);
+        let own = &mut self.seat.own;
+        if own.affiliation.group() != Some(group) {
+            return Reply::Refused(state);
+        }
+        if sender.address.0 == SEEN_HOST {
+            sender.address.0 = seen_ip.to_owned();
+        }
+        if is_address(&sender.address) {
+            own.directory.add_hint(now_ms, sender, own.affiliation.record());
+        }
+        Reply::Peers(state, own.found_voters())
     }
 
     // A round.
@@ -593,10 +624,11 @@ impl Quorum {
                     follower.note_link();
                 }
                 if election.is_due(now_ms, own, cx) {
-                    let is_fit = !process.is_stopping && process.aof.failure().is_none();
+                    own.aof_failed_ms = process.aof.failure().map(|_| own.aof_failed_ms.unwrap_or(now_ms));
                     let followed_epoch =
                         follower.followed_epoch(now.ms, election.has_seen_vacancy(now_ms, cx), own, cx);
-                    let at = Circumstances { now_ms, steady_ms: now.ms, followed_epoch, is_fit };
+                    let at =
+                        Circumstances { now_ms, steady_ms: now.ms, followed_epoch, is_stopping: process.is_stopping };
                     election.step(at, own, cx).into_iter().for_each(|decision| self.seat.decide(now, decision, cx));
                 }
             }
@@ -617,7 +649,9 @@ impl Quorum {
         if is_awake {
             self.seat.own.peers.tick(now_ms, cx);
         }
-        self.aof_failed_ms = aof.failure().map(|_| self.aof_failed_ms.unwrap_or(now_ms));
+        let own = &mut self.seat.own;
+        own.aof_failed_ms = aof.failure().map(|_| own.aof_failed_ms.unwrap_or(now_ms));
+        own.survey(now_ms, cx);
         match &mut self.seat.part {
             Part::Leader(_) => self.review(now, is_awake, cx),
             Part::Replica(follower, _) => {
@@ -639,7 +673,7 @@ impl Quorum {
                 }
                 let is_settled =
                     !cx.node.is_replica() && cx.node.failover_stage() == Stage::None && !self.seat.gives_up;
-                if is_outside && self.seat.size > 0 && self.seat.intent != Intent::Refrain && is_settled {
+                if is_outside && self.seat.may_found(cx) && is_settled {
                     self.found(now_ms, cx);
                 }
             }
@@ -665,7 +699,7 @@ impl Quorum {
         let record = Record { group: self.seat.own.random_id(), epoch: 1, size: self.seat.size, voters, deed: None };
         cx.notice(format!("Commit quorum: founding a group, since enough replicas have caught up: {record}"));
         self.seat.own.identity.forget_epochs();
-        self.seat.lead(now_ms, Origin::Founded { was_serving: self.seat.intent == Intent::Serve }, record, cx);
+        self.seat.lead(now_ms, Origin::Founded { was_serving: self.seat.intent != Intent::AwaitGroup }, record, cx);
     }
 
     /// A primary changes the list (rule 12), or makes way if it cannot commit (rule 18).
@@ -678,7 +712,11 @@ impl Quorum {
         if self.voters.is_copying(record, &cx.node) {
             leader.note_progress(now_ms);
         }
-        let failed = self.aof_failed_ms.map(|since_ms| (since_ms, "its append-only file fails"));
+        // Stepping down for the disk's sake would only end the reads too, unless another voter can do better.
+        let failed_ms = self.seat.own.aof_failed_ms;
+        let failed_ms =
+            failed_ms.filter(|_| self.seat.own.has_fit_successor() || breaks(Mutant::QuorumLeavesForNobody));
+        let failed = failed_ms.map(|since_ms| (since_ms, "its append-only file fails"));
         let stuck =
             leader.stuck().into_iter().chain(failed).min().filter(|(since_ms, _)| now_ms - since_ms >= after_ms);
         if let Some((_, why)) = stuck.filter(|_| after_ms > 0 && is_awake && !leader.is_founding()) {
@@ -695,7 +733,13 @@ impl Quorum {
 
 /// Brings the voter file up to date.
 fn store_changes(now_ms: i64, aof: &Aof, own: &mut Own, cx: &mut Context) {
-    let claim = if own.has_data(cx) { own.identity.due_claim(aof, &cx.settings.aof, &cx.node) } else { Claim::Nothing };
+    let claim = if own.identity.keeps_claim(aof, &cx.settings.aof, &cx.node) {
+        own.identity.claim()
+    } else if own.has_data(cx) {
+        own.identity.due_claim(aof, &cx.settings.aof, &cx.node)
+    } else {
+        Claim::Nothing
+    };
     let file = own.file(claim);
     if own.identity.must_store(now_ms, &file) {
         own.store(cx, file);

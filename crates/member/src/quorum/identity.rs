@@ -55,6 +55,8 @@ pub struct Identity {
     with_primary: u64,
     /// The most that it has acknowledged of its present data.
     acknowledged: u64,
+    /// A full sync has replaced the data, and the append-only file may not have the new data yet.
+    awaits_base: bool,
     disk: OnDisk,
 }
 
@@ -69,15 +71,15 @@ impl Identity {
             given: (0, None),
             with_primary: 0,
             acknowledged: 0,
+            awaits_base: false,
             disk,
         }
     }
 
     /// Reads the voter file, and returns it if it is this server's and whole.
-    pub fn start(&mut self, Start { voter_file, owner, boot_id, .. }: Start) -> Option<&VoterFile> {
-        let own = |bytes: Vec<u8>| VoterFile::parse(&bytes).filter(|file| file.owner == owner).map(Some);
-        self.disk.known = voter_file.map_or(Some(None), own);
-        (self.owner, self.boot_id) = (owner, boot_id.as_deref().map(voter_file::boot_id));
+    pub fn start(&mut self, start: Start) -> Option<&VoterFile> {
+        self.disk.known = if start.voter_file.is_some() { start.own_voter_file().map(Some) } else { Some(None) };
+        (self.owner, self.boot_id) = (start.owner, start.boot_id.as_deref().map(voter_file::boot_id));
         let file = self.disk.known.as_ref()?.as_ref()?;
         if !breaks(Mutant::QuorumForgetsPromise) {
             (self.promised, self.given) = (file.promised, (file.promised, None));
@@ -187,6 +189,10 @@ impl Identity {
 
     /// How much of the data the server may acknowledge now, which it takes as done.
     pub fn acknowledge(&mut self, aof: &Aof, settings: &aof::Settings, node: &Node) -> Option<u64> {
+        self.awaits_base = self.is_writing_base(aof, settings, node);
+        if self.awaits_base && !breaks(Mutant::QuorumAcksBeforeBase) {
+            return None;
+        }
         // Keeping within the possible claim lets the files catch up with it.
         let possible = covered(self.possible_claim(aof, settings), aof, node);
         let claimed = if breaks(Mutant::QuorumClaimWeakenedLate) { Claim::Nothing } else { self.disk.claim };
@@ -198,7 +204,26 @@ impl Identity {
 
     /// A full sync has replaced the data with later data of the same group.
     pub fn data_replaced(&mut self) {
-        self.acknowledged = 0;
+        (self.acknowledged, self.awaits_base) = (0, true);
+    }
+
+    /// Whether the data of a full sync is on its way into the append-only file. An acknowledgement from memory would count as a copy that
+    /// survives a kill. A disk that fails is another matter: the voter gives up its claim, and the group continues.
+    fn is_writing_base(&self, aof: &Aof, settings: &aof::Settings, node: &Node) -> bool {
+        let is_failing = aof.failure().is_some() || aof.stats().failed_rewrites > 0;
+        (self.awaits_base || node.lineage().is_missing())
+            && settings.enabled
+            && self.boot_id.is_some()
+            && aof.synced_offset_in(node).is_none()
+            && !is_failing
+    }
+
+    /// Whether the claim stays during a full sync. The synced files of the old data remain until the new base replaces them, and they hold
+    /// all that the server has acknowledged.
+    pub fn keeps_claim(&self, aof: &Aof, settings: &aof::Settings, node: &Node) -> bool {
+        self.disk.claim == Claim::Synced
+            && self.is_writing_base(aof, settings, node)
+            && !breaks(Mutant::QuorumAcksBeforeBase)
     }
 
     /// The claim that the file is to make while the server runs. It grows only when it covers all that was acknowledged.

@@ -10,6 +10,8 @@
 //! | `leader.rs`, `probes.rs`, `voters.rs` | a primary: the commit offset, leases, the list |
 //! | `follower.rs`, `election.rs`, `ballot.rs` | a replica: its link and acknowledgements; when it stands; one candidacy |
 //! | `seat.rs` | the changes between these roles |
+//! | `directory.rs` | where the other members are now, and which of them reach each other |
+//! | `force.rs` | what `FORCE` knows of the other members |
 //! | `shard.rs` | what a cluster asks of the group of one of its shards |
 //! | `group.rs`, `peers.rs` | what comes in, and the steps of a round; the connections to other members |
 
@@ -17,8 +19,10 @@ mod affiliation;
 mod api;
 mod ballot;
 mod complaints;
+mod directory;
 mod election;
 mod follower;
+mod force;
 pub mod fuzz;
 mod group;
 mod identity;
@@ -37,5 +41,6 @@ pub use api::{
     Action, CommandError, Counts, Event, Introduction, PeerAnswer, PeerError, PeerRequest, Reads, Report, Settings,
     Start, State,
 };
+pub use force::{Finding, Force, Sighting};
 pub(crate) use group::{Process, Quorum};
 pub use shard::{ShardOrder, ShardSeat};

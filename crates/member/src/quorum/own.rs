@@ -2,11 +2,12 @@
 
 use super::affiliation::Affiliation;
 use super::api::{Action, Counts};
+use super::directory::{Directory, Survey};
 use super::identity::Identity;
-use super::peers::Peers;
-use super::record::{Id, Position, is_address};
+use super::peers::{Contact, Peers};
+use super::record::{Id, Position, Voter, is_address};
 use super::voter_file::{Claim, VoterFile};
-use super::wire::{PeerState, Role};
+use super::wire::{PeerState, Request, Role, SEEN_HOST};
 use crate::api::{self, HostPort, Now};
 use crate::context::Context;
 use base::rng::Rng;
@@ -24,11 +25,14 @@ pub struct Own {
     pub identity: Identity,
     pub affiliation: Affiliation,
     pub peers: Peers,
+    pub directory: Directory,
     pub counts: Counts,
     /// The announced address. Its host may be empty.
     pub announced: HostPort,
     /// When the server last answered a probe, or started.
     pub probed_ms: i64,
+    /// Since when its append-only file fails.
+    pub aof_failed_ms: Option<i64>,
     rng: Rng,
 }
 
@@ -37,8 +41,8 @@ impl Own {
         let seed = entropy.iter().fold(0u64, |seed, byte| (seed ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01B3));
         let mut rng = Rng::new(seed);
         let (identity, announced) = (Identity::new(Id(rng.next_u64())), (String::new(), 0));
-        let (affiliation, peers, counts) = Default::default();
-        Self { identity, affiliation, peers, counts, announced, probed_ms: 0, rng }
+        let (affiliation, peers, directory, counts) = Default::default();
+        Self { identity, affiliation, peers, directory, counts, announced, probed_ms: 0, aof_failed_ms: None, rng }
     }
 
     pub fn id(&self) -> Id {
@@ -69,10 +73,66 @@ impl Own {
 
     /// Where others reach this server, if it knows.
     pub fn address(&self) -> Option<HostPort> {
-        let listed =
-            self.affiliation.record().and_then(|record| record.voters.iter().find(|voter| voter.id == self.id()));
-        let known = listed.map(|voter| &voter.address).or_else(|| self.peers.address_of(self.id()));
-        Some(&self.announced).filter(|address| is_address(address)).or(known).cloned()
+        if is_address(&self.announced) {
+            return Some(self.announced.clone());
+        }
+        let id = self.id();
+        let listed = self.voters().iter().find(|voter| voter.id == id).map(|voter| &voter.address);
+        if listed.is_some_and(|listed| self.directory.reported_addresses(id).any(|address| address == listed)) {
+            return listed.cloned();
+        }
+        let reported = self.directory.reported_addresses(id).next();
+        let undisputed = listed.filter(|listed| self.peers.id_at(listed).is_none_or(|other| other == id));
+        reported.or(undisputed).or(self.peers.address_of(id)).cloned()
+    }
+
+    fn voters(&self) -> &[Voter] {
+        self.affiliation.record().map_or(&[], |record| &record.voters)
+    }
+
+    /// Where the other voters are, as far as this server knows.
+    pub fn voter_addresses(&self) -> Vec<HostPort> {
+        let others = self.voters().iter().filter(|voter| voter.id != self.id());
+        let mut addresses: Vec<HostPort> = match self.affiliation.record() {
+            Some(_) => others.map(|voter| self.peers.locate(voter).clone()).collect(),
+            None => self.affiliation.addresses(),
+        };
+        // An earlier id of this server may be listed at its address.
+        if let Some(own) = self.address().filter(|own| self.peers.id_at(own).is_none_or(|id| id == self.id())) {
+            addresses.retain(|address| *address != own);
+        }
+        addresses.sort();
+        addresses.dedup();
+        addresses
+    }
+
+    /// The other voters that answer, each at the address where it does.
+    pub fn found_voters(&self) -> Vec<Voter> {
+        let others = self.voters().iter().filter(|voter| voter.id != self.id());
+        let located = others.map(|voter| Voter { id: voter.id, address: self.peers.locate(voter).clone() });
+        located.filter(|voter| self.peers.is_at(voter.id, &voter.address)).collect()
+    }
+
+    /// Whether another voter answers that could stand for election by itself.
+    pub fn has_fit_successor(&self) -> bool {
+        self.found_voters().iter().any(|voter| {
+            matches!(self.peers.contact(&voter.address), Contact::Answers(state) if state.priority > 0 && state.position.is_some())
+        })
+    }
+
+    /// Tells the other members where this one is, and asks them where the voters are (rule 25).
+    pub fn survey(&mut self, now_ms: i64, cx: &mut Context) {
+        let Some(group) = self.affiliation.group() else { return };
+        let host = if is_address(&self.announced) { self.announced.0.clone() } else { SEEN_HOST.into() };
+        let sender = Voter { id: self.id(), address: (host, self.announced.1) };
+        let survey = Survey {
+            own_id: self.id(),
+            record: self.affiliation.record(),
+            listed: self.affiliation.addresses(),
+            own_address: self.address(),
+            request: if is_address(&sender.address) { Request::Peers { group, sender } } else { Request::Status },
+        };
+        self.directory.survey(now_ms, survey, &mut self.peers, cx);
     }
 
     /// What the server tells its peers.
@@ -89,7 +149,8 @@ impl Own {
             position,
             role: if closed.is_some() { Role::Closed } else { role },
             votes: settings.votes && settings.is_exact,
-            priority: settings.priority,
+            // A primary without its append-only file refuses writes.
+            priority: if self.aof_failed_ms.is_some() { 0 } else { settings.priority },
             silent_ms: (now_ms - self.probed_ms).max(0) as u64,
         }
     }

@@ -1,10 +1,11 @@
 //! A member's own connections to other members: which are open, and which requests wait for an answer.
 
 use super::api::Action;
-use super::record::Id;
-use super::wire::{Reply, Request};
+use super::record::{Id, Voter};
+use super::wire::{PeerState, Reply, Request};
 use crate::api::{self, HostPort};
 use crate::context::Context;
+use repl::mutants::{Mutant, breaks};
 use std::collections::{BTreeMap, VecDeque};
 
 /// A link without an answer for this long is opened anew: after a partition TCP would wait far longer. Milliseconds.
@@ -15,6 +16,17 @@ const REOPEN_MS: i64 = 40;
 const UNUSED_MS: i64 = 10_000;
 const OPEN_REQUESTS_MAX: usize = 16;
 
+/// What has last come from an address.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Contact {
+    /// No state so far, or the last request has failed.
+    #[default]
+    Silent,
+    /// The server is reading its files.
+    Loading,
+    Answers(PeerState),
+}
+
 #[derive(Debug, Default)]
 struct Peer {
     link: Option<u64>,
@@ -24,6 +36,9 @@ struct Peer {
     used_ms: i64,
     /// Who has answered here last.
     id: Option<Id>,
+    contact: Contact,
+    /// The server on the present link is of a release that does not know `PEERS`.
+    is_earlier_release: bool,
     /// Its trouble is in the log, and it has not answered since.
     is_reported: bool,
 }
@@ -50,6 +65,7 @@ fn push(cx: &mut Context, action: Action) {
 
 impl Peer {
     fn report(&mut self, cx: &mut Context, (host, port): &HostPort, what: &str) {
+        self.contact = Contact::Silent;
         if !std::mem::replace(&mut self.is_reported, true) {
             cx.warn(format!("Commit quorum: {host}:{port} {what}"));
         }
@@ -76,6 +92,7 @@ impl Peers {
         }
         let link = *peer.link.get_or_insert_with(|| {
             (self.links, peer.opened_ms) = (self.links + 1, Some(now_ms));
+            peer.is_earlier_release = false;
             push(cx, Action::Open { link: self.links, address: address.clone() });
             self.links
         });
@@ -100,9 +117,42 @@ impl Peers {
         self.all.get(address)?.id
     }
 
-    /// The address at which this id has answered.
+    pub fn contact(&self, address: &HostPort) -> Contact {
+        self.all.get(address).map_or(Contact::Silent, |peer| peer.contact)
+    }
+
+    /// Whether the server at this address may know the request `PEERS`.
+    pub fn knows_peers(&self, address: &HostPort) -> bool {
+        self.all.get(address).is_none_or(|peer| !peer.is_earlier_release)
+    }
+
+    /// Whether this id answers at this address.
+    pub fn is_at(&self, id: Id, address: &HostPort) -> bool {
+        self.id_at(address) == Some(id) && !self.is_failing(address)
+    }
+
+    /// An address at which this id answers.
     pub fn address_of(&self, id: Id) -> Option<&HostPort> {
-        self.all.iter().find(|(_, peer)| peer.id == Some(id)).map(|(address, _)| address)
+        self.all.iter().find(|(_, peer)| peer.id == Some(id) && !peer.is_reported).map(|(address, _)| address)
+    }
+
+    /// Where to reach a voter (rule 25): at its address in the record, unless it answers elsewhere and not there.
+    pub fn locate<'a>(&'a self, voter: &'a Voter) -> &'a HostPort {
+        if breaks(Mutant::QuorumTrustsAddress) || self.is_at(voter.id, &voter.address) {
+            return &voter.address;
+        }
+        self.address_of(voter.id).unwrap_or(&voter.address)
+    }
+
+    /// Closes a link that was opened before this time, unless a request waits on it.
+    pub fn close_if_older(&mut self, time_ms: i64, address: &HostPort, cx: &mut Context) {
+        if let Some(peer) = self.all.get_mut(address)
+            && peer.open.is_empty()
+            && peer.opened_ms.is_some_and(|opened_ms| opened_ms < time_ms)
+            && !breaks(Mutant::QuorumKeepsWrongLink)
+        {
+            peer.close(cx);
+        }
     }
 
     /// A line has arrived. Returns what it says, unless it is an error or malformed.
@@ -116,7 +166,11 @@ impl Peers {
         };
         let Some(reply) = request.parse_reply(line) else {
             let lacks_right = line.starts_with(b"-NOAUTH") || line.starts_with(b"-NOPERM");
-            if !line.starts_with(b"-LOADING") {
+            if line.starts_with(b"-LOADING") {
+                peer.contact = Contact::Loading;
+            } else if matches!(request, Request::Peers { .. }) && line.starts_with(b"-ERR expected") {
+                peer.is_earlier_release = true;
+            } else {
                 let hint = if lacks_right { " (check masterauth and masteruser)" } else { "" };
                 let what = format!("was to answer QUORUM {}, and said '{}'{hint}", request.words()[1], shown());
                 peer.report(cx, address, &what);
@@ -130,8 +184,11 @@ impl Peers {
         if std::mem::take(&mut peer.is_reported) {
             cx.notice(format!("Commit quorum: {}:{} answers again", address.0, address.1));
         }
-        peer.id =
-            if let Reply::Alive(_, id) = reply { Some(id) } else { reply.state().map(|state| state.id).or(peer.id) };
+        if let Some(state) = reply.state() {
+            (peer.id, peer.contact) = (Some(state.id), Contact::Answers(*state));
+        } else if let Reply::Alive(_, id) = reply {
+            peer.id = Some(id);
+        }
         Some(Exchange { address: address.clone(), request, sent_ms, reply })
     }
 

@@ -109,9 +109,8 @@ impl Probes {
     fn send(&mut self, now_ms: i64, probe: Probe, own: &mut Own, cx: &mut Context) {
         self.is_sent = true;
         let Some(&Record { group, epoch, .. }) = own.affiliation.record() else { return };
-        let (own_address, mut addresses) = (own.address(), own.affiliation.addresses());
-        addresses.extend_from_slice(probe.also);
-        addresses.retain(|address| Some(address) != own_address.as_ref());
+        let (own_address, mut addresses) = (own.address(), own.voter_addresses());
+        addresses.extend(probe.also.iter().filter(|address| Some(*address) != own_address.as_ref()).cloned());
         self.sent.retain(|address, _| addresses.contains(address));
         let primary = own_address.unwrap_or_else(|| (SEEN_HOST.into(), own.announced.1));
         for address in addresses {

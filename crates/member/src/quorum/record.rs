@@ -76,6 +76,14 @@ pub struct Voter {
     pub address: HostPort,
 }
 
+impl Voter {
+    /// `id@host:port`.
+    pub fn parse(word: &str) -> Option<Self> {
+        let (id, address) = word.split_once('@')?;
+        Some(Self { id: Id::parse(id)?, address: parse_address(address)? })
+    }
+}
+
 impl fmt::Display for Voter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@{}:{}", self.id, self.address.0, self.address.1)
@@ -104,9 +112,9 @@ impl Record {
         let size = parse_number(words.next()?).filter(|size| [0, 3, 5].contains(size))? as u8;
         let mut record = Self { group, epoch, size, voters: Vec::new(), deed: deed.map(Arc::from) };
         for word in words {
-            let (id, address) = word.split_once('@')?;
-            let id = Id::parse(id).filter(|id| !record.lists(*id) && record.voters.len() < VOTERS_MAX)?;
-            record.voters.push(Voter { id, address: parse_address(address)? });
+            let voter =
+                Voter::parse(word).filter(|voter| !record.lists(voter.id) && record.voters.len() < VOTERS_MAX)?;
+            record.voters.push(voter);
         }
         // A lone voter would be its own majority.
         (record.voters.len() != 1).then_some(record)

@@ -10,6 +10,7 @@ use super::affiliation::Affiliation;
 use super::api::{Action, CommandError, PeerAnswer, Report, State};
 use super::election::{Decision, Election, LIVE_MS, Order};
 use super::follower::Follower;
+use super::force::{self, Force};
 use super::identity::FORCE_EPOCHS;
 use super::leader::{Leader, Origin};
 use super::own::{Own, fresh_ms};
@@ -42,12 +43,26 @@ pub enum Intent {
     Refrain,
 }
 
+/// Whether a server that waits for a group may found one (rule 13).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Founding {
+    /// If `quorum-bootstrap` allows it.
+    ByOption,
+    /// Not by itself: a group has taken it for a member, and only its data has kept it from joining.
+    Barred,
+    /// The operator has sent `QUORUM FOUND`.
+    Ordered,
+}
+
 /// See the module's description.
 #[derive(Debug)]
 pub struct Seat {
     pub own: Own,
     pub part: Part,
     pub intent: Intent,
+    pub founding: Founding,
+    /// The server has keys, or has had a primary's data since its start.
+    pub has_keys: bool,
     /// `quorum-voters`: the operator's on a primary, otherwise the record's.
     pub size: u8,
     /// The held replies are to be given up, with those of this round.
@@ -68,6 +83,8 @@ impl Seat {
             own: Own::new(entropy),
             part: Part::Replica(Follower::default(), Election::default()),
             intent: Intent::Serve,
+            founding: Founding::ByOption,
+            has_keys: false,
             size: 0,
             gives_up: false,
             is_congested: false,
@@ -137,10 +154,12 @@ impl Seat {
     pub fn report(&self, now: Now, held_bytes: usize, cx: &Context) -> Report {
         let (own, now_ms, record) = (&self.own, fresh_ms(now), self.own.affiliation.record());
         let (epoch, voters) = record.map_or((0, &[][..]), |record| (record.epoch, &record.voters));
+        let is_covered = |record| self.leads() && own.directory.survives_loss_of(own.id(), record, &own.peers);
         let (mut voters_up, offers) = (0, cx.settings.quorum.votes);
         let (state, commit_offset, is_settled) = match &self.part {
             Part::Leader(leader) => {
-                let is_up = |voter: &Voter| leader.is_up(now_ms, voter.id) && !own.peers.is_failing(&voter.address);
+                let is_up =
+                    |voter: &Voter| leader.is_up(now_ms, voter.id) && !own.peers.is_failing(own.peers.locate(voter));
                 voters_up = voters.iter().filter(|voter| voter.id == own.id() || is_up(voter)).count();
                 let state = match () {
                     () if record.is_some_and(Record::is_closing) => State::Closing,
@@ -187,6 +206,7 @@ impl Seat {
             commit_offset,
             voters: voters.iter().map(|voter| (voter.id.to_string(), voter.address.clone())).collect(),
             voters_up,
+            survives_primary_loss: record.is_some_and(is_covered),
             is_voter: own.is_listed(),
             can_stand: own.has_data(cx),
             is_settled,
@@ -209,10 +229,51 @@ impl Seat {
         }
     }
 
-    /// Whether a server outside any group joins one that has its address. A node of a cluster joins only that of the primary which the bus
-    /// names, since the address may have been that of another cluster.
-    pub fn may_be_claimed(&self, cx: &Context) -> bool {
-        self.intent == Intent::AwaitGroup && !cx.node.is_clustered()
+    /// A group has this server's address, and the server is in none. Returns whether it joins (rule 27). The address may have been another
+    /// server's, so one with data does not. A node of a cluster joins only the group of the primary that the bus names.
+    pub fn accept_claim(&mut self, group: Id, cx: &mut Context) -> bool {
+        if self.intent != Intent::AwaitGroup || cx.node.is_clustered() {
+            return false;
+        }
+        if !self.has_keys || breaks(Mutant::QuorumClaimsStranger) {
+            return true;
+        }
+        if self.founding == Founding::ByOption {
+            self.founding = Founding::Barred;
+            cx.warn(format!(
+                "Commit quorum: the group {group} takes this server for a member, but its data is not that group's, and is kept. \
+                 REPLICAOF <primary> gives the data up and joins that group. QUORUM FOUND founds another one"
+            ));
+        }
+        false
+    }
+
+    /// Whether a primary outside any group founds one when enough replicas have caught up.
+    pub fn may_found(&self, cx: &Context) -> bool {
+        match (self.founding, self.intent) {
+            _ if self.size == 0 => false,
+            (Founding::Ordered, _) | (_, Intent::Serve) => true,
+            (Founding::ByOption, Intent::AwaitGroup) => {
+                cx.settings.quorum.bootstraps || breaks(Mutant::QuorumFoundsUnasked)
+            }
+            (Founding::Barred, _) | (_, Intent::Refrain) => false,
+        }
+    }
+
+    /// `QUORUM FOUND`.
+    pub fn order_founding(&mut self, cx: &mut Context) -> Result<(), CommandError> {
+        if self.is_bound() {
+            return Err(CommandError::HasGroup);
+        }
+        if self.size == 0 || cx.node.is_replica() {
+            return Err(CommandError::CannotFound);
+        }
+        self.founding = Founding::Ordered;
+        cx.notice(format!(
+            "Commit quorum: a group is founded when {} replicas that vote have caught up",
+            self.size - 1
+        ));
+        Ok(())
     }
 
     /// A server outside any group has met one.
@@ -255,6 +316,7 @@ impl Seat {
         let Part::Replica(follower, election) = &mut self.part else { unreachable!("a primary steps down first") };
         cx.notice(format!("Commit quorum: following {host}:{port}, since it leads epoch {epoch}"));
         follower.note_followed(epoch);
+        follower.note_followed_address((host.clone(), port));
         election.cancel(fresh_ms(now) + LIVE_MS / 2);
         self.own.identity.meet_primary(epoch);
         self.own.affiliation.add_peer((host.clone(), port));
@@ -293,6 +355,7 @@ impl Seat {
         (self.is_congested, self.has_news) = (false, true);
         self.own.store(cx, None);
         self.own.peers.close_all(cx);
+        (self.own.directory, self.founding) = (Default::default(), Founding::ByOption);
         cx.node.set_elective(false);
     }
 
@@ -370,7 +433,8 @@ impl Seat {
         let is_free = cx.node.is_replica() && !election.is_ordered() && is_address(&primary);
         // Probes go to the addresses of voters, so this server is one or is to take the place of one.
         let followed_epoch = follower.followed_epoch(now.ms, true, &self.own, cx);
-        if is_free && (epoch > followed_epoch || election.is_standing()) {
+        let is_misled = follower.is_misled(fresh_ms(now), &primary, &self.own, cx);
+        if is_free && (epoch > followed_epoch || election.is_standing() || is_misled) {
             self.follow(now, primary, epoch, cx);
         } else if followed_epoch == epoch {
             follower.note_followed(epoch);
@@ -406,18 +470,26 @@ impl Seat {
     }
 
     /// `REPLICAOF NO ONE [FORCE]` in a group.
-    pub fn stand(&mut self, now: Now, is_forced: bool, cx: &mut Context) -> Result<(), CommandError> {
+    pub fn stand(&mut self, now: Now, force: Option<Force>, cx: &mut Context) -> Result<(), CommandError> {
         if !self.is_bound() {
             return Err(CommandError::NoGroup);
         }
-        if is_forced && matches!(&self.part, Part::Leader(leader) if !leader.serves()) {
+        let (is_forced, serves) = (force.is_some(), matches!(&self.part, Part::Leader(leader) if leader.serves()));
+        if force == Some(Force::IfAllAnswer)
+            && !serves
+            && force::may_overlook_data(&self.own, &force::sightings(&self.own))
+            && !breaks(Mutant::QuorumForcesPastLoading)
+        {
+            return Err(CommandError::SilentMember);
+        }
+        if is_forced && !serves {
             self.step_down(now, "it was told REPLICAOF NO ONE FORCE", None, cx);
         }
         let Part::Replica(_, election) = &mut self.part else { return Ok(()) };
         if cx.node.lineage().is_missing() || !is_forced && !self.own.has_data(cx) || !cx.settings.quorum.is_exact {
             return Err(CommandError::NoData);
         }
-        election.order(fresh_ms(now), now.ms, if is_forced { Order::Force } else { Order::Command }, &self.own, cx);
+        election.order(fresh_ms(now), now.ms, force.map_or(Order::Command, Order::Force), &self.own, cx);
         Ok(())
     }
 
@@ -526,7 +598,7 @@ impl Seat {
                 ));
                 self.size = self.size.max(3);
                 (
-                    Origin::Forced { peers: own.affiliation.addresses() },
+                    Origin::Forced { peers: force::sightings(own).into_iter().map(|found| found.address).collect() },
                     Record { group, epoch, size: self.size, voters: Vec::new(), deed: None },
                 )
             }

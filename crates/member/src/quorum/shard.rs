@@ -80,7 +80,7 @@ pub(crate) fn carry_out(seat: &mut Seat, now: Now, order: ShardOrder, cx: &mut C
             }
         }
         ShardOrder::Stand(None) => {
-            if let Err(error) = seat.stand(now, false, cx) {
+            if let Err(error) = seat.stand(now, None, cx) {
                 cx.warn(format!("Commit quorum: no candidate, since {error}"));
             }
         }

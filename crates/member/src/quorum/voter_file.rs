@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   rekindle-voter 1
-//!   owner 127.0.0.1:6379
+//!   owner appendonlydir/appendonly.aof
 //!   id 5f0c…e1
 //!   promised 7
 //!   claim synced | boot <id> | stopped <epoch> <offset> | nothing
@@ -101,7 +101,20 @@ impl VoterFile {
 mod tests {
     use super::*;
 
-    /// A file's checksum covers its owner's port, so no test server can start on it.
+    #[test]
+    fn a_file_that_names_an_address_as_its_owner_stays_the_file_of_the_server_that_binds_it() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/released/97bc470/stopped.voter");
+        let start = |former_owners: &[&str]| crate::quorum::Start {
+            voter_file: Some(std::fs::read(path).unwrap()),
+            owner: "appendonlydir/appendonly.aof".into(),
+            former_owners: former_owners.iter().map(|owner| owner.to_string()).collect(),
+            ..Default::default()
+        };
+        assert!(start(&["::1:7701", "*:7701"]).own_voter_file().is_some());
+        assert!(start(&["127.0.0.2:7701"]).own_voter_file().is_none());
+    }
+
+    /// The checksum of the oldest files covers their owner's port, so no test server can start on them.
     #[test]
     fn the_files_of_released_builds_are_read_whole() {
         let releases =

@@ -115,7 +115,11 @@ impl Voters {
         let spare = offers.iter().find(|offer| !record.lists(offer.id));
         let is_gone = |voter: &Voter| {
             let successor = offers.iter().find(|offer| offer.address == voter.address).map(|offer| offer.id);
-            voter.id != own.id() && successor.or(own.peers.id_at(&voter.address)).is_some_and(|id| id != voter.id)
+            // Another voter at its address shows only that the addresses have changed.
+            let is_newcomer = |id: Id| !record.lists(id);
+            let is_found = own.peers.is_at(voter.id, own.peers.locate(voter));
+            let newcomer = successor.or(own.peers.id_at(&voter.address)).filter(|id| is_newcomer(*id));
+            voter.id != own.id() && newcomer.is_some() && (!is_found || own.peers.locate(voter) == &voter.address)
         };
         if record.voters.is_empty() {
             let voters = self.first_list(now_ms, size.max(record.size), own, &cx.node).ok()?;

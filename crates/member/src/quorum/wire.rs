@@ -6,13 +6,14 @@
 //!   QUORUM ELECT <group> <epoch> <id>                              +PROMISE <ms since last probe> <state> | +REFUSED <state>
 //!   QUORUM PROBE <group> <epoch> <number> <host> <port> [<commit>] +ALIVE <number> <id> | +REFUSED <state>
 //!   QUORUM STAND <group> <epoch>                                   +OK
+//!   QUORUM PEERS <group> <id> <host> <port>                        +PEERS <count> <id>@<host>:<port> … <state> | +REFUSED <state>
 //!
 //!   <state>  <group|-> <id> <promised> <epoch> <offset> <role> <votes> <priority> <ms since last probe>
 //! ```
-//! A server whose data has no position names the epoch 0. A probe's host `-` stands for the address that it comes from.
+//! A server whose data has no position names the epoch 0. The host `-` stands for the address that the request comes from.
 
 use super::api::PeerError;
-use super::record::{Id, Position, parse_host_port, parse_number};
+use super::record::{Id, Position, VOTERS_MAX, Voter, parse_host_port, parse_number};
 use crate::api::HostPort;
 use std::fmt;
 
@@ -93,6 +94,7 @@ pub enum Request {
     Elect { group: Id, epoch: u64, candidate: Id },
     Probe { group: Id, epoch: u64, number: u64, primary: HostPort, commit: u64 },
     Stand { group: Id, epoch: u64 },
+    Peers { group: Id, sender: Voter },
 }
 
 impl Request {
@@ -108,12 +110,17 @@ impl Request {
             let commit = if words.len() == 7 { number(6)? } else { 0 };
             has(&[6, 7]).and(Some(Self::Probe { group, epoch, number: number(3)?, primary, commit }))
         };
+        let peers = || {
+            let sender = Voter { id: id(2)?, address: parse_host_port(text(3)?, text(4)?)? };
+            has(&[5]).and(Some(Self::Peers { group: id(1)?, sender }))
+        };
         let (request, form) = match () {
             () if is("status") => (has(&[1]).map(|()| Self::Status), "QUORUM STATUS"),
             () if is("elect") => (elect(), "QUORUM ELECT <group> <epoch> <id>"),
             () if is("probe") => (probe(), "QUORUM PROBE <group> <epoch> <number> <host> <port> [<commit offset>]"),
             () if is("stand") => (stand(), "QUORUM STAND <group> <epoch>"),
-            () => (None, "QUORUM STATUS, ELECT, PROBE or STAND"),
+            () if is("peers") => (peers(), "QUORUM PEERS <group> <id> <host> <port>"),
+            () => (None, "QUORUM STATUS, ELECT, PROBE, STAND, PEERS or FOUND"),
         };
         request.ok_or(PeerError::Malformed(form))
     }
@@ -127,6 +134,9 @@ impl Request {
                 format!("QUORUM PROBE {group} {epoch} {number} {host} {port} {commit}")
             }
             Self::Stand { group, epoch } => format!("QUORUM STAND {group} {epoch}"),
+            Self::Peers { group, sender: Voter { id, address: (host, port) } } => {
+                format!("QUORUM PEERS {group} {id} {host} {port}")
+            }
         };
         text.split(' ').map(str::to_owned).collect()
     }
@@ -138,7 +148,16 @@ impl Request {
         match (self, text.split_once(' ')) {
             (Self::Status, _) => state(text).map(Reply::State),
             (Self::Stand { .. }, _) => (text == "OK").then_some(Reply::Ok),
-            (Self::Elect { .. } | Self::Probe { .. }, Some(("REFUSED", rest))) => state(rest).map(Reply::Refused),
+            (Self::Elect { .. } | Self::Probe { .. } | Self::Peers { .. }, Some(("REFUSED", rest))) => {
+                state(rest).map(Reply::Refused)
+            }
+            (Self::Peers { group, .. }, Some(("PEERS", rest))) => {
+                let (count, rest) = rest.split_once(' ')?;
+                let count = parse_number(count).filter(|count| *count <= VOTERS_MAX as u64)? as usize;
+                let mut words = rest.splitn(count + 1, ' ');
+                let found = words.by_ref().take(count).map(Voter::parse).collect::<Option<_>>()?;
+                Some(Reply::Peers(state(words.next()?).filter(|state| state.group == Some(*group))?, found))
+            }
             (Self::Elect { group, epoch, .. }, Some(("PROMISE", rest))) => {
                 let (silent_ms, rest) = rest.split_once(' ')?;
                 let state = state(rest).filter(|state| state.group == Some(*group) && state.promised == *epoch)?;
@@ -148,26 +167,28 @@ impl Request {
                 let (_, id) = rest.split_once(' ').filter(|(answered, _)| parse_number(answered) == Some(*number))?;
                 Some(Reply::Alive(*number, Id::parse(id)?))
             }
-            (Self::Elect { .. } | Self::Probe { .. }, _) => None,
+            (Self::Elect { .. } | Self::Probe { .. } | Self::Peers { .. }, _) => None,
         }
     }
 }
 
 /// The answer to a [`Request`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     State(PeerState),
     Promise(PeerState),
     Refused(PeerState),
     /// The probe's number, and who answers.
     Alive(u64, Id),
+    /// Who answers, and the voters that it reaches.
+    Peers(PeerState, Vec<Voter>),
     Ok,
 }
 
 impl Reply {
     pub fn state(&self) -> Option<&PeerState> {
         match self {
-            Self::State(state) | Self::Promise(state) | Self::Refused(state) => Some(state),
+            Self::State(state) | Self::Promise(state) | Self::Refused(state) | Self::Peers(state, _) => Some(state),
             Self::Alive(..) | Self::Ok => None,
         }
     }
@@ -180,6 +201,11 @@ impl fmt::Display for Reply {
             Self::Promise(state) => write!(f, "PROMISE {} {state}", state.silent_ms),
             Self::Refused(state) => write!(f, "REFUSED {state}"),
             Self::Alive(number, id) => write!(f, "ALIVE {number} {id}"),
+            Self::Peers(state, found) => {
+                write!(f, "PEERS {}", found.len())?;
+                found.iter().try_for_each(|voter| write!(f, " {voter}"))?;
+                write!(f, " {state}")
+            }
             Self::Ok => f.write_str("OK"),
         }
     }

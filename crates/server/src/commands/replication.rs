@@ -13,9 +13,9 @@ use member::{Event, PromoteError, SyncError, SyncRequest};
 use repl::{Contact, FailoverError, FailoverRequest, Parts, PsyncAnswer, ReplicaId, Stage};
 use resp::Args;
 
-/// `REPLICAOF host port | NO ONE [FORCE]`.
+/// `REPLICAOF host port [FORCE] | NO ONE [FORCE [PREVIEW | ANYWAY]]`.
 pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
-    let is_forced = a.len() == 4;
+    let is_forced = a.len() >= 4;
     if e.client().flags.any(ClientFlags::REPLICA) {
         return Err(Error::fixed("ERR Command is not valid when client is a replica."));
     }
@@ -24,13 +24,7 @@ pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     }
     if is(&a[1], "NO") && is(&a[2], "ONE") {
         if is_forced {
-            services
-                .membership
-                .change(e, |member, now| member.force(now))
-                .map_err(|error| Error::new(format!("ERR {error}")))?;
-            log!(Warning, "REPLICAOF NO ONE FORCE (user request from '{}')", e.client().addr);
-            e.out.ok();
-            return Ok(());
+            return super::quorum::force(services, e, a.get(4));
         }
         let (was_replica, by_sentinel) =
             (services.membership.node().is_replica(), e.client().flags.any(ClientFlags::SENTINEL));

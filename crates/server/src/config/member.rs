@@ -49,6 +49,7 @@ fn quorum(config: &Config) -> quorum::Settings {
             QuorumReads::Confirm => quorum::Reads::Confirm,
         },
         votes: config.replica_votes,
+        bootstraps: config.quorum_bootstrap,
         failover_after_ms: match config.quorum_failover_after.get() {
             0 if config.is_cluster() => config.cluster_node_timeout.get().clamp(500, i64::from(i32::MAX)),
             after_ms => after_ms,

@@ -47,7 +47,7 @@ impl std::ops::Deref for Membership {
 /// The time as the member wants it.
 #[inline]
 pub fn now(engine: &Engine) -> Now {
-    Now { ms: engine.steady_ms, ns: (engine.monotonic_ns)(), unix_s: engine.store.now_ms / 1000 }
+    Now { ms: engine.steady_ms, ns: crate::os::clock::monotonic_ns(), unix_s: engine.store.now_ms / 1000 }
 }
 
 /// The name by which the member knows a client.
@@ -198,6 +198,7 @@ impl Membership {
         engine.fails_sentinel_pings = status.fails_sentinel_pings;
         engine.set_leads_quorum(status.leads_quorum);
         engine.config.quorum_voters.0 = status.quorum_voters.into();
+        engine.config.quorum_group.0 = self.member.group();
         engine.aof_is_complete = status.aof_is_complete;
 
         if engine.config.replicaof.0.as_ref() != self.node().primary() || engine.store.is_replica != is_replica {

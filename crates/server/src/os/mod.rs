@@ -5,6 +5,7 @@ pub mod crash;
 pub mod descriptors;
 pub mod freer;
 pub mod log;
+pub mod names;
 pub mod process;
 pub mod signals;
 pub mod worker;

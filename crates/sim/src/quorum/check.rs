@@ -14,7 +14,6 @@
 
 use super::history::{End, History};
 use super::store::{Command, KEYS, Store, Value, Version};
-use super::wire::locate;
 use crate::replication::Tree;
 use crate::shards::check::NodeChecker;
 use crate::{Time, Violation};
@@ -90,7 +89,7 @@ pub struct Record {
     pub epoch: u64,
     /// `quorum-voters`.
     pub size: u8,
-    /// The ids of the list, each with the server at its address.
+    /// The ids of the list, each with the server that has it.
     pub voters: Vec<(String, usize)>,
     /// The data that ends with it.
     pub version: Version,
@@ -149,6 +148,8 @@ pub struct Checker {
     had: Vec<Vec<Version>>,
     /// By the group's place and the id.
     voters: BTreeMap<(usize, u64), Voter>,
+    /// The server that has each id.
+    pub homes: BTreeMap<u64, usize>,
     /// The server that has won the latest epoch.
     pub last_winner: usize,
     /// The number of the last write that was acknowledged.
@@ -209,8 +210,8 @@ impl Checker {
         let words: Vec<&str> = text.split(' ').collect();
         let (name, epoch, size) = (words[1], words[2].parse().expect("an epoch"), words[3].parse().expect("a size"));
         let voter = |word: &&str| {
-            let (id, address) = word.split_once('@').expect("an id and an address");
-            (id.to_owned(), locate(address.split_once(':').expect("a host and a port").0).0)
+            let (id, _) = word.split_once('@').expect("an id and an address");
+            (id.to_owned(), self.homes[&u64::from_str_radix(id, 16).expect("an id is hexadecimal")])
         };
         let voters: Vec<_> = words[4..].iter().take_while(|word| !word.starts_with("deed=")).map(voter).collect();
         let before = store.record.filter(|before| self.groups[self.records[*before].group].name == name);

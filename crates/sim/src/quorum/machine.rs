@@ -23,6 +23,10 @@ pub struct Machine {
     pub follows: Option<usize>,
     /// `quorum-voters` there.
     pub voters: u8,
+    /// `quorum-group` there.
+    pub group: String,
+    /// `replica-announce-ip` outside a cluster.
+    pub name: String,
     pub aof: AofFiles,
     rdb: Option<(Snapshot, SnapshotHeader)>,
     pub voter_file: Option<String>,
@@ -79,6 +83,8 @@ impl Machine {
             options,
             follows,
             voters,
+            group: String::new(),
+            name: String::new(),
             aof: AofFiles::default(),
             rdb: None,
             voter_file: None,
@@ -101,8 +107,7 @@ impl Machine {
         self.node
             .as_ref()
             .filter(|_| self.voters > 0)
-            .map(|node| node.settings.endpoint.hostname.clone())
-            .unwrap_or_default()
+            .map_or_else(|| self.name.clone(), |node| node.settings.endpoint.hostname.clone())
     }
 
     // Clocks. Each has its own origin, so that mixing two shows.

@@ -59,6 +59,10 @@ pub struct Plan {
     pub servers: Vec<ServerPlan>,
     /// The servers start without the option, and the operator sets it at this time.
     pub founds_at: Option<Time>,
+    /// `quorum-bootstrap`.
+    pub bootstraps: bool,
+    /// Each server announces a host name.
+    pub announces_names: bool,
     /// `quorum-reads`.
     pub reads: Reads,
     /// `quorum-timeout`.
@@ -103,6 +107,8 @@ impl Plan {
             voters,
             servers: vec![ServerPlan { persistence, priority: 100, votes: true, clock_rate: 1000 }; servers],
             founds_at: None,
+            bootstraps: true,
+            announces_names: false,
             reads: Reads::Lease,
             timeout_ms: 5000,
             failover_after_ms: 0,

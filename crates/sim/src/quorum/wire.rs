@@ -22,7 +22,8 @@ pub const NODES: usize = 24;
 /// A host name is this, followed by the number of the node.
 pub const NAME_PREFIX: &str = "machine-";
 
-/// The node that has this name, or that has or had the address `10.0.moves.node+1`. An address tells how often it had moved by then.
+/// The node that has this name, or the place of the address `10.0.moves.place+1`. An address tells how often its node had moved by then.
+/// Each node is at the place with its own number, unless a scenario has [relocated](Wire::relocate) it.
 pub fn locate(host: &str) -> (NodeId, Option<u8>) {
     if let Some(number) = host.strip_prefix(NAME_PREFIX) {
         return (number.parse().expect("a name of this world"), None);
@@ -131,13 +132,28 @@ pub struct Wire {
     ends: Vec<End>,
     /// How often each node has got another address.
     moves: [u8; NODES],
+    /// The place of each node.
+    places: [usize; NODES],
+    /// The node that each node's name leads to.
+    pub named: [NodeId; NODES],
     /// Print what happens.
     pub verbose: bool,
 }
 
 impl Wire {
     pub fn new(rng: Rng, net: Network, verbose: bool) -> Self {
-        Self { now: 0, rng, agenda: Agenda::default(), net, ends: Vec::new(), moves: [0; NODES], verbose }
+        let (places, named) = (std::array::from_fn(|node| node), std::array::from_fn(|node| node));
+        Self {
+            now: 0,
+            rng,
+            agenda: Agenda::default(),
+            net,
+            ends: Vec::new(),
+            moves: [0; NODES],
+            places,
+            named,
+            verbose,
+        }
     }
 
     pub fn tell(&self, text: impl FnOnce() -> String) {
@@ -161,18 +177,42 @@ impl Wire {
 
     /// The present address of a node.
     pub fn ip(&self, node: NodeId) -> IpAddr {
-        [10, 0, self.moves[node], node as u8 + 1].into()
+        [10, 0, self.moves[node], self.places[node] as u8 + 1].into()
     }
 
     /// The address of an end.
     pub fn ip_at(&self, socket: Socket) -> IpAddr {
         let End { node, moves, .. } = self.ends[socket.0];
-        [10, 0, moves, node as u8 + 1].into()
+        [10, 0, moves, self.places[node] as u8 + 1].into()
     }
 
     /// Gives a node an address that nobody has had.
     pub fn readdress(&mut self, node: NodeId) {
         self.moves[node] += 1;
+    }
+
+    /// Gives a node the address of this place, and its own to the node that was there. Neither may have a connection.
+    pub fn relocate(&mut self, node: NodeId, place: usize) {
+        let other = self.node_at(place);
+        self.places.swap(node, other);
+    }
+
+    /// The node that has the address of a place.
+    pub fn node_at(&self, place: usize) -> NodeId {
+        self.places.iter().position(|own| *own == place).expect("each place has a node")
+    }
+
+    /// The node that a name or an address leads to now, and for an address how often that node had moved.
+    pub fn find(&self, host: &str) -> (NodeId, Option<u8>) {
+        match locate(host) {
+            (node, None) => (self.named[node], None),
+            (place, moves) => (self.node_at(place), moves),
+        }
+    }
+
+    /// The first address of a node's place, as operators and configuration files name it.
+    pub fn host_of(&self, node: NodeId) -> String {
+        crate::replication::address(self.places[node])
     }
 
     /// Whether nobody has the address of this end any more, so that it swallows all.
@@ -197,7 +237,7 @@ impl Wire {
 
     /// Begins to connect to a host.
     pub fn dial(&mut self, from: NodeId, host: &str) -> Socket {
-        let (to, moves) = locate(host);
+        let (to, moves) = self.find(host);
         self.open(from, (to, moves.unwrap_or(self.moves[to])))
     }
 

@@ -9,9 +9,8 @@ use super::machine::Machine;
 use super::plan::{Plan, SENTINELS, SERVERS_MAX, Sentinels};
 use super::sentinels::Watcher;
 use super::store::{Command, KEYS, Value};
-use super::wire::{FIRST_CLIENT, FIRST_SENTINEL, Happening, NODES, Parcel, Socket, Wire};
+use super::wire::{FIRST_CLIENT, FIRST_SENTINEL, Happening, NAME_PREFIX, NODES, Parcel, Socket, Wire};
 use crate::net::Network;
-use crate::replication::server_at;
 use crate::{Time, Violation};
 use base::rng::Rng;
 use member::quorum::{Report, State};
@@ -53,7 +52,10 @@ impl World {
     pub fn new(plan: Plan, verbose: bool) -> Self {
         let voters = if plan.founds_at.is_some() { 0 } else { plan.voters };
         let machine = |(s, options): (usize, &_)| Machine::new(*options, (s > 0).then_some(0), voters);
-        let machines = plan.servers.iter().enumerate().map(machine).collect();
+        let mut machines: Vec<Machine> = plan.servers.iter().enumerate().map(machine).collect();
+        for (s, machine) in machines.iter_mut().enumerate().filter(|_| plan.announces_names) {
+            machine.name = format!("{NAME_PREFIX}{s}");
+        }
         Self::of(machines, plan, verbose)
     }
 
@@ -163,7 +165,10 @@ impl World {
         }
         let node = self.wire.node(socket);
         let (runs, is_off) = match node {
-            ..FIRST_SENTINEL => (self.servers[node].process.is_some(), self.servers[node].machine.is_off),
+            // No machine has the address of a place that a server has left.
+            ..FIRST_SENTINEL => {
+                self.servers.get(node).map_or((false, true), |at| (at.process.is_some(), at.machine.is_off))
+            }
             FIRST_SENTINEL..FIRST_CLIENT => (self.sentinels[node - FIRST_SENTINEL].runs(), false),
             FIRST_CLIENT.. => (true, false),
         };
@@ -302,7 +307,33 @@ impl World {
 
     /// The server that a server follows.
     pub fn follows(&self, s: usize) -> Option<usize> {
-        server_at(&self.servers[s].process.as_ref()?.member.node().primary()?.0)
+        Some(self.wire.find(&self.servers[s].process.as_ref()?.member.node().primary()?.0).0)
+    }
+
+    /// Gives a stopped server the address of a place below 16. A server that was there must be stopped too, and gets the old address.
+    pub fn relocate(&mut self, s: usize, place: usize) {
+        self.wire.tell(|| format!("server {s} MOVES to the address of place {place}"));
+        self.wire.relocate(s, place);
+    }
+
+    /// The data files of a stopped server are lost, and its voter file is not.
+    pub fn lose_data_files(&mut self, s: usize) {
+        let machine = &mut self.servers[s].machine;
+        let voter_file = machine.voter_file.take();
+        machine.lose(Loss::Disk, &mut self.wire.rng);
+        machine.voter_file = voter_file;
+    }
+
+    /// From now on the name of server `s` leads to server `to`.
+    pub fn point_name(&mut self, s: usize, to: usize) {
+        self.wire.tell(|| format!("the NAME of server {s} leads to server {to}"));
+        self.wire.named[s] = to;
+    }
+
+    /// The operator rewrites the configuration of a stopped server: whom it follows, and `quorum-voters`.
+    pub fn configure(&mut self, s: usize, follows: Option<usize>, voters: u8) {
+        let machine = &mut self.servers[s].machine;
+        (machine.follows, machine.voters, machine.group) = (follows, voters, String::new());
     }
 
     /// The value of a key in a server's memory, or 0.

@@ -1,5 +1,7 @@
 //! Many random worlds of commit quorum. `QUORUM_SEEDS=n` runs n of them, from seed `QUORUM_FIRST` on; `QUORUM_SEED=s` shows one.
 
+mod addresses;
+mod disks;
 mod mutants;
 mod operations;
 mod scenarios;

@@ -1,7 +1,7 @@
 //! The worlds can fail: whichever rule is broken, a scenario or a seed shows it.
 
-use super::scenarios;
 use super::stage::Verdict;
+use super::{addresses, disks, operations, scenarios};
 use repl::mutants::{self, Mutant};
 use sim::quorum::{NO_RECOVERY, Plan, run};
 
@@ -66,6 +66,17 @@ const BY_SCENARIO: &[Directed] = &[
         "is back at",
     ),
     (Mutant::QuorumFoundsBesideGroup, scenarios::empty_servers_found_no_group_beside_the_members_of_one, "has met one"),
+    (Mutant::QuorumTrustsAddress, addresses::a_primary_and_a_replica_swap_addresses, "does not find itself"),
+    (Mutant::QuorumKeepsWrongLink, addresses::a_name_that_has_led_to_a_stranger_is_looked_up_again, "still leads"),
+    (Mutant::QuorumClaimsStranger, addresses::a_stranger_with_data_at_a_voter_s_address_keeps_its_data, "is erased"),
+    (Mutant::QuorumFoundsUnasked, operations::servers_that_may_not_bootstrap_found_a_group_only_on_command, "unasked"),
+    (Mutant::QuorumForcesPastLoading, operations::force_overlooks_no_survivor_that_is_down_or_loading, "is erased"),
+    (
+        Mutant::QuorumAcksBeforeBase,
+        disks::under_always_a_group_survives_a_kill_of_all_at_any_moment_of_a_full_sync,
+        "needs FORCE",
+    ),
+    (Mutant::QuorumLeavesForNobody, disks::reads_continue_when_all_disks_are_full, "nobody serves"),
 ];
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::stage::{ALWAYS, Stage, Verdict};
 use member::quorum::{Reads, State};
-use sim::quorum::{Command, Loss, Order, Persistence, Plan};
+use sim::quorum::{Command, Loss, Order, Persistence, Plan, World};
 
 #[test]
 fn a_group_whose_majority_lost_its_memory_stops_until_force() -> Verdict {
@@ -27,6 +27,7 @@ fn force_fetches_from_the_furthest_server() -> Verdict {
     let value = stage.write(0, 1)?;
     (0..3).for_each(|s| stage.restart(s, Loss::Disk));
     stage.heal_network();
+    stage.run_for(1500);
     stage.order(4, Order::Force);
     stage.await_leader(4)?;
     assert_eq!(stage.ask(4, Command::Get(1))?, value);
@@ -38,7 +39,7 @@ fn a_primary_that_returns_after_force_gives_way() -> Verdict {
     let mut stage = Stage::new(Plan::quiet(3, 4, ALWAYS))?;
     stage.split(&[0], &[1, 2, 3]);
     stage.send(0, Command::Set(1))?;
-    stage.order(1, Order::Force);
+    stage.order(1, Order::ForceAnyway);
     stage.wait(|world| world.is(1, State::Founding))?;
     stage.order(3, Order::Follow(1));
     stage.await_leader(1)?;
@@ -97,4 +98,73 @@ fn a_handover_first_answers_the_reads_that_wait_for_a_probe() -> Verdict {
     stage.await_leader(1)?;
     assert_eq!(stage.answer(read), Some(stage.value(1, 0)));
     stage.end()
+}
+
+/// The manual's procedure for a lost majority, at any moment of the only survivor's start. The operator repeats the command while nothing happens.
+#[test]
+pub fn force_overlooks_no_survivor_that_is_down_or_loading() -> Verdict {
+    for starts_after_ms in [0, 200, 900, 2500, 6000] {
+        let mut stage = Stage::new(Plan { snapshot_ms: 1200, ..Plan::quiet(3, 3, ALWAYS) })?;
+        stage.elect(1)?;
+        let value = stage.write(1, 1)?;
+        stage.wait(|world| world.value(2, 1) == value)?;
+        stage.run_for(100);
+        stage.kill(2, Loss::Process);
+        for s in [0, 1] {
+            stage.kill(s, Loss::Process);
+            stage.lose_data_files(s);
+            stage.start(s);
+        }
+        let start_at = stage.now() + starts_after_ms;
+        while !stage.is(0, State::Leading) {
+            assert!(stage.now() < start_at + 20_000, "no group after {starts_after_ms} ms");
+            if stage.now() >= start_at {
+                stage.start(2);
+            }
+            if stage.is(0, State::Joining) && stage.now() % 5000 < 100 {
+                stage.order(0, Order::Force);
+            }
+            stage.run_for(100);
+            stage.finish()?;
+        }
+        stage.expect(stage.value(0, 1) == value, "the last copy of the data is erased")?;
+    }
+    Ok(())
+}
+
+/// The first server and both spares come back empty, with their first configuration, and reach only each other.
+#[test]
+pub fn servers_that_may_not_bootstrap_found_a_group_only_on_command() -> Verdict {
+    let mut plan = Plan { bootstraps: false, saves_role: false, ..Plan::quiet(3, 5, ALWAYS) };
+    plan.servers[3..].iter_mut().for_each(|spare| spare.priority = 200);
+    let mut stage = Stage(World::new(plan, Stage::is_verbose()));
+    let founds = stage.run_until(3000, 10, |world| world.is(0, State::Leading));
+    stage.expect(!founds, "a group is founded unasked")?;
+    stage.order(0, Order::Found);
+    stage.await_leader(0)?;
+    restart_empty_and_cut_off(&mut stage)
+}
+
+#[test]
+fn a_rewritten_configuration_keeps_a_server_from_founding_a_second_group() -> Verdict {
+    let mut plan = Plan::quiet(3, 5, ALWAYS);
+    plan.servers[3..].iter_mut().for_each(|spare| spare.priority = 200);
+    let mut stage = Stage::new(plan)?;
+    stage.elect(1)?;
+    stage.elect(0)?;
+    stage.wait(|world| world.follows(3) == Some(0) && world.follows(4) == Some(0))?;
+    restart_empty_and_cut_off(&mut stage)
+}
+
+fn restart_empty_and_cut_off(stage: &mut Stage) -> Verdict {
+    let value = stage.write(0, 1)?;
+    stage.run_for(100);
+    stage.split(&[0, 3, 4], &[1, 2]);
+    [0, 3, 4].into_iter().for_each(|s| stage.restart(s, Loss::Disk));
+    stage.run_for(3000);
+    stage.heal_network();
+    stage.elect(1)?;
+    stage.wait(|world| world.value(0, 1) == value)?;
+    assert_eq!(stage.finish()?.foundings, 1);
+    Ok(())
 }

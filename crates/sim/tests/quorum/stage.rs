@@ -108,6 +108,18 @@ impl Stage {
         self.start(s);
     }
 
+    /// Fails with these words unless something is so, in the way that a broken invariant does.
+    pub fn expect(&self, is_so: bool, otherwise: &str) -> Verdict {
+        if is_so { Ok(()) } else { Err(Violation { at: self.now(), what: otherwise.into() }) }
+    }
+
+    /// The same, for something that has to come about within ten seconds.
+    pub fn expect_soon(&mut self, is_so: impl FnMut(&mut World) -> bool, otherwise: &str) -> Verdict {
+        let has_come = self.run_until(10_000, 10, is_so);
+        self.finish()?;
+        self.expect(has_come, otherwise)
+    }
+
     /// Judges the histories.
     pub fn end(mut self) -> Verdict {
         self.finish().map(drop)

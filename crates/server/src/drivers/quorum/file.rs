@@ -1,11 +1,14 @@
 //! The voter file, `quorum-PORT.voter` beside the data. It is written on the event loop: that happens at elections and when its claim
 //! changes, and what follows must wait for it anyway.
+//!
+//! Servers of one folder may have the same port on different addresses. Only the one that has locked `quorum-PORT.lock` uses the file.
 
 use crate::os::log::log;
 use datafiles::disk::{self, RealDisk};
 use engine::config::Config;
 use member::quorum::Start;
-use persist::disk::{Disk, found, parent};
+use persist::disk::{Disk, Handle, found, parent};
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// A longer file was not written by this program.
@@ -14,13 +17,17 @@ const FILE_BYTES_MAX: u64 = 1 << 14;
 /// See the module's description.
 pub struct VoterFile {
     path: PathBuf,
+    lock: Option<Handle>,
+    /// `aof-require-lock`: without it, the operator vouches that a folder without locks has one server.
+    requires_lock: bool,
     /// The last error in the log. The member retries each second.
     reported: Option<String>,
 }
 
 impl VoterFile {
     pub(super) fn new(config: &Config) -> Self {
-        Self { path: datafiles::voter::path(Path::new(config.dir.get()), config.any_port()), reported: None }
+        let path = datafiles::voter::path(Path::new(config.dir.get()), config.any_port());
+        Self { path, lock: None, requires_lock: config.aof_require_lock, reported: None }
     }
 
     /// Whether an earlier run may have been in a group.
@@ -28,20 +35,54 @@ impl VoterFile {
         !matches!(found(RealDisk.stat(&self.path)), Ok(None))
     }
 
+    /// Makes the file this process's, unless it is another's.
+    fn lock(&mut self) -> io::Result<()> {
+        if self.lock.is_none() {
+            match RealDisk.lock(&self.path.with_extension("lock")) {
+                Ok(lock) => self.lock = Some(lock),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    return Err(io::Error::new(error.kind(), "another server with this port uses the folder"));
+                }
+                Err(error) if self.requires_lock => return Err(error),
+                Err(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn read(&mut self) -> io::Result<Vec<u8>> {
+        self.lock()?;
+        // The last run may have ended between replacing the file and syncing that. A power cut would then bring the older file back,
+        // after this run has acted on the newer one.
+        RealDisk.sync_dir(parent(&self.path))?;
+        let stat = RealDisk.stat(&self.path)?;
+        if !stat.is_file || stat.len > FILE_BYTES_MAX {
+            return Err(io::Error::other("it is not a voter file"));
+        }
+        RealDisk.read(&self.path)
+    }
+
     /// What the member needs to know at the start.
-    pub fn recall(&self, config: &Config) -> Start {
-        let read = || {
-            RealDisk.stat(&self.path).ok().filter(|stat| stat.is_file && stat.len <= FILE_BYTES_MAX)?;
-            disk::read_text(&self.path).ok().map(String::into_bytes)
-        };
+    pub fn recall(&mut self, config: &Config) -> Start {
+        let voter_file = (!config.sentinel && self.exists()).then(|| {
+            self.read().unwrap_or_else(|error| {
+                log!(Warning, "Commit quorum: {} cannot be used: {error}", self.path.display());
+                Vec::new()
+            })
+        });
         // Without the lock another server could write the append-only file, so that supports no claim.
         let boot_id = disk::read_text("/proc/sys/kernel/random/boot_id").ok().filter(|_| config.aof_require_lock);
-        // Servers of one folder may have the same port on different addresses.
-        let bound = config.bind.0.first().map_or("*", |word| word.trim_start_matches('-'));
+        // The file's claims are about these files, whatever addresses the server has.
+        let owner = format!("{}/{}", config.appenddirname.0, config.appendfilename.0).escape_default().to_string();
+        // Earlier releases named the first address of `bind`.
+        let bound = config.bind.0.iter().map(|word| word.trim_start_matches('-'));
+        let bound = bound.chain(config.bind.0.is_empty().then_some("*"));
         Start {
             voters: config.quorum_voters.get() as u8,
-            voter_file: (!config.sentinel && self.exists()).then(|| read().unwrap_or_default()),
-            owner: format!("{}:{}", bound.escape_default(), config.any_port()),
+            group: config.quorum_group.to_string(),
+            voter_file,
+            owner,
+            former_owners: bound.map(|host| format!("{}:{}", host.escape_default(), config.any_port())).collect(),
             boot_id,
         }
     }
@@ -49,8 +90,10 @@ impl VoterFile {
     /// Replaces or removes the file, and returns whether that is on the disk.
     pub fn store(&mut self, text: Option<&str>) -> bool {
         let result = match text {
-            Some(text) => datafiles::files::replace(&self.path, text.as_bytes()),
+            Some(text) => self.lock().and_then(|()| datafiles::files::replace(&self.path, text.as_bytes())),
             None if !self.exists() => return true,
+            // Another server's file claims nothing for this one.
+            None if self.lock().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) => return true,
             None => found(RealDisk.remove(&self.path)).and_then(|_| RealDisk.sync_dir(parent(&self.path))),
         };
         let error = result.err().map(|error| error.to_string());

@@ -4,13 +4,14 @@
 use crate::dispatch::Context;
 use crate::io::Peer;
 use crate::os::log::log;
+use crate::os::names;
 use crate::os::worker::{self, LoopHandle};
 use member::HostPort;
 use member::quorum::Event;
 use net::{ConnId, DataSlot, How};
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 
 /// No reply of a member is longer, so a longer one closes the link.
 const LINE_BYTES_MAX: usize = 4096;
@@ -61,7 +62,7 @@ impl Links {
             return self.resolved(cx, Resolved(link, Ok(vec![(ip, port).into()])));
         }
         let work = move |handle: &LoopHandle<_>| {
-            handle.send(Resolved(link, (host.as_str(), port).to_socket_addrs().map(Iterator::collect)));
+            handle.send(Resolved(link, names::resolve_or_recall(&(host, port))));
         };
         worker::start("rk-resolve", self.threads.clone(), work, move |why| {
             vec![Resolved(link, Err(io::Error::other(why)))]

@@ -13,6 +13,7 @@ use crate::io::Peer;
 use crate::listening::encryption::FORGOTTEN;
 use crate::os::freer::{Freer, Size};
 use crate::os::log::log;
+use crate::os::names;
 use crate::os::process;
 use crate::os::worker::{self, LoopHandle};
 use datafiles::disk::RealDisk;
@@ -21,7 +22,7 @@ use net::{ConnId, DataSlot, How};
 use persist::disk::Disk;
 use repl::{Event, Identity, LinkState, OldData};
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -140,9 +141,9 @@ impl PrimaryLink {
         if let Ok(ip) = host.parse::<IpAddr>() {
             return self.resolved(cx, attempt, Ok(vec![(ip, port).into()]));
         }
-        let work = move |handle: &LoopHandle<_>| {
-            handle.send(WorkerEvent::Resolved(attempt, (host.as_str(), port).to_socket_addrs().map(Iterator::collect)));
-        };
+        // Only a member of a commit quorum checks whose data it takes.
+        let resolve = if cx.membership.group().is_some() { names::resolve_or_recall } else { names::resolve };
+        let work = move |handle: &LoopHandle<_>| handle.send(WorkerEvent::Resolved(attempt, resolve(&(host, port))));
         let failed = move |why: &str| vec![WorkerEvent::Resolved(attempt, Err(io::Error::other(why)))];
         worker::start("rk-resolve", self.threads.clone(), work, failed);
     }

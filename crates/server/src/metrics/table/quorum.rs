@@ -55,6 +55,8 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
         rows!(out,
             "_" => report.voters_up,
                 Gauge "rekindle_quorum_voters_up": "On the primary, the voters that acknowledge and answer its probes, itself included.";
+            "quorum_survives_primary_loss" => report.survives_primary_loss,
+                Gauge "rekindle_quorum_survives_primary_loss": "On the primary, 1 if the other voters could elect one of themselves now.";
         );
     }
     for (i, (id, (host, port))) in report.voters.into_iter().enumerate() {

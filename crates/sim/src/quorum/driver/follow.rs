@@ -90,6 +90,7 @@ impl Driver<'_> {
         let attempt = link.attempt;
         match (parcel, link.reader) {
             (Parcel::SynAck, _) => {
+                self.check.homes.insert(self.id(), self.s);
                 let announce_ip = self.machine.announced_host();
                 let identity = Identity { port: PORT, announce_ip, version: "7.2.4".into(), ..Identity::default() };
                 self.give(repl::Event::LinkOpened { attempt, identity });

@@ -203,6 +203,7 @@ fn settings(plan: &Plan, machine: &Machine) -> member::Settings {
             votes: options.votes,
             failover_after_ms: plan.failover_after_ms as i64,
             priority: options.priority,
+            bootstraps: plan.bootstraps,
             is_exact: true,
         },
         replica_read_only: true,
@@ -250,7 +251,9 @@ impl Process {
             quorum: quorum::Start {
                 voters: machine.voters,
                 voter_file: machine.voter_file.clone().map(String::into_bytes),
-                owner: address(s),
+                group: machine.group.clone(),
+                owner: format!("files-{s}"),
+                former_owners: Vec::new(),
                 boot_id: Some(format!("boot-{}", machine.boots)),
             },
         };
@@ -494,6 +497,7 @@ impl Driver<'_> {
             self.tell(|| format!("APPENDS {text}"));
             rest = &rest[args.raw().len()..];
             let author = Author { server: self.s, is_winner: self.p.was_replica, has_met_group: self.p.has_met_group };
+            self.check.homes.insert(self.id(), self.s);
             let begins_epoch = self.check.append(author, &mut self.p.store, text, end - rest.len() as u64);
             self.p.has_answered &= self.p.was_replica || !begins_epoch;
             self.reach(if begins_epoch { Moment::Win } else { Moment::Change });

@@ -3,7 +3,9 @@
 use super::{Driver, Exit, settings};
 use crate::quorum::faults::Loss;
 use crate::quorum::plan::Persistence;
-use crate::replication::{PORT, address, server_at};
+use crate::quorum::wire::locate;
+use crate::replication::{PORT, server_at};
+use member::quorum::Force;
 use member::{Event, StopAction, StopEvent, StopMode};
 use repl::{FailoverRequest, Stage};
 
@@ -14,6 +16,10 @@ pub enum Order {
     Promote,
     /// `REPLICAOF NO ONE FORCE`.
     Force,
+    /// The same with `ANYWAY`.
+    ForceAnyway,
+    /// `QUORUM FOUND`.
+    Found,
     /// `REPLICAOF` this server.
     Follow(usize),
     /// The same with `FORCE`.
@@ -50,23 +56,26 @@ impl Driver<'_> {
     fn try_order(&mut self, order: Order, by_sentinel: bool) -> bool {
         let node = self.p.member.node();
         match order {
-            Order::Promote | Order::Force | Order::Follow(_) | Order::Leave(_)
+            Order::Promote | Order::Force | Order::ForceAnyway | Order::Follow(_) | Order::Leave(_)
                 if node.failover_stage() != Stage::None =>
             {
                 return false;
             }
             Order::Promote => return self.change(|member, now| member.promote(now, by_sentinel)).is_ok(),
-            Order::Force => return self.change(|member, now| member.force(now)).is_ok(),
+            Order::Force => return self.change(|member, now| member.force(now, Force::IfAllAnswer)).is_ok(),
+            Order::ForceAnyway => return self.change(|member, now| member.force(now, Force::Anyway)).is_ok(),
+            Order::Found => return self.change(|member, _| member.found()).is_ok(),
             Order::Follow(primary) if primary == self.s => return false,
             Order::Follow(primary)
-                if node.primary() == Some(&(address(primary), PORT)) && !self.p.member.is_candidate() => {}
-            Order::Follow(primary) => self.handle(Event::Follow((address(primary), PORT))),
+                if node.primary() == Some(&(self.wire.host_of(primary), PORT)) && !self.p.member.is_candidate() => {}
+            Order::Follow(primary) => self.handle(Event::Follow((self.wire.host_of(primary), PORT))),
             Order::Leave(primary) => {
-                self.change(|member, now| member.leave(now, (address(primary), PORT)));
+                let primary = (self.wire.host_of(primary), PORT);
+                self.change(|member, now| member.leave(now, primary));
                 self.p.has_left = true;
             }
             Order::Failover(target) => {
-                let target = target.map(|target| (address(target), i64::from(PORT)));
+                let target = target.map(|target| (self.wire.host_of(target), i64::from(PORT)));
                 let request = FailoverRequest { target, timeout_ms: Some(1000), force: false };
                 return self.change(|member, now| member.failover(now, Some(request))).is_ok();
             }
@@ -98,11 +107,16 @@ impl Driver<'_> {
     /// `CONFIG REWRITE`.
     pub(super) fn rewrite_configuration(&mut self) {
         if self.plan.saves_role && !self.has_crashed() {
-            self.machine.follows = self.p.member.node().primary().and_then(|(host, _)| server_at(host));
+            self.machine.follows =
+                self.p.member.node().primary().and_then(|(host, _)| match self.plan.announces_names {
+                    true => Some(locate(host).0),
+                    false => server_at(host),
+                });
             // A server that has not seen the founding keeps the option that the operator wrote.
             let voters = self.status().quorum_voters;
             if voters > 0 || self.p.store.record.is_some() {
                 self.machine.voters = voters;
+                self.machine.group = self.p.member.group().map(|name| format!("{name:016x}")).unwrap_or_default();
             }
         }
     }

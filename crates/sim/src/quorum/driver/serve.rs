@@ -109,7 +109,7 @@ impl Driver<'_> {
                 PeerAnswer::AfterStore(text) => self.store_voter_file(Some(text)),
             }
         };
-        if !line.starts_with("+ALIVE") {
+        if !line.starts_with("+ALIVE") && !line.starts_with("+PEERS") {
             self.tell(|| format!("to {seen_ip}: {} -> {line}", words.join(" ")));
         }
         if !self.has_crashed() {

@@ -1,0 +1,83 @@
+//! What `REPLICAOF NO ONE FORCE` knows of the other members (rule 14). All servers take the data that it founds the group with, so it
+//! must not overlook a server that has more.
+
+use super::own::Own;
+use super::peers::Contact;
+use crate::api::HostPort;
+use std::fmt;
+
+/// What `FORCE` does about a known member that does not answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Force {
+    /// It does not begin, since that member may have more data.
+    IfAllAnswer,
+    /// `ANYWAY`: the operator gives that member's data up.
+    Anyway,
+}
+
+/// What is at an address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Finding {
+    /// Nothing answers, so a member there may have any data.
+    Silent,
+    /// A server is still reading its files.
+    Loading,
+    /// A server without any data of this group.
+    NoData,
+    /// A member whose data ends at this position.
+    Data {
+        /// The epoch of its last record.
+        epoch: u64,
+        /// Its replication offset.
+        offset: u64,
+    },
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Silent => f.write_str("does not answer"),
+            Self::Loading => f.write_str("is loading its data"),
+            Self::NoData => f.write_str("has no data of this group"),
+            Self::Data { epoch, offset } => write!(f, "has the data up to epoch {epoch}, offset {offset}"),
+        }
+    }
+}
+
+/// An address of another known member, and what has answered there last.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sighting {
+    /// Where.
+    pub address: HostPort,
+    /// What.
+    pub finding: Finding,
+}
+
+/// All other members that the server knows of: the voters, and those that have made themselves known.
+pub(super) fn sightings(own: &Own) -> Vec<Sighting> {
+    let mut addresses = own.voter_addresses();
+    let answers = |address: &&HostPort| own.peers.contact(address) != Contact::Silent;
+    addresses.extend(own.directory.hinted_addresses().filter(answers).cloned());
+    addresses.sort();
+    addresses.dedup();
+    let mut all = Vec::new();
+    for address in addresses {
+        let finding = match own.peers.contact(&address) {
+            Contact::Silent => Finding::Silent,
+            Contact::Loading => Finding::Loading,
+            Contact::Answers(state) if state.id == own.id() => continue,
+            Contact::Answers(state) => match state.position.filter(|_| state.group == own.affiliation.group()) {
+                Some(position) => Finding::Data { epoch: position.epoch, offset: position.offset },
+                None => Finding::NoData,
+            },
+        };
+        all.push(Sighting { address, finding });
+    }
+    all
+}
+
+/// Whether a member may have data that none of those that answer has. A server without a record may not know any member yet.
+pub(super) fn may_overlook_data(own: &Own, sightings: &[Sighting]) -> bool {
+    let knows_nobody = sightings.is_empty() && own.affiliation.record().is_none();
+    knows_nobody || sightings.iter().any(|sighting| sighting.finding == Finding::Silent)
+}
