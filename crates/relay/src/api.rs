@@ -30,6 +30,8 @@ pub struct View {
     pub history: String,
     /// The replication link is up.
     pub is_linked: bool,
+    /// The server's commit quorum. A session then runs on no server outside it, whoever has the primary's address.
+    pub group: Option<String>,
 }
 
 /// The options.

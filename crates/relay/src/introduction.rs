@@ -1,7 +1,7 @@
 //! The request by which a relay introduces a session, and the answers to it.
 //!
 //! ```text
-//!   REPLCONF relay ADDRESS state STATE written OFFSET [lost RUN-ID]
+//!   REPLCONF relay ADDRESS state STATE written OFFSET [lost RUN-ID] [group GROUP]
 //! ```
 
 use crate::api::{HostPort, Ticket};
@@ -20,6 +20,8 @@ pub struct Introduction {
     pub ticket: Ticket,
     /// The run ID of the process whose link ended without a report. If that process is still there, it has closed the session on purpose.
     pub lost: Option<String>,
+    /// The commit quorum that the primary must belong to.
+    pub group: Option<String>,
 }
 
 impl Introduction {
@@ -27,7 +29,8 @@ impl Introduction {
         let (address, written) = (self.address.as_bytes(), self.ticket.written.to_string());
         let words = [b"REPLCONF", &b"relay"[..], address, b"state", &self.ticket.state, b"written", written.as_bytes()];
         let lost = self.lost.iter().flat_map(|run_id| [b"lost", run_id.as_bytes()]);
-        resp::encode_command(out, words.into_iter().chain(lost).collect::<Vec<_>>().into_iter());
+        let group = self.group.iter().flat_map(|group| [&b"group"[..], group.as_bytes()]);
+        resp::encode_command(out, words.into_iter().chain(lost).chain(group).collect::<Vec<_>>().into_iter());
     }
 
     /// Reads the words after `REPLCONF`. It skips pairs that it does not know.
@@ -39,7 +42,8 @@ impl Introduction {
         address.parse::<SocketAddr>().ok()?;
         let ticket =
             Ticket { state: value("state")?.to_vec(), written: parse_i64(value("written")?)?.try_into().ok()? };
-        Some(Self { address: address.into(), ticket, lost: value("lost").map(|id| String::from_utf8_lossy(id).into()) })
+        let text = |name: &str| value(name).map(|word| String::from_utf8_lossy(word).into());
+        Some(Self { address: address.into(), ticket, lost: text("lost"), group: text("group") })
     }
 }
 
@@ -52,6 +56,8 @@ pub enum Answer {
         run_id: String,
         /// Its replication ID.
         history: String,
+        /// Its commit quorum, if the introduction has named one. Earlier releases do not say.
+        group: Option<String>,
     },
     /// It is a replica of this server.
     Follows(HostPort),
@@ -67,7 +73,12 @@ impl Answer {
     /// Writes the reply.
     pub fn encode(&self, out: &mut resp::Out) {
         let error = match self {
-            Self::Relaying { run_id, history } => return out.simple(&format!("RELAYING {run_id} {history}")),
+            Self::Relaying { run_id, history, group: None } => {
+                return out.simple(&format!("RELAYING {run_id} {history}"));
+            }
+            Self::Relaying { run_id, history, group: Some(group) } => {
+                return out.simple(&format!("RELAYING {run_id} {history} {group}"));
+            }
             Self::Follows((host, port)) => format!("FOLLOWS {host} {port}"),
             Self::Later(why) => format!("TRYAGAIN {why}"),
             Self::Denied(why) => format!("DENIED {why}"),
@@ -82,7 +93,11 @@ impl Answer {
         Some(match code {
             "RELAYING" => {
                 let mut words = rest.split(' ');
-                Self::Relaying { run_id: words.next()?.into(), history: words.next()?.into() }
+                Self::Relaying {
+                    run_id: words.next()?.into(),
+                    history: words.next()?.into(),
+                    group: words.next().map(Into::into),
+                }
             }
             "FOLLOWS" => {
                 let (host, port) = rest.rsplit_once(' ')?;

@@ -7,7 +7,7 @@
 //! The relay parses no request and no reply. The primary says how many bytes of requests it has executed, and what the session's state is.
 //! So when it gives its role away, the relay takes that state and the remaining bytes to the next primary, and no request runs twice.
 //!
-//! Begin with [`Relay`]; `api.rs` has all that goes in and out. `docs/one-address.md` describes the wire format.
+//! Begin with [`Relay`]; `api.rs` has all that goes in and out. `docs/relay-protocol.md` describes the wire format.
 #![no_std]
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
@@ -30,7 +30,7 @@ mod tests;
 pub use api::{Action, Arrival, Counts, Event, HostPort, Origin, Place, SessionId, Settings, Ticket, View};
 pub use frames::{Framer, Progress, REPLAY_BYTES_MAX};
 pub use introduction::{Answer, Introduction};
-pub use relay::Relay;
+pub use relay::{Relay, STRANGER};
 pub use requests::KEPT_BYTES_MAX;
 pub use session::BUFFER_BYTES;
 pub use state::{Login, STATE_BYTES_MAX, State};

@@ -19,6 +19,8 @@ const ENDED_MS: i64 = 1000;
 const WARN_MS: i64 = 10_000;
 
 const NO_PRIMARY: &str = "MASTERDOWN No primary was found within primary-port-timeout. The request did not run";
+/// Why a server with the primary's address gets no session.
+pub const STRANGER: &str = "it is not a member of the relay's commit quorum";
 const FULL: &str = "ERR max number of clients reached";
 const LOOP: &str = "ERR This is a primary-port. A replica has to follow the ordinary port of its primary";
 const PROTECTED: &str = "DENIED The primary has no password, so in protected mode only local clients are relayed to it";
@@ -318,7 +320,7 @@ impl Relay {
             }
             (Phase::Waiting(_), Place::Via(_), Some(route)) => match route.admit(now_ms, id) {
                 Some(target) => {
-                    session.open(&self.settings, target.clone());
+                    session.open(&self.settings, target.clone(), self.view.group.clone());
                     self.actions.push_back(Action::Connect(id, target));
                 }
                 None => route.next_try_ms().into_iter().for_each(|at_ms| self.wake_by(at_ms)),
@@ -343,7 +345,23 @@ impl Relay {
         }
     }
 
-    fn opened(&mut self, now_ms: i64, id: SessionId, outcome: Outcome) {
+    /// Whether a server that would take a session is outside this server's commit quorum.
+    fn is_stranger(&self, outcome: &Outcome) -> bool {
+        let Some(own) = &self.view.group else { return false };
+        match outcome {
+            Outcome::Answered(Answer::Relaying { group: Some(group), .. }) => group != own,
+            // A primary of an earlier release is known by its stream, which the replication link has checked.
+            Outcome::Answered(Answer::Relaying { group: None, history, .. }) => *history != self.view.history,
+            Outcome::Plain { .. } => true,
+            Outcome::Full
+            | Outcome::Answered(Answer::Follows(_) | Answer::Later(_) | Answer::Denied(_) | Answer::Gone(_)) => false,
+        }
+    }
+
+    fn opened(&mut self, now_ms: i64, id: SessionId, mut outcome: Outcome) {
+        if self.is_stranger(&outcome) {
+            outcome = Outcome::Answered(Answer::Later(STRANGER.into()));
+        }
         let session = self.sessions[id].as_mut().expect("the session is there");
         let Phase::Opening { deadline_ms, target, handshake, .. } = &mut session.phase else {
             unreachable!("only a handshake has an outcome");
@@ -356,7 +374,7 @@ impl Relay {
             self.failure.clear();
         }
         match outcome {
-            Outcome::Answered(Answer::Relaying { run_id, history }) => {
+            Outcome::Answered(Answer::Relaying { run_id, history, .. }) => {
                 self.counts.moved += u64::from(session.origin == Origin::Moved);
                 session.accept(target, run_id, history);
                 self.pending.remove(&id);

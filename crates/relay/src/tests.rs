@@ -40,7 +40,7 @@ fn arrival(origin: Origin, requests: &[u8]) -> Arrival {
 }
 
 fn via(server: usize, epoch: usize) -> View {
-    View { place: Place::Via(address(server)), history: epoch.to_string(), is_linked: true }
+    View { place: Place::Via(address(server)), history: epoch.to_string(), is_linked: true, group: None }
 }
 
 /// A link, and what its server has of it.
@@ -190,7 +190,7 @@ impl World {
             match self.follows[link.server] {
                 _ if is_primary && lost == Some(run_id.clone()) => Answer::Gone("closed".into()).encode(&mut out),
                 _ if is_primary => {
-                    Answer::Relaying { run_id, history: self.epoch.to_string() }.encode(&mut out);
+                    Answer::Relaying { run_id, history: self.epoch.to_string(), group: None }.encode(&mut out);
                     link.session =
                         Some((Framer::new(link.received, out.buf.len()), State::decode(&ticket.state).unwrap()));
                 }
@@ -248,7 +248,9 @@ impl World {
         self.steps(if next == OWN { 1 } else { 200 });
         self.follows = [next; 3];
         let view = match self.rng.below(3) {
-            _ if next == OWN => View { place: Place::Here, history: self.epoch.to_string(), is_linked: false },
+            _ if next == OWN => {
+                View { place: Place::Here, history: self.epoch.to_string(), is_linked: false, group: None }
+            }
             0 => via(old, self.epoch),
             _ => via(next, self.epoch),
         };
@@ -324,6 +326,29 @@ fn actions(relay: &mut Relay) -> Vec<Action> {
 }
 
 const ACCEPTED: &[u8] = b"+OK\r\n+OK\r\n*0\r\n+RELAYING run 0\r\n";
+
+#[test]
+fn in_a_commit_quorum_no_request_reaches_a_server_outside_it() {
+    let plain = "-ERR Unrecognized REPLCONF option: relay\r\n+RESET\r\n-NOAUTH\r\n";
+    for (answer, passes) in [
+        ("+RELAYING run 9 ours\r\n", true),
+        ("+RELAYING run 0 theirs\r\n", false),
+        // An earlier release, with the relay's replication ID and with another.
+        ("+RELAYING run 0\r\n", true),
+        ("+RELAYING run 9\r\n", false),
+        (plain, false),
+    ] {
+        let mut relay = Relay::default();
+        relay.configure(settings());
+        relay.see(0, View { group: Some("ours".into()), ..via(1, 0) });
+        relay.add(0, 0, arrival(Origin::New, b"GET k\r\n"));
+        relay.handle(0, 0, Event::Connected);
+        assert!(forwarded(&mut relay).ends_with(b"$5\r\ngroup\r\n$4\r\nours\r\n"));
+        relay.handle(0, 0, Event::FromPrimary(format!("+OK\r\n+OK\r\n*0\r\n{answer}").as_bytes()));
+        assert_eq!(forwarded(&mut relay).ends_with(b"GET k\r\n"), passes, "{answer}");
+        assert!(!relay.is_closing(0), "the session waits for the real primary");
+    }
+}
 
 #[test]
 fn a_client_reaches_a_plain_primary_only_without_the_rights_of_the_relay() {

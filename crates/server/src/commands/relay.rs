@@ -26,8 +26,11 @@ pub fn introduce(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn admit(services: &Services, e: &mut Engine, Introduction { address, ticket, lost }: Introduction) -> Answer {
+fn admit(services: &Services, e: &mut Engine, Introduction { address, ticket, lost, group }: Introduction) -> Answer {
     let (membership, run_id) = (&services.membership, services.facts.run_id.clone());
+    if group.is_some() && group != membership.group().map(|name| format!("{name:016x}")) {
+        return Answer::Later(relay::STRANGER.into());
+    }
     let Some(history) = membership.serving_history() else {
         let later = || Answer::Later("it does not serve as a primary now".into());
         return membership.node().primary().cloned().map_or_else(later, Answer::Follows);
@@ -43,7 +46,7 @@ fn admit(services: &Services, e: &mut Engine, Introduction { address, ticket, lo
     match sessions::resume(e, membership, &ticket, may_vouch) {
         Ok(()) => {
             e.client().addr = address;
-            Answer::Relaying { run_id, history: history.into() }
+            Answer::Relaying { run_id, history: history.into(), group }
         }
         Err(unfit @ Unfit::Unvouched) => Answer::Denied(unfit.to_string()),
         Err(unfit @ (Unfit::Malformed | Unfit::LostWrite | Unfit::Login | Unfit::Database)) => {

@@ -49,8 +49,15 @@ struct Sockets {
 }
 
 /// What the relay's view is made of, in a form that is cheap to compare: whether the server serves, its attempt to follow a primary,
-/// whether that has succeeded, and its replication ID.
-type Sight = (bool, u64, bool, ReplicationId);
+/// whether that has succeeded, its replication ID, and its commit quorum.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Sight {
+    serves: bool,
+    attempt: u64,
+    is_linked: bool,
+    history: ReplicationId,
+    group: Option<u64>,
+}
 
 /// See the module's description.
 pub struct Relay {
@@ -91,10 +98,16 @@ impl Relay {
     fn advance(&mut self, cx: &mut Context) {
         let (now_ms, node) = (cx.engine.steady_ms, cx.membership.node());
         let serves = cx.membership.serving_history().is_some();
-        let sight = (serves, node.attempt(), node.is_linked(), node.lineage().history().id);
+        let (is_linked, history, group) = (node.is_linked(), node.lineage().history().id, cx.membership.group());
+        let sight = Sight { serves, attempt: node.attempt(), is_linked, history, group };
         if self.sight.replace(sight) != Some(sight) {
             let place = if serves { Place::Here } else { node.primary().cloned().map_or(Place::Unknown, Place::Via) };
-            let view = View { place, history: sight.3.to_string(), is_linked: sight.2 };
+            let view = View {
+                place,
+                history: history.to_string(),
+                is_linked,
+                group: group.map(|name| format!("{name:016x}")),
+            };
             self.configure(cx);
             self.core.see(now_ms, view);
         } else if self.core.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
@@ -295,7 +308,7 @@ impl Relay {
             self.sockets(id).link = Link::None;
             return self.core.handle(cx.engine.steady_ms, id, Event::NoRoom);
         }
-        let Some(address) = self.names.find(cx.engine.steady_ms, &target) else {
+        let Some(address) = self.names.find(cx.engine.steady_ms, &target, cx.membership.group().is_some()) else {
             self.sockets(id).link = Link::Resolving(target);
             return;
         };

@@ -1,10 +1,11 @@
 //! The addresses of the servers that sessions are relayed to. A name is resolved once for all sessions, by a thread.
 
+use crate::os::names;
 use crate::os::worker::{self, LoopHandle};
 use relay::HostPort;
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 
 /// How long an answer is used before the name is resolved again, milliseconds. A restarted container has a new address.
 const FRESH_MS: i64 = 1000;
@@ -37,8 +38,9 @@ impl Names {
         Self { threads, all: BTreeMap::new() }
     }
 
-    /// The address to try, or why there is none. `None` until [`Names::resolved`] has been called.
-    pub fn find(&mut self, now_ms: i64, target: &HostPort) -> Option<Result<SocketAddr, String>> {
+    /// The address to try, or why there is none. `None` until [`Names::resolved`] has been called. A member of a
+    /// commit quorum checks whom it has reached, so it may use old addresses.
+    pub fn find(&mut self, now_ms: i64, target: &HostPort, is_member: bool) -> Option<Result<SocketAddr, String>> {
         if let Ok(ip) = target.0.parse::<IpAddr>() {
             return Some(Ok((ip, target.1).into()));
         }
@@ -49,8 +51,9 @@ impl Names {
         if !name.is_asked && name.answered_ms.is_none_or(|then_ms| now_ms - then_ms >= FRESH_MS) {
             name.is_asked = true;
             let (asked, failed) = (target.clone(), target.clone());
+            let resolve = if is_member { names::resolve_or_recall } else { names::resolve };
             let work = move |handle: &LoopHandle<_>| {
-                let addresses = (asked.0.as_str(), asked.1).to_socket_addrs().map(Iterator::collect);
+                let addresses = resolve(&asked);
                 handle.send(Resolved(asked, addresses));
             };
             let fail = move |why: &str| vec![Resolved(failed.clone(), Err(io::Error::other(why)))];
