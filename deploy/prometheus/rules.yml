@@ -96,6 +96,14 @@ groups:
           summary: "{{ $labels.instance }} lacks a voter"
           description: One more failure may stop the group. Restart no other voter; start the missing one or a replacement.
 
+      - alert: RekindleNoElectionPossible
+        expr: rekindle_quorum_survives_primary_loss == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The group {{ $labels.group }} would stop if {{ $labels.instance }} were lost"
+          description: The other voters cannot elect one of themselves. Their logs say which of them cannot reach each other.
+
       - alert: RekindleRepeatedElections
         expr: sum by (group) (increase(rekindle_quorum_elections_total[10m])) > 5
         labels: {severity: warning}

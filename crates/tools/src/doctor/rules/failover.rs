@@ -161,6 +161,10 @@ fn quorum(facts: &Facts, members: &[Server], found: &mut Findings) {
             &reason,
             "Start the missing voters, or add replicas that take their places.",
         );
+    } else if leader.field("quorum_survives_primary_loss") == "0" {
+        let reason = "All voters reach the primary, but without it they could elect nobody, and the group would stop.";
+        let cure = "Let the voters connect to each other: their logs name those that they cannot reach. One of them needs a replica-priority above 0 and a working disk.";
+        found.add(Critical, "no-election-possible", &[leader.at], reason, cure);
     }
     let voters: Vec<usize> = nodes.iter().copied().filter(|at| facts.topology.nodes[*at].is_voter).collect();
     let together = on_fullest_host(facts, &voters);

@@ -17,6 +17,20 @@ fn found(nodes: &[&str]) -> Vec<String> {
 }
 
 #[test]
+fn a_commit_quorum_that_could_elect_no_successor_is_reported() {
+    let leader = "role:master quorum_state:leading quorum_group:g quorum_voters:3 quorum-failover-after:1000";
+    for (fields, want) in [
+        ("quorum_voters_up:3 quorum_survives_primary_loss:1", &[][..]),
+        ("quorum_voters_up:3 quorum_survives_primary_loss:0", &["critical no-election-possible"]),
+        ("quorum_voters_up:2 quorum_survives_primary_loss:0", &["warning quorum-degraded"]),
+        // An earlier release.
+        ("quorum_voters_up:3", &[]),
+    ] {
+        assert_eq!(found(&[&format!("{leader} {fields}")]), want, "{fields}");
+    }
+}
+
+#[test]
 fn a_primary_and_a_replica_have_the_findings_of_the_table() {
     let lag = |parts: &str| format!("slave0:ip=b,port=1,state=online,offset=0,{parts}");
     let cases: [(&str, &str, &[&str]); 16] = [
