@@ -3,16 +3,19 @@
  *   NO_LOCKS      flock fails as on NFS without its lock daemon
  *   NO_HUGE_PAGES the process starts with transparent huge pages turned off, as a supervisor can arrange
  *   THREADS_MAX   so many threads can be started
- *   ADDRESSES     the IPv4 addresses of the name `many.test`, separated by spaces */
+ *   ADDRESSES     the IPv4 addresses of the name `many.test`, separated by spaces
+ *   HOSTS         a folder with a file for each name that ends in `.group.test`: its address, or `hang`; without a file it is not found */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
 #include <netdb.h>
 #include <pthread.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/prctl.h>
+#include <unistd.h>
 
 #define REAL(name) ((__typeof__(name) *)dlsym(RTLD_NEXT, #name))
 
@@ -36,7 +39,19 @@ int pthread_create(pthread_t *thread, const pthread_attr_t *attributes, void *(*
     return REAL(pthread_create)(thread, attributes, run, argument);
 }
 
+static int look_up_in_folder(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **found) {
+    char path[4096], address[64];
+    snprintf(path, sizeof path, "%s/%s", getenv("HOSTS"), name);
+    FILE *file = fopen(path, "r");
+    int has_address = file && fscanf(file, "%63s", address) == 1;
+    if (file) fclose(file);
+    if (has_address && strcmp(address, "hang") != 0) return REAL(getaddrinfo)(address, service, hints, found);
+    if (has_address) sleep(30);
+    return EAI_AGAIN;
+}
+
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **found) {
+    if (name && getenv("HOSTS") && strstr(name, ".group.test")) return look_up_in_folder(name, service, hints, found);
     if (!name || strcmp(name, "many.test") != 0) return REAL(getaddrinfo)(name, service, hints, found);
     char *all = strdupa(getenv("ADDRESSES"));
     for (char *address; (address = strsep(&all, " "));) {

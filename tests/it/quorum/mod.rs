@@ -1,9 +1,13 @@
 //! The commit quorum with real processes on one machine. Partitions are in `tests/faults`.
 
+mod addresses;
+mod disks;
+mod founding;
 mod identity;
 mod messages;
 mod replies;
 mod roles;
+mod upgrades;
 
 use crate::support::{PATIENCE, Product, Server, holds_within};
 

@@ -1,0 +1,105 @@
+//! Founding a group on command, and founding it again by `FORCE` (rules 13 and 14).
+
+use super::{Voters, state, voter_file};
+use crate::support::client::texts;
+use crate::support::{Folder, Product, Server, ours};
+use std::fs;
+
+/// Waits until both replicas of the first server have caught up, and have had some ticks to found a group in.
+fn assert_founds_nothing(group: &Voters) {
+    group.0[1..].iter().for_each(Server::wait_for_link);
+    let uptime = group.0[0].number("uptime_in_seconds");
+    group.wait(|| group.0[0].number("uptime_in_seconds") > uptime + 1);
+    assert_eq!(group.0[0].info("quorum_group"), "-");
+}
+
+#[test]
+fn without_quorum_bootstrap_only_the_command_founds_a_group() {
+    let options = ["--quorum-bootstrap", "no"];
+    let mut group = Voters(vec![ours(&Voters::options(&options))]);
+    (0..2).for_each(|_| group.add(&options));
+    assert_founds_nothing(&group);
+    assert!(group.0[0].log().contains("QUORUM FOUND"));
+    for server in [&group.0[1], &ours(&[])] {
+        assert!(server.text(&["QUORUM", "FOUND"]).contains("only a primary with quorum-voters"));
+    }
+    group.0[0].ok(&["QUORUM", "FOUND"]);
+    group.settle(3);
+    assert!(group.0[0].text(&["QUORUM", "FOUND"]).contains("belongs to a commit quorum already"));
+    // The command held for one founding.
+    for server in &mut group.0 {
+        server.kill();
+        fs::remove_file(voter_file(server)).unwrap();
+        _ = fs::remove_file(server.folder.file("dump.rdb"));
+    }
+    group.0.iter_mut().for_each(Server::restart);
+    assert_founds_nothing(&group);
+}
+
+#[test]
+fn a_rewritten_configuration_remembers_its_group_until_the_group_ends() {
+    let folder = Folder::new();
+    let file = folder.file("redis.conf");
+    fs::write(&file, "quorum-voters 3\nsave \"\"\n").unwrap();
+    let mut group = Voters(vec![Server::start(Product::Ours, &[&file])]);
+    (0..2).for_each(|_| group.add(&[]));
+    group.settle(3);
+    let name = group.0[0].info("quorum_group");
+    group.0[0].ok(&["CONFIG", "REWRITE"]);
+    assert!(fs::read_to_string(&file).unwrap().contains(&name));
+    group.signal_replicas("STOP");
+    group.0[0].kill();
+    fs::remove_file(voter_file(&group.0[0])).unwrap();
+    group.0[0].restart();
+    assert_eq!([state(&group.0[0]), group.0[0].info("quorum_group")], ["joining", &name]);
+    group.signal_replicas("CONT");
+    group.0[1].ok(&["REPLICAOF", "NO", "ONE"]);
+    assert_eq!(group.settle(3), 1);
+    group.0[1].ok(&["CONFIG", "SET", "quorum-voters", "0"]);
+    group.wait_for(0, "off");
+    group.0[0].ok(&["CONFIG", "REWRITE"]);
+    assert!(!fs::read_to_string(&file).unwrap().contains(&name));
+}
+
+#[test]
+fn force_waits_for_a_survivor_that_loads_and_refuses_while_one_is_silent() {
+    let mut group = Voters::start(&[]);
+    (0..40).for_each(|number| group.0[0].ok(&["SET", &format!("key:{number}"), "v"]));
+    group.0[2].wait_for_offset_of(&group.0[0]);
+    group.0[2].shutdown(&["SAVE"]);
+    for server in &mut group.0[..2] {
+        server.kill();
+        _ = fs::remove_file(server.folder.file("dump.rdb"));
+    }
+    group.0[..2].iter_mut().for_each(Server::restart);
+    let (port, force) = (group.0[2].port, ["REPLICAOF", "NO", "ONE", "FORCE"]);
+    let preview = |group: &Voters| texts(&group.0[0].call(&[&force[..], &["PREVIEW"]].concat()));
+    let empty = format!("127.0.0.1:{} has no data of this group", group.0[1].port);
+    group.wait(|| preview(&group).contains(&empty));
+    assert_eq!(preview(&group)[0], "this server has no data of this group");
+    assert!(preview(&group).contains(&format!("127.0.0.1:{port} does not answer")));
+    assert!(group.0[0].text(&force).contains("may have more data"));
+
+    let primary = group.0[0].port.to_string();
+    group.0[2].spawn_with(&Voters::options(&["--key-load-delay", "100000", "--replicaof", "127.0.0.1", &primary]));
+    group.wait(|| preview(&group).contains(&format!("127.0.0.1:{port} is loading its data")));
+    group.0[0].ok(&force);
+    group.wait_for(0, "leading");
+    assert_eq!(group.0[0].client().call(&["DBSIZE"]), resp::Value::Int(40));
+}
+
+#[test]
+fn force_anyway_gives_up_the_data_of_a_silent_member() {
+    let mut group = Voters::start(&[]);
+    group.0[0].ok(&["SET", "k", "v"]);
+    group.0[2].wait_for_offset_of(&group.0[0]);
+    group.0[..2].iter_mut().for_each(Server::kill);
+    let silent = || texts(&group.0[2].call(&["REPLICAOF", "NO", "ONE", "FORCE", "PREVIEW"]));
+    group.wait(|| silent()[1..].iter().all(|line| line.ends_with("does not answer")));
+    assert!(group.0[2].text(&["REPLICAOF", "NO", "ONE", "FORCE"]).contains("FORCE ANYWAY"));
+    assert!(group.0[2].text(&["REPLICAOF", "NO", "ONE", "FORCE", "NOW"]).contains("wrong number of arguments"));
+    group.0[2].ok(&["REPLICAOF", "NO", "ONE", "FORCE", "ANYWAY"]);
+    group.0.drain(..2);
+    (0..2).for_each(|_| group.add(&[]));
+    assert_eq!((group.settle(3), group.0[0].text(&["GET", "k"]).as_str()), (0, "v"));
+}
