@@ -28,6 +28,8 @@ pub struct Status {
     pub fails_sentinel_pings: bool,
     /// `quorum-voters`, which follows the group's record.
     pub quorum_voters: u8,
+    /// `quorum-group`: the name of the server's commit quorum.
+    pub quorum_group: Option<u64>,
     /// One bit for each [`Reason`] that applies.
     reasons: u16,
 }
@@ -178,6 +180,7 @@ impl Status {
             leads_quorum: quorum.seat.leads(),
             fails_sentinel_pings: lacks_quorum && node.primary().is_none() && !quorum.seat.is_warming_up(),
             quorum_voters: quorum.seat.size(),
+            quorum_group: quorum.seat.own.affiliation.group().map(|group| group.0),
             reasons,
         }
     }

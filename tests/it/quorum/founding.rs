@@ -45,6 +45,9 @@ fn a_rewritten_configuration_remembers_its_group_until_the_group_ends() {
     (0..2).for_each(|_| group.add(&[]));
     group.settle(3);
     let name = group.0[0].info("quorum_group");
+    for server in &group.0 {
+        assert_eq!(texts(&server.call(&["CONFIG", "GET", "quorum-group"])), ["quorum-group", &name]);
+    }
     group.0[0].ok(&["CONFIG", "REWRITE"]);
     assert!(fs::read_to_string(&file).unwrap().contains(&name));
     group.signal_replicas("STOP");

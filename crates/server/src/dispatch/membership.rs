@@ -198,7 +198,7 @@ impl Membership {
         engine.fails_sentinel_pings = status.fails_sentinel_pings;
         engine.set_leads_quorum(status.leads_quorum);
         engine.config.quorum_voters.0 = status.quorum_voters.into();
-        engine.config.quorum_group.0 = self.member.group();
+        engine.config.quorum_group.0 = status.quorum_group;
         engine.aof_is_complete = status.aof_is_complete;
 
         if engine.config.replicaof.0.as_ref() != self.node().primary() || engine.store.is_replica != is_replica {
