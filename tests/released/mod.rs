@@ -158,6 +158,22 @@ fn the_files_of_a_voter_open_whole_and_in_their_group() {
 }
 
 #[test]
+fn a_voter_comes_back_with_its_id_and_its_group() {
+    for fixture in fixtures("voter") {
+        let mut server = Server::prepare(Product::Ours, &[]);
+        copy_folder(&fixture.join("appendonlydir"), &server.folder.path().join("appendonlydir"));
+        let ports = [("own", server.port), ("primary", free_port())];
+        let voter_file =
+            fs::read_to_string(install(&fixture.join("quorum-@PORT-own@.voter"), &server, &ports)).unwrap();
+        let config = install(&fixture.join("redis.conf"), &server, &ports);
+        server.restart_with(&[&config]);
+        assert!(voter_file.contains(&format!("\nid {}\n", server.info("quorum_id"))), "{}", server.log());
+        assert!(voter_file.contains(&format!("\ngroup {} ", server.info("quorum_group"))));
+        assert_eq!((server.number("quorum_is_voter"), server.text(&["GET", "k"]).as_str()), (1, "v"));
+    }
+}
+
+#[test]
 fn the_file_of_a_cluster_node_opens_whole() {
     for fixture in fixtures("nodes.conf") {
         let mut server = crate::it::cluster::node(Product::Ours, &["--cluster-announce-hostname", "own.example"]);
