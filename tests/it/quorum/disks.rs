@@ -27,7 +27,8 @@ fn under_always_the_first_acknowledged_write_survives_a_kill_of_all() {
 
 #[test]
 fn reads_continue_when_no_voter_can_write_its_files() {
-    let group = Voters::start(&ALWAYS);
+    // Nobody can store a promise here, so a stall of the machine must not start an election.
+    let group = Voters::start(&[&ALWAYS[..], &["--quorum-failover-after", "3000"]].concat());
     group.0[0].ok(&["SET", "k", "v"]);
     for server in &group.0 {
         let limit = Rlimit { current: Some(0), maximum: None };
@@ -37,6 +38,6 @@ fn reads_continue_when_no_voter_can_write_its_files() {
     let reads = |server: &Server| {
         state(server) == "leading" && server.client().try_call(&["GET", "k"]).is_ok_and(|v| v.as_bytes() == Some(b"v"))
     };
-    // An election may come first. Then one primary stays for several times `quorum-failover-after`.
-    group.wait(|| group.0.iter().any(|server| !holds_within(Duration::from_secs(4), || !reads(server))));
+    group.wait(|| reads(&group.0[0]));
+    assert!(!holds_within(Duration::from_secs(6), || !reads(&group.0[0])), "the primary has stopped serving reads");
 }

@@ -715,7 +715,7 @@ impl Quorum {
         // Stepping down for the disk's sake would only end the reads too, unless another voter can do better.
         let failed_ms = self.seat.own.aof_failed_ms;
         let failed_ms =
-            failed_ms.filter(|_| self.seat.own.has_fit_successor() || breaks(Mutant::QuorumLeavesForNobody));
+            failed_ms.filter(|at_ms| self.seat.own.has_fit_successor(*at_ms) || breaks(Mutant::QuorumLeavesForNobody));
         let failed = failed_ms.map(|since_ms| (since_ms, "its append-only file fails"));
         let stuck =
             leader.stuck().into_iter().chain(failed).min().filter(|(since_ms, _)| now_ms - since_ms >= after_ms);

@@ -4,7 +4,7 @@ use super::affiliation::Affiliation;
 use super::api::{Action, Counts};
 use super::directory::{Directory, Survey};
 use super::identity::Identity;
-use super::peers::{Contact, Peers};
+use super::peers::Peers;
 use super::record::{Id, Position, Voter, is_address};
 use super::voter_file::{Claim, VoterFile};
 use super::wire::{PeerState, Request, Role, SEEN_HOST};
@@ -113,11 +113,13 @@ impl Own {
         located.filter(|voter| self.peers.is_at(voter.id, &voter.address)).collect()
     }
 
-    /// Whether another voter answers that could stand for election by itself.
-    pub fn has_fit_successor(&self) -> bool {
-        self.found_voters().iter().any(|voter| {
-            matches!(self.peers.contact(&voter.address), Contact::Answers(state) if state.priority > 0 && state.position.is_some())
-        })
+    /// Whether another voter could stand for election by itself, although this server's append-only file has failed at this time.
+    pub fn has_fit_successor(&self, failed_ms: i64) -> bool {
+        /// The write that has failed here reaches the other disks within this time, milliseconds. An earlier answer shows nothing.
+        const SPREAD_MS: i64 = 200;
+        let is_fit = |state: PeerState| state.priority > 0 && state.position.is_some();
+        let state = |voter: &Voter| self.peers.state_since(failed_ms + SPREAD_MS, &voter.address);
+        self.found_voters().iter().filter_map(state).any(is_fit)
     }
 
     /// Tells the other members where this one is, and asks them where the voters are (rule 25).

@@ -37,6 +37,8 @@ struct Peer {
     /// Who has answered here last.
     id: Option<Id>,
     contact: Contact,
+    /// When the request for its last state left.
+    asked_ms: i64,
     /// The server on the present link is of a release that does not know `PEERS`.
     is_earlier_release: bool,
     /// Its trouble is in the log, and it has not answered since.
@@ -121,6 +123,12 @@ impl Peers {
         self.all.get(address).map_or(Contact::Silent, |peer| peer.contact)
     }
 
+    /// The state at this address, if it was asked for at this time or later.
+    pub fn state_since(&self, time_ms: i64, address: &HostPort) -> Option<PeerState> {
+        let peer = self.all.get(address).filter(|peer| peer.asked_ms >= time_ms)?;
+        if let Contact::Answers(state) = peer.contact { Some(state) } else { None }
+    }
+
     /// Whether the server at this address may know the request `PEERS`.
     pub fn knows_peers(&self, address: &HostPort) -> bool {
         self.all.get(address).is_none_or(|peer| !peer.is_earlier_release)
@@ -185,7 +193,7 @@ impl Peers {
             cx.notice(format!("Commit quorum: {}:{} answers again", address.0, address.1));
         }
         if let Some(state) = reply.state() {
-            (peer.id, peer.contact) = (Some(state.id), Contact::Answers(*state));
+            (peer.id, peer.contact, peer.asked_ms) = (Some(state.id), Contact::Answers(*state), sent_ms);
         } else if let Reply::Alive(_, id) = reply {
             peer.id = Some(id);
         }
