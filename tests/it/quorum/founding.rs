@@ -106,3 +106,33 @@ fn force_anyway_gives_up_the_data_of_a_silent_member() {
     (0..2).for_each(|_| group.add(&[]));
     assert_eq!((group.settle(3), group.0[0].text(&["GET", "k"]).as_str()), (0, "v"));
 }
+
+/// The servers that lose their disks have only `quorum-group` left, so they know no other member.
+#[test]
+fn force_on_a_server_without_its_voter_file_overlooks_no_member() {
+    let mut group = Voters::start(&["--appendonly", "yes"]);
+    let (name, first) = (group.0[0].info("quorum_group"), group.0[0].port.to_string());
+    group.0[0].ok(&["SET", "old", "v"]);
+    group.0[2].wait_for_offset_of(&group.0[0]);
+    group.0[2].kill();
+    group.0[0].ok(&["SET", "new", "v"]);
+    group.0[..2].iter_mut().for_each(Server::kill);
+    fs::remove_file(voter_file(&group.0[0])).unwrap();
+    fs::remove_dir_all(group.0[0].folder.file("appendonlydir")).unwrap();
+    let empty = Voters::options(&["--quorum-group", &name]);
+    group.0[0].restart_with(&empty);
+    group.0.push(ours(&[&empty[..], &["--replicaof", "127.0.0.1", &first]].concat()));
+    let force = ["REPLICAOF", "NO", "ONE", "FORCE"];
+    let preview = |group: &Voters| texts(&group.0[0].call(&[&force[..], &["PREVIEW"]].concat()));
+    group.wait(|| preview(&group).len() == 2);
+    assert!(group.0[0].text(&force).contains("may have more data"));
+
+    // The member that is behind names the one that has all.
+    group.0[2].restart();
+    group.wait(|| preview(&group).iter().any(|line| line.contains("has the data")));
+    group.wait(|| group.0[0].text(&force) == "OK");
+    group.wait(|| group.0[0].log().contains("FORCE waits"));
+    assert_ne!(group.0[0].info("role"), "master");
+    group.0[1].restart();
+    group.wait(|| group.0[0].client().try_call(&["EXISTS", "old", "new"]).ok() == Some(resp::Value::Int(2)));
+}

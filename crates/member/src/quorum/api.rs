@@ -238,10 +238,10 @@ impl fmt::Display for CommandError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::NotPrimary => "the group's record decides this: set it on the primary",
-            Self::NoGroup => "this server knows of no commit quorum: leave FORCE out",
+            Self::NoGroup => "this server knows of no commit quorum: leave FORCE out, or send it to a member that has the group's data",
             Self::NoData => "this server does not have the data of its commit quorum: choose one that has",
             Self::SilentMember => {
-                "a member that does not answer may have more data, which all servers would lose. REPLICAOF NO ONE FORCE PREVIEW shows who answers. Start that member, or give its data up with REPLICAOF NO ONE FORCE ANYWAY"
+                "a member that does not answer, or that this server does not know of yet, may have more data, which all servers would lose. REPLICAOF NO ONE FORCE PREVIEW shows who answers. Start that member, or give its data up with REPLICAOF NO ONE FORCE ANYWAY"
             }
             Self::HasGroup => "this server belongs to a commit quorum already: see quorum_group in INFO replication",
             Self::CannotFound => "only a primary with quorum-voters 3 or 5 can found a commit quorum",

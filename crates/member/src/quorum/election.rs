@@ -284,6 +284,17 @@ impl Election {
             }
             Phase::Forcing(fetch, target, _) => {
                 if own.position(cx) >= Some(*target) && !cx.engine.script_suspended {
+                    if let Some(Ordered { order: Order::Force(force), .. }) = self.order
+                        && force::must_look_again(force, own, own.position(cx))
+                        && !breaks(Mutant::QuorumForcesPastLoading)
+                    {
+                        cx.warn(
+                            "Commit quorum: FORCE waits until the members that the fetched data names have answered. \
+                             REPLICAOF NO ONE FORCE PREVIEW shows who answers",
+                        );
+                        self.go_home(steady_ms, cx);
+                        return None;
+                    }
                     return Some(Decision::Found { epoch: own.identity.promised() + FORCE_EPOCHS });
                 }
                 if fetch.is_still(now_ms, cx) {

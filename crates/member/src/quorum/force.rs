@@ -3,6 +3,7 @@
 
 use super::own::Own;
 use super::peers::Contact;
+use super::record::Position;
 use crate::api::HostPort;
 use std::fmt;
 
@@ -76,8 +77,25 @@ pub(super) fn sightings(own: &Own) -> Vec<Sighting> {
     all
 }
 
-/// Whether a member may have data that none of those that answer has. A server without a record may not know any member yet.
+/// Whether a member may have data that none of those that answer has.
 pub(super) fn may_overlook_data(own: &Own, sightings: &[Sighting]) -> bool {
-    let knows_nobody = sightings.is_empty() && own.affiliation.record().is_none();
-    knows_nobody || sightings.iter().any(|sighting| sighting.finding == Finding::Silent)
+    /// No group has fewer voters.
+    const VOTERS_MIN: usize = 3;
+    // A server that has lost its voter file too knows only those who have called on it. It gets the list with a member's data, and
+    // looks again then.
+    let knows_list = own.affiliation.record().is_some() || own.affiliation.addresses().len() >= VOTERS_MIN;
+    let has_data = |sighting: &Sighting| matches!(sighting.finding, Finding::Data { .. } | Finding::Loading);
+    let gets_list = sightings.len() + 1 >= VOTERS_MIN && sightings.iter().any(has_data);
+    let misses_members = !knows_list && !gets_list;
+    misses_members || sightings.iter().any(|sighting| sighting.finding == Finding::Silent)
+}
+
+/// Whether the list in the data that `FORCE` has fetched names a member that it must hear first.
+pub(super) fn must_look_again(force: Force, own: &Own, position: Option<Position>) -> bool {
+    sightings(own).iter().any(|sighting| match sighting.finding {
+        Finding::Silent => force == Force::IfAllAnswer,
+        Finding::Loading => true,
+        Finding::NoData => false,
+        Finding::Data { epoch, offset } => Some(Position { epoch, offset }) > position,
+    })
 }

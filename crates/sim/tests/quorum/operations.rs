@@ -132,6 +132,29 @@ pub fn force_overlooks_no_survivor_that_is_down_or_loading() -> Verdict {
     Ok(())
 }
 
+/// The server that gets the order has lost its voter file too. Only the member that is behind can tell it of the one that has all.
+#[test]
+fn force_overlooks_no_member_that_only_the_fetched_data_names() -> Verdict {
+    let mut stage = Stage::new(Plan::quiet(3, 4, ALWAYS))?;
+    let voters: Vec<usize> = (1..4).filter(|s| stage.report(*s).is_some_and(|report| report.is_voter)).collect();
+    let (behind, ahead, spare) = (voters[0], voters[1], 6 - voters[0] - voters[1]);
+    stage.kill(behind, Loss::Process);
+    stage.kill(spare, Loss::Process);
+    let value = stage.write(0, 1)?;
+    stage.kill(ahead, Loss::Process);
+    stage.kill(0, Loss::Disk);
+    for s in [0, behind, spare] {
+        stage.start(s);
+    }
+    stage.run_for(2000);
+    stage.order(0, Order::Force);
+    stage.run_for(1000);
+    stage.expect(stage.is(0, State::Candidate), "FORCE has not waited with the fetched data")?;
+    stage.start(ahead);
+    stage.wait(|world| (0..4).any(|s| world.is(s, State::Leading)))?;
+    stage.expect(stage.value(0, 1) == value, "the last copy of the data is erased")
+}
+
 /// The first server and both spares come back empty, with their first configuration, and reach only each other.
 #[test]
 pub fn servers_that_may_not_bootstrap_found_a_group_only_on_command() -> Verdict {

@@ -65,7 +65,7 @@ To restore a group of a primary, replicas and sentinels, replacing the data of a
 
 In a commit quorum those steps let the replicas elect a primary, which undoes the restore. Do this instead:
   1. Stop all servers, and their sentinels.
-  2. On each, move dump.rdb, appendonlydir and quorum-*.voter away, and remove quorum-voters and replicaof from the configuration.
+  2. On each, move dump.rdb, appendonlydir and quorum-*.voter away, and remove quorum-voters, quorum-group and replicaof from the configuration.
   3. Copy the restored file to one server. Start that one as the primary, and the others as its replicas.
   4. Run CONFIG SET quorum-voters 3 (or 5) on the primary, and then CONFIG REWRITE on every server.",
             path.display()
