@@ -17,7 +17,8 @@ fn a_client_that_closes_its_writing_side_gets_all_replies() {
     on_each_path(|server, path| {
         server.int(&["SETRANGE", "long", "99999", "x"]);
         // Requests, and the length of each reply. Their counts lie around one receive buffer, one batch, and the pause for full output.
-        let cases: [(&[&[u8]], usize, &[usize]); 2] =
+        type Case<'a> = (&'a [&'a [u8]], usize, &'a [usize]);
+        let cases: [Case; 2] =
             [(&[b"PING"], 7, &[1, 1170, 1171, 3000, 4097, 20_000]), (&[b"GET", b"long"], 100_011, &[1, 11, 40])];
         for (request, reply_len, counts) in cases {
             for count in counts.repeat(5) {

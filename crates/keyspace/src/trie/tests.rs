@@ -384,7 +384,7 @@ fn assert_fair<H: KeyHash>(trie: &Trie<H>, case: &str) {
     let mut drawn: BTreeMap<Vec<u8>, usize> = trie.iter().map(|entry| (entry.key().to_vec(), 0)).collect();
     let mut next = numbers(5);
     for _ in 0..trie.len() * EACH {
-        *drawn.get_mut(&*trie.random(&mut next).unwrap().key()).unwrap() += 1;
+        *drawn.get_mut(trie.random(&mut next).unwrap().key()).unwrap() += 1;
     }
     let (least, most) = (drawn.values().min().unwrap(), drawn.values().max().unwrap());
     assert!(*least > EACH / 2 && *most < EACH * 2, "{case}: entries came {least} to {most} times, not about {EACH}");
@@ -396,7 +396,8 @@ fn random_entries_are_drawn_evenly_whatever_part_of_a_scan_is_left() {
     let whole = filled::<Seeded>(60_000, |_| None);
     let mut in_order = Vec::new();
     whole.scan(0, usize::MAX, |entry| in_order.push(entry.key().to_vec()));
-    let parts: [(&str, fn(usize) -> bool); 5] = [
+    type Part = (&'static str, fn(usize) -> bool);
+    let parts: [Part; 5] = [
         ("the end", |at| at >= 59_800),
         ("the start", |at| at < 700),
         ("a piece of the middle", |at| (30_000..30_300).contains(&at)),
