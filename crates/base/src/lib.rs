@@ -9,6 +9,7 @@ pub mod elem;
 pub mod fields;
 pub mod fuzz;
 pub mod glob;
+pub mod group_name;
 pub mod intset;
 pub mod kind;
 pub mod listpack;

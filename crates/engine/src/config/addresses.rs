@@ -2,6 +2,7 @@
 
 use super::Form;
 use super::values::{OptionValue, one, text};
+use base::group_name::GroupName;
 use std::net::IpAddr;
 
 /// The address that connections to the primary come from; the kernel chooses one if there is none.
@@ -46,5 +47,18 @@ impl OptionValue for AnnouncedHost {
 
     fn show(&self) -> String {
         self.0.clone()
+    }
+}
+
+impl OptionValue for GroupName {
+    const FORM: Form = Form::Other("at most 64 letters, digits, `.`, `_` or `-`");
+
+    fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
+        *self = GroupName::parse(one(words)?).map_err(|error| error.to_string())?;
+        Ok(())
+    }
+
+    fn show(&self) -> String {
+        self.to_string()
     }
 }

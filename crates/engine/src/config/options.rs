@@ -13,6 +13,7 @@ use super::missing::Missing;
 use super::row::options;
 use super::values::*;
 use super::{Mutability, OptionSpec};
+use base::group_name::GroupName;
 
 type Count = Int<0, { i64::MAX }>;
 type Natural = Int<0, { i32::MAX as i64 }>;
@@ -592,6 +593,9 @@ options! {
     /// Whether a primary that becomes a replica closes its clients, and a replica closes a client that it has told `READONLY`. Behind a
     /// load balancer they then reconnect to the new primary.
     close_clients_on_demotion: bool = false, "close-clients-on-demotion", Live, Works(Failover), marks [Own];
+    /// The name that the servers and sentinels of one group share. Two processes with different names refuse each other, so a reused address
+    /// cannot join two groups. A process without a name refuses nobody.
+    group_name: GroupName = GroupName::NONE, "group-name", Fixed, Works(Replication), marks [Own, Sentinel];
     /// The primary that this server follows from its start. At run time the command `REPLICAOF` changes it.
     replicaof: ReplicaOf = ReplicaOf(None), "replicaof" | "slaveof", Fixed, Works(Replication);
     /// Sentinels that a server configured as a primary asks at its start who the primary of NAME is, so that it takes no writes if it was replaced.
@@ -609,7 +613,7 @@ options! {
     quorum_bootstrap: bool = true, "quorum-bootstrap", Live, Works(Quorum), marks [Own];
     /// The commit quorum that the server belongs to, which `CONFIG REWRITE` records. A server that starts with it and without data founds
     /// no group, and joins no other.
-    quorum_group: GroupName = GroupName(None), "quorum-group", Fixed, Works(Quorum), marks [Own];
+    quorum_group: QuorumGroup = QuorumGroup(None), "quorum-group", Fixed, Works(Quorum), marks [Own];
     /// How long a reply may wait for a majority of the voters. Then its connection is closed, and the write may still commit.
     quorum_timeout: Int<100, 3_600_000> = Int(5000), "quorum-timeout", Live, Works(Quorum), unit "milliseconds", marks [Own];
     /// How a primary knows that no other has replaced it when it answers a read. `lease` trusts the rates of clocks for half a second;

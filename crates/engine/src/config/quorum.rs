@@ -41,15 +41,15 @@ impl OptionValue for Voters {
 
 /// `quorum-group`: the name of a group, or none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct GroupName(pub Option<u64>);
+pub struct QuorumGroup(pub Option<u64>);
 
-impl fmt::Display for GroupName {
+impl fmt::Display for QuorumGroup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.map_or(Ok(()), |name| write!(f, "{name:016x}"))
     }
 }
 
-impl OptionValue for GroupName {
+impl OptionValue for QuorumGroup {
     const FORM: Form = Form::Other("sixteen hexadecimal digits, or `\"\"`");
 
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {

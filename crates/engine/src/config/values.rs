@@ -2,7 +2,7 @@
 
 use super::Form;
 pub use super::flags::{SHUTDOWN_WORDS, ShutdownMode, SlotStats};
-pub use super::quorum::{FailoverAfter, GroupName, Voters};
+pub use super::quorum::{FailoverAfter, QuorumGroup, Voters};
 
 /// A value of an option.
 pub trait OptionValue: Clone {

@@ -1,0 +1,100 @@
+//! `group-name`: the name that an operator gives to the servers and sentinels that belong together. An address proves no identity,
+//! because containers inherit each other's addresses, so processes compare their names before they trust each other.
+
+use core::fmt;
+
+/// The longest name.
+pub const BYTES_MAX: usize = 64;
+
+/// The name of a group, or none.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct GroupName {
+    len: u8,
+    bytes: [u8; BYTES_MAX],
+}
+
+/// The text is too long for a name, or has a character that no name has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct InvalidName;
+
+impl fmt::Display for InvalidName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "a group name has at most {BYTES_MAX} characters, which are letters, digits, '.', '_' or '-'")
+    }
+}
+
+impl core::error::Error for InvalidName {}
+
+impl GroupName {
+    /// No name.
+    pub const NONE: Self = Self { len: 0, bytes: [0; BYTES_MAX] };
+
+    /// Reads a name. The empty text is no name.
+    ///
+    /// # Errors
+    /// The text is not a name.
+    pub fn parse(text: &[u8]) -> Result<Self, InvalidName> {
+        if text.len() > BYTES_MAX || !text.iter().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(byte)) {
+            return Err(InvalidName);
+        }
+        let mut name = Self { len: text.len() as u8, ..Self::NONE };
+        name.bytes[..text.len()].copy_from_slice(text);
+        Ok(name)
+    }
+
+    /// The name as text, which is empty for no name.
+    pub fn get(&self) -> &str {
+        core::str::from_utf8(&self.bytes[..self.len.into()]).expect("a name is ASCII")
+    }
+
+    /// Whether there is a name.
+    pub fn is_set(&self) -> bool {
+        self.len > 0
+    }
+
+    /// Whether a process with this name must refuse a peer that tells the name `other`. A process without a name refuses nobody and
+    /// is refused by nobody, so a group can get its name one process at a time, and can include Redis and Valkey.
+    pub fn excludes(&self, other: &[u8]) -> bool {
+        self.is_set() && !other.is_empty() && self.get().as_bytes() != other
+    }
+}
+
+impl Default for GroupName {
+    fn default() -> Self {
+        Self::NONE
+    }
+}
+
+impl fmt::Display for GroupName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.get())
+    }
+}
+
+impl fmt::Debug for GroupName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.get().fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_has_few_and_plain_characters() {
+        for good in ["", "shop", "Shop_2.eu-west", &"n".repeat(64)] {
+            assert_eq!(GroupName::parse(good.as_bytes()).unwrap().get(), good);
+        }
+        for bad in ["a b", "a,b", "a:b", "a\r\n", "caf\u{e9}", &"n".repeat(65)] {
+            assert_eq!(GroupName::parse(bad.as_bytes()), Err(InvalidName), "{bad}");
+        }
+    }
+
+    #[test]
+    fn only_two_different_names_exclude_each_other() {
+        let shop = GroupName::parse(b"shop").unwrap();
+        assert!(shop.excludes(b"mail") && shop.excludes(b"Shop") && shop.excludes(b"not a name"));
+        assert!(!shop.excludes(b"shop") && !shop.excludes(b"") && !GroupName::NONE.excludes(b"mail"));
+    }
+}
