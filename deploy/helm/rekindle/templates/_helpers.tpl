@@ -8,6 +8,11 @@
 {{ include "rekindle.name" . }}-pods.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end -}}
 
+{{/* The option group-name holds 64 characters. The hash tells releases of one name in different namespaces apart. */}}
+{{- define "rekindle.group" -}}
+{{ include "rekindle.name" . }}.{{ .Release.Namespace | sha256sum | trunc 8 }}
+{{- end -}}
+
 {{- define "rekindle.pods" -}}
 {{- if eq .Values.layout "single" -}}
 1

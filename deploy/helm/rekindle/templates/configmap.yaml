@@ -17,6 +17,7 @@ data:
   redis.conf: |
     {{- include "rekindle.listen" (list . 6379) | nindent 4 }}
     admin-port 9121
+    group-name {{ include "rekindle.group" . }}
     aclfile /run/rekindle/users.acl
     appendonly yes
     appendfsync {{ .Values.appendfsync }}
@@ -50,6 +51,7 @@ data:
   sentinel.conf: |
     {{- include "rekindle.listen" (list . 26379) | nindent 4 }}
     admin-port 9123
+    group-name {{ include "rekindle.group" . }}
     sentinel resolve-hostnames yes
     sentinel announce-hostnames yes
     sentinel down-after-milliseconds {{ .Values.sentinel.primaryName }} {{ .Values.failoverAfterMs }}
