@@ -1,10 +1,27 @@
 //! `group-name`: the name that an operator gives to the servers and sentinels that belong together. An address proves no identity,
 //! because containers inherit each other's addresses, so processes compare their names before they trust each other.
 
+use alloc::format;
+use alloc::string::String;
 use core::fmt;
 
 /// The longest name.
 pub const BYTES_MAX: usize = 64;
+
+/// The code of the error with which a server refuses [`GroupName::request`].
+pub const REFUSAL: &str = "WRONGGROUP";
+
+/// The name that a reply to `INFO` tells. It is empty if there is none.
+pub fn in_info(text: &[u8]) -> &[u8] {
+    let name = text.split(|byte| *byte == b'\n').find_map(|line| line.strip_prefix(b"group_name:"));
+    name.unwrap_or_default().trim_ascii_end()
+}
+
+/// Whether a link may continue after this error in reply to [`GroupName::request`]. A server that does not know the request has no name.
+/// Any other error leaves the name unchecked.
+pub fn is_unknown_request(error: &[u8]) -> bool {
+    error.starts_with(b"ERR Unrecognized REPLCONF option") || error.starts_with(b"ERR unknown command")
+}
 
 /// The name of a group, or none.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,6 +67,18 @@ impl GroupName {
     /// Whether there is a name.
     pub fn is_set(&self) -> bool {
         self.len > 0
+    }
+
+    /// The request with which a link tells a server this name, if there is one. A server with another name refuses it and closes the
+    /// connection, so the requests behind it do not run.
+    pub fn request(&self) -> Option<[&[u8]; 3]> {
+        self.is_set().then(|| [b"REPLCONF", &b"group-name"[..], self.get().as_bytes()])
+    }
+
+    /// Why a peer that tells the name `other` is refused, for the log. `None` if it is not.
+    pub fn objection(&self, other: &[u8]) -> Option<String> {
+        let shown = other[..other.len().min(BYTES_MAX)].escape_ascii();
+        self.excludes(other).then(|| format!("its group-name is '{shown}', not '{self}'"))
     }
 
     /// Whether a process with this name must refuse a peer that tells the name `other`. A process without a name refuses nobody and

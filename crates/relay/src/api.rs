@@ -37,6 +37,8 @@ pub struct View {
 /// The options.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
+    /// `group-name`.
+    pub group_name: Option<String>,
     /// `primary-port-timeout`.
     pub timeout_ms: i64,
     /// `masteruser`.
@@ -108,6 +110,8 @@ pub enum Event<'a> {
 pub enum Action {
     /// Open a link for the session, as for replication.
     Connect(SessionId, HostPort),
+    /// The session's link has led to a stranger, so the next one prefers another address of the name.
+    Avoid(SessionId),
     /// Close the session's link, and report nothing more of it.
     Disconnect(SessionId),
     /// Ask what the session has to send, what it wants to read, and whether it is over, unless it has left. The driver also asks after

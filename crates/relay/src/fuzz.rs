@@ -32,7 +32,7 @@ pub fn fuzz_relay(data: &[u8]) {
                 }
                 Action::Disconnect(_) => has_link = false,
                 Action::Warn(text) | Action::Note(text) => assert!(!text.contains(['\r', '\n']), "{text:?}"),
-                Action::Tend(_) | Action::RunHere { .. } => {}
+                Action::Avoid(_) | Action::Tend(_) | Action::RunHere { .. } => {}
             }
         }
         if has_link {

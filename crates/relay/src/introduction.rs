@@ -1,7 +1,7 @@
 //! The request by which a relay introduces a session, and the answers to it.
 //!
 //! ```text
-//!   REPLCONF relay ADDRESS state STATE written OFFSET [lost RUN-ID] [group GROUP]
+//!   REPLCONF relay ADDRESS state STATE written OFFSET [lost RUN-ID] [group GROUP] [group-name NAME]
 //! ```
 
 use crate::api::{HostPort, Ticket};
@@ -22,6 +22,8 @@ pub struct Introduction {
     pub lost: Option<String>,
     /// The commit quorum that the primary must belong to.
     pub group: Option<String>,
+    /// The relay's `group-name`.
+    pub group_name: Option<String>,
 }
 
 impl Introduction {
@@ -30,7 +32,11 @@ impl Introduction {
         let words = [b"REPLCONF", &b"relay"[..], address, b"state", &self.ticket.state, b"written", written.as_bytes()];
         let lost = self.lost.iter().flat_map(|run_id| [b"lost", run_id.as_bytes()]);
         let group = self.group.iter().flat_map(|group| [&b"group"[..], group.as_bytes()]);
-        resp::encode_command(out, words.into_iter().chain(lost).chain(group).collect::<Vec<_>>().into_iter());
+        let name = self.group_name.iter().flat_map(|name| [&b"group-name"[..], name.as_bytes()]);
+        resp::encode_command(
+            out,
+            words.into_iter().chain(lost).chain(group).chain(name).collect::<Vec<_>>().into_iter(),
+        );
     }
 
     /// Reads the words after `REPLCONF`. It skips pairs that it does not know.
@@ -43,7 +49,13 @@ impl Introduction {
         let ticket =
             Ticket { state: value("state")?.to_vec(), written: parse_i64(value("written")?)?.try_into().ok()? };
         let text = |name: &str| value(name).map(|word| String::from_utf8_lossy(word).into());
-        Some(Self { address: address.into(), ticket, lost: text("lost"), group: text("group") })
+        Some(Self {
+            address: address.into(),
+            ticket,
+            lost: text("lost"),
+            group: text("group"),
+            group_name: text("group-name"),
+        })
     }
 }
 

@@ -30,7 +30,7 @@ mod tests;
 pub use api::{Action, Arrival, Counts, Event, HostPort, Origin, Place, SessionId, Settings, Ticket, View};
 pub use frames::{Framer, Progress, REPLAY_BYTES_MAX};
 pub use introduction::{Answer, Introduction};
-pub use relay::{Relay, STRANGER};
+pub use relay::{OTHER_NAME, Relay, STRANGER};
 pub use requests::KEPT_BYTES_MAX;
 pub use session::BUFFER_BYTES;
 pub use state::{Login, STATE_BYTES_MAX, State};

@@ -21,6 +21,8 @@ const WARN_MS: i64 = 10_000;
 const NO_PRIMARY: &str = "MASTERDOWN No primary was found within primary-port-timeout. The request did not run";
 /// Why a server with the primary's address gets no session.
 pub const STRANGER: &str = "it is not a member of the relay's commit quorum";
+/// Why a server with another `group-name` does not take a session. Its name follows.
+pub const OTHER_NAME: &str = "it belongs to another group, whose group-name is";
 const FULL: &str = "ERR max number of clients reached";
 const LOOP: &str = "ERR This is a primary-port. A replica has to follow the ordinary port of its primary";
 const PROTECTED: &str = "DENIED The primary has no password, so in protected mode only local clients are relayed to it";
@@ -407,6 +409,9 @@ impl Relay {
             }
             Outcome::Full => self.close(now_ms, id, Some(FULL)),
             Outcome::Answered(Answer::Later(why)) => {
+                if why == STRANGER || why.starts_with(OTHER_NAME) {
+                    self.actions.push_back(Action::Avoid(id));
+                }
                 self.failure = format!("{}: {}", named(&target), base::text::as_line(&why));
                 route.fail(now_ms, id, &target);
                 let phase = if session.has_ended { Phase::Closing } else { Phase::Waiting(deadline_ms) };

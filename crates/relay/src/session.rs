@@ -108,8 +108,13 @@ impl Session {
 
     pub fn open(&mut self, settings: &Settings, target: HostPort, group: Option<String>) {
         let Phase::Waiting(deadline_ms) = self.phase else { unreachable!("only a waiting session gets a link") };
-        let introduction =
-            Introduction { address: self.address.clone(), ticket: self.ticket.clone(), lost: self.lost.clone(), group };
+        let introduction = Introduction {
+            address: self.address.clone(),
+            ticket: self.ticket.clone(),
+            lost: self.lost.clone(),
+            group,
+            group_name: settings.group_name.clone(),
+        };
         let handshake = Box::new(Handshake::new(settings, &introduction));
         self.phase = Phase::Opening { deadline_ms, target, handshake, is_connected: false };
     }

@@ -24,7 +24,13 @@ fn address(server: usize) -> HostPort {
 }
 
 fn settings() -> Settings {
-    Settings { timeout_ms: 100_000, user: "replicator".into(), password: "secret".into(), is_protected: true }
+    Settings {
+        timeout_ms: 100_000,
+        user: "replicator".into(),
+        password: "secret".into(),
+        is_protected: true,
+        group_name: None,
+    }
 }
 
 fn arrival(origin: Origin, requests: &[u8]) -> Arrival {
@@ -109,6 +115,7 @@ impl World {
                     let server = (0..3).find(|server| address(*server) == to).unwrap();
                     assert!(self.clients[id].link.replace(Link { server, ..Link::default() }).is_none());
                 }
+                Action::Avoid(_) => {}
                 Action::Disconnect(id) => self.clients[id].link = None,
                 Action::RunHere { id, requests, replies, .. } => {
                     self.clients[id].replies.extend(replies);

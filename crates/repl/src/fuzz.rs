@@ -16,6 +16,7 @@ pub fn fuzz_handshake(data: &[u8]) {
     let Some((&how, lines)) = data.split_first() else { return };
     let text = |on: bool, text: &str| if on { String::from(text) } else { String::new() };
     let identity = Identity {
+        group_name: Default::default(),
         port: 6379,
         announce_ip: text(how & 1 != 0, "10.0.0.1"),
         user: text(how & 2 != 0, "someone"),

@@ -5,6 +5,7 @@
 //!   PING                   ───►
 //!                          ◄───  +PONG (or NOAUTH: it speaks, that is enough)
 //!   AUTH [user] password   ───►  +OK                      only with masterauth
+//!   REPLCONF group-name    ───►  +OK | -WRONGGROUP        only with a name; a primary that does not know the option has none
 //!   CLUSTER MYID           ───►  the node's id            only in a cluster, where another server may have taken the address
 //!   REPLCONF listening-port, ip-address, capa eof psync2, version
 //!                          ───►  +OK each                 an old primary's error is no obstacle
@@ -18,8 +19,10 @@
 //! It owns no socket: lines come in, bytes to be sent and the outcome go out.
 
 use crate::history::{OFFSET_MAX, ReplicationId};
+use crate::mutants::{Mutant, breaks};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use base::group_name::{self, GroupName};
 use core::fmt;
 
 /// The first bytes of the record with which a TLS port may refuse plain text.
@@ -42,6 +45,8 @@ pub struct Identity {
     pub introduction: String,
     /// The id that its primary has in a cluster; empty: the primary is not asked.
     pub primary_id: String,
+    /// Its `group-name`.
+    pub group_name: GroupName,
 }
 
 /// What a replica can handle, as `REPLCONF capa` tells.
@@ -83,6 +88,8 @@ pub enum HandshakeError {
     Ping(String),
     /// It refused our password.
     Auth(String),
+    /// It has another `group-name`, or does not let us compare the names.
+    Group(String),
     /// It is not the node of the cluster that this replica belongs to.
     Stranger {
         /// The id of the right node.
@@ -109,7 +116,7 @@ impl HandshakeError {
     pub fn is_lasting(&self) -> bool {
         match self {
             Self::Auth(_) | Self::IsPrimary(_) | Self::Psync(_) | Self::Offset(_) => true,
-            Self::NoData(_) | Self::Sync(_) | Self::Stranger { .. } => true,
+            Self::NoData(_) | Self::Sync(_) | Self::Stranger { .. } | Self::Group(_) => true,
             Self::Ping(_) | Self::NotYet(_) => false,
         }
     }
@@ -123,6 +130,10 @@ impl fmt::Display for HandshakeError {
             }
             Self::Ping(line) => write!(f, "Error reply to PING from master: '{line}'"),
             Self::Auth(line) => write!(f, "Unable to AUTH to MASTER: {line} (check masterauth and masteruser)"),
+            Self::Group(line) => write!(
+                f,
+                "The server at the master's address does not accept this server's group-name, so its data is not copied: {line}"
+            ),
             Self::Stranger { expected, reply } => write!(
                 f,
                 "The server at the master's address is not node {expected}, so its data is not copied. It answers CLUSTER MYID with: {reply}"
@@ -153,6 +164,7 @@ impl core::error::Error for HandshakeError {}
 enum Await {
     Pong,
     Auth,
+    Group,
     NodeId,
     ReplConf { left: u8 },
     Verdict,
@@ -202,7 +214,7 @@ impl Handshake {
             Await::Pong => "receive_ping_reply",
             Await::Auth => "receive_auth_reply",
             Await::NodeId => "receive_node_id_reply",
-            Await::ReplConf { .. } | Await::Verdict => "receive_replconf_reply",
+            Await::Group | Await::ReplConf { .. } | Await::Verdict => "receive_replconf_reply",
             Await::Psync => "receive_psync_reply",
             Await::Sync => "receive_sync_reply",
         }
@@ -236,6 +248,12 @@ impl Handshake {
             }
             Await::Auth if line.starts_with(b"-") => Err(HandshakeError::Auth(text())),
             Await::Auth => Ok(Step::Send(self.after_login())),
+            Await::Group if line.strip_prefix(b"-").is_none_or(group_name::is_unknown_request) => {
+                Ok(Step::Send(self.after_group()))
+            }
+            Await::Group if is_temporary(line) || line.starts_with(b"-BUSY") => Err(HandshakeError::NotYet(text())),
+            Await::Group if line.starts_with(b"-NOAUTH") => Err(HandshakeError::Auth(text())),
+            Await::Group => Err(HandshakeError::Group(text())),
             Await::NodeId if line == b"$40" => Ok(Step::Wait),
             // Redis's replicas do not ask, so a user that was made for them may lack the right to.
             Await::NodeId if line == self.identity.primary_id.as_bytes() || is_denied(line) || is_unknown(line) => {
@@ -310,6 +328,17 @@ impl Handshake {
     }
 
     fn after_login(&mut self) -> Vec<u8> {
+        let name = self.identity.group_name;
+        let Some(request) = name.request().filter(|_| !breaks(Mutant::FollowsAnyGroup)) else {
+            return self.after_group();
+        };
+        self.awaiting = Await::Group;
+        let mut out = Vec::new();
+        command(&mut out, &request);
+        out
+    }
+
+    fn after_group(&mut self) -> Vec<u8> {
         if self.identity.primary_id.is_empty() {
             return self.replconf();
         }
@@ -455,6 +484,26 @@ mod tests {
                 assert!(matches!(step, Err(HandshakeError::Stranger { .. })), "{reply}: {step:?}");
             } else {
                 assert_eq!(sent(step)[0], "REPLCONF listening-port 6380");
+            }
+        }
+    }
+
+    #[test]
+    fn a_named_replica_continues_only_if_the_primary_has_its_name_or_none() {
+        for (reply, continues) in [
+            ("+OK", true),
+            ("-ERR Unrecognized REPLCONF option: group-name", true),
+            ("-WRONGGROUP its group-name is 'mail', not 'shop'", false),
+            ("-NOPERM User repl has no permissions to run the 'replconf' command", false),
+        ] {
+            let group_name = GroupName::parse(b"shop").unwrap();
+            let (mut h, _) = Handshake::begin(Identity { group_name, ..identity("") }, None, false);
+            assert_eq!(sent(h.handle_line(b"+PONG")), ["REPLCONF group-name shop"]);
+            let step = h.handle_line(reply.as_bytes());
+            if continues {
+                assert_eq!(sent(step)[0], "REPLCONF listening-port 6380");
+            } else {
+                assert!(matches!(step, Err(HandshakeError::Group(_))), "{reply}: {step:?}");
             }
         }
     }

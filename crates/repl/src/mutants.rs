@@ -36,6 +36,8 @@ pub enum Mutant {
     ReplicasOutliveData,
     /// Our replicas stay when the history gets another name.
     ReplicasOutliveName,
+    /// A replica does not tell its `group-name`.
+    FollowsAnyGroup,
     /// A server without a link to its primary serves replicas.
     ServeWithoutLink,
     /// The stream follows a full sync by mark at once.

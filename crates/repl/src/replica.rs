@@ -322,6 +322,7 @@ impl Node {
             | HandshakeError::Sync(_)
             | HandshakeError::NotYet(_) => true,
             HandshakeError::Ping(_) | HandshakeError::Auth(_) | HandshakeError::Stranger { .. } => false,
+            HandshakeError::Group(_) => self.failover.asked_in.is_none(),
         };
         if refused && self.hands_role_over() {
             self.target_failed(now_ms, "Failover target rejected psync request");

@@ -261,6 +261,8 @@ pub struct Setup {
     pub port: u16,
     /// `requirepass` of this sentinel; also the password for other sentinels if there is no `sentinel-pass`.
     pub requirepass: Option<String>,
+    /// `group-name` of this sentinel.
+    pub group_name: base::group_name::GroupName,
     /// The log level in force, for `SENTINEL CONFIG GET loglevel`.
     pub log_level: LogLevel,
     /// Chance, for a new sentinel's id and for delays. Runs with the same seed and events are the same.

@@ -27,7 +27,7 @@ impl Complaints {
     }
 
     /// Remembers a cause, and returns whether to log it.
-    fn insert(&mut self, topic: &'static str, cause: &str) -> bool {
+    pub fn insert(&mut self, topic: &'static str, cause: &str) -> bool {
         let is_new = self.0.len() < CAUSES_MAX && !self.0.iter().any(|known| (known.0, &*known.1) == (topic, cause));
         if is_new {
             self.0.push((topic, cause.into()));

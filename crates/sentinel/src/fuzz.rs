@@ -15,8 +15,14 @@ fn sentinel(text: impl AsRef<[u8]>) -> Result<Sentinel, crate::ConfigError> {
 }
 
 fn with_included(text: &[u8], included: &[IncludedLine]) -> Result<Sentinel, crate::ConfigError> {
-    let setup =
-        Setup { config_text: text.into(), port: 26379, requirepass: None, log_level: LogLevel::Notice, seed: 1 };
+    let setup = Setup {
+        config_text: text.into(),
+        port: 26379,
+        requirepass: None,
+        group_name: Default::default(),
+        log_level: LogLevel::Notice,
+        seed: 1,
+    };
     Sentinel::with_included(setup, included, Millis { monotonic: 1, wall: 1 })
 }
 

@@ -106,13 +106,13 @@ impl Sentinel {
     pub(crate) fn handle_hello(&mut self, message: &[u8]) {
         let hello = match Hello::parse(message) {
             Ok(hello) => hello,
-            Err(HelloError::Malformed) => return,
+            Err(HelloError::Malformed) => return self.handle_name(message),
             Err(HelloError::Impossible(what, value)) => {
                 let value: String = value.chars().take(64).collect();
                 return self.log_refusal(format!("hello with an impossible {what}: {value:?}"));
             }
         };
-        if hello.run_id == self.my_id {
+        if hello.run_id == self.my_id || self.is_stranger(&hello.run_id) {
             return;
         }
         let Some(&primary) = self.primaries.get(&hello.name) else { return };
@@ -290,6 +290,7 @@ impl Sentinel {
             addr.port,
             self.at(owner).primary().config_epoch
         );
+        self.publish_name(id);
         self.send(id, false, Asked::Publish(id), &["PUBLISH", HELLO_CHANNEL, &message]);
         if self.at_mut(id).reports_mut().is_some_and(|reports| core::mem::take(&mut reports.introduce)) {
             self.send(id, false, Asked::Nothing, &["REPLCONF", "sentinel-hello", &message]);

@@ -59,6 +59,7 @@ mod instance;
 pub mod limits;
 mod links;
 mod monitor;
+pub mod mutants;
 mod quorum;
 mod refresh;
 mod repair;
@@ -69,6 +70,7 @@ mod stall;
 mod state;
 mod status;
 mod stranded;
+mod strangers;
 
 pub use api::{Action, ClientId, Event, LinkId, LogLevel, Millis, Reply, SaveId, ScriptEnd, ScriptId, Setup};
 pub use config::{Changed, ConfigError, DIRECTIVES, Directive, IncludedLine};

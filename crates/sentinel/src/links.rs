@@ -39,6 +39,8 @@ pub(crate) enum Asked {
     /// Nobody looks at it: its effects are seen otherwise.
     Nothing,
     Auth,
+    /// The `INFO` that tells the `group-name`.
+    Group,
     /// A command of the transaction that changes a server's role.
     RoleChange(&'static str),
     Ping,
@@ -62,7 +64,7 @@ impl Asked {
         let shape = match self {
             Asked::Nothing | Asked::Auth | Asked::RoleChange(_) | Asked::Subscribe => true,
             Asked::Ping | Asked::Pause(_) | Asked::HandOver(_) => matches!(reply, Reply::Status(_)),
-            Asked::Info(_) | Asked::Identity => matches!(reply, Reply::Bulk(_)),
+            Asked::Info(_) | Asked::Group | Asked::Identity => matches!(reply, Reply::Bulk(_)),
             Asked::Publish(_) => matches!(reply, Reply::Int(_)),
             Asked::PrimaryDown(_, _) => matches!(reply, Reply::Array(_)),
         };
@@ -76,7 +78,7 @@ impl Asked {
             Asked::RoleChange(command) => command,
             Asked::Ping => "PING",
             Asked::Subscribe => "SUBSCRIBE",
-            Asked::Info(_) => "INFO",
+            Asked::Info(_) | Asked::Group => "INFO",
             Asked::Publish(_) => "PUBLISH",
             Asked::PrimaryDown(_, _) => "SENTINEL is-master-down-by-addr",
             Asked::Identity => "SENTINEL MYID",
@@ -90,6 +92,8 @@ impl Asked {
 pub(crate) enum ChannelState {
     Closed,
     Opening,
+    /// The other side has not told its `group-name` yet.
+    Checking,
     /// Open; a Pub/Sub link also has its subscription.
     Open,
     /// The Pub/Sub link's subscription is not confirmed yet.
@@ -110,6 +114,8 @@ pub(crate) struct Channel {
     address: Option<IpAddr>,
     /// Something has come over the present connection.
     has_reply: bool,
+    /// A message has come over the present subscription.
+    has_message: bool,
 }
 
 impl Channel {
@@ -122,6 +128,7 @@ impl Channel {
             limit_ms: CONNECT_LIMIT_MS,
             address: None,
             has_reply: false,
+            has_message: false,
         }
     }
 
@@ -129,7 +136,7 @@ impl Channel {
         (self.state, self.since) = (state, now);
         if state == ChannelState::Closed {
             self.asked.clear();
-            self.has_reply = false;
+            (self.has_reply, self.has_message) = (false, false);
         }
     }
 }
@@ -152,6 +159,8 @@ pub(crate) struct Link {
     /// Attempts in a row in which the command connection did not open. Each moves on to the next address of the host.
     failures: usize,
     pub complaints: Complaints,
+    /// The process that last told its `group-name` here belongs to another group.
+    pub is_stranger: bool,
     /// When the oldest PING without a good reply was sent.
     pub ping_pending_since: Option<u64>,
     pub last_ping: Option<u64>,
@@ -191,6 +200,7 @@ impl Sentinel {
             awaits_name: false,
             failures: 0,
             complaints: Complaints::default(),
+            is_stranger: false,
             ping_pending_since: None,
             last_ping: None,
             last_available: self.now,
@@ -244,7 +254,7 @@ impl Sentinel {
         let now = self.now;
         let link = self.link_mut(id);
         (link.ping_pending_since, link.last_ping, link.reconnect_at) = (None, None, None);
-        (link.failures, link.complaints) = (0, Complaints::default());
+        (link.failures, link.complaints, link.is_stranger) = (0, Complaints::default(), false);
         (link.last_available, link.alive_at, link.last_pong, link.pubsub_activity) = (now, now, now, now);
     }
 
@@ -296,7 +306,8 @@ impl Sentinel {
         for pubsub in [false, true] {
             let link = self.link_mut(id);
             let channel = if pubsub { &mut link.pubsub } else { &mut link.command };
-            let waiting = matches!(channel.state, ChannelState::Opening | ChannelState::Subscribing);
+            let waiting =
+                matches!(channel.state, ChannelState::Opening | ChannelState::Checking | ChannelState::Subscribing);
             if waiting && now >= channel.since + channel.limit_ms {
                 channel.limit_ms = (channel.limit_ms * 2).min(CONNECT_LIMIT_MAX_MS);
                 link.failures += usize::from(!pubsub);
@@ -333,7 +344,9 @@ impl Sentinel {
                 // A name that is looked up wakes us by itself.
                 ChannelState::Closed if link.awaits_name => crate::state::NEVER,
                 ChannelState::Closed => link.reconnect_at.map_or(now, |at| at + period),
-                ChannelState::Opening | ChannelState::Subscribing => channel.since + channel.limit_ms,
+                ChannelState::Opening | ChannelState::Checking | ChannelState::Subscribing => {
+                    channel.since + channel.limit_ms
+                }
                 ChannelState::Open => crate::state::NEVER,
             };
             next = next.min(at);
@@ -373,19 +386,46 @@ impl Sentinel {
         }
     }
 
-    /// A connection is open: introduce ourselves, and ask what we want to know.
+    /// A connection is open: log in, and find out whom it leads to.
     pub(crate) fn handle_opened(&mut self, connection: LinkId, local: IpAddr) {
         let Some(&key) = self.connections.get(&connection) else { return };
-        let now = self.now;
         let link = self.links.get_mut(&key).expect("connections belong to links");
         let pubsub = link.pubsub.id == connection;
+        let channel = if pubsub { &mut link.pubsub } else { &mut link.command };
+        channel.enter(ChannelState::Checking, self.now);
+        if !pubsub {
+            link.local = Some(local);
+        }
+        let Some(&user) = link.users.first() else { return };
+        self.send_auth(user, pubsub);
+        if self.checks_names() {
+            self.send(user, pubsub, Asked::Group, &["INFO", "server"]);
+            self.touch(user);
+        } else {
+            self.begin_channel(key, pubsub);
+        }
+    }
+
+    /// Closes a connection that has not shown that it leads into our group. The next attempt tries the host's next address.
+    pub(crate) fn reject_channel(&mut self, key: LinkKey, pubsub: bool) {
+        self.close_channel(key, pubsub);
+        let link = self.links.get_mut(&key).expect("connections belong to links");
+        link.failures += usize::from(!pubsub);
+        for user in link.users.clone() {
+            self.touch(user);
+        }
+    }
+
+    /// A connection may be used: introduce ourselves, and ask what we want to know.
+    pub(crate) fn begin_channel(&mut self, key: LinkKey, pubsub: bool) {
+        let now = self.now;
+        let link = self.links.get_mut(&key).expect("connections belong to links");
         let users = link.users.clone();
         let channel = if pubsub { &mut link.pubsub } else { &mut link.command };
         channel.enter(if pubsub { ChannelState::Subscribing } else { ChannelState::Open }, now);
         if !pubsub {
             // A subscription is what shows that the other side really accepts us, so the Pub/Sub link keeps its limit until then.
             channel.limit_ms = CONNECT_LIMIT_MS;
-            link.local = Some(local);
             // That a connection was accepted is no answer: it has been silent since it last answered.
             link.ping_pending_since.get_or_insert(link.last_available);
             if core::mem::take(&mut link.failures) > 0
@@ -395,7 +435,6 @@ impl Sentinel {
             }
         }
         let Some(&user) = users.first() else { return };
-        self.send_auth(user, pubsub);
         let kind = if pubsub { "pubsub" } else { "cmd" };
         let name = format!("sentinel-{}-{kind}", &self.my_id[..8.min(self.my_id.len())]);
         self.send(user, pubsub, Asked::Nothing, &["CLIENT", "SETNAME", &name]);
@@ -454,7 +493,7 @@ impl Sentinel {
         args.extend(command[1..].iter().map(|word| word.as_bytes().to_vec()));
         let link = self.link_mut(id);
         let channel = if pubsub { &mut link.pubsub } else { &mut link.command };
-        debug_assert!(matches!(channel.state, ChannelState::Open | ChannelState::Subscribing));
+        debug_assert!(!matches!(channel.state, ChannelState::Closed | ChannelState::Opening));
         channel.asked.push_back(asked);
         let link = channel.id;
         self.push(Action::Send { link, args });
@@ -497,7 +536,8 @@ impl Sentinel {
         let link = self.links.get_mut(&key).expect("connections belong to links");
         let pubsub = link.pubsub.id == connection;
         let channel = if pubsub { &mut link.pubsub } else { &mut link.command };
-        let (failed, has_reply) = (channel.state == ChannelState::Opening, channel.has_reply);
+        let (failed, has_reply) =
+            (matches!(channel.state, ChannelState::Opening | ChannelState::Checking), channel.has_reply);
         channel.enter(ChannelState::Closed, now);
         link.failures += usize::from(failed && !pubsub);
         let users = link.users.clone();
@@ -534,7 +574,7 @@ impl Sentinel {
         }
         match asked {
             // Older sentinels do not know MYID, and the handlers of a hand-over log for themselves.
-            Asked::Nothing | Asked::Identity | Asked::Pause(_) | Asked::HandOver(_) => {}
+            Asked::Nothing | Asked::Group | Asked::Identity | Asked::Pause(_) | Asked::HandOver(_) => {}
             Asked::RoleChange(command) => self.log_errors(user, command, &reply),
             Asked::Auth
             | Asked::Ping
@@ -547,6 +587,7 @@ impl Sentinel {
         }
         match asked {
             Asked::Nothing | Asked::Auth | Asked::RoleChange(_) | Asked::Subscribe => {}
+            Asked::Group => self.handle_group(key, false, user, &reply),
             Asked::Ping => self.handle_pong(key, &reply),
             Asked::Info(id) => self.handle_info(id, reply),
             Asked::Publish(id) => self.handle_published(id, &reply),
@@ -566,7 +607,9 @@ impl Sentinel {
         let Reply::Array(items) = &reply else {
             // An answer to AUTH or CLIENT SETNAME, or a refusal to let us subscribe.
             let asked = link.pubsub.asked.pop_front();
-            if asked == Some(Asked::Subscribe) {
+            if let (Some(Asked::Group), Some(user)) = (asked, users.first()) {
+                self.handle_group(key, true, *user, &reply);
+            } else if asked == Some(Asked::Subscribe) {
                 users.iter().take(1).for_each(|user| self.check_reply(*user, "SUBSCRIBE", &reply));
                 self.close_channel(key, true);
             }
@@ -582,7 +625,14 @@ impl Sentinel {
                     self.touch(user);
                 }
             }
-            [Reply::Bulk(kind), _, Reply::Bulk(message)] if kind == b"message" => self.handle_hello(message),
+            [Reply::Bulk(kind), _, Reply::Bulk(message)] if kind == b"message" => {
+                // The subscription may have begun between a hello and the name that precedes it.
+                if !core::mem::replace(&mut link.pubsub.has_message, true) && self.checks_names() {
+                    self.handle_name(message);
+                } else {
+                    self.handle_hello(message);
+                }
+            }
             _ => {}
         }
     }

@@ -26,6 +26,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use base::group_name::GroupName;
 use base::rng::Rng;
 
 /// No deadline.
@@ -44,6 +45,7 @@ pub(crate) struct Options {
     pub log_level: LogLevel,
     pub port: u16,
     pub requirepass: Option<String>,
+    pub group_name: GroupName,
 }
 
 /// Periods and limits in milliseconds, with Redis's defaults; `SENTINEL DEBUG` changes them for tests.
@@ -136,6 +138,8 @@ pub struct Sentinel {
     /// Which link a connection belongs to.
     pub(crate) connections: BTreeMap<LinkId, LinkKey>,
     pub(crate) names: Names,
+    /// The run IDs of sentinels with another `group-name`, and until when their hellos are ignored.
+    pub(crate) strangers: BTreeMap<String, u64>,
     /// Since when we do not act.
     pub(crate) tilt_since: Option<u64>,
     pub(crate) stall: Stall,
@@ -183,6 +187,7 @@ impl Sentinel {
                 log_level: setup.log_level,
                 port: setup.port,
                 requirepass: setup.requirepass,
+                group_name: setup.group_name,
             },
             periods: Periods::default(),
             current_epoch: 0,
@@ -192,6 +197,7 @@ impl Sentinel {
             links: BTreeMap::new(),
             connections: BTreeMap::new(),
             names: Names::default(),
+            strangers: BTreeMap::new(),
             tilt_since: None,
             stall: Stall::default(),
             file,

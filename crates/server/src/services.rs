@@ -19,6 +19,8 @@ use member::{Loading, Reason};
 pub struct Services {
     /// What kind of process this is.
     pub mode: Mode,
+    /// When the refusal of a server with another `group-name` was last logged.
+    pub stranger_logged_ms: Option<i64>,
     /// The member. That of a sentinel only starts and stops.
     pub membership: Membership,
     /// The driver of replication.

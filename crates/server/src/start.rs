@@ -239,6 +239,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
     let threads = LoopHandle::new(sender, net.waker());
     dispatch::start_io_threads(&engine, &mut net, &threads.map(WorkerEvent::IoFailed)).map_err(|e| e.to_string())?;
     let mut services = Services {
+        stranger_logged_ms: None,
         mode: sentinel.map_or(Mode::Standalone, |driver| Mode::Sentinel(driver, threads.map(WorkerEvent::Sentinel))),
         membership: Membership::new(entropy, &engine.config),
         replication: Replication::new(

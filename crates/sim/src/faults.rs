@@ -28,6 +28,16 @@ pub enum FaultKind {
         /// What of its data is still there.
         disk: Disk,
     },
+    /// A server dies, and the primary of another group has its address until it comes back.
+    ReuseAddress {
+        /// Which; `None`: whoever is the primary then.
+        server: Option<usize>,
+    },
+    /// A sentinel of another group says hello through a server.
+    StrangeHello {
+        /// Which.
+        server: usize,
+    },
     /// A server does not run for a while.
     HangServer {
         /// Which; `None`: whoever is the primary then.

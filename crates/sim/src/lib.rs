@@ -40,6 +40,7 @@ pub mod replication;
 mod serve;
 pub mod server;
 pub mod shards;
+pub mod strangers;
 pub mod world;
 
 pub use check::Violation;

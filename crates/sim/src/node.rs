@@ -3,6 +3,7 @@
 use crate::Time;
 use crate::plan::Plan;
 use crate::replication::address;
+use base::group_name::GroupName;
 use base::rng::Rng;
 use sentinel::{LogLevel, Millis, Sentinel, Setup};
 
@@ -11,6 +12,8 @@ use sentinel::{LogLevel, Millis, Sentinel, Setup};
 pub struct Node {
     /// The state machine, while the process runs.
     pub sentinel: Option<Sentinel>,
+    /// `group-name`.
+    pub group_name: GroupName,
     /// Counts its starts.
     pub run: u32,
     /// It is stopped until then.
@@ -47,6 +50,7 @@ impl Node {
         );
         Self {
             sentinel: None,
+            group_name: plan.named.of_sentinels(),
             run: 0,
             hung_until: 0,
             durable,
@@ -66,6 +70,7 @@ impl Node {
             config_text: self.durable.clone().into(),
             port: 26379,
             requirepass: None,
+            group_name: self.group_name,
             log_level: LogLevel::Notice,
             seed,
         };

@@ -13,6 +13,8 @@ impl World {
     pub(crate) fn observe_reply(&mut self, conn: ConnId, reply: &Reply) {
         let (sentinel, server) = (self.conns[conn].from, self.conns[conn].to - self.nodes.len());
         match reply {
+            // The reply to `INFO server` tells only the name. A named sentinel uses the connection from then on.
+            Reply::Bulk(text) if !text.windows(5).any(|word| word == b"role:") => self.conns[conn].ready = true,
             Reply::Bulk(text) => self.checker.info(self.now, sentinel, server, &String::from_utf8_lossy(text)),
             Reply::Status(text) if text == b"PONG" => {
                 self.pongs.insert((sentinel, server), self.now);
@@ -29,7 +31,7 @@ impl World {
     pub(crate) fn observe_command(&mut self, node: NodeId, args: &[Vec<u8>]) {
         let text = |i: usize| String::from_utf8_lossy(&args[i]).into_owned();
         match args[0].as_slice() {
-            b"PUBLISH" => self.checker.hello(self.now, node, &text(2)),
+            b"PUBLISH" if !args[2].starts_with(b"group-name,") => self.checker.hello(self.now, node, &text(2)),
             b"SENTINEL" if args.len() > 4 => {
                 self.checker.shown_epoch(self.now, node, text(4).parse().unwrap_or(u64::MAX))
             }

@@ -3,6 +3,7 @@
 use crate::Time;
 use crate::faults::{Fault, draw_faults};
 use crate::replication;
+use crate::strangers::Named;
 use crate::world::BEGIN_MS;
 use base::rng::Rng;
 
@@ -78,6 +79,8 @@ pub struct Plan {
     pub heal_at: Time,
     /// The current primary is killed for good when the rest is healed.
     pub kill_primary: bool,
+    /// Who has a `group-name`.
+    pub named: Named,
     /// For tests of the checkers.
     pub sabotage: Option<Sabotage>,
 }
@@ -113,6 +116,7 @@ impl Plan {
             faults: Vec::new(),
             heal_at: Time::MAX,
             kill_primary: false,
+            named: Named::Nobody,
             sabotage: None,
         }
     }

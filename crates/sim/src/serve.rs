@@ -63,6 +63,7 @@ impl World {
                 error("LOADING Redis is loading the dataset in memory")
             }
             ["PING"] => Reply::Status(b"PONG".to_vec()),
+            ["INFO", "server"] => crate::strangers::info(self.plan.named.of_servers()),
             ["INFO"] => Reply::Bulk(self.info(server).into_bytes()),
             ["PUBLISH", channel, message] => {
                 let (channel, message) = (channel.as_bytes().to_vec(), message.as_bytes().to_vec());
@@ -204,7 +205,7 @@ impl World {
     }
 
     /// Passes a hello on to all that listen.
-    fn publish(&mut self, server: usize, channel: &[u8], message: &[u8]) -> Reply {
+    pub(crate) fn publish(&mut self, server: usize, channel: &[u8], message: &[u8]) -> Reply {
         let (to, run) = (self.nodes.len() + server, self.group.servers[server].run);
         let mut listeners = 0;
         for conn in 0..self.conns.len() {
@@ -373,6 +374,7 @@ impl World {
         if self.group.servers[server].member.is_some() || self.servers[server].dead_for_good {
             return;
         }
+        self.group.strangers.remove(&server);
         match disk {
             Disk::Whole => self.group.servers[server].file = Some(self.servers[server].had),
             Disk::Old => self.group.lose_power(server),
@@ -408,6 +410,10 @@ impl World {
                 self.crash_server(server, reset);
                 self.plan_at(over, Happening::StartServer { server, disk });
             }
+            FaultKind::ReuseAddress { server } => {
+                self.reuse_address(server.unwrap_or_else(|| self.believed_primary()), over);
+            }
+            FaultKind::StrangeHello { server } => self.strange_hello(server),
             FaultKind::HangServer { server } => {
                 let server = server.unwrap_or_else(|| self.believed_primary());
                 let hung_until = &mut self.group.servers[server].hung_until;

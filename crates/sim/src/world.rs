@@ -12,6 +12,7 @@ use crate::node::{Node, sentinel_address};
 use crate::plan::{Plan, Sabotage};
 use crate::replication::{self, server_at};
 use crate::server::{Disk, Server};
+use crate::strangers;
 use base::rng::Rng;
 use sentinel::{Action, ClientId, Event, PrimaryView, Reply, SaveId, ScriptEnd};
 use std::collections::BTreeMap;
@@ -123,6 +124,7 @@ impl World {
         let servers = (0..plan.servers).map(|i| Server::new(&mut rng, &plan, i)).collect();
         // They are in sync before sentinels come.
         let mut group = replication::World::new(plan.group());
+        group.group_name = plan.named.of_servers();
         group.run_until(BEGIN_MS);
         let nodes = (0..plan.sentinels).map(|_| Node::new(&plan, &mut rng)).collect();
         let net = Network::new(plan.sentinels + plan.servers, plan.delay_ms, 0, plan.retransmit_ms);
@@ -336,7 +338,7 @@ impl World {
         let (to, sentinels) = (c.to, self.nodes.len());
         let event = match payload {
             Payload::SynAck => {
-                c.ready = true;
+                c.ready = self.plan.named == strangers::Named::Nobody;
                 let local = sentinel_address(node).parse().expect("an address");
                 Event::LinkOpened { link, local }
             }
@@ -376,6 +378,9 @@ impl World {
 
     fn arrive_at_server(&mut self, conn: ConnId, payload: Payload) {
         let (to, sentinels) = (self.conns[conn].to, self.nodes.len());
+        if to >= sentinels && self.serve_as_stranger(to - sentinels, conn, &payload) {
+            return;
+        }
         let (alive, run) = match to < sentinels {
             true => (self.nodes[to].sentinel.is_some(), self.nodes[to].run),
             false => {
@@ -404,6 +409,7 @@ impl World {
     fn serve_as_sentinel(&mut self, node: NodeId, conn: ConnId, args: Vec<Vec<u8>>) {
         let own = match args[0].as_slice() {
             b"PING" => Some(Reply::Status(b"PONG".to_vec())),
+            b"INFO" => Some(strangers::info(self.nodes[node].group_name)),
             b"SENTINEL" | b"PUBLISH" => None,
             _ => Some(Reply::Status(b"OK".to_vec())),
         };
@@ -652,6 +658,10 @@ impl World {
         match name {
             "+sdown" if text.starts_with("master ") => self.down[node] = true,
             "-sdown" if text.starts_with("master ") => self.down[node] = false,
+            "+switch-master" if text.contains(strangers::PRIMARY) => {
+                let what = format!("sentinel {node} sends clients to another group's primary");
+                self.checker.violations.push(Violation { at: self.now, what });
+            }
             "+switch-master" => {
                 // It looks at all of them anew.
                 (self.down[node], self.watches_since[node]) = (false, self.now);

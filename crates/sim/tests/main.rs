@@ -9,3 +9,4 @@ mod replication;
 mod scenarios;
 mod shards;
 mod simulation;
+mod strangers;

@@ -142,6 +142,11 @@ pub enum Action {
         /// The command.
         words: Vec<String>,
     },
+    /// A link has led to the wrong server, so the next one prefers another address of the name.
+    Avoid {
+        /// The link.
+        link: u64,
+    },
     /// Close a link, and report nothing more of it.
     Close {
         /// The link.

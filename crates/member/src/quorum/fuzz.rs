@@ -87,6 +87,7 @@ impl Server {
                 Action::Send { link, words } => {
                     self.links.get_mut(&link).into_iter().for_each(|(_, open)| open.push_back(words.clone()))
                 }
+                Action::Avoid { .. } => {}
                 Action::Close { link } => _ = self.links.remove(&link),
                 Action::Store(text) => self.store(text),
                 Action::CloseClients => {}

@@ -152,6 +152,12 @@ impl Peers {
         self.address_of(voter.id).unwrap_or(&voter.address)
     }
 
+    /// Whether the last request to a voter has failed, or has reached another server.
+    pub fn has_lost(&self, voter: &Voter) -> bool {
+        let address = self.locate(voter);
+        self.is_failing(address) || self.id_at(address).is_some_and(|id| id != voter.id)
+    }
+
     /// Closes a link that was opened before this time, unless a request waits on it.
     pub fn close_if_older(&mut self, time_ms: i64, address: &HostPort, cx: &mut Context) {
         if let Some(peer) = self.all.get_mut(address)
@@ -159,6 +165,9 @@ impl Peers {
             && peer.opened_ms.is_some_and(|opened_ms| opened_ms < time_ms)
             && !breaks(Mutant::QuorumKeepsWrongLink)
         {
+            if let Some(link) = peer.link {
+                push(cx, Action::Avoid { link });
+            }
             peer.close(cx);
         }
     }

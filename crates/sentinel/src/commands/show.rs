@@ -122,6 +122,10 @@ impl Sentinel {
     pub(super) fn show_address(&self, name: &[u8]) -> Reply {
         let Ok(id) = self.named_or_error(name) else { return Reply::NullArray };
         let addr = self.current_address(id);
+        if self.link(id).is_stranger && *addr == self.at(id).addr {
+            // Clients do not check whom they reach, and their writes would go to another group.
+            return Reply::NullArray;
+        }
         Reply::Array(vec![bulk(&self.announced(addr)), bulk_number(u64::from(addr.port))])
     }
 

@@ -29,8 +29,14 @@ pub const OTHER: &str = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
 
 impl Bench {
     pub fn new(text: &str) -> Self {
-        let setup =
-            Setup { config_text: text.into(), port: 26379, requirepass: None, log_level: LogLevel::Notice, seed: 7 };
+        let setup = Setup {
+            config_text: text.into(),
+            port: 26379,
+            requirepass: None,
+            group_name: Default::default(),
+            log_level: LogLevel::Notice,
+            seed: 7,
+        };
         let sentinel = Sentinel::new(setup, Millis { monotonic: 1000, wall: 1_700_000_001_000 }).expect("a good file");
         let info = format!("# Server\r\nrun_id:{}\r\nrole:master\r\n", "1".repeat(40));
         let mut bench = Self {

@@ -4,8 +4,14 @@ use crate::bench::{Bench, OTHER};
 use sentinel::{Changed, DIRECTIVES, Directive, LogLevel, Millis, Sentinel, Setup};
 
 fn refused(text: &str) -> String {
-    let setup =
-        Setup { config_text: text.into(), port: 26379, requirepass: None, log_level: LogLevel::Notice, seed: 1 };
+    let setup = Setup {
+        config_text: text.into(),
+        port: 26379,
+        requirepass: None,
+        group_name: Default::default(),
+        log_level: LogLevel::Notice,
+        seed: 1,
+    };
     Sentinel::new(setup, Millis { monotonic: 0, wall: 0 }).err().map_or("fine".into(), |e| e.to_string())
 }
 

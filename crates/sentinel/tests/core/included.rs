@@ -9,8 +9,14 @@ fn start(main: &str, included: &str) -> Bench {
     let line =
         |(at, text): (usize, &str)| IncludedLine { file: "i".into(), line: at + 1, bytes: text.into(), included_at };
     let included: Vec<IncludedLine> = included.lines().enumerate().map(line).collect();
-    let setup =
-        Setup { config_text: main.into(), port: 26379, requirepass: None, log_level: LogLevel::Notice, seed: 1 };
+    let setup = Setup {
+        config_text: main.into(),
+        port: 26379,
+        requirepass: None,
+        group_name: Default::default(),
+        log_level: LogLevel::Notice,
+        seed: 1,
+    };
     let mut bench = Bench::new("");
     let now = Millis { monotonic: bench.now, wall: bench.now as i64 + bench.wall_offset };
     bench.sentinel = Sentinel::with_included(setup, &included, now).unwrap();

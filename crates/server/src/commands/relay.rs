@@ -26,7 +26,11 @@ pub fn introduce(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn admit(services: &Services, e: &mut Engine, Introduction { address, ticket, lost, group }: Introduction) -> Answer {
+fn admit(services: &Services, e: &mut Engine, introduction: Introduction) -> Answer {
+    let Introduction { address, ticket, lost, group, group_name } = introduction;
+    if e.config.group_name.excludes(group_name.unwrap_or_default().as_bytes()) {
+        return Answer::Later(format!("{} '{}'", relay::OTHER_NAME, e.config.group_name));
+    }
     let (membership, run_id) = (&services.membership, services.facts.run_id.clone());
     if group.is_some() && group != membership.group().map(|name| format!("{name:016x}")) {
         return Answer::Later(relay::STRANGER.into());

@@ -4,6 +4,7 @@
 use crate::dispatch::membership::replica_id;
 use crate::os::log::log;
 use crate::services::Services;
+use base::group_name::{self, GroupName};
 use engine::blocking::{Acknowledgements, LocalSync};
 use engine::client::ClientFlags;
 use engine::commands::options::{int, is};
@@ -12,6 +13,9 @@ use engine::error::{self, Error, Result};
 use member::{Event, PromoteError, SyncError, SyncRequest};
 use repl::{Contact, FailoverError, FailoverRequest, Parts, PsyncAnswer, ReplicaId, Stage};
 use resp::Args;
+
+/// Servers of another group keep trying, so a refusal is logged only this often, milliseconds.
+const STRANGER_LOG_MS: i64 = 60_000;
 
 /// `REPLICAOF host port [FORCE] | NO ONE [FORCE [PREVIEW | ANYWAY]]`.
 pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
@@ -245,6 +249,7 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 contact.knows_syncslots =
                     format == repl::FieldFormat::Valkey && value != repl::FieldFormat::ANNOUNCED.as_bytes();
             }
+            () if is(option, "group-name") => compare_groups(services, e, value)?,
             () if is(option, "quorum") => return super::quorum::introduce(services, e, value),
             () if is(option, "sentinel-hello") => watched(services, e, value)?,
             () if is(option, "rdb-only") => contact(services, e).data_only = number()? != 0,
@@ -291,6 +296,21 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     }
     e.out.ok();
     Ok(())
+}
+
+/// Another server tells its `group-name`. If that is not this server's, the connection runs nothing more.
+fn compare_groups(services: &mut Services, e: &mut Engine, name: &[u8]) -> Result {
+    let own = e.config.group_name;
+    let theirs = GroupName::parse(name).map_err(|error| Error::new(format!("ERR {error}")))?;
+    if !own.excludes(name) {
+        return Ok(());
+    }
+    if services.stranger_logged_ms.is_none_or(|at_ms| e.steady_ms - at_ms >= STRANGER_LOG_MS) {
+        services.stranger_logged_ms = Some(e.steady_ms);
+        log!(Warning, "Refusing the server at {}: its group-name is '{theirs}', not '{own}'", seen_ip(e));
+    }
+    e.close_after_reply(e.current);
+    Err(Error::new(format!("{} its group-name is '{own}', not '{theirs}'", group_name::REFUSAL)))
 }
 
 /// A sentinel that watches this server introduces itself, with the hello that it also publishes.

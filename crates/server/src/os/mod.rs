@@ -3,9 +3,9 @@
 pub mod clock;
 pub mod crash;
 pub mod descriptors;
+pub mod dialer;
 pub mod freer;
 pub mod log;
-pub mod names;
 pub mod process;
 pub mod signals;
 pub mod worker;

@@ -30,7 +30,12 @@ impl World {
 
     pub(super) fn link_opened(&mut self, conn: ConnId) {
         if let Some((s, attempt)) = self.link_of(conn) {
-            let identity = Identity { port: super::server::PORT, version: "7.2.4".into(), ..Identity::default() };
+            let identity = Identity {
+                port: super::server::PORT,
+                version: "7.2.4".into(),
+                group_name: self.group_name,
+                ..Identity::default()
+            };
             self.give(s, Event::LinkOpened { attempt, identity });
         }
     }

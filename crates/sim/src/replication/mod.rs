@@ -32,6 +32,7 @@ mod phases;
 mod plan;
 mod serve;
 mod server;
+mod stranger;
 mod world;
 
 pub use check::{Checker, Judged};

@@ -94,6 +94,10 @@ pub(super) enum Inside {
 /// Everything.
 #[derive(Debug)]
 pub struct World {
+    /// The servers' `group-name`.
+    pub(crate) group_name: base::group_name::GroupName,
+    /// The servers whose address a stranger has, with the connections that it has accepted.
+    pub(crate) strangers: std::collections::BTreeMap<usize, Vec<ConnId>>,
     /// What it was made from.
     pub plan: Plan,
     /// Now.
@@ -133,6 +137,8 @@ impl World {
         let servers =
             plan.follows.iter().zip(&plan.settings).map(|(follows, settings)| Server::new(*follows, *settings));
         let mut world = Self {
+            group_name: Default::default(),
+            strangers: Default::default(),
             now: 0,
             rng: Rng::new(plan.seed.wrapping_mul(0x9E37_79B9_7F4A_7C15)),
             agenda: Agenda::default(),
@@ -545,6 +551,9 @@ impl World {
     }
 
     fn arrive(&mut self, conn: ConnId, end: usize, parcel: Parcel) {
+        if end == 1 && self.serve_as_stranger(conn, &parcel) {
+            return;
+        }
         let this = &mut self.conns[conn].ends[end];
         let server = &mut self.servers[this.server];
         if matches!(parcel, Parcel::Syn) {

@@ -1,11 +1,13 @@
 //! Asks one sentinel for the primary, over a blocking connection, and recognizes this server's own addresses in the answer.
 
+use crate::os::dialer::{self, Age};
+use base::group_name::{self, GroupName};
 use client::Connection;
 use engine::config::Config;
 use member::{Answer, HostPort};
 use resp::Value;
 use std::io::ErrorKind;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -18,7 +20,7 @@ const TLS_ALERT: &[u8] = b"\x15\x03";
 const NEEDS_TLS: &str =
     "it closed the connection without a reply, as a TLS port does for plain text or a missing certificate";
 /// A longer answer is rejected.
-const ANSWER_BYTES_MAX: usize = 4096;
+const ANSWER_BYTES_MAX: usize = 16 << 10;
 
 /// What to ask, how, and until when.
 pub struct Question {
@@ -31,6 +33,7 @@ pub struct Question {
     /// The arguments of `AUTH`; none without `sentinel-hint-pass`.
     credentials: Vec<String>,
     own: Own,
+    group_name: GroupName,
 }
 
 /// Whether a server is one of these, under any of its names.
@@ -47,6 +50,8 @@ enum Failure {
     Unreachable,
     /// The sentinel accepted the connection, but its TLS settings do not match this server's.
     Handshake(String),
+    /// The address leads to a sentinel of another group.
+    Stranger(String),
 }
 
 impl From<std::io::Error> for Failure {
@@ -96,7 +101,7 @@ fn addresses(host: &str) -> Vec<IpAddr> {
     if host.is_empty() {
         return Vec::new();
     }
-    (host, 0).to_socket_addrs().map_or(Vec::new(), |all| all.map(|addr| addr.ip().to_canonical()).collect())
+    dialer::look_up_host(host).unwrap_or_default().iter().map(IpAddr::to_canonical).collect()
 }
 
 impl Question {
@@ -108,20 +113,29 @@ impl Question {
         let ports = [config.port.get(), config.tls_port.get(), config.replica_announce_port.get()];
         let ports = ports.into_iter().filter(|port| *port > 0).map(|port| port as u16).collect();
         let own = Own { ports, announced: config.replica_announce_ip.get().to_owned(), bound: config.bind.0.clone() };
-        Self { name: name.to_owned(), limit, until: Instant::now() + limit, connector, credentials, own }
+        Self {
+            name: name.to_owned(),
+            limit,
+            until: Instant::now() + limit,
+            connector,
+            credentials,
+            own,
+            group_name: config.group_name,
+        }
     }
 
     /// Tries each address of one sentinel, and retries until the sentinel answers or the time is up.
-    pub fn ask(&self, (host, port): &HostPort) -> Answer {
+    pub fn ask(&self, sentinel: &HostPort) -> Answer {
         let mut last = Answer::Silent;
         loop {
-            let all: Vec<_> = (host.as_str(), *port).to_socket_addrs().into_iter().flatten().collect();
+            let all = dialer::look_up(sentinel, Age::Fresh).unwrap_or_default();
             // A lost packet, or an address that drops packets, must leave time for the other addresses.
             let patience = (self.limit / (2 * all.len().max(1) as u32)).min(CONNECT_MAX);
             for address in all {
-                match self.ask_once(host, address, patience) {
+                match self.ask_once(&sentinel.0, address, patience) {
                     Ok(answer) => return answer,
                     Err(Failure::Handshake(why)) => last = Answer::Refused(why),
+                    Err(Failure::Stranger(why)) => last = Answer::Nobody(why),
                     Err(Failure::Unreachable) => {}
                 }
             }
@@ -149,6 +163,10 @@ impl Question {
             let words: Vec<_> = ["AUTH"].into_iter().chain(self.credentials.iter().map(String::as_str)).collect();
             resp::encode_command(&mut request, words.into_iter().map(str::as_bytes));
         }
+        let mut asks_name = self.group_name.is_set();
+        if asks_name {
+            resp::encode_command(&mut request, [&b"INFO"[..], b"server"].into_iter());
+        }
         resp::encode_command(
             &mut request,
             [&b"SENTINEL"[..], b"get-master-addr-by-name", self.name.as_bytes()].into_iter(),
@@ -160,6 +178,15 @@ impl Question {
                 Ok(Some((value, len))) if std::mem::take(&mut logs_in) => {
                     // A sentinel without a password refuses `AUTH`, but still answers the question.
                     login_error = matches!(value, Value::Error(_)).then(|| read_answer(&value, &self.own));
+                    input.drain(..len);
+                    continue;
+                }
+                // An error is the answer, because a sentinel that does not tell its name is not believed.
+                Ok(Some((value, len))) if std::mem::take(&mut asks_name) && !matches!(value, Value::Error(_)) => {
+                    let name = group_name::in_info(value.as_bytes().unwrap_or_default());
+                    if let Some(why) = self.group_name.objection(name) {
+                        return Err(Failure::Stranger(why));
+                    }
                     input.drain(..len);
                     continue;
                 }

@@ -3,20 +3,18 @@
 
 use crate::dispatch::Context;
 use crate::io::Peer;
+use crate::os::dialer::{self, Age};
 use crate::os::log::log;
-use crate::os::names;
-use crate::os::worker::{self, LoopHandle};
+use crate::os::worker::LoopHandle;
 use member::HostPort;
 use member::quorum::Event;
 use net::{ConnId, DataSlot, How};
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 /// No reply of a member is longer, so a longer one closes the link.
 const LINE_BYTES_MAX: usize = 4096;
-/// The names whose working address is remembered.
-const NAMES_MAX: usize = 64;
 
 /// A peer's name has been resolved for this link.
 pub struct Resolved(u64, io::Result<Vec<SocketAddr>>);
@@ -24,10 +22,14 @@ pub struct Resolved(u64, io::Result<Vec<SocketAddr>>);
 #[derive(Debug)]
 struct Link {
     address: HostPort,
+    /// The one of its addresses that is used.
+    dialed: Option<SocketAddr>,
     conn: Option<ConnId>,
     is_open: bool,
     /// The next line answers `AUTH`.
     logs_in: bool,
+    /// The next line after that answers the request with the `group-name`.
+    tells_name: bool,
     input: Vec<u8>,
     output: Vec<u8>,
 }
@@ -36,8 +38,6 @@ struct Link {
 pub struct Links {
     threads: LoopHandle<Resolved>,
     all: BTreeMap<u64, Link>,
-    /// For each name, how many of its addresses to skip. A link that never opens moves on to the next.
-    skips: BTreeMap<String, usize>,
 }
 
 fn report(cx: &mut Context, event: Event) {
@@ -46,27 +46,36 @@ fn report(cx: &mut Context, event: Event) {
 
 impl Links {
     pub(super) fn new(threads: LoopHandle<Resolved>) -> Self {
-        Self { threads, all: BTreeMap::new(), skips: BTreeMap::new() }
+        Self { threads, all: BTreeMap::new() }
     }
 
-    pub(super) fn open(&mut self, cx: &mut Context, link: u64, (host, port): HostPort) {
+    pub(super) fn open(&mut self, cx: &mut Context, link: u64, address: HostPort) {
         let (user, password) = (cx.engine.config.primaryuser.get(), cx.engine.config.primaryauth.get());
         let (logs_in, mut output) = (!password.is_empty(), Vec::new());
         if logs_in {
             let words: Vec<&str> = ["AUTH", user, password].into_iter().filter(|word| !word.is_empty()).collect();
             resp::encode_command(&mut output, words.into_iter().map(str::as_bytes));
         }
-        let address = (host.clone(), port);
-        self.all.insert(link, Link { address, conn: None, is_open: false, logs_in, input: Vec::new(), output });
-        if let Ok(ip) = host.parse::<IpAddr>() {
-            return self.resolved(cx, Resolved(link, Ok(vec![(ip, port).into()])));
+        let tells_name = cx.engine.config.group_name.is_set();
+        if let Some(words) = cx.engine.config.group_name.request() {
+            resp::encode_command(&mut output, words.into_iter());
         }
-        let work = move |handle: &LoopHandle<_>| {
-            handle.send(Resolved(link, names::resolve_or_recall(&(host, port))));
+        let (input, literal) = (Vec::new(), dialer::literal(&address));
+        let new = Link {
+            address: address.clone(),
+            dialed: None,
+            conn: None,
+            is_open: false,
+            logs_in,
+            tells_name,
+            input,
+            output,
         };
-        worker::start("rk-resolve", self.threads.clone(), work, move |why| {
-            vec![Resolved(link, Err(io::Error::other(why)))]
-        });
+        self.all.insert(link, new);
+        match literal {
+            Some(literal) => self.resolved(cx, Resolved(link, Ok(vec![literal]))),
+            None => dialer::start(&self.threads, address, Age::Any, move |result| Resolved(link, result)),
+        }
     }
 
     /// Connects to one of the addresses that a name has.
@@ -74,12 +83,9 @@ impl Links {
         let Some(link) = self.all.get_mut(&number) else { return };
         let (host, config) = (&link.address.0, &cx.engine.config);
         let connector = cx.encryption.connector(config).map(|all| all.for_host(host));
-        let skip = self.skips.get(host).copied().unwrap_or(0);
-        let connected = addresses.and_then(|mut addresses| {
-            addresses.sort();
-            let address =
-                addresses.get(skip % addresses.len().max(1)).ok_or(io::Error::other("the name has no address"))?;
-            cx.connections.connect(Peer::Voter, *address, config.bind_source_addr.0, connector.as_ref())
+        let connected = addresses.and_then(|addresses| {
+            link.dialed = Some(addresses[0]);
+            cx.connections.connect(Peer::Voter, addresses[0], config.bind_source_addr.0, connector.as_ref())
         });
         match connected {
             Ok(conn) => link.conn = Some(conn),
@@ -129,12 +135,18 @@ impl Links {
         while let Some(len) = link.input[at..].iter().position(|byte| *byte == b'\n') {
             let line = link.input[at..at + len].trim_ascii_end().to_vec();
             at += len + 1;
-            if !std::mem::take(&mut link.logs_in) {
+            let shown = || base::private::reply_of_peer(&line[..line.len().min(200)]).escape_debug().to_string();
+            if std::mem::take(&mut link.logs_in) {
+                if line.starts_with(b"-") {
+                    return self.fail(cx, number, format!("AUTH gets {} (check masterauth and masteruser)", shown()));
+                }
+            } else if std::mem::take(&mut link.tells_name) {
+                if !line.strip_prefix(b"-").is_none_or(base::group_name::is_unknown_request) {
+                    self.avoid(number);
+                    return self.fail(cx, number, format!("REPLCONF group-name gets {}", shown()));
+                }
+            } else {
                 report(cx, Event::Answered { link: number, line });
-            } else if line.starts_with(b"-") {
-                let reply = base::private::reply_of_peer(&line[..line.len().min(200)]);
-                let why = format!("AUTH gets {} (check masterauth and masteruser)", reply.escape_debug());
-                return self.fail(cx, number, why);
             }
         }
         link.input.drain(..at);
@@ -151,15 +163,20 @@ impl Links {
         }
     }
 
-    pub(super) fn close(&mut self, cx: &mut Context, number: u64) {
-        let Some(Link { address: (host, _), conn, is_open, .. }) = self.all.remove(&number) else { return };
-        if !is_open && host.parse::<IpAddr>().is_err() {
-            if self.skips.len() >= NAMES_MAX {
-                self.skips.clear();
-            }
-            *self.skips.entry(host).or_default() += 1;
+    /// The next link to this one's name prefers another address.
+    pub(super) fn avoid(&self, number: u64) {
+        if let Some(Link { address, dialed: Some(dialed), .. }) = self.all.get(&number) {
+            dialer::avoid(address, *dialed);
         }
-        conn.into_iter().for_each(|conn| cx.discard(conn));
+    }
+
+    pub(super) fn close(&mut self, cx: &mut Context, number: u64) {
+        if self.all.get(&number).is_some_and(|link| !link.is_open) {
+            self.avoid(number);
+        }
+        if let Some(conn) = self.all.remove(&number).and_then(|link| link.conn) {
+            cx.discard(conn);
+        }
     }
 
     fn fail(&mut self, cx: &mut Context, link: u64, why: String) {

@@ -31,6 +31,7 @@ impl Quorum {
         match action {
             Action::Open { link, address } => self.links.open(cx, link, address),
             Action::Send { link, words } => self.links.send(cx, link, &words),
+            Action::Avoid { link } => self.links.avoid(link),
             Action::Close { link } => self.links.close(cx, link),
             Action::Store(text) => {
                 let is_stored = self.file.store(text.as_deref());

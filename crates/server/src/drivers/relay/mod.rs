@@ -37,7 +37,7 @@ enum Link {
     None,
     Resolving(HostPort),
     Connecting(ConnId, SocketAddr),
-    Open { conn: ConnId, is_shut: bool },
+    Open { conn: ConnId, address: SocketAddr, is_shut: bool },
 }
 
 /// The sockets of a session, whose id is the index of `client`.
@@ -142,6 +142,7 @@ impl Relay {
     fn configure(&mut self, cx: &Context) {
         let config = &cx.engine.config;
         self.core.configure(Settings {
+            group_name: config.group_name.is_set().then(|| config.group_name.to_string()),
             timeout_ms: config.primary_port_timeout.get(),
             user: config.primaryuser.get().into(),
             password: config.primaryauth.get().into(),
@@ -249,7 +250,8 @@ impl Relay {
         if let Err(error) = set {
             log!(Verbose, "Can't set options of a relay's socket: {error}");
         }
-        self.sockets(id).link = Link::Open { conn, is_shut: false };
+        let Link::Connecting(_, address) = self.sockets(id).link else { return };
+        self.sockets(id).link = Link::Open { conn, address, is_shut: false };
         self.report(cx, id, Event::Connected);
     }
 
@@ -291,6 +293,11 @@ impl Relay {
         while let Some(action) = self.core.poll() {
             match action {
                 Action::Connect(id, target) => self.connect(cx, id, target),
+                Action::Avoid(id) => {
+                    if let Some(Sockets { link: Link::Open { address, .. }, .. }) = self.sessions[id] {
+                        self.names.failed(address);
+                    }
+                }
                 Action::Disconnect(id) => self.disconnect(cx, id),
                 Action::Tend(id) => self.tend(cx, id),
                 Action::RunHere { id, address, ticket, requests, replies } => {
@@ -367,7 +374,7 @@ impl Relay {
             }
             awaits_send = true;
         }
-        if let Link::Open { conn: link, is_shut } = &mut sockets.link {
+        if let Link::Open { conn: link, is_shut, .. } = &mut sockets.link {
             if core.has_requests(id)
                 && let Some(conn) = connections.get_mut(*link).filter(|conn| !conn.is_sending())
             {

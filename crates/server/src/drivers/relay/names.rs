@@ -1,11 +1,11 @@
-//! The addresses of the servers that sessions are relayed to. A name is resolved once for all sessions, by a thread.
+//! The addresses of the servers that sessions are relayed to. The dialer is asked once for all sessions.
 
-use crate::os::names;
-use crate::os::worker::{self, LoopHandle};
+use crate::os::dialer::{self, Age};
+use crate::os::worker::LoopHandle;
 use relay::HostPort;
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 /// How long an answer is used before the name is resolved again, milliseconds. A restarted container has a new address.
 const FRESH_MS: i64 = 1000;
@@ -23,8 +23,6 @@ struct Name {
     error: Option<String>,
     answered_ms: Option<i64>,
     is_asked: bool,
-    /// The address that is tried.
-    turn: usize,
 }
 
 /// See the module's description.
@@ -41,8 +39,8 @@ impl Names {
     /// The address to try, or why there is none. `None` until [`Names::resolved`] has been called. A member of a
     /// commit quorum checks whom it has reached, so it may use old addresses.
     pub fn find(&mut self, now_ms: i64, target: &HostPort, is_member: bool) -> Option<Result<SocketAddr, String>> {
-        if let Ok(ip) = target.0.parse::<IpAddr>() {
-            return Some(Ok((ip, target.1).into()));
+        if let Some(address) = dialer::literal(target) {
+            return Some(Ok(address));
         }
         if self.all.len() >= NAMES_MAX {
             self.all.retain(|_, name| name.is_asked);
@@ -50,17 +48,11 @@ impl Names {
         let name = self.all.entry(target.clone()).or_default();
         if !name.is_asked && name.answered_ms.is_none_or(|then_ms| now_ms - then_ms >= FRESH_MS) {
             name.is_asked = true;
-            let (asked, failed) = (target.clone(), target.clone());
-            let resolve = if is_member { names::resolve_or_recall } else { names::resolve };
-            let work = move |handle: &LoopHandle<_>| {
-                let addresses = resolve(&asked);
-                handle.send(Resolved(asked, addresses));
-            };
-            let fail = move |why: &str| vec![Resolved(failed.clone(), Err(io::Error::other(why)))];
-            worker::start("rk-resolve", self.threads.clone(), work, fail);
+            let (asked, age) = (target.clone(), if is_member { Age::Any } else { Age::Fresh });
+            dialer::start(&self.threads, target.clone(), age, move |result| Resolved(asked, result));
         }
         name.answered_ms?;
-        let address = name.addresses.get(name.turn % name.addresses.len().max(1)).copied();
+        let address = name.addresses.first().copied();
         Some(address.ok_or_else(|| name.error.clone().unwrap_or("the name has no address".into())))
     }
 
@@ -70,13 +62,16 @@ impl Names {
         (name.is_asked, name.answered_ms) = (false, Some(now_ms));
         name.error = addresses.as_ref().err().map(ToString::to_string);
         name.addresses = addresses.unwrap_or_default();
-        name.addresses.sort();
         target
     }
 
-    /// No link could be made to this address, so the name's next one is tried.
+    /// No link could be made to this address, or it led to a stranger, so the name's next one is tried.
     pub fn failed(&mut self, address: SocketAddr) {
-        let tries = |name: &&mut Name| name.addresses.get(name.turn % name.addresses.len().max(1)) == Some(&address);
-        self.all.values_mut().filter(tries).for_each(|name| name.turn += 1);
+        for (target, name) in &mut self.all {
+            if name.addresses.first() == Some(&address) {
+                dialer::avoid(target, address);
+                dialer::order(target, &mut name.addresses);
+            }
+        }
     }
 }

@@ -11,9 +11,9 @@ use super::{Received, WorkerEvent, start_file};
 use crate::dispatch::{Context, dataset};
 use crate::io::Peer;
 use crate::listening::encryption::FORGOTTEN;
+use crate::os::dialer::{self, Age};
 use crate::os::freer::{Freer, Size};
 use crate::os::log::log;
-use crate::os::names;
 use crate::os::process;
 use crate::os::worker::{self, LoopHandle};
 use datafiles::disk::RealDisk;
@@ -22,7 +22,7 @@ use net::{ConnId, DataSlot, How};
 use persist::disk::Disk;
 use repl::{Event, Identity, LinkState, OldData};
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,6 +38,8 @@ pub struct PrimaryLink {
     conn: Option<ConnId>,
     /// The primary's addresses, while the attempt is connecting.
     candidates: Candidates,
+    /// The primary and the address last tried for it, until that address has sent the stream.
+    unproven: Option<(member::HostPort, SocketAddr)>,
     /// Whether the attempt's connection is encrypted.
     is_encrypted: bool,
     /// The primary is about to send its data. Reception begins after this round's events, because some of them may hold its first bytes.
@@ -119,6 +121,7 @@ impl PrimaryLink {
             attempt: 0,
             conn: None,
             candidates: Candidates::default(),
+            unproven: None,
             is_encrypted: false,
             is_announced: false,
             reception: None,
@@ -136,16 +139,17 @@ impl PrimaryLink {
 
     /// Finds the primary's address and connects to it.
     pub(super) fn find_primary(&mut self, cx: &mut Context, attempt: u64) {
-        let Some((host, port)) = cx.membership.node().primary().cloned() else { return };
+        let Some(primary) = cx.membership.node().primary().cloned() else { return };
         self.attempt = attempt;
-        if let Ok(ip) = host.parse::<IpAddr>() {
-            return self.resolved(cx, attempt, Ok(vec![(ip, port).into()]));
+        if let Some((name, address)) = self.unproven.take() {
+            dialer::avoid(&name, address);
         }
-        // Only a member of a commit quorum checks whose data it takes.
-        let resolve = if cx.membership.group().is_some() { names::resolve_or_recall } else { names::resolve };
-        let work = move |handle: &LoopHandle<_>| handle.send(WorkerEvent::Resolved(attempt, resolve(&(host, port))));
-        let failed = move |why: &str| vec![WorkerEvent::Resolved(attempt, Err(io::Error::other(why)))];
-        worker::start("rk-resolve", self.threads.clone(), work, failed);
+        if let Some(address) = dialer::literal(&primary) {
+            return self.resolved(cx, attempt, Ok(vec![address]));
+        }
+        // Only a member of a commit quorum proves whose data it takes.
+        let age = if cx.membership.group().is_some() { Age::Any } else { Age::Fresh };
+        dialer::start(&self.threads, primary, age, move |result| WorkerEvent::Resolved(attempt, result));
     }
 
     pub(super) fn resolved(&mut self, cx: &mut Context, attempt: u64, result: io::Result<Vec<SocketAddr>>) {
@@ -173,6 +177,7 @@ impl PrimaryLink {
             match cx.connections.connect(Peer::Primary, addr, cx.engine.config.bind_source_addr.0, connector.as_ref()) {
                 Ok(id) => {
                     (self.conn, self.is_encrypted) = (Some(id), connector.is_some());
+                    self.unproven = cx.membership.node().primary().map(|primary| (primary.clone(), addr));
                     return log!(Notice, "MASTER <-> REPLICA sync started");
                 }
                 Err(error) => failure = error,
@@ -217,6 +222,7 @@ impl PrimaryLink {
             user: config.primaryuser.get().to_owned(),
             password: config.primaryauth.get().to_owned(),
             version: repl::FieldFormat::ANNOUNCED.to_owned(),
+            group_name: config.group_name,
             ..Identity::default()
         };
         if let Err(error) = cx.connections.connected(id) {
@@ -260,7 +266,8 @@ impl PrimaryLink {
     }
 
     /// From here on the connection's input is run. After a full sync `db` is the database that the stream has selected.
-    fn run_stream(&self, cx: &mut Context, id: ConnId, rest: Vec<u8>, db: Option<usize>) {
+    fn run_stream(&mut self, cx: &mut Context, id: ConnId, rest: Vec<u8>, db: Option<usize>) {
+        self.unproven = None;
         let (addr, laddr) = cx.connections.addresses(id);
         let key = cx.engine.clients.add(addr, laddr, -1, cx.engine.steady_ms);
         let client = &mut cx.engine.clients[key];

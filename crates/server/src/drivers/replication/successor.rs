@@ -22,6 +22,10 @@ pub fn ask(cx: &Context, threads: &LoopHandle<WorkerEvent>, host: String, port: 
         let words: Vec<&str> = ["AUTH", user, password].into_iter().filter(|word| !word.is_empty()).collect();
         resp::encode_command(&mut request, words.into_iter().map(str::as_bytes));
     }
+    let is_named = config.group_name.is_set();
+    if let Some(words) = config.group_name.request() {
+        resp::encode_command(&mut request, words.into_iter());
+    }
     resp::encode_command(&mut request, ["CLUSTER", "FAILOVER"].into_iter().map(str::as_bytes));
     let exchange = move || {
         let mut replica = Connection::tcp(&host, port, STEP)?;
@@ -30,8 +34,11 @@ pub fn ask(cx: &Context, threads: &LoopHandle<WorkerEvent>, host: String, port: 
             replica = replica.secure(connector)?;
         }
         replica.write_while_it_moves(&request, STEP)?;
-        for _ in 0..=u8::from(logs_in) {
-            if let Value::Error(text) = replica.reply()? {
+        for step in 0..=u8::from(logs_in) + u8::from(is_named) {
+            let tells_name = is_named && step == u8::from(logs_in);
+            if let Value::Error(text) = replica.reply()?
+                && !(tells_name && base::group_name::is_unknown_request(&text))
+            {
                 let text = base::private::reply_of_peer(&text[..text.len().min(200)]);
                 return Err(io::Error::other(text.escape_debug().to_string()));
             }

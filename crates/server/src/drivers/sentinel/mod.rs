@@ -19,6 +19,7 @@ pub use setup::read as read_setup;
 
 use crate::dispatch::Context;
 use crate::os::clock;
+use crate::os::dialer;
 use crate::os::log::{self, Level, log};
 use crate::os::worker::{self, LoopHandle};
 use ::sentinel::{Action, ClientId, Event, LogLevel, Millis, Reply, SaveId, ScriptId, Sentinel};
@@ -30,7 +31,6 @@ use net::{ConnId, DataSlot};
 use resp::{Args, Out};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
 
 /// The clock starts here, so that "long ago" is distinct from "never".
@@ -213,9 +213,9 @@ impl Driver {
             }
             Action::KillScript { script } => self.scripts.get(&script)?.kill(),
             Action::Resolve { name } => in_background(threads, move |_| {
-                let found = (name.as_str(), 0).to_socket_addrs();
+                let found = dialer::look_up_host(&name);
                 let found = found.inspect_err(|error| log!(Verbose, "Failed to resolve hostname '{name}': {error}"));
-                Event::Resolved { addresses: found.into_iter().flatten().map(|addr| addr.ip()).collect(), name }
+                Event::Resolved { addresses: found.unwrap_or_default(), name }
             }),
             Action::CheckExecutable { path } => in_background(threads, move |_| {
                 let executable = setup::is_executable(&path);

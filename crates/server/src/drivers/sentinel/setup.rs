@@ -41,6 +41,7 @@ pub fn read(config: &Config) -> Result<Box<Driver>, String> {
         config_text: with_lines(&text, given.map(|line| &line.bytes[..])),
         port: config.servers_port(),
         requirepass: Some(password.to_owned()).filter(|p| !p.is_empty()),
+        group_name: config.group_name,
         log_level: level(config.loglevel),
         seed: u64::from_le_bytes(seed),
     };

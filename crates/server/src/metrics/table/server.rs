@@ -41,6 +41,7 @@ pub(super) fn server(Source { services, e, process, .. }: Source, out: &mut Snap
             Gauge "redis_process_id": "The id of the process.";
         "process_supervised" => OptionValue::show(&crate::os::process::supervisor(&e.config));
         "run_id" => services.facts.run_id.clone();
+        "group_name" => e.config.group_name.to_string();
         "tcp_port" => e.config.any_port();
         "server_time_usec" => clock::unix_us();
         "uptime_in_seconds" => uptime_s,

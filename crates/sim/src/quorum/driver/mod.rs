@@ -589,6 +589,8 @@ impl Driver<'_> {
                     self.send(socket, Parcel::Peer(words));
                 }
             }
+            // A name has one address here.
+            quorum::Action::Avoid { .. } => {}
             quorum::Action::Close { link } => {
                 self.p
                     .peers

@@ -1,0 +1,30 @@
+//! Random worlds of sentinels with a `group-name`, whose addresses a second group reuses. `SIM_SEEDS=n` runs n of them.
+
+use sim::phases::run;
+use sim::plan::Plan;
+
+/// How many seeds a plain `cargo test` runs.
+const SEEDS: u64 = 200;
+
+#[test]
+fn named_groups_stay_apart_and_recover() {
+    let seeds = std::env::var("SIM_SEEDS").map_or(SEEDS, |count| count.parse().expect("SIM_SEEDS is a number"));
+    for seed in 1..=seeds {
+        if let Err(violation) = run(&Plan::with_strangers(seed), false) {
+            panic!("seed {seed}: {violation:?}");
+        }
+    }
+}
+
+/// Whether some seed fails with this violation.
+fn is_found(violation: &str) -> bool {
+    (1..=SEEDS).any(|seed| run(&Plan::with_strangers(seed), false).is_err_and(|found| found.what.contains(violation)))
+}
+
+#[test]
+fn each_removed_comparison_of_names_is_found() {
+    use sentinel::mutants::{Mutant, with};
+    assert!(with(Mutant::WatchesAnyGroup, || is_found("another group's server gets")));
+    assert!(with(Mutant::HearsAnyGroup, || is_found("sends clients to another group's primary")));
+    assert!(repl::mutants::with(repl::mutants::Mutant::FollowsAnyGroup, || is_found("asks for another group's data")));
+}
