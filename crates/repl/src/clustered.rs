@@ -90,6 +90,7 @@ impl Node {
         let (_, contact) = best.ok_or("no replica is online that may take over")?;
         let (host, port) = (String::from(contact.ip()), contact.port);
         self.notice(format!("Asking the replica {host}:{port} to take over before shutting down."));
+        self.failover.passed_over.push((host.clone(), port));
         self.actions.push_back(Action::AskToTakeOver(host, port));
         Ok(())
     }

@@ -11,8 +11,8 @@
 //! everything. The target becomes a primary when it gets our `PSYNC`; the two histories join there, and nobody needs a copy.
 //!
 //! Where the operator names no target, the replicas' priorities choose, as they do for sentinels: the lowest first, 0 never. A replica that
-//! has everything does not wait for long for a preferred one that is late. If the chosen one cannot be reached or refuses, the next one is
-//! asked, and only after the last one the primary takes its role back.
+//! has everything does not wait for long for a preferred one that is late. If the chosen one cannot be reached within a second or refuses,
+//! the next one is asked, and only after the last one the primary takes its role back.
 //!
 //! Where the connection is lost before the answer comes the target may be the primary or not. Redis takes its role back then, and there may
 //! be two. Here the target is asked once more: one that has taken over says that it is a primary, and is followed as such.
@@ -56,6 +56,8 @@ pub(crate) struct Failover {
     pub is_named: bool,
     /// Until then a replica that has everything waits for one with a better priority.
     pub prefer_until_ms: i64,
+    /// From then on a target that has not been asked gives way to another replica.
+    pub reach_until_ms: i64,
     /// Who could not take over, of those that were chosen.
     pub passed_over: Vec<(String, u16)>,
     /// When waiting ends.

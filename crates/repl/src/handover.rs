@@ -10,12 +10,16 @@ use crate::progress::Progress;
 use crate::replicas::Contact;
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 /// How long a server that has handed over before a stop still answers its sentinels, milliseconds: they learn from it who is the primary,
 /// where otherwise they would have to find it down first.
 const TELL_MS: i64 = 300;
 /// For so long a replica that has everything waits for one with a better priority, milliseconds: writes wait as well.
 const PREFER_MS: i64 = 200;
+/// How long it may take to reach a chosen replica while another one could take over, milliseconds. Writes wait, and a resolver or a
+/// lost packet can take much longer.
+const REACH_MS: i64 = 1000;
 
 impl Node {
     /// `FAILOVER`: a replica is to take over.
@@ -111,6 +115,21 @@ impl Node {
         }
     }
 
+    /// The caller cannot reach the replicas at these addresses, so they could not be told to take over. The fail-over is aborted if that
+    /// leaves nobody.
+    pub fn pass_over(&mut self, now_ms: i64, unreachable: Vec<(String, u16)>) {
+        let is_hopeless = match &self.failover.target {
+            Some(target) => unreachable.contains(target) && !self.failover.force,
+            None => {
+                self.failover.passed_over = unreachable;
+                !self.failover.passed_over.is_empty() && self.online_candidates().next().is_none()
+            }
+        };
+        if is_hopeless {
+            self.abort_failover(now_ms, "Failover target cannot be reached");
+        }
+    }
+
     /// The replica that is to take over now. Unless the caller `is_ready`, only the end of the time counts. Without a successor in time
     /// the fail-over is aborted.
     pub fn choose_successor(&mut self, now_ms: i64, is_ready: bool) -> Option<(String, u16)> {
@@ -176,6 +195,18 @@ impl Node {
         candidates.filter(move |(replica, contact)| replica.is_online() && !failed(contact))
     }
 
+    /// Whether the target has had its time to answer, and another replica has everything.
+    pub(crate) fn target_is_overdue(&self, now_ms: i64) -> bool {
+        let is_target = |contact: &Contact| {
+            self.failover
+                .target
+                .as_ref()
+                .is_some_and(|(host, port)| (host.as_str(), *port) == (contact.ip(), contact.port))
+        };
+        now_ms >= self.failover.reach_until_ms
+            && self.online_candidates().any(|(replica, contact)| !is_target(contact) && replica.has_all(self.offset()))
+    }
+
     /// The target of a fail-over cannot take over, and has not: the next replica does, or we take the role back.
     pub(crate) fn target_failed(&mut self, now_ms: i64, why: &str) {
         if self.failover.is_named {
@@ -199,7 +230,7 @@ impl Node {
 
     fn give_role_to(&mut self, now_ms: i64, host: String, port: u16) {
         self.notice(format!("Connecting to MASTER {host}:{port}"));
-        self.failover.target = Some((host.clone(), port));
+        (self.failover.target, self.failover.reach_until_ms) = (Some((host.clone(), port)), now_ms + REACH_MS);
         self.follow(now_ms, host, port);
         self.failover.stage = Stage::InProgress;
         self.check();
@@ -261,6 +292,7 @@ impl Node {
     pub fn begin_stop(&mut self, now_ms: i64, plan: StopPlan) -> StopAdvice {
         if plan.hand_over {
             let step = if self.is_clustered() && !self.is_elective {
+                self.failover.passed_over.clear();
                 // If no replica takes over, the other half of the time lets the replicas catch up.
                 self.ask_successor().map(|()| StopStep::AwaitsDemotion { until_ms: now_ms.midpoint(plan.deadline_ms) })
             } else {
@@ -364,11 +396,12 @@ impl Node {
         }
     }
 
-    /// The replica that was asked to take over does not, so the stop no longer waits for it.
+    /// The replica that was asked to take over does not, so the next one is asked. After the last one the stop no longer waits.
     pub(crate) fn successor_refused(&mut self, now_ms: i64, why: &str) {
-        if let Some(Stop { step: StopStep::AwaitsDemotion { until_ms }, .. }) = &mut self.stop {
-            *until_ms = now_ms;
-            self.warn(format!("The replica did not accept CLUSTER FAILOVER: {why}"));
+        let Some(Stop { plan, step: StopStep::AwaitsDemotion { until_ms } }) = self.stop else { return };
+        self.warn(format!("The replica did not accept CLUSTER FAILOVER: {why}"));
+        if now_ms >= until_ms || self.ask_successor().is_err() {
+            self.stop = Some(Stop { plan, step: StopStep::AwaitsDemotion { until_ms: now_ms } });
         }
     }
 

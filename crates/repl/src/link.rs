@@ -127,6 +127,10 @@ pub struct Link {
     pub(crate) heartbeats: Heartbeats,
     /// Since when it offers another history that ends before our data.
     shorter_since_ms: Option<i64>,
+    /// When it last answered that it cannot serve replicas.
+    idle_at_ms: Option<i64>,
+    /// For how long it has answered so since the link went down.
+    idle_ms: i64,
     /// Attempts in a row that failed for a reason that most likely stays; a link that was up for long ends the row.
     refusals: u32,
     /// How often its stream broke, and why.
@@ -149,6 +153,8 @@ impl Link {
             up_since_ms: None,
             heartbeats: Heartbeats::default(),
             shorter_since_ms: None,
+            idle_at_ms: None,
+            idle_ms: 0,
             refusals: 0,
             breakage: Breakage::default(),
             broken_receptions: 0,
@@ -179,6 +185,19 @@ impl Link {
     /// Since when no stream flows, whoever sent the last one; nothing if none ever did.
     pub fn down_since_ms(&self) -> Option<i64> {
         self.down_since_ms
+    }
+
+    /// For how long since then the primary has kept answering that it cannot serve replicas, milliseconds. Such a server takes no writes.
+    pub fn primary_idle_ms(&self) -> i64 {
+        self.idle_ms
+    }
+
+    /// The primary answers that it cannot serve replicas.
+    pub(crate) fn found_idle(&mut self, now_ms: i64) {
+        // After a longer gap an attempt has gone unanswered, and the primary may have taken writes meanwhile.
+        if let Some(then_ms) = self.idle_at_ms.replace(now_ms).filter(|then_ms| now_ms - then_ms < 2 * RETRY_MS) {
+            self.idle_ms += now_ms - then_ms;
+        }
     }
 
     /// How old our data is, milliseconds; nothing while the primary has not told the time. It does so every `period_ms` as a rule.
@@ -230,6 +249,7 @@ impl Link {
         self.state = LinkState::Up;
         (self.heard_ms, self.up_since_ms) = (now_ms, Some(now_ms));
         (self.shorter_since_ms, self.broken_receptions) = (None, 0);
+        (self.idle_at_ms, self.idle_ms) = (None, 0);
         self.heartbeats = Heartbeats::default();
         self.breakage.end();
     }

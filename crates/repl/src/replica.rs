@@ -165,6 +165,9 @@ impl Node {
     pub(crate) fn link_tick(&mut self, now_ms: i64) {
         let Some(link) = &self.link else { return };
         let is_silent = now_ms - link.heard_ms > self.settings.timeout_ms && !breaks(Mutant::SilentPrimaryStays);
+        if self.is_unasked_target() && self.target_is_overdue(now_ms) {
+            return self.target_failed(now_ms, "Failover target does not answer in time");
+        }
         match &link.state {
             LinkState::Waiting { until_ms } if *until_ms <= now_ms => self.connect(now_ms),
             LinkState::Connecting | LinkState::Handshake { .. } | LinkState::Announced { .. } if is_silent => {
@@ -306,6 +309,9 @@ impl Node {
 
     pub(crate) fn handshake_failed(&mut self, now_ms: i64, error: &HandshakeError) {
         self.warn_of_primary(error);
+        if let (HandshakeError::NotYet(_), Some(link)) = (error, &mut self.link) {
+            link.found_idle(now_ms);
+        }
         let refused = match error {
             // It has taken over when it was asked first, and its answer was lost.
             HandshakeError::IsPrimary(_)
@@ -321,7 +327,10 @@ impl Node {
             | HandshakeError::NoData(_)
             | HandshakeError::Sync(_)
             | HandshakeError::NotYet(_) => true,
-            HandshakeError::Ping(_) | HandshakeError::Auth(_) | HandshakeError::Stranger { .. } => false,
+            // A target that was never asked has not taken over, so the next one can be.
+            HandshakeError::Ping(_) | HandshakeError::Auth(_) | HandshakeError::Stranger { .. } => {
+                self.is_unasked_target()
+            }
             HandshakeError::Group(_) => self.failover.asked_in.is_none(),
         };
         if refused && self.hands_role_over() {

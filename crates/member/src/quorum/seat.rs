@@ -553,7 +553,16 @@ impl Seat {
 
     /// Rule 11.
     pub fn hand_over(&mut self, now: Now, has_all: bool, cx: &mut Context) {
+        if cx.node.failover_stage() != repl::Stage::WaitForSync {
+            return;
+        }
+        // Nobody leads from the step down until the successor has got STAND, so it must be known to answer.
+        let voters = self.own.affiliation.record().map_or(&[][..], |record| &record.voters[..]);
+        let lost = voters.iter().filter(|voter| voter.id != self.own.id() && self.own.peers.has_lost(voter));
+        cx.node.pass_over(now.ms, lost.map(|voter| voter.address.clone()).collect());
         let Some(successor) = cx.node.choose_successor(now.ms, has_all) else { return };
+        let voter = voters.iter().find(|voter| voter.address == successor);
+        let located = voter.map_or(&successor, |voter| self.own.peers.locate(voter)).clone();
         let (Part::Leader(leader), Some(&Record { group, epoch, .. })) = (&self.part, self.own.affiliation.record())
         else {
             return;
@@ -563,7 +572,7 @@ impl Seat {
             return cx.node.abort_failover(now.ms, "this primary has not committed yet, or a script is running");
         }
         self.step_down(now, &format!("it hands over to {}:{}", successor.0, successor.1), Some(successor.clone()), cx);
-        self.own.peers.ask(fresh_ms(now), cx, &successor, Request::Stand { group, epoch });
+        self.own.peers.ask(fresh_ms(now), cx, &located, Request::Stand { group, epoch });
     }
 
     pub fn decide(&mut self, now: Now, decision: Decision, cx: &mut Context) {

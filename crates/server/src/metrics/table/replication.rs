@@ -48,7 +48,13 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
             );
         }
         if !link.is_up() {
-            let down_s = link.down_since_ms().map_or(-1, |since_ms| (now_ms - since_ms) / 1000);
+            // Redis's sentinels wait 20 s for a primary that says it is a replica, and then promote no replica whose link has been down
+            // for long. So the time in which the primary took no writes does not count. Sentinels read 0 as a link that is up.
+            let idle_ms = if services.membership.node().is_watched() { link.primary_idle_ms() } else { 0 };
+            let down_s = link.down_since_ms().map_or(-1, |since_ms| {
+                let down_ms = now_ms - since_ms;
+                (down_ms - idle_ms).max(down_ms.min(1000)) / 1000
+            });
             rows!(out, "master_link_down_since_seconds" => down_s;);
         }
         // Redis's sentinels know of no other way to pass over a member that cannot stand.
