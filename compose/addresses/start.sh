@@ -5,6 +5,7 @@ host=$1 role=$2 port=$3 password=root
 
 if [ "$role" = sentinel ]; then
   [ -e sentinel.conf ] || cat >sentinel.conf <<END
+group-name addresses-example
 requirepass $password
 sentinel announce-ip $host
 sentinel announce-port $port
@@ -17,6 +18,7 @@ END
 fi
 
 [ -e redis.conf ] || cat >redis.conf <<END
+group-name addresses-example
 appendonly yes
 requirepass $password
 masterauth $password
