@@ -228,3 +228,25 @@ fn a_stranger_with_data_at_a_voter_s_address_keeps_its_data_until_it_is_told_to_
     group.0[2] = stranger;
     group.settle(3);
 }
+
+#[test]
+fn a_stopping_primary_hands_over_to_the_voter_whose_name_it_can_resolve() {
+    let mut named = Named::start();
+    let primary = named.group.settle(3);
+    let (lost, fine) = ((primary + 1) % 3, (primary + 2) % 3);
+    named.group.0[lost].ok(&["CONFIG", "SET", "replica-priority", "1"]);
+    named.group.0[primary].ok(&["CONFIG", "SET", "shutdown-on-sigterm", "failover"]);
+    named.point([primary], lost, "127.0.0.9");
+    named.group.0[lost].call(&["CLIENT", "KILL", "TYPE", "normal"]);
+    named.group.wait(|| {
+        named.group.0[primary].log().contains("cannot be reached: Connection refused")
+            || named.group.0[primary].info("quorum_voters_up") == "2"
+    });
+    named.group.0[primary].ok(&["SET", "k", "v"]);
+    assert_eq!(named.group.0[primary].int(&["WAIT", "2", "0"]), 2);
+    named.group.0[primary].signal("TERM");
+    named.group.0[primary].wait_for_end();
+    let log = named.group.0[primary].log();
+    assert!(log.contains(&format!("it hands over to {fine}.group.test")), "{log}");
+    named.group.wait_for(fine, "leading");
+}

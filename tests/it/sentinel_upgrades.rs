@@ -1,0 +1,68 @@
+//! Servers and sentinels of an earlier release, upgraded and given a `group-name` while they run.
+
+use crate::support::sentinel::{Group, NAME, Sentinel};
+use crate::support::{PATIENCE, Product, Server, holds_within, wait_until};
+
+const NAMED: [&str; 2] = ["--group-name", "shop"];
+
+fn start_earlier_release(server: &mut Server) {
+    // The program acts by the name that it is called by.
+    let link = server.folder.path().join("redis-server");
+    std::os::unix::fs::symlink(std::env::var_os("RELEASED_PROGRAM").expect("RELEASED_PROGRAM"), &link).unwrap();
+    server.program = Some(link);
+    server.restart();
+    assert!(!server.text(&["INFO"]).contains("group_name:"), "it runs the earlier release");
+}
+
+/// Has one sentinel move the primary, waits until all agree, and returns the new primary's number.
+fn fail_over(group: &Group, sentinels: &[Sentinel], leader: usize) -> usize {
+    let old = sentinels[leader].primary_port();
+    sentinels.iter().for_each(|sentinel| sentinel.wait_to_know(2, 2));
+    wait_until(PATIENCE, || sentinels[leader].text(&["SENTINEL", "FAILOVER", NAME, "COORDINATED"]) == "OK");
+    let port = sentinels[leader].wait_for_switch_from(old);
+    let agree =
+        holds_within(PATIENCE, || sentinels.iter().all(|sentinel| sentinel.primary("port") == port.to_string()));
+    assert!(agree, "{}", sentinels[leader].log());
+    group.wait_for_replicas(group.number_of(port));
+    group.number_of(port)
+}
+
+/// `RELEASED_PROGRAM` names a build of a release without `group-name`.
+#[test]
+#[ignore = "needs the build of an earlier release, which .ci/nightly makes"]
+fn a_sentinel_group_of_an_earlier_release_fails_over_at_each_step_of_a_rolling_upgrade() {
+    let mut group = Group((0..3).map(|_| Server::prepare(Product::Ours, &[])).collect());
+    group.0.iter_mut().for_each(start_earlier_release);
+    group.0[1..].iter().for_each(|replica| replica.follow(&group.0[0]));
+    group.wait_for_replicas(0);
+    let lines = group.watched(2, 5000, &format!("sentinel failover-timeout {NAME} 3000\n"));
+    let mut sentinels = [(); 3].map(|()| Sentinel::prepare(Product::Ours, &lines));
+    for sentinel in &mut sentinels {
+        start_earlier_release(sentinel);
+        sentinel.hurry();
+    }
+    let ids = |sentinels: &[Sentinel; 3]| sentinels.each_ref().map(|sentinel| sentinel.text(&["SENTINEL", "MYID"]));
+    let (first_ids, mut primary, mut count) = (ids(&sentinels), fail_over(&group, &sentinels, 0), 0);
+    for number in 0..3 {
+        sentinels[number].shutdown(&[]);
+        let file = format!("group-name shop\n{}", sentinels[number].file());
+        std::fs::write(sentinels[number].folder.file("sentinel.conf"), file).unwrap();
+        sentinels[number].program = None;
+        sentinels[number].restart();
+        sentinels[number].hurry();
+        primary = if primary == number { fail_over(&group, &sentinels, number) } else { primary };
+        let port = group.0[primary].port.to_string();
+        group.0[number].shutdown(&[]);
+        group.0[number].program = None;
+        group.0[number].restart_with(&[&NAMED[..], &["--replicaof", "127.0.0.1", &port]].concat());
+        group.wait_for_replicas(primary);
+        // Both releases lead a failover, while there are both.
+        for leader in [number, (number + 1) % 3] {
+            primary = fail_over(&group, &sentinels, leader);
+            count += 1;
+            assert_eq!(group.0[primary].int(&["INCR", "n"]), count);
+        }
+    }
+    assert_eq!(ids(&sentinels), first_ids);
+    assert!(sentinels.iter().all(|sentinel| sentinel.info("group_name") == "shop"));
+}
