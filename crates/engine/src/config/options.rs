@@ -594,7 +594,7 @@ options! {
     /// load balancer they then reconnect to the new primary.
     close_clients_on_demotion: bool = false, "close-clients-on-demotion", Live, Works(Failover), marks [Own];
     /// The name that the servers and sentinels of one group share. Two processes with different names refuse each other, so a reused address
-    /// cannot join two groups. A process without a name refuses nobody.
+    /// cannot join two groups; a process without a name refuses nobody.
     group_name: GroupName = GroupName::NONE, "group-name", Fixed, Works(Replication), marks [Own, Sentinel];
     /// The primary that this server follows from its start. At run time the command `REPLICAOF` changes it.
     replicaof: ReplicaOf = ReplicaOf(None), "replicaof" | "slaveof", Fixed, Works(Replication);
