@@ -297,6 +297,11 @@ impl Server {
         // Either the sentinel's own name, or the server's with a word that says so.
         let by_option = self.options.iter().any(|o| o == "--sentinel");
         let mut command = if by_option { self.product.command() } else { self.product.sentinel_command() };
+        if let Some(program) = &self.program {
+            command = Command::new(program);
+            command.args(&self.options).args((!by_option).then_some("--sentinel")).envs(self.env.clone());
+            return command;
+        }
         command.envs(self.env.clone()).args(&self.options);
         command
     }
