@@ -84,6 +84,7 @@ mod successors;
 mod sync_fallback;
 mod sync_options;
 mod threads;
+mod thresholds;
 mod tools;
 mod top;
 mod unsupported;

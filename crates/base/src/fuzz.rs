@@ -28,6 +28,14 @@ pub fn fuzz_packed(data: &[u8]) {
             change_listpack(listpack, program);
         }
     }
+    // A fuzzer would never spell an entry that is long enough to have two forms of backlen.
+    if bytes.first() == Some(&0x7f) {
+        let mut after_disputed = as_listpack(&[&b"\xf0\xfa\x3f\0\0"[..], &[b'x'; 16_378], bytes].concat());
+        after_disputed[4..6].fill(0xff);
+        if let Ok(listpack) = Listpack::validate(after_disputed) {
+            change_listpack(listpack, program);
+        }
+    }
     for bytes in [bytes, &as_intset(bytes)] {
         if let Ok(intset) = Intset::validate(bytes) {
             change_intset(intset, program);

@@ -23,10 +23,13 @@ use core::fmt;
 
 use crate::elem::{data_size, decode, encode, encoded_len};
 
+mod backlen;
 mod iter;
 mod room;
 
 pub use crate::elem::{Elem, Needle};
+pub(crate) use backlen::include_disputed;
+pub use backlen::{Backlen, has_disputed, is_disputed, with_backlens};
 pub use iter::Iter;
 use room::Room;
 pub use room::{Buffer, GAP_MIN, Storage};
@@ -213,13 +216,20 @@ impl Listpack {
         Listpack::with_capacity(0)
     }
 
-    /// Takes over bytes from outside after checking every entry.
+    /// Takes over bytes from outside after checking every entry. They may have either form of [`Backlen`].
     ///
     /// # Errors
     /// The first fault, with its offset.
     pub fn validate(bytes: impl Into<Vec<u8>>) -> Result<Listpack, ListpackError> {
         let mut bytes = bytes.into();
-        let count = check_listpack(&bytes)?;
+        let count = match check_listpack(&bytes) {
+            Ok(count) => count,
+            Err(error) => {
+                let len = bytes.len();
+                bytes = with_backlens(&bytes, Backlen::Long).ok_or(error)?;
+                check_listpack(&bytes).map_err(|error| ListpackError { offset: error.offset.min(len), ..error })?
+            }
+        };
         // Any listpack may say "count them", but those who use ours take that for a long one.
         bytes[4..HEADER_LEN].copy_from_slice(&u16::try_from(count).unwrap_or(COUNT_UNKNOWN).to_le_bytes());
         Ok(Listpack(Room::from_bytes(bytes)))

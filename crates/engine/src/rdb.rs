@@ -5,9 +5,12 @@
 
 mod builders;
 mod cancel;
+mod dialect;
 
 pub use builders::Threads;
 pub use cancel::CancelToken;
+pub use dialect::backlen_for;
+pub(crate) use dialect::{VERSION_PLAIN, version_for};
 
 use crate::config::Config;
 use crate::config::values::{MaxMemoryPolicy, RdbDialect};
@@ -17,8 +20,8 @@ use crate::scripts::LoadedLibraries;
 use crate::types::{DataType, with_type};
 use base::intset::Intset;
 use base::kind::KeyKind;
-use base::listpack::Listpack;
-use base::stream::{Counters, Node, SavedGroup, SavedIdempotence, StreamFormat, Window};
+use base::listpack::{Backlen, Listpack, has_disputed};
+use base::stream::{Counters, Node, SavedGroup, SavedIdempotence, Window};
 use builders::{Builders, TOGETHER};
 use keyspace::list::ChunkRef;
 use keyspace::{
@@ -68,6 +71,8 @@ pub struct SaveOptions {
     pub checksum: bool,
     /// Whose format is written if any hash field has an expiry.
     pub dialect: RdbDialect,
+    /// The form of disputed entries in streams, if the reader is known. Otherwise [`backlen_for`] decides.
+    pub backlen: Option<Backlen>,
     /// What names the data, for a partial resync after a restart and for replicas of replicas.
     pub replication: Option<Position>,
     /// The time of day, Unix milliseconds.
@@ -120,6 +125,7 @@ impl SaveOptions {
             compress: config.rdbcompression,
             checksum: config.rdbchecksum,
             dialect: config.rdb_dialect,
+            backlen: None,
             replication,
             now_ms: engine.store.now_ms,
             used_memory,
@@ -168,20 +174,6 @@ fn delay(setting: i64, keys: u64, is_cancelled: impl Fn() -> bool) {
     }
 }
 
-/// The RDB version that every Redis since 7.0 and every Valkey reads.
-pub(crate) const VERSION_PLAIN: u32 = 10;
-
-/// The oldest RDB version that can hold the data. Valkey has no format for newer streams, so they overrule the dialect.
-pub(crate) fn version_for(streams: StreamFormat, has_expiring_fields: bool, dialect: RdbDialect) -> u32 {
-    match (streams, has_expiring_fields, dialect) {
-        (StreamFormat::Released, ..) => persist::format::VERSION_RELEASED,
-        (StreamFormat::Idempotent, ..) => persist::format::VERSION_IDEMPOTENCE,
-        (StreamFormat::Plain, false, _) => VERSION_PLAIN,
-        (StreamFormat::Plain, true, RdbDialect::Redis) => persist::writer::VERSION_FIELD_EXPIRY,
-        (StreamFormat::Plain, true, RdbDialect::Valkey) => persist::format::VERSION_VALKEY,
-    }
-}
-
 /// Writes all that a snapshot holds, giving back each part as it passes.
 pub fn write_snapshot(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> Result<(), String> {
     write_all(snapshot, sink, options).map_err(|e| e.to_string())
@@ -191,6 +183,7 @@ fn write_all(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> 
     let version = version_for(snapshot.stream_format(), snapshot.has_expiring_fields(), options.dialect);
     let writer_options = WriterOptions { version, compress: options.compress, checksum: options.checksum };
     let mut writer = Writer::new(sink, writer_options)?;
+    writer.set_backlen(options.backlen.unwrap_or(backlen_for(snapshot.stream_format(), options.dialect)));
     writer.aux(b"redis-ver", crate::REDIS_VERSION.as_bytes())?;
     writer.aux(b"redis-bits", b"64")?;
     if options.is_appended && !options.is_aof_base {
@@ -445,6 +438,8 @@ pub struct Loader {
     db: usize,
     options: LoadOptions,
     partial: Option<Partial>,
+    /// A listpack had an entry whose bytes some servers cannot read.
+    pub(crate) met_disputed: bool,
     builders: Option<Builders>,
     /// Entries of the present database that are placed together, so that they wait for memory together, and the hashes of their keys.
     unplaced: Vec<Entry>,
@@ -469,6 +464,7 @@ impl Loader {
             db: 0,
             options,
             partial: None,
+            met_disputed: false,
             unplaced: Vec::new(),
             hashes: Vec::new(),
             loaded: (0, 0, 0),
@@ -645,11 +641,13 @@ impl Visitor for Loader {
     }
 
     fn hash_packed(&mut self, meta: &KeyMeta<'_>, pairs: Listpack) -> Visit {
+        self.met_disputed |= has_disputed(pairs.as_bytes());
         let hash = Hash::from_listpack(&pairs, &self.options.limits).map_err(refused)?;
         self.put_value(meta, Value::Hash(hash))
     }
 
     fn zset_packed(&mut self, meta: &KeyMeta<'_>, pairs: Listpack) -> Visit {
+        self.met_disputed |= has_disputed(pairs.as_bytes());
         let zset = ZSet::from_listpack(meta.key, &pairs, &self.options.limits).map_err(refused)?;
         self.put_value(meta, Value::ZSet(zset))
     }
@@ -689,6 +687,7 @@ impl Visitor for Loader {
     }
 
     fn list_chunk(&mut self, items: Listpack) -> Visit {
+        self.met_disputed |= has_disputed(items.as_bytes());
         if let Parts::List(list) = self.parts()? {
             list.push_chunk(&items);
         }
@@ -724,6 +723,7 @@ impl Visitor for Loader {
     }
 
     fn stream_node(&mut self, node: Node) -> Visit {
+        self.met_disputed |= node.has_disputed();
         if let Parts::Stream(stream) = self.parts()? {
             stream.load_node(&node);
         }

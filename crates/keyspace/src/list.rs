@@ -187,6 +187,11 @@ impl List {
         }
     }
 
+    /// The chunks of a long list, in order. A short list has none.
+    pub fn long_chunks(&self) -> impl Iterator<Item = ChunkRef<'_>> {
+        self.long().into_iter().flat_map(Chunks::iter).map(Chunk::as_ref)
+    }
+
     /// The chunks of a long list.
     pub(crate) fn long(&self) -> Option<&Chunks> {
         match self.form() {

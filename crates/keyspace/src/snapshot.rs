@@ -212,6 +212,11 @@ impl Keyspace {
         self.dbs.iter().any(|db| db.expiring_hashes() > 0)
     }
 
+    /// The oldest format that can hold all streams.
+    pub fn stream_format(&self) -> StreamFormat {
+        self.dbs.iter().flat_map(|db| db.stream_index().formats(db.trie())).max().unwrap_or(StreamFormat::Plain)
+    }
+
     /// The feature in the data that needs the newest server, if there is any.
     pub fn newest_feature(&self) -> Option<Feature> {
         let mut formats = self.dbs.iter().flat_map(|db| db.stream_index().formats(db.trie()));

@@ -5,7 +5,8 @@
 //!   long strings and packed values ──►┘            (they skip the buffer, and are not copied)
 //! ```
 //!
-//! Packed values are written as they stand in memory. The caller calls the methods in the order of
+//! Packed values are written as they stand in memory, unless readers disagree on those bytes (`writer/disputed.rs`).
+//! The caller calls the methods in the order of
 //! `aux* function* (select_db resize_db KEY*)* finish`. A value in parts is begun with the number of its parts, and exactly so many must follow; that is asserted,
 //! since the data would be unreadable otherwise.
 //!
@@ -14,6 +15,7 @@
 use alloc::format;
 use alloc::vec::Vec;
 
+use base::listpack::{Backlen, has_disputed};
 use base::num::{I64_TEXT_MAX, format_i64, parse_i64};
 use base::stream::StreamFormat;
 use crc_fast::{CrcAlgorithm, Digest};
@@ -23,7 +25,10 @@ use crate::format::{VERSION_MAX, VERSION_VALKEY, kind, opcode};
 use crate::lzf::Compressor;
 use crate::visitor::KeyMeta;
 
+mod disputed;
 mod stream;
+
+pub use disputed::list_nodes_of;
 
 /// The size of the buffer in bytes.
 const BUFFER_LEN: usize = 64 * 1024;
@@ -131,6 +136,8 @@ pub struct Writer<K> {
     least_expire_ms: Option<i64>,
     /// The format of the current stream.
     stream_format: StreamFormat,
+    /// The form for disputed entries of streams.
+    backlen: Backlen,
     /// Whether names, expiries, header and end are left out, as for a `DUMP` payload.
     bare: bool,
 }
@@ -166,6 +173,7 @@ impl<K: Sink> Writer<K> {
             parts: 0,
             least_expire_ms: None,
             stream_format: StreamFormat::Plain,
+            backlen: Backlen::Long,
             bare: true,
         }
     }
@@ -226,12 +234,18 @@ impl<K: Sink> Writer<K> {
 
     /// A hash in a listpack: field, value, field, value, and so on.
     pub fn hash_listpack(&mut self, meta: &KeyMeta<'_>, listpack: &[u8]) -> Result {
+        if has_disputed(listpack) {
+            return self.unpacked_hash(meta, listpack);
+        }
         self.head(meta, kind::HASH_LISTPACK)?;
         self.text(listpack)
     }
 
     /// A sorted set in a listpack: member, score, member, score, and so on, in order.
     pub fn zset_listpack(&mut self, meta: &KeyMeta<'_>, listpack: &[u8]) -> Result {
+        if has_disputed(listpack) {
+            return self.unpacked_zset(meta, listpack);
+        }
         self.head(meta, kind::ZSET_LISTPACK)?;
         self.text(listpack)
     }
@@ -245,6 +259,9 @@ impl<K: Sink> Writer<K> {
     /// A set in a listpack. It needs version 11; for older ones use [`Writer::set_begin`].
     pub fn set_listpack(&mut self, meta: &KeyMeta<'_>, listpack: &[u8]) -> Result {
         assert!(self.options.version >= VERSION_SET_LISTPACK, "sets in listpacks came with version 11");
+        if has_disputed(listpack) {
+            return self.unpacked_set(meta, listpack);
+        }
         self.head(meta, kind::SET_LISTPACK)?;
         self.text(listpack)
     }
@@ -255,10 +272,13 @@ impl<K: Sink> Writer<K> {
     }
 
     /// A node of the list: a listpack of less than 65535 elements, since Redis counts those of a node with 16 bits and would
-    /// lose the others; a longer one is an error.
+    /// lose the others; a longer one is an error. It counts as [`list_nodes_of`] nodes.
     pub fn list_packed_node(&mut self, listpack: &[u8]) -> Result {
         if listpack.get(4..6) == Some(&[0xff, 0xff]) {
             return Err(SinkError::new("a node of a list has more than 65534 elements"));
+        }
+        if has_disputed(listpack) {
+            return self.list_nodes_apart(listpack);
         }
         self.part();
         self.put(&[2])?;

@@ -35,6 +35,8 @@ pub struct Contact {
     pub capabilities: Capabilities,
     /// How it reads the expiries of hash fields.
     pub field_format: FieldFormat,
+    /// The form of listpacks that it reads, if it has announced its version.
+    pub backlen: Option<base::listpack::Backlen>,
     /// It is Valkey 9 or later, which wants `CLUSTER SYNCSLOTS` in the stream to know of an import.
     pub knows_syncslots: bool,
     /// For each feature: the log has said that it may not know its commands.

@@ -241,6 +241,11 @@ impl<B: Buffer> Node<B> {
         &self.buffer[..self.end as usize]
     }
 
+    /// Whether servers disagree on its bytes: see [`crate::listpack::Backlen`].
+    pub fn has_disputed(&self) -> bool {
+        crate::listpack::include_disputed(self.bytes())
+    }
+
     /// Gives unused room back.
     pub fn shrink_to_fit(&mut self) {
         self.buffer.resize(self.end as usize);

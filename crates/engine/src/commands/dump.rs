@@ -6,7 +6,7 @@ use crate::config::values::RdbDialect;
 use crate::engine::{Action, Engine};
 use crate::error::{self, Error, Result};
 use crate::notify::Classes;
-use crate::rdb::{LoadOptions, Loader, VERSION_PLAIN, version_for, write_value};
+use crate::rdb::{LoadOptions, Loader, VERSION_PLAIN, backlen_for, version_for, write_value};
 use crate::store::Store;
 use crate::table::Run;
 use crate::types::{Commands, DataType, Written, with_type};
@@ -51,7 +51,10 @@ impl Format {
     fn payload(self, entry: EntryRef<'_>) -> Result<Vec<u8>> {
         let version = version_for(stream_format(entry), has_expiring_fields(entry), self.dialect);
         let options = WriterOptions { version, compress: self.compress, checksum: false };
-        let value = encode_value(options, |writer| write_value(writer, &KeyMeta::default(), entry));
+        let value = encode_value(options, |writer| {
+            writer.set_backlen(backlen_for(stream_format(entry), self.dialect));
+            write_value(writer, &KeyMeta::default(), entry)
+        });
         Ok(dump_payload(value.map_err(|error| Error::new(format!("ERR {error}")))?, version))
     }
 }
@@ -193,7 +196,8 @@ pub(crate) struct Decoder {
 pub struct Decoded {
     /// It has no expiry.
     pub(crate) entry: Entry,
-    /// Newer servers label every payload with their own version, which an older replica refuses.
+    /// Newer servers label every payload with their own version, which an older replica refuses. Nor can every replica read a
+    /// disputed listpack entry as it came.
     needs_relabelling: bool,
     relabelled: Option<Vec<u8>>,
 }
@@ -209,16 +213,18 @@ impl Decoder {
 
     pub(crate) fn decode(self, key: &[u8], bytes: &[u8]) -> std::result::Result<Decoded, Refusal> {
         let payload = check_footer(bytes, self.skips_checksum)?;
-        let entry = read_value(key, payload, self.options)?;
-        let needs_relabelling = payload.version > VERSION_PLAIN && !has_expiring_fields(entry.view());
+        let (entry, is_disputed) = read_value(key, payload, self.options)?;
+        let needs_relabelling = (payload.version > VERSION_PLAIN || is_disputed) && !has_expiring_fields(entry.view());
         let relabelled =
             self.propagated.filter(|_| needs_relabelling).and_then(|format| format.payload(entry.view()).ok());
         Ok(Decoded { entry, needs_relabelling, relabelled })
     }
 }
 
+/// The value, and whether it has a disputed listpack entry.
+///
 /// The client may have put a payload together itself, or it was damaged on its way, so the operator is told of each refusal.
-fn read_value(key: &[u8], payload: Payload<'_>, options: LoadOptions) -> std::result::Result<Entry, Refusal> {
+fn read_value(key: &[u8], payload: Payload<'_>, options: LoadOptions) -> std::result::Result<(Entry, bool), Refusal> {
     let damaged = |why: &dyn std::fmt::Display| {
         let what = form(payload.body);
         Refusal(error::BAD_DATA, Some(format!("RESTORE refused a payload. {what} integrity check failed: {why}")))
@@ -237,7 +243,8 @@ fn read_value(key: &[u8], payload: Payload<'_>, options: LoadOptions) -> std::re
         };
         return Err(Refusal(reply, Some(warning)));
     }
-    loader.into_entry().ok_or_else(|| damaged(&"it is empty"))
+    let is_disputed = loader.met_disputed;
+    Ok((loader.into_entry().ok_or_else(|| damaged(&"it is empty"))?, is_disputed))
 }
 
 /// Propagates the commands that create an entry, in place of the request.

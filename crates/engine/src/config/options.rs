@@ -262,8 +262,8 @@ options! {
     /// How the process waits for its sockets. `auto` takes io_uring and falls back to epoll where that is forbidden, as in many containers;
     /// `io_uring` refuses to start without it.
     io_backend: IoBackend = IoBackend::Auto, "io-backend", FixedHidden, Works(Network), marks [Own, Sentinel];
-    /// Whose format RDB files, `DUMP` and `MIGRATE` use while a hash field has an expiry, since Redis and Valkey cannot read each other's. Both
-    /// formats are always read.
+    /// Whose format RDB files, `DUMP` and `MIGRATE` use where servers differ: for hash fields with an expiry, and for stream values of 16,378 bytes.
+    /// All formats are always read.
     rdb_dialect: RdbDialect = RdbDialect::Redis, "rdb-dialect", Live, Works(Snapshots), marks [Own];
     /// What a setting that asks for a missing feature, such as `loadmodule`, does to the start. `refuse` stops it, and `warn` logs a
     /// warning and starts without the feature.

@@ -769,8 +769,8 @@ choices! {
     PropagationError { Resync = "resync", Ignore = "ignore", Panic = "panic", PanicOnReplicas = "panic-on-replicas" }
     /// What becomes of a start that asks for what is not there.
     Unsupported { Refuse = "refuse", Warn = "warn" }
-    /// Whose RDB format is written for hash fields with an expiry.
-    RdbDialect { Redis = "redis", Valkey = "valkey" }
+    /// Whose RDB format is written where the products differ.
+    RdbDialect { Redis = "redis", NewerRedis = "redis-8.8", Valkey = "valkey" }
     /// Whether files of a newer RDB version are tried.
     RdbVersionCheck { Strict = "strict", Relaxed = "relaxed" }
     /// How a line of the log looks.

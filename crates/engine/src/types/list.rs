@@ -3,7 +3,9 @@
 use super::{Commands, DataType, Written};
 use crate::digest::Digest;
 use keyspace::List;
+use keyspace::list::ChunkRef;
 use persist::visitor::KeyMeta;
+use persist::writer::list_nodes_of;
 use persist::writer::{Sink, Writer};
 
 impl DataType for &List {
@@ -12,7 +14,14 @@ impl DataType for &List {
     }
 
     fn begin_rdb<K: Sink>(self, w: &mut Writer<K>, meta: &KeyMeta<'_>) -> Written {
-        w.list_begin(meta, self.chunk_count() as u64)?;
+        let mut nodes = self.as_listpack().map_or(Ok(0), |listpack| list_nodes_of(listpack.as_bytes()))?;
+        for chunk in self.long_chunks() {
+            nodes += match chunk {
+                ChunkRef::Packed(listpack) => list_nodes_of(listpack.as_bytes())?,
+                ChunkRef::Plain(_) => 1,
+            };
+        }
+        w.list_begin(meta, nodes)?;
         self.as_listpack().map_or(Ok(()), |listpack| w.list_packed_node(listpack.as_bytes()))
     }
 

@@ -3,7 +3,7 @@
 //! Version 10 gets type 19, which Redis 7.0 reads. Later versions get type 21, which also has the time when each consumer was last active.
 //! Only a stream that needs type 26 or 27 gets it.
 
-use base::listpack::Buffer;
+use base::listpack::{Backlen, Buffer, with_backlens};
 use base::stream::{Counters, Node, SavedGroup, SavedIdempotence, StreamFormat, StreamId, Window};
 
 use super::{Result, Sink, SinkError, Writer};
@@ -35,7 +35,12 @@ impl<K: Sink> Writer<K> {
     pub fn stream_node(&mut self, node: &Node<impl Buffer>) -> Result {
         self.part();
         self.bytes_text(&node.base().to_bits().to_be_bytes())?;
-        self.bytes_text(&node.to_listpack())
+        let listpack = node.to_listpack();
+        let changed = match self.backlen {
+            Backlen::Long => None,
+            Backlen::Short => with_backlens(&listpack, Backlen::Short),
+        };
+        self.bytes_text(&changed.unwrap_or(listpack))
     }
 
     /// The counters of the stream and the number of its groups, which [`Writer::stream_group`] writes. [`Writer::stream_end`] follows them.

@@ -5,6 +5,7 @@ use crate::dispatch::membership::replica_id;
 use crate::os::log::log;
 use crate::services::Services;
 use base::group_name::{self, GroupName};
+use base::listpack::Backlen;
 use engine::blocking::{Acknowledgements, LocalSync};
 use engine::client::ClientFlags;
 use engine::commands::options::{int, is};
@@ -245,6 +246,8 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             () if is(option, "version") => {
                 let (contact, format) = (contact(services, e), repl::FieldFormat::of_version(value));
                 contact.field_format = format;
+                let numbers = value.split(|byte| *byte == b'.').map_while(base::num::parse_i64);
+                contact.backlen = Some(if numbers.ge([9, 1]) { Backlen::Short } else { Backlen::Long });
                 // Every build of Rekindle announces the same version, also those that do not know the command.
                 contact.knows_syncslots =
                     format == repl::FieldFormat::Valkey && value != repl::FieldFormat::ANNOUNCED.as_bytes();

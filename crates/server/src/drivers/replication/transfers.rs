@@ -13,9 +13,11 @@ use crate::dispatch::{Context, dataset};
 use crate::os::descriptors::Lease;
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
+use base::listpack::Backlen;
 use datafiles::disk::{BackgroundFile, RealDisk};
 use engine::config::Config;
 use engine::config::values::RdbDialect;
+use engine::rdb::backlen_for;
 use engine::rdb::{CancelToken, SaveOptions, write_snapshot};
 use keyspace::Snapshot;
 use net::{BlockingWriter, Stall};
@@ -74,6 +76,7 @@ struct Kind {
     parts: Parts,
     /// The data has hash fields with an expiry, which are written in Valkey's format.
     for_valkey: bool,
+    backlen: Backlen,
 }
 
 /// The replicas of one transfer.
@@ -154,8 +157,17 @@ impl Transfers {
         let for_valkey = contact.is_some_and(|contact| {
             if contact.data_only { files_are_valkey } else { contact.field_format == FieldFormat::Valkey }
         }) && cx.engine.store.keyspace.has_expiring_fields();
+        let streams = cx.engine.store.keyspace.stream_format();
+        let backlen = match contact {
+            Some(contact) if contact.data_only => backlen_for(streams, cx.engine.config.rdb_dialect),
+            Some(&repl::Contact { backlen: Some(backlen), .. }) => backlen,
+            // Only Redis announces no version.
+            Some(_) | None if files_are_valkey => backlen_for(streams, RdbDialect::Redis),
+            Some(_) | None => backlen_for(streams, cx.engine.config.rdb_dialect),
+        };
         let first = Planned { group: Arc::default(), targets: Vec::new(), lease: for_file };
-        let Planned { group, targets, .. } = planned.entry(Kind { by_mark, parts, for_valkey }).or_insert(first);
+        let Planned { group, targets, .. } =
+            planned.entry(Kind { by_mark, parts, for_valkey, backlen }).or_insert(first);
         group.left.fetch_add(1, Ordering::Relaxed);
         let has_begun = Arc::new(Mutex::new(by_mark));
         let running = Running { has_begun: has_begun.clone(), cancel: cancel.clone(), group: group.clone() };
@@ -166,7 +178,7 @@ impl Transfers {
     }
 
     fn spawn(&mut self, cx: &mut Context, kind: Kind, Planned { group, targets, lease }: Planned) {
-        let Kind { by_mark, parts, for_valkey } = kind;
+        let Kind { by_mark, parts, for_valkey, backlen } = kind;
         let replicas = cx.membership.node().replicas();
         let names: Vec<String> =
             targets.iter().filter_map(|t| replicas.contact(t.id)).map(|contact| contact.to_string()).collect();
@@ -180,6 +192,7 @@ impl Transfers {
         let mut options = dataset::save_options(cx.engine, cx.membership);
         options.cancel = Some(group.cancel.clone());
         options.add_open_slots(cx.engine);
+        options.backlen = Some(backlen);
         options.dialect = if for_valkey { RdbDialect::Valkey } else { RdbDialect::Redis };
         if parts == Parts::Nothing {
             options.leave_functions_out();
