@@ -349,9 +349,63 @@ fn assert_names_without_blame(said: &str, names: &[&str]) {
 
 #[test]
 fn a_file_of_a_newer_version_is_called_that() {
-    for (file, version) in [(b"REDIS0015\xff", "version 15"), (b"VALKEY081\xff", "version 81")] {
+    for (file, version) in [(b"REDIS0018\xff", "version 18"), (b"VALKEY082\xff", "version 82")] {
         for said in [false, true].into_iter().flat_map(|as_aof_base| refusals(file, as_aof_base)) {
-            assert_names_without_blame(&said, &[version, "is newer", "versions 1 to 14, and Valkey's 80"]);
+            assert_names_without_blame(&said, &[version, "is newer", "versions 1 to 17, and Valkey's 80 and 81"]);
+        }
+    }
+}
+
+/// No server that writes these versions can be installed, so the data is that of the newest peers under another number.
+#[test]
+fn files_and_payloads_of_the_next_releases_are_read() {
+    for (name, magic, version) in [
+        ("redis-server", b"REDIS0015", 15),
+        ("redis-server", b"REDIS0016", 16),
+        ("redis-server", b"REDIS0017", 17),
+        ("valkey-server", b"VALKEY081", 81),
+    ] {
+        let Some(product) = newest(name) else { continue };
+        // The checksum would cover the version.
+        let source = Server::start(product, &["--rdbchecksum", "no"]);
+        fill(&source, 500, 1);
+        run(&source, "HSETEX expiring EX 9000 FIELDS 1 f v");
+        let mut file = saved(&source);
+        file[..9].copy_from_slice(magic);
+        std::fs::write(source.folder.file("dump.rdb"), file).unwrap();
+        let target = start_in_folder_of(&source, Product::Ours, &[]);
+        assert_same(&source, &target);
+        let dumped = source.call(&["DUMP", "expiring"]);
+        let body = dumped.as_bytes().unwrap().split_last_chunk::<10>().unwrap().0;
+        assert_eq!(text(&restore(&target, "copy", &persist::payload::dump_payload(body.to_vec(), version))), "OK");
+        for key in ["expiring", "copy"] {
+            let expiry = run(&target, &format!("HPEXPIRETIME {key} FIELDS 1 f"));
+            assert_eq!(expiry, run(&source, "HPEXPIRETIME expiring FIELDS 1 f"));
+        }
+    }
+}
+
+#[test]
+fn new_types_and_opcodes_of_the_next_releases_are_refused_by_name() {
+    let server = ours(&[]);
+    for (version, numbers, name) in [
+        (15, &[29, 30, 31, 32][..], "compact hash"),
+        (17, &[33], "roaring bitmap"),
+        (17, &[34, 35], "set with expiring members"),
+        (17, &[36], "GCRA"),
+        (17, &[241, 242], "opcode of Redis"),
+        (81, &[23], "type of Valkey 9.2"),
+        (81, &[242], "opcode of Valkey 9.2"),
+    ] {
+        let magic = format!("{}{version:03}", if version == 81 { "VALKEY" } else { "REDIS0" });
+        for &number in numbers {
+            let file = [magic.as_bytes(), b"\0\x01k\x01v", &[number], b"\x07odd-one\0\xff"].concat();
+            let names = [name, &format!("type {number}"), if number < 241 { "odd-one" } else { "" }];
+            for said in refusals(&file, false) {
+                assert_names_without_blame(&said, &names);
+            }
+            let reply = restore(&server, "odd-one", &persist::payload::dump_payload(vec![number, 0], version));
+            assert_names_without_blame(&text(&reply), &names);
         }
     }
 }

@@ -7,7 +7,7 @@ use core::fmt;
 use base::private::Private;
 use base::text::quoted;
 
-use crate::format::{VERSION_MAX, VERSION_VALKEY};
+use crate::format::{VERSION_READ_MAX, VERSION_VALKEY, VERSION_VALKEY_READ_MAX};
 
 /// A source could not deliver, in words.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -120,7 +120,10 @@ impl fmt::Display for Fault {
 /// Says that a version cannot be read, and which can.
 pub(crate) fn write_unknown_version(f: &mut fmt::Formatter<'_>, version: u32) -> fmt::Result {
     let why = if version == 0 { "does not exist" } else { "is newer than this program knows" };
-    write!(f, "RDB version {version} {why}: it reads versions 1 to {VERSION_MAX}, and Valkey's {VERSION_VALKEY}")
+    write!(
+        f,
+        "RDB version {version} {why}: it reads versions 1 to {VERSION_READ_MAX}, and Valkey's {VERSION_VALKEY} and {VERSION_VALKEY_READ_MAX}"
+    )
 }
 
 /// Why reading stopped, and where.

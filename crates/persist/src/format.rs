@@ -16,7 +16,7 @@
 pub mod opcode {
     /// A slot that a cluster node is importing (Valkey 9).
     pub const SLOT_IMPORT: u8 = 243;
-    /// What modules have attached to the next key (versions 13 and 14). Valkey uses the number for [`SLOT_IMPORT`].
+    /// What modules have attached to the next key (from version 13 on). Valkey uses the number for [`SLOT_IMPORT`].
     pub const KEY_METADATA: u8 = 243;
     /// Sizes of a cluster slot's tables; a hint.
     pub const SLOT_INFO: u8 = 244;
@@ -104,8 +104,12 @@ pub mod kind {
     pub const ARRAY: u8 = 28;
 }
 
-/// The newest version of the numbering shared with Redis that can be read.
+/// The newest version of the numbering shared with Redis that can be written.
 pub const VERSION_MAX: u32 = 14;
+/// The newest version of that numbering that can be read (Redis 8.12), unless the data has something that [`lacking`] names.
+pub const VERSION_READ_MAX: u32 = 17;
+/// The same for Valkey's numbering (Valkey 9.2).
+pub const VERSION_VALKEY_READ_MAX: u32 = 81;
 /// The first version with idempotence state in streams, and with metadata of keys (Redis 8.6).
 pub const VERSION_IDEMPOTENCE: u32 = 13;
 /// The first version with pending entries that have no owner (Redis 8.8).
@@ -117,7 +121,21 @@ pub const VERSION_WITH_CHECKSUM: u32 = 5;
 
 /// Whether 243 is [`opcode::KEY_METADATA`] in this version.
 pub(crate) fn has_key_metadata(version: u32) -> bool {
-    matches!(version, VERSION_IDEMPOTENCE..=VERSION_MAX)
+    matches!(version, VERSION_IDEMPOTENCE..=VERSION_READ_MAX)
+}
+
+/// The name of a type or an opcode that came with a version which is read, but not written.
+pub(crate) fn lacking(version: u32, number: u8) -> Option<&'static str> {
+    Some(match (version, number) {
+        (15..=VERSION_READ_MAX, 29..=32) => "compact hash of Redis 8.10 or later",
+        (15..=VERSION_READ_MAX, 33) => "roaring bitmap of Redis 8.10 or later",
+        (15..=VERSION_READ_MAX, 34 | 35) => "set with expiring members of Redis 8.10 or later",
+        (15..=VERSION_READ_MAX, 36) => "GCRA rate limiter of Redis 8.10 or later",
+        (15..=VERSION_READ_MAX, 241 | 242) => "opcode of Redis 8.10 or later",
+        (VERSION_VALKEY_READ_MAX, 23) => "value type of Valkey 9.2",
+        (VERSION_VALKEY_READ_MAX, 242) => "opcode of Valkey 9.2",
+        _ => return None,
+    })
 }
 
 /// What a value type is called in reports.

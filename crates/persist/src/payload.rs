@@ -11,7 +11,7 @@ use core::fmt;
 use crc_fast::{CrcAlgorithm, checksum};
 
 use crate::error::{Fault, RdbError, write_unknown_version};
-use crate::format::{has_key_metadata, opcode};
+use crate::format::{has_key_metadata, lacking, opcode};
 use crate::reader::{Options, version_is_known};
 use crate::value::Decoder;
 use crate::visitor::{KeyMeta, Visitor};
@@ -150,6 +150,10 @@ pub fn decode_value(
             return Err(Box::new(RdbError { offset: 0, key: None, fault }));
         }
         kind = decoder.byte("a type")?;
+    }
+    if let Some(name) = lacking(payload.version, kind) {
+        let fault = Fault::Unsupported { name: name.into(), number: kind };
+        return Err(Box::new(RdbError { offset: 0, key: None, fault }));
     }
     decoder.visited(visitor.key_type(meta, kind))?;
     decoder.value(0, kind, payload.version, meta, visitor)?;

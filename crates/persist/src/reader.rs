@@ -1,4 +1,4 @@
-//! Reads RDB: versions 1 to 14 of the numbering shared with Redis, and Valkey's 80.
+//! Reads RDB: versions 1 to 17 of the numbering shared with Redis, and Valkey's 80 and 81.
 //!
 //! The reader pulls bytes from a [`Source`] and calls a [`Visitor`] for each thing it has understood; the layout is in
 //! [`crate::format`]. It stops at the end mark and the checksum, not at the end of the source, which may be a replication socket: what
@@ -7,15 +7,18 @@
 //! Nothing in the data is trusted. Lengths decide no allocation ahead of the bytes that they announce, packed values are checked entry
 //! by entry whatever wrote them, and nothing nests.
 //!
-//! Limits: arrays and values of modules are not supported and stop the reader with [`Fault::Unsupported`].
+//! Limits: arrays, values of modules and what came after versions 14 and 80 are not supported and stop the reader with [`Fault::Unsupported`].
 
+use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::mem;
 
 pub use crate::error::{Fault, RdbError};
 use crate::format::AUX_SLOT_IMPORT;
-use crate::format::{VERSION_MAX, VERSION_VALKEY, VERSION_WITH_CHECKSUM, has_key_metadata, opcode};
+use crate::format::{
+    VERSION_READ_MAX, VERSION_VALKEY, VERSION_VALKEY_READ_MAX, VERSION_WITH_CHECKSUM, has_key_metadata, lacking, opcode,
+};
 pub use crate::source::{BUFFER_LEN, Source};
 use crate::value::Decoder;
 use crate::visitor::{KeyMeta, Visitor};
@@ -190,6 +193,14 @@ impl<S: Source> Reader<S> {
         visitor: &mut impl Visitor,
     ) -> Result<(), Box<RdbError>> {
         let decoder = &mut self.decoder;
+        if let Some(name) = lacking(version, kind) {
+            let mut error = unsupported(at, name, kind);
+            // What follows an opcode is unknown.
+            if kind < 0x80 {
+                error.key = decoder.string("a key").ok().map(Cow::into_owned);
+            }
+            return Err(error);
+        }
         // A wrong number would otherwise be noticed only after a key that is none.
         if crate::format::kind_name(kind) == "unknown" {
             return Err(Box::new(RdbError { offset: at, key: None, fault: Fault::UnknownType(kind) }));
@@ -233,7 +244,7 @@ impl<S: Source> Reader<S> {
 
 /// Whether data of this version can be read.
 pub fn version_is_known(version: u32) -> bool {
-    matches!(version, 1..=VERSION_MAX | VERSION_VALKEY)
+    matches!(version, 1..=VERSION_READ_MAX | VERSION_VALKEY..=VERSION_VALKEY_READ_MAX)
 }
 
 fn unsupported(offset: u64, name: &'static str, number: u8) -> Box<RdbError> {

@@ -268,8 +268,8 @@ fn what_is_not_supported_says_so() {
     }
     for (magic, expected) in [
         ("REDIS0000", Fault::Version(0)),
-        ("REDIS0015", Fault::Version(15)),
-        ("VALKEY081", Fault::Version(81)),
+        ("REDIS0018", Fault::Version(18)),
+        ("VALKEY082", Fault::Version(82)),
         ("REDIS001x", Fault::Magic(*b"REDIS001x")),
         ("*1\r\n$4\r\nPI", Fault::Magic(*b"*1\r\n$4\r\nP")),
     ] {

@@ -110,7 +110,7 @@ fn payloads_of_redis_are_read() {
     assert_eq!(ours(b"10"), DUMP_10);
     assert_eq!(ours(b"hello"), DUMP_HELLO);
     assert_eq!(check_payload(b"123456789"), Err(PayloadError::Short));
-    assert_eq!(check_payload(&dump_payload(b"\x00\x01a".to_vec(), 15)), Err(PayloadError::Version(15)));
+    assert_eq!(check_payload(&dump_payload(b"\x00\x01a".to_vec(), 18)), Err(PayloadError::Version(18)));
     assert_eq!(check_payload(&[DUMP_10, b"x"].concat()).unwrap_err(), PayloadError::Version(0x6e00));
 }
 
