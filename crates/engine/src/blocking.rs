@@ -480,7 +480,11 @@ impl Engine {
         if let Ok(request) = request.as_ref()
             && self.refuse_without_right(request).is_none()
         {
-            self.call(host, request);
+            // `MIGRATE` may have taken its keys, which is what wakes a reader of a group.
+            match self.is_cluster().then(|| self.detour_of(request, request.command.flags)).flatten() {
+                Some(error) => _ = self.refuse(Some(request.command), error),
+                None => self.call(host, request),
+            }
         }
         let served = !self.blocking.still_waiting;
         self.end();

@@ -37,6 +37,7 @@ macro_rules! in_each_mix {
 
 mod atomic_moves;
 mod big_values;
+mod blocked;
 mod bus;
 mod failover;
 mod file;

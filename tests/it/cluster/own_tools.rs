@@ -116,7 +116,7 @@ fn a_server_is_imported_and_the_cluster_is_backed_up() {
 }
 
 /// Two primaries of one product, of which the first has all slots.
-fn pair(product: Product, options: &[&str]) -> Nodes {
+pub fn pair(product: Product, options: &[&str]) -> Nodes {
     let mut nodes = Nodes::apart(0, product, &[]);
     for _ in 0..2 {
         let node = start(product, &[options, &["--cluster-allow-replica-migration", "no"]].concat());
