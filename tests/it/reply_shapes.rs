@@ -546,6 +546,7 @@ const APART: &[&str] = &[
     "xdelex",
     "xidmprecord",
     "xnack",
+    "trimslots",
     "script|show",
     "waitaof",
 ];

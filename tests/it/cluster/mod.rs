@@ -51,6 +51,7 @@ mod quorum_moves;
 mod serving;
 mod tools;
 mod traffic;
+mod trimming;
 mod up;
 
 pub use nodes::{Nodes, node, ok};

@@ -10,7 +10,7 @@ const COMMANDS: &str = "\
     arset vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim \
     hotkeys hotkeys|get hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop \
     commandlog commandlog|get commandlog|help commandlog|len commandlog|reset client|import-source \
-    trimslots cluster|migration";
+    cluster|migration";
 
 /// What stands before the dot in the commands of the modules that Redis ships: `json.set`.
 const MODULES: &str = "_ft bf cf cms ft json search tdigest timeseries topk ts";

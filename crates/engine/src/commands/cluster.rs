@@ -7,7 +7,7 @@ use crate::engine::Engine;
 use crate::error::{self, Error, Result};
 use crate::host::{Host, HostCommand};
 use crate::table::Run;
-use base::slots::{SLOTS, Slot, hash_tag, slot_of};
+use base::slots::{SLOTS, Slot, SlotSet, hash_tag, slot_of};
 use keyspace::db::slot_of_cursor;
 use resp::Args;
 use std::cmp::Reverse;
@@ -51,6 +51,7 @@ pub const COMMANDS: super::Family = &[
     ("cluster|slots", Run::Host(hand_over)),
     ("cluster|syncslots", Run::Host(hand_over)),
     ("clusterscan", Run::Plain(clusterscan)),
+    ("trimslots", Run::Plain(trimslots)),
 ];
 
 const LAST_SLOT: Slot = SLOTS as Slot - 1;
@@ -132,6 +133,43 @@ fn flushslot(e: &mut Engine, a: &Args) -> Result {
         e.note_flush();
     }
     e.delete_from_slot(slot, usize::MAX);
+    e.out.ok();
+    Ok(())
+}
+
+/// Redis 8 sends this to its replicas after an atomic move, for the slots that have left or have not arrived.
+fn trimslots(e: &mut Engine, a: &Args) -> Result {
+    if !e.store.from_primary {
+        require_cluster(e)?;
+    }
+    if !is(&a[1], "RANGES") {
+        return Err(Error::fixed("ERR missing ranges argument"));
+    }
+    if int(&a[2])?.checked_mul(2) != Some(a.len() as i64 - 3) {
+        return Err(Error::fixed("ERR invalid number of ranges"));
+    }
+    let mut slots = SlotSet::default();
+    for at in (3..a.len()).step_by(2) {
+        let (first, last) = (slot(&a[at])?, slot(&a[at + 1])?);
+        if first > last {
+            return Err(Error::new(format!("ERR start slot number {first} is greater than end slot number {last}")));
+        }
+        for slot in first..=last {
+            if !slots.insert(slot) {
+                return Err(Error::new(format!("ERR Slot {slot} specified multiple times")));
+            }
+        }
+    }
+    // A replica may hear of the move from its primary before the bus tells it.
+    if !e.store.from_primary
+        && let Some(slot) = slots.iter().find(|slot| e.routing.routes().is_here(*slot))
+    {
+        return Err(Error::new(format!("ERR the slot {slot} is served by this node")));
+    }
+    if e.store.keyspace.hidden().is_some_and(|hidden| slots.iter().any(|slot| hidden.contains(slot))) {
+        e.note_flush();
+    }
+    e.delete_from_slots(&slots);
     e.out.ok();
     Ok(())
 }

@@ -4,7 +4,8 @@
 //! the keys still exist in the cluster.
 
 use crate::engine::Engine;
-use base::slots::{SLOTS, Slot, SlotSet};
+use base::slots::{SLOTS, Slot, SlotSet, slot_of};
+use std::ops::RangeInclusive;
 
 /// Keys in one propagated command.
 const KEYS_PER_COMMAND: usize = 128;
@@ -62,14 +63,32 @@ impl Engine {
 
     /// Deletes about `limit` keys of a slot from all databases, and returns how many. Fewer than `limit` means that none is left.
     pub(crate) fn delete_from_slot(&mut self, slot: Slot, limit: usize) -> usize {
+        self.delete_in(slot..=slot, limit, |_| true)
+    }
+
+    /// Deletes all keys of these slots.
+    pub(crate) fn delete_from_slots(&mut self, slots: &SlotSet) {
+        if self.is_cluster() {
+            for range in slots.ranges() {
+                self.delete_in(range, usize::MAX, |_| true);
+            }
+        } else {
+            // The keys are not in the order of their slots, so each range would take a pass over all of them.
+            self.delete_in(0..=SLOTS as Slot - 1, usize::MAX, |key| slots.contains(slot_of(key)));
+        }
+    }
+
+    fn delete_in(&mut self, slots: RangeInclusive<Slot>, limit: usize, is_lost: impl Fn(&[u8]) -> bool) -> usize {
         let (outer_db, mut deleted) = (self.store.db, 0);
         for db in 0..self.store.keyspace.databases() {
             self.store.db = db;
             let mut cursor = Some(0);
             while let Some(from) = cursor.filter(|_| deleted < limit) {
                 let mut keys: Vec<Box<[u8]>> = Vec::new();
-                let next = self.store.current().scan_slots(slot..=slot, from, KEYS_PER_COMMAND, |entry| {
-                    keys.push(entry.key().into());
+                let next = self.store.current().scan_slots(slots.clone(), from, KEYS_PER_COMMAND, |entry| {
+                    if is_lost(entry.key()) {
+                        keys.push(entry.key().into());
+                    }
                 });
                 cursor = (next != 0).then_some(next);
                 deleted += keys.len();

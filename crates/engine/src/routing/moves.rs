@@ -120,8 +120,8 @@ impl Engine {
                 has_slot = true;
                 waits |= command.routed_by.names_keys() && closed.contains(self.slot_of_name(name));
             });
-            let may_reach_any =
-                command.program.is_some() || matches!(command.spec.name, "flushall" | "flushdb" | "cluster|flushslot");
+            let may_reach_any = command.program.is_some()
+                || matches!(command.spec.name, "flushall" | "flushdb" | "cluster|flushslot" | "trimslots");
             waits |= writes && !has_slot && may_reach_any && !moves.held.is_empty();
         });
         waits.then_some(Flow::Postponed)

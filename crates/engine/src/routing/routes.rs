@@ -165,7 +165,7 @@ impl Routes {
     }
 
     /// Whether this shard may rightly have keys or subscribers of the slot.
-    pub(super) fn is_here(&self, slot: Slot) -> bool {
+    pub(crate) fn is_here(&self, slot: Slot) -> bool {
         self.is_of_shard(slot) || self.is_importing(slot)
     }
 
