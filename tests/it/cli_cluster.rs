@@ -129,7 +129,7 @@ fn grow_and_shrink(product: Product) {
     assert!(!first.text(&["CLUSTER", "NODES"]).contains(&id(&new)));
     assert_eq!(new.text(&["CLUSTER", "NODES"]).lines().count(), 1);
     // The nodes have no files to rewrite.
-    expect(&format!("--cluster set-timeout {entry} 20000"), "", true, ">>> New node timeout set. 0 OK, 4 ERR.");
+    expect(&format!("--cluster set-timeout {entry} 20000"), "", false, ">>> New node timeout set. 0 OK, 4 ERR.");
     assert_eq!(crate::support::client::texts(&replica.call(&["CONFIG", "GET", "cluster-node-timeout"]))[1], "20000");
     assert_healthy(first);
 }

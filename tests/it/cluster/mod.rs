@@ -46,6 +46,7 @@ mod moves;
 pub mod nodes;
 mod operators;
 mod own_tools;
+mod partial_jobs;
 mod quorum;
 mod quorum_moves;
 mod serving;

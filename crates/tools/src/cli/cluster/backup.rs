@@ -10,7 +10,8 @@ use std::path::Path;
 
 pub fn backup(group: &mut Group, folder: &Path) -> Result {
     let failed = |why: String| Failure::Finding(format!("{why}\n[ERR] Failed to back cluster!"));
-    let problems = check::examine(group, true)?.count() + group.unreachable_primaries;
+    let found = check::examine(group, true)?;
+    let problems = found.count() + group.unreachable_primaries;
     std::fs::create_dir_all(folder).map_err(|error| failed(format!("{}: {error}", folder.display())))?;
     for node in group.nodes.iter().filter(|node| node.own.is_primary()) {
         let address = node.address();
@@ -30,6 +31,11 @@ pub fn backup(group: &mut Group, folder: &Path) -> Result {
         println!(
             "*** Cluster seems to have some problems, please be aware of it if you're going to restore this backup."
         );
+    }
+    if !found.uncovered.is_empty() {
+        let outcome =
+            format!("The backup in {} is incomplete: it lacks {} slots.", folder.display(), found.uncovered.len());
+        group.require_answers(|line| !line.slots.is_empty(), &outcome)?;
     }
     println!("[OK] Backup created into: {}", folder.display());
     Ok(())

@@ -26,6 +26,11 @@ impl Problems {
     }
 }
 
+pub fn info_of_all(group: &mut Group) -> Result {
+    info(group)?;
+    group.require_answers(|line| !line.slots.is_empty(), "The keys there are not counted.")
+}
+
 pub fn info(group: &mut Group) -> Result {
     let (primaries, mut all) = (group.primaries(), 0);
     for &at in &primaries {

@@ -63,7 +63,7 @@ fn share(number: usize, count: usize) -> RangeInclusive<Slot> {
 }
 
 pub fn create(options: &Options, addresses: &[String]) -> Result {
-    let mut group = Group { options, nodes: Vec::new(), unreachable_primaries: 0 };
+    let mut group = Group { options, nodes: Vec::new(), unreachable_primaries: 0, absent: Vec::new() };
     for text in addresses {
         let address = Address::parse(text).ok_or_else(|| complaint(format!("Invalid address format: {text}")))?;
         let node = Node::open_empty(options, &address)?;

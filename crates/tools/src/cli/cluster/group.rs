@@ -3,13 +3,15 @@
 use super::node::Node;
 use super::{Failure, Result, joined, show_progress};
 use crate::cli::options::Options;
-use client::listing::Address;
+use client::listing::{Address, Line};
 use std::time::{Duration, Instant};
 
 /// How long the nodes may take to agree.
 const PATIENCE: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(100);
-const BUS_HINT: &str = "Each must reach the bus ports of all others: see CLUSTER NODES.";
+/// After so many dots a wait says what may be the cause.
+const DOTS_BEFORE_HINT: u64 = 3;
+pub const BUS_HINT: &str = "Each must reach the bus ports of all others: see CLUSTER NODES.";
 
 /// See the module's description. Subcommands name nodes by their place in `nodes`.
 pub struct Group<'a> {
@@ -17,6 +19,8 @@ pub struct Group<'a> {
     /// The node that the operator has named comes first.
     pub nodes: Vec<Node>,
     pub unreachable_primaries: usize,
+    /// What the first node knows of those that do not answer.
+    pub absent: Vec<Line>,
 }
 
 impl<'a> Group<'a> {
@@ -24,7 +28,7 @@ impl<'a> Group<'a> {
     pub fn load(options: &'a Options, entry: &Address) -> Result<Self> {
         let first = Node::open(options, entry)?;
         let known = first.others.clone();
-        let mut group = Self { options, nodes: vec![first], unreachable_primaries: 0 };
+        let mut group = Self { options, nodes: vec![first], unreachable_primaries: 0, absent: Vec::new() };
         for line in known {
             let address = &line.address;
             let has_address = !line.has_flag("noaddr") && !address.host.is_empty();
@@ -41,8 +45,19 @@ impl<'a> Group<'a> {
                 Err(Failure::Quiet) => {}
             }
             group.unreachable_primaries += usize::from(line.is_primary());
+            group.absent.push(line);
         }
         Ok(group)
+    }
+
+    /// Fails if a node that a subcommand `concerns` has not answered. `outcome` says what that means for the subcommand.
+    pub fn require_answers(&self, concerns: impl Fn(&Line) -> bool, outcome: &str) -> Result {
+        let absent = joined(self.absent.iter().filter(|line| concerns(line)).map(|line| &line.address));
+        if absent.is_empty() {
+            Ok(())
+        } else {
+            Err(Failure::Finding(format!("[ERR] No answer from {absent}. {outcome}")))
+        }
     }
 
     pub fn primaries(&self) -> Vec<usize> {
@@ -100,7 +115,11 @@ impl<'a> Group<'a> {
 
     /// Waits until all nodes know each other and agree.
     pub fn wait_for_agreement(&mut self) -> Result {
-        self.wait("agree", BUS_HINT, |group| {
+        self.wait_for_agreement_with(BUS_HINT)
+    }
+
+    pub fn wait_for_agreement_with(&mut self, hint: &str) -> Result {
+        self.wait("agree", hint, |group| {
             group.nodes.iter_mut().try_for_each(Node::refresh)?;
             let knows_all = |node: &Node| group.nodes.iter().all(|other| node.knows(&other.own.id));
             Ok(group.agrees() && group.nodes.iter().all(knows_all))
@@ -115,7 +134,7 @@ impl<'a> Group<'a> {
         })
     }
 
-    /// Prints a dot for each second.
+    /// Prints a dot for each second, and soon the hint.
     pub fn wait(&mut self, what: &str, hint: &str, mut holds: impl FnMut(&mut Self) -> Result<bool>) -> Result {
         let (began, mut dots) = (Instant::now(), 0);
         while !holds(self)? {
@@ -128,6 +147,9 @@ impl<'a> Group<'a> {
             if began.elapsed().as_secs() > dots {
                 show_progress(".");
                 dots += 1;
+                if dots == DOTS_BEFORE_HINT {
+                    println!("\n*** The nodes do not {what} yet. {hint}");
+                }
             }
             std::thread::sleep(POLL);
         }

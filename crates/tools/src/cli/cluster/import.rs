@@ -1,4 +1,4 @@
-//! `import`: a server outside the cluster sends each key of its database 0 to the key's owner, with `MIGRATE`.
+//! `import`: a server outside the cluster sends each key of its database 0 to the key's owner, with `MIGRATE`. Each primary gets its functions.
 
 use super::group::Group;
 use super::node::Link;
@@ -8,6 +8,7 @@ use base::slots::slot_of;
 use client::listing::Address;
 use client::uri::Target;
 use resp::Value;
+use std::collections::BTreeMap;
 
 pub fn import(options: &Options, entry: &Address) -> Result {
     let from = options.manager.from.as_deref();
@@ -28,6 +29,7 @@ pub fn import(options: &Options, entry: &Address) -> Result {
     for db in info.names().filter_map(|name| name.strip_prefix("db")?.parse::<u32>().ok()).filter(|db| *db != 0) {
         println!("[WARNING] The keys of DB {db} are not imported.");
     }
+    copy_functions(&mut group, &mut source)?;
     let (bar, mut cursor) = (progress_bar(count, "keys"), "0".to_owned());
     loop {
         let request = format!("SCAN {cursor} COUNT 1000");
@@ -41,6 +43,51 @@ pub fn import(options: &Options, entry: &Address) -> Result {
             return Ok(());
         }
     }
+}
+
+/// The source of each library by its name.
+fn libraries(link: &mut Link) -> Result<BTreeMap<Vec<u8>, Vec<u8>>> {
+    let listed = match link.list("FUNCTION LIST WITHCODE") {
+        // Functions came with Redis 7.0.
+        Err(Failure::Refused { error, .. }) if error.starts_with("ERR unknown command") => Vec::new(),
+        listed => listed?,
+    };
+    let mut all = BTreeMap::new();
+    for library in &listed {
+        let pairs = library.pairs();
+        let field = |name: &[u8]| pairs.iter().find(|(field, _)| field.as_bytes() == Some(name))?.1.as_bytes();
+        let (name, code) =
+            field(b"library_name").zip(field(b"library_code")).ok_or_else(|| link.puzzled_by("FUNCTION LIST"))?;
+        all.insert(name.to_vec(), code.to_vec());
+    }
+    Ok(all)
+}
+
+/// A library that a primary has already is no conflict, so an import can be repeated.
+fn copy_functions(group: &mut Group, source: &mut Link) -> Result {
+    let wanted = libraries(source)?;
+    if wanted.is_empty() {
+        return Ok(());
+    }
+    println!("*** Importing {} function libraries", wanted.len());
+    let mut loads = Vec::new();
+    for at in group.primaries() {
+        let present = libraries(&mut group.nodes[at].link)?;
+        for (name, code) in wanted.iter().filter(|(name, code)| present.get(*name) != Some(code)) {
+            if present.contains_key(name) && !group.options.manager.replaces {
+                return Err(Failure::Finding(format!(
+                    "[ERR] Node {} has another library named {}. --cluster-replace overwrites it.",
+                    group.nodes[at].address(),
+                    base::text::quoted(name)
+                )));
+            }
+            loads.push((at, code));
+        }
+    }
+    for (at, code) in loads {
+        group.nodes[at].link.call(&[b"FUNCTION", b"LOAD", b"REPLACE", code])?;
+    }
+    Ok(())
 }
 
 /// The source has a login of its own, and never gets the cluster's for it.

@@ -1,11 +1,12 @@
 //! `add-node`, `del-node`, and the subcommands that go to every node: `call` and `set-timeout`.
 
-use super::group::Group;
-use super::node::Node;
+use super::group::{BUS_HINT, Group};
+use super::node::{Link, Node};
 use super::{Failure, Result, check, complaint, quorum};
 use crate::cli::format::{self, Delimiters, Style};
 use crate::cli::options::Options;
-use client::listing::Address;
+use client::listing::{Address, Line};
+use resp::Value;
 use std::io::Write;
 
 pub fn add_node(options: &Options, address: &Address, entry: &Address) -> Result {
@@ -34,7 +35,10 @@ pub fn add_node(options: &Options, address: &Address, entry: &Address) -> Result
     node.link.run(&group.nodes[0].meeting(options.prefer)?)?;
     group.nodes.push(node);
     println!("Waiting for the cluster to join");
-    group.wait_for_agreement()?;
+    // No command shows the nodes that are banned.
+    group.wait_for_agreement_with(&format!(
+        "If {address} was removed from this cluster, they ignore it for cluster-blacklist-ttl (60 seconds), unless CLUSTER RESET HARD gives it a new ID before it is added. {BUS_HINT}"
+    ))?;
     if let Some(primary) = primary {
         println!(">>> Configure node as replica of {}.", group.nodes[primary].address());
         group.replicate(group.nodes.len() - 1, primary)?;
@@ -63,7 +67,11 @@ fn copy_functions(from: &mut Node, to: &mut Node) -> Result {
 pub fn del_node(options: &Options, entry: &Address, id: &str) -> Result {
     println!(">>> Removing node {id} from cluster {entry}");
     let mut group = Group::load(options, entry)?;
-    let leaving = group.find(id).ok_or_else(|| Failure::Finding(format!("[ERR] No such node ID {id}")))?;
+    let Some(leaving) = group.find(id) else {
+        let at = group.absent.iter().position(|line| line.id.eq_ignore_ascii_case(id));
+        let dead = group.absent.remove(at.ok_or_else(|| Failure::Finding(format!("[ERR] No such node ID {id}")))?);
+        return del_dead_node(&mut group, &dead);
+    };
     quorum::require_majority_without(&mut group, leaving)?;
     let node = &mut group.nodes[leaving];
     // A primary with keys would refuse the reset, after all others have forgotten it.
@@ -71,7 +79,6 @@ pub fn del_node(options: &Options, entry: &Address, id: &str) -> Result {
         let address = node.address();
         return Err(Failure::Finding(format!("[ERR] Node {address} is not empty! Reshard data away and try again.")));
     }
-    let forget = format!("CLUSTER FORGET {}", node.own.id);
     println!(">>> Sending CLUSTER FORGET messages to the cluster...");
     for replica in group.replicas_of(leaving) {
         let primary = group.least_replicated(Some(leaving))?;
@@ -79,33 +86,84 @@ pub fn del_node(options: &Options, entry: &Address, id: &str) -> Result {
         group.replicate(replica, primary)?;
     }
     let mut node = group.nodes.remove(leaving);
+    forget(&mut group, &node.own.id)?;
+    println!(">>> Sending CLUSTER RESET SOFT to the deleted node.");
+    node.link.run("CLUSTER RESET SOFT")?;
+    require_forgotten(&group, &node.own.id)
+}
+
+fn del_dead_node(group: &mut Group, dead: &Line) -> Result {
+    let Line { id, address, .. } = dead;
+    // A node that refuses the login is alive, and would keep its data and its view of the cluster.
+    if !dead.has_flag("noaddr") && !address.host.is_empty() {
+        let answer =
+            Link::open(group.options, &group.options.target, address).and_then(|mut link| link.run("CLUSTER NODES"));
+        if let Err(Failure::Refused { by, error }) = answer
+            && ["NOAUTH", "WRONGPASS", "NOPERM"].iter().any(|code| error.starts_with(code))
+        {
+            return Err(Failure::Refused { by, error });
+        }
+    }
+    if group.nodes.iter().any(|node| node.owners().contains_key(id.as_str())) {
+        return Err(Failure::Finding(format!(
+            "[ERR] Node {address} does not answer, and still owns slots. Let a replica take over with CLUSTER FAILOVER FORCE, or give up their data with fix --cluster-fix-with-unreachable-masters."
+        )));
+    }
+    println!(">>> Sending CLUSTER FORGET messages to the cluster...");
+    for replica in 0..group.nodes.len() {
+        if group.nodes[replica].own.primary.as_ref() == Some(id) {
+            let primary = group.least_replicated(None)?;
+            println!(">>> {} as replica of {}", group.nodes[replica].address(), group.nodes[primary].address());
+            group.replicate(replica, primary)?;
+        }
+    }
+    forget(group, id)?;
+    println!(
+        "[WARNING] Node {address} does not answer, so it was not reset. Delete its nodes.conf before it starts again."
+    );
+    require_forgotten(group, id)
+}
+
+fn forget(group: &mut Group, id: &str) -> Result {
     for other in &mut group.nodes {
-        match other.link.run(&forget) {
+        match other.link.run(&format!("CLUSTER FORGET {id}")) {
             // Gossip was faster.
             Err(Failure::Refused { error, .. }) if error.starts_with("ERR Unknown node") => {}
             reply => drop(reply?),
         }
     }
-    println!(">>> Sending CLUSTER RESET SOFT to the deleted node.");
-    node.link.run("CLUSTER RESET SOFT").map(drop)
+    Ok(())
+}
+
+/// A node that has missed the request brings the removed one back by gossip.
+fn require_forgotten(group: &Group, id: &str) -> Result {
+    let outcome = format!(
+        "All other nodes have forgotten {id}. Remove the silent ones too, or send them CLUSTER FORGET when they are back."
+    );
+    group.require_answers(|_| true, &outcome)
 }
 
 pub fn call(group: &mut Group, words: &[Vec<u8>]) -> Result {
     println!(">>> Calling {}", String::from_utf8_lossy(&words.join(&b' ')));
     let (words, options): (Vec<&[u8]>, _) = (words.iter().map(Vec::as_slice).collect(), &group.options.manager);
     let delimiters = Delimiters { element: b"\n".to_vec(), reply: b"\n".to_vec() };
+    let concerns = |line: &Line| !if line.is_primary() { options.only_replicas } else { options.only_primaries };
+    let mut has_failed = false;
     for node in &mut group.nodes {
-        if if node.own.is_primary() { options.only_replicas } else { options.only_primaries } {
+        if !concerns(&node.own) {
             continue;
         }
         let mut line = format!("{}: ", node.address()).into_bytes();
-        match node.link.call_raw(&words) {
+        let reply = node.link.call_raw(&words);
+        has_failed |= matches!(reply, Err(_) | Ok(Value::Error(_)));
+        match reply {
             Ok(reply) => format::reply(&reply, Style::Raw, false, &delimiters, &mut line),
             Err(_) => line.extend_from_slice(b"Failed!\n"),
         }
         let _ = std::io::stdout().write_all(&line);
     }
-    Ok(())
+    group.require_answers(concerns, "The command has not run there.")?;
+    if has_failed { Err(Failure::Quiet) } else { Ok(()) }
 }
 
 pub fn set_timeout(options: &Options, entry: &Address, ms: &str) -> Result {
@@ -125,7 +183,7 @@ pub fn set_timeout(options: &Options, entry: &Address, ms: &str) -> Result {
             Err(other @ (Failure::Finding(_) | Failure::Quiet)) => return Err(other),
         }
     }
-    // As with `redis-cli`, only this line tells of failures, and not the exit status.
     println!(">>> New node timeout set. {} OK, {failed} ERR.", group.nodes.len() - failed);
-    Ok(())
+    group.require_answers(|_| true, "The timeout is not set there.")?;
+    if failed > 0 { Err(Failure::Quiet) } else { Ok(()) }
 }

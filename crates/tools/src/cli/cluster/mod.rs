@@ -1,4 +1,5 @@
 //! `rekindle cli --cluster`: creates, checks and changes a cluster, with the options, texts and exit codes of `redis-cli --cluster`.
+//! Unlike that, a subcommand fails if it has done only a part of its job.
 //!
 //! It needs only commands that Redis 7.0 has, so the nodes may be Redis, Valkey or Rekindle. [`node`] talks to one node, and [`group`] to
 //! all of them.
@@ -122,7 +123,7 @@ fn dispatch(options: &Options) -> Result {
     match (options.manager.subcommand.as_deref().unwrap_or_default(), &words[..]) {
         ("create", [_, ..]) => create::create(options, &words),
         ("check", [_] | [_, _]) => check::check(&mut load(&words)?),
-        ("info", [_] | [_, _]) => check::info(&mut load(&words)?),
+        ("info", [_] | [_, _]) => check::info_of_all(&mut load(&words)?),
         ("fix", [_] | [_, _]) => fix::fix(&mut load(&words)?),
         ("reshard", [_] | [_, _]) => reshard::reshard(&mut load(&words)?),
         ("rebalance", [_] | [_, _]) => reshard::rebalance(&mut load(&words)?),
