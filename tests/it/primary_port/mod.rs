@@ -1,5 +1,6 @@
 //! `primary-port` and `close-clients-on-demotion` with real processes. Published clients and HAProxy are in `tests/ecosystem`.
 
+mod backups;
 mod failovers;
 mod relaying;
 mod rights;
