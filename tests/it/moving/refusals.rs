@@ -157,3 +157,35 @@ fn a_target_that_has_dropped_a_write_since_the_comparison_does_not_take_over() {
         assert_follows(&to, &from);
     }
 }
+
+#[test]
+fn each_setting_that_changes_behaviour_is_compared() {
+    let changes = "maxmemory 1073741824; timeout 300; appendfsync always; maxclients 99; stream-node-max-entries 7; busy-reply-threshold 9";
+    for product in crate::support::peer_products() {
+        let (from, to) = (Server::start(product, &[]), ours(&[]));
+        let printed = Tool::start(&from, &to, &["--check"]).ends(0, "nothing stands in the way");
+        assert!(!printed.contains("on FROM and") && !printed.contains("renamed"), "{printed}");
+        assert_eq!(printed.contains("rdb-dialect redis-8.8"), product == Product::Newest("redis-server"));
+        for change in changes.split("; ") {
+            send(&from, &format!("CONFIG SET {change}"));
+        }
+        let printed = Tool::start(&from, &to, &["--check"]).ends(0, "nothing stands in the way");
+        for (name, value) in changes.split("; ").filter_map(|change| change.split_once(' ')) {
+            assert!(printed.contains(&format!("{name} is \"{value}\" on FROM")), "{name}: {printed}");
+        }
+    }
+}
+
+#[test]
+fn a_renamed_command_that_breaks_the_way_back_is_named() {
+    for product in crate::support::peer_products() {
+        let from =
+            Server::start(product, &["--rename-command", "DEL", "secret-del", "--rename-command", "FLUSHALL", ""]);
+        let printed = assert_refused(&from, &ours(&[]), &[], "FROM has renamed or disabled del, so");
+        assert!(printed.contains("Only FROM has renamed or disabled flushall") && !printed.contains("secret-del"));
+        let from = Server::start(product, &["--rename-command", "FLUSHALL", ""]);
+        let printed =
+            Tool::start(&from, &ours(&["--rename-command", "FLUSHALL", ""]), &["--check"]).ends(0, "nothing stands");
+        assert!(!printed.contains("renamed"), "{printed}");
+    }
+}

@@ -1,5 +1,6 @@
 //! Judges whether the target can take the source's place, and the source can follow it. Nothing here has I/O.
 
+use super::behaviour::{self, Behaviour};
 use super::roles::QUORUM_ADVICE;
 use super::sentinels::HANDICAP;
 use super::survey::Scope;
@@ -11,26 +12,22 @@ use client::topology::{Product, Report};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The settings that the checks read.
-pub const SETTINGS: [&str; 15] = [
+pub const SETTINGS: [&str; 14] = [
     "appendonly",
     "bind",
     "databases",
     "masteruser",
     "maxmemory-policy",
     "min-replicas-to-write",
-    "notify-keyspace-events",
     "protected-mode",
-    "proto-max-bulk-len",
     "quorum-voters",
+    "rdb-dialect",
     "replica-priority",
     "replica-read-only",
     "save",
     "tls-auth-clients-user",
     "tls-replication",
 ];
-/// Settings whose change clients would notice.
-const NOTICED: [&str; 5] =
-    ["appendonly", "databases", "maxmemory-policy", "notify-keyspace-events", "proto-max-bulk-len"];
 const KNOWN_TYPES: [&str; 6] = ["string", "list", "set", "zset", "hash", "stream"];
 /// How many names a sentence lists.
 const NAMES_MAX: usize = 12;
@@ -42,6 +39,7 @@ pub struct Profile {
     is_secure: bool,
     pub report: Report,
     pub settings: BTreeMap<&'static str, String>,
+    pub behaviour: Behaviour,
     pub users: BTreeMap<String, User>,
     pub modules: Vec<String>,
     /// The commands that the source has served, or that the target has.
@@ -59,8 +57,8 @@ pub struct Verdict {
 
 impl Profile {
     pub fn new(address: Address, is_secure: bool, report: Report) -> Self {
-        let (settings, users, modules, commands, types) = Default::default();
-        Self { address, is_secure, report, settings, users, modules, commands, types }
+        let (settings, behaviour, users, modules, commands, types) = Default::default();
+        Self { address, is_secure, report, settings, behaviour, users, modules, commands, types }
     }
 
     pub fn setting(&self, name: &str) -> &str {
@@ -94,7 +92,7 @@ pub fn release(report: &Report) -> String {
     format!("{} {version:.40}", product.name())
 }
 
-fn listed(names: &[String]) -> String {
+pub fn listed(names: &[String]) -> String {
     let more = names.len().saturating_sub(NAMES_MAX);
     let shown = names[..names.len() - more].join(", ");
     if more > 0 { format!("{shown:.1000} and {more} more") } else { format!("{shown:.1000}") }
@@ -242,12 +240,14 @@ fn switch(from: &Profile, to: &Profile, scope: Scope, verdict: &mut Verdict) {
 }
 
 fn settings(from: &Profile, to: &Profile, verdict: &mut Verdict) {
-    for name in NOTICED {
-        let (old, new) = (from.setting(name), to.setting(name));
-        // Products print these flags in different orders.
-        let flags = |value: &str| value.bytes().collect::<BTreeSet<u8>>();
-        if old != new && (name != "notify-keyspace-events" || flags(old) != flags(new)) {
-            verdict.notes.push(format!("{name} is \"{old:.40}\" on FROM and \"{new:.40}\" on TO."));
+    behaviour::compare(&from.behaviour, &to.behaviour, verdict);
+    for (name, ours, other) in [("FROM", from, to), ("TO", to, from)] {
+        let is_newer_redis = other.report.product().0 == Product::Redis && version(&other.report) >= [8, 8];
+        if is_newer_redis && ours.setting("rdb-dialect") != "redis-8.8" {
+            verdict.notes.push(format!(
+                "{} cannot load a full sync whose streams have a name or value of exactly 16,378 bytes, unless {name} has rdb-dialect redis-8.8.",
+                release(&other.report)
+            ));
         }
     }
     if from.saves() && !to.saves() {

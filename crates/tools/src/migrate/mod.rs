@@ -12,6 +12,7 @@
 //! promotes the target. No order of commands from outside is as safe. If the tool promoted first and died, its pause would expire and
 //! leave two primaries; if it demoted first, there would be none.
 
+mod behaviour;
 mod checks;
 mod guard;
 mod node;

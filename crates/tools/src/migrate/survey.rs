@@ -1,12 +1,14 @@
 //! Collects what `checks.rs` judges, and makes the checks that need a conversation: permissions, and the servers' logins at each other.
 //! It changes nothing.
 
+use super::behaviour::{Behaviour, NOTICED, replicated_commands};
 use super::checks::{self, Profile, SETTINGS, Verdict};
 use super::node::{Node, text};
 use super::progress_bar;
 use crate::doctor::users::User;
 use client::topology::Product;
 use client::{Admission, Failure, Login};
+use resp::Value;
 use std::time::{Duration, Instant};
 
 /// The commands that the tool sends to either server, with sample arguments.
@@ -82,6 +84,7 @@ fn profile(node: &mut Node) -> Result<Profile, String> {
     for name in SETTINGS {
         profile.settings.insert(name, node.setting(name)?);
     }
+    profile.behaviour = behaviour(node, profile.report.product().0)?;
     profile.users = node.ask("acl|list", &[])?.elements().iter().filter_map(|line| User::parse(&text(line))).collect();
     for line in text(&node.ask("info", &["modules", "commandstats"])?).lines() {
         let name = |prefix, end| Some(line.strip_prefix(prefix)?.split(end).next()?.to_owned());
@@ -92,6 +95,26 @@ fn profile(node: &mut Node) -> Result<Profile, String> {
         );
     }
     Ok(profile)
+}
+
+fn behaviour(node: &mut Node, product: Product) -> Result<Behaviour, String> {
+    let mut behaviour = Behaviour { follows_original_names: product == Product::Rekindle, ..Behaviour::default() };
+    for (name, value) in node.ask("config|get", &NOTICED.split(' ').collect::<Vec<_>>())?.pairs() {
+        behaviour.settings.insert(text(name), text(value));
+    }
+    // Unlike `COMMAND LIST`, this goes by the present names. A user who may not send it can still move.
+    let commands = replicated_commands();
+    match node.ask_within(node.timeout(), "command|info", &commands) {
+        Ok(facts) => {
+            let unknown = commands.iter().zip(facts.elements()).filter(|(_, facts)| **facts == Value::Null);
+            behaviour.renamed = unknown.map(|(name, _)| *name).collect();
+        }
+        Err(Failure::Refused(refusal)) => {
+            super::say(&format!("Note: {node} was not checked for renamed commands: {refusal}."))
+        }
+        Err(failure) => return Err(node.blame(&failure)),
+    }
+    Ok(behaviour)
 }
 
 /// Why `replica` could not follow `primary`, if it could not. The tool tries the very login that the replica is going to send there.
