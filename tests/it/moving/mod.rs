@@ -1,5 +1,6 @@
 //! `rekindle migrate` between our servers and peers, under a writer that counts what was acknowledged.
 
+mod by_copy;
 mod interruptions;
 mod refusals;
 mod sentinels;

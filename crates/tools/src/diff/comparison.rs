@@ -213,7 +213,7 @@ fn failed(which: Which) -> impl Fn(Failure) -> ComparisonError {
     move |failure| ComparisonError::Failed(which, failure)
 }
 
-fn difference(a: Fingerprint, b: Fingerprint, tolerance_ms: u64) -> Option<Difference> {
+pub(crate) fn difference(a: Fingerprint, b: Fingerprint, tolerance_ms: u64) -> Option<Difference> {
     let expire_alike = match (a.expires_ms, b.expires_ms) {
         (Some(a), Some(b)) => a.abs_diff(b) <= tolerance_ms,
         (a, b) => a == b,

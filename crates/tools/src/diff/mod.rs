@@ -5,8 +5,10 @@ mod reading;
 mod side;
 mod wire;
 
+pub(crate) use comparison::difference;
 pub use comparison::{Comparison, ComparisonError, Difference, Judge, Mismatch, Receiver, Totals, Which};
 pub use reading::fuzz_diff;
+pub(crate) use reading::{Depth, Fingerprint};
 pub use side::Side;
 
 use crate::access::{self, Access};

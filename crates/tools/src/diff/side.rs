@@ -5,6 +5,7 @@ use super::wire::{ReadError, Wire};
 use client::topology::{Answer, Report};
 use client::uri::Target;
 use client::{Connection, Failure, Login, Refusal, Session};
+use resp::Value;
 use std::collections::BTreeMap;
 use std::hash::RandomState;
 use std::io::{self, BufReader, Read};
@@ -29,7 +30,7 @@ impl Read for Input {
 /// A server that is to be compared.
 pub struct Side {
     input: BufReader<Input>,
-    pub(super) report: Report,
+    pub(crate) report: Report,
     /// The selected database, or `None` if the server has not that many.
     db: Option<u32>,
     has_field_expiry: bool,
@@ -81,8 +82,24 @@ impl Side {
         Ok(self.input.get_mut().0.write_all(&request)?)
     }
 
+    /// Sends `count` encoded requests together, and returns their replies, which may be errors.
+    pub(crate) fn exchange(&mut self, requests: &[u8], count: usize) -> Result<Vec<Value>, Failure> {
+        debug_assert!(self.input.buffer().is_empty(), "all earlier replies have been read");
+        let (connection, mut replies) = (&mut self.input.get_mut().0, Vec::new());
+        connection.write_all(requests)?;
+        for _ in 0..count {
+            replies.push(connection.reply()?);
+        }
+        Ok(replies)
+    }
+
+    /// Whether the server has the database that was selected last.
+    pub(crate) fn has_database(&self) -> bool {
+        self.db.is_some()
+    }
+
     /// A database that the server lacks counts as empty.
-    pub(super) fn select(&mut self, db: u32, key: &RandomState) -> Result<(), Failure> {
+    pub(crate) fn select(&mut self, db: u32, key: &RandomState) -> Result<(), Failure> {
         if self.db != Some(db) {
             self.send(&[b"SELECT", db.to_string().as_bytes()])?;
             self.db = match Wire::new(&mut self.input, key).string() {
@@ -93,7 +110,7 @@ impl Side {
         Ok(())
     }
 
-    pub(super) fn scan(&mut self, cursor: &[u8], key: &RandomState) -> Result<Page, Failure> {
+    pub(crate) fn scan(&mut self, cursor: &[u8], key: &RandomState) -> Result<Page, Failure> {
         if self.db.is_none() {
             return Ok((Vec::new(), None));
         }
@@ -111,7 +128,7 @@ impl Side {
     }
 
     /// Reads the keys in rounds. Each round is one pipeline, with the next request of many keys.
-    pub(super) fn read(
+    pub(crate) fn read(
         &mut self,
         keys: &[Vec<u8>],
         depth: Depth,

@@ -28,7 +28,7 @@ pub const SETTINGS: [&str; 14] = [
     "tls-auth-clients-user",
     "tls-replication",
 ];
-const KNOWN_TYPES: [&str; 6] = ["string", "list", "set", "zset", "hash", "stream"];
+pub const KNOWN_TYPES: [&str; 6] = ["string", "list", "set", "zset", "hash", "stream"];
 /// How many names a sentence lists.
 const NAMES_MAX: usize = 12;
 

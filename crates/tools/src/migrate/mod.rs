@@ -11,9 +11,12 @@
 //! The switch is the source's own `FAILOVER`: it holds the writes until the target has everything, becomes a replica, and only then
 //! promotes the target. No order of commands from outside is as safe. If the tool promoted first and died, its pause would expire and
 //! leave two primaries; if it demoted first, there would be none.
+//!
+//! For a source that forbids replication, `copy/` is another way, which shares only the options and the output with this one.
 
 mod behaviour;
 mod checks;
+mod copy;
 mod guard;
 mod node;
 mod plan;
@@ -50,6 +53,10 @@ pub struct Options {
     from: String,
     /// The server that is to take over: an empty one, or a replica of FROM.
     to: String,
+    /// Copy key by key, for a FROM that forbids replication, or if either side is a cluster. Its writers must stop for the last pass:
+    /// --yes says that they have, and --no-switch ends before that pass.
+    #[arg(long, conflicts_with_all = ["no_verify", "max_pause"])]
+    by_copy: bool,
     /// Only check, and change nothing.
     #[arg(long, group = "goal")]
     check: bool,
@@ -103,6 +110,9 @@ fn migrate(options: &Options) -> Result<u8, String> {
         Ok(Node::new(target, login, Duration::from_secs(options.timeout)))
     };
     let (from, to) = (node(&options.from)?, node(&options.to)?);
+    if options.by_copy {
+        return Ok(status(copy::run(options, &from, &to)));
+    }
     if from.address().is_loopback() && !to.address().is_loopback() {
         return Err(format!("{to} cannot reach {from}: give FROM by an address that other machines can use"));
     }
@@ -113,13 +123,18 @@ fn migrate(options: &Options) -> Result<u8, String> {
         _ => return Err("there is no terminal to ask before the switch: add --yes, --no-switch or --check".into()),
     };
     let run = Run::new(options, from, to, goal)?;
-    let (status, text) = match if guard::is_this_process() { run.guard() } else { run.drive() } {
-        Ok(()) => return Ok(0),
+    Ok(status(if guard::is_this_process() { run.guard() } else { run.drive() }))
+}
+
+/// Prints why a run has ended early, if it has, and returns the exit status.
+fn status(outcome: Result<(), Halt>) -> u8 {
+    let (status, text) = match outcome {
+        Ok(()) => return 0,
         Err(Halt::Refused(text)) => (REFUSED, text),
         Err(Halt::Failed(text)) => (TROUBLE, text),
     };
     let _ = writeln!(io::stderr(), "rekindle migrate: {}", as_line(&text));
-    Ok(status)
+    status
 }
 
 /// Prints a line, which may quote a server. A closed output must not end the tool in the middle of a switch.

@@ -58,13 +58,14 @@ pub fn survey(from: &mut Node, to: &mut Node, scope: Scope) -> Result<Verdict, S
         }
     }
     if obstacles.is_empty() {
-        obstacles.extend(from.lack(&[&ON_BOTH[..], &ON_SOURCE, on_watched, &READS].concat())?);
+        let lack = from.lack(&[&ON_BOTH[..], &ON_SOURCE, on_watched, &READS].concat()).map_err(with_other_way)?;
+        obstacles.extend(lack.map(with_other_way));
         obstacles.extend(to.lack(&[&ON_BOTH[..], &ON_TARGET, &READS].concat())?);
     }
     if !obstacles.is_empty() {
         return Ok(Verdict { obstacles, notes: Vec::new() });
     }
-    let (mut source, mut target) = (profile(from)?, profile(to)?);
+    let (mut source, mut target) = (profile(from).map_err(with_other_way)?, profile(to)?);
     target.commands = to.ask("command|list", &[])?.elements().iter().map(|name| text(name).to_lowercase()).collect();
     // Redis 8 has types of its own that are no modules.
     let is_newer_redis = source.report.product().0 == Product::Redis && checks::version(&source.report) >= [8, 0];
@@ -74,9 +75,13 @@ pub fn survey(from: &mut Node, to: &mut Node, scope: Scope) -> Result<Verdict, S
         source.types = counted.map_err(|failure| from.blame(&failure))?;
     }
     let mut verdict = checks::judge(&source, &target, scope);
-    verdict.obstacles.extend(login(to, &target, from, &source)?);
+    verdict.obstacles.extend(login(to, &target, from, &source).map_err(with_other_way)?);
     verdict.obstacles.extend(login(from, &source, to, &target)?);
     Ok(verdict)
+}
+
+fn with_other_way(why: String) -> String {
+    format!("{why} (if FROM is a managed service that forbids this, move with --by-copy)")
 }
 
 fn profile(node: &mut Node) -> Result<Profile, String> {

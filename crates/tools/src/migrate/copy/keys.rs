@@ -1,0 +1,136 @@
+//! Copies and compares given keys between the two sides.
+
+use super::store::{Keys, Store};
+use crate::diff::{Depth, Difference, Which, difference};
+use crate::migrate::Halt;
+use crate::migrate::node::text;
+use base::text::quoted;
+use client::Refusal;
+use resp::{Value, encode_command};
+use std::hash::RandomState;
+
+/// Both the source and the tool hold the payloads of a round, so the number of its keys is steered towards this size.
+const ROUND_BYTES: usize = 4 << 20;
+const ROUND_KEYS_MAX: usize = 512;
+/// The two servers' clocks may be this far apart, so a key that expires so soon may be gone from the target already.
+const CLOCK_SLACK_MS: i64 = 2000;
+
+pub struct Pair {
+    pub from: Store,
+    pub to: Store,
+    hash_key: RandomState,
+    round_keys: usize,
+}
+
+impl Pair {
+    pub fn new(from: Store, to: Store) -> Self {
+        Self { from, to, hash_key: RandomState::new(), round_keys: 8 }
+    }
+
+    /// Makes the target's functions those of the source. A service may forbid `FUNCTION`, so it is not sent without need.
+    pub fn copy_functions(&mut self) -> Result<(), Halt> {
+        if self.from.shards.iter().chain(&self.to.shards).all(|shard| shard.report().count("number_of_libraries") == 0)
+        {
+            return Ok(());
+        }
+        let fullest = self.from.shards.iter_mut().max_by_key(|shard| shard.report().count("number_of_libraries"));
+        let payload = fullest.expect("a store has a shard").call("function|dump", &[])?;
+        for shard in &mut self.to.shards {
+            shard.call("function|restore", &[payload.as_bytes().unwrap_or_default(), b"FLUSH"])?;
+        }
+        Ok(())
+    }
+
+    /// Makes these keys of the target what they are in the source, which may lack them.
+    pub fn copy(&mut self, db: u32, mut keys: &[Vec<u8>]) -> Result<(), Halt> {
+        self.to.require_database(db)?;
+        while !keys.is_empty() {
+            let round;
+            (round, keys) = keys.split_at(self.round_keys.min(keys.len()));
+            let bytes = self.copy_round(db, round)?;
+            self.round_keys =
+                (round.len() * ROUND_BYTES / bytes.max(1)).clamp(1, ROUND_KEYS_MAX.min(self.round_keys * 2));
+        }
+        Ok(())
+    }
+
+    /// Returns the size of the payloads.
+    fn copy_round(&mut self, db: u32, keys: &[Vec<u8>]) -> Result<usize, Halt> {
+        let values = self.from.by_owner(db, keys, |side, own| {
+            let (mut requests, mut values) = (Vec::new(), Vec::new());
+            for at in own {
+                encode_command(&mut requests, [&b"DUMP"[..], &keys[*at]].into_iter());
+                encode_command(&mut requests, [&b"PEXPIRETIME"[..], &keys[*at]].into_iter());
+            }
+            let mut replies = side.exchange(&requests, 2 * own.len())?.into_iter();
+            while let (Some(payload), Some(expiry)) = (replies.next(), replies.next()) {
+                values.push(
+                    match (Refusal::check("dump", payload)?, Refusal::check("pexpiretime", expiry)?.as_int()) {
+                        (Value::Bulk(payload), Some(at_ms @ -1..)) => Some((payload, at_ms.max(0).to_string())),
+                        _ => None,
+                    },
+                );
+            }
+            Ok(values)
+        })?;
+        let replies = self.to.by_owner(db, keys, |side, own| {
+            let mut requests = Vec::new();
+            for at in own {
+                let words: Vec<&[u8]> = match &values[*at] {
+                    Some((payload, at_ms)) => {
+                        vec![b"RESTORE", &keys[*at], at_ms.as_bytes(), payload, b"REPLACE", b"ABSTTL"]
+                    }
+                    None => vec![b"UNLINK", &keys[*at]],
+                };
+                encode_command(&mut requests, words.into_iter());
+            }
+            side.exchange(&requests, own.len())
+        })?;
+        if let Some((key, error)) = keys.iter().zip(&replies).find(|(_, reply)| matches!(reply, Value::Error(_))) {
+            return Err(Halt::Failed(format!(
+                "TO refuses the key {:.200} of database {db}: {:.300}",
+                quoted(key),
+                text(error)
+            )));
+        }
+        Ok(values.iter().flatten().map(|(payload, _)| payload.len()).sum())
+    }
+
+    pub fn missing_in_source(&mut self, db: u32, keys: Keys) -> Result<Keys, Halt> {
+        let prints = self.from.read(db, &keys, Depth::Type, &self.hash_key)?;
+        Ok(keys.into_iter().zip(prints).filter(|(_, print)| print.kind.is_none()).map(|(key, _)| key).collect())
+    }
+
+    /// Those of the keys that differ, each with whether its expiry can explain that.
+    fn differing(&mut self, db: u32, keys: Keys) -> Result<(Keys, Vec<bool>), Halt> {
+        let Self { from, to, hash_key, .. } = self;
+        let (old, new) = std::thread::scope(|scope| {
+            let other = scope.spawn(|| to.read(db, &keys, Depth::All, hash_key));
+            (
+                from.read(db, &keys, Depth::All, hash_key),
+                other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+            )
+        });
+        let (soon_ms, mut found) = (jiff::Timestamp::now().as_millisecond() + CLOCK_SLACK_MS, (Vec::new(), Vec::new()));
+        for ((key, old), new) in keys.into_iter().zip(old?).zip(new?) {
+            let is_expiring = old.expires_ms.or(new.expires_ms).is_some_and(|at_ms| at_ms < soon_ms);
+            if let Some(how) = difference(old, new, 0) {
+                found.0.push(key);
+                found.1.push(is_expiring && matches!(how, Difference::OnlyIn(Which::A | Which::B)));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Copies those of the keys that differ, and returns how many a write must have changed.
+    pub fn repair(&mut self, db: u32, keys: Keys) -> Result<u64, Halt> {
+        let (suspects, _) = self.differing(db, keys)?;
+        if suspects.is_empty() {
+            return Ok(0);
+        }
+        // A key or a field may have expired between the two reads.
+        let (keys, are_expiring) = self.differing(db, suspects)?;
+        self.copy(db, &keys)?;
+        Ok(are_expiring.iter().filter(|is_expiring| !**is_expiring).count() as u64)
+    }
+}

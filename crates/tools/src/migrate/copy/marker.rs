@@ -1,0 +1,65 @@
+//! The hash in the target that says that its data is an unfinished copy, of which source, and how far the copy has come.
+//!
+//! It is kept with the data and not in a file. So it cannot outlive the move, and allow a later run to overwrite what clients have written.
+
+use super::store::Store;
+use crate::migrate::Halt;
+use crate::migrate::node::{Node, text};
+use std::collections::BTreeMap;
+
+/// Its name in database 0.
+const KEY: &str = "rekindle-migrate:unfinished";
+/// The field with the source's address. Each other field is a shard's run ID and a database, with the cursor there.
+const SOURCE: &str = "from";
+const DONE: &str = "done";
+
+pub fn is_marker(db: u32, key: &[u8]) -> bool {
+    db == 0 && key == KEY.as_bytes()
+}
+
+pub struct Marker {
+    pub is_resumed: bool,
+    source: String,
+    fields: BTreeMap<String, String>,
+}
+
+fn call(to: &mut Store, command: &'static str, args: &[&[u8]]) -> Result<resp::Value, Halt> {
+    to.owner(0, KEY.as_bytes())?.call(command, &[&[KEY.as_bytes()], args].concat())
+}
+
+impl Marker {
+    /// Refuses a target that has other data than a copy of this source.
+    pub fn read(to: &mut Store, from: &Node) -> Result<Self, Halt> {
+        let reply = call(to, "hgetall", &[])?;
+        let fields: BTreeMap<_, _> = reply.pairs().into_iter().map(|(name, value)| (text(name), text(value))).collect();
+        let source = from.address().to_string();
+        let has_functions = to.shards.iter().any(|shard| shard.report().count("number_of_libraries") > 0);
+        match fields.get(SOURCE) {
+            Some(other) if *other != source => Err(Halt::Refused(format!(
+                "TO holds an unfinished copy of {other:.200}. Name that as FROM, or empty TO"
+            ))),
+            None if to.keys() > 0 || has_functions => {
+                Err(Halt::Refused("TO holds data, which the copy would delete. Give an empty one".into()))
+            }
+            known => Ok(Self { is_resumed: known.is_some(), source, fields }),
+        }
+    }
+
+    pub fn place(&self, to: &mut Store) -> Result<(), Halt> {
+        call(to, "hset", &[SOURCE.as_bytes(), self.source.as_bytes()]).map(drop)
+    }
+
+    /// Where the copy of a part goes on, unless it is complete.
+    pub fn cursor(&self, part: &str) -> Option<Vec<u8>> {
+        let cursor = self.fields.get(part).map_or("0", String::as_str);
+        (cursor != DONE).then(|| cursor.into())
+    }
+
+    pub fn note(to: &mut Store, part: &str, cursor: Option<&[u8]>) -> Result<(), Halt> {
+        call(to, "hset", &[part.as_bytes(), cursor.unwrap_or(DONE.as_bytes())]).map(drop)
+    }
+
+    pub fn remove(to: &mut Store) -> Result<(), Halt> {
+        call(to, "unlink", &[]).map(drop)
+    }
+}

@@ -1,0 +1,129 @@
+//! `rekindle migrate --by-copy` from a Redis 8.8 that forbids what managed services forbid, and between clusters.
+
+use super::{Tool, address};
+use crate::it::cluster::Nodes;
+use crate::it::cluster::nodes::run;
+use crate::support::data::{assert_same, fill};
+use crate::support::session::document;
+use crate::support::{PATIENCE, Product, Server, newest, ours, wait_until};
+
+const FORBIDDEN: &str =
+    "PSYNC SYNC REPLCONF CONFIG REPLICAOF SLAVEOF FAILOVER MIGRATE ACL DEBUG SAVE BGSAVE MODULE SHUTDOWN";
+const MARKER: &str = "rekindle-migrate:unfinished";
+
+fn forbidding() -> Vec<&'static str> {
+    FORBIDDEN.split(' ').flat_map(|name| ["--rename-command", name, ""]).collect()
+}
+
+fn managed(options: &[&str]) -> Option<Server> {
+    Some(Server::start(newest("redis-server")?, &[options, &forbidding()].concat()))
+}
+
+fn copy(from: &Server, to: &Server, goal: &str) -> Tool {
+    Tool::start(from, to, &["--by-copy", goal])
+}
+
+#[test]
+fn a_managed_redis_is_copied_followed_and_verified() {
+    let Some(from) = managed(&["--notify-keyspace-events", "EA"]) else { return };
+    let to = ours(&[]);
+    fill(&from, 1000, 1);
+    from.ok(&["MSET", "changes", "old", "goes", "soon"]);
+    Tool::start(&from, &to, &["--yes"]).ends(2, "move with --by-copy");
+    copy(&from, &to, "--check").ends(0, "nothing stands in the way");
+    assert_eq!(to.int(&["DBSIZE"]), 0);
+
+    let mut tool = Tool::start(&from, &to, &["--by-copy"]);
+    tool.wait_for("type yes");
+    from.ok(&["SET", "changes", "new", "EX", "9000"]);
+    from.call(&["DEL", "goes"]);
+    wait_until(PATIENCE, || to.text(&["GET", "changes"]) == "new" && to.int(&["EXISTS", "goes"]) == 0);
+    tool.answer("yes").ends(0, "Verified: no key differs");
+    assert_same(&from, &to);
+    assert_eq!(to.int(&["FCALL", "filled", "0"]), 1);
+    assert_eq!(to.int(&["PEXPIRETIME", "changes"]), from.int(&["PEXPIRETIME", "changes"]));
+    // By now clients may have written there.
+    copy(&from, &to, "--yes").ends(1, "TO holds data");
+}
+
+#[test]
+fn a_copy_resumes_and_repairs_what_no_notification_has_named() {
+    let Some(from) = managed(&[]) else { return };
+    let to = ours(&[]);
+    fill(&from, 1000, 2);
+    from.ok(&["MSET", "changes", "old", "goes", "soon", "expires", "later"]);
+    // TO refuses a key in the middle of the copy.
+    to.ok(&["ACL", "SETUSER", "default", "resetkeys", "~[^g]*"]);
+    copy(&from, &to, "--no-switch").ends(2, "TO refuses the key");
+    to.ok(&["ACL", "SETUSER", "default", "allkeys"]);
+    copy(&from, &to, "--no-switch").ends(0, "Resuming");
+    copy(&ours(&[]), &to, "--yes").ends(1, &format!("an unfinished copy of {}", address(&from)));
+    for line in ["SET changes new", "DEL goes", "EXPIRE expires 9000", "SELECT 9", "SET elsewhere 1", "SELECT 0"] {
+        run(&from, line);
+    }
+    Tool::start(&from, &to, &["--by-copy"]).answer("no").ends(1, "not verified");
+    assert_eq!(to.text(&["GET", "changes"]), "old");
+    let printed = copy(&from, &to, "--yes").ends(0, "Repaired: 3 keys");
+    assert!(printed.contains("Copied: 0 keys"), "{printed}");
+    assert_same(&from, &to);
+}
+
+#[test]
+fn a_copy_in_which_keys_keep_differing_is_not_verified() {
+    let (from, to) = (ours(&[]), ours(&["--maxmemory", "8mb", "--maxmemory-policy", "volatile-random"]));
+    let script = "for i = 1, 100 do redis.call('SET', i, string.rep('x', 100000), 'EX', 9000) end";
+    from.call(&["EVAL", script, "0"]);
+    let printed = copy(&from, &to, "--yes").ends(1, "keys still differ");
+    assert!(printed.contains("maxmemory-policy is") && !printed.contains("Verified"), "{printed}");
+    assert_eq!(to.int(&["EXISTS", MARKER]), 1);
+}
+
+#[test]
+fn what_a_copy_cannot_move_is_named() {
+    let Some(from) = managed(&[]) else { return };
+    copy(&from, &from, "--yes").ends(1, "the same server");
+    for line in ["SELECT 9", "SET k v", "SELECT 0", "ARSET odd-one 0 x"] {
+        run(&from, line);
+    }
+    copy(&from, &ours(&["--databases", "4"]), "--yes").ends(1, "keys in database 9");
+    copy(&from, &ours(&[]), "--check").ends(1, "the type array");
+    let printed = copy(&from, &ours(&[]), "--yes").ends(2, "odd-one");
+    assert!(printed.contains("array") && !printed.contains("Verified"), "{printed}");
+}
+
+#[test]
+fn the_documented_permissions_are_enough_for_a_copy() {
+    let page = document("docs/moving-from-redis.md");
+    let rules: Vec<&str> = page.lines().filter(|line| line.starts_with("ACL SETUSER copier")).collect();
+    let (from, to) = (Server::start(newest("redis-server").unwrap_or(Product::Ours), &[]), ours(&[]));
+    fill(&from, 500, 3);
+    assert_eq!([run(&from, rules[0]), run(&to, rules[1])], ["OK", "OK"]);
+    let login = ["--by-copy", "--yes", "--user", "copier", "--pass", "copier-password"];
+    assert!(!Tool::start(&from, &to, &login).ends(0, "Verified").contains("not followed"));
+    assert_same(&from, &to);
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_copy_takes_a_cluster_on_either_side() {
+    let Some(redis) = newest("redis-server") else { return };
+    let (first, last) = (managed(&[]).unwrap(), Server::start(redis, &[]));
+    let script =
+        "for i = 1, 3000 do redis.call('SET', i, i, 'EX', 9000) redis.call('XADD', 's' .. i % 50, '*', 'f', i) end";
+    first.call(&["EVAL", script, "0"]);
+    first.call(&["FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('one', function() return 1 end)"]);
+    let (mixed, own) = (Nodes::form(redis, &[], &[]), Nodes::form(Product::Ours, &[0], &[]));
+    for (from, to) in [(&first, &mixed[1]), (&mixed[0], &own[3]), (&own[2], &last)] {
+        copy(from, to, "--yes").ends(0, "Keys compared: 3050.");
+    }
+    assert_same(&first, &last);
+    assert!((0..3).all(|at| own[at].int(&["FCALL", "one", "0"]) == 1 && own[at].int(&["DBSIZE"]) > 0));
+
+    let other = ours(&[]);
+    for line in ["SELECT 1", "SET k v"] {
+        run(&other, line);
+    }
+    copy(&other, &Nodes::form(Product::Ours, &[], &[])[0], "--yes").ends(1, "keys in database 1");
+    run(&own[1], &format!("CLUSTER SETSLOT 6000 MIGRATING {}", own.ids[2]));
+    copy(&own[0], &ours(&[]), "--yes").ends(1, "is moving slots");
+}
