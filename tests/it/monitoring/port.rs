@@ -218,3 +218,29 @@ fn the_commands_of_the_document_work() {
     let output = bash.current_dir(folder.path()).output().unwrap();
     assert!(output.status.success() && String::from_utf8_lossy(&output.stdout).contains("SUCCESS"), "{output:?}");
 }
+
+#[test]
+fn a_foreign_name_shows_a_browser_nothing_and_still_serves_scrapers_and_probes() {
+    let (server, port) = monitored(&[]);
+    let status = |path: &str, host: &str, more: &str| get_with(port, path, &format!("Host: {host}:9121\r\n{more}")).0;
+    let browsers = ["Accept-Language:\r\n", "User-Agent: Mozilla/5.0\r\n", "Referer: /\r\n", "Origin: null\r\n"];
+    for browser in browsers {
+        for path in ["/", "/page.js", "/topology", "/metrics"] {
+            assert_eq!(status(path, "db.example", browser), 403, "{path} {browser}");
+        }
+        for own in ["127.0.0.1", "[::1]", "localhost"] {
+            assert_eq!(["/", "/metrics"].map(|path| status(path, own, browser)), [200; 2], "{own}");
+        }
+    }
+    assert_eq!(status("/topology", "db.example", ""), 403);
+    for path in ["/metrics", "/healthz", "/readyz", "/primary"] {
+        assert_eq!(status(path, "db.example", "User-Agent: Prometheus/2.42.0\r\n"), 200, "{path}");
+    }
+    wait_until(PATIENCE, || server.log().contains("not in admin-hosts"));
+
+    server.ok(&["CONFIG", "SET", "admin-hosts", "db.example"]);
+    assert_eq!(["db.example", "other.example"].map(|host| status("/metrics", host, browsers[0])), [200, 403]);
+    server.ok(&["CONFIG", "SET", "admin-token", "s3cret"]);
+    let with_token = format!("{}Authorization: Bearer s3cret\r\n", browsers[0]);
+    assert_eq!([browsers[0], &with_token].map(|more| status("/metrics", "other.example", more)), [401, 200]);
+}

@@ -582,6 +582,8 @@ options! {
     admin_port: Port = Int(0), "admin-port", Fixed, Works(Monitoring), marks [Own, Sentinel];
     /// The addresses of `admin-port`, written as for `bind`.
     admin_bind: Words = Words(vec!["127.0.0.1".into(), "-::1".into()]), "admin-bind", Fixed, Works(Monitoring), marks [Own, Sentinel];
+    /// Further names under which browsers may open `admin-port`, or `*` for all. Addresses, `localhost` and the machine's name always work.
+    admin_hosts: Words = Words(Vec::new()), "admin-hosts", Live, Works(Monitoring), hook AdminToken, marks [Own, Sentinel];
     /// The bearer token that `/metrics` and the live picture demand; empty for none. Passwords and ACL users do not apply to that port.
     admin_token: Text = "".into(), "admin-token", HiddenSecret, Works(Monitoring), hook AdminToken, marks [Own, Sentinel];
     /// A TCP port that always acts as the primary; 0 for none. A replica relays its connections to the primary.

@@ -13,6 +13,7 @@
 
 mod connections;
 mod files;
+mod hosts;
 mod json;
 mod own;
 mod pages;
@@ -65,6 +66,7 @@ impl QuerySender {
 struct Access {
     token: Option<route::Token>,
     tls: Option<tls::Acceptor>,
+    hosts: hosts::Hosts,
 }
 
 /// What the thread asks the event loop.
@@ -79,7 +81,13 @@ enum Query {
 
 impl Access {
     fn of(config: &Config, encryption: &Encryption) -> Self {
-        Self { token: route::Token::new(config.admin_token.get()), tls: encryption.acceptor(config) }
+        let mut names = config.admin_hosts.0.clone();
+        names.push(rustix::system::uname().nodename().to_string_lossy().into_owned());
+        Self {
+            token: route::Token::new(config.admin_token.get()),
+            tls: encryption.acceptor(config),
+            hosts: hosts::Hosts(names),
+        }
     }
 }
 
@@ -103,7 +111,7 @@ impl AdminPort {
         Ok(Some(admin))
     }
 
-    /// The token or the TLS options have changed.
+    /// The token, the names or the TLS options have changed.
     pub fn update_access(&self, config: &Config, encryption: &Encryption) {
         self.access.send_replace(Access::of(config, encryption));
     }

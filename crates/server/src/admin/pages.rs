@@ -16,6 +16,7 @@ use http_body_util::Full;
 use hyper::StatusCode;
 use hyper::body::Bytes;
 use hyper::header::{ACCEPT, ALLOW, AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
+use hyper::header::{ACCEPT_LANGUAGE, HOST, ORIGIN, REFERER, USER_AGENT};
 use hyper::header::{HeaderName, HeaderValue, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
 use hyper::http::request::Parts;
 use std::cell::{Cell, OnceCell, RefCell};
@@ -92,6 +93,10 @@ impl Pages {
             authorization: header(AUTHORIZATION),
             accept: header(ACCEPT),
             lacks_certificate: visitor.lacks_certificate,
+            has_foreign_host: self.acceptor().is_none() && !self.access.borrow().hosts.has(header(HOST)),
+            // A script can change the values of some of these, but a browser always sends `Accept-Language`.
+            is_from_browser: [ACCEPT_LANGUAGE, ORIGIN, REFERER].iter().any(|name| head.headers.contains_key(name))
+                || header(USER_AGENT).starts_with(b"Mozilla/"),
         };
         let token = self.access.borrow().token;
         match route(request, token) {
@@ -121,6 +126,13 @@ impl Pages {
                 self.log_refusal(visitor, "wrong or missing token");
                 let response = text(StatusCode::UNAUTHORIZED, "send `Authorization: Bearer` with the admin-token\n");
                 with_header(response, WWW_AUTHENTICATE, "Bearer")
+            }
+            Route::ForeignHost => {
+                self.log_refusal(visitor, "the name in the header Host is not in admin-hosts");
+                text(
+                    StatusCode::FORBIDDEN,
+                    "this name is not the server's own: use its address, add the name to admin-hosts, or set admin-token\n",
+                )
             }
             Route::NoCertificate => {
                 self.log_refusal(visitor, "no client certificate");

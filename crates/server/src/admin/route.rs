@@ -1,6 +1,7 @@
 //! Routes a request to the admin port. Routing is pure: hyper has parsed the request, and `pages` answers it.
 
 use super::files::{FILES, File};
+use super::hosts::Hosts;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
@@ -38,6 +39,10 @@ pub struct Request<'a> {
     pub accept: &'a [u8],
     /// `tls-auth-clients` requires a certificate, and the client presented none.
     pub lacks_certificate: bool,
+    /// The header `Host` has a name that is not the port's own, and no certificate has vouched for that name.
+    pub has_foreign_host: bool,
+    /// The request has a header that browsers send and scrapers do not.
+    pub is_from_browser: bool,
 }
 
 /// How a request is answered.
@@ -67,6 +72,8 @@ pub enum Route {
     WrongToken,
     /// `/metrics` or `/topology` without a certificate.
     NoCertificate,
+    /// A name that a web page may have pointed at this machine.
+    ForeignHost,
 }
 
 /// Probes need no credentials: a kubelet cannot present a certificate, and a probe reveals only one line.
@@ -86,6 +93,10 @@ pub fn route(request: Request, token: Option<Token>) -> Route {
         b"/metrics" | b"/topology" if request.lacks_certificate => Route::NoCertificate,
         b"/metrics" | b"/topology" if token.is_some_and(|token| !token.is_in(request.authorization)) => {
             Route::WrongToken
+        }
+        // A web page does not know the token. Scrapers use whatever name their discovery gives them.
+        path if request.has_foreign_host && token.is_none() && (path != b"/metrics" || request.is_from_browser) => {
+            Route::ForeignHost
         }
         b"/topology" => Route::Topology,
         b"/metrics" => {
@@ -112,13 +123,24 @@ fn quality(accept: &str, media_type: &str) -> f32 {
     accept.split(',').filter_map(weight).fold(0.0, f32::max)
 }
 
-/// The entry of the fuzz target `admin`: method, path with query, `Authorization` and `Accept`, one per line.
+/// The entry of the fuzz target `admin`: method, path with query, `Authorization`, `Accept` and `Host`, one per line.
 pub fn fuzz_route(data: &[u8]) -> Route {
     let mut lines = data.split(|byte| *byte == b'\n');
-    let [method, path, authorization, accept] = [(); 4].map(|()| lines.next().unwrap_or_default());
+    let [method, path, authorization, accept, host] = [(); 5].map(|()| lines.next().unwrap_or_default());
     let mut parts = path.splitn(2, |byte| *byte == b'?');
     let [path, query] = [(); 2].map(|()| parts.next().unwrap_or_default());
-    let request = Request { method, path, query, authorization, accept, lacks_certificate: false };
+    let has_foreign_host = !Hosts(vec!["own".into()]).has(host);
+    let request = Request {
+        method,
+        path,
+        query,
+        authorization,
+        accept,
+        lacks_certificate: false,
+        has_foreign_host,
+        is_from_browser: true,
+    };
+    assert!(!has_foreign_host || !matches!(route(request, None), Route::Metrics { .. } | Route::Topology));
     let route = route(request, Token::new("secret"));
     assert!(route != Route::Replica { max_lag_ms: None } || query.is_empty());
     assert!(!matches!(route, Route::Metrics { .. } | Route::Topology) || authorization.ends_with(b"secret"));
