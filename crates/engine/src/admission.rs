@@ -12,7 +12,7 @@
 //! ```
 
 use crate::client::ClientFlags;
-use crate::engine::Gates;
+use crate::engine::{Engine, Gates};
 use crate::error::{self, Error};
 use crate::pause::{Holder, Pause};
 use crate::spec::Flags;
@@ -150,6 +150,34 @@ pub(crate) fn decide(name: &str, own: Flags, request_flags: RequestFlags, now: &
         return Postpone;
     }
     if queues && !own.has(Flags::IN_MULTI) { Queue } else { Run }
+}
+
+impl Engine {
+    /// The code of the error that a client's `SET` would get now, or `PAUSED` if it would wait. It runs nothing.
+    pub fn write_obstacle(&self) -> Option<String> {
+        let flags = self.table.find_full(b"set").expect("SET is in the table").flags;
+        let now = Context {
+            disk_error: &self.disk_error,
+            gates: self.gates,
+            client: ClientFlags::default(),
+            protocol: Protocol::V2,
+            memory_fits: !self.lacks_room(),
+            pause: self.pause,
+            follows: false,
+            steady_ms: self.steady_ms,
+        };
+        match decide("set", flags, RequestFlags::of(flags), &now) {
+            Verdict::Refuse(error) => Some(String::from_utf8_lossy(error.code()).into_owned()),
+            Verdict::Postpone => Some("PAUSED".into()),
+            // A script that is suspended for a moment is no obstacle.
+            Verdict::Busy
+            | Verdict::Run
+            | Verdict::Queue
+            | Verdict::Redirect
+            | Verdict::Drop
+            | Verdict::BreakStream => None,
+        }
+    }
 }
 
 /// Why the server takes no writes, or nothing that needs memory.

@@ -81,6 +81,21 @@ impl Engine {
         self.evict() != Room::Lacking
     }
 
+    /// Whether [`Engine::make_room`] would fail now. It evicts nothing.
+    pub(crate) fn lacks_room(&self) -> bool {
+        let limit = self.config.maxmemory.get() as usize;
+        let is_exempt = self.store.is_replica && self.config.replica_ignore_maxmemory;
+        let mut databases = self.store.keyspace.iter();
+        let can_evict = match self.config.maxmemory_policy {
+            NoEviction => false,
+            VolatileLru | VolatileLfu | VolatileLrm | VolatileRandom | VolatileTtl => {
+                databases.any(|db| db.expires_len() > 0)
+            }
+            AllKeysLru | AllKeysLfu | AllKeysLrm | AllKeysRandom => databases.any(|db| !db.is_empty()),
+        };
+        limit > 0 && !is_exempt && !can_evict && self.counted_memory() > limit
+    }
+
     /// Evicts until memory in use is below `maxmemory`, for a bounded time.
     pub fn evict(&mut self) -> Room {
         let limit = self.config.maxmemory.get() as usize;

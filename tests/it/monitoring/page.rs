@@ -183,3 +183,18 @@ fn the_page_of_a_cluster_shows_its_slots_and_a_shard_without_a_primary() {
     page.photograph("cluster", 3);
     assert!(page.complaints().is_empty(), "{:#?}", page.complaints());
 }
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn the_page_is_healthy_only_while_writes_succeed() {
+    let (server, port) = monitored(&[]);
+    let Some(mut page) = Browser::open(port) else { return };
+    page.wait_for("#verdict", &["Healthy"]);
+    server.ok(&["CONFIG", "SET", "maxmemory", "1"]);
+    page.wait_for("#verdict", &["Writes fail: OOM"]);
+    page.wait_for("#servers li", &["Writes get OOM", "maxmemory"]);
+    server.ok(&["CONFIG", "SET", "maxmemory", "0"]);
+    page.wait_for("#verdict", &["Healthy"]);
+    server.ok(&["CLIENT", "PAUSE", "600000", "WRITE"]);
+    page.wait_for("#verdict", &["Writes wait"]);
+}

@@ -193,3 +193,36 @@ fn voters_are_asked_over_tls_and_the_data_needs_a_certificate() {
     });
     assert!(has_three_voters && nodes(&last).len() == 3, "{last:#}");
 }
+
+#[test]
+fn the_picture_names_the_error_that_writes_get() {
+    let (server, port) = monitored(&["--busy-reply-threshold", "10"]);
+    let shown = |want: Value| picture(port, |picture| node(picture, server.port)["report"]["write_obstacle"] == want);
+    let agrees = |code: &str| {
+        wait_until(PATIENCE, || server.text(&["SET", "k", "v"]).starts_with(code));
+        assert!(server.text(&["INFO", "group"]).contains(&format!("group_writes:{code}")) || code == "OK");
+    };
+    for (option, harmful, harmless, code) in
+        [("maxmemory", "1", "0", "OOM"), ("min-replicas-to-write", "1", "0", "NOREPLICAS")]
+    {
+        server.ok(&["CONFIG", "SET", option, harmful]);
+        agrees(code);
+        shown(json!(code));
+        server.ok(&["CONFIG", "SET", option, harmless]);
+    }
+    agrees("OK");
+    shown(Value::Null);
+    server.ok(&["CLIENT", "PAUSE", "600000", "WRITE"]);
+    assert!(server.text(&["INFO", "group"]).contains("group_writes:PAUSED"));
+    server.ok(&["CLIENT", "UNPAUSE"]);
+
+    // A folder in the place of the file makes the save fail.
+    std::fs::create_dir(server.folder.file("dump.rdb")).unwrap();
+    server.ok(&["CONFIG", "SET", "save", "3600 1"]);
+    server.call(&["BGSAVE"]);
+    agrees("MISCONF");
+    server.ok(&["CONFIG", "SET", "save", ""]);
+    let mut client = server.client();
+    client.send(&["EVAL", "while true do end", "0"]);
+    shown(json!("BUSY"));
+}

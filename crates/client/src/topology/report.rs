@@ -217,6 +217,19 @@ impl Report {
         counts.fold(0, u64::saturating_add)
     }
 
+    /// The code of the error that writes get, or `PAUSED`. Only Rekindle tells it to a survey; of other servers the figures show two causes.
+    pub fn write_obstacle(&self) -> Option<&str> {
+        let (limit, policy) = (self.count("maxmemory"), self.info.get("maxmemory_policy"));
+        let used = self.memory_bytes().saturating_sub(self.count("mem_not_counted_for_evict"));
+        let can_evict = policy.starts_with("allkeys") || (policy.starts_with("volatile") && self.expiring_keys() > 0);
+        match self.info.get("group_writes") {
+            "" if limit > 0 && used > limit && !can_evict => Some("OOM"),
+            "" if self.info.get("min_slaves_good_slaves") == "0" => Some("NOREPLICAS"),
+            "" | "ok" => None,
+            code => Some(code),
+        }
+    }
+
     /// What it remembers, if a survey has asked.
     pub fn events(&self) -> Vec<Event<'_>> {
         let event = |(_, field)| {

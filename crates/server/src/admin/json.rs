@@ -85,6 +85,7 @@ fn report(report: &Report) -> String {
         ("ops_per_s", report.ops_per_s().to_string()),
         ("memory_bytes", report.memory_bytes().to_string()),
         ("keys", report.keys().to_string()),
+        ("write_obstacle", or_null(report.write_obstacle().map(text))),
         ("quorum_state", text(report.info.get("quorum_state"))),
         ("quorum_epoch", count("quorum_epoch")),
         ("watched_groups", count("sentinel_masters")),

@@ -12,7 +12,7 @@
  * @typedef {{kind: "silent" | "refused" | "unasked", text: string}} Failure
  * @typedef {{run_id: string, product: string, version: string, ops_per_s: number, memory_bytes: number, keys: number, quorum_state: string,
  *   quorum_epoch: number, watched_groups: number, watch: ?{primary: string, is_down: boolean, quorum: number},
- *   finds_cluster_down: boolean, refusals: string[], events: Remembered[]}} Told
+ *   write_obstacle: ?string, finds_cluster_down: boolean, refusals: string[], events: Remembered[]}} Told
  * @typedef {{at_ms: number, name: string, primary: ?string, down_ms: ?number, reason: string, bytes: ?number, took_ms: ?number}} Remembered
  * @typedef {{primary: ?number, is_failed: boolean, slots: [first: number, last: number][]}} Shard
  */
@@ -182,6 +182,19 @@ const isDown = (/** @type {Member} */ node) => node.failure?.kind === "silent" |
 /** @param {Member[]} nodes @param {Shard} shard */
 const isLost = (nodes, { primary, is_failed }) => is_failed || primary === null || isDown(nodes[primary]);
 
+/** Why a primary takes no writes, as the code of their error. @param {Member} node */
+const obstacle = (node) => (node.role === "primary" && node.report?.write_obstacle) || null;
+/** @type {Record<string, string | undefined>} */
+const OBSTACLES = {
+  OOM: "The data has reached maxmemory, and nothing can be evicted.",
+  MISCONF: "The server cannot write to its disk.",
+  NOREPLICAS: "Too few replicas keep up, or the server has just restarted or stalled.",
+  MASTERDOWN: "The server has no commit quorum.",
+  LOADING: "The server is loading its data, or asking its sentinels.",
+  BUSY: "A script has run for longer than busy-reply-threshold.",
+  PAUSED: "CLIENT PAUSE or a handover holds them back.",
+};
+
 /** A word for a node's condition. @param {Member} node @returns {[string, Tone]} */
 function condition(node) {
   if (isDown(node)) return ["down", "bad"];
@@ -201,6 +214,8 @@ function troubles(node) {
     const lead = { silent: "No answer", refused: "No details", unasked: "Not asked" }[node.failure.kind];
     lines.push(`${lead}: ${node.failure.text}.`);
   }
+  const code = obstacle(node);
+  if (code) lines.push(`${code === "PAUSED" ? "Writes wait" : `Writes get ${code}`}. ${OBSTACLES[code] ?? ""}`);
   if (node.down_for_sentinels > 0) lines.push(`Down for ${counted(node.down_for_sentinels, "sentinel")}.`);
   return lines.map((line) => make("p", node.failure && !isDown(node) ? "quiet" : "trouble", line));
 }
@@ -218,6 +233,10 @@ function verdict({ nodes, shards, is_cluster }) {
   if (primaries.length === 0 && !nodes.some((node) => node.role === "unknown" && node.failure?.kind === "refused")) return ["No primary", "bad"];
   if (primaries.some(({ report }) => report && ["founding", "no-quorum"].includes(report.quorum_state))) return ["No commit quorum", "bad"];
   if (!is_cluster && primaries.filter((node) => node.report).length > 1) return ["Several primaries", "bad"];
+  const codes = primaries.flatMap((node) => obstacle(node) ?? []);
+  const refusal = codes.find((code) => code !== "PAUSED");
+  if (refusal) return [`Writes fail: ${refusal}`, "bad"];
+  if (codes.length > 0) return ["Writes wait", "warn"];
   if (down > 0) return [`${counted(down, "node")} down`, "warn"];
   if (unlinked > 0) return [`${counted(unlinked, "replica")} not in sync`, "warn"];
   if (nodes.some((node) => !node.report)) return ["Partly known", "plain"];

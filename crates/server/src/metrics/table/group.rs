@@ -2,12 +2,16 @@
 
 use super::{Snapshot, Source, rows};
 use crate::dispatch::membership::client_of;
+use crate::services::NotReady;
 use crate::services::history::Event;
 
 pub(super) fn group(Source { services, e, reader, .. }: Source, out: &mut Snapshot) {
     if out.is_for_prometheus() {
         return;
     }
+    let is_busy = services.obstacles(e).any(|obstacle| obstacle == NotReady::Busy);
+    let obstacle = if is_busy { Some("BUSY".into()) } else { e.write_obstacle() };
+    rows!(out, "group_writes" => obstacle.unwrap_or_else(|| "ok".into()););
     // Any user who may replicate can announce any address. A reader risks nothing by sending its password to a replica that has logged in
     // as the same user.
     if let Some(reader) = reader {
