@@ -389,3 +389,19 @@ fn with_a_quorum_a_primary_that_is_cut_off_under_load_loses_no_acknowledged_writ
     let reply = Client::tcp(old).unwrap().try_call(&["SET", "k", "v"]);
     assert!(matches!(reply, Ok(Value::Error(_)) | Err(_)), "{reply:?}");
 }
+
+#[test]
+fn it_serves_the_live_picture_on_request_and_names_its_address() {
+    let (port, page) = (free_range(6), free_range(3));
+    let mut command = up(port, &["--plain", "--seconds", "60", "--page", &page.to_string()]);
+    let mut running = Running(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap());
+    let mut lines = BufReader::new(running.0.stdout.take().unwrap()).lines();
+    assert_eq!(lines.nth(1).unwrap().unwrap(), format!("the live picture is at http://127.0.0.1:{}/", page + 1));
+    let get = crate::it::monitoring::get;
+    wait_until(PATIENCE, || get(page + 1, "/topology").1.contains(&format!("127.0.0.1:{port}")));
+    assert_eq!([page, page + 2].map(|page| get(page, "/").0), [200; 2]);
+
+    let second = up(free_range(6), &["--plain", "--seconds", "1", "--page", &page.to_string()]).output().unwrap();
+    let error = String::from_utf8_lossy(&second.stderr);
+    assert!(error.contains(&format!("port {page} is in use")) && error.contains("--page"), "{error}");
+}

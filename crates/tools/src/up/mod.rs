@@ -97,6 +97,10 @@ pub struct Options {
     /// Encrypt all connections. Clients need the file tls/ca.crt in the folder: redis-cli --tls --cacert FILE.
     #[arg(long)]
     tls: bool,
+    /// Serve the live picture to a browser: the first server on this port, and the others on the ports after it.
+    #[arg(long, value_name = "PORT", num_args = 0..=1, default_missing_value = "9121")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..))]
+    page: Option<u16>,
     /// Print plain lines even on a terminal.
     #[arg(long)]
     plain: bool,
@@ -136,6 +140,17 @@ impl Options {
             planned.extend(ports.map(|port| (Service::Sentinel, port)));
         }
         Ok(planned)
+    }
+
+    /// The admin port of the server at `port`, if there is one.
+    fn page_port(&self, port: u16) -> Option<u16> {
+        self.page?.checked_add(port - self.port)
+    }
+
+    /// Where the live picture is. The second server shows it, because the first is the one that people make fail.
+    fn page_address(&self) -> Option<String> {
+        let port = self.page_port(self.port + self.replicas.min(1))?;
+        Some(format!("{}://127.0.0.1:{port}/", if self.tls { "https" } else { "http" }))
     }
 
     /// How many sentinels must agree that the primary is dead.
@@ -181,7 +196,13 @@ fn run(options: &Options) -> Result<(), Error> {
             Error::Port { port: *port, option, error }
         })
     });
-    drop(listeners.collect::<Result<Vec<_>, Error>>()?);
+    let mut listeners = listeners.collect::<Result<Vec<_>, Error>>()?;
+    for (_, port) in planned.iter().filter(|(service, _)| *service == Service::Server && options.page.is_some()) {
+        let (option, port) = ("--page", options.page_port(*port));
+        let port = port.ok_or(Error::PortsTooHigh { option })?;
+        listeners.push(TcpListener::bind(("127.0.0.1", port)).map_err(|error| Error::Port { port, option, error })?);
+    }
+    drop(listeners);
     // Socket paths must be short, so the sockets are not in the requested folder.
     let scratch = std::env::temp_dir().join(format!("rekindle-up-{}", std::process::id()));
     fs::create_dir_all(&scratch).map_err(|error| Error::Folder { path: scratch.clone(), error })?;
@@ -236,7 +257,8 @@ fn watch(
     stop: &AtomicBool,
 ) -> Result<(), Error> {
     let on_terminal = !options.plain && io::stdout().is_terminal();
-    let mut display = if on_terminal { Display::Screen(Screen::open(base)?) } else { Display::plain(options)? };
+    let mut display =
+        if on_terminal { Display::Screen(Screen::open(base, options)?) } else { Display::plain(options)? };
     let shared = Arc::new(shared);
     shared.is_on.store(options.begins_with_load(), Ordering::Relaxed);
     let start = Instant::now();
@@ -295,6 +317,7 @@ impl Display {
             format!("{} replicas, {} sentinels", options.replicas, options.sentinels)
         };
         plain::print(&format!("primary 127.0.0.1:{}, {others}; Ctrl-C stops them", options.port))?;
+        print_page_address(options)?;
         Ok(Self::Plain { next: PERIOD })
     }
 
@@ -317,6 +340,13 @@ impl Display {
             Self::Screen(screen) => screen.close(has_failed),
             Self::Plain { .. } => {}
         }
+    }
+}
+
+fn print_page_address(options: &Options) -> Result<(), Error> {
+    match options.page_address() {
+        Some(address) => plain::print(&format!("the live picture is at {address}")),
+        None => Ok(()),
     }
 }
 
@@ -373,14 +403,16 @@ fn hand_over(to: Option<usize>, nodes: &[Node], state: &State) -> Result<(), Err
 struct Screen {
     terminal: ratatui::DefaultTerminal,
     folder: String,
+    /// The address of the live picture.
+    page: Option<String>,
     /// When it was drawn last.
     drawn: Option<Duration>,
 }
 
 impl Screen {
-    fn open(base: &Path) -> Result<Self, Error> {
+    fn open(base: &Path, options: &Options) -> Result<Self, Error> {
         let terminal = ratatui::try_init().map_err(Error::Terminal)?;
-        Ok(Self { terminal, folder: base.display().to_string(), drawn: None })
+        Ok(Self { terminal, folder: base.display().to_string(), page: options.page_address(), drawn: None })
     }
 
     /// `paint` is told the folder.
@@ -389,7 +421,13 @@ impl Screen {
             return Ok(());
         }
         self.drawn = Some(now);
-        let drawn = self.terminal.draw(|frame| paint(frame, &self.folder));
+        let drawn = self.terminal.draw(|frame| {
+            paint(frame, &self.folder);
+            if let Some(address) = &self.page {
+                let top = ratatui::layout::Rect { height: 1, ..frame.area() };
+                frame.render_widget(ratatui::text::Line::from(format!(" {address}")).right_aligned(), top);
+            }
+        });
         drawn.map(drop).map_err(Error::Terminal)
     }
 

@@ -113,14 +113,19 @@ pub fn prepare(options: &Options, planned: &[(Service, u16)], base: &Path) -> Re
             let text = match (fs::read_to_string(&file), service) {
                 (Ok(old), Service::Server) if options.quorum => with_setting(&old, FAILOVER_AFTER, options.down_after),
                 (Ok(old), Service::Server) if options.cluster => with_cluster_settings(old, options, *port),
-                (Ok(_), Service::Server) => return Ok(()),
+                (Ok(old), Service::Server) => old,
                 (Ok(old), Service::Sentinel) => with_down_after(&old, options.down_after),
                 (Err(error), _) if error.kind() == io::ErrorKind::NotFound => {
                     configuration(options, *service, *port, &folder)
                 }
                 (Err(error), _) => return Err(error),
             };
-            fs::write(&file, text)
+            match service {
+                Service::Server => {
+                    fs::write(&file, with_setting(&text, "admin-port ", options.page_port(*port).unwrap_or(0)))
+                }
+                Service::Sentinel => fs::write(&file, text),
+            }
         };
         write().map_err(|error| Error::Folder { path: folder.clone(), error })?;
     }

@@ -87,11 +87,12 @@ pub fn run(
     if options.begins_with_load() {
         controls.perform(Action::Load(true), &mut state);
     }
-    let mut screen = (!options.plain && io::stdout().is_terminal()).then(|| Screen::open(base)).transpose()?;
+    let mut screen = (!options.plain && io::stdout().is_terminal()).then(|| Screen::open(base, options)).transpose()?;
     if screen.is_some() {
         threads::start_keys(&sender)?;
     } else {
         plain::print(&format!("a cluster of {NODES} nodes from 127.0.0.1:{} on; Ctrl-C stops them", options.port))?;
+        super::print_page_address(options)?;
     }
     let (start, mut due, mut result) = (Instant::now(), PERIOD, Ok(()));
     'running: while result.is_ok() && !options.is_over(stop, start.elapsed()) {
