@@ -140,3 +140,16 @@ fn the_log_of_a_diskless_sync_names_no_disk_no_fork_and_no_pipe() {
     let logs = primary.log() + &replica.log();
     assert!(["from disk", "fork", "pipe"].iter().all(|word| !logs.contains(word)), "{logs}");
 }
+
+#[test]
+fn a_replica_logs_that_its_replconf_is_refused() {
+    for product in [Product::Ours].into_iter().chain(peer_products()) {
+        let (denying, lacking) =
+            (Server::start(product, &[]), Server::start(product, &["--rename-command", "REPLCONF", ""]));
+        denying.ok(&["ACL", "SETUSER", "default", "-replconf"]);
+        for (primary, cause) in [(denying, "NOPERM"), (lacking, "unknown command")] {
+            let replica = ours(&["--replicaof", "127.0.0.1", &primary.port.to_string()]);
+            wait_for_line(&replica, &["refuses REPLCONF", cause, "+replconf"]);
+        }
+    }
+}

@@ -20,6 +20,7 @@
 
 use crate::history::{OFFSET_MAX, ReplicationId};
 use crate::mutants::{Mutant, breaks};
+use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use base::group_name::{self, GroupName};
@@ -297,6 +298,16 @@ impl Handshake {
                 _ => HandshakeError::Psync(text()),
             }),
         }
+    }
+
+    /// A warning if the next line refuses all of `REPLCONF`. The handshake goes on, as in Redis, but the acknowledgements will be
+    /// refused too, and the primary then closes the link without a word.
+    pub(crate) fn warning_about(&self, line: &[u8]) -> Option<String> {
+        let is_refusal = line.starts_with(b"-NOPERM") || is_unknown(line);
+        (self.awaiting == (Await::ReplConf { left: 1 }) && is_refusal).then(|| {
+            let reply = base::private::reply_of_peer(line);
+            format!("The master refuses REPLCONF, so the link will not last: {reply} (masteruser needs +replconf)")
+        })
     }
 
     /// The primary's answer to the introduction, while the handshake waits for a verdict on it.

@@ -274,14 +274,22 @@ impl Node {
                 return;
             };
             let line: Vec<u8> = input.drain(..=end).collect();
+            let warning = exchange.warning_about(line.trim_ascii_end());
             match exchange.handle_line(line.trim_ascii_end()) {
-                Ok(Step::Wait) => {}
+                Ok(Step::Wait) => {
+                    if let Some(warning) = warning {
+                        self.warn(warning);
+                    }
+                }
                 Ok(Step::Send(bytes)) => {
                     *sending = true;
                     if exchange.asks_for_role() {
                         self.failover.asked_in.get_or_insert(self.attempt);
                     }
                     self.actions.push_back(Action::Send { attempt: self.attempt, bytes });
+                    if let Some(warning) = warning {
+                        self.warn(warning);
+                    }
                 }
                 Ok(Step::FullResync { id, offset }) => {
                     let input = core::mem::take(input);
