@@ -153,3 +153,36 @@ fn a_replica_logs_that_its_replconf_is_refused() {
         }
     }
 }
+
+/// What the program prints when it refuses to start with this file.
+fn refusal_of_file(mode: &str, lines: &str) -> String {
+    let folder = crate::support::Folder::new();
+    std::fs::write(folder.file("conf"), format!("port {}\n{lines}\n", free_port())).unwrap();
+    let output =
+        Command::new("timeout").args(["20", program(), mode, "conf"]).current_dir(folder.path()).output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "{lines}");
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
+
+#[test]
+fn a_wrong_value_in_a_sentinels_file_is_called_what_it_is() {
+    let mut cases = vec![
+        ("monitor n localhost 1 1".to_owned(), "resolve-hostnames yes"),
+        ("known-replica m localhost 2".to_owned(), "resolve-hostnames yes"),
+        ("monitor n 127.0.0.1 2 two".to_owned(), "whole number"),
+    ];
+    for option in ["down-after-milliseconds", "failover-timeout", "master-reboot-down-after-period"] {
+        for (value, cause) in [
+            ("5000ms", "without a unit"),
+            ("1.5", "whole number"),
+            ("-1", "negative"),
+            ("99999999999999999999", "digits"),
+        ] {
+            cases.push((format!("{option} m {value}"), cause));
+        }
+    }
+    for (line, cause) in cases {
+        let printed = refusal_of_file("sentinel", &format!("sentinel monitor m 127.0.0.1 1 1\nsentinel {line}"));
+        assert!(printed.contains(cause), "{line}: {printed}");
+    }
+}

@@ -32,8 +32,10 @@ impl Addr {
 /// Why there is no address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AddrError {
-    /// Not an IP address, and names are not resolved; or no host name at all.
+    /// Neither an IP address nor a host name.
     Host,
+    /// A host name, while names are not resolved.
+    Name,
 }
 
 /// What is known of host names.
@@ -116,7 +118,8 @@ impl Sentinel {
     pub(crate) fn address(&mut self, host: &str, port: u16) -> Result<Addr, AddrError> {
         let ip = match host.parse() {
             Ok(ip) => Some(ip),
-            Err(_) if !self.options.resolve_hostnames || !is_host(host) => return Err(AddrError::Host),
+            Err(_) if !is_host(host) => return Err(AddrError::Host),
+            Err(_) if !self.options.resolve_hostnames => return Err(AddrError::Name),
             Err(_) => match self.look_up(host) {
                 Lookup::Address(ip) => Some(ip),
                 Lookup::Nothing | Lookup::Asked => None,

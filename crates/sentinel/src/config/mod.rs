@@ -155,7 +155,20 @@ pub(crate) fn yes_or_no(text: &str) -> Option<bool> {
 
 fn positive_ms(text: &str) -> Result<u64, String> {
     let limit = i64::MAX.unsigned_abs() / 1000;
-    text.parse().ok().filter(|n| (1..=limit).contains(n)).ok_or_else(|| "negative or zero time parameter.".into())
+    match u64::try_from(whole_number(text)?) {
+        Ok(0) | Err(_) => Err("negative or zero time parameter.".into()),
+        Ok(ms) if ms > limit => Err(format!("The time must be at most {limit} milliseconds.")),
+        Ok(ms) => Ok(ms),
+    }
+}
+
+fn whole_number(text: &str) -> Result<i64, &'static str> {
+    use core::num::IntErrorKind::{NegOverflow, PosOverflow};
+    match text.parse::<i64>() {
+        Ok(number) => Ok(number),
+        Err(error) if matches!(error.kind(), PosOverflow | NegOverflow) => Err("The number has too many digits."),
+        Err(_) => Err("The value must be a whole number without a unit. Times are in milliseconds."),
+    }
 }
 
 fn epoch(text: &str) -> Result<u64, String> {
@@ -286,7 +299,10 @@ impl Sentinel {
     }
 
     fn apply_monitor(&mut self, name: &str, host: &str, port: &str, quorum: &str) -> Result<(), String> {
-        let quorum = quorum.parse().ok().filter(|q| *q >= 1).ok_or("Quorum must be 1 or greater.")?;
+        let quorum = match whole_number(quorum).map_err(|_| "Quorum must be a whole number.")? {
+            ..=0 => return Err("Quorum must be 1 or greater.".into()),
+            quorum => quorum.try_into().map_err(|_| "Quorum is too large.")?,
+        };
         if !is_name(name) {
             return Err("Invalid master name.".into());
         }
@@ -374,8 +390,8 @@ impl Sentinel {
                 self.current_epoch = self.current_epoch.max(self.at(owner).primary().config_epoch);
             }
             _ => {
-                let ms = value.parse().ok().filter(|ms: &i64| *ms >= 0).ok_or("negative time parameter.")?;
-                primary.reboot_down_after_ms = ms.unsigned_abs();
+                primary.reboot_down_after_ms =
+                    whole_number(value)?.try_into().map_err(|_| "negative time parameter.")?;
             }
         }
         Ok(())
@@ -386,6 +402,9 @@ impl Sentinel {
 pub(crate) fn address_reason(error: AddrError) -> &'static str {
     match error {
         AddrError::Host => "Can't resolve instance hostname.",
+        AddrError::Name => {
+            "Can't resolve instance hostname. A host name needs the line `sentinel resolve-hostnames yes`."
+        }
     }
 }
 

@@ -90,7 +90,7 @@ fn errors_name_the_line_and_the_reason() {
         ),
         (
             "sentinel monitor m redis.local 6379 2".into(),
-            "line 1: 'sentinel monitor m redis.local 6379 2': Can't resolve instance hostname.",
+            "line 1: 'sentinel monitor m redis.local 6379 2': Can't resolve instance hostname. A host name needs the line `sentinel resolve-hostnames yes`.",
         ),
         ("sentinel auth-pass m x".into(), "line 1: 'sentinel auth-pass m x': No such master with specified name."),
         (
