@@ -186,3 +186,17 @@ fn a_wrong_value_in_a_sentinels_file_is_called_what_it_is() {
         assert!(printed.contains(cause), "{line}: {printed}");
     }
 }
+
+#[test]
+fn the_log_has_the_true_limit_of_open_files() {
+    for limit in [40, 64, 100] {
+        let folder = crate::support::Folder::new();
+        let line = format!("ulimit -n {limit} && exec \"$0\" server --port {} --logfile log", free_port());
+        let mut command = Command::new("sh");
+        let _server =
+            crate::support::Killed(command.args(["-c", &line, program()]).current_dir(folder.path()).spawn().unwrap());
+        let log = || std::fs::read_to_string(folder.file("log")).unwrap_or_default();
+        wait_until(PATIENCE, || log().contains("files may be open"));
+        assert!(log().contains(&format!("Only {limit} files may be open")), "{}", log());
+    }
+}

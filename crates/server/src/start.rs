@@ -201,11 +201,10 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
         process::choose_page_size(&config);
     }
     let wanted = config.maxclients.get() + descriptors::reserved_files(&config);
-    if let Err(clients) = descriptors::make_room_for_clients(&config) {
+    if let Err(descriptors::Shortage { files, clients }) = descriptors::make_room_for_clients(&config) {
         log!(
             Warning,
-            "Only {} files may be open: maxclients is lowered to {clients}. Raise the limit (ulimit -n {wanted}) to serve more.",
-            clients + descriptors::reserved_files(&config)
+            "Only {files} files may be open: maxclients is lowered to {clients}. Raise the limit (ulimit -n {wanted}) to serve more."
         );
         config.maxclients.0 = clients;
     }

@@ -169,7 +169,8 @@ fn apply_outside(services: &mut Services, hook: Hook, next: &mut config::Config)
         }
         Hook::Bind => services.sockets.change(next).map_err(|e| format!("Failed to bind to specified addresses: {e}"))?,
         Hook::Voters => services.membership.may_set_voters(next.quorum_voters.get() as u8).map_err(|error| error.to_string())?,
-        Hook::MaxClients => crate::os::descriptors::make_room_for_clients(next).map_err(|clients| {
+        Hook::MaxClients => crate::os::descriptors::make_room_for_clients(next).map_err(|shortage| {
+            let clients = shortage.clients;
             format!(
                 "The operating system is not able to handle the specified number of clients, try with {clients}. Raise the limit of open files (ulimit -n) to serve more."
             )

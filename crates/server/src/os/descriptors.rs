@@ -32,12 +32,22 @@ pub fn reserved_files(config: &Config) -> i64 {
 /// Makes sure that there are enough descriptors for `maxclients`.
 ///
 /// # Errors
-/// The number of clients that the available descriptors allow, which is at least one.
-pub fn make_room_for_clients(config: &Config) -> Result<(), i64> {
+/// What the system allows instead.
+pub fn make_room_for_clients(config: &Config) -> Result<(), Shortage> {
     let (clients, reserved) = (config.maxclients.get(), reserved_files(config));
     let wanted = u64::try_from(clients.saturating_add(reserved)).unwrap_or(0);
     let granted = net::raise_nofile(wanted);
-    if granted >= wanted { Ok(()) } else { Err((i64::try_from(granted).unwrap_or(i64::MAX) - reserved).max(1)) }
+    let files = i64::try_from(granted).unwrap_or(i64::MAX);
+    if granted >= wanted { Ok(()) } else { Err(Shortage { files, clients: (files - reserved).max(1) }) }
+}
+
+/// A limit of open files that is too low for `maxclients`.
+#[derive(Clone, Copy, Debug)]
+pub struct Shortage {
+    /// The limit.
+    pub files: i64,
+    /// The number of clients that it allows, which is at least one.
+    pub clients: i64,
 }
 
 /// The right to hold one descriptor, until this is dropped.
