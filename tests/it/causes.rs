@@ -200,3 +200,21 @@ fn the_log_has_the_true_limit_of_open_files() {
         assert!(log().contains(&format!("Only {limit} files may be open")), "{}", log());
     }
 }
+
+#[test]
+fn a_name_of_the_append_only_file_is_refused_or_survives_a_restart() {
+    for (name, cause) in
+        [("a\\\\b".to_owned(), "backslash"), ("a".repeat(250), "too long"), ("é".repeat(120), "too long")]
+    {
+        let printed = refusal_of_file("server", &format!("appendonly yes\nappendfilename \"{name}\""));
+        assert!(printed.contains(cause) && printed.contains("appendfilename"), "{printed}");
+    }
+    let punctuation = ('!'..='~').filter(|c| c.is_ascii_punctuation() && !"/\\".contains(*c)).collect();
+    for name in [punctuation, "#a b\tc".to_owned(), "é".repeat(100)] {
+        let mut server = ours(&["--appendonly", "yes", "--appendfilename", &name]);
+        server.ok(&["SET", "k", "v"]);
+        server.shutdown(&["NOSAVE"]);
+        server.restart();
+        assert_eq!(server.text(&["GET", "k"]), "v", "{name}");
+    }
+}

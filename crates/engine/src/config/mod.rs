@@ -9,6 +9,7 @@ mod addresses;
 mod cluster;
 mod facts;
 mod file;
+pub mod file_stem;
 mod flags;
 pub mod missing;
 mod options;

@@ -9,6 +9,7 @@
 
 use super::addresses::{AnnouncedHost, SourceAddress};
 use super::facts::{Hook, Mark, NoEffect, Support, Topic};
+use super::file_stem::FileStem;
 use super::missing::Missing;
 use super::row::options;
 use super::values::*;
@@ -201,7 +202,7 @@ options! {
     /// The name of the RDB file in `dir`. If it is empty, no file is loaded and saves fail.
     dbfilename: FileName<true> = FileName("dump.rdb".into()), "dbfilename", Live, Works(Snapshots), marks [Protected, NotWhileLoading];
     /// The stem of the names of the manifest, the base and the incremental files.
-    appendfilename: FileName = FileName("appendonly.aof".into()), "appendfilename", Fixed, Works(AppendOnly);
+    appendfilename: FileStem = FileStem("appendonly.aof".into()), "appendfilename", Fixed, Works(AppendOnly);
     /// The directory in `dir` that holds the parts of the append-only file.
     appenddirname: FileName = FileName("appendonlydir".into()), "appenddirname", Fixed, Works(AppendOnly);
     /// The processors that the event loop runs on, such as `0-3,6` or `0-7:2`; empty for all. Threads without a list of their own inherit it.
