@@ -1,7 +1,7 @@
 //! Logins, permissions and TLS, and nodes that misbehave.
 
-use super::groups::sentinels;
-use super::{PASSWORD, at, expect, expect_while, nodes, pair, printed, run, send, start};
+use super::groups::{sentinels, watched_pair};
+use super::{PASSWORD, at, expect, expect_while, nodes, printed, run, send, start};
 use crate::support::certificates::Certificates;
 use crate::support::session::document;
 use crate::support::{Client, Product, free_port, ours, products};
@@ -62,7 +62,7 @@ fn bulk(text: &str) -> String {
 fn the_documented_permissions_are_enough_and_a_missing_one_is_named() {
     let page = document("docs/doctor.md");
     let rules: Vec<&str> = page.lines().filter(|line| line.starts_with("ACL SETUSER doctor")).collect();
-    let servers = pair(Product::Ours, &[]);
+    let servers = watched_pair(Product::Ours);
     let sentinels = sentinels(Product::Ours, &servers[0], &[3, 4, 5]);
     servers.iter().for_each(|server| send(server, rules[0]));
     sentinels.iter().for_each(|sentinel| send(sentinel, rules[1]));

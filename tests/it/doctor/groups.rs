@@ -6,7 +6,7 @@ use crate::it::quorum::Voters;
 use crate::support::sentinel::{NAME, Sentinel};
 use crate::support::{BUS_OFFSET, Product, Server, peer_products};
 
-const SENTINEL_PASSWORD: &str = "s3cret-of-sentinels";
+pub const SENTINEL_PASSWORD: &str = "s3cret-of-sentinels";
 
 /// Sentinels on these hosts, which never fail over by themselves.
 pub fn sentinels(product: Product, primary: &Server, hosts: &[usize]) -> Vec<Sentinel> {
@@ -27,8 +27,13 @@ pub fn sentinels(product: Product, primary: &Server, hosts: &[usize]) -> Vec<Sen
     all
 }
 
+/// A primary and a replica that can log in at the sentinels.
+pub fn watched_pair(product: Product) -> [Server; 2] {
+    pair(product, if product == Product::Ours { &["--sentinel-hint-pass", SENTINEL_PASSWORD] } else { &[] })
+}
+
 fn faults_of_sentinels_are_found(product: Product) {
-    let [primary, replica] = pair(product, &[]);
+    let [primary, replica] = watched_pair(product);
     let mut all = sentinels(product, &primary, &[3, 4, 5]);
     let first = at(1, &primary);
     let mut want = vec![format!("{first} primary -"), format!("{} replica {first}", at(2, &replica))];
@@ -49,7 +54,7 @@ fn faults_of_sentinels_are_found(product: Product) {
 }
 
 fn sentinels_on_one_host_with_two_groups_are_found(product: Product) {
-    let [primary, _replica] = pair(product, &[]);
+    let [primary, _replica] = watched_pair(product);
     let all = sentinels(product, &primary, &[3, 3, 4]);
     let other = start(product, 1, &[]);
     send(&all[0], &format!("SENTINEL MONITOR other 127.0.0.1 {} 1", other.port));
@@ -83,7 +88,7 @@ fn faults_of_the_sentinels_of_peers_are_found() {
     });
 }
 
-fn voters(hosts: [usize; 3], failover_after_ms: &str) -> Voters {
+pub fn voters(hosts: [usize; 3], failover_after_ms: &str) -> Voters {
     let options = ["--quorum-voters", "3", "--quorum-failover-after", failover_after_ms];
     let first = start(Product::Ours, hosts[0], &options);
     let port = first.port.to_string();

@@ -2,6 +2,7 @@
 
 mod access;
 mod groups;
+mod logins;
 mod servers;
 
 use crate::support::{PATIENCE, Product, Server, holds_within, program};

@@ -52,7 +52,7 @@ const CASES: [Case; 17] = [
             send(replica, "CONFIG SET masterauth s3cret-but-wrong");
             send(primary, "CLIENT KILL TYPE replica");
         },
-        &["critical link-down"],
+        &["critical link-down", "critical masterauth-wrong"],
     ),
     (&[], |[primary, _]| primary.kill(), &["critical unreachable", "critical link-down"]),
 ];

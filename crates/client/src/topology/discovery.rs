@@ -182,11 +182,17 @@ impl Discovery {
     }
 
     /// Sends these nodes the same commands, each with the password that it got in the discovery. Returns each node's replies.
-    pub fn call_all(&self, nodes: &[&Node], commands: Vec<Vec<&'static str>>) -> Vec<Result<Vec<Value>, Failure>> {
+    pub fn call_all<W: AsRef<str> + Send + Sync + 'static>(
+        &self,
+        nodes: &[&Node],
+        commands: Vec<Vec<W>>,
+    ) -> Vec<Result<Vec<Value>, Failure>> {
         let question = |node: &&Node| Question { address: node.asked_at.clone(), standing: node.standing };
         let questions: Vec<Question> = nodes.iter().map(question).collect();
         let visit: Visit<Vec<Value>> = Arc::new(move |session| {
-            commands.iter().try_for_each(|words| session.send(words))?;
+            for words in &commands {
+                session.send(&words.iter().map(W::as_ref).collect::<Vec<_>>())?;
+            }
             commands.iter().map(|_| session.reply()).collect()
         });
         let mut all = vec![Err(Failure::NotAsked); nodes.len()];

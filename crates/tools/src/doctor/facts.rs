@@ -1,6 +1,7 @@
 //! What the rules know: the topology, and each server's settings, users and write rate. No password is among it.
 
-use super::users::User;
+use super::rehearsal::Rehearsal;
+use super::users::{Credentials, User};
 use client::topology::{Node, Report, Topology, Watch};
 use client::{Failure, Info, Refusal};
 use resp::Value;
@@ -8,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Settings that a failover must not change, so a primary and its replicas should agree on them.
-pub const SHARED_BY_REPLICAS: [&str; 12] = [
+pub const SHARED_BY_REPLICAS: [&str; 13] = [
     "appendonly",
     "databases",
     "maxmemory",
@@ -21,12 +22,15 @@ pub const SHARED_BY_REPLICAS: [&str; 12] = [
     "quorum-reads",
     "quorum-timeout",
     "repl-timeout",
+    "tls-replication",
 ];
 /// Settings that all nodes of a cluster should agree on.
 pub const SHARED_BY_CLUSTER: [&str; 2] = ["cluster-node-timeout", "cluster-require-full-coverage"];
 /// Further settings that rules read.
-const OTHERS: [&str; 9] = [
+const OTHERS: [&str; 11] = [
     "bind",
+    "masteruser",
+    "sentinel-hint-user",
     "port",
     "protected-mode",
     "quorum-voters",
@@ -36,8 +40,9 @@ const OTHERS: [&str; 9] = [
     "tls-auth-clients",
     "tls-auth-clients-user",
 ];
-/// Of this setting only its presence is kept.
+/// Of these two only a hash is kept. They are read after their users.
 const REPLICATION_PASSWORD: &str = "masterauth";
+const SENTINEL_PASSWORD: &str = "sentinel-hint-pass";
 
 /// All that the rules examine.
 #[derive(Debug)]
@@ -45,6 +50,8 @@ pub struct Facts {
     pub topology: Topology,
     /// For each node, if it is a server and has answered the discovery.
     pub details: Vec<Option<Result<Details, Failure>>>,
+    /// For each node, what it says of the logins and the commands of a failover.
+    pub rehearsals: Vec<Rehearsal>,
     /// The connections showed a client certificate.
     pub has_certificate: bool,
 }
@@ -54,8 +61,10 @@ pub struct Facts {
 pub struct Details {
     /// Empty if `CONFIG GET` is refused.
     pub settings: BTreeMap<&'static str, String>,
-    /// Whether `masterauth` is set, if that is known.
-    pub has_replication_password: Option<bool>,
+    /// How it logs in at other servers, if that is known.
+    pub replication_login: Option<Credentials>,
+    /// How it logs in at sentinels after a restart. Only Rekindle does.
+    pub sentinel_login: Option<Credentials>,
     /// The ACL users by name, unless `ACL LIST` is refused.
     pub users: Option<BTreeMap<String, User>>,
     /// How fast the replication stream has grown since the discovery.
@@ -74,10 +83,13 @@ pub struct Server<'a> {
 }
 
 fn setting_names() -> impl Iterator<Item = &'static str> {
-    [&SHARED_BY_REPLICAS[..], &SHARED_BY_CLUSTER, &OTHERS, &[REPLICATION_PASSWORD]].into_iter().flatten().copied()
+    [&SHARED_BY_REPLICAS[..], &SHARED_BY_CLUSTER, &OTHERS, &[REPLICATION_PASSWORD, SENTINEL_PASSWORD]]
+        .into_iter()
+        .flatten()
+        .copied()
 }
 
-fn text(value: &Value) -> String {
+pub fn text(value: &Value) -> String {
     String::from_utf8_lossy(value.as_bytes().unwrap_or_default()).into_owned()
 }
 
@@ -100,12 +112,15 @@ impl Details {
             if !details.accepts("config|get", reply) {
                 break;
             }
-            match reply.elements().get(1).map(text) {
-                Some(value) if name == REPLICATION_PASSWORD => {
-                    details.has_replication_password = Some(!value.is_empty())
-                }
-                Some(value) => _ = details.settings.insert(name, value),
-                None => {}
+            let Some(value) = reply.elements().get(1) else { continue };
+            let login = |option| {
+                let user = details.settings.get(option).map_or("", String::as_str);
+                Some(Credentials::new(user, value.as_bytes().unwrap_or_default()))
+            };
+            match name {
+                REPLICATION_PASSWORD => details.replication_login = login("masteruser"),
+                SENTINEL_PASSWORD => details.sentinel_login = login("sentinel-hint-user"),
+                _ => _ = details.settings.insert(name, text(value)),
             }
         }
         details

@@ -23,7 +23,8 @@ pub fn facts(data: &[u8]) -> Facts {
         let replies: Vec<Value> = Details::commands().iter().map(|command| reply(&report.info, command)).collect();
         Some(Ok(Details::parse(report, &replies, Duration::from_secs(1))))
     };
-    Facts { details: topology.nodes.iter().map(details).collect(), topology, has_certificate: false }
+    let rehearsals = topology.nodes.iter().map(|_| Default::default()).collect();
+    Facts { rehearsals, details: topology.nodes.iter().map(details).collect(), topology, has_certificate: false }
 }
 
 /// The entry of the fuzz target `doctor`.

@@ -1,10 +1,11 @@
 //! `rekindle doctor`: examines a whole group or cluster, and changes nothing.
 //!
-//! This file collects the facts (`facts.rs`), `rules/` turns them into findings without any I/O, and `output.rs` prints those.
+//! This file collects the facts (`facts.rs`, `rehearsal.rs`), `rules/` turns them into findings without any I/O, and `output.rs` prints those.
 
 mod facts;
 mod fuzz;
 mod output;
+mod rehearsal;
 mod rules;
 pub(crate) mod users;
 
@@ -75,5 +76,7 @@ fn collect(discovery: &Discovery, topology: Topology, began: Instant) -> Facts {
     };
     let details = topology.nodes.iter().map(details).collect();
     let has_certificate = discovery.tls.as_ref().is_some_and(|tls| !tls.identity.certificate.is_empty());
-    Facts { topology, details, has_certificate }
+    let mut facts = Facts { topology, details, rehearsals: Vec::new(), has_certificate };
+    facts.rehearsals = rehearsal::rehearse(discovery, &facts);
+    facts
 }

@@ -1,5 +1,6 @@
 //! A line of `ACL LIST`, in a form that can be compared between products and cannot print a secret.
 
+use sha2::{Digest as _, Sha256};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// Commands that reveal and change no data. A user that has only these is harmless without a password.
@@ -12,6 +13,8 @@ pub struct User {
     /// Anybody can log in as this user and do harm.
     pub is_open: bool,
     passwords: Digest,
+    /// Each password by itself, or `None` if the user needs none.
+    accepted: Option<Vec<Digest>>,
     /// Keys, channels and databases.
     patterns: Digest,
     /// Commands and selectors.
@@ -32,6 +35,37 @@ fn digest(rules: &[&str]) -> Digest {
     let mut hasher = DefaultHasher::new();
     rules.hash(&mut hasher);
     Digest(hasher.finish())
+}
+
+/// The user and the password with which one node logs in at others.
+#[derive(Clone, Debug)]
+pub struct Credentials {
+    pub user: String,
+    password: Option<Digest>,
+}
+
+impl Credentials {
+    /// Without a password a node does not log in, and so is the default user.
+    pub fn new(user: &str, password: &[u8]) -> Self {
+        let user = if user.is_empty() || password.is_empty() { "default" } else { user };
+        let rule = format!("#{:x}", Sha256::digest(password));
+        Self { user: user.to_owned(), password: (!password.is_empty()).then(|| digest(&[&rule])) }
+    }
+
+    pub fn has_password(&self) -> bool {
+        self.password.is_some()
+    }
+
+    /// Why a node with these users would refuse the login, if it would.
+    pub fn refusal(&self, users: &std::collections::BTreeMap<String, User>) -> Option<&'static str> {
+        let Some(user) = users.get(&self.user) else { return Some("does not exist") };
+        match (&user.accepted, self.password) {
+            _ if !user.is_on => Some("is off"),
+            (None, _) => None,
+            (Some(_), None) => Some("needs a password"),
+            (Some(accepted), Some(password)) => (!accepted.contains(&password)).then_some("has another password"),
+        }
+    }
 }
 
 impl User {
@@ -59,8 +93,9 @@ impl User {
         commands.extend(selectors.split(' '));
         let does_harm = |rule: &&str| rule.starts_with('+') && !HARMLESS.contains(&rule.trim_end_matches(')'));
         let is_open = is_on && passwords.contains(&"nopass") && commands.iter().any(does_harm);
+        let accepted = (!passwords.contains(&"nopass")).then(|| passwords.iter().map(|rule| digest(&[rule])).collect());
         let [passwords, patterns, commands] = [passwords, patterns, commands].map(|rules| digest(&rules));
-        Some((name.to_owned(), Self { is_on, is_open, passwords, patterns, commands }))
+        Some((name.to_owned(), Self { is_on, is_open, passwords, accepted, patterns, commands }))
     }
 
     /// What differs from another server's user, if anything. Releases describe the same commands by different rules, so commands

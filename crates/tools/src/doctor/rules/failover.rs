@@ -57,6 +57,16 @@ fn primary(facts: &Facts, sentinel: usize, watch: &Watch, found: &mut Findings) 
         let cure = "Check the sentinel's auth-user, auth-pass and tls-replication, and the network between the two.";
         found.add(Critical, "sentinel-cut-off", &[sentinel], &reason, cure);
     }
+    for replica in watch.replicas.iter().filter(|replica| replica.is_down) {
+        if let Some(server) = facts.topology.find(&replica.address).and_then(|at| facts.server(at)) {
+            let reason = format!(
+                "The sentinel finds the replica {} down and would not promote it, although that answers the doctor.",
+                facts.address(server.at)
+            );
+            let cure = "Check the sentinel's user on that replica, the address that the replica announces, and the network between the two.";
+            found.add(Warning, "sentinel-cut-off", &[sentinel], &reason, cure);
+        }
+    }
     let may_lead = |at: &usize| facts.topology.nodes[*at].field("slave_priority") != "0";
     if !facts.topology.replicas_of(primary.at).iter().any(may_lead) {
         let reason = "The primary has no replica that the sentinels may promote.";

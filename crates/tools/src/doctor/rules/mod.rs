@@ -5,6 +5,7 @@
 mod alike;
 mod cluster;
 mod failover;
+mod logins;
 mod nodes;
 mod replication;
 mod server;
@@ -68,9 +69,15 @@ impl Findings {
 /// All findings, the most urgent first.
 pub fn examine(facts: &Facts) -> Vec<Finding> {
     let mut found = Findings::default();
-    for rules in
-        [nodes::examine, server::examine, replication::examine, failover::examine, cluster::examine, alike::examine]
-    {
+    for rules in [
+        nodes::examine,
+        server::examine,
+        replication::examine,
+        failover::examine,
+        logins::examine,
+        cluster::examine,
+        alike::examine,
+    ] {
         rules(facts, &mut found);
     }
     let mut ordered = Vec::new();

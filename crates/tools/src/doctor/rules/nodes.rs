@@ -12,6 +12,9 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
         if let Some(failure) = node.report.as_ref().err().or(details.and_then(|details| details.as_ref().err())) {
             failed(facts, at, failure, found);
         }
+        if let Some(failure) = &facts.rehearsals[at].failure {
+            failed(facts, at, failure, found);
+        }
         let Ok(report) = &node.report else { continue };
         // A sentinel at the first address is offered the servers' user too.
         if report.admission == Admission::OpenAfterRefusal && (node.is_server() || node.standing != Standing::First) {
@@ -82,6 +85,7 @@ fn refused(at: usize, refusal: &Refusal, found: &mut Findings) {
     let subject = match refusal.command {
         "config|get" => "The settings were",
         "acl|list" => "The users were",
+        "acl|dryrun" | "client|list" => "The rights that a failover needs were",
         "pubsub|numsub" | "subscribe" => "The sentinels were",
         "cluster|nodes" | "cluster|info" => "The cluster was",
         _ => "The node was",

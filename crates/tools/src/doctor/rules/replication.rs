@@ -116,7 +116,9 @@ fn password(server: Server, tree: &[Server], found: &mut Findings) {
         let takes_certificates = other.setting("tls-auth-clients-user").is_some_and(|field| field != "off");
         other.at != server.at && other.report.admission == Admission::ByPassword && !takes_certificates
     };
-    if server.details.is_some_and(|details| details.has_replication_password == Some(false))
+    if server
+        .details
+        .is_some_and(|details| details.replication_login.as_ref().is_some_and(|login| !login.has_password()))
         && tree.iter().any(demands_one)
     {
         let reason = "The server has no masterauth, so it cannot follow the servers that demand a password, now or after a failover.";

@@ -67,7 +67,11 @@ fn a_primary_and_a_replica_have_the_findings_of_the_table() {
 #[test]
 fn a_single_server_has_the_findings_of_the_table() {
     let open = "user0:user|default|on|nopass|~*|+@all";
-    let cases: [(&str, &[&str]); 12] = [
+    let cases: [(&str, &[&str]); 16] = [
+        ("tls_server_cert_serial:02 tls_server_cert_expires_in_seconds:0", &["critical certificate-expiring"]),
+        ("tls_ca_cert_serial:01 tls_ca_cert_expires_in_seconds:1209599", &["warning certificate-expiring"]),
+        ("tls_client_cert_serial:03 tls_client_cert_expires_in_seconds:1209600", &[]),
+        ("tls_client_cert_serial:none tls_client_cert_expires_in_seconds:0", &[]),
         ("appendonly:no save: maxmemory:9 maxmemory_policy:allkeys-lru", &["note no-persistence"]),
         ("aof_last_write_status:err", &["critical persistence-failing"]),
         ("used_memory:900 maxmemory:1000 maxmemory_policy:volatile-lru db0:keys=1,expires=0", &["warning memory-full"]),
