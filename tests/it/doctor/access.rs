@@ -183,3 +183,13 @@ fn a_server_without_a_password_is_not_sent_one() {
     expect(&[&at(1, &server)], &["note open-access"]);
     assert_eq!(server.info("cmdstat_auth"), "");
 }
+
+#[test]
+fn a_replica_behind_nat_is_counted_once_and_not_called_unreachable() {
+    let (primary, inner_port) = (start(Product::Ours, 1, &[]), free_port().to_string());
+    let replica = start(Product::Ours, 2, &["--replica-announce-port", &inner_port]);
+    replica.follow(&primary);
+    let (first, second) = (at(1, &primary), at(2, &replica));
+    assert_eq!(nodes(&expect(&[&second], &[])), [format!("{first} primary -"), format!("{second} replica {first}")]);
+    assert!(expect(&[&first], &["warning not-examined"]).to_string().contains("replica-announce-port"));
+}

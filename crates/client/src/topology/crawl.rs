@@ -66,7 +66,7 @@ pub struct Crawl {
 }
 
 /// The address that `teller` means. To a node on another machine, a loopback address is that machine, and never ours.
-fn as_meant(teller: &Address, named: &Address) -> Address {
+pub(super) fn as_meant(teller: &Address, named: &Address) -> Address {
     let host = if named.is_loopback() && !teller.is_loopback() { &teller.host } else { &named.host };
     Address { host: host.clone(), port: named.port }
 }
@@ -219,7 +219,8 @@ impl Crawl {
 
     /// The topology. Nodes that have not been asked yet appear with [`Failure::NotAsked`].
     pub fn finish(self) -> Topology {
-        let nodes = merged(self.entries);
+        let mut nodes = merged(self.entries);
+        super::translation::join(&mut nodes);
         let mut builder = Builder::new(nodes);
         builder.take_own_words();
         builder.take_words_of_primaries();

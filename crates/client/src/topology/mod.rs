@@ -16,6 +16,7 @@ mod discovery;
 pub mod fuzz;
 mod report;
 mod survey;
+mod translation;
 
 pub use crawl::{Crawl, NODES_MAX, Question, Standing};
 pub use discovery::{Discovery, DiscoveryError, SURVEYED_SECTIONS, Sessions};

@@ -51,6 +51,16 @@ fn login_cure(node: &Node) -> &'static str {
 fn failed(facts: &Facts, at: usize, failure: &Failure, found: &mut Findings) {
     let node = &facts.topology.nodes[at];
     match failure {
+        // A replica acknowledges once a second, so one that has just done so runs.
+        Failure::Unreachable(why)
+            if node.report.is_err() && node.link.is_some_and(|link| link.silent_s.is_some_and(|s| s <= 1)) =>
+        {
+            let reason = format!(
+                "The replica follows its primary, but was not examined: the address that it announces fails from here ({why})."
+            );
+            let cure = "Behind NAT, run the doctor inside the group's network. If clients or sentinels are outside too, set replica-announce-ip and replica-announce-port.";
+            found.add(Warning, "not-examined", &[at], &reason, cure);
+        }
         Failure::Unreachable(why) => {
             let is_needed =
                 node.role == Role::Primary || (node.link.is_none() && !facts.topology.replicas_of(at).is_empty());

@@ -1,0 +1,70 @@
+//! Joins the two addresses of a server behind NAT: the one at which it has answered, and the one by which its group knows it.
+
+use super::crawl::as_meant;
+use super::{Node, Report};
+use crate::Failure;
+use crate::listing::Address;
+
+/// Makes each silent address that the links prove to be an answering server an alias of that server.
+pub(super) fn join(nodes: &mut Vec<Node>) {
+    while let Some((silent, answering)) = primary_twice(nodes).or_else(|| replica_twice(nodes)) {
+        let alias = nodes[silent].address.clone();
+        nodes[answering].aliases.push(alias);
+        nodes.remove(silent);
+    }
+}
+
+fn find(nodes: &[Node], teller: &Node, named: &Address) -> Option<usize> {
+    let address = as_meant(&teller.asked_at, named);
+    nodes.iter().position(|node| node.address == address || node.aliases.contains(&address))
+}
+
+fn is_silent(node: &Node) -> bool {
+    matches!(node.report, Err(Failure::Unreachable(_)))
+}
+
+/// The node that a replica follows, if its link is up.
+fn primary_of(nodes: &[Node], replica: &Node) -> Option<usize> {
+    let report = replica.report.as_ref().ok().filter(|report| report.info.get("master_link_status") == "up")?;
+    find(nodes, replica, &report.primary()?)
+}
+
+/// A replica follows a silent address, and a primary of the same history has that very replica online.
+fn primary_twice(nodes: &[Node]) -> Option<(usize, usize)> {
+    for (at, replica) in nodes.iter().enumerate() {
+        let Some(silent) = primary_of(nodes, replica).filter(|primary| is_silent(&nodes[*primary])) else { continue };
+        let feeds = |node: &Node| {
+            let listed = node.report.as_ref().map(Report::replicas).unwrap_or_default();
+            node.field("role") == "master"
+                && node.field("master_replid") == replica.field("master_replid")
+                && listed.iter().any(|listed| listed.is_online && find(nodes, node, &listed.address) == Some(at))
+        };
+        if let Some(answering) = nodes.iter().position(feeds) {
+            return Some((silent, answering));
+        }
+    }
+    None
+}
+
+/// A replica's link is up, so its primary lists it. If no listed address is the replica's, one of the silent ones is: the only one,
+/// or the only one with its port.
+fn replica_twice(nodes: &[Node]) -> Option<(usize, usize)> {
+    for (at, replica) in nodes.iter().enumerate() {
+        let Some(primary) = primary_of(nodes, replica).map(|primary| &nodes[primary]) else { continue };
+        let listed = primary.report.as_ref().map(Report::replicas).unwrap_or_default();
+        let mut known: Vec<usize> = listed.iter().filter_map(|listed| find(nodes, primary, &listed.address)).collect();
+        if known.contains(&at) || known.len() < primary.field("connected_slaves").parse().unwrap_or(0) {
+            continue;
+        }
+        known.retain(|other| nodes[*other].report.is_err());
+        if known.len() > 1 {
+            known.retain(|other| nodes[*other].address.port.to_string() == replica.field("tcp_port"));
+        }
+        if let [silent] = known[..]
+            && is_silent(&nodes[silent])
+        {
+            return Some((silent, at));
+        }
+    }
+    None
+}
