@@ -75,6 +75,14 @@ fn data_moves_in_from_the_installed_redis_and_back_as_documented() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
+fn each_routine_task_is_done_as_documented() {
+    if have("openssl") {
+        follow(&Shell::start(), "docs/day-two.md");
+    }
+}
+
+#[test]
 fn limits_have_the_documented_defaults() {
     follow(&Shell::start(), "docs/limits.md");
 }
