@@ -81,6 +81,8 @@ priorityClassName: ""
 podAnnotations: {}
 podLabels: {}
 
+# RollingUpdate replaces the pods for you. With OnDelete an upgrade replaces none, and you delete each pod when it is safe.
+updateStrategy: RollingUpdate
 # How long a pod that is to stop keeps serving, so that the Services have dropped it first.
 drainSeconds: 5
 # That time, a handover of at most 20 s, and the last write to the disk must fit in.

@@ -3,7 +3,7 @@
 use super::{EVERYTHING, LAYOUTS, Tools};
 use crate::containers::engine::LIMIT;
 use crate::support::certificates::Certificates;
-use crate::support::{Killed, free_port, holds_within};
+use crate::support::{Killed, free_port, holds_within, wait_until};
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::net::TcpStream;
@@ -133,4 +133,52 @@ fn a_real_api_server_takes_every_layout_and_only_safe_upgrades() {
     api.tools.helm(&["upgrade", "single"], "layout=quorum").unwrap();
     assert_eq!(api.kubectl("get statefulset single-rekindle -o jsonpath={.spec.replicas}"), "3");
     assert!(!before.is_empty() && password() == before);
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn an_upgrade_stops_no_further_pod_while_the_first_is_not_ready() {
+    let Some(api) = ApiServer::start() else { return };
+    let mut command = api.tools.command("kube-controller-manager");
+    command.args("--kubeconfig kubeconfig --controllers statefulset --leader-elect=false --secure-port 0".split(' '));
+    sys::child::end_with_this_thread(command.stderr(File::create(api.tools.folder.file("controller")).unwrap()));
+    let _controller = Killed(command.spawn().unwrap());
+    // No node has these pods, so one that is deleted is gone at once. The test sets their readiness in the kubelet's place.
+    let uid = |ordinal: usize| {
+        api.kubectl(&format!("get pod rekindle-{ordinal} --ignore-not-found -o jsonpath={{.metadata.uid}}"))
+    };
+    let mark = |ordinal: usize, is_ready: &str| {
+        wait_until(LIMIT, || !uid(ordinal).is_empty());
+        let ready = json!({"type": "Ready", "status": is_ready, "lastTransitionTime": "2020-01-01T00:00:00Z"});
+        let status = json!({"status": {"phase": "Running", "conditions": [ready]}});
+        api.kubectl(&format!("patch pod rekindle-{ordinal} --subresource status -p {status}"));
+    };
+    let upgrade = |values: &str| api.tools.helm(&["upgrade", "rekindle"], values);
+    api.tools.helm(&["install", "rekindle"], "replicas=3").unwrap();
+    for (ordinal, is_ready) in ["False", "True", "True"].into_iter().enumerate() {
+        mark(ordinal, is_ready);
+    }
+    let before = [0, 1, 2].map(uid);
+    let complaint = upgrade("image=second").unwrap_err();
+    assert!(complaint.contains("rekindle-0 is not ready"), "{complaint}");
+
+    // The steps of the manual.
+    upgrade("image=second,updateStrategy=OnDelete").unwrap();
+    wait_until(LIMIT, || api.kubectl("get statefulset rekindle -o jsonpath={.status.observedGeneration}") == "2");
+    api.kubectl("delete pod rekindle-0");
+    mark(0, "True");
+    assert_eq!([1, 2].map(uid), before[1..]);
+    upgrade("image=second").unwrap();
+    for ordinal in [2, 1] {
+        wait_until(LIMIT, || uid(ordinal) != before[ordinal]);
+        assert!(ordinal == 1 || uid(1) == before[1]);
+        mark(ordinal, "True");
+    }
+    assert_eq!(api.kubectl("get pods -o jsonpath={.items[*].spec.containers[0].image}"), "second second second");
+
+    // Without the chart's check the controller does stop another pod.
+    mark(0, "False");
+    let last = uid(2);
+    api.kubectl("rollout restart statefulset/rekindle");
+    wait_until(LIMIT, || uid(2) != last);
 }

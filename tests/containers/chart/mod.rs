@@ -1,6 +1,6 @@
 //! The Helm chart: what it renders, what a real API server makes of that, and its pods' commands in containers.
 //!
-//! `.ci/kubernetes` installs the tools. No kubelet or controller takes part: `pods.rs` stands in for them.
+//! `.ci/kubernetes` installs the tools. No kubelet takes part: `pods.rs` stands in for it.
 
 mod api_server;
 mod layouts;
@@ -30,7 +30,10 @@ impl Tools {
     fn find() -> Option<Self> {
         let default = || Path::new(&std::env::var_os("HOME").unwrap_or_default()).join(".cache/kubernetes-tools");
         let bin = std::env::var_os("KUBERNETES_TOOLS").map_or_else(default, PathBuf::from).join("bin");
-        if !["helm", "kubectl", "kube-apiserver", "etcd"].iter().all(|name| bin.join(name).exists()) {
+        if !["helm", "kubectl", "kube-apiserver", "kube-controller-manager", "etcd"]
+            .iter()
+            .all(|name| bin.join(name).exists())
+        {
             missing("the tools of .ci/kubernetes");
             return None;
         }

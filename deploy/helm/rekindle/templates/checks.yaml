@@ -33,6 +33,22 @@
   {{- else if or (ne $was.pods (toString $pods)) (and (eq $was.layout "cluster") (ne $was.shards (toString $.Values.cluster.shards))) -}}
     {{- fail (printf "The release has %s pods, and the chart cannot change their number or their shards" $was.pods) -}}
   {{- end -}}
+  {{- /* Under Parallel the controller replaces pods from the last one down, and does not look at those below. */ -}}
+  {{- if ne (toString $.Values.updateStrategy) "OnDelete" -}}
+    {{- $unready := "" -}}
+    {{- range until (int .spec.replicas) -}}
+      {{- $pod := lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name .) -}}
+      {{- $isReady := false -}}
+      {{- range dig "status" "conditions" list $pod -}}
+        {{- if and (eq .type "Ready") (eq .status "True") (not $pod.metadata.deletionTimestamp) -}}{{- $isReady = true -}}{{- end -}}
+      {{- end -}}
+      {{- if not $isReady -}}
+        {{- $unready = printf "%s-%d" $name . -}}
+      {{- else if $unready -}}
+        {{- fail (printf "The pod %s is not ready, and a rolling update would stop %s-%d nevertheless. Wait for it, or upgrade with updateStrategy=OnDelete and delete it first" $unready $name .) -}}
+      {{- end -}}
+    {{- end -}}
+  {{- end -}}
   {{- if ne $was.domain (include "rekindle.domain" $) -}}
     {{- fail "clusterDomain cannot change, because the pods know each other by their names" -}}
   {{- end -}}

@@ -16,7 +16,7 @@ spec:
   replicas: {{ include "rekindle.pods" . }}
   {{- /* No pod is ready before the others run. Updates still take one pod at a time. */}}
   podManagementPolicy: Parallel
-  updateStrategy: {type: RollingUpdate}
+  updateStrategy: {type: {{ .Values.updateStrategy | default "RollingUpdate" }}}
   minReadySeconds: 5
   selector:
     matchLabels: {{- include "rekindle.selector" . | nindent 6 }}
