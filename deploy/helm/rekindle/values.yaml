@@ -1,5 +1,8 @@
 # docs/kubernetes.md explains the layouts, and what happens when pods stop or lose their volumes.
 
+# For a chart that has this one as a dependency, with `condition: rekindle.enabled`. This chart does not read it.
+enabled: true
+
 # Required: the image that you have built and pushed, with its tag.
 image: ""
 imagePullPolicy: IfNotPresent
@@ -10,7 +13,7 @@ imagePullSecrets: []
 # sentinel  asynchronous replicas, with a sentinel in each pod
 # cluster   shards with asynchronous replicas, for cluster clients
 layout: quorum
-# The pods of quorum and sentinel: 3 or 5.
+# The pods of quorum and sentinel: 3 or 5. A quorum can grow from 3 to 5.
 replicas: 3
 cluster:
   shards: 3
@@ -31,6 +34,8 @@ auth:
   # A Secret with the key `password`, for the user `default`. Without one the chart makes a password, and keeps it through upgrades.
   # Tools that use `helm template`, such as Argo CD, would make a new one each time, so they need this.
   existingSecret: ""
+  # The key of the password in existingSecret.
+  existingSecretPasswordKey: password
   # A Secret with the key `users.acl`: further users, one a line.
   aclSecret: ""
 
@@ -80,6 +85,19 @@ topologySpreadConstraints: []
 priorityClassName: ""
 podAnnotations: {}
 podLabels: {}
+
+# Further containers and volumes of each pod, and further mounts of the server and the sentinel, as Kubernetes writes them.
+sidecars: []
+extraVolumes: []
+extraVolumeMounts: []
+
+serviceAccount:
+  create: false
+  # Empty for the release's name if create is true, and else for the namespace's default account.
+  name: ""
+  annotations: {}
+  # Rekindle itself does not use the token.
+  automountToken: false
 
 # RollingUpdate replaces the pods for you. With OnDelete an upgrade replaces none, and you delete each pod when it is safe.
 updateStrategy: RollingUpdate

@@ -108,7 +108,8 @@ fn refuses_upgrades_that_endanger_data(api: &ApiServer) {
     }));
     for (release, values, cause) in [
         ("quorum", "layout=single", "cannot change from quorum to single"),
-        ("quorum", "replicas=5", "has 3 pods"),
+        ("sentinel", "layout=sentinel,replicas=5", "has 3 pods"),
+        ("quorum", "persistence.size=16Gi", "--cascade=orphan"),
         ("quorum", "tls.existingSecret=certificate", "cannot turn TLS on or off"),
         ("quorum", "clusterDomain=example", "clusterDomain cannot change"),
         ("cluster", "layout=cluster,cluster.shards=4", "has 6 pods"),
@@ -133,6 +134,13 @@ fn a_real_api_server_takes_every_layout_and_only_safe_upgrades() {
     api.tools.helm(&["upgrade", "single"], "layout=quorum").unwrap();
     assert_eq!(api.kubectl("get statefulset single-rekindle -o jsonpath={.spec.replicas}"), "3");
     assert!(!before.is_empty() && password() == before);
+
+    api.tools.helm(&["upgrade", "quorum"], "replicas=5").unwrap();
+    assert!(api.tools.helm(&["upgrade", "quorum"], "replicas=3").unwrap_err().contains("has 5 pods"));
+    // No garbage collector runs here, so a plain deletion leaves the pods, as `--cascade=orphan` does in a real cluster.
+    api.kubectl("delete statefulset quorum-rekindle");
+    api.tools.helm(&["upgrade", "quorum"], "replicas=5,persistence.size=16Gi").unwrap();
+    assert_eq!(api.kubectl("get statefulset quorum-rekindle -o jsonpath={..requests.storage}"), "16Gi");
 }
 
 #[test]

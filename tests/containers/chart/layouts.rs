@@ -228,3 +228,17 @@ fn a_cluster_forms_by_itself_and_takes_back_a_pod_that_has_lost_its_volume() {
     pods.wait_until_ready();
     pods.expect(2, "set a again", "OK");
 }
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn three_voters_become_five_under_a_writer() {
+    let Some(mut pods) = Pods::install("failoverAfterMs=1000") else { return };
+    pods.wait_until_ready();
+    let writer = Writer::start(&pods);
+    pods.upgrade("failoverAfterMs=1000,replicas=5");
+    pods.wait_until_ready();
+    pods.expect(pods.primary(), "info replication", "...quorum_voters_up:5...");
+    pods.replace(0);
+    pods.expect(pods.primary(), "info replication", "...quorum_voters_up:5...");
+    writer.check(&pods);
+}

@@ -109,3 +109,40 @@ fn values_that_cannot_work_are_refused_with_their_name() {
         assert!(complaint.contains(cause), "{values}: {complaint}");
     }
 }
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn sidecars_volumes_an_account_and_another_key_reach_the_pods() {
+    let Some(tools) = Tools::find() else { return };
+    let objects = tools.render(
+        "sidecars[0].name=agent,extraVolumes[0].name=more,extraVolumeMounts[0].name=more,serviceAccount.create=true,\
+        auth.existingSecret=login,auth.existingSecretPasswordKey=redis-password",
+    );
+    let of_kind = |kind: &str| objects.iter().find(|object| object["kind"] == kind).unwrap();
+    let pod = &of_kind("StatefulSet")["spec"]["template"]["spec"];
+    let has = |list: &Value, name: &str| list.as_array().unwrap().iter().any(|item| item["name"] == name);
+    assert!(
+        has(&pod["containers"], "agent")
+            && has(&pod["volumes"], "more")
+            && has(&pod["containers"][0]["volumeMounts"], "more")
+    );
+    assert_eq!([&pod["serviceAccountName"], &of_kind("ServiceAccount")["metadata"]["name"]], ["rekindle"; 2]);
+    assert!(pod["containers"][0]["env"].to_string().contains(r#""key":"redis-password""#));
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_parent_chart_switches_it_on_and_off() {
+    let Some(tools) = Tools::find() else { return };
+    std::fs::create_dir_all(tools.folder.file("shop/charts")).unwrap();
+    tools.run("helm", &["package", CHART, "--destination", "shop/charts"]);
+    let parent = "{apiVersion: v2, name: shop, version: 1.0.0, dependencies: [{name: rekindle, version: '*', condition: rekindle.enabled}]}";
+    std::fs::write(tools.folder.file("shop/Chart.yaml"), parent).unwrap();
+    for is_enabled in [true, false] {
+        let values = format!("rekindle.image=rekindle,rekindle.enabled={is_enabled}");
+        assert_eq!(
+            tools.run("helm", &["template", "shop", "shop", "--set", &values]).contains("StatefulSet"),
+            is_enabled
+        );
+    }
+}

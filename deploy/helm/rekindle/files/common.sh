@@ -47,6 +47,6 @@ replace() {
 }
 
 if [ -z "$REDISCLI_AUTH" ]; then
-  echo "The key 'password' of the Secret is empty." >&2
+  echo "The password in the Secret is empty." >&2
   exit 1
 fi

@@ -17,8 +17,12 @@ others_are_empty() {
 
 # A plain server founds the group while it serves. The rolling update could not restart it for that: it waits for the new pods to
 # be ready, and they wait for the group. A migration may have left the old server's login there.
+# A group that grows learns its new size here too, because only its primary can change that.
 switch_quorum_on() {
-  ask "$1" info replication | grep -qx quorum_state:off || return 0
+  if ! ask "$1" info replication | grep -qx quorum_state:off; then
+    [ "$ordinal" -lt 3 ] || [ "$(ask "$1" config set quorum-voters "$pods")" = OK ]
+    return
+  fi
   [ "$(printf %s "$REDISCLI_AUTH" | ask "$1" -x config set quorum-voters "$pods" masteruser '' masterauth)" = OK ]
 }
 

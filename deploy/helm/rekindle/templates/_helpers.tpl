@@ -27,6 +27,17 @@
 {{ .Values.auth.existingSecret | default (include "rekindle.name" .) }}
 {{- end -}}
 
+{{- define "rekindle.passwordKey" -}}
+{{ and .Values.auth.existingSecret .Values.auth.existingSecretPasswordKey | default "password" }}
+{{- end -}}
+
+{{/* Empty for the default account. `--reuse-values` from an earlier chart has no serviceAccount. */}}
+{{- define "rekindle.account" -}}
+{{- with .Values.serviceAccount -}}
+{{ .name | default (ternary (include "rekindle.name" $) "" (eq .create true)) }}
+{{- end -}}
+{{- end -}}
+
 {{- define "rekindle.selector" -}}
 app.kubernetes.io/name: rekindle
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
@@ -72,7 +83,7 @@ env:
   - name: POD_IP
     valueFrom: {fieldRef: {fieldPath: status.podIP}}
   - name: REDISCLI_AUTH
-    valueFrom: {secretKeyRef: {name: {{ include "rekindle.secret" . | quote }}, key: password}}
+    valueFrom: {secretKeyRef: {name: {{ include "rekindle.secret" . | quote }}, key: {{ include "rekindle.passwordKey" . | quote }}}}
   {{- with .Values.metrics.tokenSecret }}
   - name: ADMIN_TOKEN
     valueFrom: {secretKeyRef: {name: {{ quote . }}, key: token}}
@@ -86,6 +97,9 @@ volumeMounts:
   {{- end }}
   {{- if .Values.tls.existingSecret }}
   - {name: tls, mountPath: /etc/rekindle-tls, readOnly: true}
+  {{- end }}
+  {{- with .Values.extraVolumeMounts }}
+  {{- toYaml . | nindent 2 }}
   {{- end }}
 {{- /* A pod with an empty volume may wait for the others for a long time, and has no admin port meanwhile. */}}
 startupProbe:

@@ -22,8 +22,8 @@
 
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
   {{- $was := .metadata.annotations -}}
-  {{- if and (eq $was.layout "single") (eq $.Values.layout "quorum") -}}
-    {{- range untilStep 1 $pods 1 -}}
+  {{- if and (has $was.layout (list "single" "quorum")) (eq $.Values.layout "quorum") (lt (int $was.pods) $pods) -}}
+    {{- range untilStep (int $was.pods) $pods 1 -}}
       {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name .) -}}
         {{- fail (printf "The claim data-%s-%d is left from an earlier group, whose data would be served again. Delete it first" $name .) -}}
       {{- end -}}
@@ -31,7 +31,11 @@
   {{- else if ne $was.layout $.Values.layout -}}
     {{- fail (printf "The layout cannot change from %s to %s. Only single can change, to quorum" $was.layout $.Values.layout) -}}
   {{- else if or (ne $was.pods (toString $pods)) (and (eq $was.layout "cluster") (ne $was.shards (toString $.Values.cluster.shards))) -}}
-    {{- fail (printf "The release has %s pods, and the chart cannot change their number or their shards" $was.pods) -}}
+    {{- fail (printf "The release has %s pods, and the chart cannot change their number or their shards. Only a quorum can grow" $was.pods) -}}
+  {{- end -}}
+  {{- $size := (first .spec.volumeClaimTemplates).spec.resources.requests.storage -}}
+  {{- if and $was.size (ne (toString $was.size) $.Values.persistence.size) -}}
+    {{- fail (printf "The StatefulSet's volumes have %s, and Kubernetes cannot change that. Enlarge the claims, delete the StatefulSet with --cascade=orphan, and upgrade again" $size) -}}
   {{- end -}}
   {{- /* Under Parallel the controller replaces pods from the last one down, and does not look at those below. */ -}}
   {{- if ne (toString $.Values.updateStrategy) "OnDelete" -}}

@@ -9,6 +9,7 @@ metadata:
     layout: {{ .Values.layout }}
     pods: {{ include "rekindle.pods" . | quote }}
     shards: {{ .Values.cluster.shards | quote }}
+    size: {{ .Values.persistence.size | quote }}
     domain: {{ include "rekindle.domain" . }}
     tls: {{ empty .Values.tls.existingSecret | not | quote }}
 spec:
@@ -30,7 +31,10 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      automountServiceAccountToken: false
+      automountServiceAccountToken: {{ (.Values.serviceAccount).automountToken | default false }}
+      {{- with include "rekindle.account" . }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
       securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
@@ -73,7 +77,13 @@ spec:
             - {name: sentinel, containerPort: 26379}
             - {name: sentinel-admin, containerPort: 9123}
         {{- end }}
+        {{- with .Values.sidecars }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       volumes:
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
         - name: run
           emptyDir: {medium: Memory, sizeLimit: 8Mi}
         - name: config
