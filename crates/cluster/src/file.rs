@@ -349,17 +349,21 @@ pub struct NodesFile {
 }
 
 impl NodesFile {
-    /// Reads a whole file; an empty or cut one is an error. `tls_cluster` tells the kind of a port that the file leaves open.
+    /// Reads a whole file, whose final line break may be missing; an empty or cut one is an error.
+    /// `tls_cluster` tells the kind of a port that the file leaves open.
     pub fn parse(bytes: &[u8], tls_cluster: bool) -> Result<Self, FileError> {
         let (mut nodes, mut ids, mut owned) = (Vec::new(), BTreeSet::new(), SlotSet::default());
         let (mut vars, mut has_myself, mut last) = (None, false, 1);
+        let mut has_line_break = true;
         for (line, bytes) in (1..).zip(bytes.split_inclusive(|byte| *byte == b'\n')) {
             let error = |(field, reason): Fault| FileError { line, field, reason };
             let refuse = |field, reason: &str| Err(error((field, reason.into())));
             let Ok(text) = core::str::from_utf8(bytes) else { return refuse("line", "it is not UTF-8") };
             let Some(first) = text.split_ascii_whitespace().next() else { continue };
             last = line;
-            if !text.ends_with('\n') {
+            // Scripts and editors drop the final line break, and the peers take such a file.
+            has_line_break = text.ends_with('\n');
+            if !has_line_break && first != "vars" && vars.is_none() {
                 return refuse("line", "it has no line break, so the file was cut");
             }
             if first == "vars" {
@@ -394,6 +398,10 @@ impl NodesFile {
             Some(_) if !has_myself => refuse("flags", "no line has the flag 'myself'"),
             Some(mut vars) => {
                 let current_epoch = nodes.iter().map(|node| node.epoch).fold(vars.current_epoch, u64::max);
+                if !has_line_break {
+                    // The last vote may have lost digits, and a node must never vote twice in an epoch.
+                    vars.last_vote_epoch = vars.last_vote_epoch.max(current_epoch);
+                }
                 vars.forgotten.retain(|(id, _)| !ids.contains(id));
                 Ok(Self { nodes, current_epoch, ..vars })
             }
@@ -548,10 +556,24 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_cut_anywhere_is_refused() {
+    fn a_file_that_is_cut_anywhere_is_refused_or_forgets_no_vote() {
         let text = spelled(FILE);
+        let in_last_number = text.len() - "3\n".len();
         for len in 0..text.len() {
-            assert!(NodesFile::parse(&text.as_bytes()[..len], false).is_err(), "cut at {len}");
+            match NodesFile::parse(&text.as_bytes()[..len], false) {
+                Ok(file) => assert!(len >= in_last_number && file.last_vote_epoch >= 13, "cut at {len}"),
+                Err(_) => assert!(len < in_last_number, "cut at {len}"),
+            }
+        }
+    }
+
+    #[test]
+    fn the_files_of_real_servers_are_read_without_their_final_line_break() {
+        for server in ["redis-7.0", "redis-8.8", "valkey-9.1"] {
+            let bytes = std::fs::read(format!("{CORPUS}/{server}")).unwrap();
+            let whole = NodesFile::parse(&bytes, false).unwrap();
+            let trimmed = NodesFile::parse(bytes.trim_ascii_end(), false).unwrap();
+            assert_eq!(trimmed, NodesFile { last_vote_epoch: whole.current_epoch, ..whole }, "{server}");
         }
     }
 
