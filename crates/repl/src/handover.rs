@@ -115,7 +115,7 @@ impl Node {
         }
     }
 
-    /// The caller cannot reach the replicas at these addresses, so they could not be told to take over. The fail-over is aborted if that
+    /// The caller cannot reach the replicas at these addresses, so they could not be told to take over. The failover is aborted if that
     /// leaves nobody.
     pub fn pass_over(&mut self, now_ms: i64, unreachable: Vec<(String, u16)>) {
         let is_hopeless = match &self.failover.target {

@@ -300,7 +300,7 @@ impl Handshake {
         }
     }
 
-    /// A warning if the next line refuses all of `REPLCONF`. The handshake goes on, as in Redis, but the acknowledgements will be
+    /// A warning if the next line refuses all of `REPLCONF`. The handshake continues, as in Redis, but the acknowledgements will be
     /// refused too, and the primary then closes the link without a word.
     pub(crate) fn warning_about(&self, line: &[u8]) -> Option<String> {
         let is_refusal = line.starts_with(b"-NOPERM") || is_unknown(line);
