@@ -167,6 +167,17 @@ pub struct Data {
     pub link: PrimaryLink,
     /// The node's place in a commit quorum, if it is in one.
     pub seat: Option<Seat>,
+    /// What the data consists of.
+    pub contents: Contents,
+}
+
+/// What an offset does not tell about the data, since heartbeats move it too.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Contents {
+    /// The node is a primary that has taken no write since its start, and whose files may lack writes of its last run.
+    pub may_be_old: bool,
+    /// The node is a replica without keys and functions.
+    pub is_empty_replica: bool,
 }
 
 /// A node's place in the commit quorum of its shard.

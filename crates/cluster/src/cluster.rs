@@ -2,7 +2,7 @@
 
 use crate::announcer::Announcer;
 use crate::api::{Action, Answer, Caller, ClientId, Counters, Data, DropReason, Event, Facts, LinkId, Millis};
-use crate::api::{PrimaryLink, Reply, SaveError, SaveId, Seat, Settings, Summary};
+use crate::api::{Contents, PrimaryLink, Reply, SaveError, SaveId, Seat, Settings, Summary};
 use crate::blacklist::Blacklist;
 use crate::collision::Collision;
 use crate::commands::{self, EPOCH_JUMP_MAX};
@@ -97,6 +97,7 @@ impl Cluster {
             actions: Default::default(),
             deadline: None,
             primary_link: PrimaryLink::NeverUp,
+            data: Contents::default(),
             is_down: true,
             paused: None,
             has_foreign_data: false,
@@ -335,9 +336,9 @@ impl Cluster {
         self.cx.is_down
     }
 
-    /// Whether replicas may sync from this node. A primary that has restarted empty refuses them until it knows that none has data.
+    /// Whether replicas may sync from this node. A primary that has restarted refuses them while it stands back, or may have to.
     pub fn serves_replicas(&self) -> bool {
-        self.restart == Restart::Done || self.cx.group.is_member()
+        self.restart.serves() || self.cx.group.is_member()
     }
 
     /// A number that changes whenever the reply of `CLUSTER SLOTS` does.
@@ -386,7 +387,7 @@ impl Cluster {
         if let Some(deadline) = cx.deadline.take() {
             self.detector.wake(cx, deadline);
         }
-        if self.restart != Restart::Loading {
+        if !self.restart.is_loading() {
             if cx.has_saved_id() {
                 self.detector.settle(cx);
             }
@@ -396,8 +397,7 @@ impl Cluster {
             self.restart.settle(cx);
             self.election.settle(cx);
             self.voter.settle(cx);
-            let stands_back =
-                self.restart != Restart::Done || (cx.group.stands_back() && cx.view.myself().is_primary());
+            let stands_back = !self.restart.serves() || (cx.group.stands_back() && cx.view.myself().is_primary());
             claims::finish_imports(cx);
             claims::drop_departed(cx);
             epoch::settle(cx);
@@ -475,7 +475,7 @@ impl Cluster {
     }
 
     fn finish_loading(&mut self, slots_with_keys: &SlotSet, offset: u64) {
-        if self.restart == Restart::Loading {
+        if self.restart.is_loading() {
             self.cx.view.set_offset(self.cx.view.me(), offset);
             self.restart.finish_loading(&mut self.cx, slots_with_keys);
             self.moves.finish_loading(&mut self.cx);
@@ -486,6 +486,7 @@ impl Cluster {
     /// Returns whether any part has to look at the change.
     fn take_data(&mut self, data: Data) -> bool {
         let cx = &mut self.cx;
+        cx.data = data.contents;
         let has_new_seat = core::mem::replace(&mut self.seat, data.seat) != data.seat;
         if has_new_seat {
             // A group can end while the bus takes one of its replicas for the primary.
@@ -499,7 +500,10 @@ impl Cluster {
             return has_new_seat;
         }
         let topology = cx.view.topology();
-        self.announcer.set_offset(cx, cx.view.me(), data.offset);
+        // A primary that restarts empty would wait for ever for this replica, which has nothing to save and will not take over.
+        let is_of_no_use =
+            data.contents.is_empty_replica && cx.settings.replica_no_failover && data.link != PrimaryLink::Up;
+        self.announcer.set_offset(cx, cx.view.me(), if is_of_no_use { 0 } else { data.offset });
         let link = core::mem::replace(&mut cx.primary_link, data.link);
         has_new_seat || link != data.link || topology != cx.view.topology() || self.election.waits_for_offset()
     }
@@ -586,7 +590,7 @@ impl Cluster {
         let Some(link) = cx.links.get_mut(id) else { return false };
         link.heard_at = cx.clock.monotonic;
         let link = *link;
-        if self.restart == Restart::Loading || !cx.has_saved_id() {
+        if self.restart.is_loading() || !cx.has_saved_id() {
             cx.close(id);
             return true;
         }

@@ -1,6 +1,6 @@
 //! What all parts of the core work on: the time, the view, the links, and the queue of actions.
 
-use crate::api::{Action, Class, Counters, LinkId, LogLevel, Millis, PrimaryLink, Settings};
+use crate::api::{Action, Class, Contents, Counters, LinkId, LogLevel, Millis, PrimaryLink, Settings};
 use crate::blacklist::Blacklist;
 use crate::epoch::Epochs;
 use crate::group::Group;
@@ -65,6 +65,7 @@ pub struct Context {
     /// The earliest moment that some part waits for.
     pub deadline: Option<u64>,
     pub primary_link: PrimaryLink,
+    pub data: Contents,
     pub is_down: bool,
     /// The replica that is taking over and the final offset, while a manual failover pauses this primary.
     pub paused: Option<(NodeId, u64)>,

@@ -66,8 +66,8 @@ mod vote;
 pub mod wire;
 
 pub use api::{Action, Answer, Caller, Class, ClientId, Counters, Data, DropReason, EndpointType, Event, Facts};
+pub use api::{Contents, Successor, Summary};
 pub use api::{GroupOrder, LinkId, LogLevel, Millis, PrimaryLink, Reply, SaveError, SaveId, Seat, Settings};
-pub use api::{Successor, Summary};
 pub use cluster::Cluster;
 pub use group::{Fate, Ticket, fuzz as fuzz_deed};
 pub use node::Node;

@@ -41,6 +41,8 @@ pub enum Mutant {
     YieldsDeededSlots,
     /// A primary that restarts empty serves its replicas.
     ServesEmpty,
+    /// A primary that has restarted does not stand back for a replica with more data.
+    ServesOldData,
     /// A restart forgets the forgotten nodes.
     ForgetsBans,
     /// Gossip brings a forgotten node back.

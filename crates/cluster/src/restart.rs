@@ -1,15 +1,19 @@
-//! The start: which keys a primary keeps, and whether it stands back because it has lost its data.
+//! The start: which keys a primary keeps, and whether it stands back because it has lost data.
 //!
-//! A primary that restarts empty before anybody calls it failed would make its replicas copy the emptiness. So it serves neither
-//! clients nor replicas until it has heard from them. If one has data, the primary sends FAIL about itself, which starts an ordinary
-//! election, also among Redis and Valkey nodes. It stands back until it is replaced, or until no replica that it has heard from has data.
+//! A primary that restarts before anybody calls it failed may have less data than a replica, which would then copy the loss. If a replica
+//! shows a greater offset than the primary has loaded, the primary sends FAIL about itself. That starts an ordinary election, also among
+//! Redis and Valkey nodes.
+//!
+//! An empty primary serves nobody until it has heard from its replicas or finds them unreachable. One with data serves as usual. Both
+//! still stand back for a replica that comes later, until they have taken a write: after that, each side has data that the other lacks.
 
 use crate::context::Context;
 use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
 use crate::sets::{difference, union};
-use crate::wire::Body;
+use crate::wire::{Body, NodeId};
 use alloc::format;
+use alloc::vec::Vec;
 use base::slots::SlotSet;
 
 /// How often FAIL is repeated, for the nodes that had no link yet.
@@ -17,13 +21,15 @@ const REPEAT_MS: u64 = 200;
 /// An election that has not succeeded within this time needs an operator.
 const WARN_MS: u64 = 10_000;
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Restart {
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+enum Phase {
     #[default]
     Loading,
     /// The node is an empty primary and waits to hear whether a replica has data.
     Listening,
-    /// A replica has data.
+    /// The node serves, and has not heard from these replicas of its last run.
+    Watching(Vec<NodeId>),
+    /// A replica has more data.
     Resigned {
         /// When to tell the operator that no replica has taken over.
         warn_at: Option<u64>,
@@ -32,11 +38,28 @@ pub enum Restart {
     Done,
 }
 
+#[derive(Debug, Default)]
+pub struct Restart {
+    phase: Phase,
+    /// The offset of the data of the start, unless there was none.
+    loaded_offset: Option<u64>,
+    /// When a primary with data stops waiting for a successor. The time runs while it reaches a majority.
+    resumes_at: Option<u64>,
+}
+
 impl Restart {
     pub fn finish_loading(&mut self, cx: &mut Context, slots_with_keys: &SlotSet) {
         let myself = cx.view.myself();
         let is_empty = slots_with_keys.is_empty() && myself.offset == 0;
-        *self = if is_empty && !breaks(Mutant::ServesEmpty) { Self::Listening } else { Self::Done };
+        self.loaded_offset = (!is_empty).then_some(myself.offset);
+        self.phase = if breaks(Mutant::ServesEmpty) {
+            Phase::Done
+        } else if is_empty {
+            Phase::Listening
+        } else {
+            // A former primary that the file does not know as a replica may have a greater offset, but of a history that has lost.
+            Phase::Watching(cx.view.replicas_of(myself.id).map(Node::id).collect())
+        };
         // In a commit quorum the deed says which keys stay.
         if myself.is_primary() && !cx.group.is_member() {
             reconcile(cx, slots_with_keys);
@@ -45,42 +68,101 @@ impl Restart {
 
     /// This node may have less data than its replicas, as after a restart.
     pub fn resign_if_primary(&mut self, cx: &Context) {
-        if *self == Self::Done && cx.view.myself().is_primary() {
-            *self = Self::Listening;
+        if self.serves() && cx.view.myself().is_primary() {
+            (self.phase, self.loaded_offset) = (Phase::Listening, None);
         }
+    }
+
+    pub fn is_loading(&self) -> bool {
+        self.phase == Phase::Loading
+    }
+
+    /// Whether the start no longer keeps clients and replicas away.
+    pub fn serves(&self) -> bool {
+        matches!(self.phase, Phase::Watching(_) | Phase::Done)
     }
 
     /// Whether commands that could give this node a slot are refused. With one that its successor lacks, it would stay a primary beside it.
-    pub fn takes_no_slot(self, cx: &Context) -> bool {
-        matches!(self, Self::Listening | Self::Resigned { .. }) && !cx.group.is_member()
+    pub fn takes_no_slot(&self, cx: &Context) -> bool {
+        matches!(self.phase, Phase::Listening | Phase::Resigned { .. }) && !cx.group.is_member()
     }
 
-    pub fn has_resigned(self) -> bool {
-        matches!(self, Self::Resigned { .. })
+    pub fn has_resigned(&self) -> bool {
+        matches!(self.phase, Phase::Resigned { .. })
     }
 
     pub fn settle(&mut self, cx: &mut Context) {
-        if matches!(self, Self::Loading | Self::Done) {
+        if matches!(self.phase, Phase::Loading | Phase::Done) {
             return;
         }
-        let me = cx.view.me();
-        let successor = cx.view.replicas_of(me).find(|node| node.offset > 0).map(Node::name);
+        if !cx.view.myself().is_voter() || cx.group.is_serving() {
+            self.phase = Phase::Done;
+        } else if self.serves() {
+            self.watch(cx);
+        } else if let Some(successor) = self.successor(cx, |_| true) {
+            self.stand_back(cx, successor);
+        } else {
+            self.serve_if_all_are_heard(cx);
+        }
+    }
+
+    fn successor(&self, cx: &Context, is_wanted: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+        cx.view.replicas_of(cx.view.me()).find(|node| is_wanted(node.id) && self.may_succeed(node)).map(Node::id)
+    }
+
+    /// A replica that must not fail over holds up only an empty primary, which has nothing to serve.
+    fn may_succeed(&self, replica: &Node) -> bool {
+        match self.loaded_offset {
+            Some(offset) => replica.offset > offset && !replica.no_failover,
+            None => replica.offset > 0,
+        }
+    }
+
+    fn serve_if_all_are_heard(&mut self, cx: &Context) {
         // The file of a winner that has ended soon after its election names the old primary as a primary, or as its siblings' primary.
-        let may_follow = |node: &&Node| node.primary() == Some(me) || node.shard == cx.view.myself().shard;
-        let has_heard_all =
-            cx.view.peers().filter(may_follow).all(|node| node.contact.heard_at.is_some() || !node.is_reachable());
-        if !cx.view.myself().is_voter() || cx.group.is_serving() || (successor.is_none() && has_heard_all) {
-            *self = Self::Done;
+        let may_follow = |node: &&Node| node.primary() == Some(cx.view.me()) || node.shard == cx.view.myself().shard;
+        let unheard = || cx.view.peers().filter(may_follow).filter(|node| node.contact.heard_at.is_none());
+        if !unheard().any(Node::is_reachable) {
+            self.phase = Phase::Watching(unheard().map(Node::id).collect());
+        }
+    }
+
+    /// Only a replica's first packet counts, because its offset grows once it follows this run.
+    fn watch(&mut self, cx: &mut Context) {
+        let Phase::Watching(unheard) = &mut self.phase else { return };
+        if !cx.data.may_be_old || cx.group.is_member() || breaks(Mutant::ServesOldData) {
+            self.phase = Phase::Done;
             return;
         }
-        let Some(successor) = successor else { return };
-        if !self.has_resigned() {
-            cx.warn(format!(
-                "This primary has restarted without data, and its replica {successor} has data: standing back."
-            ));
-            *self = Self::Resigned { warn_at: Some(cx.now() + WARN_MS), tell_at: 0 };
+        let is_heard = |id: &mut NodeId| cx.view.get(*id).is_none_or(|node| node.contact.heard_at.is_some());
+        let heard: Vec<NodeId> = unheard.extract_if(.., is_heard).collect();
+        if unheard.is_empty() {
+            self.phase = Phase::Done;
         }
-        let Self::Resigned { warn_at, tell_at } = self else { return };
+        if let Some(successor) = self.successor(cx, |id| heard.contains(&id)) {
+            self.stand_back(cx, successor);
+        }
+    }
+
+    fn stand_back(&mut self, cx: &mut Context, successor: NodeId) {
+        let successor = cx.name(successor);
+        if !self.has_resigned() {
+            cx.warn(match self.loaded_offset {
+                Some(_) => {
+                    format!("This primary has restarted with less data than its replica {successor}: standing back.")
+                }
+                None => format!(
+                    "This primary has restarted without data, and its replica {successor} has data: standing back."
+                ),
+            });
+            self.phase = Phase::Resigned { warn_at: Some(cx.now() + WARN_MS), tell_at: 0 };
+        }
+        if self.has_waited_enough(cx) {
+            cx.warn(format!("The replica {successor} has not taken over, so this primary serves its older data."));
+            self.phase = Phase::Done;
+            return;
+        }
+        let Phase::Resigned { warn_at, tell_at } = &mut self.phase else { unreachable!("the node has resigned") };
         if warn_at.take_if(|at| cx.is_due(*at)).is_some() {
             cx.warn(format!(
                 "No replica has taken over, so this primary's slots are not served. To keep the data, send CLUSTER FAILOVER FORCE \
@@ -89,10 +171,22 @@ impl Restart {
             ));
         }
         if cx.is_due(*tell_at) {
-            cx.broadcast(&Body::Fail(me));
+            cx.broadcast(&Body::Fail(cx.view.me()));
             *tell_at = cx.now() + REPEAT_MS;
             cx.is_due(*tell_at);
         }
+    }
+
+    /// A Redis replica that has restarted never stands, so a primary that has data waits only for the time of two elections.
+    fn has_waited_enough(&mut self, cx: &mut Context) -> bool {
+        let census = cx.view.census();
+        let has_majority = census.reachable.min(census.heard + 1) > census.voters / 2;
+        if self.loaded_offset.is_none() || !has_majority {
+            self.resumes_at = None;
+            return false;
+        }
+        let resumes_at = *self.resumes_at.get_or_insert(cx.now() + WARN_MS + 2 * cx.node_timeout());
+        cx.is_due(resumes_at)
     }
 }
 

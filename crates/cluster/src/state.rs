@@ -27,7 +27,7 @@ impl fmt::Display for Outage {
             Self::Unassigned(count) => write!(f, "{count} slots have no owner"),
             Self::FailedOwner(slot) => write!(f, "the owner of slot {slot} has failed"),
             Self::Minority | Self::Unheard => f.write_str("this node reaches no majority of the primaries"),
-            Self::StandsBack => f.write_str("this primary has restarted without data"),
+            Self::StandsBack => f.write_str("this primary has restarted without data, or with less than a replica"),
             Self::Deposed => f.write_str("this primary does not lead the commit quorum of its shard"),
         }
     }

@@ -617,7 +617,7 @@ impl Engine {
     fn propagate_effects(&mut self, db: usize, request: &[u8]) {
         let store = &mut self.store;
         if store.fx.dirty > 0 {
-            self.stats.dirty += store.fx.dirty;
+            self.stats.note_changes(store.fx.dirty);
             if store.is_replica && !store.from_primary {
                 store.remember_own_expiring(db, request);
             }

@@ -211,6 +211,8 @@ pub struct Stats {
     pub evicted_clients: u64,
     /// Changes since the last successful save began.
     pub dirty: u64,
+    /// A command has changed the data since it was loaded.
+    pub has_written: bool,
     /// Slow commands, newest first.
     pub slow: VecDeque<Slow>,
     /// The next slow log id.
@@ -295,6 +297,13 @@ impl Rates {
 }
 
 impl Stats {
+    /// A command has made so many changes.
+    #[inline]
+    pub(crate) fn note_changes(&mut self, count: u64) {
+        self.dirty += count;
+        self.has_written = true;
+    }
+
     /// Counters of a table of so many commands.
     pub fn new(commands: usize) -> Self {
         Self { commands: vec![CommandStats::default(); commands], tracking: true, ..Self::default() }
@@ -390,6 +399,7 @@ impl Stats {
         let fresh = Self::new(self.commands.len());
         let old = std::mem::replace(self, fresh);
         self.dirty = old.dirty;
+        self.has_written = old.has_written;
         self.slow = old.slow;
         self.slow_next_id = old.slow_next_id;
         self.latency = old.latency;

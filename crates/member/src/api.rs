@@ -58,6 +58,8 @@ pub struct EngineState {
     pub is_paused_by_sentinel: bool,
     /// The database that the primary's stream has selected.
     pub stream_db: usize,
+    /// A command has changed the data since it was loaded.
+    pub has_written: bool,
 }
 
 /// How saving snapshots is going.

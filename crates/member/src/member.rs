@@ -255,6 +255,12 @@ impl Member {
         self.restart.loading().is_some()
     }
 
+    /// Whether the server is a primary that has taken no write since its start, and whose files may lack writes of its last run. A commit
+    /// quorum has rules of its own for that.
+    pub fn may_have_old_data(&self) -> bool {
+        self.restart.may_have_old_data(&self.cx)
+    }
+
     /// Whether the sentinels may still name another primary.
     pub fn is_asking_sentinels(&self) -> bool {
         self.restart.discovery().is_some()
@@ -585,6 +591,7 @@ impl Member {
         let started_as_primary = self.restart.started_as_primary(&self.cx);
         let offset = position.map(|(_, offset)| offset).filter(|offset| *offset <= repl::OFFSET_MAX);
         self.quorum.loaded(now, record.as_deref(), offset, is_replayed, &mut self.cx);
+        self.restart.note_files(&self.cx, is_replayed, position.is_some());
         if let Some((id, offset)) = position {
             self.cx.node.restore_with_backlog(id, offset, aof.as_ref().map_or(&[], |opened| &opened.backlog));
         }
@@ -613,7 +620,9 @@ impl Member {
             is_whole: files::is_whole(stopped_at, cx.node.offset()),
         };
         self.restart.serve(now.ms, cx, is_empty, last);
-        if self.quorum.seat.is_bound() || cx.node.is_clustered() {
+        if self.quorum.seat.is_bound() {
+            self.restart.join_quorum();
+        } else if cx.node.is_clustered() {
             self.restart.stand_aside();
         }
         self.quorum.serve(now, is_empty);
@@ -626,7 +635,7 @@ impl Member {
         let Self { cx, quorum, restart, sentinels, .. } = self;
         quorum.tick(now, &self.durability.aof, cx);
         if quorum.seat.is_bound() {
-            restart.stand_aside();
+            restart.join_quorum();
         }
         cx.node.watch(has_sentinel_subscriber || sentinels.are_expected(now.ms));
         restart.advance_check(now.ms, cx);

@@ -78,9 +78,16 @@ pub(crate) struct LastRun {
     pub is_whole: bool,
 }
 
+/// How many replicas a primary of a cluster defers. It keeps refusing further ones until its first write.
+const DEFERRED_MAX: usize = 64;
+
 /// See the module's description.
 #[derive(Debug)]
 pub(crate) struct Restart {
+    /// The server has started as a primary, from files that may lack writes of its last run, and has been one since.
+    has_old_files: bool,
+    /// The offsets that replicas with more data have asked a primary of a cluster for, each with the time of the first request.
+    deferred: Vec<(i64, i64)>,
     state: State,
     empty_start: Option<EmptyStart>,
     /// When the last round began.
@@ -89,7 +96,7 @@ pub(crate) struct Restart {
 
 impl Restart {
     pub fn new() -> Self {
-        Self { state: State::Loading(None), empty_start: None, awake_ms: 0 }
+        Self { has_old_files: false, deferred: Vec::new(), state: State::Loading(None), empty_start: None, awake_ms: 0 }
     }
 
     /// How far the start is, unless it is over.
@@ -221,10 +228,43 @@ impl Restart {
         }
     }
 
+    /// The files of a primary's start have been read. An append-only file without a position is another product's: it has every write
+    /// that a kill leaves, and no offset to compare.
+    pub fn note_files(&mut self, cx: &Context, is_replayed: bool, has_position: bool) {
+        self.has_old_files = !cx.node.is_replica() && (has_position || !is_replayed);
+    }
+
+    /// A commit quorum decides whose data counts.
+    pub fn join_quorum(&mut self) {
+        self.has_old_files = false;
+        self.stand_aside();
+    }
+
+    /// Whether the server is a primary that has taken no write since its start, and whose files may lack writes of its last run.
+    pub fn may_have_old_data(&self, cx: &Context) -> bool {
+        self.has_old_files && !cx.engine.has_written && !cx.node.is_replica()
+    }
+
+    /// In a cluster the bus decides whether this primary stands back. Its packets get time to overtake a replica's request.
+    fn defers_for_bus(&mut self, now_ms: i64, cx: &Context, offset: i64) -> bool {
+        let is_ahead = offset > cx.node.history().second_offset.max(1);
+        if !cx.node.is_clustered() || !is_ahead || !self.may_have_old_data(cx) {
+            return false;
+        }
+        if let Some((_, since_ms)) = self.deferred.iter().find(|(asked, _)| *asked == offset) {
+            return now_ms - since_ms < Timer::FenceReplicaIsAhead.ms();
+        }
+        if self.deferred.len() < DEFERRED_MAX {
+            self.deferred.push((offset, now_ms));
+        }
+        true
+    }
+
     // The fence.
 
     /// Ends the fence if its reason is gone. Called with each tick, and when a replica resumes.
     pub fn review_fence(&mut self, now_ms: i64, cx: &Context) {
+        self.has_old_files &= !cx.node.is_replica();
         // A server that has lost its folder does not remember its sentinels, and learns of them when they reconnect.
         let late_fence = self.empty_start.filter(|start| start.is_behind && cx.node.is_watched());
         let late_fence =
@@ -260,6 +300,9 @@ impl Restart {
     ) -> Result<(), SyncError> {
         let Decision::FullResync(refusal) = cx.node.decide(id, offset) else { return Ok(()) };
         let is_unknown = refusal == Refusal::UnknownId;
+        if (is_unknown || refusal == Refusal::BeyondSecondId) && self.defers_for_bus(now_ms, cx, offset) {
+            return Err(SyncError::StartedWithLess);
+        }
         // A replica that asks for the first byte has no data either. Offsets keep counting under a new replication ID, so they show who
         // has more even if the data file is older than the replica's ID.
         let (error, has) = if is_unknown && offset > 0 && self.has_just_started_empty(now_ms, cx) {

@@ -49,6 +49,7 @@ mod own_tools;
 mod partial_jobs;
 mod quorum;
 mod quorum_moves;
+mod restarts;
 mod serving;
 mod tools;
 mod traffic;

@@ -75,7 +75,7 @@ impl fmt::Display for Refusal {
             Self::Malformed(error) => return error.fmt(f),
             Self::NotPrimary => "Slot migration can only be used on primary nodes.",
             Self::NotLeading => "This node does not lead the commit quorum of its shard.",
-            Self::RestartedEmpty => "This primary has restarted without data, and a replica may take over.",
+            Self::RestartedEmpty => "This primary has restarted without data or with less, and a replica may take over.",
             Self::ImportsKeys => "Slots are being manually imported",
             Self::MigratesKeys => "Slots are being manually migrated",
             Self::Unserved(slot) => return write!(f, "Slot {slot} has no node served."),

@@ -138,6 +138,7 @@ impl Membership {
             is_paused,
             is_paused_by_sentinel: is_paused && engine.pause.is_held_by(Holder::Sentinel, now.ms),
             stream_db: self.stream_db(engine),
+            has_written: engine.stats.has_written,
         });
         now
     }

@@ -101,7 +101,7 @@ impl Crowd {
             (self.processes.len(), if core.myself().is_replica() { PrimaryLink::Up } else { PrimaryLink::NeverUp });
         self.processes.push(Some(Process { core, ends: HashMap::new(), tick_at: None }));
         self.handle(at, Event::Loaded { slots_with_keys: &SlotSet::default(), offset: 1 });
-        self.handle(at, Event::Data(Data { offset: 1, link, seat: None }));
+        self.handle(at, Event::Data(Data { offset: 1, link, ..Data::default() }));
         at
     }
 

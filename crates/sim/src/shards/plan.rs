@@ -18,7 +18,7 @@ use repl::DataPolicy;
 pub enum Promise {
     /// None, as when a primary fails under asynchronous replication.
     Nothing,
-    /// Those that the replicas had when their primary restarted empty.
+    /// Those that the replicas had when their primary restarted with less.
     Replicated,
     /// All that were acknowledged, and the clients' histories are linearizable.
     Acknowledged,
@@ -46,6 +46,8 @@ pub enum Kind {
     Handover,
     /// The server comes back with `nodes.conf` and without data.
     RestartEmpty,
+    /// The server is killed, and comes back with whatever its files hold.
+    RestartOld,
     /// The server crashes, and comes back with another address.
     Readdress,
     /// `CLUSTER FAILOVER` with this argument, at a replica.
@@ -166,7 +168,7 @@ impl Plan {
             let waits_for = (may_wait && rng.below(3) == 0).then(|| (pick(rng, &moments), pick(rng, &[0, 0, 2, 20])));
             let target = match kind {
                 Kind::Failover(_) => Target::Sibling(near),
-                Kind::RestartEmpty | Kind::CancelMoves => Target::Owner,
+                Kind::RestartEmpty | Kind::RestartOld | Kind::CancelMoves => Target::Owner,
                 Kind::Strike(_) if waits_for.is_some() && rng.below(3) > 0 => Target::Cause,
                 Kind::Strike(_) | Kind::Handover | Kind::Readdress | Kind::Bump => {
                     pick(rng, &[Target::Owner, Target::Owner, Target::Sibling(near), Target::Any(near)])
@@ -238,7 +240,17 @@ impl Plan {
             3 => {
                 let mut plan = Self::draw_cluster(seed, rng, shards, &kept, Promise::Replicated);
                 plan.draw_faults(rng, count % 2, |_| Kind::Failover(""));
-                plan.draw_faults(rng, 1, |_| Kind::RestartEmpty);
+                plan.draw_faults(
+                    rng,
+                    1,
+                    |_| if seed.is_multiple_of(2) { Kind::RestartEmpty } else { Kind::RestartOld },
+                );
+                if !seed.is_multiple_of(2) {
+                    let save = Kind::Strike(FaultKind::Order(Order::Save));
+                    let (at, target) = (SERVES_AT + 100, Target::Owner);
+                    let restart = plan.faults[plan.faults.len() - 1];
+                    plan.faults.insert(0, Fault { at, target, kind: save, ..restart });
+                }
                 plan
             }
             _ => {

@@ -267,6 +267,10 @@ impl World {
                 self.owe_replicated_keys(s);
                 self.stage.crash(s, Loss::Disk, ms);
             }
+            Kind::RestartOld => {
+                self.owe_replicated_keys(s);
+                self.stage.crash(s, Loss::Process, ms);
+            }
             // Voters, and nodes that all move, find each other only by name.
             Kind::Readdress if (s == 0 || self.plan.stage.voters > 0) && !self.plan.has_names => {}
             Kind::Readdress => {

@@ -90,6 +90,7 @@ const WITH_CLIENTS: &[Directed] = &[
     (Mutant::TakesLateKeys, whole::keys_that_come_late_overwrite_nothing, "has lost write"),
     (Mutant::FailsOverBehind, whole::a_manual_failover_waits_for_a_lagging_replica, "has lost write"),
     (Mutant::ServesEmpty, whole::a_primary_that_restarts_empty_wipes_no_replica, "has lost write"),
+    (Mutant::ServesOldData, whole::a_primary_that_restarts_from_an_old_snapshot_wipes_no_replica, "has lost write"),
 ];
 
 #[test]

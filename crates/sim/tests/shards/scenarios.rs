@@ -1,7 +1,7 @@
 //! Directed plans: races that random worlds meet too seldom. Each runs at several timings.
 
 use sim::Violation;
-use sim::quorum::{Counts, FaultKind, Loss, Moment, Way};
+use sim::quorum::{Counts, FaultKind, Loss, Moment, Order, Persistence, Way};
 use sim::shards::{Fault, Kind, Plan, Promise, Target, run};
 
 pub type Verdict = Result<(), Violation>;
@@ -114,4 +114,18 @@ pub fn a_primary_that_restarts_empty_wipes_no_replica() -> Verdict {
 fn failovers_and_empty_restarts_keep_the_writes() {
     a_manual_failover_waits_for_a_lagging_replica().unwrap();
     a_primary_that_restarts_empty_wipes_no_replica().unwrap();
+}
+
+pub fn a_primary_that_restarts_from_an_old_snapshot_wipes_no_replica() -> Verdict {
+    let mut plan = Plan { promise: Promise::Replicated, ..Plan::quiet(&[2, 1, 1], 0) };
+    for server in &mut plan.stage.servers {
+        server.persistence = Persistence::Snapshots;
+    }
+    let save = fault(0, Target::Owner, Kind::Strike(FaultKind::Order(Order::Save)));
+    hold(plan, &[save, Fault { ms: 20, ..fault(900, Target::Owner, Kind::RestartOld) }])
+}
+
+#[test]
+fn a_restart_from_an_old_snapshot_keeps_the_replicated_writes() {
+    a_primary_that_restarts_from_an_old_snapshot_wipes_no_replica().unwrap();
 }

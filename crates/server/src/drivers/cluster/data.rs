@@ -1,7 +1,7 @@
 //! Translates between the member and the core: what one knows about the data, and what the other asks of a commit quorum.
 
 use super::moment;
-use cluster::{Data, GroupOrder, PrimaryLink, Seat};
+use cluster::{Contents, Data, GroupOrder, PrimaryLink, Seat};
 use member::Member;
 use member::quorum::{self, ShardOrder, ShardSeat};
 
@@ -14,13 +14,15 @@ pub fn seat(member: &Member) -> Option<Seat> {
 }
 
 /// A replica's data counts only while it has a position in its shard's history.
-pub fn of(member: &Member) -> Data {
+pub fn of(member: &Member, has_data: impl FnOnce() -> bool) -> Data {
     let seat = seat(member);
-    let (node, without_link) = (member.node(), Data { seat, ..Data::default() });
+    let is_empty_replica = member.node().is_replica() && !has_data();
+    let contents = Contents { may_be_old: member.may_have_old_data(), is_empty_replica };
+    let (node, without_link) = (member.node(), Data { seat, contents, ..Data::default() });
     let Some(link) = node.link() else { return Data { offset: node.offset(), ..without_link } };
     let Some((_, offset)) = node.lineage().position() else { return without_link };
     let down = || link.down_since_ms().map_or(PrimaryLink::NeverUp, |ms| PrimaryLink::DownSince(moment(ms)));
-    Data { offset, link: if link.is_up() { PrimaryLink::Up } else { down() }, seat }
+    Data { offset, link: if link.is_up() { PrimaryLink::Up } else { down() }, seat, contents }
 }
 
 /// The order as the member takes it.

@@ -186,7 +186,7 @@ impl Driver {
 
     /// The data of the start is installed, so the node may join the bus.
     pub fn loaded(&mut self, engine: &mut Engine, membership: &mut Membership) {
-        let (slots_with_keys, offset) = (&engine.slots_with_keys(), data::of(membership).offset);
+        let (slots_with_keys, offset) = (&engine.slots_with_keys(), data::of(membership, || engine.has_data()).offset);
         self.handle(engine, membership, Event::Loaded { slots_with_keys, offset });
     }
 
@@ -255,7 +255,7 @@ impl Driver {
             self.core.handle(now(), Event::Synced(list.as_bytes()));
             self.act(engine, membership);
         }
-        let data = data::of(membership);
+        let data = data::of(membership, || engine.has_data());
         // Until a deferred change of role is made, the offset is that of another history.
         if !self.deferred.is_empty() {
             return;

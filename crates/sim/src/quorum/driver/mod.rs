@@ -143,6 +143,8 @@ pub struct Process {
     /// A sentinel has paused writes until then, by the steady clock.
     paused_until_ms: i64,
     was_replica: bool,
+    /// A client has changed the data since the start.
+    has_written: bool,
     parser: Parser,
     buffer: Vec<u8>,
 }
@@ -288,6 +290,7 @@ impl Process {
             outbox: Vec::new(),
             paused_until_ms: 0,
             was_replica,
+            has_written: false,
             parser: Parser::default(),
             buffer: Vec::new(),
         }
@@ -467,8 +470,13 @@ impl Driver<'_> {
     /// Calls the member, and takes the records that it has appended.
     fn change<T>(&mut self, call: impl FnOnce(&mut Member, Now) -> T) -> T {
         let (now, is_paused) = (self.now(), self.p.now_ms < self.p.paused_until_ms);
-        let member = &mut self.p.member;
-        member.set_engine_state(EngineState { is_paused, is_paused_by_sentinel: is_paused, ..EngineState::default() });
+        let (member, has_written) = (&mut self.p.member, self.p.has_written);
+        member.set_engine_state(EngineState {
+            is_paused,
+            is_paused_by_sentinel: is_paused,
+            has_written,
+            ..EngineState::default()
+        });
         let restarts = member.node().log().restarts();
         self.p.applied = member.node().offset();
         let result = call(member, now);

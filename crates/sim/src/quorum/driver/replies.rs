@@ -199,6 +199,7 @@ impl Driver<'_> {
         let before = self.p.store.version;
         let answer = self.p.store.run(&mut self.check.tree, command, number);
         if self.p.store.version != before {
+            self.p.has_written = true;
             let mut bytes = std::mem::take(&mut self.p.buffer);
             command.encode(number, &mut bytes);
             self.record(&bytes);

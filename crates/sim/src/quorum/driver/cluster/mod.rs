@@ -178,7 +178,10 @@ impl Driver<'_> {
         let Some(disk) = &self.machine.node else { return };
         let slots_with_keys =
             &(0..KEYS).filter(|key| self.p.store.values[*key] != 0).map(|key| disk.slots[key]).collect();
-        self.tell_core(Event::Loaded { slots_with_keys, offset: data::of(&self.p.member).offset });
+        self.tell_core(Event::Loaded {
+            slots_with_keys,
+            offset: data::of(&self.p.member, || self.p.store.values != [0; KEYS]).offset,
+        });
     }
 
     /// The process is about to end.
@@ -207,7 +210,7 @@ impl Driver<'_> {
         if let Some(list) = self.node().synced.take() {
             self.give_core(Event::Synced(list.as_bytes()));
         }
-        let data = data::of(&self.p.member);
+        let data = data::of(&self.p.member, || self.p.store.values != [0; KEYS]);
         let (now, deed) = (self.clock(), self.p.member.shard().1);
         let node = self.p.node.as_mut().expect("the server is in a cluster");
         if deed != node.deed.as_ref() {
