@@ -118,14 +118,12 @@ impl Node {
     /// The caller cannot reach the replicas at these addresses, so they could not be told to take over. The failover is aborted if that
     /// leaves nobody.
     pub fn pass_over(&mut self, now_ms: i64, unreachable: Vec<(String, u16)>) {
-        let is_hopeless = match &self.failover.target {
-            Some(target) => unreachable.contains(target) && !self.failover.force,
-            None => {
-                self.failover.passed_over = unreachable;
-                !self.failover.passed_over.is_empty() && self.online_candidates().next().is_none()
-            }
-        };
-        if is_hopeless {
+        // A target that an operator has named may only have missed one request, and there is no other to choose.
+        if self.failover.target.is_some() {
+            return;
+        }
+        self.failover.passed_over = unreachable;
+        if !self.failover.passed_over.is_empty() && self.online_candidates().next().is_none() {
             self.abort_failover(now_ms, "Failover target cannot be reached");
         }
     }
