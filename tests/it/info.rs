@@ -25,6 +25,7 @@ const ONLY_OURS: &[&str] = &[
     "expired_subkeys",
     "listener0",
     "pubsub_clients",
+    "group_name",
     "quorum_state",
     "total_blocking_keys",
     "total_blocking_keys_on_nokey",
