@@ -98,7 +98,8 @@ fn voters_lose_no_write_in_a_crash_a_rolling_update_or_with_their_volumes() {
     (0..2).for_each(|ordinal| pods.start(ordinal));
     (0..2).for_each(|ordinal| expect_waiting(&pods, ordinal));
     pods.start(2);
-    pods.expect(2, "replicaof no one force", "OK...");
+    // A pod that waits with an empty volume runs no server, so it cannot say that it has no data.
+    pods.expect(2, "replicaof no one force anyway", "OK...");
     pods.wait_until_ready();
     for ordinal in 0..3 {
         pods.expect(ordinal, "exists numbers last", "2");
