@@ -10,6 +10,7 @@ pub mod fields;
 pub mod fuzz;
 pub mod glob;
 pub mod group_name;
+pub mod host;
 pub mod intset;
 pub mod kind;
 pub mod listpack;

@@ -5,8 +5,8 @@ use crate::context::Context;
 use crate::gossip;
 use crate::wire::NodeId;
 use alloc::boxed::Box;
+use base::host::Host;
 use base::slots::SlotSet;
-use core::net::IpAddr;
 
 /// Offsets change with every write, so they make a cached `CLUSTER SHARDS` out of date at most this often.
 const OFFSETS_MS: u64 = 100;
@@ -17,7 +17,7 @@ enum Replication {
     Primary,
     /// A replica that has not been given an address yet.
     Unaddressed,
-    Follows(NodeId, IpAddr, u16),
+    Follows(NodeId, Host, u16),
 }
 
 /// The part of a header that other nodes should learn of at once.
@@ -82,15 +82,15 @@ impl Announcer {
             let endpoint = &primary.endpoint;
             Some((
                 primary.id,
-                endpoint.ip?,
+                endpoint.host?,
                 if cx.settings.tls_replication { endpoint.tls_port } else { endpoint.tcp_port },
             ))
         });
         match target {
-            Some((id, ip, port)) if self.replication != Replication::Follows(id, ip, port) => {
-                self.replication = Replication::Follows(id, ip, port);
+            Some((id, host, port)) if self.replication != Replication::Follows(id, host, port) => {
+                self.replication = Replication::Follows(id, host, port);
                 let keeps_history = !core::mem::take(&mut cx.has_foreign_data);
-                cx.actions.push_back(Action::Follow { id, ip, port, keeps_history });
+                cx.actions.push_back(Action::Follow { id, host, port, keeps_history });
             }
             None if self.replication == Replication::Primary => self.replication = Replication::Unaddressed,
             Some(_) | None => {}

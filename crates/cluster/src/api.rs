@@ -11,6 +11,7 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use base::host::Host;
 use base::slots::SlotSet;
 use core::fmt;
 use core::net::IpAddr;
@@ -91,7 +92,7 @@ pub enum EndpointType {
 /// The options that the core obeys. The default has the options' defaults and an empty endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// What this node announces: each port is the announced one, or else the one that it listens on. `ip` is
+    /// What this node announces: each port is the announced one, or else the one that it listens on. `host` is
     /// `cluster-announce-ip`; without it the node learns its address from its links.
     pub endpoint: Endpoint,
     /// `tls-cluster`.
@@ -358,7 +359,7 @@ pub enum Action {
         /// The primary. Another server may take its address at any time, so each connection has to check this.
         id: NodeId,
         /// The primary's address.
-        ip: IpAddr,
+        host: Host,
         /// The primary's client port.
         port: u16,
         /// Whether the data belongs to the primary's shard. If not, drop the replication history: sync in full, and report offset 0 and

@@ -29,6 +29,7 @@ use alloc::borrow::Cow;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use base::host::Host;
 use base::slots::SlotSet;
 use core::net::IpAddr;
 
@@ -512,7 +513,7 @@ impl Cluster {
         if *settings == self.cx.settings {
             return;
         }
-        self.has_seen_own_ip &= settings.endpoint.ip == self.cx.settings.endpoint.ip;
+        self.has_seen_own_ip &= settings.endpoint.host == self.cx.settings.endpoint.host;
         self.cx.settings.clone_from(settings);
         self.cx.view.touch_topology();
         let revision = self.cx.view.revision();
@@ -525,8 +526,8 @@ impl Cluster {
 
     fn apply_settings(&mut self) {
         let Context { view, settings, .. } = &mut self.cx;
-        let ip = settings.endpoint.ip.or(view.myself().endpoint.ip);
-        view.set_endpoint(view.me(), Endpoint { ip, ..settings.endpoint.clone() });
+        let host = settings.endpoint.host.or(view.myself().endpoint.host);
+        view.set_endpoint(view.me(), Endpoint { host, ..settings.endpoint.clone() });
         view.set_no_failover(view.me(), settings.replica_no_failover);
     }
 
@@ -647,13 +648,13 @@ impl Cluster {
     fn learn_own_ip(&mut self, link: &Link, is_meet: bool) {
         let Direction::Inbound(ip) = link.direction else { return };
         let cx = &mut self.cx;
-        if cx.settings.endpoint.ip.is_some() || (self.has_seen_own_ip && !is_meet) {
+        if cx.settings.endpoint.host.is_some() || (self.has_seen_own_ip && !is_meet) {
             return;
         }
         self.has_seen_own_ip = true;
         let endpoint = &cx.view.myself().endpoint;
-        if endpoint.ip != Some(ip) {
-            cx.view.set_endpoint(cx.view.me(), Endpoint { ip: Some(ip), ..endpoint.clone() });
+        if endpoint.host != Some(Host::Ip(ip)) {
+            cx.view.set_endpoint(cx.view.me(), Endpoint { host: Some(Host::Ip(ip)), ..endpoint.clone() });
             cx.notice(format!("IP address for this node updated to {ip}"));
         }
     }

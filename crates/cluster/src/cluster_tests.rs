@@ -6,6 +6,7 @@ use crate::{Action, Answer, Caller, ClientId, Cluster, Event, Facts, LinkId, Log
 use alloc::string::String;
 use alloc::vec::Vec;
 use alloc::{format, vec};
+use base::host::Host;
 use base::rng::Rng;
 use base::slots::SlotSet;
 use core::net::{IpAddr, Ipv4Addr};
@@ -107,7 +108,7 @@ fn header(sender: char) -> Header {
         sender: id(sender),
         slots: (100..200).collect(),
         primary: None,
-        ip: None,
+        host: None,
         flags: Flags::PRIMARY,
         is_down: false,
         is_paused: false,
@@ -316,12 +317,12 @@ fn any_slots(rng: &mut Rng) -> SlotSet {
 
 fn any_packet(rng: &mut Rng, sender: NodeId, epoch: u64) -> (Header, Body<'static>) {
     let flags = Flags(rng.next_u64() as u16 & rng.next_u64() as u16);
-    let ip = Some(PEER_IP);
+    let host = Some(if rng.below(2) == 0 { Host::Ip(PEER_IP) } else { "peer.test".parse().unwrap() });
     let entry = Gossip {
         id: any_id(rng),
         ping_sent_s: 0,
         pong_received_s: u32::MAX,
-        ip,
+        host,
         port: 1,
         other_port: 0,
         bus_port: 2,

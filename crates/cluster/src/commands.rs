@@ -13,6 +13,7 @@ use crate::{claims, failure, gossip, group, imported};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use base::host::Host;
 use base::num::parse_i64;
 use base::slots::{SLOTS, SlotSet};
 use core::net::IpAddr;
@@ -150,7 +151,7 @@ fn meet(cx: &mut Context, ip: &[u8], port: &[u8], bus_port: Option<&[u8]>) -> Ou
     else {
         return Err(format!("Invalid node address specified: {}:{}", shown(ip), shown(port)));
     };
-    let id = joining::start_handshake(cx, Address::new(cx, address.to_canonical(), (number, 0), bus_number));
+    let id = joining::start_handshake(cx, Address::new(cx, Host::Ip(address.to_canonical()), (number, 0), bus_number));
     cx.view.contact(id).needs_meet = true;
     ok()
 }

@@ -20,9 +20,11 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use base::host::Host;
 use base::rng::Rng;
 use base::slots::SlotSet;
 use core::fmt::Display;
+use core::net::IpAddr;
 
 /// Longer periods in the options are cut to about 35 years, so that no sum of times overflows.
 const PERIOD_MAX_MS: u64 = 1 << 40;
@@ -204,7 +206,7 @@ impl Context {
             sender: myself.id,
             slots,
             primary: myself.primary(),
-            ip: self.settings.endpoint.ip,
+            host: self.settings.endpoint.host,
             flags: myself.flags(true).with(Flags::EXTENSIONS).with(Flags::LIGHT_PUBLISH).with(Flags::LIGHT_MODULE),
             is_down: self.is_down,
             is_paused: false,
@@ -216,6 +218,14 @@ impl Context {
     /// The open outbound link to a node.
     pub fn link_to(&self, node: &Node) -> Option<LinkId> {
         node.contact.outbound.filter(|&id| self.links.get(id).is_some_and(|link| link.direction == Direction::Outbound))
+    }
+
+    /// The IP address for another connection to a node. For a node that announces a name, the bus must have found one.
+    pub fn ip_of(&self, node: &Node) -> Option<IpAddr> {
+        match node.endpoint.host? {
+            Host::Ip(ip) => Some(ip),
+            Host::Name(_) => Some(self.links.get(self.link_to(node)?)?.peer_ip),
+        }
     }
 
     /// The open outbound links to the peers that `is_wanted` chooses.

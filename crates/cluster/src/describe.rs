@@ -12,6 +12,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use alloc::{format, vec};
+use base::host::Host;
 use base::slots::SlotSet;
 use core::net::IpAddr;
 
@@ -23,15 +24,15 @@ fn int(value: impl TryInto<i64>) -> Reply {
     Reply::Int(value.try_into().unwrap_or(i64::MAX))
 }
 
-fn ip_for(node: &Node, caller: Caller) -> Option<IpAddr> {
+fn host_for(node: &Node, caller: Caller) -> Option<Host> {
     let endpoint = &node.endpoint;
     let announced =
         if caller.is_ipv6 { endpoint.client_ipv6.map(IpAddr::V6) } else { endpoint.client_ipv4.map(IpAddr::V4) };
-    announced.or(endpoint.ip)
+    announced.map(Host::Ip).or(endpoint.host)
 }
 
 fn ip_text(node: &Node, caller: Caller) -> Reply {
-    Reply::Bulk(ip_for(node, caller).map(|ip| ip.to_string()).unwrap_or_default())
+    Reply::Bulk(host_for(node, caller).map(|host| host.to_string()).unwrap_or_default())
 }
 
 fn client_port(node: &Node, is_tls: bool) -> u16 {
@@ -58,7 +59,7 @@ fn unless_empty(name: &'static str, text: &str) -> Option<(&'static str, Reply)>
 pub fn node_line(cx: &Context, node: &Node, caller: Caller) -> String {
     let wall = |moment: Option<u64>| moment.map_or(0, |moment| cx.clock.wall_at(moment));
     let mut line = cx.view.line(node);
-    line.endpoint.ip = ip_for(node, caller);
+    line.endpoint.host = host_for(node, caller);
     (line.endpoint.tcp_port, line.endpoint.tls_port) = (client_port(node, false), client_port(node, true));
     (line.ping_sent_ms, line.pong_received_ms) = (wall(node.contact.ping_sent), wall(node.contact.pong_received));
     line.is_connected |= cx.link_to(node).is_some();

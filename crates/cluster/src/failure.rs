@@ -8,7 +8,6 @@
 
 use crate::api::{Action, LinkId};
 use crate::context::Context;
-use crate::file::Endpoint;
 use crate::links::Direction;
 use crate::node::{Health, Node, Role};
 use crate::wire::{Body, NodeId};
@@ -118,7 +117,7 @@ impl Detector {
         let silent_since = contact.ping_sent.map(|sent| sent.max(contact.heard_at.unwrap_or(0)));
         let on_link = match (contact.outbound, contact.ping_sent) {
             (None, None) => Some((0, Duty::Miss)),
-            (None, Some(_)) => (node.endpoint.ip.is_some() || contact.lookup.has_addresses())
+            (None, Some(_)) => (node.endpoint.ip().is_some() || contact.lookup.has_addresses())
                 .then_some((contact.connect_at, Duty::Connect)),
             (Some(id), Some(sent)) => cx.links.get(id).zip(silent_since).map(|(link, silent_since)| {
                 // Packets on the inbound link earn the outbound one more time, since it may only be busy.
@@ -146,17 +145,18 @@ fn carry_out(cx: &mut Context, id: NodeId, duty: Duty) {
     let now = cx.now();
     match duty {
         Duty::EndHandshake => {
-            if let Some((ip, port)) = cx.view.node(id).bus_address() {
+            if let Some((host, port)) = cx.view.node(id).bus_address() {
                 cx.log(
                     crate::LogLevel::Verbose,
-                    format!("The handshake with the cluster bus at {ip}:{port} timed out."),
+                    format!("The handshake with the cluster bus at {host}:{port} timed out."),
                 );
             }
             cx.remove_node(id);
         }
         Duty::Miss => cx.view.contact(id).ping_sent = Some(now),
         Duty::Connect => {
-            let Endpoint { ip, bus_port: port, .. } = cx.view.node(id).endpoint;
+            let endpoint = &cx.view.node(id).endpoint;
+            let (ip, port) = (endpoint.ip(), endpoint.bus_port);
             let Some(ip) = cx.view.contact(id).lookup.next_address(ip) else { return };
             let link = cx.links.add(Direction::Connecting, ip, Some(id), now);
             cx.view.contact(id).outbound = Some(link);
@@ -188,7 +188,7 @@ pub fn take_pong(cx: &mut Context, id: NodeId) {
     let contact = cx.view.contact(id);
     contact.ping_sent = None;
     (contact.pong_received, contact.failed_connects) = (Some(now), 0);
-    contact.lookup.end();
+    lookup::end(cx, id);
     let node = cx.view.node(id);
     match node.health {
         Health::Reachable => return,

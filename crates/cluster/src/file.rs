@@ -16,6 +16,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use base::host::Host;
 use base::slots::{SLOTS, SlotSet};
 use core::fmt::{self, Write};
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -28,7 +29,7 @@ pub const BUS_PORT_OFFSET: u16 = 10_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endpoint {
     /// The address for other nodes, and for clients unless one of those below is set.
-    pub ip: Option<IpAddr>,
+    pub host: Option<Host>,
     /// The port for clients and replicas without TLS.
     pub tcp_port: u16,
     /// The port for clients and replicas with TLS.
@@ -52,6 +53,11 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
+    /// The address for other nodes, unless it is a name.
+    pub fn ip(&self) -> Option<IpAddr> {
+        if let Some(Host::Ip(ip)) = self.host { Some(ip) } else { None }
+    }
+
     /// The fields that only clients are told, each after a comma.
     fn fields_for_clients(&self) -> String {
         let port = |port: u16| (port != 0).then(|| port.to_string());
@@ -111,12 +117,12 @@ impl NodeLine {
     }
 
     fn write_in_shard(&self, out: &mut String, form: Form, tls: bool, shard: Option<NodeId>) -> fmt::Result {
-        let Endpoint { ip, tcp_port, tls_port, bus_port, hostname, human_name, .. } = &self.endpoint;
+        let Endpoint { host, tcp_port, tls_port, bus_port, hostname, human_name, .. } = &self.endpoint;
         let (port, other_name, other_port) =
             if tls { (tls_port, "tcp", tcp_port) } else { (tcp_port, "tls", tls_port) };
         write!(out, "{} ", self.id)?;
-        if let Some(ip) = ip {
-            write!(out, "{ip}")?;
+        if let Some(host) = host {
+            write!(out, "{host}")?;
         }
         write!(out, ":{port}@{bus_port}")?;
         let hostname = if is_hostname(hostname) { hostname.as_str() } else { "" };
@@ -280,7 +286,7 @@ impl<'a> Word<'a> {
     fn endpoint(self, tls: bool) -> Result<(Endpoint, Option<NodeId>), Fault> {
         let mut parts = self.text.split(',');
         let address = self.part(parts.next().unwrap_or(""));
-        let (ip, ports) = address.text.rsplit_once(':').ok_or_else(|| address.is_not("IP:PORT@BUS-PORT"))?;
+        let (host, ports) = address.text.rsplit_once(':').ok_or_else(|| address.is_not("IP:PORT@BUS-PORT"))?;
         let (port, bus_port) = ports.split_once('@').map_or((ports, None), |(port, bus)| (port, Some(bus)));
         let port = self.part(port).port()?;
         let hostname = self.part(parts.next().unwrap_or(""));
@@ -288,7 +294,7 @@ impl<'a> Word<'a> {
             return Err(hostname.is_not("a host name"));
         }
         let mut endpoint = Endpoint {
-            ip: if ip.is_empty() { None } else { Some(self.part(ip).parsed("an IP address")?) },
+            host: if host.is_empty() { None } else { Some(self.part(host).parsed("an IP address or a host name")?) },
             bus_port: match bus_port {
                 Some(text) => self.part(text).port()?,
                 None => port.checked_add(BUS_PORT_OFFSET).ok_or_else(|| address.is_not("IP:PORT@BUS-PORT"))?,
@@ -586,7 +592,7 @@ mod tests {
             ("slave,fail", "slave,gone", "line 2, field 'flags': 'slave,gone' is not a list of known flags"),
             ("C :0", "B :0", "line 3, field 'node id': an earlier line has the same id"),
             ("fail A", "fail B", "line 2, field 'primary': the node is its own primary"),
-            ("192.0.2.2", "two", "line 2, field 'address': 'two' is not an IP address"),
+            ("192.0.2.2", "192.0.2", "line 2, field 'address': '192.0.2' is not an IP address or a host name"),
             ("@17001", "@70000", "line 2, field 'address': '70000' is not a port"),
             (" 5 disconnected", "", "line 2, field 'config epoch': it is missing"),
             ("0-99", "0-16384", "line 1, field 'slots': '16384' is not a slot from 0 to 16383"),

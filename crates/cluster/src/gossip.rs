@@ -56,10 +56,10 @@ fn rumors(cx: &mut Context, receiver: Option<NodeId>) -> Rumors {
     chosen.extend(urgent);
     let seconds = |moment: Option<u64>| moment.map_or(0, |moment| (clock.wall_at(moment) / 1000) as u32);
     let entry = |node: &Node| {
-        let Endpoint { ip, tcp_port, tls_port, bus_port, .. } = node.endpoint;
+        let Endpoint { host, tcp_port, tls_port, bus_port, .. } = node.endpoint;
         let (port, other_port) = order_ports(settings.tls_cluster, (tcp_port, tls_port));
         let (ping_sent_s, pong_received_s) = (seconds(node.contact.ping_sent), seconds(node.contact.pong_received));
-        Gossip { id: node.id, ping_sent_s, pong_received_s, ip, port, other_port, bus_port, flags: node.flags(false) }
+        Gossip { id: node.id, ping_sent_s, pong_received_s, host, port, other_port, bus_port, flags: node.flags(false) }
     };
     let gossip = chosen.into_iter().map(|place| entry(view.roster().at(place))).collect();
     Rumors { gossip, extensions: extensions(cx, receiver) }
@@ -104,11 +104,11 @@ pub fn read_extensions(cx: &mut Context, header: &Header, extensions: &[Extensio
 
     // An absent extension clears its value, unless the sender has held all of them back.
     let known = &cx.view.node(sender).endpoint;
-    let Endpoint { ip, tcp_port, tls_port, bus_port, .. } = *known;
+    let Endpoint { host, tcp_port, tls_port, bus_port, .. } = *known;
     let mut endpoint = if knows_extensions && shard.is_none() {
         known.clone()
     } else {
-        Endpoint { ip, tcp_port, tls_port, bus_port, ..Endpoint::default() }
+        Endpoint { host, tcp_port, tls_port, bus_port, ..Endpoint::default() }
     };
     for extension in extensions {
         match extension {
@@ -144,8 +144,8 @@ fn forget(cx: &mut Context, sender: NodeId, id: NodeId, ttl_s: u64) {
 pub fn read_gossip(cx: &mut Context, sender: NodeId, entries: &[Gossip]) {
     for entry in entries {
         let ports = (entry.port, entry.other_port);
-        let address = entry.ip.filter(|_| !entry.flags.has(Flags::NO_ADDRESS.with(Flags::HANDSHAKE)));
-        let address = address.map(|ip| joining::Address::new(cx, ip, ports, entry.bus_port));
+        let address = entry.host.filter(|_| !entry.flags.has(Flags::NO_ADDRESS.with(Flags::HANDSHAKE)));
+        let address = address.map(|host| joining::Address::new(cx, host, ports, entry.bus_port));
         if entry.id == cx.view.me() || entry.id == sender {
             continue;
         }
@@ -167,7 +167,7 @@ pub fn read_gossip(cx: &mut Context, sender: NodeId, entries: &[Gossip]) {
         if is_reported {
             continue;
         }
-        if !node.is_reachable() || node.endpoint.ip.is_none() {
+        if !node.is_reachable() || node.endpoint.host.is_none() {
             address.into_iter().for_each(|address| joining::move_node(cx, entry.id, address));
         } else if node.contact.ping_sent.is_none() && failure::count_reports(cx, node) == 0 {
             // Another node's recent PONG saves this node a PING.

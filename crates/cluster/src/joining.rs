@@ -6,12 +6,12 @@
 use crate::api::LinkId;
 use crate::context::Context;
 use crate::file::Endpoint;
-use crate::gossip;
 use crate::links::{Direction, Link};
 use crate::node::{Node, Role, order_ports};
 use crate::wire::{Body, Header, NodeId};
+use crate::{gossip, lookup};
 use alloc::format;
-use core::net::IpAddr;
+use base::host::Host;
 
 /// A stranger's MEET is refused while this many handshakes are under way.
 const HANDSHAKES_MAX: usize = 256;
@@ -19,7 +19,7 @@ const HANDSHAKES_MAX: usize = 256;
 /// The part of an endpoint that headers and gossip carry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Address {
-    ip: IpAddr,
+    host: Host,
     tcp_port: u16,
     tls_port: u16,
     bus_port: u16,
@@ -27,24 +27,24 @@ pub struct Address {
 
 impl Address {
     /// `ports` are the client ports in the order of a packet.
-    pub fn new(cx: &Context, ip: IpAddr, ports: (u16, u16), bus_port: u16) -> Self {
+    pub fn new(cx: &Context, host: Host, ports: (u16, u16), bus_port: u16) -> Self {
         let (tcp_port, tls_port) = order_ports(cx.settings.tls_cluster, ports);
-        Self { ip, tcp_port, tls_port, bus_port }
+        Self { host, tcp_port, tls_port, bus_port }
     }
 
     fn of_sender(cx: &Context, link: &Link, header: &Header) -> Self {
-        Self::new(cx, header.ip.unwrap_or(link.peer_ip), (header.port, header.other_port), header.bus_port)
+        Self::new(cx, header.host.unwrap_or(Host::Ip(link.peer_ip)), (header.port, header.other_port), header.bus_port)
     }
 
     pub fn put_in(self, endpoint: Endpoint) -> Endpoint {
-        let Self { ip, tcp_port, tls_port, bus_port } = self;
-        Endpoint { ip: Some(ip), tcp_port, tls_port, bus_port, ..endpoint }
+        let Self { host, tcp_port, tls_port, bus_port } = self;
+        Endpoint { host: Some(host), tcp_port, tls_port, bus_port, ..endpoint }
     }
 }
 
 /// Starts a handshake, or finds the one that is under way with this address.
 pub fn start_handshake(cx: &mut Context, address: Address) -> NodeId {
-    let bus = Some((address.ip, address.bus_port));
+    let bus = Some((address.host, address.bus_port));
     if let Some(node) = cx.view.all().find(|node| node.role == Role::Handshake && node.bus_address() == bus) {
         return node.id;
     }
@@ -57,13 +57,13 @@ pub fn start_handshake(cx: &mut Context, address: Address) -> NodeId {
 #[derive(Clone, Debug, Default)]
 pub struct Doubles {
     /// The last bus address that the node has left, and when.
-    left: Option<((IpAddr, u16), u64)>,
+    left: Option<((Host, u16), u64)>,
     /// The address from which the node has come back at once.
-    double: Option<(IpAddr, u16)>,
+    double: Option<(Host, u16)>,
 }
 
 impl Doubles {
-    fn see_move(&mut self, from: Option<(IpAddr, u16)>, to: (IpAddr, u16), now: u64, soon_ms: u64) {
+    fn see_move(&mut self, from: Option<(Host, u16)>, to: (Host, u16), now: u64, soon_ms: u64) {
         let has_returned = self.left.is_some_and(|(address, at)| address == to && now < at + soon_ms);
         (self.double, self.left) = (from.filter(|_| has_returned), from.map(|address| (address, now)));
     }
@@ -73,7 +73,7 @@ impl Doubles {
 fn is_double(cx: &Context, link: &Link, header: &Header) -> bool {
     let (address, node) = (Address::of_sender(cx, link, header), cx.view.member(header.sender));
     node.is_some_and(|node| {
-        node.contact.doubles.double == Some((address.ip, address.bus_port))
+        node.contact.doubles.double == Some((address.host, address.bus_port))
             && node.is_reachable()
             && node.contact.failed_connects < 4
     })
@@ -85,16 +85,17 @@ pub fn move_node(cx: &mut Context, id: NodeId, address: Address) {
     if endpoint == node.endpoint {
         return;
     }
-    if node.bus_address() != Some((address.ip, address.bus_port)) {
+    if node.bus_address() != Some((address.host, address.bus_port)) {
         let (from, now, soon_ms) = (node.bus_address(), cx.now(), cx.node_timeout());
         node.contact.outbound.into_iter().for_each(|link| cx.close(link));
         let contact = cx.view.contact(id);
         contact.connect_at = 0;
-        contact.doubles.see_move(from, (address.ip, address.bus_port), now, soon_ms);
+        contact.lookup.restart();
+        contact.doubles.see_move(from, (address.host, address.bus_port), now, soon_ms);
     }
     cx.view.set_endpoint(id, endpoint);
     let (port, _) = order_ports(cx.settings.tls_cluster, (address.tcp_port, address.tls_port));
-    cx.notice(format!("Address updated for node {}, now {}:{port}", cx.name(id), address.ip));
+    cx.notice(format!("Address updated for node {}, now {}:{port}", cx.name(id), address.host));
 }
 
 /// Binds the link to the sender of a packet. Returns `false` if the sender is no known node; the packet has then been dealt with.
@@ -120,7 +121,9 @@ pub fn identify(cx: &mut Context, id: LinkId, link: &Link, header: &Header, body
     };
     let shows_address = || match link.direction {
         Direction::Inbound(_) => matches!(body, Body::Ping(_) | Body::Meet(_)),
-        Direction::Connecting | Direction::Outbound => is_found_by_name(cx, link, sender),
+        Direction::Connecting | Direction::Outbound => {
+            is_found_by_name(cx, link, sender) && !lookup::is_known_by_name(cx.view.node(sender))
+        }
     };
     if is_known && shows_address() {
         move_node(cx, sender, Address::of_sender(cx, link, header));
@@ -130,7 +133,7 @@ pub fn identify(cx: &mut Context, id: LinkId, link: &Link, header: &Header, body
 
 /// Whether an outbound link leads to an address of the node's host name, and not to its known one.
 fn is_found_by_name(cx: &Context, link: &Link, id: NodeId) -> bool {
-    cx.view.node(id).endpoint.ip != Some(link.peer_ip)
+    cx.view.node(id).endpoint.ip() != Some(link.peer_ip)
 }
 
 /// A node has one inbound link: the newer one stays.
@@ -143,6 +146,7 @@ fn bind_inbound(cx: &mut Context, id: LinkId, sender: NodeId) -> bool {
     let contact = cx.view.contact(sender);
     // The node is up and knows this one.
     (contact.inbound, contact.needs_meet, contact.connect_at) = (Some(id), false, 0);
+    contact.lookup.hurry();
     true
 }
 
@@ -162,8 +166,10 @@ fn finish_handshake(cx: &mut Context, id: LinkId, link: &Link, placeholder: Node
     cx.view.remove(placeholder);
     let ports = (header.port, header.other_port);
     // The address that has worked stays, but only the header has both client ports.
-    node.endpoint = Address::new(cx, link.peer_ip, ports, node.endpoint.bus_port).put_in(node.endpoint);
+    let host = node.endpoint.host.expect("a handshake begins with an address");
+    node.endpoint = Address::new(cx, host, ports, node.endpoint.bus_port).put_in(node.endpoint);
     (node.id, node.role) = (sender, if header.primary.is_some() { Role::Replica(None) } else { Role::Primary });
+    node.contact.lookup.abandon_question();
     cx.view.insert(node);
     cx.blacklist.lift(sender);
     cx.links.get_mut(id).into_iter().for_each(|link| link.node = Some(sender));
@@ -182,7 +188,7 @@ fn meet_impostor(cx: &mut Context, id: LinkId, link: &Link, expected: NodeId, se
     }
     let name = cx.name(expected);
     cx.notice(format!("PONG contains mismatching sender ID: node {sender} answers at the address of node {name}."));
-    let mut endpoint = Endpoint { ip: None, ..cx.view.node(expected).endpoint.clone() };
+    let mut endpoint = Endpoint { host: None, ..cx.view.node(expected).endpoint.clone() };
     // The ports are still of use with a name.
     if endpoint.hostname.is_empty() {
         (endpoint.tcp_port, endpoint.tls_port, endpoint.bus_port) = (0, 0, 0);

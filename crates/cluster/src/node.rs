@@ -9,8 +9,8 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
+use base::host::Host;
 use base::slots::SlotSet;
-use core::net::IpAddr;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
@@ -208,8 +208,8 @@ impl Node {
     }
 
     /// The address of the node's bus.
-    pub(crate) fn bus_address(&self) -> Option<(IpAddr, u16)> {
-        self.endpoint.ip.map(|ip| (ip, self.endpoint.bus_port))
+    pub(crate) fn bus_address(&self) -> Option<(Host, u16)> {
+        self.endpoint.host.map(|host| (host, self.endpoint.bus_port))
     }
 
     pub(crate) fn flags(&self, is_myself: bool) -> Flags {
@@ -222,7 +222,7 @@ impl Node {
         role.with(only_if(is_myself, Flags::MYSELF))
             .with(only_if(self.health == Health::Suspected, Flags::PFAIL))
             .with(only_if(self.is_failed(), Flags::FAIL))
-            .with(only_if(!is_myself && self.endpoint.ip.is_none(), Flags::NO_ADDRESS))
+            .with(only_if(!is_myself && self.endpoint.host.is_none(), Flags::NO_ADDRESS))
             .with(only_if(self.no_failover, Flags::NO_FAILOVER))
     }
 

@@ -36,7 +36,7 @@ impl Traits {
             Topic::Never
         } else if node.health == Health::Suspected || (node.is_failed() && node.is_voter()) {
             Topic::Always
-        } else if node.endpoint.ip.is_some() && (node.contact.outbound.is_some() || node.is_voter()) {
+        } else if node.endpoint.host.is_some() && (node.contact.outbound.is_some() || node.is_voter()) {
             Topic::Sometimes
         } else {
             Topic::Never

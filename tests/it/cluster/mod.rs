@@ -43,6 +43,7 @@ mod failover;
 mod file;
 mod maintenance;
 mod moves;
+mod names;
 pub mod nodes;
 mod operators;
 mod own_tools;

@@ -260,7 +260,7 @@ pub fn start_failover(cx: &mut Context, mode: Mode) {
 pub fn hand_over(cx: &mut Context, replica: NodeId) {
     cx.notice(format!("Manual failover requested by replica {}.", cx.name(replica)));
     let endpoint = &cx.view.node(replica).endpoint;
-    let hosts = endpoint.ip.map(|ip| format!("{ip}")).into_iter().chain([endpoint.hostname.clone()]).collect();
+    let hosts = endpoint.host.map(|host| format!("{host}")).into_iter().chain([endpoint.hostname.clone()]).collect();
     let port = if cx.settings.tls_replication { endpoint.tls_port } else { endpoint.tcp_port };
     let (to, timeout_ms) = (Some(Successor { hosts, port }), cx.manual_failover_timeout());
     cx.actions.push_back(Action::Group(GroupOrder::HandOver { to, timeout_ms }));

@@ -139,7 +139,7 @@ impl Courier {
             let endpoint = &node.endpoint;
             Some((
                 node.id,
-                endpoint.ip?,
+                cx.ip_of(node)?,
                 if cx.settings.tls_replication { endpoint.tls_port } else { endpoint.tcp_port },
             ))
         });

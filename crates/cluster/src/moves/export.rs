@@ -82,7 +82,7 @@ impl Export {
         let port = if cx.settings.tls_replication { endpoint.tls_port } else { endpoint.tcp_port };
         let offer = cx.group.is_member().then(|| Offer { shard: cx.view.node(target).shard, ticket: None });
         let mut export = Self { target, offer, stage: Stage::Connecting, canvass: None };
-        match endpoint.ip {
+        match cx.ip_of(cx.view.node(target)) {
             Some(ip) => cx.move_actions.push(MoveAction::Connect { job: job.id, ip, port }),
             None => export.abort(cx, job, Outcome::failed("Unable to connect to target node: it has no address")),
         }

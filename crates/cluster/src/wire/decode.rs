@@ -5,6 +5,7 @@ use super::{FORCES_VOTE, GOSSIP_LEN, HEADER_LEN, IP_LEN, IS_PAUSED, KNOWS_EXTENS
 use super::{MAX_EPOCH, MAX_PUBLISHED, RESERVED_LEN, SIGNATURE, VERSION};
 use alloc::string::String;
 use alloc::vec::Vec;
+use base::host::Host;
 use base::slots::SlotSet;
 use core::fmt;
 use core::net::IpAddr;
@@ -169,9 +170,9 @@ impl<'a> Reader<'a> {
         NodeId::parse(self.take(NodeId::LEN)?).ok_or(PacketError::Id(field))
     }
 
-    fn ip(&mut self) -> Result<Option<IpAddr>, PacketError> {
+    fn host(&mut self) -> Result<Option<Host>, PacketError> {
         let field = self.take(IP_LEN)?;
-        Ok(ipv4(field).or_else(|| parsed(field)))
+        Ok(ipv4(field).map(Host::Ip).or_else(|| parsed(field)))
     }
 
     fn slots(&mut self) -> Result<SlotSet, PacketError> {
@@ -186,7 +187,7 @@ impl<'a> Reader<'a> {
             id if id == [0; NodeId::LEN] => None,
             id => Some(NodeId::parse(id).ok_or(PacketError::Id("sender's primary"))?),
         };
-        let (ip, extensions) = (self.ip()?, self.u16()?);
+        let (host, extensions) = (self.host()?, self.u16()?);
         self.take(RESERVED_LEN)?;
         let (other_port, bus_port, flags) = (self.u16()?, self.u16()?, Flags(self.u16()?));
         let &[state, marks, _, _] = self.array()?;
@@ -200,7 +201,7 @@ impl<'a> Reader<'a> {
             sender,
             slots,
             primary,
-            ip,
+            host,
             flags,
             is_down: state != 0,
             is_paused: marks & IS_PAUSED != 0,
@@ -231,9 +232,9 @@ impl<'a> Reader<'a> {
 
     fn gossip(&mut self) -> Result<Gossip, PacketError> {
         let (id, ping_sent_s, pong_received_s) = (self.id("node in the gossip")?, self.u32()?, self.u32()?);
-        let (ip, port, bus_port) = (self.ip()?, self.u16()?, self.u16()?);
+        let (host, port, bus_port) = (self.host()?, self.u16()?, self.u16()?);
         let (flags, other_port, _unused) = (Flags(self.u16()?), self.u16()?, self.u16()?);
-        Ok(Gossip { id, ping_sent_s, pong_received_s, ip, port, other_port, bus_port, flags })
+        Ok(Gossip { id, ping_sent_s, pong_received_s, host, port, other_port, bus_port, flags })
     }
 
     /// Redis and Valkey give different meanings to the same numbers, so unusable content must not cost the packet.

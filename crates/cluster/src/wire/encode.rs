@@ -5,6 +5,7 @@ use super::{FORCES_VOTE, GOSSIP_LEN, HEADER_LEN, IP_LEN, IS_PAUSED, KNOWS_EXTENS
 use super::{SIGNATURE, VERSION};
 use alloc::string::ToString;
 use alloc::vec::Vec;
+use base::host::Host;
 use core::net::IpAddr;
 
 /// The bytes of a packet, with a light header if `header` is `None`.
@@ -67,11 +68,11 @@ fn put_shorts(out: &mut Vec<u8>, values: &[u16]) {
 }
 
 /// An address as text, padded with NULs.
-fn ip_field(ip: Option<IpAddr>) -> [u8; IP_LEN] {
+fn host_field(host: Option<Host>) -> [u8; IP_LEN] {
     let mut field = [0; IP_LEN];
-    match ip {
+    match host {
         // A packet has up to hundreds of addresses, and `to_string` would take most of the time.
-        Some(IpAddr::V4(ip)) => {
+        Some(Host::Ip(IpAddr::V4(ip))) => {
             let mut len = 0;
             for octet in ip.octets() {
                 let text = u32::from_le_bytes([b'0' + octet / 100, b'0' + octet / 10 % 10, b'0' + octet % 10, b'.']);
@@ -81,7 +82,10 @@ fn ip_field(ip: Option<IpAddr>) -> [u8; IP_LEN] {
             }
             field[len - 1] = 0;
         }
-        Some(IpAddr::V6(ip)) => field.iter_mut().zip(ip.to_string().bytes()).for_each(|(place, byte)| *place = byte),
+        Some(Host::Name(name)) => field[..name.as_str().len()].copy_from_slice(name.as_str().as_bytes()),
+        Some(Host::Ip(IpAddr::V6(ip))) => {
+            field.iter_mut().zip(ip.to_string().bytes()).for_each(|(place, byte)| *place = byte)
+        }
         None => {}
     }
     field
@@ -94,7 +98,7 @@ fn put_header(out: &mut Vec<u8>, header: &Header, extensions: u16) {
     out.extend(header.sender.as_bytes());
     out.extend_from_slice(header.slots.as_bytes());
     out.extend(header.primary.as_ref().map_or(&[0; NodeId::LEN], NodeId::as_bytes));
-    out.extend(ip_field(header.ip));
+    out.extend(host_field(header.host));
     put_shorts(out, &[extensions]);
     out.extend([0; RESERVED_LEN]);
     put_shorts(out, &[header.other_port, header.bus_port, header.flags.0]);
@@ -111,7 +115,7 @@ fn put_gossip(out: &mut Vec<u8>, gossip: &Gossip) {
     entry[..40].copy_from_slice(gossip.id.as_bytes());
     entry[40..44].copy_from_slice(&gossip.ping_sent_s.to_be_bytes());
     entry[44..48].copy_from_slice(&gossip.pong_received_s.to_be_bytes());
-    entry[48..94].copy_from_slice(&ip_field(gossip.ip));
+    entry[48..94].copy_from_slice(&host_field(gossip.host));
     entry[94..102].copy_from_slice(shorts.as_flattened());
     out.extend_from_slice(&entry);
 }

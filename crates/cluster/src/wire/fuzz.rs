@@ -22,7 +22,7 @@ pub fn fuzz_packet(data: &[u8]) {
     }
 }
 
-/// A file that is read is written back with the same nodes, slots and epochs, and is refused once it is cut.
+/// A file that is read is written back with the same nodes, slots and epochs, and forgets no node or vote if it is cut.
 ///
 /// # Panics
 /// If not.
@@ -41,9 +41,13 @@ pub fn fuzz_file(data: &[u8]) {
             assert_eq!((new.id, new.flags, new.primary, new.epoch), (old.id, old.flags, old.primary, old.epoch));
             assert_eq!((new.endpoint.tcp_port, new.endpoint.tls_port), (old.endpoint.tcp_port, old.endpoint.tls_port));
             assert_eq!((new.endpoint.client_port, &new.endpoint.zone), (old.endpoint.client_port, &old.endpoint.zone));
-            assert_eq!(new.slots, old.slots);
+            assert_eq!((&new.slots, new.endpoint.host), (&old.slots, old.endpoint.host));
         }
         let cut = data.iter().map(|byte| usize::from(*byte)).sum::<usize>() % text.len();
-        assert!(NodesFile::parse(&text.as_bytes()[..cut], tls).is_err());
+        if let Ok(rest) = NodesFile::parse(&text.as_bytes()[..cut], tls) {
+            assert_eq!((rest.nodes.len(), rest.current_epoch), (file.nodes.len(), file.current_epoch));
+            // No node votes in an epoch beyond its current one.
+            assert!(rest.last_vote_epoch >= file.last_vote_epoch.min(file.current_epoch));
+        }
     }
 }

@@ -17,8 +17,9 @@ pub use names::{Flags, NodeId, is_hostname, is_label};
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use base::host::Host;
 use base::slots::SlotSet;
-use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use core::net::{Ipv4Addr, Ipv6Addr};
 
 /// The length of a full header.
 pub const HEADER_LEN: usize = 2256;
@@ -94,8 +95,8 @@ pub struct Header {
     pub slots: SlotSet,
     /// The sender's primary, if it is a replica.
     pub primary: Option<NodeId>,
-    /// The address that the sender announces. `None` also stands for a text that is no IP address.
-    pub ip: Option<IpAddr>,
+    /// The address that the sender announces. `None` also stands for a text that is neither an IP address nor a name.
+    pub host: Option<Host>,
     /// The sender's flags.
     pub flags: Flags,
     /// The sender holds the cluster to be down.
@@ -117,8 +118,8 @@ pub struct Gossip {
     pub ping_sent_s: u32,
     /// When the sender last heard of the node, in Unix seconds.
     pub pong_received_s: u32,
-    /// The node's address. `None` also stands for a text that is no IP address.
-    pub ip: Option<IpAddr>,
+    /// The node's address. `None` also stands for a text that is neither an IP address nor a name.
+    pub host: Option<Host>,
     /// The port for clients in the bus's own mode.
     pub port: u16,
     /// The port for clients in the other mode, or 0.

@@ -4,6 +4,7 @@ use super::fuzz::fuzz_packet;
 use super::*;
 use alloc::string::ToString;
 use alloc::{format, vec};
+use base::host::Host;
 use proptest::collection::vec as many;
 use proptest::option::of as maybe;
 use proptest::prelude::*;
@@ -35,7 +36,7 @@ fn the_headers_of_real_servers_are_read() {
     for server in ["redis-7.0", "redis-8.8", "valkey-9.1"] {
         let header = decode(&pong_of(server)).unwrap().header.unwrap();
         assert_eq!((header.sender, header.primary, header.current_epoch, header.config_epoch), (id(b'a'), None, 7, 5));
-        assert_eq!((header.ip, header.port, header.bus_port), (Some([127, 0, 0, 1].into()), 28711, 38711));
+        assert_eq!((header.host, header.port, header.bus_port), (Some(Host::Ip([127, 0, 0, 1].into())), 28711, 38711));
         assert_eq!(header.slots.ranges().collect::<Vec<_>>(), [0..=99, 200..=200]);
         assert_eq!(header.flags.text(), "myself,master");
     }
@@ -124,15 +125,19 @@ fn slots() -> impl Strategy<Value = SlotSet> {
     })
 }
 
+fn hosts() -> impl Strategy<Value = Host> {
+    prop_oneof![any::<IpAddr>().prop_map(Host::Ip), "[a-z][a-z0-9._-]{0,44}".prop_map(|name| name.parse().unwrap())]
+}
+
 prop_compose! {
     fn headers()(
         [port, other_port, bus_port, flags] in any::<[u16; 4]>(),
         (current_epoch, config_epoch, offset) in (0..=MAX_EPOCH, 0..=MAX_EPOCH, any::<u64>()),
-        (sender, primary, slots, ip) in (ids(), maybe(ids()), slots(), any::<Option<IpAddr>>()),
+        (sender, primary, slots, host) in (ids(), maybe(ids()), slots(), maybe(hosts())),
         [is_down, is_paused, forces_vote] in any::<[bool; 3]>(),
     ) -> Header {
         Header {
-            port, other_port, bus_port, current_epoch, config_epoch, offset, sender, slots, primary, ip, is_down, is_paused,
+            port, other_port, bus_port, current_epoch, config_epoch, offset, sender, slots, primary, host, is_down, is_paused,
             forces_vote, flags: Flags(flags), knows_extensions: true,
         }
     }
@@ -140,11 +145,11 @@ prop_compose! {
 
 prop_compose! {
     fn gossip()(
-        (id, ip) in (ids(), any::<Option<IpAddr>>()),
+        (id, host) in (ids(), maybe(hosts())),
         [ping_sent_s, pong_received_s] in any::<[u32; 2]>(),
         [port, other_port, bus_port, flags] in any::<[u16; 4]>(),
     ) -> Gossip {
-        Gossip { id, ping_sent_s, pong_received_s, ip, port, other_port, bus_port, flags: Flags(flags) }
+        Gossip { id, ping_sent_s, pong_received_s, host, port, other_port, bus_port, flags: Flags(flags) }
     }
 }
 
@@ -189,12 +194,12 @@ fn addresses_are_written_and_read_as_the_standard_library_does() {
     let mut bytes = pong_of("valkey-9.1");
     let at = bytes.windows(9).position(|text| text == b"127.0.0.1").unwrap();
     let valid = ["0.9.10.99", "100.199.200.255", "255.255.255.255", "0.0.0.0", "::1", "::ffff:1.2.3.4"];
-    let invalid = ["", "1.2.3", "1.2.3.", "1.2.3.4.", "1.2.3.4x", "01.2.3.4", "1.2.3.256", "1.2.3.1000", "1..3.4"];
+    let invalid = ["", "1.2.3", "1.2.3.", "1.2.3.4.", "1.2.3.4/", "01.2.3.4", "1.2.3.256", "1.2.3.1000", "1..3.4"];
     for text in valid.into_iter().chain(invalid) {
         bytes[at..at + IP_LEN].fill(0);
         bytes[at..at + text.len()].copy_from_slice(text.as_bytes());
         let Packet { header, body } = decode(&bytes).unwrap();
-        assert_eq!(header.as_ref().unwrap().ip, text.parse().ok(), "{text}");
+        assert_eq!(header.as_ref().unwrap().host, text.parse().ok().map(Host::Ip), "{text}");
         assert_eq!(encode(header.as_ref(), &body) == bytes, valid.contains(&text) || text.is_empty(), "{text}");
     }
 }

@@ -1,9 +1,10 @@
 //! What cluster mode means for other settings, and the settings that a node of a cluster cannot have.
 
 use super::Config;
+use base::host::Host;
 use keyspace::Order;
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
 /// As for `databases`.
@@ -65,9 +66,9 @@ impl Config {
                 "cluster-databases must be at most 65536",
             ),
             (
-                is_empty_or::<IpAddr>(self.cluster_announce_ip.get()),
+                is_empty_or::<Host>(self.cluster_announce_ip.get()),
                 "cluster-announce-ip",
-                "Invalid IP address: a name belongs in cluster-announce-hostname",
+                "Invalid IP address or host name. A name of more than 45 characters belongs in cluster-announce-hostname",
             ),
             (
                 is_empty_or::<Ipv4Addr>(self.cluster_announce_client_ipv4.get()),

@@ -177,7 +177,7 @@ options! {
     primaryuser: Text = "".into(), "masteruser" | "primaryuser", Secret, Works(Replication), hook PrimaryLink;
     /// The password that a replica gives to its primary. Set it on primaries too, since a failover turns them into replicas.
     primaryauth: Text = "".into(), "masterauth" | "primaryauth", Secret, Works(Replication), hook PrimaryLink;
-    /// The address that a node announces to its cluster.
+    /// The address that a node announces to its cluster: an IP address, or a host name of at most 45 characters.
     cluster_announce_ip: Text = "".into(), "cluster-announce-ip", Live, Works(Cluster), hook Cluster;
     /// The host name that a node announces to its cluster.
     cluster_announce_hostname: AnnouncedHost = AnnouncedHost::default(), "cluster-announce-hostname", Live, Works(Cluster), hook Cluster;

@@ -1,6 +1,7 @@
 //! Who serves which slot, as the cluster's driver tells it: plain data.
 
 use crate::config::values::EndpointType;
+use base::host::Host;
 use base::slots::{SLOTS, Slot, SlotSet};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -9,12 +10,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Node {
     /// The address by which the other nodes know it.
-    pub ip: Option<IpAddr>,
+    pub host: Option<Host>,
     /// Its host name; empty if it announces none.
     pub hostname: String,
-    /// What clients over IPv4 are told in the place of `ip`.
+    /// What clients over IPv4 are told in the place of `host`.
     pub client_ipv4: Option<Ipv4Addr>,
-    /// What clients over IPv6 are told in the place of `ip`.
+    /// What clients over IPv6 are told in the place of `host`.
     pub client_ipv6: Option<Ipv6Addr>,
     /// The port that clients without TLS are told.
     pub port: u16,
@@ -29,7 +30,7 @@ impl Node {
             EndpointType::Ip => {
                 let announced =
                     if is_ipv6 { self.client_ipv6.map(IpAddr::V6) } else { self.client_ipv4.map(IpAddr::V4) };
-                announced.or(self.ip).map_or(String::new(), |ip| ip.to_string())
+                announced.map(Host::Ip).or(self.host).map_or(String::new(), |host| host.to_string())
             }
             EndpointType::Hostname if self.hostname.is_empty() => "?".into(),
             EndpointType::Hostname => self.hostname.clone(),

@@ -30,7 +30,7 @@ fn config(lines: &str) -> Config {
 }
 
 fn node(port: u16) -> Node {
-    Node { ip: Some(Ipv4Addr::LOCALHOST.into()), port, ..Node::default() }
+    Node { host: Some(base::host::Host::Ip(Ipv4Addr::LOCALHOST.into())), port, ..Node::default() }
 }
 
 /// Two primaries, and the other one's index.

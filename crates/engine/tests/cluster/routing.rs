@@ -192,7 +192,7 @@ fn settings_that_a_node_cannot_have_conflict_only_in_cluster_mode() {
     for line in [
         "replicaof 127.0.0.1 1",
         "cluster-databases 65537",
-        "cluster-announce-ip a.example",
+        "cluster-announce-ip a.example:6379",
         "cluster-announce-client-ipv4 ::1",
         "cluster-announce-client-ipv6 127.0.0.1",
         "cluster-announce-human-nodename a,b",

@@ -91,7 +91,7 @@ pub fn settings(config: &Config, bus_port: u16) -> Settings {
 fn endpoint(config: &Config, bus_port: u16) -> Endpoint {
     let port = |announced: i64, own: i64| if announced > 0 { announced as u16 } else { own as u16 };
     Endpoint {
-        ip: config.cluster_announce_ip.get().parse().ok(),
+        host: config.cluster_announce_ip.get().parse().ok(),
         tcp_port: port(config.cluster_announce_port.get(), config.port.get()),
         tls_port: port(config.cluster_announce_tls_port.get(), config.tls_port.get()),
         bus_port: port(config.cluster_announce_bus_port.get(), bus_port.into()),

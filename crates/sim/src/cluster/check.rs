@@ -1,12 +1,12 @@
 //! What must hold, judged from the packets and the files alone, and the agreement of the views at the end.
 
 use super::machine::Machine;
+use base::host::Host;
 use base::slots::{SLOTS, SlotSet};
 use cluster::file::NodesFile;
 use cluster::wire::{Body, Flags, Header, NodeId};
 use cluster::{Cluster, Node};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
 /// What a node's last synced file says about the node.
 #[derive(Debug)]
@@ -122,9 +122,9 @@ impl Checker {
 pub struct Running<'a> {
     pub at: usize,
     pub core: &'a Cluster,
-    pub ip: IpAddr,
+    pub host: Host,
     /// The address that it replicates from.
-    pub follows: Option<IpAddr>,
+    pub follows: Option<Host>,
     /// A manual failover holds its writers.
     pub is_paused: bool,
 }
@@ -136,7 +136,7 @@ pub fn disagreement(machines: &[Machine]) -> Option<String> {
         Some(Running {
             at,
             core: &process.core,
-            ip: machine.ip,
+            host: machine.host(),
             follows: process.follows,
             is_paused: process.is_paused,
         })
@@ -165,14 +165,14 @@ pub fn disagreement_of(running: &[Running]) -> Option<String> {
             return complain("has the epoch of another primary");
         }
         let primary = myself.primary().and_then(|id| truth.get(&id)).filter(|(_, node)| !node.is_replica());
-        if myself.is_replica() != primary.is_some() || follows != primary.map(|(machine, _)| machine.ip) {
+        if myself.is_replica() != primary.is_some() || follows != primary.map(|(machine, _)| machine.host) {
             return complain("replicates from no primary, or from the wrong one");
         }
         for node in core.nodes() {
             let is_right = truth.get(&node.id()).is_some_and(|(machine, real)| {
                 (node.slots(), node.primary(), node.is_replica()) == (real.slots(), real.primary(), real.is_replica())
                     && (node.is_replica() || node.epoch() == real.epoch())
-                    && (node.endpoint().ip == Some(machine.ip) && !node.is_failed())
+                    && (node.endpoint().host == Some(machine.host) && !node.is_failed())
             });
             if !is_right {
                 return complain(&format!("is wrong about node {}", node.id()));

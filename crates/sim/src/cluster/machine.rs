@@ -4,6 +4,7 @@ use super::groups::Voter;
 use super::net::End;
 use super::streams::Streams;
 use crate::Time;
+use base::host::Host;
 use cluster::{Cluster, Data, Facts, LinkId, PrimaryLink, SaveId};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -14,7 +15,7 @@ pub struct Process {
     pub ends: BTreeMap<LinkId, End>,
     /// The save under way, and its text.
     pub save: Option<(SaveId, String)>,
-    pub follows: Option<IpAddr>,
+    pub follows: Option<Host>,
     pub primary_link: PrimaryLink,
     pub is_paused: bool,
     pub streams: Streams,
@@ -43,6 +44,8 @@ impl Process {
 pub struct Machine {
     /// Its address.
     pub ip: IpAddr,
+    /// `cluster-announce-ip`.
+    pub announced: Option<Host>,
     /// The writes in its data, by number. Their count is the offset.
     pub writes: Vec<u32>,
     /// Its log, over all starts.
@@ -65,6 +68,7 @@ impl Machine {
     pub(super) fn new(ip: IpAddr) -> Self {
         Self {
             ip,
+            announced: None,
             writes: Vec::new(),
             log: Vec::new(),
             file: None,
@@ -78,6 +82,11 @@ impl Machine {
             crashes_in_save: false,
             crashes_after_vote: false,
         }
+    }
+
+    /// The address by which other nodes should know it.
+    pub fn host(&self) -> Host {
+        self.announced.unwrap_or(Host::Ip(self.ip))
     }
 
     /// The core, if the process runs.

@@ -25,4 +25,4 @@ pub use machine::Machine;
 pub use moving::{GroupPlan, MovingPlan};
 pub use phases::{NO_AGREEMENT, await_rest, form, run};
 pub use plan::{Fault, FaultKind, Plan};
-pub use world::World;
+pub use world::{Resolver, World};

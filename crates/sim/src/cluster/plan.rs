@@ -86,6 +86,8 @@ pub struct Plan {
     pub allows_migration: bool,
     /// Whether each node announces a host name, which leads to its present address.
     pub has_names: bool,
+    /// Whether that name is in `cluster-announce-ip`, and not in `cluster-announce-hostname`.
+    pub has_names_for_ips: bool,
     /// The longest way of a packet.
     pub latency: Time,
     /// The longest save on a sound disk.
@@ -108,6 +110,7 @@ impl Plan {
             node_timeout,
             allows_migration: true,
             has_names: false,
+            has_names_for_ips: false,
             latency: 2,
             save_time: 10,
             faults: Vec::new(),
@@ -155,6 +158,7 @@ impl Explored for Plan {
             starts_colliding: pick(&[0, 1]) == 1,
             allows_migration: pick(&[0, 1, 1]) == 1,
             has_names: seed.is_multiple_of(3),
+            has_names_for_ips: seed.is_multiple_of(6),
             latency: pick(&[1, 3, 20]),
             save_time: pick(&[1, 10, 60]),
             ..Self::quiet(shards, replicas, pick(&[1000, 2000]))

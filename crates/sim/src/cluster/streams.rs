@@ -94,7 +94,7 @@ fn note_skipped_replicas(world: &mut World, at: usize) {
     let is_awaited = |machine: usize| {
         let ip = Some(world.machines[machine].ip);
         core.nodes()
-            .any(|node| node.endpoint().ip == ip && node.primary() == Some(core.myself().id()) && !node.is_failed())
+            .any(|node| node.endpoint().ip() == ip && node.primary() == Some(core.myself().id()) && !node.is_failed())
     };
     let siblings = (at % shards..world.machines.len()).step_by(shards);
     for machine in siblings.filter(|&machine| machine != at && !is_awaited(machine)).collect::<Vec<_>>() {

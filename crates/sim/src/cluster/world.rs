@@ -10,6 +10,7 @@ use super::{groups, streams};
 use crate::Time;
 use crate::agenda::Agenda;
 use crate::check::Violation;
+use base::host::Host;
 use base::rng::Rng;
 use base::slots::SlotSet;
 use cluster::file::{Endpoint, NodesFile};
@@ -40,6 +41,17 @@ enum Step {
     Work,
 }
 
+/// How host names are resolved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resolver {
+    /// Each name leads to its machine.
+    Right,
+    /// Each name leads to the next machine.
+    Stale,
+    /// Each lookup fails.
+    Down,
+}
+
 /// A running world.
 #[derive(Debug)]
 pub struct World {
@@ -51,6 +63,8 @@ pub struct World {
     pub settings: Settings,
     /// Whether replicas copy writes. While they do not, they lag.
     pub replicates: bool,
+    /// How the bus resolves names.
+    pub resolver: Resolver,
     /// The published messages that have arrived, each with its machine.
     pub delivered: Vec<(usize, Vec<u8>)>,
     pub(super) rng: Rng,
@@ -91,6 +105,7 @@ impl World {
             machines: Vec::new(),
             settings,
             replicates: true,
+            resolver: Resolver::Right,
             delivered: Vec::new(),
             rng: Rng::new(!plan.seed),
             net: Net::default(),
@@ -151,7 +166,9 @@ impl World {
     /// Starts a node that knows nobody, and returns its machine.
     pub fn add_machine(&mut self) -> usize {
         let ip = self.new_ip();
-        self.machines.push(Machine::new(ip));
+        let name = format!("{NAME_PREFIX}{}", self.machines.len());
+        let announced = self.plan.has_names_for_ips.then(|| name.parse().expect("it is a name"));
+        self.machines.push(Machine { announced, ..Machine::new(ip) });
         self.start(self.machines.len() - 1);
         self.machines.len() - 1
     }
@@ -164,7 +181,8 @@ impl World {
         let file = self.read_file(at);
         let entropy = std::array::from_fn(|_| self.rng.next_u64() as u8);
         let mut settings = self.settings.clone();
-        if self.has_names() {
+        settings.endpoint.host = self.machines[at].announced;
+        if self.has_names() && !self.plan.has_names_for_ips {
             settings.endpoint.hostname = format!("{NAME_PREFIX}{at}");
         }
         let core = Cluster::new(self.clock(), settings, file, entropy);
@@ -335,7 +353,12 @@ impl World {
                 self.start_later(machine, 1);
             }
             Step::Resolve(machine, _, id, named) => {
-                self.handle(machine, Event::Resolved(id, &[self.machines[named].ip]))
+                let found = match self.resolver {
+                    Resolver::Right => Some(self.machines[named].ip),
+                    Resolver::Stale => Some(self.machines[(named + 1) % self.machines.len()].ip),
+                    Resolver::Down => None,
+                };
+                self.handle(machine, Event::Resolved(id, found.as_slice()))
             }
             Step::Start(machine) => self.start(machine),
             Step::Arrive(end) => self.arrive(end),
@@ -402,10 +425,10 @@ impl World {
                 let step = if std::mem::take(&mut machine.crashes_in_save) { Step::Crash } else { Step::FinishSave };
                 self.agenda.add(self.now + time, step(at, machine.starts));
             }
-            Action::Follow { ip, keeps_history, .. } => {
+            Action::Follow { host, keeps_history, .. } => {
                 let now = self.now;
                 let process = self.process(at);
-                process.follows = Some(ip);
+                process.follows = Some(host);
                 if process.primary_link == PrimaryLink::Up {
                     process.primary_link = PrimaryLink::DownSince(now);
                 }
@@ -540,13 +563,17 @@ impl World {
             return groups::work(self, at);
         }
         let now = self.now;
-        if let Some(ip) = self.process(at).follows {
+        if let Some(host) = self.process(at).follows {
             let is_source = |&source: &usize| {
                 let core = self.machines[source].core().filter(|_| self.is_awake(source));
                 core.is_some_and(|core| core.serves_replicas() && !core.myself().is_replica())
                     && self.net.cut_until(source, at).max(self.net.cut_until(at, source)) <= now
             };
-            let source = self.machines.iter().position(|machine| machine.ip == ip).filter(is_source);
+            let source = self
+                .machines
+                .iter()
+                .position(|machine| machine.host() == host || Host::Ip(machine.ip) == host)
+                .filter(is_source);
             if let Some(source) = source.filter(|_| self.replicates && self.rng.below(4) != 0) {
                 self.machines[at].writes = self.machines[source].writes.clone();
                 let before = std::mem::replace(&mut self.process(at).primary_link, PrimaryLink::Up);

@@ -10,6 +10,7 @@ use crate::explore::Outcome;
 use crate::quorum::Counts;
 use crate::quorum::store::KEYS;
 use crate::{Time, Violation};
+use base::host::Host;
 use member::quorum::State;
 
 /// How often the world is looked at after the faults, milliseconds.
@@ -44,8 +45,8 @@ fn disagreement(world: &World) -> Option<String> {
         Some(Running {
             at,
             core: world.running(at)?,
-            ip: world.ip(at),
-            follows,
+            host: Host::Ip(world.ip(at)),
+            follows: follows.map(Host::Ip),
             is_paused: node.is_paused_by_cluster(),
         })
     });

@@ -1,5 +1,6 @@
 //! Cluster mode in simulated worlds. `CLUSTER_SEEDS=n` runs n of them, from seed `CLUSTER_FIRST` on; `CLUSTER_SEED=s` runs one and shows it.
 
+mod addresses;
 mod group_moves;
 mod moves;
 mod mutants;

@@ -6,7 +6,7 @@ use sim::cluster::{Plan, World, disagreement, form};
 
 pub type Verdict = Result<(), Violation>;
 
-const TIMEOUT: u64 = 2000;
+pub const TIMEOUT: u64 = 2000;
 
 /// Three primaries, 0 to 2, and `replicas` more machines; machine 3 is a replica of 0, and so is machine 6.
 /// The world prints what happens, which the test runner shows for a test that fails.
@@ -23,7 +23,7 @@ pub fn within(world: &mut World, limit: u64, what: &str, holds: impl FnMut(&Worl
     require(world, holds, what)
 }
 
-fn agree(world: &mut World) -> Verdict {
+pub fn agree(world: &mut World) -> Verdict {
     within(world, 5 * TIMEOUT, "the views agree", |world| disagreement(&world.machines).is_none())
 }
 
@@ -32,7 +32,7 @@ pub fn ok(world: &mut World, machine: usize, words: &str) -> Verdict {
     require(world, matches!(reply, Reply::Status(_)), &format!("{words} succeeds: {reply:?}"))
 }
 
-fn takes_over(world: &mut World, machine: usize, limit: u64) -> Verdict {
+pub fn takes_over(world: &mut World, machine: usize, limit: u64) -> Verdict {
     within(world, limit, "the replica takes writes", |world| world.machines[machine].takes_writes())
 }
 

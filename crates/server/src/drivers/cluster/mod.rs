@@ -175,7 +175,7 @@ impl Driver {
         let id = self.core.myself().primary()?;
         let endpoint = self.core.nodes().find(|node| node.id() == id)?.endpoint();
         let port = if self.told.0.tls_replication { endpoint.tls_port } else { endpoint.tcp_port };
-        Some((endpoint.ip?.to_string(), port))
+        Some((endpoint.host?.to_string(), port))
     }
 
     /// The member has started.
@@ -546,8 +546,8 @@ impl Driver {
             Action::Close(link) => self.links.close(link),
             Action::Save { id, text } => self.file.save(id, text),
             Action::Changed => engine.set_routes(routes::routes(&self.core)),
-            Action::Follow { id, ip, port, keeps_history } => {
-                let (primary, id) = ((ip.to_string(), port), id.to_string());
+            Action::Follow { id, host, port, keeps_history } => {
+                let (primary, id) = ((host.to_string(), port), id.to_string());
                 order(engine, membership, ClusterOrder::Follow { primary, id, keeps_history });
             }
             Action::Promote => order(engine, membership, ClusterOrder::Promote),

@@ -30,7 +30,7 @@ pub fn routes(core: &Cluster) -> Routes {
 fn node(endpoint: &Endpoint) -> Node {
     let told = |for_clients: u16, for_all: u16| if for_clients > 0 { for_clients } else { for_all };
     Node {
-        ip: endpoint.ip,
+        host: endpoint.host,
         hostname: endpoint.hostname.clone(),
         client_ipv4: endpoint.client_ipv4,
         client_ipv6: endpoint.client_ipv6,

@@ -136,7 +136,7 @@ impl Node {
     pub fn primary(&self) -> Option<member::HostPort> {
         let id = self.core.myself().primary()?;
         let endpoint = self.core.nodes().find(|node| node.id() == id)?.endpoint();
-        Some((endpoint.ip?.to_string(), endpoint.tcp_port))
+        Some((endpoint.host?.to_string(), endpoint.tcp_port))
     }
 
     /// Milliseconds of the steady clock until the node needs a round.
@@ -386,9 +386,13 @@ impl Driver<'_> {
                 }
                 self.empty_returned_slots();
             }
-            Action::Follow { id, ip, port, keeps_history } => {
+            Action::Follow { id, host, port, keeps_history } => {
                 self.check.counts.shard_changes += u64::from(!keeps_history);
-                self.order(ClusterOrder::Follow { primary: (ip.to_string(), port), id: id.to_string(), keeps_history });
+                self.order(ClusterOrder::Follow {
+                    primary: (host.to_string(), port),
+                    id: id.to_string(),
+                    keeps_history,
+                });
             }
             Action::Promote => {
                 let node = self.p.node.as_ref().expect("it has acted");

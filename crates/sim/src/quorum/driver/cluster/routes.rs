@@ -39,12 +39,12 @@ pub struct Routes {
 
 impl Routes {
     pub fn of(core: &Cluster, slots: [Slot; KEYS]) -> Self {
-        let ip_of = |id: NodeId| core.nodes().find(|node| node.id() == id).map(|node| node.endpoint().ip);
+        let ip_of = |id: NodeId| core.nodes().find(|node| node.id() == id).map(|node| node.endpoint().ip());
         let route = |slot| Route {
             owner: match core.nodes().find(|node| node.slots().contains(slot)) {
                 None => Owner::Nobody,
                 Some(node) if node.id() == core.myself().id() => Owner::Myself,
-                Some(node) => Owner::Other(node.endpoint().ip),
+                Some(node) => Owner::Other(node.endpoint().ip()),
             },
             migrating_to: core.migrating().find(|(open, _)| *open == slot).and_then(|(_, id)| ip_of(id)),
             is_importing: core.importing().any(|(open, _)| open == slot),
