@@ -3,7 +3,7 @@
 use crate::{Action, Arrival, Event, Introduction, Origin, Place, Relay, Settings, State, Ticket, View};
 use alloc::vec::Vec;
 
-/// The first byte gives the size of the pieces in which the others arrive.
+/// The first byte gives the size of the pieces in which the others arrive. If it is even, the relay has a `group-name`.
 ///
 /// # Panics
 /// If a state does not survive its own encoding, or the relay makes more replies than it was sent bytes.
@@ -16,7 +16,11 @@ pub fn fuzz_relay(data: &[u8]) {
     _ = Introduction::parse(&data.split(|byte| *byte == b' ').collect::<Vec<_>>());
 
     let mut relay = Relay::default();
-    relay.configure(Settings { timeout_ms: 1000, ..Settings::default() });
+    relay.configure(Settings {
+        timeout_ms: 1000,
+        group_name: (piece % 2 == 0).then(|| "shop".into()),
+        ..Settings::default()
+    });
     relay.see(0, View { place: Place::Via(("primary".into(), 1)), ..View::default() });
     let ticket = Ticket { state: State::default().encode(), written: 0 };
     let (address, requests) = ("192.0.2.1:1".into(), b"PING\r\nPING\r\n".to_vec());

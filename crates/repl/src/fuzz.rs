@@ -2,6 +2,7 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use base::group_name::GroupName;
 
 use crate::{Handshake, Identity, ReplicationId, Step};
 
@@ -16,7 +17,7 @@ pub fn fuzz_handshake(data: &[u8]) {
     let Some((&how, lines)) = data.split_first() else { return };
     let text = |on: bool, text: &str| if on { String::from(text) } else { String::new() };
     let identity = Identity {
-        group_name: Default::default(),
+        group_name: GroupName::parse(text(how & 64 != 0, "shop").as_bytes()).expect("it is a name"),
         port: 6379,
         announce_ip: text(how & 1 != 0, "10.0.0.1"),
         user: text(how & 2 != 0, "someone"),
@@ -79,7 +80,7 @@ mod tests {
 
     #[test]
     fn a_primary_that_answers_before_it_is_asked_is_no_trouble() {
-        for how in 0..32 {
+        for how in 0..128 {
             let answers = b"+PONG\n+OK\n+OK\n+OK\n+OK\n+FULLRESYNC 0123456789abcdef0123456789abcdef01234567 5\n+PONG";
             fuzz_handshake(&[&[how], &answers[..]].concat());
         }

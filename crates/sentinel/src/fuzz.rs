@@ -5,6 +5,7 @@ use crate::api::{Action, ClientId, Event, LogLevel, Millis, Reply, Setup};
 use crate::{Hello, IncludedLine, InfoReport, Sentinel, limits};
 use alloc::string::ToString;
 use alloc::vec::Vec;
+use base::group_name::GroupName;
 use core::net::{IpAddr, Ipv4Addr};
 
 const BASE: &str =
@@ -15,29 +16,40 @@ fn sentinel(text: impl AsRef<[u8]>) -> Result<Sentinel, crate::ConfigError> {
 }
 
 fn with_included(text: &[u8], included: &[IncludedLine]) -> Result<Sentinel, crate::ConfigError> {
+    // The server reads this option, and the sentinel only keeps its line.
+    let name = text.split(|byte| *byte == b'\n').find_map(|line| line.strip_prefix(b"group-name "));
     let setup = Setup {
         config_text: text.into(),
         port: 26379,
         requirepass: None,
-        group_name: Default::default(),
+        group_name: GroupName::parse(name.unwrap_or_default()).unwrap_or_default(),
         log_level: LogLevel::Notice,
         seed: 1,
     };
     Sentinel::with_included(setup, included, Millis { monotonic: 1, wall: 1 })
 }
 
+fn named_sentinel() -> Sentinel {
+    sentinel(["group-name shop\n", BASE].concat()).expect("our own configuration")
+}
+
 fn drain(sentinel: &mut Sentinel) -> Vec<Action> {
     core::iter::from_fn(|| sentinel.poll_action()).collect()
 }
 
-/// The entry of the fuzz target `hello`: a message, read alone and taken by a sentinel.
+/// The entry of the fuzz target `hello`: a message, read alone and taken by a sentinel. A sentinel with a `group-name` also takes
+/// each of its lines as a message, since a name precedes its hello.
 pub fn fuzz_hello(data: &[u8]) {
     if let Ok(hello) = Hello::parse(data) {
         assert!(hello.config_epoch <= hello.current_epoch && hello.current_epoch <= limits::EPOCH_MAX);
         assert!(hello.port != 0 && hello.primary_port != 0);
     }
-    let mut sentinel = sentinel(BASE).expect("our own configuration");
-    for now in 2..4 {
+    publish(sentinel(BASE).expect("our own configuration"), &[data, data]);
+    publish(named_sentinel(), &data.split(|byte| *byte == b'\n').take(8).collect::<Vec<_>>());
+}
+
+fn publish(mut sentinel: Sentinel, messages: &[&[u8]]) {
+    for (now, &data) in (2..).zip(messages) {
         let args = [&b"PUBLISH"[..], b"__sentinel__:hello", data].map(<[u8]>::to_vec).to_vec();
         sentinel.handle(Millis { monotonic: now, wall: now as i64 }, Event::Command { client: ClientId(1), args });
         let actions = drain(&mut sentinel);
@@ -64,10 +76,17 @@ pub fn fuzz_hello(data: &[u8]) {
 /// The entry of the fuzz target `info`: a reply, read alone and taken by a sentinel from its primary.
 pub fn fuzz_info(data: &[u8]) {
     assert!(InfoReport::parse(data).replicas.len() <= limits::REPLICAS_MAX);
-    let mut sentinel = sentinel(BASE).expect("our own configuration");
+    answer_info(sentinel(BASE).expect("our own configuration"), data, 4);
+    // The comparison of names takes a round.
+    let replicas = answer_info(named_sentinel(), data, 5);
+    assert!(replicas == 0 || matches!(base::group_name::in_info(data), b"" | b"shop"), "a stranger is not believed");
+}
+
+/// Returns how many replicas the sentinel knows afterwards.
+fn answer_info(mut sentinel: Sentinel, data: &[u8], rounds: usize) -> usize {
     let mut now = 1;
     // Whatever it connects to, its INFO says this.
-    for _ in 0..4 {
+    for _ in 0..rounds {
         for action in drain(&mut sentinel) {
             let event = match action {
                 Action::Connect { link, .. } => Event::LinkOpened { link, local: IpAddr::V4(Ipv4Addr::LOCALHOST) },
@@ -95,8 +114,10 @@ pub fn fuzz_info(data: &[u8]) {
             sentinel.handle(Millis { monotonic: now, wall: now as i64 }, event);
         }
     }
-    assert!(sentinel.views()[0].replicas.len() <= limits::REPLICAS_MAX);
+    let replicas = sentinel.views()[0].replicas.len();
+    assert!(replicas <= limits::REPLICAS_MAX);
     assert_alive(&mut sentinel);
+    replicas
 }
 
 /// Whatever it was told, a sentinel can start again from its file, know as much as before, and have a part in elections: another one

@@ -49,6 +49,7 @@ pub fn discover(data: &[u8]) -> Topology {
     assert_eq!(placed, servers, "every server is in one tree");
     for report in topology.nodes.iter().filter_map(|node| node.report.as_ref().ok()) {
         let _ = (report.keys(), report.product(), report.events(), report.peers(true), report.own_voter());
+        let _ = report.write_obstacle();
     }
     topology
 }

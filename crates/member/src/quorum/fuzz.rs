@@ -4,6 +4,7 @@ use super::record::Record;
 use super::voter_file::VoterFile;
 use super::{Action, Event, Introduction, PeerAnswer, PeerRequest, State};
 use crate::{Loaded, Member, Now, Settings, Start};
+use base::group_name::{self, GroupName};
 use repl::{ReplicaId, ReplicationId};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -144,6 +145,17 @@ impl Server {
     }
 }
 
+/// A link begins with `REPLCONF group-name`, which the member does not see. The line is both the name in it and the error in reply.
+fn compare_names(line: &[u8]) {
+    let own = GroupName::parse(b"shop").expect("it is a name");
+    if let Ok(theirs) = GroupName::parse(line) {
+        assert_eq!(theirs.get().as_bytes(), line);
+        assert_eq!(own.excludes(line), theirs.excludes(b"shop"), "both sides agree");
+    }
+    assert!(own.objection(line).is_none_or(|why| !why.contains(char::is_control)));
+    assert!(!(group_name::is_unknown_request(line) && line.starts_with(group_name::REFUSAL.as_bytes())));
+}
+
 /// Each line is a message to a member, of the kind that its first byte says. Afterwards the member can still win an election, and so
 /// it can after a restart.
 ///
@@ -164,6 +176,7 @@ pub fn fuzz_messages(data: &[u8]) {
                 let epoch = base::num::parse_i64(line).map_or(0, i64::unsigned_abs);
                 server.handle(crate::Event::Quorum(Event::Acknowledged { replica: client, offset: 100, epoch }));
             }
+            b'g' => compare_names(line),
             b's' => server.member.promote(server.now(), false).expect("it has its data"),
             b'w' => assert!(server.can_win()),
             _ => server.pass(line.len() as i64 * 100),

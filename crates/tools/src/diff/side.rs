@@ -115,7 +115,12 @@ impl Side {
             return Ok((Vec::new(), None));
         }
         self.send(&[b"SCAN", cursor, b"COUNT", BATCH.to_string().as_bytes()])?;
-        let mut wire = Wire::new(&mut self.input, key);
+        Self::read_page(&mut self.input, key)
+    }
+
+    /// Reads a reply to `SCAN`.
+    pub(crate) fn read_page(input: &mut dyn io::BufRead, key: &RandomState) -> Result<Page, Failure> {
+        let mut wire = Wire::new(input, key);
         let mut read = || {
             wire.array_of(2)?;
             let (cursor, mut keys) = (wire.string()?, Vec::new());

@@ -1,20 +1,20 @@
 //! Fuzzes the discovery of a topology, the rules and their output with replies of any content.
 
 use super::facts::{Details, Facts};
-use super::{output, rules};
+use super::{output, rehearsal, rules};
 use client::Info;
 use client::topology::{Node, fuzz};
 use resp::Value;
 use std::time::Duration;
 
 /// The facts that `data` describes, in the form of [`fuzz::discover`]. A server's `INFO` also holds its other replies: `NAME:VALUE` is
-/// a setting, `user0:user NAME RULES` a user, and `later_offset:N` its replication offset one second later.
+/// a setting, `user0:user NAME RULES` a user, and `later_offset:N` its replication offset one second later. See also [`rehearsed`].
 pub fn facts(data: &[u8]) -> Facts {
     let topology = fuzz::discover(data);
     let bulk = |text: &str| Value::Bulk(text.into());
     let reply = |info: &Info, command: &[&str]| match command {
         ["INFO"] => bulk(&format!("master_repl_offset:{}", info.get("later_offset"))),
-        ["ACL", _] => Value::Array(info.numbered("user").map(|(_, field)| bulk(info.get(field))).collect()),
+        ["ACL", _] => users(info),
         [.., name] if info.names().any(|own| own == *name) => Value::Array(vec![bulk(name), bulk(info.get(name))]),
         [..] => Value::Array(Vec::new()),
     };
@@ -23,8 +23,38 @@ pub fn facts(data: &[u8]) -> Facts {
         let replies: Vec<Value> = Details::commands().iter().map(|command| reply(&report.info, command)).collect();
         Some(Ok(Details::parse(report, &replies, Duration::from_secs(1))))
     };
-    let rehearsals = topology.nodes.iter().map(|_| Default::default()).collect();
-    Facts { rehearsals, details: topology.nodes.iter().map(details).collect(), topology, has_certificate: false }
+    let details = topology.nodes.iter().map(details).collect();
+    let mut facts = Facts { rehearsals: Vec::new(), details, topology, has_certificate: false };
+    facts.rehearsals = rehearsal::rehearse(
+        &|node, commands| {
+            let report = node.report.as_ref().map_err(Clone::clone)?;
+            Ok(commands.iter().map(|words| rehearsed(&report.info, words)).collect())
+        },
+        &facts,
+    );
+    facts
+}
+
+/// A reply in a rehearsal. The field `CLIENT:LINES` answers `CLIENT LIST`, with `;` between lines, and one such as `PSYNC:TEXT` the dry run
+/// of that command. A text that begins with `-` is an error. Without its field, a reply is that of a healthy node.
+fn rehearsed(info: &Info, words: &[String]) -> Value {
+    let (field, healthy) = match words[1].as_str() {
+        "DRYRUN" => (words[3].as_str(), "OK"),
+        _ if words[0] == "CLIENT" => ("CLIENT", "name=sentinel-1-pubsub user=default"),
+        _ if info.get("ACL").is_empty() => return users(info),
+        _ => ("ACL", ""),
+    };
+    match info.get(field) {
+        "" => Value::Bulk(healthy.into()),
+        text => match text.strip_prefix('-') {
+            Some(error) => Value::Error(error.into()),
+            None => Value::Bulk(text.replace(';', "\n").into()),
+        },
+    }
+}
+
+fn users(info: &Info) -> Value {
+    Value::Array(info.numbered("user").map(|(_, field)| Value::Bulk(info.get(field).into())).collect())
 }
 
 /// The entry of the fuzz target `doctor`.

@@ -77,6 +77,6 @@ fn collect(discovery: &Discovery, topology: Topology, began: Instant) -> Facts {
     let details = topology.nodes.iter().map(details).collect();
     let has_certificate = discovery.tls.as_ref().is_some_and(|tls| !tls.identity.certificate.is_empty());
     let mut facts = Facts { topology, details, rehearsals: Vec::new(), has_certificate };
-    facts.rehearsals = rehearsal::rehearse(discovery, &facts);
+    facts.rehearsals = rehearsal::rehearse(&|node, commands| discovery.call_all(&[node], commands).remove(0), &facts);
     facts
 }

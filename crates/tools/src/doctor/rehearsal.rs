@@ -3,7 +3,7 @@
 
 use super::facts::{Facts, Server, text};
 use super::users::User;
-use client::topology::{Discovery, HELLO_CHANNEL, Node};
+use client::topology::{HELLO_CHANNEL, Node};
 use client::{Failure, Refusal};
 use resp::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +25,9 @@ const OF_SENTINELS: [Need; 8] = [
     ("+exec", &["EXEC"]),
 ];
 
+/// Sends a node commands, and returns one reply for each.
+type Ask<'a> = &'a dyn Fn(&Node, Vec<Vec<String>>) -> Result<Vec<Value>, Failure>;
+
 /// What one node has answered.
 #[derive(Debug, Default)]
 pub struct Rehearsal {
@@ -39,16 +42,16 @@ pub struct Rehearsal {
 }
 
 /// One rehearsal for each node. Nodes are asked in turn, since each gets other questions.
-pub fn rehearse(discovery: &Discovery, facts: &Facts) -> Vec<Rehearsal> {
+pub fn rehearse(ask: Ask, facts: &Facts) -> Vec<Rehearsal> {
     let mut all: Vec<Rehearsal> = facts.topology.nodes.iter().map(|_| Rehearsal::default()).collect();
     for tree in facts.trees() {
         for server in tree.iter().filter(|server| server.details.is_some()) {
-            all[server.at].failure = on_server(discovery, facts, *server, &tree, &mut all[server.at]).err();
+            all[server.at].failure = on_server(ask, facts, *server, &tree, &mut all[server.at]).err();
         }
     }
     if facts.servers().iter().any(|server| server.details.is_some_and(|details| details.sentinel_login.is_some())) {
         for (at, _) in facts.watches() {
-            match call(discovery, &facts.topology.nodes[at], "acl|list", &["ACL", "LIST"]) {
+            match call(ask, &facts.topology.nodes[at], "acl|list", &["ACL", "LIST"]) {
                 Ok(lines) => {
                     all[at].users = Some(lines.elements().iter().filter_map(|line| User::parse(&text(line))).collect())
                 }
@@ -59,19 +62,13 @@ pub fn rehearse(discovery: &Discovery, facts: &Facts) -> Vec<Rehearsal> {
     all
 }
 
-fn call(discovery: &Discovery, node: &Node, rule: &'static str, words: &[&str]) -> Result<Value, Failure> {
+fn call(ask: Ask, node: &Node, rule: &'static str, words: &[&str]) -> Result<Value, Failure> {
     let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-    let mut replies = discovery.call_all(&[node], vec![words]).remove(0)?;
+    let mut replies = ask(node, vec![words])?;
     Ok(Refusal::check(rule, replies.remove(0))?)
 }
 
-fn on_server(
-    discovery: &Discovery,
-    facts: &Facts,
-    server: Server,
-    tree: &[Server],
-    own: &mut Rehearsal,
-) -> Result<(), Failure> {
+fn on_server(ask: Ask, facts: &Facts, server: Server, tree: &[Server], own: &mut Rehearsal) -> Result<(), Failure> {
     let mut trials: BTreeSet<(&str, String, Need)> = BTreeSet::new();
     let is_in_quorum = !["", "off"].contains(&server.field("quorum_state"));
     for other in tree.iter().filter(|other| other.at != server.at) {
@@ -89,12 +86,8 @@ fn on_server(
     });
     if is_watched {
         // No command of a sentinel tells its user, but its connections show it.
-        let users = users_of_sentinels(&text(&call(
-            discovery,
-            server.node,
-            "client|list",
-            &["CLIENT", "LIST", "TYPE", "pubsub"],
-        )?));
+        let users =
+            users_of_sentinels(&text(&call(ask, server.node, "client|list", &["CLIENT", "LIST", "TYPE", "pubsub"])?));
         for user in &users {
             trials.extend(OF_SENTINELS.map(|need| ("sentinels", user.clone(), need)));
         }
@@ -107,7 +100,7 @@ fn on_server(
     for (_, user, (_, words)) in &trials {
         commands.push(["ACL", "DRYRUN", user].iter().chain(*words).map(|word| (*word).to_owned()).collect());
     }
-    let replies = discovery.call_all(&[server.node], commands).remove(0)?;
+    let replies = ask(server.node, commands)?;
     for ((who, user, (rule, _)), reply) in trials.into_iter().zip(replies) {
         if text(&Refusal::check("acl|dryrun", reply)?) != "OK" {
             own.missing.entry((who, user)).or_default().push(rule);

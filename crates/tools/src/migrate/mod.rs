@@ -27,6 +27,8 @@ mod survey;
 mod sync;
 mod verify;
 
+pub use copy::fuzz_copy;
+
 use crate::access::{self, Access, SentinelAccess};
 use base::text::as_line;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};

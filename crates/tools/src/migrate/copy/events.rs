@@ -76,16 +76,20 @@ impl Events {
 
     fn collect(&self, mut connection: Connection) -> std::io::Error {
         loop {
-            let message = match connection.reply() {
-                Ok(message) => message,
+            match connection.reply() {
+                Ok(message) => self.handle(&message),
                 Err(error) => return error,
-            };
-            let Some((db, key)) = named_key(&message).filter(|(db, key)| !is_marker(*db, key)) else { continue };
-            let mut changed = self.changed();
-            changed.has_heard = true;
-            if changed.bytes < BYTES_MAX && changed.keys.entry(db).or_default().insert(key.to_vec()) {
-                changed.bytes += key.len() + NAME_OVERHEAD;
             }
+        }
+    }
+
+    /// Notes the key that a message of the subscription names, if it names one.
+    pub fn handle(&self, message: &Value) {
+        let Some((db, key)) = named_key(message).filter(|(db, key)| !is_marker(*db, key)) else { return };
+        let mut changed = self.changed();
+        changed.has_heard = true;
+        if changed.bytes < BYTES_MAX && changed.keys.entry(db).or_default().insert(key.to_vec()) {
+            changed.bytes += key.len() + NAME_OVERHEAD;
         }
     }
 

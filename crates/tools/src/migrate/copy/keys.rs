@@ -15,6 +15,14 @@ const ROUND_KEYS_MAX: usize = 512;
 /// The two servers' clocks may be this far apart, so a key that expires so soon may be gone from the target already.
 const CLOCK_SLACK_MS: i64 = 2000;
 
+/// The payload and the expiry time for `RESTORE`, from the replies to `DUMP` and `PEXPIRETIME`. `None` if the key is gone.
+pub fn dumped(payload: Value, expiry: Value) -> Result<Option<(Vec<u8>, String)>, Refusal> {
+    Ok(match (Refusal::check("dump", payload)?, Refusal::check("pexpiretime", expiry)?.as_int()) {
+        (Value::Bulk(payload), Some(at_ms @ -1..)) => Some((payload, at_ms.max(0).to_string())),
+        _ => None,
+    })
+}
+
 pub struct Pair {
     pub from: Store,
     pub to: Store,
@@ -64,12 +72,7 @@ impl Pair {
             }
             let mut replies = side.exchange(&requests, 2 * own.len())?.into_iter();
             while let (Some(payload), Some(expiry)) = (replies.next(), replies.next()) {
-                values.push(
-                    match (Refusal::check("dump", payload)?, Refusal::check("pexpiretime", expiry)?.as_int()) {
-                        (Value::Bulk(payload), Some(at_ms @ -1..)) => Some((payload, at_ms.max(0).to_string())),
-                        _ => None,
-                    },
-                );
+                values.push(dumped(payload, expiry)?);
             }
             Ok(values)
         })?;

@@ -31,14 +31,18 @@ impl Marker {
     /// Refuses a target that has other data than a copy of this source.
     pub fn read(to: &mut Store, from: &Node) -> Result<Self, Halt> {
         let reply = call(to, "hgetall", &[])?;
-        let fields: BTreeMap<_, _> = reply.pairs().into_iter().map(|(name, value)| (text(name), text(value))).collect();
-        let source = from.address().to_string();
         let has_functions = to.shards.iter().any(|shard| shard.report().count("number_of_libraries") > 0);
+        Self::parse(&reply, from.address().to_string(), to.keys() > 0 || has_functions)
+    }
+
+    /// Judges the reply to `HGETALL`.
+    pub fn parse(reply: &resp::Value, source: String, target_has_data: bool) -> Result<Self, Halt> {
+        let fields: BTreeMap<_, _> = reply.pairs().into_iter().map(|(name, value)| (text(name), text(value))).collect();
         match fields.get(SOURCE) {
             Some(other) if *other != source => Err(Halt::Refused(format!(
                 "TO holds an unfinished copy of {other:.200}. Name that as FROM, or empty TO"
             ))),
-            None if to.keys() > 0 || has_functions => {
+            None if target_has_data => {
                 Err(Halt::Refused("TO holds data, which the copy would delete. Give an empty one".into()))
             }
             known => Ok(Self { is_resumed: known.is_some(), source, fields }),
@@ -49,7 +53,7 @@ impl Marker {
         call(to, "hset", &[SOURCE.as_bytes(), self.source.as_bytes()]).map(drop)
     }
 
-    /// Where the copy of a part goes on, unless it is complete.
+    /// Where the copy of a part resumes, unless it is complete.
     pub fn cursor(&self, part: &str) -> Option<Vec<u8>> {
         let cursor = self.fields.get(part).map_or("0", String::as_str);
         (cursor != DONE).then(|| cursor.into())

@@ -7,9 +7,12 @@
 //! Only the last step proves anything. So a key that changes while it is copied, a lost notification and an interruption cost time, but no data.
 
 mod events;
+mod fuzz;
 mod keys;
 mod marker;
 mod store;
+
+pub use fuzz::fuzz_copy;
 
 use super::checks::{KNOWN_TYPES, release, version};
 use super::node::Node;
@@ -186,7 +189,7 @@ fn follow(pair: &mut Pair, events: &Events, from: &Node) -> Result<(), Halt> {
         match answers.recv_timeout(FOLLOW_POLL) {
             Ok(Some(Ok(line))) if line.trim() == "yes" => return copy_changed(pair, events),
             Ok(_) | Err(RecvTimeoutError::Disconnected) => {
-                return Err(Halt::Refused("the copy is not verified. Run the tool again to go on".into()));
+                return Err(Halt::Refused("the copy is not verified. Run the tool again to resume".into()));
             }
             Err(RecvTimeoutError::Timeout) => {
                 copy_changed(pair, events)?;

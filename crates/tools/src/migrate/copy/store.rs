@@ -49,6 +49,18 @@ impl Shard {
     }
 }
 
+/// The primaries that have slots, from the reply of `entry` to `CLUSTER NODES`. Each slot is in exactly one.
+pub fn owners(reply: &Value, entry: &str) -> Result<Vec<Line>, Halt> {
+    let lines = Line::parse_all(&text(reply));
+    let mut lines = lines.ok_or_else(|| format!("{entry}: the reply to CLUSTER NODES cannot be read"))?;
+    lines.retain(|line| line.is_primary() && !line.slots.is_empty());
+    let covered: SlotSet = lines.iter().flat_map(|line| line.slots.iter()).collect();
+    if covered.len() != SLOTS || lines.iter().map(|line| line.slots.len()).sum::<usize>() != SLOTS {
+        return Err(Halt::Refused(format!("in the cluster of {entry}, not every slot has one owner")));
+    }
+    Ok(lines)
+}
+
 pub struct Store {
     /// There is at least one, and each slot is in exactly one.
     pub shards: Vec<Shard>,
@@ -62,14 +74,7 @@ impl Store {
         let mut first = Shard::open(neighbour(entry.address()), (0..SLOTS as Slot).collect(), timeout)?;
         let mut shards = Vec::new();
         if first.report().info.get("cluster_enabled") == "1" {
-            let lines = Line::parse_all(&text(&first.call("cluster|nodes", &[])?));
-            let mut lines = lines.ok_or_else(|| format!("{entry}: the reply to CLUSTER NODES cannot be read"))?;
-            lines.retain(|line| line.is_primary() && !line.slots.is_empty());
-            let covered: SlotSet = lines.iter().flat_map(|line| line.slots.iter()).collect();
-            if covered.len() != SLOTS || lines.iter().map(|line| line.slots.len()).sum::<usize>() != SLOTS {
-                return Err(Halt::Refused(format!("in the cluster of {entry}, not every slot has one owner")));
-            }
-            for line in lines {
+            for line in owners(&first.call("cluster|nodes", &[])?, &entry.to_string())? {
                 // A node may not know its own address.
                 let address = if line.has_flag("myself") { entry.address() } else { line.address };
                 let mut shard = Shard::open(neighbour(address), line.slots, timeout)?;
@@ -98,7 +103,7 @@ impl Store {
 
     /// How many keys it had when it was opened.
     pub fn keys(&self) -> u64 {
-        self.shards.iter().map(|shard| shard.report().keys()).sum()
+        self.shards.iter().map(|shard| shard.report().keys()).fold(0, u64::saturating_add)
     }
 
     /// Each shard with each database in which it had keys when it was opened.

@@ -1,0 +1,66 @@
+//! Fuzzes what a copy reads from its servers. The target `diff` has the replies of the comparison.
+
+use super::events::Events;
+use super::marker::{Marker, is_marker};
+use super::{keys, store};
+use crate::diff::Side;
+use crate::migrate::checks::{release, version};
+use base::slots::slot_of;
+use client::Admission;
+use client::topology::Answer;
+use resp::Value;
+use std::hash::RandomState;
+
+/// The entry of the fuzz target `migrate_copy`. The input is read as RESP, and also as lines of words, which a mutation breaks less often.
+/// Each value serves as a notification, and as the reply to each command of a copy.
+///
+/// # Panics
+/// If the marker would be copied, data without a marker would be overwritten, or a key would not have one owner.
+pub fn fuzz_copy(data: &[u8]) {
+    _ = Side::read_page(&mut &*data, &RandomState::new());
+    let mut replies = vec![Value::Bulk(data.to_vec())];
+    let mut rest = data;
+    while let Ok(Some((reply, len))) = resp::parse_value(rest) {
+        replies.push(reply);
+        rest = &rest[len..];
+    }
+    for line in data.split(|byte| *byte == b'\n').take(64) {
+        replies.push(Value::Array(line.split(|byte| *byte == b' ').map(|word| Value::Bulk(word.to_vec())).collect()));
+    }
+
+    let events = Events::default();
+    for reply in &replies {
+        events.handle(reply);
+        if let Ok(marker) = Marker::parse(reply, "a:1".into(), true) {
+            assert!(marker.is_resumed);
+            _ = marker.cursor("id:0");
+        }
+    }
+    for (db, keys) in events.take() {
+        assert!(events.has_heard() && !keys.iter().any(|key| is_marker(db, key)));
+    }
+    for pair in replies.windows(2) {
+        if let Ok(Some((_, at_ms))) = keys::dumped(pair[0].clone(), pair[1].clone()) {
+            assert!(!at_ms.starts_with('-'), "RESTORE refuses a negative time");
+        }
+    }
+    if let Ok(owners) = store::owners(&replies[0], "a:1") {
+        assert_eq!(owners.iter().filter(|line| line.slots.contains(slot_of(data))).count(), 1);
+    }
+    let report = Answer::new(&replies[0], Admission::Open).report;
+    _ = (release(&report), version(&report), report.keys());
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_corpus_runs() {
+        let folder = format!("{}/../../fuzz/corpus/migrate_copy", env!("CARGO_MANIFEST_DIR"));
+        let mut files = 0;
+        for file in std::fs::read_dir(&folder).unwrap_or_else(|error| panic!("{folder}: {error}")) {
+            super::fuzz_copy(&std::fs::read(file.unwrap().path()).unwrap());
+            files += 1;
+        }
+        assert!(files > 0, "{folder} is empty");
+    }
+}
