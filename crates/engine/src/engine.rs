@@ -134,6 +134,8 @@ pub struct Engine {
     pub evict_next_db: usize,
     /// The server's own memory that `maxmemory` does not count: what slow replicas have not read yet, and the parsed batch.
     pub uncounted_bytes: usize,
+    /// Memory that `maxmemory` counts and no eviction frees: that of the empty server, and the replication backlog.
+    pub overhead_bytes: usize,
     /// The append-only file holds all data, as of the end of the last round.
     pub aof_is_complete: bool,
     /// What another thread is about to free, in bytes.
@@ -193,6 +195,7 @@ impl Engine {
             evict_pool: crate::eviction::Pool::default(),
             evict_next_db: 0,
             uncounted_bytes: 0,
+            overhead_bytes: 0,
             aof_is_complete: false,
             freeing_bytes: 0,
             running: None,
@@ -477,6 +480,12 @@ impl Engine {
             && let Some(error) = self.detour_of(request, request_flags.any)
         {
             return Some(self.redirect(command, error));
+        }
+        if client.any(ClientFlags::IMPORT)
+            && !self.script_suspended()
+            && let Some(error) = self.shortage_of_import(request)
+        {
+            return Some(self.refuse(Some(command), error));
         }
         // Nothing is evicted in the middle of a script.
         let memory_fits = obeyed || !self.gates.any(Gates::MEMORY) || self.script_suspended() || self.make_room();

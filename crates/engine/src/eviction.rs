@@ -25,6 +25,8 @@ const SAMPLED_FOR_EXPIRY: usize = 20;
 const TRASH_MAX: usize = 32 << 20;
 /// So many bytes of the buffers count all the same: under light load `used_memory` then stays below `maxmemory`, as monitors expect.
 const BUFFERS_COUNTED: usize = 128 << 10;
+/// After so many samples with nothing but keys of a move, the other slots are searched.
+const SAMPLES_BEFORE_SEARCH: usize = 8;
 /// Keys evicted between two looks at the clock.
 const ROUNDS: usize = 16;
 
@@ -212,7 +214,7 @@ impl Engine {
     }
 
     /// The same when all has been freed that commands of this round have given up.
-    fn memory_to_come(&mut self) -> usize {
+    pub(crate) fn memory_to_come(&mut self) -> usize {
         let given_up = self.store.keyspace.weigh_trash();
         self.counted_memory().saturating_sub(given_up)
     }
@@ -279,27 +281,27 @@ impl Engine {
 
     fn pick_from_pool(&mut self, policy: MaxMemoryPolicy, volatile: bool) -> Option<(usize, Box<[u8]>)> {
         let samples = self.config.maxmemory_samples.get().min(SAMPLES_MAX) as usize;
-        for _ in 0..64 {
+        for round in 0..64 {
             let mut any = 0;
             for db in 0..self.store.keyspace.databases() {
                 let (rng, pool, store) = (&mut self.rng, &mut self.evict_pool, &self.store);
-                any += store.keyspace.db(db).sample_for_eviction(
-                    samples,
-                    volatile,
-                    || rng.next_u64(),
-                    |entry| {
-                        if store.keyspace.is_spared(entry.key()) {
-                            return;
-                        }
-                        let score = match policy {
-                            VolatileTtl => u64::MAX - entry.expire_at().unwrap_or(i64::MAX).max(0) as u64,
-                            AllKeysLfu | VolatileLfu => 255 - u64::from(store.frequency(entry.access())),
-                            AllKeysLru | VolatileLru | AllKeysLrm | VolatileLrm | AllKeysRandom | VolatileRandom
-                            | NoEviction => u64::from(store.idle_seconds(entry.access())),
-                        };
-                        pool.offer(score, db, entry);
-                    },
-                );
+                let offer = |entry: EntryRef<'_>| {
+                    if store.keyspace.is_spared(entry.key()) {
+                        return;
+                    }
+                    let score = match policy {
+                        VolatileTtl => u64::MAX - entry.expire_at().unwrap_or(i64::MAX).max(0) as u64,
+                        AllKeysLfu | VolatileLfu => 255 - u64::from(store.frequency(entry.access())),
+                        AllKeysLru | VolatileLru | AllKeysLrm | VolatileLrm | AllKeysRandom | VolatileRandom
+                        | NoEviction => u64::from(store.idle_seconds(entry.access())),
+                    };
+                    pool.offer(score, db, entry);
+                };
+                let (keys, random) = (store.keyspace.db(db), || rng.next_u64());
+                any += match store.keyspace.spared().filter(|_| round >= SAMPLES_BEFORE_SEARCH) {
+                    Some(spared) => keys.sample_without(spared, samples, volatile, random, offer),
+                    None => keys.sample_for_eviction(samples, volatile, random, offer),
+                };
             }
             if any == 0 {
                 return None;

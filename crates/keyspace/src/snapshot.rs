@@ -342,6 +342,11 @@ pub struct DbSnapshot {
 }
 
 impl DbSnapshot {
+    /// About how many bytes a key takes beside its entry.
+    pub fn overhead_per_key(&self) -> usize {
+        self.trie.overhead_per_entry()
+    }
+
     /// As [`Db::scan_slots`], in [`Order::BySlot`].
     pub fn scan_slots(
         &self,

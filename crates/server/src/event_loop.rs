@@ -267,6 +267,9 @@ impl EventLoop {
             + self.engine.held_bytes()
             + self.services.mode.cluster().map_or(0, cluster::Driver::export_bytes)
             + self.dispatcher.exempt_bytes(&self.engine, &self.connections);
+        let backlog_bytes = self.engine.config.repl_backlog_size.get() as usize;
+        self.engine.overhead_bytes = self.services.facts.startup_memory
+            + self.services.membership.node().log().memory_bytes().min(backlog_bytes);
         housekeeping::free_trash(&mut self.engine, &self.services.freer);
     }
 

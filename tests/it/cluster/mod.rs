@@ -41,6 +41,7 @@ mod blocked;
 mod bus;
 mod failover;
 mod file;
+mod full_targets;
 mod maintenance;
 mod moves;
 pub mod nodes;

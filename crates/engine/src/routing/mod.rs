@@ -11,13 +11,15 @@
 mod decision;
 mod dropping;
 mod holds;
+mod import_room;
 mod moves;
 mod names;
 mod routes;
 mod usage;
 
 pub use holds::{Decoding, HoldId};
-pub use moves::MoveNews;
+pub use import_room::announce_size;
+pub use moves::{MoveNews, OUT_OF_MEMORY};
 pub(crate) use names::RoutedBy;
 pub use routes::{Node, NodeIndex, Routes};
 

@@ -1,5 +1,6 @@
 //! The engine's part in atomic slot migration: writers that wait, the writes that a source passes on, and the stream that a target applies.
 
+use super::import_room::ImportRoom;
 use super::names::each_name;
 use crate::admission::RequestFlags;
 use crate::client::{ClientFlags, ClientKey};
@@ -15,6 +16,9 @@ use std::collections::BTreeMap;
 
 /// How the argument of a `PING` begins by which a primary lists its imports. Other products ignore it.
 const IMPORTS_PREFIX: &str = "slot-imports:";
+
+/// How the message of an import begins that has failed for lack of memory. The text is Valkey's.
+pub const OUT_OF_MEMORY: &str = "Ran out of memory (OOM) during slot import";
 
 /// What the server has to hear of, since it last asked.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -40,6 +44,7 @@ pub(crate) struct Moves {
     slowed: SlotSet,
     /// The slots that each import stream may write to, by the id of its client. They are none until the import is accepted.
     imports: BTreeMap<u64, SlotSet>,
+    pub(super) room: ImportRoom,
     /// Whether a request may have to wait, or be an import's.
     is_active: bool,
     news: MoveNews,
@@ -172,6 +177,7 @@ impl Engine {
     /// The import of the client with this id is over. The caller closes that client.
     pub fn end_import(&mut self, id: u64) {
         self.routing.moves.imports.remove(&id);
+        self.routing.moves.room.end(id);
         self.update_waiting();
     }
 
@@ -199,7 +205,9 @@ impl Engine {
         let events = std::mem::take(&mut self.store.event_classes);
         let reply_start = self.out.buf.len();
         self.store.from_primary = true;
+        let bytes_before = self.memory_to_come();
         self.call(&mut NoServer, request);
+        let bytes_after = self.memory_to_come();
         (self.store.from_primary, self.store.event_classes) = (false, events);
         if self.clients[self.current].flags.any(ClientFlags::CLOSE_AFTER_REPLY) {
             return Some(Flow::Close);
@@ -209,13 +217,26 @@ impl Engine {
             self.store.fx.always();
             self.propagate(self.store.db, request.args.raw());
         }
+        self.routing.moves.room.note_write(self.clients[self.current].id, bytes_before, bytes_after);
+        // A short request such as SETRANGE can take much more than its length, by which it was admitted.
+        if bytes_after > bytes_before + request.args.raw().len()
+            && let Some(error) = self.shortage_for_write(0)
+        {
+            self.fail(&error);
+            self.fail_import(&error, request.command.spec.name);
+            return Some(Flow::Close);
+        }
         Some(Flow::Done)
     }
 
     /// A command of an import stream has failed, so nothing more of it runs. The source gets the error.
     pub(crate) fn fail_import(&mut self, error: &Error, command: &str) {
         let why = match error.code() {
-            b"OOM" => "Ran out of memory (OOM) during slot import".into(),
+            b"OOM" if *error == crate::error::OOM => OUT_OF_MEMORY.into(),
+            // The text has only sizes, and no user data.
+            b"OOM" => {
+                format!("{OUT_OF_MEMORY}: {}", String::from_utf8_lossy(error.reason()).trim_start_matches("OOM "))
+            }
             _ => format!("Failed to process command '{command}' during slot migration: {}", error.logged()),
         };
         self.routing.moves.news.failed.push((self.clients[self.current].id, why));

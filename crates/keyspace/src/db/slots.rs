@@ -4,8 +4,11 @@ use super::Db;
 use crate::entry::EntryRef;
 use crate::hasher::{Order, SLOT_SHIFT};
 use crate::trie::cursor_at;
-use base::slots::{Slot, SlotSet, slot_of};
+use base::slots::{SLOTS, Slot, SlotSet, slot_of};
 use std::ops::{Range, RangeInclusive};
+
+/// The keys from which [`Db::volatile_bytes_without`] estimates.
+const WEIGHED_KEYS: usize = 1000;
 
 /// The cursor at which a slot begins.
 fn first_cursor(slot: Slot) -> u64 {
@@ -38,6 +41,57 @@ impl Db {
             both.map_or(0, |(slots, counts)| slots.iter().map(|slot| counts.of(slot)).sum())
         };
         (self.len() - inside(false), self.expires_len() - inside(true))
+    }
+
+    /// An estimate of the memory of the keys with an expiry outside of some slots, in bytes.
+    pub fn volatile_bytes_without(&self, slots: Option<&SlotSet>, mut random: impl FnMut() -> u64) -> usize {
+        let (mut keys, mut bytes) = (0, 0);
+        for _ in 0..WEIGHED_KEYS {
+            self.sample_for_eviction(1, true, &mut random, |entry| {
+                if !slots.is_some_and(|slots| slots.contains(slot_of(entry.key()))) {
+                    keys += 1;
+                    bytes += entry.rough_memory_usage();
+                }
+            });
+        }
+        (bytes / keys.max(1) + self.trie.overhead_per_entry()) * self.counts_without(slots).1
+    }
+
+    /// As [`Db::sample_for_eviction`] outside of some slots, in [`Order::BySlot`]. It is slower and less fair, but finds a key however few there are.
+    pub fn sample_without(
+        &self,
+        slots: &SlotSet,
+        count: usize,
+        volatile_only: bool,
+        mut random: impl FnMut() -> u64,
+        mut f: impl FnMut(EntryRef<'_>),
+    ) -> usize {
+        let Some(counts) = self.counts.by_slot(volatile_only).filter(|_| !self.is_empty()) else { return 0 };
+        let (first, mut given) = ((random() % SLOTS as u64) as Slot, 0);
+        for slot in (first..SLOTS as Slot).chain(0..first) {
+            if slots.contains(slot) || counts.of(slot) == 0 {
+                continue;
+            }
+            let all = cursors_of(&(slot..=slot));
+            let middle = all.start + random() % (all.end - all.start);
+            for mut cursors in [middle..all.end, all.start..middle] {
+                loop {
+                    cursors.start = self.trie.scan_range(cursors.clone(), count, |entry| {
+                        if !volatile_only || entry.expire_at().is_some() {
+                            given += 1;
+                            f(entry);
+                        }
+                    });
+                    if given >= count {
+                        return given;
+                    }
+                    if cursors.start == 0 {
+                        break;
+                    }
+                }
+            }
+        }
+        given
     }
 
     /// As [`Db::scan`] for the keys of some slots. Unless the order is by slot, `count` includes the other keys on the way.
@@ -130,6 +184,21 @@ mod tests {
             while db.expire_due_sparing(5, 32, Some(&spared), check) == 32 {}
             assert_eq!(db.len(), kept);
             assert_eq!(db.expire_due(5, usize::MAX, drop), kept);
+        }
+    }
+
+    #[test]
+    fn a_sample_without_some_slots_finds_the_last_other_keys() {
+        let db =
+            filled(Order::BySlot, &lopsided(), |key| if key.ends_with('1') { Expiry::At(5) } else { Expiry::Clear });
+        let others: SlotSet = (0..16384).filter(|slot| *slot != slot_of(b"d")).collect();
+        for (volatile_only, expected) in [(false, &["{d}0", "{d}1", "{d}2"][..]), (true, &["{d}1"])] {
+            for random in [0, 0x9e37_79b9_7f4a_7c15, u64::MAX] {
+                let mut seen = Vec::new();
+                db.sample_without(&others, 5, volatile_only, || random, |entry| seen.push(text(entry)));
+                seen.sort();
+                assert_eq!(seen, expected);
+            }
         }
     }
 

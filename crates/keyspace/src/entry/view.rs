@@ -170,6 +170,11 @@ impl<'a> EntryRef<'a> {
         self.usage(SURVEYED_ENTRIES, false).total()
     }
 
+    /// The same from few elements of a container: for whoever asks about many keys.
+    pub fn rough_memory_usage(self) -> usize {
+        self.usage(super::GLANCE, false).total()
+    }
+
     pub(crate) fn usage(self, elements: usize, shared: bool) -> Usage {
         match self.0 {
             Place::Packed(record) => Usage::new(record.len(), shared),

@@ -142,6 +142,11 @@ impl<H> Trie<H> {
         self.part_bytes_of(ROUGHLY_SURVEYED_ENTRIES)
     }
 
+    /// An entry's share of [`Trie::rough_part_bytes`].
+    pub(crate) fn overhead_per_entry(&self) -> usize {
+        self.rough_part_bytes() / self.len.max(1)
+    }
+
     fn part_bytes_of(&self, entries: usize) -> usize {
         let survey = self.survey(entries, false, |_, _| {});
         survey.parts.scaled(survey.entries, self.len).total()

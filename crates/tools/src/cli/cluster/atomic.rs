@@ -14,6 +14,8 @@ pub enum Outcome {
     Moved,
     /// One of the two nodes has no atomic moves.
     NotOffered(String),
+    /// The target lacks the memory, as this message says.
+    NoRoom(String),
     /// The slots are still the source's, for this reason.
     Failed(String),
 }
@@ -78,11 +80,15 @@ pub fn move_slots(
     let job = await_end(&mut group.nodes[source], is_new, &show)?;
     // A source that has lost contact reports a failure, although the target may still take the slots. So the target decides.
     let is_same = |other: &Job| job.as_ref().map_or_else(|| other.target == id, |job| job.name == other.name);
-    await_end(&mut group.nodes[target], is_same, &show)?;
+    let import = await_end(&mut group.nodes[target], is_same, &show)?;
     group.nodes[target].refresh()?;
     if slots.iter().all(|slot| group.nodes[target].own.slots.contains(slot)) {
         // The next target must have heard of this epoch.
         return group.wait_for_agreement().map(|()| Outcome::Moved);
+    }
+    // The source may only have seen its connection close.
+    if let Some(import) = import.filter(|import| import.message.starts_with(engine::routing::OUT_OF_MEMORY)) {
+        return Ok(Outcome::NoRoom(import.message));
     }
     match job {
         Some(job) if job.state == "cancelled" => {

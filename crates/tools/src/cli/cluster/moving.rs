@@ -34,6 +34,12 @@ pub fn move_slots(group: &mut Group, slots: &SlotSet, source: usize, target: usi
                 println!("Moved {} slots {route} atomically", slots.len());
                 return Ok(());
             }
+            // Key by key, a cache would evict its keys after all, and another target would fail with a slot open.
+            Outcome::NoRoom(why) => {
+                return Err(Failure::Finding(format!(
+                    "[ERR] Atomic slot migration failed: {why}\nThese slots have not moved. If the target may evict any number of its keys for them, use --cluster-use-classic-slot-migration."
+                )));
+            }
             Outcome::NotOffered(why) | Outcome::Failed(why) if method == Method::Atomic => {
                 return Err(Failure::Finding(format!(
                     "[ERR] Atomic slot migration failed: {why}\nWithout --cluster-use-atomic-slot-migration the slots move key by key."

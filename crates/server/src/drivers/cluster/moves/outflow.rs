@@ -64,7 +64,7 @@ impl Outflow {
         }
     }
 
-    /// Queues the keys that the slots have now.
+    /// Queues the keys that the slots have now, behind their size.
     pub fn push_snapshot(&mut self, engine: &Engine, slots: Box<SlotSet>, waker: &Waker) {
         let (snapshot, options) = (engine.store.keyspace.snapshot(), SaveOptions::new(engine, 0, None));
         let (sender, receiver) = sync_channel(CHUNKS_AHEAD);
@@ -75,7 +75,9 @@ impl Outflow {
             let _registered = keyspace::memory::register_thread();
             process::lower_priority(nice);
             // An error means that the job has ended.
-            if engine::rewrite::write_slots(snapshot, &wanted, &mut chunks, &options).is_ok() {
+            if engine::routing::announce_size(&snapshot, &wanted, &mut chunks).is_ok()
+                && engine::rewrite::write_slots(snapshot, &wanted, &mut chunks, &options).is_ok()
+            {
                 let _ = chunks.send(Vec::new());
             }
         };
