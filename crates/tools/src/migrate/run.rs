@@ -318,6 +318,9 @@ impl<'a> Run<'a> {
 
     fn switch(&mut self) -> Result<(), Halt> {
         let (pause, [host, port]) = (self.pause(), sync::listed_address(&mut self.from, &mut self.to)?);
+        if !sync::is_online(&self.from.report()?.info, &host, &port) {
+            return Ok(());
+        }
         // Writes are not held for a target that is far behind.
         if !sync::catch_up(&mut self.from, &mut self.to, pause / 4)? {
             return Ok(());

@@ -3,6 +3,7 @@
 use super::node::{Node, text};
 use super::progress_bar;
 use super::roles::is_linked;
+use client::Info;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -69,6 +70,13 @@ pub fn catch_up(from: &mut Node, to: &mut Node, limit: Duration) -> Result<bool,
     }
 }
 
+/// Whether a primary's `INFO` has this replica online, as `FAILOVER TO` demands. Redis and Valkey say so only when the process of the
+/// full sync has ended, which can be after the replica has loaded the data.
+pub fn is_online(primary: &Info, host: &str, port: &str) -> bool {
+    let parts = |field| ["ip", "port", "state"].map(|name| primary.part(field, name));
+    primary.numbered("slave").any(|(_, field)| parts(field) == [host, port, "online"])
+}
+
 /// The host and the port under which the source lists the target, which `FAILOVER TO` needs. They are derived from the target's own
 /// end of the link, because another replica may have the same port.
 pub fn listed_address(from: &mut Node, to: &mut Node) -> Result<[String; 2], String> {
@@ -91,4 +99,17 @@ pub fn listed_address(from: &mut Node, to: &mut Node) -> Result<[String; 2], Str
         "{from} lists no replica at {host}:{port}. TO must follow FROM directly. Behind NAT it needs replica-announce-ip and \
          replica-announce-port, with an address that FROM can reach, and a new link (CLIENT KILL TYPE master)"
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_target_is_not_online_while_its_source_still_waits_for_the_save() {
+        let info = Info::parse(
+            "slave0:ip=a,port=1,state=wait_bgsave,offset=0,lag=0\r\nslave1:ip=b,port=1,state=online,offset=0,lag=0\r\n",
+        );
+        assert_eq!(["a", "b", "c"].map(|host| is_online(&info, host, "1")), [false, true, false]);
+    }
 }
