@@ -89,7 +89,7 @@ fn profile(node: &mut Node) -> Result<Profile, String> {
     for name in SETTINGS {
         profile.settings.insert(name, node.setting(name)?);
     }
-    profile.behaviour = behaviour(node, profile.report.product().0)?;
+    profile.behaviour = behaviour(node, profile.report.product().0).map_err(|failure| node.blame(&failure))?;
     profile.users = node.ask("acl|list", &[])?.elements().iter().filter_map(|line| User::parse(&text(line))).collect();
     for line in text(&node.ask("info", &["modules", "commandstats"])?).lines() {
         let name = |prefix, end| Some(line.strip_prefix(prefix)?.split(end).next()?.to_owned());
@@ -102,9 +102,10 @@ fn profile(node: &mut Node) -> Result<Profile, String> {
     Ok(profile)
 }
 
-fn behaviour(node: &mut Node, product: Product) -> Result<Behaviour, String> {
+fn behaviour(node: &mut Node, product: Product) -> Result<Behaviour, Failure> {
     let mut behaviour = Behaviour { follows_original_names: product == Product::Rekindle, ..Behaviour::default() };
-    for (name, value) in node.ask("config|get", &NOTICED.split(' ').collect::<Vec<_>>())?.pairs() {
+    for (name, value) in node.ask_within(node.timeout(), "config|get", &NOTICED.split(' ').collect::<Vec<_>>())?.pairs()
+    {
         behaviour.settings.insert(text(name), text(value));
     }
     // Unlike `COMMAND LIST`, this goes by the present names. A user who may not send it can still move.
@@ -117,7 +118,7 @@ fn behaviour(node: &mut Node, product: Product) -> Result<Behaviour, String> {
         Err(Failure::Refused(refusal)) => {
             super::say(&format!("Note: {node} was not checked for renamed commands: {refusal}."))
         }
-        Err(failure) => return Err(node.blame(&failure)),
+        Err(failure) => return Err(failure),
     }
     Ok(behaviour)
 }
