@@ -127,3 +127,30 @@ fn a_copy_takes_a_cluster_on_either_side() {
     run(&own[1], &format!("CLUSTER SETSLOT 6000 MIGRATING {}", own.ids[2]));
     copy(&own[0], &ours(&[]), "--yes").ends(1, "is moving slots");
 }
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_copy_brings_the_functions_of_every_shard() {
+    let (from, to) = (Nodes::form(Product::Ours, &[], &[]), ours(&[]));
+    for at in 0..2 {
+        let code = format!("#!lua name=l{at}\nredis.register_function('f{at}', function() return {at} end)");
+        from[at].call(&["FUNCTION", "LOAD", &code]);
+    }
+    copy(&from[0], &to, "--yes").ends(0, "Verified");
+    assert_eq!(["FCALL f0 0", "FCALL f1 0"].map(|line| run(&to, line)), ["0", "1"]);
+}
+
+#[test]
+fn a_copy_keeps_the_data_that_its_source_has_lost_in_a_restart() {
+    let (mut from, to) = (ours(&["--save", ""]), ours(&[]));
+    from.ok(&["MSET", "a", "1", "b", "2", "c", "3"]);
+    copy(&from, &to, "--no-switch").ends(0, "Copied: 3 keys");
+    from.kill();
+    from.restart();
+    from.ok(&["SET", "later", "4"]);
+    copy(&from, &to, "--yes").ends(1, "may have the only copy");
+    assert_eq!(to.int(&["EXISTS", "a", "b", "c"]), 3);
+    // A restart that keeps the data is no obstacle.
+    from.ok(&["MSET", "a", "1", "b", "2", "c", "3"]);
+    copy(&from, &to, "--yes").ends(0, "Keys compared: 4.");
+}

@@ -33,7 +33,7 @@ pub fn fuzz_copy(data: &[u8]) {
         events.handle(reply);
         if let Ok(marker) = Marker::parse(reply, "a:1".into(), true) {
             assert!(marker.is_resumed);
-            _ = marker.cursor("id:0");
+            _ = (marker.cursor("id:0"), marker.shard(0));
         }
     }
     for (db, keys) in events.take() {

@@ -1,6 +1,6 @@
 //! Copies and compares given keys between the two sides.
 
-use super::store::{Keys, Store};
+use super::store::{Keys, Shard, Store};
 use crate::diff::{Depth, Difference, Which, difference};
 use crate::migrate::Halt;
 use crate::migrate::node::text;
@@ -37,14 +37,20 @@ impl Pair {
 
     /// Makes the target's functions those of the source. A service may forbid `FUNCTION`, so it is not sent without need.
     pub fn copy_functions(&mut self) -> Result<(), Halt> {
-        if self.from.shards.iter().chain(&self.to.shards).all(|shard| shard.report().count("number_of_libraries") == 0)
-        {
-            return Ok(());
+        let has_functions = |shard: &Shard| shard.report().count("number_of_libraries") > 0;
+        // Nothing makes the shards of a cluster have the same libraries.
+        let mut payloads = Vec::new();
+        for shard in self.from.shards.iter_mut().filter(|shard| has_functions(shard)) {
+            payloads.push(shard.call("function|dump", &[])?);
         }
-        let fullest = self.from.shards.iter_mut().max_by_key(|shard| shard.report().count("number_of_libraries"));
-        let payload = fullest.expect("a store has a shard").call("function|dump", &[])?;
+        if payloads.is_empty() && self.to.shards.iter().any(has_functions) {
+            payloads.push(self.from.shards[0].call("function|dump", &[])?);
+        }
         for shard in &mut self.to.shards {
-            shard.call("function|restore", &[payload.as_bytes().unwrap_or_default(), b"FLUSH"])?;
+            for (at, payload) in payloads.iter().enumerate() {
+                let policy = if at == 0 { "FLUSH" } else { "REPLACE" };
+                shard.call("function|restore", &[payload.as_bytes().unwrap_or_default(), policy.as_bytes()])?;
+            }
         }
         Ok(())
     }

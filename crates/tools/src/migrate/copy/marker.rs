@@ -5,16 +5,22 @@
 use super::store::Store;
 use crate::migrate::Halt;
 use crate::migrate::node::{Node, text};
+use base::slots::Slot;
 use std::collections::BTreeMap;
 
 /// Its name in database 0.
 const KEY: &str = "rekindle-migrate:unfinished";
-/// The field with the source's address. Each other field is a shard's run ID and a database, with the cursor there.
+/// The field with the source's address. A field that is a shard's run ID and a database has the cursor there.
 const SOURCE: &str = "from";
 const DONE: &str = "done";
 
 pub fn is_marker(db: u32, key: &[u8]) -> bool {
     db == 0 && key == KEY.as_bytes()
+}
+
+/// The field for [`Marker::shard`].
+fn field_of(first_slot: Slot) -> String {
+    format!("shard-{first_slot}")
 }
 
 pub struct Marker {
@@ -49,8 +55,39 @@ impl Marker {
         }
     }
 
-    pub fn place(&self, to: &mut Store) -> Result<(), Halt> {
-        call(to, "hset", &[SOURCE.as_bytes(), self.source.as_bytes()]).map(drop)
+    pub fn place(&mut self, from: &Store, to: &mut Store) -> Result<(), Halt> {
+        call(to, "hset", &[SOURCE.as_bytes(), self.source.as_bytes()])?;
+        for shard in &from.shards {
+            let (field, state) =
+                (field_of(shard.first_slot()), format!("{}:{}", shard.run_id(), shard.report().keys()));
+            call(to, "hset", &[field.as_bytes(), state.as_bytes()])?;
+            self.fields.insert(field, state);
+        }
+        Ok(())
+    }
+
+    /// The run ID of the source's shard that begins with this slot, and its number of keys, when the marker was last placed.
+    pub fn shard(&self, first_slot: Slot) -> Option<(&str, u64)> {
+        let (run_id, keys) = self.fields.get(&field_of(first_slot))?.rsplit_once(':')?;
+        Some((run_id, keys.parse().ok()?))
+    }
+
+    /// Refuses a source that has lost most of a shard's keys in a restart or a failover. The last pass would delete them on the target too.
+    pub fn require_intact(&self, from: &Store) -> Result<(), Halt> {
+        for shard in &from.shards {
+            let keys = shard.report().keys();
+            if let Some((run_id, earlier)) = self.shard(shard.first_slot())
+                && run_id != shard.run_id()
+                && keys < earlier.div_ceil(2)
+            {
+                return Err(Halt::Refused(format!(
+                    "{} has restarted or failed over, and has {keys} keys where it had {earlier}. TO may have the only copy of the others. \
+                     Restore FROM, or empty TO to copy what FROM has now",
+                    shard.node
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Where the copy of a part resumes, unless it is complete.

@@ -59,7 +59,7 @@ pub fn run(options: &Options, from: &Node, to: &Node) -> Result<(), Halt> {
     let mut pair = open()?;
     let (old, new) = (release(pair.from.report()), release(pair.to.report()));
     say(&format!("From {from} ({old}) to {to} ({new}), key by key."));
-    let marker = check(&mut pair, from)?;
+    let mut marker = check(&mut pair, from)?;
     if options.check {
         check_types(&mut pair.from)?;
     }
@@ -68,7 +68,7 @@ pub fn run(options: &Options, from: &Node, to: &Node) -> Result<(), Halt> {
         return Ok(());
     }
     let events = Events::subscribe(&pair.from);
-    marker.place(&mut pair.to)?;
+    marker.place(&pair.from, &mut pair.to)?;
     pair.copy_functions()?;
     copy_all(&mut pair, &marker, &events)?;
     if options.no_switch {
@@ -83,6 +83,7 @@ pub fn run(options: &Options, from: &Node, to: &Node) -> Result<(), Halt> {
     for _ in 0..PASSES_MAX {
         // A failover, a moved slot or a new database may have hidden keys from the pass.
         let mut pair = open()?;
+        marker.require_intact(&pair.from)?;
         pair.copy_functions()?;
         let (keys, repaired) = verify(&mut pair, &events)?;
         let after = open()?;
@@ -116,6 +117,7 @@ fn check(pair: &mut Pair, from: &Node) -> Result<Marker, Halt> {
         }
     }
     let marker = Marker::read(&mut pair.to, from)?;
+    marker.require_intact(&pair.from)?;
     for db in pair.from.databases() {
         pair.to.require_database(db)?;
     }
@@ -124,6 +126,9 @@ fn check(pair: &mut Pair, from: &Node) -> Result<Marker, Halt> {
         if old != new {
             say(&format!("Note: {} is \"{old:.40}\" on FROM and \"{new:.40}\" on TO.", field.replace('_', "-")));
         }
+    }
+    if pair.from.report().info.get("number_of_libraries").is_empty() {
+        say("Note: FROM does not tell whether it has functions, so none are copied.");
     }
     say("Note: Users and other settings are neither copied nor compared.");
     Ok(marker)

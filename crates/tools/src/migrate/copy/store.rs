@@ -35,6 +35,11 @@ impl Shard {
         self.report().info.get("run_id")
     }
 
+    /// It names the shard across restarts and failovers.
+    pub fn first_slot(&self) -> Slot {
+        self.slots.iter().next().expect("a shard has slots")
+    }
+
     /// Uses its connection, and names the server in an error.
     pub fn with<T>(&mut self, work: impl FnOnce(&mut Side) -> Result<T, Failure>) -> Result<T, Halt> {
         work(&mut self.side).map_err(|failure| Halt::Failed(self.node.blame(&failure)))
@@ -106,11 +111,13 @@ impl Store {
         self.shards.iter().map(|shard| shard.report().keys()).fold(0, u64::saturating_add)
     }
 
-    /// Each shard with each database in which it had keys when it was opened.
+    /// Each shard with database 0, and each other in which it had keys when it was opened.
     pub fn parts(&self) -> Vec<(usize, u32)> {
         let mut parts = Vec::new();
         for (at, shard) in self.shards.iter().enumerate() {
-            parts.extend(shard.report().info.numbered("db").map(|(db, _)| (at, db)));
+            // A service whose `INFO` lists no database must not pass for empty.
+            parts.push((at, 0));
+            parts.extend(shard.report().info.numbered("db").filter(|(db, _)| *db > 0).map(|(db, _)| (at, db)));
         }
         parts
     }
