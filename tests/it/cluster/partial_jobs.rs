@@ -79,3 +79,22 @@ fn import_brings_the_functions_to_every_primary() {
         }
     }
 }
+
+#[test]
+#[ignore = "nightly"]
+fn a_backup_fails_if_a_slot_moves_meanwhile() {
+    let (nodes, folder) = (Nodes::form(Product::Ours, &[], &[]), Folder::new());
+    ok(&nodes[1], "SET c moves");
+    // The tool writes this file after the shards, and waits there until the test reads it.
+    let pipe = folder.file("nodes.json");
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    let mut command = Command::new(program());
+    command.args(["cli", "--cluster", "backup", &nodes.address(0), &folder.file("")]).stdout(Stdio::piped());
+    let mut tool = Killed(command.env_remove("REDISCLI_AUTH").spawn().unwrap());
+    let mut lines = BufReader::new(tool.0.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert!(lines.any(|line| line.contains("Saving cluster configuration")));
+    super::atomic_moves::move_slots(&nodes, 1, 0, "7365 7365");
+    std::fs::read(pipe).unwrap();
+    assert!(lines.any(|line| line.contains("may lack their keys")));
+    assert_eq!(tool.0.wait().unwrap().code(), Some(1));
+}

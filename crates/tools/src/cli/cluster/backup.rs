@@ -4,7 +4,7 @@ use super::group::Group;
 use super::node::{Link, Node};
 use super::{Failure, Result, check, joined};
 use crate::data::backup::download;
-use base::slots::Slot;
+use base::slots::{Slot, SlotSet};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -37,7 +37,28 @@ pub fn backup(group: &mut Group, folder: &Path) -> Result {
             format!("The backup in {} is incomplete: it lacks {} slots.", folder.display(), found.uncovered.len());
         group.require_answers(|line| !line.slots.is_empty(), &outcome)?;
     }
+    require_same_owners(group, &found.uncovered, folder)?;
     println!("[OK] Backup created into: {}", folder.display());
+    Ok(())
+}
+
+/// Keys that have moved from a shard that was saved later to one that was saved earlier are in no file. Nor are those of a slot that no
+/// saved primary has claimed, as in the middle of a failover.
+fn require_same_owners(group: &Group, uncovered: &SlotSet, folder: &Path) -> Result {
+    for before in group.nodes.iter().filter(|node| node.own.is_primary()) {
+        // The first connection may have been closed as idle.
+        let after = Node::open(group.options, before.address())?;
+        let (old, new) = (&before.own, &after.own);
+        if (&old.slots, &old.migrating, &old.importing) != (&new.slots, &new.migrating, &new.importing)
+            || after.owners().values().any(|slots| uncovered.iter().any(|slot| slots.contains(slot)))
+        {
+            return Err(Failure::Finding(format!(
+                "[ERR] Slots have changed their owner during the backup, as node {} tells. The backup in {} may lack their keys: run the command again.",
+                before.address(),
+                folder.display()
+            )));
+        }
+    }
     Ok(())
 }
 
