@@ -205,6 +205,7 @@ fn connect_to_primary(options: &Options, target: &Target, session: &mut Connecti
         let answer = log_in(options, &Target { host: host.clone(), port, ..target.clone() })
             .and_then(|mut connection| Ok((Info::parse(&text(&mut connection, &["INFO", "server"])?), connection)));
         let cause = match answer {
+            Ok(_) if info.get("run_id").is_empty() => "INFO does not tell whether this is the primary".to_owned(),
             Ok((other, connection)) if other.get("run_id") == info.get("run_id") => return Ok(connection),
             Ok(_) => "another server answers".to_owned(),
             Err(error) => error.to_string(),
