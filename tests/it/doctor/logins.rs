@@ -2,7 +2,7 @@
 
 use super::groups::{SENTINEL_PASSWORD, sentinels, voters, watched_pair};
 use super::{PASSWORD, at, expect, pair, send};
-use crate::support::{Product, Server, peer_products};
+use crate::support::{Product, Server, ours, peer_products};
 
 fn logins_between_servers_are_tried(product: Product) {
     let servers = pair(product, &[]);
@@ -77,4 +77,28 @@ fn voters_that_may_not_hand_over_are_found() {
         send(server, "ACL SETUSER default -replicaof");
     }
     assert!(expect(&[&at(1, &servers[0])], &["critical rights-missing"]).to_string().contains("lacks +replicaof"));
+}
+
+/// What the doctor prints about a primary and its replica that have no password.
+fn findings_without_password(options: &[&str], change: impl Fn(&Server, &Server)) -> String {
+    let (primary, replica) = (ours(&[]), ours(options));
+    replica.follow(&primary);
+    change(&primary, &replica);
+    String::from_utf8(super::run(&[&at(1, &primary), "--json"], &|| ()).stdout).unwrap()
+}
+
+#[test]
+fn a_masterauth_for_servers_without_a_password_is_found() {
+    let json = findings_without_password(&[], |primary, replica| {
+        assert!(matches!(replica.call(&["AUTH", "left-over"]), resp::Value::Error(_)));
+        send(primary, "CONFIG SET masterauth left-over");
+    });
+    assert!(json.contains("masterauth-wrong") && json.contains("has no password"), "{json}");
+}
+
+#[test]
+fn a_command_that_cannot_be_tried_hides_no_missing_right() {
+    let options = ["--rename-command", "PSYNC", ""];
+    let json = findings_without_password(&options, |_, replica| send(replica, "ACL SETUSER default -replconf"));
+    assert!(json.contains("lacks +replconf") && json.contains("not-examined"), "{json}");
 }

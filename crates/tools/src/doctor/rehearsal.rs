@@ -84,17 +84,21 @@ fn on_server(ask: Ask, facts: &Facts, server: Server, tree: &[Server], own: &mut
         let mut peers = watch.replicas.iter().chain([&watch.primary]);
         peers.any(|peer| !peer.is_down && facts.topology.find(&peer.address) == Some(server.at))
     });
+    // One refused question, as about a renamed command, must not hide the answers to the others.
+    let mut outcome = Ok(());
     if is_watched {
         // No command of a sentinel tells its user, but its connections show it.
-        let users =
-            users_of_sentinels(&text(&call(ask, server.node, "client|list", &["CLIENT", "LIST", "TYPE", "pubsub"])?));
-        for user in &users {
-            trials.extend(OF_SENTINELS.map(|need| ("sentinels", user.clone(), need)));
+        match call(ask, server.node, "client|list", &["CLIENT", "LIST", "TYPE", "pubsub"]) {
+            Ok(clients) => {
+                for user in own.users_of_sentinels.insert(users_of_sentinels(&text(&clients))).iter() {
+                    trials.extend(OF_SENTINELS.map(|need| ("sentinels", user.clone(), need)));
+                }
+            }
+            Err(failure) => outcome = Err(failure),
         }
-        own.users_of_sentinels = Some(users);
     }
     if trials.is_empty() {
-        return Ok(());
+        return outcome;
     }
     let mut commands = Vec::new();
     for (_, user, (_, words)) in &trials {
@@ -102,11 +106,13 @@ fn on_server(ask: Ask, facts: &Facts, server: Server, tree: &[Server], own: &mut
     }
     let replies = ask(server.node, commands)?;
     for ((who, user, (rule, _)), reply) in trials.into_iter().zip(replies) {
-        if text(&Refusal::check("acl|dryrun", reply)?) != "OK" {
-            own.missing.entry((who, user)).or_default().push(rule);
+        match Refusal::check("acl|dryrun", reply) {
+            Ok(verdict) if text(&verdict) == "OK" => {}
+            Ok(_) => own.missing.entry((who, user)).or_default().push(rule),
+            Err(refusal) => outcome = outcome.and(Err(refusal.into())),
         }
     }
-    Ok(())
+    outcome
 }
 
 /// Sentinels name their subscriptions `sentinel-ID-pubsub`.

@@ -42,18 +42,30 @@ fn digest(rules: &[&str]) -> Digest {
 pub struct Credentials {
     pub user: String,
     password: Option<Digest>,
+    /// Whether `AUTH` names the user.
+    names_user: bool,
 }
 
 impl Credentials {
     /// Without a password a node does not log in, and so is the default user.
     pub fn new(user: &str, password: &[u8]) -> Self {
-        let user = if user.is_empty() || password.is_empty() { "default" } else { user };
+        let names_user = !user.is_empty() && !password.is_empty();
+        let user = if names_user { user } else { "default" };
         let rule = format!("#{:x}", Sha256::digest(password));
-        Self { user: user.to_owned(), password: (!password.is_empty()).then(|| digest(&[&rule])) }
+        Self { user: user.to_owned(), names_user, password: (!password.is_empty()).then(|| digest(&[&rule])) }
     }
 
     pub fn has_password(&self) -> bool {
         self.password.is_some()
+    }
+
+    /// As [`Credentials::refusal`] for a replica. It also gives up at the error for a password that the default user does not need.
+    pub fn refusal_of_replica(&self, users: &std::collections::BTreeMap<String, User>) -> Option<&'static str> {
+        if self.has_password() && !self.names_user && users.get(&self.user).is_some_and(|user| user.accepted.is_none())
+        {
+            return Some("has no password, and refuses one");
+        }
+        self.refusal(users)
     }
 
     /// Why a node with these users would refuse the login, if it would.

@@ -43,7 +43,9 @@ fn login_at_servers(facts: &Facts, server: Server, tree: &[Server], found: &mut 
     let login = server.details.and_then(|details| details.replication_login.as_ref());
     let Some(login) = login.filter(|login| login.has_password()) else { return };
     for other in tree.iter().filter(|other| other.at != server.at) {
-        if let Some(why) = other.users().filter(|users| !users.is_empty()).and_then(|users| login.refusal(users)) {
+        if let Some(why) =
+            other.users().filter(|users| !users.is_empty()).and_then(|users| login.refusal_of_replica(users))
+        {
             let reason = format!(
                 "The server could not log in at {} after a failover or a lost link: there the user {:.100} {why}.",
                 facts.address(other.at),
