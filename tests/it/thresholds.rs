@@ -150,3 +150,14 @@ fn only_a_stream_for_redis_8_8_needs_a_dialect() {
         assert_eq!(replica.number("unexpected_error_replies"), 0);
     }
 }
+
+#[test]
+fn a_replica_that_loads_without_a_disk_needs_no_dialect() {
+    let primary = start(Product::Ours, PACKED);
+    let keys = write(&primary, &["x".repeat(16_378)]);
+    for peer in peer_products() {
+        let replica = start(peer, "--sanitize-dump-payload yes --repl-diskless-load on-empty-db");
+        replica.follow(&primary);
+        assert_same(&primary, &replica, &keys);
+    }
+}
