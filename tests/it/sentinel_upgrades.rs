@@ -17,7 +17,9 @@ fn start_earlier_release(server: &mut Server) {
 /// Has one sentinel move the primary, waits until all agree, and returns the new primary's number.
 fn fail_over(group: &Group, sentinels: &[Sentinel], leader: usize) -> usize {
     let old = sentinels[leader].primary_port();
-    sentinels.iter().for_each(|sentinel| sentinel.wait_to_know(2, 2));
+    for sentinel in sentinels.iter() {
+        sentinel.wait_to_know(2, 2);
+    }
     wait_until(PATIENCE, || sentinels[leader].text(&["SENTINEL", "FAILOVER", NAME, "COORDINATED"]) == "OK");
     let port = sentinels[leader].wait_for_switch_from(old);
     let agree =
@@ -32,8 +34,12 @@ fn fail_over(group: &Group, sentinels: &[Sentinel], leader: usize) -> usize {
 #[ignore = "needs the build of an earlier release, which .ci/nightly makes"]
 fn a_sentinel_group_of_an_earlier_release_fails_over_at_each_step_of_a_rolling_upgrade() {
     let mut group = Group((0..3).map(|_| Server::prepare(Product::Ours, &[])).collect());
-    group.0.iter_mut().for_each(start_earlier_release);
-    group.0[1..].iter().for_each(|replica| replica.follow(&group.0[0]));
+    for server in &mut group.0 {
+        start_earlier_release(server);
+    }
+    for replica in &group.0[1..] {
+        replica.follow(&group.0[0]);
+    }
     group.wait_for_replicas(0);
     let lines = group.watched(2, 5000, &format!("sentinel failover-timeout {NAME} 3000\n"));
     let mut sentinels = [(); 3].map(|()| Sentinel::prepare(Product::Ours, &lines));
