@@ -70,6 +70,8 @@ pub fn render(results: &Results) -> Result<Vec<(String, String)>> {
             saved.arguments.iter().map(|w| if w.contains(' ') { format!("'{w}'") } else { w.clone() }).collect();
         blocks.push(format!("```text\nbench {} $PRODUCTS\n```", words.join(" ")));
     }
+    // `bench relay` is no part of the report, so its figures are kept as text.
+    blocks.push(include_str!("relay.txt").trim_end().to_owned());
     files.push(("performance.md".to_owned(), blocks.join("\n\n") + "\n"));
     Ok(files)
 }
