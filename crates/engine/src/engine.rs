@@ -24,7 +24,7 @@ use crate::error::{self, Error};
 use crate::frame::Origin;
 pub use crate::gates::Gates;
 use crate::host::Host;
-use crate::pause::{Holder, Pause};
+use crate::pause::Pause;
 use crate::permissions::Acl;
 use crate::pubsub::PubSub;
 use crate::request::Request;
@@ -710,35 +710,6 @@ impl Engine {
             self.out.truncate(start);
         }
         client.flags.end_request();
-    }
-
-    /// Holds commands back until `until_ms`: all, or those that may write. Expiry and eviction write, and wait too.
-    pub fn pause_begin(&mut self, holder: Holder, until_ms: i64, writes_only: bool) {
-        self.pause.begin(holder, until_ms, writes_only);
-        self.pause_changed();
-    }
-
-    /// Ends what one holder holds back.
-    pub fn pause_end(&mut self, holder: Holder) {
-        self.pause.end(holder);
-        self.pause_changed();
-    }
-
-    /// A pause has begun or ended, maybe because its time is up: those it put off go on.
-    pub fn pause_changed(&mut self) {
-        if self.pause.lifted(self.steady_ms) {
-            // What still has to wait is postponed again.
-            self.actions.push_back(Action::ResumePostponed);
-        }
-        self.gates.set(Gates::PAUSED, self.pause.holds_writes(self.steady_ms));
-        self.freeze_while_paused();
-    }
-
-    /// Keeps expired keys only while no write can run: a write that skips such a key does something else on a replica, which still sees it.
-    /// A transaction or script that began before the pause may go on writing.
-    fn freeze_while_paused(&mut self) {
-        let may_still_write = !self.store.frozen && self.propagation.is_in_transaction();
-        self.store.frozen = self.pause.holds_writes(self.steady_ms) && !may_still_write;
     }
 
     /// Bytes of replies from which on the running client will be closed for its output limit: what would come
