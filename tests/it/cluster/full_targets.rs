@@ -7,7 +7,7 @@ use crate::support::{PATIENCE, Product, Server, newest, wait_until};
 
 /// Node 0 is the target. It has so many keys of [`VALUE_BYTES`].
 const OWN_KEYS: i64 = 2000;
-const VALUE_BYTES: usize = 4000;
+const VALUE_BYTES: usize = 8000;
 /// The slots of the tags `{c}` and `{a}`, on nodes 1 and 2.
 const SLOT_C: &str = "7365 7365";
 const SLOT_A: &str = "15495 15495";

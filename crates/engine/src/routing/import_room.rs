@@ -108,9 +108,9 @@ impl ImportRoom {
         size.taken = (size.taken + bytes_after).saturating_sub(bytes_before);
     }
 
-    /// The keys of this import become the target's own, or are deleted.
+    /// The keys of this import become the target's own, or are deleted. One that brought none leaves the others' share as it is.
     pub(super) fn end(&mut self, id: u64) {
-        if self.sizes.remove(&id).is_some() {
+        if self.sizes.remove(&id).is_some_and(|size| size.taken > 0) || self.sizes.is_empty() {
             self.own = None;
         }
     }
