@@ -113,5 +113,8 @@ fn a_replica_that_is_older_than_its_primary_is_found() {
     // The wrong password keeps the link down. Otherwise it would alternate with full syncs that the replica cannot load.
     let (primary, replica) = (start(newest, 1, &[]), start(Product::Redis, 2, &["--masterauth", "s3cret-but-wrong"]));
     send(&replica, &format!("REPLICAOF 127.0.0.1 {}", primary.port));
-    expect(&[&at(2, &replica)], &["critical link-down", "warning replica-older", "note versions-differ"]);
+    expect(
+        &[&at(2, &replica)],
+        &["critical link-down", "critical masterauth-wrong", "warning replica-older", "note versions-differ"],
+    );
 }
