@@ -24,7 +24,7 @@ use crate::error::{self, Error};
 use crate::frame::Origin;
 pub use crate::gates::Gates;
 use crate::host::Host;
-use crate::pause::{Holder, Pause};
+use crate::pause::Pause;
 use crate::permissions::Acl;
 use crate::pubsub::PubSub;
 use crate::request::Request;
@@ -134,6 +134,8 @@ pub struct Engine {
     pub evict_next_db: usize,
     /// The server's own memory that `maxmemory` does not count: what slow replicas have not read yet, and the parsed batch.
     pub uncounted_bytes: usize,
+    /// Memory that `maxmemory` counts and no eviction frees: that of the empty server, and the replication backlog.
+    pub overhead_bytes: usize,
     /// The append-only file holds all data, as of the end of the last round.
     pub aof_is_complete: bool,
     /// What another thread is about to free, in bytes.
@@ -193,6 +195,7 @@ impl Engine {
             evict_pool: crate::eviction::Pool::default(),
             evict_next_db: 0,
             uncounted_bytes: 0,
+            overhead_bytes: 0,
             aof_is_complete: false,
             freeing_bytes: 0,
             running: None,
@@ -478,6 +481,12 @@ impl Engine {
         {
             return Some(self.redirect(command, error));
         }
+        if client.any(ClientFlags::IMPORT)
+            && !self.script_suspended()
+            && let Some(error) = self.shortage_of_import(request)
+        {
+            return Some(self.refuse(Some(command), error));
+        }
         // Nothing is evicted in the middle of a script.
         let memory_fits = obeyed || !self.gates.any(Gates::MEMORY) || self.script_suspended() || self.make_room();
         let mut gates = self.gates;
@@ -701,35 +710,6 @@ impl Engine {
             self.out.truncate(start);
         }
         client.flags.end_request();
-    }
-
-    /// Holds commands back until `until_ms`: all, or those that may write. Expiry and eviction write, and wait too.
-    pub fn pause_begin(&mut self, holder: Holder, until_ms: i64, writes_only: bool) {
-        self.pause.begin(holder, until_ms, writes_only);
-        self.pause_changed();
-    }
-
-    /// Ends what one holder holds back.
-    pub fn pause_end(&mut self, holder: Holder) {
-        self.pause.end(holder);
-        self.pause_changed();
-    }
-
-    /// A pause has begun or ended, maybe because its time is up: those it put off go on.
-    pub fn pause_changed(&mut self) {
-        if self.pause.lifted(self.steady_ms) {
-            // What still has to wait is postponed again.
-            self.actions.push_back(Action::ResumePostponed);
-        }
-        self.gates.set(Gates::PAUSED, self.pause.holds_writes(self.steady_ms));
-        self.freeze_while_paused();
-    }
-
-    /// Keeps expired keys only while no write can run: a write that skips such a key does something else on a replica, which still sees it.
-    /// A transaction or script that began before the pause may go on writing.
-    fn freeze_while_paused(&mut self) {
-        let may_still_write = !self.store.frozen && self.propagation.is_in_transaction();
-        self.store.frozen = self.pause.holds_writes(self.steady_ms) && !may_still_write;
     }
 
     /// Bytes of replies from which on the running client will be closed for its output limit: what would come
