@@ -43,6 +43,7 @@ mod node;
 mod pace;
 mod primary;
 mod progress;
+mod replacement;
 mod replica;
 mod replicas;
 mod settings;
