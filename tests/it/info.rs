@@ -26,6 +26,7 @@ const ONLY_OURS: &[&str] = &[
     "listener0",
     "pubsub_clients",
     "group_name",
+    "kept_copies",
     "quorum_state",
     "total_blocking_keys",
     "total_blocking_keys_on_nokey",

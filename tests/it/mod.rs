@@ -40,6 +40,7 @@ mod huge_pages;
 mod info;
 mod install;
 mod io_threads;
+mod kept_copies;
 mod least_recently_modified;
 mod leaving;
 mod links;

@@ -329,6 +329,11 @@ impl Client {
         self.addr.starts_with('[')
     }
 
+    /// Whether it is a sentinel. Those of other products show that only by the name that they give their connections.
+    pub fn is_sentinel(&self) -> bool {
+        self.flags.any(ClientFlags::SENTINEL) || self.name.starts_with(b"sentinel-")
+    }
+
     /// Bytes of the buffers of a send that is under way and of the next one.
     pub fn send_buffers(&self) -> usize {
         self.traffic.sending_capacity + self.traffic.spare_bytes

@@ -138,6 +138,8 @@ pub enum Event {
 
     /// `REPLICAOF host port`.
     Follow(HostPort),
+    /// The command that has just changed the primary came from an operator, and not from a sentinel.
+    OperatorChosePrimary,
     /// Something happened on the link to the primary, or to a full sync.
     Replication(repl::Event),
     /// A heartbeat of the primary has been run.

@@ -131,6 +131,9 @@ impl Member {
                 quorum.seat.obey(now, cx);
                 cx.node.follow(now.ms, host, port);
             }
+            // For a member of a commit quorum the command only says where the group is. It takes `FORCE` to give the data up.
+            Event::OperatorChosePrimary if quorum.seat.is_bound() => {}
+            Event::OperatorChosePrimary => cx.node.consent_to_replacement(),
             Event::Replication(repl::Event::Cluster(order)) if !shard::obeys(&quorum.seat, &order) => {}
             Event::Replication(mut event) => {
                 if let repl::Event::LinkOpened { attempt, identity } = &mut event

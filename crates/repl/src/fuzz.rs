@@ -40,7 +40,7 @@ pub fn fuzz_handshake(data: &[u8]) {
                 steps += 1;
                 assert!(steps <= STEPS_MAX);
             }
-            Ok(Step::FullResync { .. } | Step::Sync | Step::Continue { .. }) | Err(_) => return,
+            Ok(Step::FullResync(_) | Step::Sync | Step::Continue { .. }) | Err(_) => return,
         }
     }
 }

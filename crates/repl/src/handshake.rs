@@ -7,19 +7,20 @@
 //!   AUTH [user] password   ───►  +OK                      only with masterauth
 //!   REPLCONF group-name    ───►  +OK | -WRONGGROUP        only with a name; a primary that does not know the option has none
 //!   CLUSTER MYID           ───►  the node's id            only in a cluster, where another server may have taken the address
-//!   REPLCONF listening-port, ip-address, capa eof psync2, version
+//!   REPLCONF listening-port, ip-address, capa eof psync2 replid2, version
 //!                          ───►  +OK each                 an old primary's error is no obstacle
 //!   REPLCONF quorum state  ───►  +state                   the caller judges it: see `SourceVerdict`
 //!   PSYNC id offset | ? -1 ───►
-//!                          ◄───  +FULLRESYNC id offset | +CONTINUE [id] | -NOMASTERLINK … | -ERR
+//!                          ◄───  +FULLRESYNC id offset [id2 offset2] | +CONTINUE [id] | -NOMASTERLINK … | -ERR
 //!   SYNC                   ───►                           only if PSYNC is unknown or forbidden
 //!                          ◄───  $length | $EOF:mark | -ERR
 //! ```
 //!
 //! It owns no socket: lines come in, bytes to be sent and the outcome go out.
 
-use crate::history::{OFFSET_MAX, ReplicationId};
+use crate::history::{History, OFFSET_MAX, ReplicationId};
 use crate::mutants::{Mutant, breaks};
+use crate::replacement::Offer;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -57,6 +58,8 @@ pub struct Capabilities {
     pub eof: bool,
     /// `+CONTINUE` with a new id.
     pub psync2: bool,
+    /// `+FULLRESYNC` with the second replication ID and its end.
+    pub replid2: bool,
 }
 
 /// What comes of a line.
@@ -66,13 +69,8 @@ pub enum Step {
     Send(Vec<u8>),
     /// Wait for the next line.
     Wait,
-    /// The primary sends everything; its data is named by this id and offset.
-    FullResync {
-        /// The history's id.
-        id: ReplicationId,
-        /// The offset at which the stream goes on after the data.
-        offset: u64,
-    },
+    /// The primary sends everything.
+    FullResync(Offer),
     /// The primary answers `SYNC`: this line is the header of its data, which has no replication ID and no offset.
     Sync,
     /// The stream goes on where we left it, maybe under a new id.
@@ -334,7 +332,7 @@ impl Handshake {
     fn may_follow(&self, step: &Step) -> bool {
         match step {
             Step::Continue { .. } => self.have.is_some(),
-            Step::FullResync { .. } | Step::Sync | Step::Send(_) | Step::Wait => true,
+            Step::FullResync(_) | Step::Sync | Step::Send(_) | Step::Wait => true,
         }
     }
 
@@ -367,7 +365,7 @@ impl Handshake {
             left += 1;
             command(&mut out, &[b"REPLCONF", b"ip-address", self.identity.announce_ip.as_bytes()]);
         }
-        command(&mut out, &[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"]);
+        command(&mut out, &[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2", b"capa", b"replid2"]);
         command(&mut out, &[b"REPLCONF", b"version", self.identity.version.as_bytes()]);
         if !self.identity.introduction.is_empty() {
             left += 1;
@@ -402,7 +400,15 @@ fn psync_answer(line: &[u8]) -> Option<Step> {
     if first == b"+FULLRESYNC" {
         let id = ReplicationId::parse(words.next()?)?;
         let offset = u64::try_from(named_offset(line)?).ok().filter(|offset| *offset <= OFFSET_MAX)?;
-        return Some(Step::FullResync { id, offset });
+        let mut history = History::new(id);
+        // Other products may add other words here, which prove nothing.
+        if let Some(second_id) = words.nth(1).and_then(ReplicationId::parse)
+            && let Some(second_offset) = words.next().and_then(base::num::parse_i64)
+            && (1..=offset as i64 + 1).contains(&second_offset)
+        {
+            history = History { id, second_id, second_offset };
+        }
+        return Some(Step::FullResync(Offer { history, offset }));
     }
     if first == b"+CONTINUE" {
         let id = match words.next() {
@@ -442,12 +448,22 @@ mod tests {
     }
 
     #[test]
+    fn a_second_id_counts_only_if_it_ends_within_the_offer() {
+        let [id, second] = ["a", "b"].map(|digit| digit.repeat(40));
+        for (end, expected) in [("1", 1), ("101", 101), ("102", -1), ("0", -1), ("x", -1), ("", -1)] {
+            let step = psync_answer(format!("+FULLRESYNC {id} 100 {second} {end}").as_bytes());
+            let Some(Step::FullResync(offer)) = step else { panic!("{end}: {step:?}") };
+            assert_eq!(offer.history.second_offset, expected, "{end}");
+        }
+    }
+
+    #[test]
     fn a_new_replica_asks_for_everything() {
         let (mut h, first) = Handshake::begin(identity(""), None, false);
         assert_eq!(words(&first), ["PING"]);
         assert_eq!(
             sent(h.handle_line(b"+PONG")),
-            ["REPLCONF listening-port 6380", "REPLCONF capa eof capa psync2", "REPLCONF version 7.2.4"]
+            ["REPLCONF listening-port 6380", "REPLCONF capa eof capa psync2 capa replid2", "REPLCONF version 7.2.4"]
         );
         assert_eq!(h.handle_line(b"+OK"), Ok(Step::Wait));
         assert_eq!(h.handle_line(b"+OK"), Ok(Step::Wait));
@@ -455,7 +471,10 @@ mod tests {
         assert_eq!(h.handle_line(b""), Ok(Step::Wait));
         let id = ReplicationId::from_random([7; 20]);
         let line = alloc::format!("+FULLRESYNC {id} 1234");
-        assert_eq!(h.handle_line(line.as_bytes()), Ok(Step::FullResync { id, offset: 1234 }));
+        assert_eq!(
+            h.handle_line(line.as_bytes()),
+            Ok(Step::FullResync(Offer { history: History::new(id), offset: 1234 }))
+        );
     }
 
     #[test]

@@ -64,6 +64,7 @@ pub use log::{Log, Needs};
 pub use node::Node;
 pub use primary::{Feed, PsyncAnswer, PsyncError, Transfer};
 pub use progress::{Progress, ReplicaState};
+pub use replacement::{AtRisk, Offer};
 pub use replica::Reception;
 pub use replicas::{Contact, PRIORITY, Parts, Replicas};
 pub use settings::{DataPolicy, LagLimit, Settings};

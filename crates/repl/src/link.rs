@@ -13,8 +13,8 @@
 use crate::breakage::Breakage;
 use crate::handshake::Handshake;
 use crate::heartbeat::Heartbeats;
-use crate::history::ReplicationId;
 use crate::mutants::{Mutant, breaks};
+use crate::replacement::Offer;
 use crate::settings::DataPolicy;
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -58,19 +58,15 @@ pub enum LinkState {
     },
     /// The primary is about to send everything.
     Announced {
-        /// The history of its data.
-        id: ReplicationId,
-        /// The offset that its data stands at.
-        offset: u64,
+        /// Where its data stands.
+        offer: Offer,
         /// What has come beyond the announcement.
         input: Vec<u8>,
     },
     /// Its data is being received and built.
     Receiving {
-        /// The history of its data.
-        id: ReplicationId,
-        /// The offset that its data stands at.
-        offset: u64,
+        /// Where its data stands.
+        offer: Offer,
         /// What becomes of the old data meanwhile.
         old_data: OldData,
         /// Since when.

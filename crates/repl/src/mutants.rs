@@ -32,6 +32,12 @@ pub enum Mutant {
     OldDataGoesFirst,
     /// Old data of any history is served while a full sync is received.
     OldDataIsServed,
+    /// A full sync keeps no copy of what it replaces.
+    SyncKeepsNothing,
+    /// A primary is believed to have all of the history that it has left.
+    SyncIgnoresFork,
+    /// An operator's `REPLICAOF` excuses all later full syncs.
+    SyncConsentLasts,
     /// Our replicas stay when the data is replaced.
     ReplicasOutliveData,
     /// Our replicas stay when the history gets another name.
@@ -192,6 +198,8 @@ pub enum Mutant {
     QuorumFoundsUnasked,
     /// `FORCE` passes over members that load or do not answer.
     QuorumForcesPastLoading,
+    /// A group that `FORCE` has founded again is believed to have all acknowledged writes.
+    QuorumVouchesAfterForce,
     /// After a full sync a voter acknowledges from memory until its append-only file has a base.
     QuorumAcksBeforeBase,
     /// A primary whose disk fails steps down although nobody else could do better.

@@ -27,6 +27,7 @@ use crate::lineage::Lineage;
 use crate::link::Link;
 use crate::log::Log;
 use crate::mutants::{Mutant, breaks};
+use crate::replacement::Guard;
 use crate::replicas::Replicas;
 use crate::settings::Settings;
 use alloc::collections::VecDeque;
@@ -44,6 +45,7 @@ pub struct Node {
     pub(crate) link: Option<Link>,
     /// Counts attempts to follow a primary: what comes from an earlier one is of no interest.
     pub(crate) attempt: u64,
+    pub(crate) guard: Guard,
     pub(crate) failover: Failover,
     pub(crate) stop: Option<Stop>,
     /// The data of the start is loaded: others are served.
@@ -83,6 +85,7 @@ impl Node {
             replicas: Replicas::default(),
             link: None,
             attempt: 0,
+            guard: Guard::default(),
             failover: Failover::default(),
             stop: None,
             serves: false,

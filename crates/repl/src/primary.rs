@@ -2,7 +2,7 @@
 
 use crate::api::{Action, ReplicaId, Signal, TransferError};
 use crate::failover::Stage;
-use crate::history::{Decision, Refusal};
+use crate::history::{Decision, History, Refusal};
 use crate::log::Needs;
 use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
@@ -288,11 +288,19 @@ impl Node {
 
     /// A full sync to this replica begins, with the data as it is now; nothing where it does not wait for one.
     pub fn begin_transfer(&mut self, now_ms: i64, replica: ReplicaId) -> Option<Transfer> {
-        let (end, id) = (self.offset(), self.history().id);
+        let end = self.offset();
+        let History { id, second_id, second_offset } = *self.history();
+        let reads_second_id = self.replicas.contacts.get(&replica).is_some_and(|contact| contact.capabilities.replid2);
         let by_mark = self.is_diskless(replica);
         let progress = self.replicas.table.get_mut(&replica).filter(|replica| replica.is_waiting())?;
         let old_sync = progress.begin_transfer(end, by_mark, now_ms);
-        let line = if old_sync { String::new() } else { format!("+FULLRESYNC {id} {end}\r\n") };
+        let line = if old_sync {
+            String::new()
+        } else if reads_second_id && second_offset > 0 {
+            format!("+FULLRESYNC {id} {end} {second_id} {second_offset}\r\n")
+        } else {
+            format!("+FULLRESYNC {id} {end}\r\n")
+        };
         Some(Transfer { line, by_mark })
     }
 

@@ -1,17 +1,113 @@
-//! Whether a full sync may replace the data.
+//! Whether a full sync may replace the data, and what must be kept of it first. The rule is the same in every mode.
+//!
+//! A full sync erases nothing if the replica is empty or the primary provably has all its writes. An operator who names a primary
+//! accepts the loss. In every other case this may be the last copy, so it goes into a file first. Under sentinels the replica also waits
+//! a while, because a failover to it is better than a file.
 
+use crate::history::{History, ReplicationId};
+use crate::lineage::Lineage;
 use crate::link::RETRY_MS;
+use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
 use alloc::format;
 
 /// For so long a replica that sentinels watch keeps its data when its primary is back with less, milliseconds.
 const KEEP_MS: i64 = base::restart_timers::Timer::ReplicaKeepsData.ms();
 
+/// The data that a primary announces for a full sync.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Offer {
+    /// Its replication IDs. Only Rekindle tells the second one.
+    pub history: History,
+    /// The offset at which the stream continues after the data.
+    pub offset: u64,
+}
+
+impl Offer {
+    /// Whether it has the first `offset` bytes of the history `id`.
+    fn reaches(&self, id: ReplicationId, offset: u64) -> bool {
+        let History { id: current, second_id, second_offset } = self.history;
+        let is_before_fork = i128::from(offset) < i128::from(second_offset) || breaks(Mutant::SyncIgnoresFork);
+        (id == current && offset <= self.offset) || (id == second_id && is_before_fork)
+    }
+
+    /// Whether it provably has every write of the data at this position.
+    fn contains(&self, history: &History, offset: u64) -> bool {
+        // A restarted primary takes a new ID. Until its first write, the old one names its data too.
+        let is_at_fork = i128::from(offset) + 1 == i128::from(history.second_offset);
+        self.reaches(history.id, offset) || (is_at_fork && self.reaches(history.second_id, offset))
+    }
+}
+
+/// Where the data is that a full sync could erase for good.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AtRisk {
+    /// In memory.
+    Memory,
+    /// Only in the data file, because an earlier full sync emptied the memory and did not finish.
+    DataFile,
+}
+
+/// What the rule needs to know besides the two positions.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Guard {
+    /// An operator has named this primary, and its stream has not flowed since.
+    has_consent: bool,
+    /// The attempt whose primary has all that our commit quorum has acknowledged.
+    vouched_attempt: Option<u64>,
+    /// The offer for which the data was last dropped.
+    dropped_for: Option<Offer>,
+}
+
+impl Guard {
+    /// The operator's word covers one sync with one primary, and not whatever that address holds later.
+    pub fn end_consent(&mut self) {
+        self.has_consent &= breaks(Mutant::SyncConsentLasts);
+    }
+
+    pub fn note_drop(&mut self, offer: Offer) {
+        self.dropped_for = Some(offer);
+    }
+
+    /// The rule: what the full sync of this attempt could erase for good.
+    fn at_risk(&self, attempt: u64, own: &Lineage, is_empty: bool, offer: &Offer) -> Option<AtRisk> {
+        if self.has_consent || self.vouched_attempt == Some(attempt) || breaks(Mutant::SyncKeepsNothing) {
+            return None;
+        }
+        if own.is_missing() {
+            let is_contained = self.dropped_for.is_some_and(|earlier| offer.contains(&earlier.history, earlier.offset));
+            return (!is_contained).then_some(AtRisk::DataFile);
+        }
+        let is_contained = own.position().is_some() && offer.contains(own.history(), own.offset());
+        (!is_empty && !is_contained).then_some(AtRisk::Memory)
+    }
+}
+
 impl Node {
+    /// An operator has just named the primary, so its data may replace ours.
+    pub fn consent_to_replacement(&mut self) {
+        self.guard.has_consent = true;
+    }
+
+    /// The primary of the present attempt has every write that our commit quorum has acknowledged. The rest was promised to nobody.
+    pub fn vouch_for_source(&mut self) {
+        self.guard.vouched_attempt = Some(self.attempt);
+    }
+
+    /// What must be kept before this offer replaces the data.
+    pub(crate) fn data_to_keep(&mut self, offer: &Offer, is_empty: bool) -> Option<AtRisk> {
+        let at_risk = self.guard.at_risk(self.attempt, &self.lineage, is_empty, offer)?;
+        if !self.settings.keeps_replaced {
+            self.notice("The primary may lack some of the data that its full sync replaces. No copy is kept: see repl-keep-replaced".into());
+            return None;
+        }
+        Some(at_risk)
+    }
+
     /// Whether our data is kept for now: the primary that it came from is back with another history that ends before it, so the primary
     /// has most likely lost its own. Sentinels get time to make a primary of a server that still has the data. Says when to ask again,
     /// in milliseconds: less and less often, since each time the primary begins to send everything.
-    pub(crate) fn keeps_data(&mut self, now_ms: i64, offset: u64) -> Option<i64> {
+    pub(crate) fn waits_for_sentinels(&mut self, now_ms: i64, offset: u64) -> Option<i64> {
         let (_, own) = self.lineage.position()?;
         let link = self.link.as_mut().filter(|_| self.is_watched && !self.is_elective)?;
         let since_ms = link.offers_history(now_ms, offset < own)?;
@@ -23,5 +119,70 @@ impl Node {
         }
         let kept_ms = now_ms - since_ms;
         (kept_ms < KEEP_MS).then(|| kept_ms.max(RETRY_MS).min(KEEP_MS - kept_ms))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(name: u8) -> ReplicationId {
+        ReplicationId::from_random([name; 20])
+    }
+
+    fn offer(name: u8, offset: u64) -> Offer {
+        Offer { history: History::new(id(name)), offset }
+    }
+
+    /// History 2, which left history 1 at this offset.
+    fn fork(at: u64) -> Offer {
+        let mut offer = offer(1, 900);
+        offer.history.shift(id(2), at);
+        offer
+    }
+
+    /// A replica at offset 500 of history 1, after a change.
+    fn replica(change: impl FnOnce(&mut Lineage)) -> Lineage {
+        let mut lineage = Lineage::new(id(9));
+        lineage.restore(id(1), 500);
+        change(&mut lineage);
+        lineage
+    }
+
+    fn former_primary(writes: &[u8]) -> Lineage {
+        replica(|lineage| {
+            lineage.promote(id(3));
+            lineage.record(writes);
+            lineage.follow();
+        })
+    }
+
+    #[test]
+    fn data_is_at_risk_unless_the_primary_has_it_or_an_operator_gives_it_up() {
+        let plain = Guard::default();
+        let ordered = Guard { has_consent: true, ..plain };
+        let vouched = |attempt| Guard { vouched_attempt: Some(attempt), ..plain };
+        let dropped = Guard { dropped_for: Some(offer(1, 700)), ..plain };
+        let known = replica(|_| ());
+        let missing = replica(Lineage::drop_data);
+        let memory = Some(AtRisk::Memory);
+        for (case, guard, own, is_empty, offer, expected) in [
+            ("empty", plain, &known, true, offer(2, 0), None),
+            ("same position", plain, &known, false, offer(1, 500), None),
+            ("primary is behind", plain, &known, false, offer(1, 499), memory),
+            ("longer foreign history", plain, &known, false, offer(2, 900), memory),
+            ("fork at our end", plain, &known, false, fork(500), None),
+            ("fork before our end", plain, &known, false, fork(499), memory),
+            ("no position", plain, &replica(Lineage::lose_data), false, offer(1, 900), memory),
+            ("idle former primary", plain, &former_primary(b""), false, fork(600), None),
+            ("former primary with a write", plain, &former_primary(b"w"), false, fork(600), memory),
+            ("operator", ordered, &known, false, offer(2, 0), None),
+            ("unacknowledged tail", vouched(7), &known, false, fork(499), None),
+            ("another attempt was vouched for", vouched(6), &known, false, fork(499), memory),
+            ("unfinished sync is repeated", dropped, &missing, true, offer(1, 700), None),
+            ("unfinished sync had more", dropped, &missing, true, fork(600), Some(AtRisk::DataFile)),
+        ] {
+            assert_eq!(guard.at_risk(7, own, is_empty, &offer), expected, "{case}");
+        }
     }
 }

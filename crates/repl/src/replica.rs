@@ -3,10 +3,11 @@
 use crate::api::Action;
 use crate::failover::{Failover, Stage};
 use crate::handshake::{Handshake, HandshakeError, Identity, Step};
-use crate::history::ReplicationId;
+use crate::history::{History, ReplicationId};
 use crate::link::{EARLY_BYTES_MAX, LINE_BYTES_MAX, Link, LinkState, OldData, REFUSED_MS_MAX, RETRY_MS, RETRY_MS_MAX};
 use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
+use crate::replacement::{AtRisk, Offer};
 use crate::settings::DataPolicy;
 use alloc::boxed::Box;
 use alloc::format;
@@ -22,6 +23,9 @@ pub struct Reception {
     pub old_data: OldData,
     /// A partial resync was asked for and refused; else there was nothing to continue from.
     pub was_refused: bool,
+    /// What must be durable in a file of its own before [`Node::data_is_whole`] and [`Node::data_is_built`]. If that fails, so does the
+    /// reception.
+    pub to_keep: Option<AtRisk>,
 }
 
 impl Node {
@@ -39,6 +43,7 @@ impl Node {
         self.leave_link(now_ms);
         let is_private = !core::mem::replace(&mut self.is_shared, true) && self.lineage.is_recording();
         self.lineage.follow();
+        self.guard.end_consent();
         self.primary_from_start_ms = None;
         if is_private {
             // Only the append-only file has read this history, so no primary can continue it.
@@ -288,11 +293,11 @@ impl Node {
                         self.warn(warning);
                     }
                 }
-                Ok(Step::FullResync { id, offset }) => {
+                Ok(Step::FullResync(offer)) => {
                     let input = core::mem::take(input);
-                    match self.keeps_data(now_ms, offset) {
+                    match self.waits_for_sentinels(now_ms, offer.offset) {
                         Some(wait_ms) => self.retry_link(now_ms, wait_ms),
-                        None => self.announced(id, offset, input),
+                        None => self.announced(offer, input),
                     }
                 }
                 Ok(Step::Sync) => {
@@ -301,7 +306,7 @@ impl Node {
                     // No other server has this ID. Offsets that count from 0 are never above the primary's own, so an
                     // acknowledgement never claims too much.
                     let id = self.ids.fresh();
-                    self.announced(id, 0, input);
+                    self.announced(Offer { history: History::new(id), offset: 0 }, input);
                 }
                 Ok(Step::Continue { id }) => {
                     let rest = core::mem::take(input);
@@ -351,11 +356,11 @@ impl Node {
         self.link.as_ref().map_or(RETRY_MS, |link| link.unready(now_ms))
     }
 
-    fn announced(&mut self, id: ReplicationId, offset: u64, input: Vec<u8>) {
+    fn announced(&mut self, offer: Offer, input: Vec<u8>) {
         self.end_failover();
-        self.notice(format!("Full resync from master: {id}:{offset}"));
+        self.notice(format!("Full resync from master: {}:{}", offer.history.id, offer.offset));
         if let Some(link) = &mut self.link {
-            link.state = LinkState::Announced { id, offset, input };
+            link.state = LinkState::Announced { offer, input };
         }
         self.actions.push_back(Action::Receive { attempt: self.attempt });
     }
@@ -375,6 +380,7 @@ impl Node {
         if let Some(link) = &mut self.link {
             link.come_up(now_ms);
         }
+        self.guard.end_consent();
         self.actions.push_back(Action::Stream { attempt: self.attempt, rest });
         self.actions.push_back(Action::Acknowledge);
         self.notice("MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.".into());
@@ -384,33 +390,39 @@ impl Node {
     /// is no old data.
     pub fn receive_data(&mut self, now_ms: i64, attempt: u64, is_empty: bool) -> Option<Reception> {
         let link = self.link.as_mut().filter(|_| attempt == self.attempt)?;
-        let LinkState::Announced { id, offset, input } = &mut link.state else { return None };
-        let (id, offset, input) = (*id, *offset, core::mem::take(input));
+        let LinkState::Announced { offer, input } = &mut link.state else { return None };
+        let offer = *offer;
+        let input = core::mem::take(input);
+        let to_keep = self.data_to_keep(&offer, is_empty);
         let was_refused = self.lineage.position().is_some();
         // A voter without its position can neither promise nor stand, so it keeps that for as long as it can, even without keys.
         let keeps_position = self.is_elective && was_refused;
         let policy = match self.settings.data_policy {
-            DataPolicy::FlushBeforeLoad if keeps_position => DataPolicy::Disabled,
+            DataPolicy::FlushBeforeLoad if keeps_position || to_keep.is_some() => DataPolicy::Disabled,
             policy @ (DataPolicy::FlushBeforeLoad
             | DataPolicy::Disabled
             | DataPolicy::OnEmptyDb
             | DataPolicy::SwapDb) => policy,
         };
-        let old_data = OldData::choose(policy, self.lineage.is_of(id), is_empty && !keeps_position);
-        link.state = LinkState::Receiving { id, offset, old_data, since_ms: now_ms };
+        let old_data = OldData::choose(policy, self.lineage.is_of(offer.history.id), is_empty && !keeps_position);
+        self.link.as_mut()?.state = LinkState::Receiving { offer, old_data, since_ms: now_ms };
         if old_data == OldData::Dropped {
             // An empty server that never had any has lost nothing, whatever becomes of this.
             self.give_up_data(!is_empty);
+            if !is_empty {
+                self.guard.note_drop(offer);
+            }
         }
         self.check();
-        Some(Reception { input, old_data, was_refused })
+        Some(Reception { input, old_data, was_refused, to_keep })
     }
 
     /// The data of a full sync lies in a file and is whole: the old data gives way to it. Says whether it is still wanted.
     pub fn data_is_whole(&mut self, attempt: u64) -> bool {
         let link = self.link.as_mut().filter(|_| attempt == self.attempt);
-        let Some(LinkState::Receiving { old_data, .. }) = link.map(|link| &mut link.state) else { return false };
+        let Some(LinkState::Receiving { offer, old_data, .. }) = link.map(|link| &mut link.state) else { return false };
         *old_data = OldData::Dropped;
+        self.guard.note_drop(*offer);
         self.give_up_data(true);
         self.check();
         true
@@ -419,13 +431,14 @@ impl Node {
     /// The data of a full sync is built and takes the place of the old. Says whether it is still wanted; then the stream follows it.
     pub fn data_is_built(&mut self, now_ms: i64, attempt: u64) -> bool {
         let Some(link) = self.link.as_mut().filter(|_| attempt == self.attempt) else { return false };
-        let LinkState::Receiving { id, offset, .. } = link.state else { return false };
+        let LinkState::Receiving { offer, .. } = link.state else { return false };
+        self.guard.end_consent();
         link.come_up(now_ms);
         // Those who followed the old data begin anew.
         if !breaks(Mutant::ReplicasOutliveData) {
             self.close_replicas();
         }
-        self.lineage.adopt(id, offset + u64::from(breaks(Mutant::AdoptOneByteTooMuch)));
+        self.lineage.adopt(offer.history.id, offer.offset + u64::from(breaks(Mutant::AdoptOneByteTooMuch)));
         self.replicas.timeline.clear();
         self.actions.push_back(Action::Acknowledge);
         self.check();

@@ -49,6 +49,8 @@ pub struct Settings {
     pub tcp_merges: bool,
     /// What becomes of the old data while a full sync is received.
     pub data_policy: DataPolicy,
+    /// Whether a full sync first saves data that the primary may lack; `repl-keep-replaced`.
+    pub keeps_replaced: bool,
 }
 
 impl Default for Settings {
@@ -65,6 +67,7 @@ impl Default for Settings {
             backpressure_percent: 50,
             tcp_merges: false,
             data_policy: DataPolicy::Disabled,
+            keeps_replaced: true,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The start: settings from file and command line, sockets, the first lines of the log.
 
 use crate::admin::AdminPort;
-use crate::dispatch::{self, Membership, dataset};
+use crate::dispatch::{self, Membership};
 use crate::drivers::cluster;
 use crate::drivers::discovery::Discovery;
 use crate::drivers::migration::Migration;
@@ -241,11 +241,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
         stranger_logged_ms: None,
         mode: sentinel.map_or(Mode::Standalone, |driver| Mode::Sentinel(driver, threads.map(WorkerEvent::Sentinel))),
         membership: Membership::new(entropy, &engine.config),
-        replication: Replication::new(
-            threads.map(WorkerEvent::Replication),
-            freer.clone(),
-            dataset::data_path(&engine),
-        ),
+        replication: Replication::new(&engine, threads.map(WorkerEvent::Replication), freer.clone()),
         quorum: Quorum::new(&engine.config, threads.map(WorkerEvent::Quorum)),
         relay: crate::drivers::relay::Relay::new(threads.map(WorkerEvent::Relay)),
         persistence: Persistence::new(&engine, &threads.map(WorkerEvent::Persistence), &freer),

@@ -28,6 +28,7 @@ pub mod check;
 pub mod cluster;
 pub mod disk;
 pub mod durability;
+mod erasure;
 pub mod explore;
 pub mod faults;
 pub mod net;

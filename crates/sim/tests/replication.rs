@@ -11,7 +11,7 @@ const SEEDS: u64 = 2000;
 const SEEDS_FOR_A_MUTANT: u64 = 10_000;
 
 /// Every rule that can be broken.
-const MUTANTS: [Mutant; 35] = [
+const MUTANTS: [Mutant; 38] = [
     Mutant::AskOneByteTooFar,
     Mutant::AdoptOneByteTooMuch,
     Mutant::SecondIdForEver,
@@ -25,6 +25,9 @@ const MUTANTS: [Mutant; 35] = [
     Mutant::DroppedIsKnown,
     Mutant::OldDataGoesFirst,
     Mutant::OldDataIsServed,
+    Mutant::SyncKeepsNothing,
+    Mutant::SyncIgnoresFork,
+    Mutant::SyncConsentLasts,
     Mutant::ReplicasOutliveData,
     Mutant::ReplicasOutliveName,
     Mutant::ServeWithoutLink,

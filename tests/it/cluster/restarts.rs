@@ -1,6 +1,7 @@
 //! A primary restarts with less data than its replica has.
 
 use super::nodes::{Nodes, ok, run, wait_for};
+use crate::it::kept_copies::{copies, open_first_copy};
 use crate::support::Product;
 use std::fs;
 
@@ -53,6 +54,33 @@ fn an_empty_primary_that_has_taken_no_write_stands_back_for_a_replica_that_comes
     nodes.wait_for_primary(1);
     nodes.wait_for_replica(0, 1);
     assert_eq!([0, 1].map(|at| run(&nodes[at], "DBSIZE")), ["3", "3"]);
+}
+
+#[test]
+fn a_replica_that_comes_after_the_first_write_of_an_empty_primary_keeps_a_copy() {
+    let mut nodes = shard(&["--save", "3600 1"]);
+    write(&nodes, 3);
+    nodes.all[1].shutdown(&[]);
+    nodes.all[0].shutdown(&["NOSAVE"]);
+    _ = fs::remove_file(nodes[0].folder.file("dump.rdb"));
+    nodes.all[0].restart();
+    wait_for(&nodes[0], "SET later 1", "OK");
+    nodes.all[1].restart();
+    nodes.wait_for_replica(1, 0);
+    assert_eq!(run(&nodes[1], "DBSIZE"), "1");
+    assert_eq!(run(&open_first_copy(&nodes[1]), "EXISTS key0 key1 key2"), "3");
+}
+
+#[test]
+fn a_replica_that_an_operator_sends_to_another_shard_keeps_no_copy() {
+    let mut nodes = shard(&["--save", "3600 1"]);
+    write(&nodes, 3);
+    let other = nodes.add(&[]);
+    ok(&nodes[0], &format!("CLUSTER MEET 127.0.0.1 {}", nodes[other].port));
+    nodes.settle();
+    ok(&nodes[1], &format!("CLUSTER REPLICATE {}", nodes.ids[other]));
+    nodes.wait_for_replica(1, other);
+    assert_eq!((nodes[1].int(&["DBSIZE"]), copies(&nodes[1]).len()), (0, 0));
 }
 
 #[test]

@@ -262,8 +262,7 @@ fn kill(e: &mut Engine, a: &Args) -> Result {
     let now_ms = e.steady_ms;
     let me = e.current;
     // A sentinel closes a whole class so that clients look for the new primary, which sessions do by themselves.
-    let is_sentinel = e.clients[me].flags.any(ClientFlags::SENTINEL) || e.clients[me].name.starts_with(b"sentinel-");
-    let spares_sessions = is_sentinel && a.len() == 4 && filter.class.is_some();
+    let spares_sessions = e.clients[me].is_sentinel() && a.len() == 4 && filter.class.is_some();
     let is_spared =
         |key, client: &Client| skip_me && key == me || spares_sessions && client.flags.any(ClientFlags::SESSION);
     let chosen: Vec<ClientKey> =

@@ -233,6 +233,11 @@ options! {
     /// How a replica with data takes a full sync: `disabled` and `on-empty-db` go through a file, and `swapdb` holds both data sets in memory.
     /// `flush-before-load` and `flushdb` drop the old data first.
     repl_diskless_load: DisklessLoad = DisklessLoad::Disabled, "repl-diskless-load", Live, Works(Replication);
+    /// Whether a full sync that no operator asked for first saves the replica's data to a file, if the primary may lack some of it. `auto`
+    /// does so on a server with save points or `appendonly yes`.
+    repl_keep_replaced: KeepReplaced = KeepReplaced::Auto, "repl-keep-replaced", Live, Works(Replication), hook PrimaryLink, marks [Own];
+    /// How many files of `repl-keep-replaced` stay. Each is as large as a snapshot.
+    repl_keep_replaced_files: Int<2, 1000> = Int(3), "repl-keep-replaced-files", Live, Works(Replication), unit "files", marks [Own];
     /// The lowest level that is logged. `verbose` adds connections and failed TLS handshakes.
     loglevel: LogLevel = LogLevel::Notice, "loglevel", Live, Works(Logging), hook LogLevel, marks [Sentinel];
     /// Which keys are evicted at `maxmemory`: among all or only those with an expiry (`volatile`), the least recently used (`lru`), least

@@ -785,6 +785,8 @@ choices! {
     TlsAuthClientsUser { Cn = "CN", Uri = "URI", Off = "off" }
     /// How the primary of a commit quorum knows that it is still the primary when it answers a read.
     QuorumReads { Lease = "lease", Confirm = "confirm" }
+    /// Whether a full sync keeps a copy of data that the primary may lack.
+    KeepReplaced { Auto = "auto", Yes = "yes", No = "no" }
     /// The I/O backend.
     IoBackend { Auto = "auto", IoUring = "io_uring", Epoll = "epoll" }
 }

@@ -6,6 +6,7 @@
 //!      └──────────────── a first record ──────────────────┘ └── FORCE ─► Outside        └─ as Outside
 //! ```
 
+use super::identity::FORCE_EPOCHS;
 use super::record::{Id, Position, Record, VOTERS_MAX};
 use super::wire::PeerState;
 use crate::api::HostPort;
@@ -111,6 +112,14 @@ impl Affiliation {
             peers.truncate(VOTERS_MAX - 1);
             peers.insert(0, address);
         }
+    }
+
+    /// Whether a server with this state has every acknowledged write of this member. Elections guarantee that for any later position.
+    /// `FORCE` does not, and an epoch shows only that it was used, not when.
+    pub fn is_covered_by(&self, source: &PeerState) -> bool {
+        let (Self::Member { floor, .. }, Some(position)) = (self, source.position) else { return false };
+        let was_forced = position.epoch >= FORCE_EPOCHS && !breaks(Mutant::QuorumVouchesAfterForce);
+        source.open_group() == self.group() && position >= *floor && !was_forced
     }
 
     /// Whether the server takes data from one with this state. `None` stands for another product.

@@ -321,6 +321,9 @@ impl Quorum {
             }
             self.seat.own.affiliation.raise_floor(&cx.node);
             verdict = self.seat.own.affiliation.judge(source.as_ref());
+            if source.is_some_and(|source| self.seat.own.affiliation.is_covered_by(&source)) {
+                cx.node.vouch_for_source();
+            }
         }
         cx.node.judge_source(now.ms, verdict);
     }

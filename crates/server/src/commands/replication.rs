@@ -74,6 +74,9 @@ pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     } else {
         services.membership.handle(e, Event::Follow((host, port)));
     }
+    if !e.client().is_sentinel() {
+        services.membership.handle(e, Event::OperatorChosePrimary);
+    }
     e.out.ok();
     Ok(())
 }
@@ -242,6 +245,7 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 let capabilities = &mut contact(services, e).capabilities;
                 capabilities.eof |= is(value, "eof");
                 capabilities.psync2 |= is(value, "psync2");
+                capabilities.replid2 |= is(value, "replid2");
             }
             () if is(option, "version") => {
                 let (contact, format) = (contact(services, e), repl::FieldFormat::of_version(value));

@@ -2,7 +2,7 @@
 
 use aof::Fsync;
 use engine::config::Config;
-use engine::config::values::{AppendFsync, DisklessLoad, QuorumReads, ShutdownMode};
+use engine::config::values::{AppendFsync, DisklessLoad, KeepReplaced, QuorumReads, ShutdownMode};
 use member::{Settings, StopMode, quorum};
 use repl::{DataPolicy, LagLimit};
 
@@ -82,6 +82,11 @@ fn replication(config: &Config) -> repl::Settings {
         },
         backpressure_percent: config.repl_backpressure.get(),
         tcp_merges: config.repl_disable_tcp_nodelay,
+        keeps_replaced: match config.repl_keep_replaced {
+            KeepReplaced::Auto => config.appendonly || !(config.save.0.is_empty() || config.dbfilename.0.is_empty()),
+            KeepReplaced::Yes => true,
+            KeepReplaced::No => false,
+        },
         data_policy: match config.repl_diskless_load {
             DisklessLoad::Disabled => DataPolicy::Disabled,
             DisklessLoad::OnEmptyDb => DataPolicy::OnEmptyDb,

@@ -10,10 +10,12 @@
 //! | no group is founded by a server that has met one | `REPLCONF quorum`, and the record |
 //! | an id gives an epoch to one candidate, and is silent for earlier epochs afterwards | `PROMISE`, `ACK`, `ALIVE` |
 //! | an id never reports less than it has acknowledged, nor more than it has | `ACK`, `PROMISE`, and each start |
+//! | a full sync erases no write without a kept copy or an operator's word, unless its group never answered it | every full sync |
 //! | a command that got an error changed nothing; histories are linearizable | the end of the run |
 
 use super::history::{End, History};
 use super::store::{Command, KEYS, Store, Value, Version};
+use crate::erasure::Replaced;
 use crate::replication::Tree;
 use crate::shards::check::NodeChecker;
 use crate::{Time, Violation};
@@ -200,6 +202,15 @@ impl Checker {
     /// The group of this data, unless that is closed.
     pub fn group_of(&self, store: &Store) -> Option<usize> {
         store.record.map(|record| &self.records[record]).filter(|record| record.size > 0).map(|record| record.group)
+    }
+
+    /// A full sync has brought `new` to a server whose data belonged to this group.
+    pub fn judge_full_sync(&mut self, server: usize, old: Replaced, group: Option<usize>, new: &Store) {
+        let new_group = new.record.map(|record| self.records[record].group);
+        let answered = group.filter(|_| group == new_group).map(|group| self.groups[group].answered.0);
+        if let Some(what) = old.judge(&self.tree, server, new.version, answered) {
+            self.fail(what);
+        }
     }
 
     // Records.

@@ -174,9 +174,14 @@ impl Machine {
         is_stored
     }
 
+    /// Whether the disk takes a snapshot.
+    pub fn can_save(&self) -> bool {
+        !matches!(self.disk_fault, disk::Fault::Full | disk::Fault::ReadOnly)
+    }
+
     /// Saves the RDB file, and returns whether that worked. `was_appended`: the append-only file holds the same data.
     pub fn save(&mut self, snapshot: Snapshot, was_appended: bool) -> bool {
-        let works = !matches!(self.disk_fault, disk::Fault::Full | disk::Fault::ReadOnly);
+        let works = self.can_save();
         if works {
             self.rdb = Some((snapshot, SnapshotHeader { created_s: Some(self.aof.disk.clock_s()), was_appended }));
         }

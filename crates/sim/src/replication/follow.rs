@@ -5,6 +5,7 @@ use super::data::{Data, Item, Parsed, parse};
 use super::serve::{HEADER_BYTES, MARK_BYTES, POSITION_BYTES};
 use super::server::{DataFile, Link, Reader, Reception, Stream, address, server_at};
 use super::world::{Inside, World};
+use crate::erasure::Replaced;
 use member::Member;
 use repl::{DataPolicy, Event, Identity, LinkState, OldData, ReplicationId, Stage};
 
@@ -115,10 +116,12 @@ impl World {
         let node = member.node();
         let link = server.link.as_mut().expect("an attempt that is wanted has a connection");
         let conn = link.conn;
+        let replaced = Replaced::new(server.data, server.unloaded, &begun, server.is_ordered);
         let (input, old_data) = (begun.input, begun.old_data);
-        link.reader = Reader::Reception(Reception { input, old_data, whole: None, by_mark: false, heard: self.now });
+        link.reader =
+            Reader::Reception(Reception { input, old_data, replaced, whole: None, by_mark: false, heard: self.now });
         let comes = match node.link().map(repl::Link::state) {
-            Some(LinkState::Receiving { id, .. }) => Some(*id),
+            Some(LinkState::Receiving { offer, .. }) => Some(offer.history.id),
             _ => None,
         };
         if old_data == OldData::Served && had.map(|had| had.0) != comes {
@@ -184,6 +187,9 @@ impl World {
             return;
         }
         let (conn, data) = (*conn, reception.whole.expect("it was received"));
+        if let Some(what) = reception.replaced.judge(&self.tree, s, data, None) {
+            self.checker.fail(self.now, what);
+        }
         if reception.old_data == OldData::Kept {
             // The file that was received is the newest data file; it says where its data stands.
             let said = &reception.input[HEADER_BYTES + 4..];
@@ -191,6 +197,7 @@ impl World {
             let offset = u64::from_le_bytes(said[40..48].try_into().expect("eight bytes"));
             server.file = Some(DataFile { data, position: Some((id, offset)) });
             if server.member.as_mut().is_some_and(|member| member.data_is_whole(attempt)) {
+                server.unloaded = Some(data);
                 self.replace_data(s, conn, Data::EMPTY);
                 self.end_round(s);
             }
@@ -210,6 +217,8 @@ impl World {
         let mark = if reception.by_mark { MARK_BYTES } else { 0 };
         let input = reception.input.split_off(HEADER_BYTES + POSITION_BYTES + data_bytes + mark);
         link.reader = Reader::Stream(Stream { input, transaction: None });
+        server.unloaded = None;
+        server.is_ordered = false;
         self.replace_data(s, conn, data);
         self.checker.judged.full_syncs += 1;
         self.servers[s].full_syncs += 1;
@@ -237,6 +246,7 @@ impl World {
     pub(super) fn stream(&mut self, s: usize, attempt: u64, rest: Vec<u8>) {
         if let Some(link) = self.servers[s].link.as_mut().filter(|link| link.attempt == attempt) {
             link.reader = Reader::Stream(Stream { input: rest, transaction: None });
+            self.servers[s].is_ordered = false;
             self.checker.judged.partial_syncs += 1;
             self.plan_inside(s, 0, Inside::Resume { attempt });
         }
@@ -296,7 +306,13 @@ impl World {
         let Some(member) = server.member.as_mut().filter(is_free) else { return false };
         match follows.map(|primary| (address(primary), super::server::PORT)) {
             Some(primary) if member.node().primary() == Some(&primary) => return true,
-            Some(primary) => member.handle(now, member::Event::Follow(primary)),
+            Some(primary) => {
+                member.handle(now, member::Event::Follow(primary));
+                server.is_ordered = !by_sentinel;
+                if !by_sentinel {
+                    member.handle(now, member::Event::OperatorChosePrimary);
+                }
+            }
             None if member.promote(now, by_sentinel).is_err() => return false,
             None => {}
         }

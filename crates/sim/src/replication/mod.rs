@@ -14,6 +14,7 @@
 //!   with the same position have the same data, and no partial resync joins two histories.
 //! - Whom `WAIT` counts has the write; it may lose it only by a crash, or with all its data to another primary.
 //! - A fail-over that was not forced, and a stop that waited for its replicas, lose nothing.
+//! - A full sync erases no write without a kept copy or an operator's word (`erasure.rs` of this crate).
 //! - Under `appendfsync always` a server restarts with every write that it has acknowledged.
 //!
 //! Files: `world.rs` time, connections, actions; `follow.rs` and `serve.rs` the two parts of a driver; `files.rs` its disk;

@@ -103,6 +103,8 @@ impl World {
         (server.is_gone, server.told, server.stopping, server.replies_seen) = (!reset, None, None, 0);
         (server.link, server.spill, server.is_forced, server.hung_until) = (None, Spill::default(), false, 0);
         (server.gives, server.took_from) = (false, None);
+        server.unloaded = None;
+        server.is_ordered = false;
         server.waits.clear();
         server.clients.clear();
         server.replies.clear();

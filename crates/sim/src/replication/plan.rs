@@ -69,6 +69,7 @@ const PLAIN: Settings = Settings {
     backpressure_percent: 0,
     tcp_merges: false,
     data_policy: DataPolicy::Disabled,
+    keeps_replaced: true,
 };
 
 /// One world in four has append-only files.
@@ -199,6 +200,7 @@ pub(super) fn draw_settings(rng: &mut Rng) -> Settings {
         lag_limit: LagLimit { hard_bytes, soft_bytes: one_of(&[0, 0, 20_000]), soft_ms: one_of(&[500, 3000]) },
         backpressure_percent: one_of(&[0, 50, 90]),
         tcp_merges: one_of(&[0, 0, 1]) == 1,
+        keeps_replaced: true,
         data_policy: match one_of(&[0, 1, 2, 3]) {
             0 => DataPolicy::Disabled,
             1 => DataPolicy::OnEmptyDb,

@@ -68,6 +68,7 @@ impl World {
                         }
                         [b"capa", b"eof"] => contact.capabilities.eof = true,
                         [b"capa", b"psync2"] => contact.capabilities.psync2 = true,
+                        [b"capa", b"replid2"] => contact.capabilities.replid2 = true,
                         _ => {}
                     }
                 }

@@ -4,6 +4,7 @@ use super::conn::ConnId;
 use super::data::Data;
 use crate::Time;
 use crate::aof_files::AofFiles;
+use crate::erasure::Replaced;
 use member::{Loaded, Member};
 use repl::{Node, OldData, ReplicationId, Settings};
 use std::collections::{BTreeMap, VecDeque};
@@ -59,6 +60,8 @@ pub struct Reception {
     pub input: Vec<u8>,
     /// What becomes of the old data.
     pub old_data: OldData,
+    /// What it replaces.
+    pub replaced: Replaced,
     /// The data, once it is whole.
     pub whole: Option<Data>,
     /// A mark has told the end.
@@ -150,6 +153,10 @@ pub struct Server {
     pub data: Data,
     /// How often the data was replaced and not only written to.
     pub replaced: u32,
+    /// What a full sync has put into the data file and not yet into memory.
+    pub unloaded: Option<Data>,
+    /// An operator has named its primary, whose stream has not flowed since.
+    pub is_ordered: bool,
     /// How many full syncs it has received.
     pub full_syncs: u32,
     /// Whom it follows by its settings file.
@@ -210,6 +217,8 @@ impl Server {
             loaded: None,
             data: Data::EMPTY,
             replaced: 0,
+            unloaded: None,
+            is_ordered: false,
             full_syncs: 0,
             follows,
             settings,

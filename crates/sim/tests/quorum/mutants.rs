@@ -76,6 +76,16 @@ const BY_SCENARIO: &[Directed] = &[
         disks::under_always_a_group_survives_a_kill_of_all_at_any_moment_of_a_full_sync,
         "needs FORCE",
     ),
+    (
+        Mutant::QuorumVouchesAfterForce,
+        operations::a_voter_that_force_has_overlooked_keeps_a_copy_of_its_data,
+        "without a copy",
+    ),
+    (
+        Mutant::SyncKeepsNothing,
+        operations::a_voter_that_force_has_overlooked_keeps_a_copy_of_its_data,
+        "without a copy",
+    ),
     (Mutant::QuorumLeavesForNobody, disks::reads_continue_when_all_disks_are_full, "nobody serves"),
 ];
 

@@ -2,7 +2,7 @@
 
 use super::stage::{ALWAYS, Stage, Verdict};
 use member::quorum::{Reads, State};
-use sim::quorum::{Command, Loss, Order, Persistence, Plan, World};
+use sim::quorum::{Command, FaultKind, Loss, Order, Persistence, Plan, World};
 
 #[test]
 fn a_group_whose_majority_lost_its_memory_stops_until_force() -> Verdict {
@@ -190,4 +190,23 @@ fn restart_empty_and_cut_off(stage: &mut Stage) -> Verdict {
     stage.wait(|world| world.value(0, 1) == value)?;
     assert_eq!(stage.finish()?.foundings, 1);
     Ok(())
+}
+
+/// The operator gives two voters up, and one of them returns with a write that the new group lacks.
+#[test]
+pub fn a_voter_that_force_has_overlooked_keeps_a_copy_of_its_data() -> Verdict {
+    let mut stage = Stage::new(Plan::quiet(3, 3, ALWAYS))?;
+    stage.split(&[2], &[0, 1]);
+    stage.strike(2, FaultKind::Reset, 0);
+    let value = stage.write(0, 1)?;
+    stage.kill(0, Loss::Disk);
+    stage.kill(1, Loss::Process);
+    stage.order(2, Order::ForceAnyway);
+    stage.run_for(5000);
+    stage.heal_network();
+    stage.start(1);
+    stage.wait(|world| world.value(1, 1) == value)?;
+    stage.order(1, Order::Follow(2));
+    stage.wait(|world| world.value(1, 1) == 0 && world.value(1, 0) != 0)?;
+    stage.end()
 }

@@ -1,5 +1,6 @@
 //! Directed plans: races that random worlds meet too seldom. Each runs at several timings.
 
+use repl::mutants::{self, Mutant};
 use sim::Violation;
 use sim::quorum::{Counts, FaultKind, Loss, Moment, Order, Persistence, Way};
 use sim::shards::{Fault, Kind, Plan, Promise, Target, run};
@@ -128,4 +129,18 @@ pub fn a_primary_that_restarts_from_an_old_snapshot_wipes_no_replica() -> Verdic
 #[test]
 fn a_restart_from_an_old_snapshot_keeps_the_replicated_writes() {
     a_primary_that_restarts_from_an_old_snapshot_wipes_no_replica().unwrap();
+}
+
+#[test]
+fn a_replica_that_returns_after_its_empty_primary_has_taken_writes_keeps_a_copy() {
+    let scenario = || {
+        let mut plan = Plan { promise: Promise::Nothing, ..Plan::quiet(&[2], 0) };
+        plan.stage.servers[1].persistence = Persistence::Aof(aof::Fsync::Always);
+        let replica = Fault { ms: 6000, ..fault(0, Target::Any(1), Kind::Strike(FaultKind::Crash(Loss::Process))) };
+        let primary = Fault { ms: 20, ..fault(10, Target::Any(0), Kind::Strike(FaultKind::Crash(Loss::Disk))) };
+        hold(plan, &[replica, primary])
+    };
+    scenario().unwrap();
+    let violation = mutants::with(Mutant::SyncKeepsNothing, scenario).unwrap_err();
+    assert!(violation.what.contains("without a copy"), "{violation:?}");
 }

@@ -6,6 +6,7 @@
 //! ```
 
 use super::candidates::Candidates;
+use super::keeping::Keeping;
 use super::receive::{self, Arrival, Failure, Reception};
 use super::{Received, WorkerEvent, start_file};
 use crate::dispatch::{Context, dataset};
@@ -385,6 +386,7 @@ impl PrimaryLink {
             was_refused: sync.was_refused,
             to_disk: folder.is_some(),
         });
+        let keeping = sync.to_keep.map(|at_risk| Keeping::prepare(cx.engine, at_risk, self.threads.clone()));
         if sync.old_data == OldData::Dropped {
             dataset::drop_data(cx.engine);
         }
@@ -397,7 +399,7 @@ impl PrimaryLink {
         options.keep_expired = true;
         options.cancelled = incoming.cancel.clone();
         let (stall, arrival) = (Duration::from_secs(config.repl_timeout.get().max(1) as u64), incoming.arrival.clone());
-        let reception = Reception { connection: detached.connection, input, stall, arrival, options, folder };
+        let reception = Reception { connection: detached.connection, input, stall, arrival, options, folder, keeping };
         let (nice, data_path) = (config.background_nice.get(), self.start_file.clone());
         let work = move |handle: &LoopHandle<_>| {
             let _registered = keyspace::memory::register_thread();

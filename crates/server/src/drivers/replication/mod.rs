@@ -3,11 +3,14 @@
 //! | toward | file | has |
 //! |---|---|---|
 //! | our primary | `link.rs`, `receive.rs`, `start_file.rs` | the connection, and the thread that receives a full sync |
+//! | our primary | `keeping.rs`, `kept_files.rs` | the copies of data that its full syncs have replaced |
 //! | our replicas | `transfers.rs`, `spool.rs` | the threads that send full syncs |
 //! | our replicas | `feeding.rs`, `spill.rs` | the stream, and the part of the log that is on the disk |
 
 mod candidates;
 mod feeding;
+mod keeping;
+mod kept_files;
 pub mod link;
 mod receive;
 pub mod spill;
@@ -23,6 +26,8 @@ use crate::os::freer::Freer;
 use crate::os::log::{self, log};
 use crate::os::worker::LoopHandle;
 use engine::client::ClientKey;
+use engine::engine::Engine;
+use kept_files::KeptFiles;
 use link::PrimaryLink;
 use member::Event;
 use net::ConnId;
@@ -39,6 +44,8 @@ pub enum WorkerEvent {
     Resolved(u64, io::Result<Vec<SocketAddr>>),
     /// The data file of the start has been kept.
     StartFileKept,
+    /// The copies of replaced data have been listed, or could not be.
+    CopiesSeen(Option<kept_files::Summary>),
     /// The full sync of this attempt is complete in this file. Its data is being built.
     SyncReceived(u64, PathBuf),
     /// The full sync of this attempt has ended.
@@ -72,15 +79,18 @@ pub struct Replication {
     pub link: PrimaryLink,
     /// The full syncs to our replicas.
     pub transfers: Transfers,
+    /// The copies of data that full syncs have replaced.
+    pub kept: KeptFiles,
     spill: Spill,
     threads: LoopHandle<WorkerEvent>,
 }
 
 impl Replication {
     /// No link and no replicas yet.
-    pub fn new(threads: LoopHandle<WorkerEvent>, freer: Freer, start_file: PathBuf) -> Self {
+    pub fn new(engine: &Engine, threads: LoopHandle<WorkerEvent>, freer: Freer) -> Self {
         Self {
-            link: PrimaryLink::new(threads.clone(), freer, start_file),
+            link: PrimaryLink::new(threads.clone(), freer, dispatch::dataset::data_path(engine)),
+            kept: KeptFiles::find(engine),
             transfers: Transfers::new(threads.clone()),
             spill: Spill::default(),
             threads,
@@ -135,6 +145,7 @@ impl Replication {
         match event {
             WorkerEvent::Resolved(attempt, result) => self.link.resolved(cx, attempt, result),
             WorkerEvent::SuccessorRefused(why) => cx.handle(Event::Replication(repl::Event::SuccessorRefused(why))),
+            WorkerEvent::CopiesSeen(summary) => self.kept.seen(cx.engine.steady_ms, summary),
             WorkerEvent::StartFileKept => cx.handle(Event::StartFileKept),
             WorkerEvent::SyncReceived(attempt, path) => return link::sync_received(cx, attempt, path),
             WorkerEvent::SyncLoaded(attempt, result) => return self.link.sync_loaded(cx, attempt, result),
@@ -149,6 +160,7 @@ impl Replication {
     /// Each tick.
     pub fn tick(&mut self, cx: &mut Context) {
         self.link.skip_silent_address(cx);
+        self.kept.tick(cx.engine, &self.threads);
         self.spill.close_unused(cx.membership.node().log());
     }
 

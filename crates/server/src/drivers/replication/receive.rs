@@ -10,6 +10,7 @@
 //! The primary gets a heartbeat once a second in every phase. It sends either `$length` and that many bytes, or
 //! `$EOF:mark`, the data, and the mark again. The replication stream follows.
 
+use super::keeping::Keeping;
 use datafiles::disk::RealDisk;
 use engine::rdb::{LoadOptions, Loaded};
 use net::{BlockingReader, Lent};
@@ -91,6 +92,8 @@ pub struct Reception {
     pub options: LoadOptions,
     /// The folder for the temporary file, if the sync goes through one.
     pub folder: Option<PathBuf>,
+    /// The copy of the old data, which must be durable before the new data is reported.
+    pub keeping: Option<Keeping>,
 }
 
 impl Reception {
@@ -103,7 +106,13 @@ impl Reception {
         let end = source.header()?;
         source.arrival.begin(&end, (source.input.len() - source.at) as u64);
         let Some(folder) = &self.folder else {
-            return from_socket(source, &end, &self.options, self.connection);
+            let received = from_socket(source, &end, &self.options, self.connection)?;
+            if let Some(keeping) = self.keeping {
+                let connection = received.connection.try_clone().map_err(|e| e.to_string())?;
+                let mut beat = Heartbeat { connection, at: Instant::now() };
+                keeping.run(&self.options.cancelled, || beat.give())?;
+            }
+            return Ok(received);
         };
         fits_on_disk(&end, folder)?;
         let mut file = TemporaryFile::create(folder)?;
@@ -112,6 +121,9 @@ impl Reception {
         let (mut source, beyond) = engine::rdb::check(file.source(&mut beat, &self.options.cancelled)?, &self.options)?;
         if !beyond.is_empty() || persist::Source::read(&mut source, &mut [0]).map_err(|e| e.to_string())? > 0 {
             return Err(ended_early());
+        }
+        if let Some(keeping) = self.keeping {
+            keeping.run(&self.options.cancelled, || beat.give())?;
         }
         let path = file.hand_over();
         received(path);

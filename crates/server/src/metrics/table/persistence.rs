@@ -105,6 +105,17 @@ pub(super) fn persistence(Source { services, e, .. }: Source, out: &mut Snapshot
             rows!(out, "aof_last_write_error" => error.to_string().replace(['\r', '\n'], " "););
         }
     }
+    let kept = services.replication.kept.summary();
+    rows!(out,
+        "kept_copies" => kept.count,
+            Gauge "rekindle_kept_copies": "Files with data that a full sync has replaced, and that the primary may lack.";
+    );
+    if let Some(newest) = &kept.newest {
+        rows!(out,
+            "kept_copies_bytes" => kept.bytes;
+            "kept_copy_newest" => newest.replace(['\r', '\n'], " ");
+        );
+    }
     rows!(out,
         "_" => &e.stats.fsyncs,
             Histogram "rekindle_aof_fsync_seconds": "Duration of the syncs of the append-only file.";

@@ -1,8 +1,9 @@
 //! The link to the primary: the handshake, a full sync, the stream and its acknowledgements.
 
 use super::{Driver, Input, Note, Snapshot};
+use crate::erasure::Replaced;
 use crate::quorum::faults::Moment;
-use crate::quorum::store::{Command, Store, record_in};
+use crate::quorum::store::{Command, Store, Version, record_in};
 use crate::quorum::wire::{Parcel, Socket};
 use crate::replication::PORT;
 use member::{Event, quorum};
@@ -27,6 +28,8 @@ pub struct Link {
     attempt: u64,
     reader: Reader,
     snapshot: Option<Box<Snapshot>>,
+    /// The data that it replaces, and the group of that data.
+    replaced: (Replaced, Option<usize>),
     /// The open slots that come with it in a cluster.
     open_slots: String,
     /// The stream as far as it has not run.
@@ -56,6 +59,7 @@ impl Driver<'_> {
                     attempt,
                     reader,
                     snapshot: None,
+                    replaced: (Replaced::NOTHING, None),
                     open_slots: String::new(),
                     input,
                     has_ended: false,
@@ -71,6 +75,7 @@ impl Driver<'_> {
             Action::Stream { attempt, rest } => {
                 if let Some(link) = self.link_of(attempt) {
                     (link.reader, link.input) = (Reader::Stream, rest);
+                    self.p.is_ordered = false;
                 }
             }
             Action::CloseLink => self.p.link.take().into_iter().for_each(|link| self.wire.close(link.socket)),
@@ -117,6 +122,10 @@ impl Driver<'_> {
             let Some(begun) = self.change(|member, now| member.begin_reception(now, attempt, is_empty)) else { return };
             self.link_of(attempt).expect("the attempt is wanted").reader =
                 Reader::Reception(begun.sync.old_data, now_ms);
+            let old = if is_empty { Version::EMPTY } else { self.p.store.version };
+            let replaced = Replaced::new(old, None, &begun.sync, self.p.is_ordered);
+            self.link_of(attempt).expect("the attempt is wanted").replaced =
+                (replaced, self.check.group_of(&self.p.store));
             self.check.counts.full_syncs += u64::from(self.p.store.record.is_some());
             self.reach(Moment::FullSync);
             if begun.sync.old_data == OldData::Dropped {
@@ -131,6 +140,11 @@ impl Driver<'_> {
                 self.fail_reception(attempt, "it ended")
             };
         };
+        let (replaced, group) = link.replaced;
+        if replaced.needs_disk() && !self.machine.can_save() {
+            return self.fail_reception(attempt, "no copy can be kept");
+        }
+        self.check.judge_full_sync(self.s, replaced, group, &snapshot.store);
         link.reader = Reader::Builder;
         if old_data == OldData::Kept && self.change(|member, _| member.data_is_whole(attempt)) {
             self.replace_data(Store::EMPTY);
@@ -158,6 +172,7 @@ impl Driver<'_> {
         let (now, record) = (self.now(), snapshot.store.record.map(|record| self.check.records[record].text.as_str()));
         if self.p.member.data_is_built(now, attempt, record) {
             self.replace_data(snapshot.store);
+            self.p.is_ordered = false;
             let link = self.link_of(attempt).expect("the attempt is wanted");
             link.reader = Reader::Stream;
             let open_slots = std::mem::take(&mut link.open_slots);

@@ -114,6 +114,8 @@ pub struct Process {
     has_met_group: bool,
     /// The operator has made it leave the group of its data.
     has_left: bool,
+    /// The operator has named its primary, and no stream has flowed since.
+    is_ordered: bool,
     /// It has released a reply as the primary of a group, since it last founded one.
     has_answered: bool,
     /// The closing record that it has appended, while it is the primary.
@@ -272,6 +274,7 @@ impl Process {
             awaits_group: machine.voters > 0,
             has_met_group: false,
             has_left: false,
+            is_ordered: false,
             has_answered: false,
             closed_with: None,
             applied: 0,

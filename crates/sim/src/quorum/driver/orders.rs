@@ -68,11 +68,15 @@ impl Driver<'_> {
             Order::Follow(primary) if primary == self.s => return false,
             Order::Follow(primary)
                 if node.primary() == Some(&(self.wire.host_of(primary), PORT)) && !self.p.member.is_candidate() => {}
-            Order::Follow(primary) => self.handle(Event::Follow((self.wire.host_of(primary), PORT))),
+            Order::Follow(primary) => {
+                self.handle(Event::Follow((self.wire.host_of(primary), PORT)));
+                self.note_chooser(by_sentinel);
+            }
             Order::Leave(primary) => {
                 let primary = (self.wire.host_of(primary), PORT);
                 self.change(|member, now| member.leave(now, primary));
                 self.p.has_left = true;
+                self.note_chooser(by_sentinel);
             }
             Order::Failover(target) => {
                 let target = target.map(|target| (self.wire.host_of(target), i64::from(PORT)));
@@ -97,6 +101,13 @@ impl Driver<'_> {
             Order::Rewrite => return false,
         }
         true
+    }
+
+    fn note_chooser(&mut self, is_sentinel: bool) {
+        self.p.is_ordered = !is_sentinel && self.p.member.group().is_none();
+        if !is_sentinel {
+            self.handle(Event::OperatorChosePrimary);
+        }
     }
 
     fn save(&mut self) -> bool {

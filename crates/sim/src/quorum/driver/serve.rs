@@ -162,6 +162,7 @@ impl Driver<'_> {
                         ["ip-address", host] => contact.announced_ip = (*host).into(),
                         ["capa", "eof"] => contact.capabilities.eof = true,
                         ["capa", "psync2"] => contact.capabilities.psync2 = true,
+                        ["capa", "replid2"] => contact.capabilities.replid2 = true,
                         _ => {}
                     }
                 }

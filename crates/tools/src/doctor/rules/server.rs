@@ -14,6 +14,7 @@ const FULL_PERCENT: u64 = 90;
 pub(super) fn examine(facts: &Facts, found: &mut Findings) {
     for server in facts.servers() {
         persistence(facts, server, found);
+        kept_copies(server, found);
         memory(server, found);
         access(facts, server, found);
     }
@@ -67,6 +68,19 @@ fn persistence(facts: &Facts, server: Server, found: &mut Findings) {
     } else {
         found.add(Warning, "no-persistence", at, "The server saves nothing, so it is empty after a restart.", cure);
     }
+}
+
+fn kept_copies(server: Server, found: &mut Findings) {
+    if server.report.count("kept_copies") == 0 {
+        return;
+    }
+    let reason = format!(
+        "A full sync has replaced data that the primary may lack. The copies take {}, and the newest is {:.200}.",
+        size(server.report.count("kept_copies_bytes")),
+        server.field("kept_copy_newest")
+    );
+    let cure = "Open each copy in the server's dir with rekindle restore, take what you need, and delete it.";
+    found.add(Warning, "replaced-data-kept", &[server.at], &reason, cure);
 }
 
 fn memory(server: Server, found: &mut Findings) {

@@ -33,8 +33,10 @@ fn a_commit_quorum_that_could_elect_no_successor_is_reported() {
 #[test]
 fn a_primary_and_a_replica_have_the_findings_of_the_table() {
     let lag = |parts: &str| format!("slave0:ip=b,port=1,state=online,offset=0,{parts}");
-    let cases: [(&str, &str, &[&str]); 16] = [
+    let cases: [(&str, &str, &[&str]); 18] = [
         ("", "", &[]),
+        ("", "kept_copies:0", &[]),
+        ("", "kept_copies:1", &["warning replaced-data-kept"]),
         (&lag("lag=9"), "", &[]),
         (&lag("lag=10"), "", &["warning replica-lagging"]),
         (&lag("lag=0,lag_ms=10000"), "", &["warning replica-lagging"]),

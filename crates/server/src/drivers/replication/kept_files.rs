@@ -1,0 +1,115 @@
+//! Finds the copies that full syncs have kept beside the data file, and watches them for `INFO`.
+
+use super::WorkerEvent;
+use crate::os::log::log;
+use crate::os::worker::{self, LoopHandle};
+use datafiles::disk::RealDisk;
+use engine::engine::Engine;
+use member::kept::{KeptCopy, Suffix};
+use persist::disk::{Disk, found};
+use std::fmt::Display;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// How often the folder is read while it has copies, so that `INFO` notices their removal. Milliseconds.
+const LOOK_MS: i64 = 2000;
+
+/// Where a server's copies are.
+pub struct Place {
+    folder: PathBuf,
+    /// How their names begin.
+    stem: String,
+}
+
+impl Place {
+    pub fn of(engine: &Engine) -> Self {
+        let name = &engine.config.dbfilename.0;
+        let stem = if name.is_empty() { "dump.rdb" } else { name };
+        Self { folder: engine.config.dir.get().into(), stem: stem.to_owned() }
+    }
+
+    pub fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    pub fn path(&self, suffix: impl Display) -> PathBuf {
+        self.folder.join(format!("{}{suffix}", self.stem))
+    }
+
+    pub fn list(&self) -> io::Result<Vec<KeptCopy>> {
+        let mut copies = Vec::new();
+        for name in RealDisk.list(&self.folder)? {
+            if let Some(suffix) = name.to_string_lossy().strip_prefix(&self.stem).and_then(Suffix::parse)
+                && let Some(stat) = found(RealDisk.stat(&self.path(suffix)))?
+            {
+                copies.push(KeptCopy { suffix, bytes: stat.len, made: stat.modified });
+            }
+        }
+        Ok(copies)
+    }
+
+    pub fn summarize(&self) -> io::Result<Summary> {
+        let copies = self.list()?;
+        let newest = copies.iter().map(|copy| copy.suffix).max();
+        Ok(Summary {
+            count: copies.len(),
+            bytes: copies.iter().map(|copy| copy.bytes).sum(),
+            newest: newest.map(|suffix| format!("{}{suffix}", self.stem)),
+        })
+    }
+}
+
+/// What `INFO` says about the copies.
+#[derive(Debug, Default)]
+pub struct Summary {
+    /// How many there are.
+    pub count: usize,
+    /// Their total size.
+    pub bytes: u64,
+    /// The file name of the newest.
+    pub newest: Option<String>,
+}
+
+/// The copies as they were last seen.
+pub struct KeptFiles {
+    summary: Summary,
+    /// When to read the folder again. A look that is under way sets no time, so a disk that hangs holds only one thread.
+    look_at_ms: Option<i64>,
+}
+
+impl KeptFiles {
+    /// Reads the folder at the start.
+    pub(super) fn find(engine: &Engine) -> Self {
+        let mut files = Self { summary: Summary::default(), look_at_ms: None };
+        if !engine.config.sentinel {
+            files.seen(engine.steady_ms, Place::of(engine).summarize().ok());
+        }
+        if let Some(newest) = &files.summary.newest {
+            log!(Notice, "Data that a full sync has replaced is still kept: the newest copy is {newest}");
+        }
+        files
+    }
+
+    /// What was last seen.
+    pub fn summary(&self) -> &Summary {
+        &self.summary
+    }
+
+    /// The folder has been read, or could not be.
+    pub(super) fn seen(&mut self, now_ms: i64, summary: Option<Summary>) {
+        // One more look follows the last removal, in case its report has overtaken that of a new copy.
+        let had_copies = self.summary.count > 0;
+        if let Some(summary) = summary {
+            self.summary = summary;
+        }
+        self.look_at_ms = (had_copies || self.summary.count > 0).then_some(now_ms + LOOK_MS);
+    }
+
+    pub(super) fn tick(&mut self, engine: &Engine, threads: &LoopHandle<WorkerEvent>) {
+        if self.look_at_ms.take_if(|at_ms| *at_ms <= engine.steady_ms).is_some() {
+            let place = Place::of(engine);
+            let work = move |handle: &LoopHandle<_>| handle.send(WorkerEvent::CopiesSeen(place.summarize().ok()));
+            worker::start("rk-kept", threads.clone(), work, |_| vec![WorkerEvent::CopiesSeen(None)]);
+        }
+    }
+}

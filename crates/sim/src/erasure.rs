@@ -1,0 +1,49 @@
+//! The invariant of full syncs in all worlds: no data that exists nowhere else is erased without an operator's word.
+//!
+//! It is judged by the writes in the data, not by positions. A third server's copy is no excuse, because the replica cannot know of it,
+//! and the same primary may be replacing that one too.
+
+use crate::replication::{Data, Tree};
+use repl::{OldData, Reception};
+use std::collections::BTreeSet;
+
+/// The data that one full sync replaces.
+#[derive(Clone, Copy, Debug)]
+pub struct Replaced {
+    /// What neither a kept copy nor an operator's word covers.
+    exposed: Data,
+    needs_disk: bool,
+}
+
+impl Replaced {
+    pub const NOTHING: Self = Self { exposed: Data::EMPTY, needs_disk: false };
+
+    /// A full sync begins. `unloaded` is what an unfinished one has left in the data file.
+    pub fn new(memory: Data, unloaded: Option<Data>, sync: &Reception, is_ordered: bool) -> Self {
+        let is_kept = match sync.to_keep {
+            // The copy is written when the new data is whole, so the old data has to last until then.
+            Some(repl::AtRisk::Memory) => unloaded.is_none() && sync.old_data != OldData::Dropped,
+            Some(repl::AtRisk::DataFile) => memory == Data::EMPTY,
+            None => false,
+        };
+        let exposed = if is_kept || is_ordered { Data::EMPTY } else { unloaded.unwrap_or(memory) };
+        Self { exposed, needs_disk: sync.to_keep.is_some() }
+    }
+
+    /// Whether the sync fails if no file can be written.
+    pub fn needs_disk(self) -> bool {
+        self.needs_disk
+    }
+
+    /// The violation, if `new` lacks a write. Within one commit quorum only the `answered` writes count.
+    pub fn judge(self, tree: &Tree, server: usize, new: Data, answered: Option<Data>) -> Option<String> {
+        if tree.includes(new, self.exposed) {
+            return None;
+        }
+        let writes = |data| tree.writes(data).collect::<BTreeSet<u32>>();
+        let owed = &writes(self.exposed) & &writes(answered.unwrap_or(self.exposed));
+        let lost = owed.difference(&writes(new)).count();
+        (lost > 0)
+            .then(|| format!("data of server {server} is erased without a copy or an operator's word: {lost} writes"))
+    }
+}
