@@ -17,6 +17,11 @@ fn replicas_are_made_chained_and_promoted_as_documented() {
 }
 
 #[test]
+fn replaced_data_is_recovered_as_documented() {
+    follow(&Shell::start(), "docs/replaced-data.md");
+}
+
+#[test]
 fn sentinels_are_set_up_and_fail_over_as_documented() {
     follow(&Shell::start(), "docs/sentinel.md");
 }
