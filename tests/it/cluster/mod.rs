@@ -51,6 +51,7 @@ mod quorum;
 mod quorum_moves;
 mod restarts;
 mod serving;
+mod successors;
 mod tools;
 mod traffic;
 mod trimming;

@@ -3,6 +3,7 @@
 
 use super::WorkerEvent;
 use crate::dispatch::Context;
+use crate::os::dialer::{self, Age};
 use crate::os::worker::{self, LoopHandle};
 use client::Connection;
 use resp::Value;
@@ -28,7 +29,7 @@ pub fn ask(cx: &Context, threads: &LoopHandle<WorkerEvent>, host: String, port: 
     }
     resp::encode_command(&mut request, ["CLUSTER", "FAILOVER"].into_iter().map(str::as_bytes));
     let exchange = move || {
-        let mut replica = Connection::tcp(&host, port, STEP)?;
+        let mut replica = connect(&(host, port))?;
         replica.set_timeout(STEP)?;
         if let Some(connector) = &connector {
             replica = replica.secure(connector)?;
@@ -51,4 +52,19 @@ pub fn ask(cx: &Context, threads: &LoopHandle<WorkerEvent>, host: String, port: 
         }
     };
     worker::start("rk-successor", threads.clone(), work, |why| vec![WorkerEvent::SuccessorRefused(why.to_owned())]);
+}
+
+/// Tries each address of the replica. They share one step's time, because the next replica needs some too.
+fn connect(replica: &member::HostPort) -> io::Result<Connection> {
+    // The request does not prove whom it has reached, so an old address must not stand in.
+    let addresses = dialer::look_up(replica, Age::Fresh)?;
+    let mut failure = io::Error::other("the name has no address");
+    for &address in &addresses {
+        match Connection::to_address(address, Some(STEP / addresses.len() as u32)) {
+            Ok(connection) => return Ok(connection),
+            Err(error) => failure = error,
+        }
+        dialer::avoid(replica, address);
+    }
+    Err(failure)
 }
