@@ -118,6 +118,9 @@ impl Node {
     /// The caller cannot reach the replicas at these addresses, so they could not be told to take over. The failover is aborted if that
     /// leaves nobody.
     pub fn pass_over(&mut self, now_ms: i64, unreachable: Vec<(String, u16)>) {
+        if breaks(Mutant::QuorumHandsOverToLostVoter) {
+            return;
+        }
         // A target that an operator has named may only have missed one request, and there is no other to choose.
         if self.failover.target.is_some() {
             return;

@@ -47,6 +47,8 @@ mod replacement;
 mod replica;
 mod replicas;
 mod settings;
+#[cfg(test)]
+mod successor_tests;
 mod timeline;
 
 pub use api::{Action, Event, Level, ReplicaId, Signal, TransferError};

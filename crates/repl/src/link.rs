@@ -183,9 +183,16 @@ impl Link {
         self.down_since_ms
     }
 
-    /// For how long since then the primary has kept answering that it cannot serve replicas, milliseconds. Such a server takes no writes.
-    pub fn primary_idle_ms(&self) -> i64 {
-        self.idle_ms
+    /// `master_link_down_since_seconds`, or -1 if no stream ever flowed.
+    ///
+    /// Redis's sentinels wait 20 s for a primary that says it is a replica, and then promote no replica whose link has been down for
+    /// long. So on a server that `is_watched`, the time in which the primary took no writes does not count.
+    pub fn down_s(&self, now_ms: i64, is_watched: bool) -> i64 {
+        let Some(since_ms) = self.down_since_ms else { return -1 };
+        let down_ms = now_ms - since_ms;
+        let idle_ms = if is_watched { self.idle_ms } else { 0 };
+        // Sentinels read 0 as a link that is up.
+        (down_ms - idle_ms).max(down_ms.min(1000)) / 1000
     }
 
     /// The primary answers that it cannot serve replicas.

@@ -200,6 +200,8 @@ pub enum Mutant {
     QuorumForcesPastLoading,
     /// A group that `FORCE` has founded again is believed to have all acknowledged writes.
     QuorumVouchesAfterForce,
+    /// A primary hands over to a voter that it cannot reach.
+    QuorumHandsOverToLostVoter,
     /// After a full sync a voter acknowledges from memory until its append-only file has a base.
     QuorumAcksBeforeBase,
     /// A primary whose disk fails steps down although nobody else could do better.

@@ -166,7 +166,7 @@ impl World {
                 node.offset()
             );
             if !link.is_up() {
-                let seconds = link.down_since_ms().map_or(-1, |since_ms| (now_ms - since_ms) / 1000);
+                let seconds = link.down_s(now_ms, node.is_watched());
                 let _ = write!(text, "master_link_down_since_seconds:{seconds}\r\n");
             }
             let _ = write!(text, "slave_priority:{}\r\nreplica_announced:1\r\n", process.priority);

@@ -167,3 +167,21 @@ fn the_primary_knows_whether_the_others_could_elect_a_successor() -> Verdict {
     }
     Ok(())
 }
+
+/// The preferred voter follows the stream, on a link that it has opened itself.
+#[test]
+pub fn a_stopping_primary_passes_over_a_voter_whose_name_leads_nowhere() -> Verdict {
+    let mut plan = Plan { announces_names: true, ..Plan::quiet(3, 4, ALWAYS) };
+    plan.servers[1].priority = 1;
+    plan.servers[3].votes = false;
+    let mut stage = Stage::new(plan)?;
+    stage.kill(3, Loss::Process);
+    stage.point_name(1, 3);
+    stage.strike(1, FaultKind::Reset, 0);
+    stage.run_for(3000);
+    stage.write(0, 1)?;
+    stage.order(0, Order::Stop(StopMode { failover: true, ..StopMode::default() }));
+    let has_successor = stage.run_until(900, 1, |world| world.is(2, State::Leading));
+    stage.expect(has_successor, "nobody takes over")?;
+    stage.end()
+}

@@ -86,6 +86,11 @@ const BY_SCENARIO: &[Directed] = &[
         operations::a_voter_that_force_has_overlooked_keeps_a_copy_of_its_data,
         "without a copy",
     ),
+    (
+        Mutant::QuorumHandsOverToLostVoter,
+        addresses::a_stopping_primary_passes_over_a_voter_whose_name_leads_nowhere,
+        "nobody takes over",
+    ),
     (Mutant::QuorumLeavesForNobody, disks::reads_continue_when_all_disks_are_full, "nobody serves"),
 ];
 

@@ -48,14 +48,7 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
             );
         }
         if !link.is_up() {
-            // Redis's sentinels wait 20 s for a primary that says it is a replica, and then promote no replica whose link has been down
-            // for long. So the time in which the primary took no writes does not count. Sentinels read 0 as a link that is up.
-            let idle_ms = if services.membership.node().is_watched() { link.primary_idle_ms() } else { 0 };
-            let down_s = link.down_since_ms().map_or(-1, |since_ms| {
-                let down_ms = now_ms - since_ms;
-                (down_ms - idle_ms).max(down_ms.min(1000)) / 1000
-            });
-            rows!(out, "master_link_down_since_seconds" => down_s;);
+            rows!(out, "master_link_down_since_seconds" => link.down_s(now_ms, services.membership.node().is_watched()););
         }
         // Redis's sentinels know of no other way to pass over a member that cannot stand.
         let may_lead = group.can_stand || group.state == State::Off;

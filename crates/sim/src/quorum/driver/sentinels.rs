@@ -112,7 +112,7 @@ impl Driver<'_> {
             let _ = write!(text, "master_host:{host}\r\nmaster_port:{port}\r\nmaster_link_status:{status}\r\n");
             let _ = write!(text, "slave_repl_offset:{}\r\nslave_priority:{priority}\r\n", node.offset());
             if !link.is_up() {
-                let seconds = link.down_since_ms().map_or(-1, |since_ms| (now_ms - since_ms) / 1000);
+                let seconds = link.down_s(now_ms, node.is_watched());
                 let _ = write!(text, "master_link_down_since_seconds:{seconds}\r\n");
             }
         }
