@@ -43,9 +43,12 @@ mod node;
 mod pace;
 mod primary;
 mod progress;
+mod replacement;
 mod replica;
 mod replicas;
 mod settings;
+#[cfg(test)]
+mod successor_tests;
 mod timeline;
 
 pub use api::{Action, Event, Level, ReplicaId, Signal, TransferError};
@@ -63,6 +66,7 @@ pub use log::{Log, Needs};
 pub use node::Node;
 pub use primary::{Feed, PsyncAnswer, PsyncError, Transfer};
 pub use progress::{Progress, ReplicaState};
+pub use replacement::{AtRisk, Offer};
 pub use replica::Reception;
 pub use replicas::{Contact, PRIORITY, Parts, Replicas};
 pub use settings::{DataPolicy, LagLimit, Settings};
