@@ -4,6 +4,7 @@
 use alloc::format;
 use alloc::string::String;
 use core::fmt;
+use core::num::NonZeroU64;
 
 /// The longest name.
 pub const BYTES_MAX: usize = 64;
@@ -69,6 +70,15 @@ impl GroupName {
         self.len > 0
     }
 
+    /// A hash of the name, if there is one, for packets that have no room for the name. All releases must agree on it: it is FNV-1a.
+    pub fn digest(&self) -> Option<NonZeroU64> {
+        let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
+        for byte in self.get().bytes() {
+            hash = (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+        }
+        self.is_set().then(|| NonZeroU64::new(hash).unwrap_or(NonZeroU64::MIN))
+    }
+
     /// The request with which a link tells a server this name, if there is one. A server with another name refuses it and closes the
     /// connection, so the requests behind it do not run.
     pub fn request(&self) -> Option<[&[u8]; 3]> {
@@ -118,6 +128,12 @@ mod tests {
         for bad in ["a b", "a,b", "a:b", "a\r\n", "caf\u{e9}", &"n".repeat(65)] {
             assert_eq!(GroupName::parse(bad.as_bytes()), Err(InvalidName), "{bad}");
         }
+    }
+
+    #[test]
+    fn the_digest_matches_the_published_vector_of_fnv_1a() {
+        assert_eq!(GroupName::parse(b"foobar").unwrap().digest(), NonZeroU64::new(0x8594_4171_f739_67e8));
+        assert_eq!(GroupName::NONE.digest(), None);
     }
 
     #[test]

@@ -11,6 +11,7 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use base::group_name::GroupName;
 use base::host::Host;
 use base::slots::SlotSet;
 use core::fmt;
@@ -95,6 +96,8 @@ pub struct Settings {
     /// What this node announces: each port is the announced one, or else the one that it listens on. `host` is
     /// `cluster-announce-ip`; without it the node learns its address from its links.
     pub endpoint: Endpoint,
+    /// `group-name`.
+    pub group_name: GroupName,
     /// `tls-cluster`.
     pub tls_cluster: bool,
     /// `tls-replication`, which chooses the port in [`Action::Follow`].
@@ -129,6 +132,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             endpoint: Endpoint::default(),
+            group_name: GroupName::NONE,
             tls_cluster: false,
             tls_replication: false,
             node_timeout_ms: 15_000,
@@ -396,6 +400,8 @@ pub enum Action {
         /// The reply.
         reply: Reply,
     },
+    /// End the process with a failure, and save nothing: it runs on a copy of the files of a running node. The log has said so.
+    Exit,
     /// Write a line to the log.
     Log {
         /// Its importance.

@@ -90,6 +90,7 @@ impl Cluster {
             clock: now,
             settings,
             random,
+            run: wire::RunId(entropy.as_chunks().0.iter().fold(0, |run, word| run ^ u64::from_le_bytes(*word))),
             view,
             saving,
             links: Default::default(),
@@ -615,6 +616,9 @@ impl Cluster {
         {
             cx.refuse(&link, format_args!("the epoch {epoch} is too far ahead"));
             return false;
+        }
+        if header.as_ref().is_some_and(|header| !joining::check_origin(cx, id, &link, header, &body)) {
+            return true;
         }
         if matches!(body, Body::Ping(_) | Body::Meet(_)) {
             self.learn_own_ip(&link, matches!(body, Body::Meet(_)));

@@ -114,6 +114,7 @@ fn header(sender: char) -> Header {
         is_paused: false,
         forces_vote: false,
         knows_extensions: false,
+        origin: None,
     }
 }
 
@@ -352,6 +353,11 @@ fn any_packet(rng: &mut Rng, sender: NodeId, epoch: u64) -> (Header, Body<'stati
         primary: (rng.below(2) == 0).then(|| any_id(rng)),
         is_paused: rng.below(2) == 0,
         forces_vote: rng.below(2) == 0,
+        origin: (rng.below(2) == 0).then(|| wire::Origin {
+            run: wire::RunId(rng.below(2)),
+            group: None,
+            refuses_copy: rng.below(9) == 0,
+        }),
         ..header('a')
     };
     (header, body)

@@ -13,7 +13,7 @@ use crate::round::Round;
 use crate::saving::Saving;
 use crate::sets::{difference, intersection};
 use crate::view::View;
-use crate::wire::{self, Body, Flags, Header, NodeId};
+use crate::wire::{self, Body, Flags, Header, NodeId, Origin, RunId};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::format;
@@ -58,6 +58,7 @@ pub struct Context {
     pub clock: Millis,
     pub settings: Settings,
     pub random: Random,
+    pub run: RunId,
     pub view: View,
     pub saving: Saving,
     pub links: Links,
@@ -188,6 +189,10 @@ impl Context {
         self.saving.standing(self.view.me()).is_some()
     }
 
+    pub fn origin(&self) -> Origin {
+        Origin { run: self.run, group: self.settings.group_name.digest(), refuses_copy: false }
+    }
+
     pub fn header(&self) -> Header {
         let myself = self.view.myself();
         let (config_epoch, slots) = match self.view.my_primary() {
@@ -212,6 +217,7 @@ impl Context {
             is_paused: false,
             forces_vote: false,
             knows_extensions: true,
+            origin: Some(self.origin()),
         }
     }
 
@@ -245,6 +251,7 @@ impl Context {
             // A peer that connects back knows this node, and so binds the link to it with the next full header.
             link.is_introduced = link.is_introduced
                 || link.node.and_then(|id| self.view.get(id)).is_some_and(|node| node.contact.inbound.is_some());
+            link.pings += u64::from(matches!(body, Body::Ping(_) | Body::Meet(_)));
             self.counters.sent[usize::from(body.kind())] += 1;
             self.counters.bytes_sent += bytes.len() as u64;
             self.actions.push_back(Action::Send { link: id, bytes: bytes.clone(), class });

@@ -7,9 +7,10 @@ use crate::api::LinkId;
 use crate::context::Context;
 use crate::file::Endpoint;
 use crate::links::{Direction, Link};
+use crate::mutants::{Mutant, breaks};
 use crate::node::{Node, Role, order_ports};
-use crate::wire::{Body, Header, NodeId};
-use crate::{gossip, lookup};
+use crate::wire::{Body, Header, NodeId, Origin, Rumors};
+use crate::{gossip, lookup, rivals};
 use alloc::format;
 use base::host::Host;
 
@@ -53,32 +54,6 @@ pub fn start_handshake(cx: &mut Context, address: Address) -> NodeId {
     id
 }
 
-/// What a node's changes of address say about a second node with its id, as a copied `nodes.conf` makes one.
-#[derive(Clone, Debug, Default)]
-pub struct Doubles {
-    /// The last bus address that the node has left, and when.
-    left: Option<((Host, u16), u64)>,
-    /// The address from which the node has come back at once.
-    double: Option<(Host, u16)>,
-}
-
-impl Doubles {
-    fn see_move(&mut self, from: Option<(Host, u16)>, to: (Host, u16), now: u64, soon_ms: u64) {
-        let has_returned = self.left.is_some_and(|(address, at)| address == to && now < at + soon_ms);
-        (self.double, self.left) = (from.filter(|_| has_returned), from.map(|address| (address, now)));
-    }
-}
-
-/// Whether a new link comes from the double of a node that still answers at its own address.
-fn is_double(cx: &Context, link: &Link, header: &Header) -> bool {
-    let (address, node) = (Address::of_sender(cx, link, header), cx.view.member(header.sender));
-    node.is_some_and(|node| {
-        node.contact.doubles.double == Some((address.host, address.bus_port))
-            && node.is_reachable()
-            && node.contact.failed_connects < 4
-    })
-}
-
 pub fn move_node(cx: &mut Context, id: NodeId, address: Address) {
     let node = cx.view.node(id);
     let endpoint = address.put_in(node.endpoint.clone());
@@ -86,16 +61,48 @@ pub fn move_node(cx: &mut Context, id: NodeId, address: Address) {
         return;
     }
     if node.bus_address() != Some((address.host, address.bus_port)) {
-        let (from, now, soon_ms) = (node.bus_address(), cx.now(), cx.node_timeout());
         node.contact.outbound.into_iter().for_each(|link| cx.close(link));
         let contact = cx.view.contact(id);
         contact.connect_at = 0;
         contact.lookup.restart();
-        contact.doubles.see_move(from, (address.host, address.bus_port), now, soon_ms);
     }
     cx.view.set_endpoint(id, endpoint);
     let (port, _) = order_ports(cx.settings.tls_cluster, (address.tcp_port, address.tls_port));
     cx.notice(format!("Address updated for node {}, now {}:{port}", cx.name(id), address.host));
+}
+
+/// Returns `false` for a packet from another group, or one that refuses this process; the packet has then been dealt with.
+pub fn check_origin(cx: &mut Context, id: LinkId, link: &Link, header: &Header, body: &Body<'_>) -> bool {
+    let Some(origin) = header.origin else { return true };
+    if is_other_group(cx, origin) {
+        refuse_other_group(cx, id, link, header.sender, body);
+        return false;
+    }
+    if origin.refuses_copy {
+        rivals::take_refusal(cx, id, link, header.sender);
+    }
+    !origin.refuses_copy
+}
+
+fn is_other_group(cx: &Context, origin: Origin) -> bool {
+    if breaks(Mutant::IgnoresGroupName) {
+        return false;
+    }
+    matches!((cx.settings.group_name.digest(), origin.group), (Some(own), Some(other)) if own != other)
+}
+
+/// A known node keeps its address, so that it is found again when a mistyped name has been corrected.
+fn refuse_other_group(cx: &mut Context, id: LinkId, link: &Link, sender: NodeId, body: &Body<'_>) {
+    let name = cx.settings.group_name;
+    cx.refuse(link, format_args!("node {sender} has another group-name than '{name}'"));
+    if link.is_inbound() && matches!(body, Body::Ping(_) | Body::Meet(_)) {
+        // The sender then logs the cause too, and closes the link.
+        return cx.send_with(&[id], Some(&cx.header()), &Body::Pong(Rumors::default()));
+    }
+    cx.close(id);
+    if let Some(node) = link.node.filter(|&node| cx.view.node(node).role == Role::Handshake) {
+        cx.remove_node(node);
+    }
 }
 
 /// Binds the link to the sender of a packet. Returns `false` if the sender is no known node; the packet has then been dealt with.
@@ -108,17 +115,19 @@ pub fn identify(cx: &mut Context, id: LinkId, link: &Link, header: &Header, body
             meet_impostor(cx, id, link, node, sender);
             false
         }
-        None if is_double(cx, link, header) => {
-            cx.refuse(link, format_args!("a second node has the id {sender}; give each node a nodes.conf of its own"));
-            cx.close(id);
-            false
+        None if sender != cx.view.me() && cx.view.member(sender).is_some() => {
+            let Address { host, bus_port, .. } = Address::of_sender(cx, link, header);
+            rivals::admit(cx, id, link, header, (host, bus_port)) && bind_inbound(cx, id, sender)
         }
-        None if sender != cx.view.me() && cx.view.member(sender).is_some() => bind_inbound(cx, id, sender),
         None => {
             answer_stranger(cx, id, link, header, body);
             false
         }
     };
+    if is_known && let Some(link) = cx.links.get_mut(id) {
+        link.run = header.run();
+        link.pongs += u64::from(matches!(body, Body::Pong(_)));
+    }
     let shows_address = || match link.direction {
         Direction::Inbound(_) => matches!(body, Body::Ping(_) | Body::Meet(_)),
         Direction::Connecting | Direction::Outbound => {
@@ -156,6 +165,9 @@ fn finish_handshake(cx: &mut Context, id: LinkId, link: &Link, placeholder: Node
         let needs_meet = cx.view.node(placeholder).contact.needs_meet;
         cx.remove_node(placeholder);
         if sender != cx.view.me() && cx.view.member(sender).is_some() {
+            if needs_meet {
+                rivals::appoint(cx, header);
+            }
             move_node(cx, sender, Address::of_sender(cx, link, header));
             let contact = cx.view.contact(sender);
             contact.needs_meet |= needs_meet && contact.inbound.is_none();

@@ -7,7 +7,7 @@
 //! 2. [`Cluster::poll`] after each of them, until no action is left;
 //! 3. [`Cluster::next_deadline`], and sends [`Event::Tick`] at that moment.
 //!
-//! The core departs from Redis in these points, without a difference on the wire:
+//! The core departs from Redis in these points, without a difference that Redis sees on the wire:
 //!
 //! - Packets show only the votes, epochs and claims that are saved, and a failing save does not stop the node (`saving.rs`).
 //! - No timer ticks: each duty has a deadline, and suspicions and changes are announced at once (`failure.rs`, `election.rs`).
@@ -17,6 +17,7 @@
 //! - The target of a move key by key keeps the slot if the source takes a greater epoch before it yields (`imported.rs`).
 //! - A shard can be a commit quorum, which then decides its primary and its slots (`group/`).
 //! - Only `CLUSTER MEET` joins nodes, so neither a reused address nor a forgotten node merges anything (`joining.rs`).
+//! - A node gets a new address only when its old one is silent, so a copy of its files cannot take its place (`rivals.rs`).
 //!
 //! Sources: the Redis Cluster specification, and Valkey's BSD-licensed source for the facts that it leaves open.
 #![no_std]
@@ -56,6 +57,7 @@ mod open_slots;
 mod pause;
 mod relay;
 mod restart;
+mod rivals;
 mod roster;
 mod round;
 mod saving;

@@ -1,7 +1,7 @@
 //! The connections of the bus, and the peers that have been reported for bad input.
 
 use crate::api::LinkId;
-use crate::wire::NodeId;
+use crate::wire::{NodeId, RunId};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::net::IpAddr;
@@ -29,6 +29,11 @@ pub struct Link {
     pub heard_at: u64,
     /// Whether the peer can tell who is at this end. It closes a link that brings a light header before that.
     pub is_introduced: bool,
+    /// The process at the other end, once it has been taken for `node`, if it tells a run ID.
+    pub run: Option<RunId>,
+    /// How many PINGs have left on an outbound link, and how many of them have been answered.
+    pub pings: u64,
+    pub pongs: u64,
 }
 
 impl Link {
@@ -50,7 +55,18 @@ impl Links {
     pub fn add(&mut self, direction: Direction, peer_ip: IpAddr, node: Option<NodeId>, now: u64) -> LinkId {
         self.count += 1;
         let id = LinkId(self.count);
-        self.links.insert(id, Link { direction, peer_ip, node, created_at: now, heard_at: now, is_introduced: false });
+        let link = Link {
+            direction,
+            peer_ip,
+            node,
+            created_at: now,
+            heard_at: now,
+            is_introduced: false,
+            run: None,
+            pings: 0,
+            pongs: 0,
+        };
+        self.links.insert(id, link);
         self.strangers.extend(node.is_none().then_some(id));
         id
     }

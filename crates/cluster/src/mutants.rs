@@ -43,6 +43,10 @@ pub enum Mutant {
     ServesEmpty,
     /// A primary that has restarted does not stand back for a replica with more data.
     ServesOldData,
+    /// A process is taken for the node with its id, although that node still answers.
+    AdmitsCopy,
+    /// The bus does not compare group names.
+    IgnoresGroupName,
     /// A restart forgets the forgotten nodes.
     ForgetsBans,
     /// Gossip brings a forgotten node back.

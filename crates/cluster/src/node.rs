@@ -3,6 +3,7 @@
 use crate::api::LinkId;
 use crate::file::Endpoint;
 use crate::lookup::Lookup;
+use crate::rivals::Rivals;
 use crate::sets::{difference, overlap, union};
 use crate::wire::{Flags, NodeId};
 use alloc::boxed::Box;
@@ -108,7 +109,7 @@ pub(crate) struct Contact {
     pub ping_sent: Option<u64>,
     /// The last PONG, of which gossip may have told.
     pub pong_received: Option<u64>,
-    pub doubles: crate::joining::Doubles,
+    pub rivals: Rivals,
     /// The last packet of any type.
     pub heard_at: Option<u64>,
     /// When the node's config epoch last grew.

@@ -2,7 +2,7 @@
 
 use super::{Body, Extension, Flags, Gossip, Header, NodeId, Packet, Rumors, extension, is_hostname, is_label, kind};
 use super::{FORCES_VOTE, GOSSIP_LEN, HEADER_LEN, IP_LEN, IS_PAUSED, KNOWS_EXTENSIONS, LIGHT_HEADER_LEN};
-use super::{MAX_EPOCH, MAX_PUBLISHED, RESERVED_LEN, SIGNATURE, VERSION};
+use super::{MAX_EPOCH, MAX_PUBLISHED, Origin, SIGNATURE, VERSION};
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::host::Host;
@@ -188,7 +188,7 @@ impl<'a> Reader<'a> {
             id => Some(NodeId::parse(id).ok_or(PacketError::Id("sender's primary"))?),
         };
         let (host, extensions) = (self.host()?, self.u16()?);
-        self.take(RESERVED_LEN)?;
+        let origin = Origin::read(self.array()?);
         let (other_port, bus_port, flags) = (self.u16()?, self.u16()?, Flags(self.u16()?));
         let &[state, marks, _, _] = self.array()?;
         let header = Header {
@@ -207,6 +207,7 @@ impl<'a> Reader<'a> {
             is_paused: marks & IS_PAUSED != 0,
             forces_vote: marks & FORCES_VOTE != 0,
             knows_extensions: marks & KNOWS_EXTENSIONS != 0,
+            origin,
         };
         Ok((header, if marks & KNOWS_EXTENSIONS == 0 { 0 } else { extensions }))
     }

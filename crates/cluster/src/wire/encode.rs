@@ -1,6 +1,6 @@
 //! Writing a packet.
 
-use super::{Body, Extension, Gossip, Header, NodeId, extension, kind};
+use super::{Body, Extension, Gossip, Header, NodeId, Origin, extension, kind};
 use super::{FORCES_VOTE, GOSSIP_LEN, HEADER_LEN, IP_LEN, IS_PAUSED, KNOWS_EXTENSIONS, RESERVED_LEN};
 use super::{SIGNATURE, VERSION};
 use alloc::string::ToString;
@@ -100,7 +100,7 @@ fn put_header(out: &mut Vec<u8>, header: &Header, extensions: u16) {
     out.extend(header.primary.as_ref().map_or(&[0; NodeId::LEN], NodeId::as_bytes));
     out.extend(host_field(header.host));
     put_shorts(out, &[extensions]);
-    out.extend([0; RESERVED_LEN]);
+    out.extend(header.origin.map_or([0; RESERVED_LEN], Origin::write));
     put_shorts(out, &[header.other_port, header.bus_port, header.flags.0]);
     let bit = |is_set: bool, bit: u8| if is_set { bit } else { 0 };
     let marks = bit(header.is_paused, IS_PAUSED)

@@ -8,12 +8,14 @@ mod decode;
 mod encode;
 pub mod fuzz;
 mod names;
+mod origin;
 #[cfg(test)]
 mod tests;
 
 pub use decode::{FrameError, PacketError, decode, frame, kind_of};
 pub use encode::encode;
 pub use names::{Flags, NodeId, is_hostname, is_label};
+pub use origin::{Origin, RunId};
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -107,6 +109,15 @@ pub struct Header {
     pub forces_vote: bool,
     /// The sender reads extensions. [`encode()`] also sets this in any packet that has some.
     pub knows_extensions: bool,
+    /// The sender's process. Redis, Valkey and earlier releases tell none.
+    pub origin: Option<Origin>,
+}
+
+impl Header {
+    /// The run ID of the sender's process, if it tells one.
+    pub fn run(&self) -> Option<RunId> {
+        self.origin.map(|origin| origin.run)
+    }
 }
 
 /// What the sender of a packet says about another node.

@@ -58,6 +58,7 @@ pub fn bus_port(config: &Config) -> Result<u16, PortError> {
 pub fn settings(config: &Config, bus_port: u16) -> Settings {
     Settings {
         endpoint: endpoint(config, bus_port),
+        group_name: config.group_name,
         tls_cluster: config.tls_cluster,
         tls_replication: config.tls_replication,
         node_timeout_ms: config.cluster_node_timeout.get() as u64,

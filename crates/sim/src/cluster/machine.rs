@@ -57,6 +57,8 @@ pub struct Machine {
     pub(super) starts: u32,
     pub(super) voter: Voter,
     pub(super) is_removed: bool,
+    /// Whether its disk began as a copy of the disk of a running machine.
+    pub(super) is_copy: bool,
     pub(super) frozen_until: Time,
     pub(super) disk_fails_until: Time,
     pub(super) disk_is_slow_until: Time,
@@ -76,6 +78,7 @@ impl Machine {
             starts: 0,
             voter: Voter::default(),
             is_removed: false,
+            is_copy: false,
             frozen_until: 0,
             disk_fails_until: 0,
             disk_is_slow_until: 0,

@@ -88,6 +88,8 @@ pub struct Plan {
     pub has_names: bool,
     /// Whether that name is in `cluster-announce-ip`, and not in `cluster-announce-hostname`.
     pub has_names_for_ips: bool,
+    /// Whether packets keep their run IDs and group names. Those of Redis and Valkey have none.
+    pub tells_origins: bool,
     /// The longest way of a packet.
     pub latency: Time,
     /// The longest save on a sound disk.
@@ -110,6 +112,7 @@ impl Plan {
             node_timeout,
             allows_migration: true,
             has_names: false,
+            tells_origins: true,
             has_names_for_ips: false,
             latency: 2,
             save_time: 10,
@@ -158,6 +161,7 @@ impl Explored for Plan {
             starts_colliding: pick(&[0, 1]) == 1,
             allows_migration: pick(&[0, 1, 1]) == 1,
             has_names: seed.is_multiple_of(3),
+            tells_origins: !seed.is_multiple_of(5),
             has_names_for_ips: seed.is_multiple_of(6),
             latency: pick(&[1, 3, 20]),
             save_time: pick(&[1, 10, 60]),

@@ -34,6 +34,7 @@ enum Step {
     Tick(usize, u32),
     FinishSave(usize, u32),
     Crash(usize, u32),
+    Exit(usize, u32),
     /// A lookup ends, with the node that it is for and the machine that has the name.
     Resolve(usize, u32, NodeId, usize),
     Start(usize),
@@ -170,6 +171,16 @@ impl World {
         let announced = self.plan.has_names_for_ips.then(|| name.parse().expect("it is a name"));
         self.machines.push(Machine { announced, ..Machine::new(ip) });
         self.start(self.machines.len() - 1);
+        self.machines.len() - 1
+    }
+
+    /// Adds a machine at a new address with a copy of another's disk and options, and returns it. Its process is not started.
+    pub fn copy_machine(&mut self, original: usize) -> usize {
+        let blank = Machine::new(self.new_ip());
+        let Machine { announced, writes, file, .. } = &self.machines[original];
+        let copy =
+            Machine { announced: *announced, writes: writes.clone(), file: file.clone(), is_copy: true, ..blank };
+        self.machines.push(copy);
         self.machines.len() - 1
     }
 
@@ -330,6 +341,7 @@ impl World {
         if let Step::Tick(at, start)
         | Step::FinishSave(at, start)
         | Step::Crash(at, start)
+        | Step::Exit(at, start)
         | Step::Resolve(at, start, ..) = step
         {
             let machine = &self.machines[at];
@@ -360,6 +372,7 @@ impl World {
                 };
                 self.handle(machine, Event::Resolved(id, found.as_slice()))
             }
+            Step::Exit(machine, _) => self.crash(machine, false),
             Step::Start(machine) => self.start(machine),
             Step::Arrive(end) => self.arrive(end),
             Step::Work => {
@@ -445,6 +458,10 @@ impl World {
                 let verdict = self.checker.see_promotion(at, self.machines[at].core().expect("the process runs"));
                 self.judge(at, verdict);
             }
+            Action::Exit if self.machines[at].is_copy => {
+                self.agenda.add(self.now, Step::Exit(at, self.machines[at].starts))
+            }
+            Action::Exit => self.judge(at, Err("is taken for a copy".into())),
             Action::Flush => self.machines[at].writes.clear(),
             Action::PauseWrites => {
                 self.process(at).is_paused = true;
@@ -484,7 +501,7 @@ impl World {
             }
         };
         self.judge(at, verdict);
-        self.transmit(end, Segment::Packet(bytes));
+        self.transmit(end, Segment::Packet(if self.plan.tells_origins { bytes } else { without_origin(&bytes) }));
     }
 
     fn finish_save(&mut self, at: usize) {
@@ -582,6 +599,9 @@ impl World {
                 self.process(at).primary_link = PrimaryLink::DownSince(now);
             }
         } else if self.machines[at].takes_writes() {
+            if self.machines[at].is_copy {
+                self.judge(at, Err("is a copy, and acknowledges a write outside its cluster".into()));
+            }
             let write = self.number();
             self.machines[at].writes.push(write);
             streams::write(self, at);
@@ -590,6 +610,11 @@ impl World {
         }
         self.handle(at, Event::Data(self.machines[at].data()));
     }
+}
+
+fn without_origin(bytes: &[u8]) -> Arc<[u8]> {
+    let wire::Packet { header, body } = wire::decode(bytes).expect("a core has written the packet");
+    wire::encode(header.map(|header| wire::Header { origin: None, ..header }).as_ref(), &body).into()
 }
 
 impl Site for World {

@@ -1,7 +1,10 @@
 //! An address is only a hint: names in the place of addresses, and other processes behind them.
 
-use super::scenarios::{TIMEOUT, Verdict, agree, require};
-use sim::cluster::{Plan, Resolver, form};
+use super::scenarios::{TIMEOUT, Verdict, agree, ok, require, takes_over, within};
+use base::group_name::GroupName;
+use base::rng::Rng;
+use cluster::mutants::{self, Mutant};
+use sim::cluster::{Plan, Resolver, World, disagreement, form};
 
 fn with_names_for_ips() -> Plan {
     Plan { has_names: true, has_names_for_ips: true, ..Plan::quiet(3, 3, TIMEOUT) }
@@ -33,4 +36,96 @@ fn the_last_address_of_a_name_serves_while_the_resolver_is_down() -> Verdict {
     world.cut(&[5], &[0, 1, 2, 3, 4], 3 * TIMEOUT);
     world.run_for(3 * TIMEOUT)?;
     agree(world)
+}
+
+/// Copies of some or all disks start at random moments beside the running cluster, and later one of its primaries crashes.
+fn restore_drill(seed: u64) -> Verdict {
+    let rng = &mut Rng::new(seed);
+    let (tells_origins, latency) = (rng.below(3) != 0, [1, 3, 20][rng.below(3) as usize]);
+    // With names, each copy announces the address of its original.
+    let base = if tells_origins && rng.below(2) == 0 { with_names_for_ips() } else { Plan::quiet(3, 3, TIMEOUT) };
+    let world = &mut form(&Plan { seed, tells_origins, latency, ..base }, false)?;
+    let originals: Vec<_> = (0..6).filter(|_| seed.is_multiple_of(2) || rng.below(2) == 0).collect();
+    let copies: Vec<_> = originals.into_iter().map(|original| world.copy_machine(original)).collect();
+    world.run_for(rng.below(TIMEOUT))?;
+    let acknowledged: Vec<_> = world.machines[..3].iter().map(|machine| machine.writes.clone()).collect();
+    for &copy in &copies {
+        if rng.below(4) == 0 {
+            world.cut(&[copy], &[0, 1, 2, 3, 4, 5], rng.below(TIMEOUT));
+        }
+        world.start(copy);
+        world.run_for(rng.below(2) * rng.below(500))?;
+    }
+    for _ in 0..30 {
+        world.run_for(TIMEOUT / 10)?;
+        let fault = disagreement(&world.machines[..6]);
+        require(world, fault.is_none(), &format!("a copy leaves the cluster alone: {fault:?}"))?;
+    }
+    let have_stopped = copies.iter().all(|&copy| world.machines[copy].core().is_none());
+    require(world, have_stopped || !tells_origins, "each copy of ours stops")?;
+    let shard = rng.below(3) as usize;
+    world.crash(shard, rng.below(2) == 0);
+    takes_over(world, 3 + shard, 3 * TIMEOUT)?;
+    require(world, world.machines[3 + shard].writes.starts_with(&acknowledged[shard]), "no write is lost")?;
+    world.machines[shard].ip = world.new_ip();
+    world.start(shard);
+    within(world, 5 * TIMEOUT, "the original returns", |world| disagreement(&world.machines[..6]).is_none())
+}
+
+/// `DRILL_SEEDS=n` runs n seeds, from `DRILL_FIRST` on.
+#[test]
+fn copies_of_a_running_cluster_never_take_the_place_of_its_nodes() {
+    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
+    for seed in (number("DRILL_FIRST", 1)..).take(number("DRILL_SEEDS", 30) as usize) {
+        restore_drill(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation:?}"));
+    }
+}
+
+#[test]
+fn a_primary_that_restarts_at_another_address_is_admitted_before_it_is_replaced() -> Verdict {
+    for (tells_origins, is_silent) in [(true, true), (true, false), (false, true), (false, false)] {
+        let world = &mut form(&Plan { tells_origins, ..Plan::quiet(3, 3, TIMEOUT) }, true)?;
+        world.crash(0, is_silent);
+        world.machines[0].ip = world.new_ip();
+        world.start(0);
+        agree(world)?;
+        require(world, world.machines[0].takes_writes(), "the primary keeps its role")?;
+    }
+    Ok(())
+}
+
+fn restart_named(world: &mut World, machine: usize, name: &str) {
+    world.settings.group_name = GroupName::parse(name.as_bytes()).unwrap();
+    world.crash(machine, false);
+    world.start(machine);
+}
+
+#[test]
+fn a_cluster_gets_its_name_node_by_node_and_then_refuses_other_names() -> Verdict {
+    let world = &mut form(&Plan::quiet(3, 3, TIMEOUT), true)?;
+    for machine in 0..6 {
+        restart_named(world, machine, "shop");
+        agree(world)?;
+    }
+    restart_named(world, 5, "shpo");
+    let stranger = world.add_machine();
+    ok(world, stranger, &format!("MEET {} 6379", world.machines[0].ip))?;
+    ok(world, 1, &format!("MEET {} 6379", world.machines[stranger].ip))?;
+    world.run_for(2 * TIMEOUT)?;
+    let known = [0, 1, stranger].map(|at| world.core(at).summary().known_nodes);
+    require(world, known == [6, 6, 1] && world.core(5).is_down(), "the groups stay apart")?;
+    let all_say_why = world.machines.iter().all(|machine| machine.has_logged("another group-name"));
+    require(world, all_say_why, "both sides log the cause")?;
+    world.crash(stranger, false);
+    restart_named(world, 5, "shop");
+    agree(world)
+}
+
+#[test]
+fn the_worlds_notice_an_admitted_copy_and_an_ignored_name() {
+    let violation = mutants::with(Mutant::AdmitsCopy, || restore_drill(2)).unwrap_err();
+    assert!(violation.what.contains("a copy"), "{violation:?}");
+    let scenario = a_cluster_gets_its_name_node_by_node_and_then_refuses_other_names;
+    let violation = mutants::with(Mutant::IgnoresGroupName, scenario).unwrap_err();
+    assert!(violation.what.contains("stay apart"), "{violation:?}");
 }

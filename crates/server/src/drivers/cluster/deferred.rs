@@ -59,6 +59,7 @@ fn changes_role_or_data(action: &Action) -> bool {
         | Action::Save { .. }
         | Action::Deliver { .. }
         | Action::Reply { .. }
+        | Action::Exit
         | Action::Log { .. } => false,
     }
 }

@@ -565,6 +565,7 @@ impl Driver {
                     engine.answer(key, |out| replies::write(out, &reply));
                 }
             }
+            Action::Exit => std::process::exit(1),
             Action::Log { level, text } => write_log(level, &text),
         }
     }

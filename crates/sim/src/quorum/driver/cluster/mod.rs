@@ -415,6 +415,7 @@ impl Driver<'_> {
             Action::Move(action) => self.carry_out_move(action),
             Action::Deliver { .. } => unreachable!("no client of a cluster publishes"),
             Action::Reply { client, reply } => self.answer_later(client, reply),
+            Action::Exit => self.check.fail(format!("server {} is taken for a copy", self.s)),
             Action::Log { text, .. } => self.tell(|| text),
         }
     }
