@@ -5,7 +5,7 @@ use crate::support::{PATIENCE, Product, Server, holds_within, wait_until};
 
 const NAMED: [&str; 2] = ["--group-name", "shop"];
 
-fn start_earlier_release(server: &mut Server) {
+pub fn start_earlier_release(server: &mut Server) {
     // The program acts by the name that it is called by.
     let link = server.folder.path().join("redis-server");
     std::os::unix::fs::symlink(std::env::var_os("RELEASED_PROGRAM").expect("RELEASED_PROGRAM"), &link).unwrap();

@@ -2,12 +2,12 @@
 
 use crate::admin::AdminPort;
 use crate::dispatch::{self, Membership};
-use crate::drivers::cluster;
 use crate::drivers::discovery::Discovery;
 use crate::drivers::migration::Migration;
 use crate::drivers::persistence::{self, Persistence};
 use crate::drivers::quorum::Quorum;
 use crate::drivers::replication::Replication;
+use crate::drivers::{cluster, copies};
 use crate::event_loop::{EventLoop, WorkerEvent};
 use crate::io::Connections;
 use crate::listening::encryption::Encryption;
@@ -265,6 +265,12 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
     banner(config, if config.is_cluster() { "cluster" } else { services.mode.name() });
     services.encryption.change(config).map_err(|error| format!("Failed to configure TLS: {error}"))?;
     services.encryption.warn_of_expiry(engine.store.now_ms / 1000);
+    if !config.sentinel {
+        let node =
+            if config.is_cluster() { cluster::stored_node(config, &threads.map(WorkerEvent::Cluster)) } else { None };
+        let (connector, voter) = (services.encryption.connector(config), services.quorum.file.stored_voter());
+        copies::check(config, connector.as_ref(), node, voter).map_err(|error| error.to_string())?;
+    }
     services.sockets.open(config, &mut connections, &services.encryption)?;
     if let Some(bus_port) = services.sockets.bus_port() {
         let (data, threads) = (persistence::find_data(&engine), threads.map(WorkerEvent::Cluster));

@@ -1,12 +1,12 @@
 //! `nodes.conf` on the disk, and the options that a node needs to start.
 
 use super::nodes::{Nodes, node, ok, run, start, view, wait_for};
-use crate::support::{PATIENCE, Product, Server, wait_until};
+use crate::support::{Product, Server};
 use std::fs;
 
 /// Starts a server that must refuse to, and returns its log.
 #[track_caller]
-fn refusal(server: &mut Server) -> String {
+pub fn refusal(server: &mut Server) -> String {
     let _ = fs::remove_file(server.folder.file("log"));
     assert!(!server.launch(), "it has started");
     assert_eq!(server.wait_for_end().code(), Some(1));
@@ -102,15 +102,4 @@ fn a_replica_restarts_as_another_product_with_the_same_files(other: Product) {
     }
     ok(&nodes[3], "CONFIG REWRITE");
     assert!(!fs::read_to_string(&config).unwrap().contains("replicaof"));
-}
-
-#[test]
-#[ignore = "runs in .ci/nightly"]
-fn a_node_with_a_copied_file_is_refused_and_the_original_keeps_its_address() {
-    let (nodes, mut copy) = (Nodes::form(Product::Ours, &[], &[]), node(Product::Ours, &[]));
-    std::fs::copy(nodes[1].folder.file("nodes.conf"), copy.folder.file("nodes.conf")).unwrap();
-    copy.restart();
-    wait_until(PATIENCE, || nodes[0].number("cluster_bus_refused_packets") >= 3);
-    assert_eq!(nodes[0].log().matches("a second node has the id").count(), 1);
-    wait_until(PATIENCE, || view(&nodes[0], &nodes.ids[1])[1].starts_with(&nodes.address(1)));
 }

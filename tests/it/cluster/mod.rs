@@ -39,6 +39,7 @@ mod atomic_moves;
 mod big_values;
 mod blocked;
 mod bus;
+mod copies;
 mod failover;
 mod file;
 mod full_targets;
@@ -58,6 +59,7 @@ mod tools;
 mod traffic;
 mod trimming;
 mod up;
+mod upgrades;
 
 pub use nodes::{Nodes, node, ok};
 pub use own_tools::{expect, reshard};

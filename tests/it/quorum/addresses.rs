@@ -250,3 +250,23 @@ fn a_stopping_primary_hands_over_to_the_voter_whose_name_it_can_resolve() {
     assert!(log.contains(&format!("it hands over to {fine}.group.test")), "{log}");
     named.group.wait_for(fine, "leading");
 }
+
+#[test]
+fn the_copy_of_a_running_voter_does_not_start_until_its_voter_file_is_removed() {
+    let mut group = Voters::start(&[]);
+    group.0[0].ok(&["SET", "k", "v"]);
+    let port = group.0[0].port.to_string();
+    let mut copy = Server::prepare(Product::Ours, &Voters::options(&["--replicaof", "127.0.0.1", &port]));
+    for original in &group.0 {
+        let address = format!("127.0.0.1:{}", original.port);
+        group.wait(|| fs::read_to_string(voter_file(original)).is_ok_and(|text| text.contains(&address)));
+        fs::copy(voter_file(original), voter_file(&copy)).unwrap();
+        assert!(!copy.launch());
+        assert_eq!(copy.wait_for_end().code(), Some(1));
+        assert!(copy.log().contains(&format!("the server at {address} runs with the same voter ID")), "{}", copy.log());
+    }
+    fs::remove_file(voter_file(&copy)).unwrap();
+    copy.restart();
+    group.0.push(copy);
+    group.wait(|| group.0[3].text(&["GET", "k"]) == "v");
+}

@@ -44,3 +44,4 @@ pub use api::{
 pub use force::{Finding, Force, Sighting};
 pub(crate) use group::{Process, Quorum};
 pub use shard::{ShardOrder, ShardSeat};
+pub use voter_file::StoredVoter;

@@ -11,6 +11,7 @@
 //! ```
 
 use super::record::{Id, Position, VOTERS_MAX, parse_address, parse_number};
+use super::wire::PeerState;
 use crate::api::HostPort;
 use crc_fast::{CrcAlgorithm, checksum};
 use std::fmt::Write;
@@ -44,6 +45,27 @@ pub struct VoterFile {
     pub claim: Claim,
     pub group: Id,
     pub peers: Vec<HostPort>,
+}
+
+/// The voter that a voter file describes, for a start that looks whether this voter runs elsewhere.
+#[derive(Clone, Debug)]
+pub struct StoredVoter(VoterFile);
+
+impl StoredVoter {
+    /// Reads a whole voter file.
+    pub fn parse(bytes: &[u8]) -> Option<Self> {
+        VoterFile::parse(bytes).map(Self)
+    }
+
+    /// The addresses of the group's voters, among which is this one's.
+    pub fn addresses(&self) -> &[HostPort] {
+        &self.0.peers
+    }
+
+    /// Whether this reply to `QUORUM STATUS` comes from that voter.
+    pub fn has_sent(&self, status: &[u8]) -> bool {
+        PeerState::parse(status).is_some_and(|state| state.id == self.0.id)
+    }
 }
 
 fn checksum_line(body: &str) -> String {

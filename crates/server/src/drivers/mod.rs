@@ -3,6 +3,7 @@
 //! No driver imports another. Where the work of one leads to work of another, it returns a value and the event loop passes that on.
 
 pub mod cluster;
+pub mod copies;
 pub mod discovery;
 pub mod migration;
 pub mod persistence;

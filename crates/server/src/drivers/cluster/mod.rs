@@ -28,7 +28,9 @@ use crate::io::Peer;
 use crate::os::log::{self, Level, log};
 use crate::os::worker::LoopHandle;
 use crate::os::{clock, fill_random};
+use cluster::file::NodeLine;
 use cluster::moves::{JobEvent, Message, MoveEvent};
+use cluster::wire::Flags;
 use cluster::{Action, Answer, Caller, ClientId, Cluster, Data, DropReason, Event, LinkId, LogLevel, Millis};
 use cluster::{Fate, Relayed, Reply, Settings, Ticket};
 use engine::client::{ClientFlags, ClientKey};
@@ -103,6 +105,13 @@ fn write_log(level: LogLevel, line: &str) {
         LogLevel::Notice => log::write(Level::Notice, line),
         LogLevel::Warning => log::write(Level::Warning, line),
     }
+}
+
+/// This node's line in `nodes.conf`. A file that cannot be used stops the start in [`Driver::open`].
+pub fn stored_node(config: &Config, threads: &LoopHandle<Report>) -> Option<NodeLine> {
+    let file = file::File::lock(config, threads.map(Report::Saved)).ok()?;
+    let nodes = file.recall(config.tls_cluster, None).ok()??.nodes;
+    nodes.into_iter().find(|line| line.flags.has(Flags::MYSELF))
 }
 
 /// What a command may ask about.

@@ -6,7 +6,7 @@
 use crate::os::log::log;
 use datafiles::disk::{self, RealDisk};
 use engine::config::Config;
-use member::quorum::Start;
+use member::quorum::{Start, StoredVoter};
 use persist::disk::{Disk, Handle, found, parent};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -60,6 +60,14 @@ impl VoterFile {
             return Err(io::Error::other("it is not a voter file"));
         }
         RealDisk.read(&self.path)
+    }
+
+    /// The voter of the last run. A file that cannot be used gives this run no id, and [`VoterFile::recall`] reports it.
+    pub fn stored_voter(&mut self) -> Option<StoredVoter> {
+        if !self.exists() {
+            return None;
+        }
+        StoredVoter::parse(&self.read().ok()?)
     }
 
     /// What the member needs to know at the start.

@@ -1,0 +1,149 @@
+//! Stops the start of a server whose data directory is a copy of a running server's.
+//!
+//! `nodes.conf` and the voter file hold an id that only one process may use. A lock keeps a second process out of the same directory, but
+//! not out of a copy. So the server asks the addresses in these files before it listens: whoever answers with its id is another process.
+//! Silence lets it start, because the old address of a server that has moved is silent too.
+
+use crate::os::worker;
+use client::Connection;
+use cluster::file::NodeLine;
+use cluster::wire::NodeId;
+use engine::config::Config;
+use member::HostPort;
+use member::quorum::StoredVoter;
+use resp::Value;
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+use std::{fmt, io};
+
+/// How long a start waits for addresses that drop packets.
+const WAIT: Duration = Duration::from_secs(1);
+/// An id, a state or an error is far shorter.
+const REPLY_BYTES_MAX: usize = 4096;
+
+/// An id in this server's files.
+#[derive(Clone, Debug)]
+pub enum Identity {
+    /// That of `nodes.conf`.
+    Node(NodeId),
+    /// That of the voter file.
+    Voter(StoredVoter),
+}
+
+impl Identity {
+    fn question(&self) -> [&'static [u8]; 2] {
+        match self {
+            Self::Node(_) => [b"CLUSTER", b"MYID"],
+            Self::Voter(_) => [b"QUORUM", b"STATUS"],
+        }
+    }
+
+    fn is_in(&self, reply: &Value) -> bool {
+        let text = reply.as_bytes().unwrap_or_default();
+        match self {
+            Self::Node(id) => text == id.as_bytes(),
+            Self::Voter(voter) => voter.has_sent(text),
+        }
+    }
+}
+
+/// Why the server does not start.
+#[derive(Debug)]
+pub enum CopyError {
+    /// The server at this address has an id of this server's.
+    OriginalRuns(HostPort, Box<Identity>),
+    /// The thread that asks could not start.
+    Thread(io::Error),
+}
+
+impl fmt::Display for CopyError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ((host, port), identity) = match self {
+            Self::OriginalRuns(address, identity) => (address, identity),
+            Self::Thread(error) => return write!(f, "Can't start a thread: {error}"),
+        };
+        let host = host.escape_debug();
+        write!(f, "This data directory is a copy: the server at {host}:{port} runs with the same ")?;
+        match **identity {
+            Identity::Node(id) => write!(
+                f,
+                "node id, {id}. To move the node, stop that server first. To run copies beside the cluster, follow \"Start a copy\" in \
+                 docs/cluster.md."
+            ),
+            Identity::Voter(_) => f.write_str(
+                "voter ID. To move the voter, stop that server first. To add a member to its group, remove the file quorum-PORT.voter. \
+                 To get the data without the group, use `rekindle restore`.",
+            ),
+        }
+    }
+}
+
+/// Asks all addresses of the last run at once. It must run before the server listens.
+///
+/// # Errors
+/// If another process has an id of this server's.
+pub fn check(
+    config: &Config,
+    connector: Option<&tls::Connector>,
+    node: Option<NodeLine>,
+    voter: Option<StoredVoter>,
+) -> Result<(), CopyError> {
+    let mut suspects = Vec::new();
+    if let Some(NodeLine { id, endpoint, .. }) = node
+        && let Some(host) = endpoint.host
+    {
+        let port = if connector.is_some() { endpoint.tls_port } else { endpoint.tcp_port };
+        suspects.push(((host.to_string(), port), Identity::Node(id)));
+    }
+    if let Some(voter) = voter {
+        suspects.extend(voter.addresses().iter().map(|address| (address.clone(), Identity::Voter(voter.clone()))));
+    }
+    let (sender, findings) = mpsc::channel();
+    for (address, identity) in suspects {
+        let (sender, connector, requests) = (sender.clone(), connector.cloned(), requests(config, &identity));
+        let work = move || {
+            if ask(&address, connector, &requests).is_ok_and(|reply| identity.is_in(&reply)) {
+                _ = sender.send(CopyError::OriginalRuns(address, Box::new(identity)));
+            }
+        };
+        worker::run("rk-original", work, || {}).map_err(CopyError::Thread)?;
+    }
+    // The wait ends early when all threads have ended.
+    drop(sender);
+    findings.recv_timeout(WAIT).map_or(Ok(()), Err)
+}
+
+/// A server with another `group-name` closes the connection before the question. The copy may run beside that one.
+fn requests(config: &Config, identity: &Identity) -> Vec<Vec<u8>> {
+    let encode = |words: &[&[u8]]| {
+        let mut request = Vec::new();
+        resp::encode_command(&mut request, words.iter().copied());
+        request
+    };
+    let mut requests = Vec::new();
+    match (config.primaryuser.get().as_bytes(), config.primaryauth.get().as_bytes()) {
+        (_, []) => {}
+        ([], password) => requests.push(encode(&[b"AUTH", password])),
+        (user, password) => requests.push(encode(&[b"AUTH", user, password])),
+    }
+    if let Some(words) = config.group_name.request() {
+        requests.push(encode(&words));
+    }
+    requests.push(encode(&identity.question()));
+    requests
+}
+
+/// Returns the reply to the last request.
+fn ask((host, port): &HostPort, connector: Option<tls::Connector>, requests: &[Vec<u8>]) -> io::Result<Value> {
+    let deadline = Instant::now() + WAIT;
+    let mut connection = Connection::tcp(host, *port, WAIT)?;
+    connection.set_timeout(WAIT)?;
+    if let Some(connector) = connector {
+        connection = connection.secure(&connector.for_host(host))?;
+    }
+    connection.write_all(&requests.concat())?;
+    for _ in 1..requests.len() {
+        connection.reply_by(deadline, REPLY_BYTES_MAX)?;
+    }
+    connection.reply_by(deadline, REPLY_BYTES_MAX)
+}
