@@ -129,10 +129,10 @@ fn is_absent(cx: &Context, node: &Node) -> bool {
         return true;
     }
     let Some(asked_at) = node.contact.ping_sent else { return false };
-    let wait_ms = match cx.link_to(node) {
-        Some(_) => cx.node_timeout() / 2,
-        None => CONNECT_WAIT_MS.min(cx.node_timeout() / 4),
-    };
+    // A link that tries an address of the node's host name may lead to the rival.
+    let open = cx.link_to(node).and_then(|id| cx.links.get(id));
+    let takes_connections = open.is_some_and(|link| Some(link.peer_ip) == cx.ip_of(node));
+    let wait_ms = if takes_connections { cx.node_timeout() / 2 } else { CONNECT_WAIT_MS.min(cx.node_timeout() / 4) };
     cx.now() >= asked_at.max(node.contact.heard_at.unwrap_or(0)) + wait_ms
 }
 

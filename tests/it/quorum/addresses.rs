@@ -253,7 +253,7 @@ fn a_stopping_primary_hands_over_to_the_voter_whose_name_it_can_resolve() {
 
 #[test]
 fn the_copy_of_a_running_voter_does_not_start_until_its_voter_file_is_removed() {
-    let mut group = Voters::start(&[]);
+    let group = Voters::start(&[]);
     group.0[0].ok(&["SET", "k", "v"]);
     let port = group.0[0].port.to_string();
     let mut copy = Server::prepare(Product::Ours, &Voters::options(&["--replicaof", "127.0.0.1", &port]));
@@ -267,6 +267,6 @@ fn the_copy_of_a_running_voter_does_not_start_until_its_voter_file_is_removed() 
     }
     fs::remove_file(voter_file(&copy)).unwrap();
     copy.restart();
-    group.0.push(copy);
-    group.wait(|| group.0[3].text(&["GET", "k"]) == "v");
+    copy.wait_for_link();
+    assert_eq!(copy.text(&["GET", "k"]), "v");
 }

@@ -3,7 +3,6 @@
 use super::scenarios::{TIMEOUT, Verdict, agree, ok, require, takes_over, within};
 use base::group_name::GroupName;
 use base::rng::Rng;
-use cluster::mutants::{self, Mutant};
 use sim::cluster::{Plan, Resolver, World, disagreement, form};
 
 fn with_names_for_ips() -> Plan {
@@ -39,7 +38,7 @@ fn the_last_address_of_a_name_serves_while_the_resolver_is_down() -> Verdict {
 }
 
 /// Copies of some or all disks start at random moments beside the running cluster, and later one of its primaries crashes.
-fn restore_drill(seed: u64) -> Verdict {
+pub fn restore_drill(seed: u64) -> Verdict {
     let rng = &mut Rng::new(seed);
     let (tells_origins, latency) = (rng.below(3) != 0, [1, 3, 20][rng.below(3) as usize]);
     // With names, each copy announces the address of its original.
@@ -101,7 +100,7 @@ fn restart_named(world: &mut World, machine: usize, name: &str) {
 }
 
 #[test]
-fn a_cluster_gets_its_name_node_by_node_and_then_refuses_other_names() -> Verdict {
+pub fn a_cluster_gets_its_name_node_by_node_and_then_refuses_other_names() -> Verdict {
     let world = &mut form(&Plan::quiet(3, 3, TIMEOUT), true)?;
     for machine in 0..6 {
         restart_named(world, machine, "shop");
@@ -119,13 +118,4 @@ fn a_cluster_gets_its_name_node_by_node_and_then_refuses_other_names() -> Verdic
     world.crash(stranger, false);
     restart_named(world, 5, "shop");
     agree(world)
-}
-
-#[test]
-fn the_worlds_notice_an_admitted_copy_and_an_ignored_name() {
-    let violation = mutants::with(Mutant::AdmitsCopy, || restore_drill(2)).unwrap_err();
-    assert!(violation.what.contains("a copy"), "{violation:?}");
-    let scenario = a_cluster_gets_its_name_node_by_node_and_then_refuses_other_names;
-    let violation = mutants::with(Mutant::IgnoresGroupName, scenario).unwrap_err();
-    assert!(violation.what.contains("stay apart"), "{violation:?}");
 }

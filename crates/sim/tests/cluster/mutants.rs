@@ -1,7 +1,7 @@
 //! The worlds can fail: whichever rule of the core is broken, a seed or a scenario shows it.
 
 use super::scenarios::{self, Verdict};
-use super::{group_moves, moves};
+use super::{addresses, group_moves, moves};
 use crate::shards::scenarios as whole;
 use cluster::mutants::{self, Mutant};
 use sim::cluster::{NO_AGREEMENT, Plan, run};
@@ -26,6 +26,12 @@ const BY_SEED: &[(Mutant, &str, u64)] = &[
 type Directed = (Mutant, fn() -> Verdict, &'static str);
 
 const BY_SCENARIO: &[Directed] = &[
+    (Mutant::AdmitsCopy, || addresses::restore_drill(2), "a copy"),
+    (
+        Mutant::IgnoresGroupName,
+        addresses::a_cluster_gets_its_name_node_by_node_and_then_refuses_other_names,
+        "stay apart",
+    ),
     (Mutant::ForgetsVote, scenarios::a_voter_that_restarts_does_not_vote_again, "second vote"),
     (Mutant::VotesForStaleClaim, scenarios::a_candidate_gets_no_vote_for_slots_that_have_moved, "denied"),
     (Mutant::TakesEpochAtOnce, scenarios::a_collision_does_not_undo_an_election, "the winner stays"),
