@@ -22,7 +22,7 @@ use base::host::Host;
 
 /// How many rivals of one node are remembered.
 const RIVALS_MAX: usize = 8;
-/// The longest wait for an incumbent to which no connection can be made.
+/// The longest wait for a connection to or from the incumbent.
 const CONNECT_WAIT_MS: u64 = 1000;
 /// A rival without a run ID is forgotten after so many node timeouts without an attempt, since the node itself may get its address.
 const FORGET_TIMEOUTS: u64 = 4;
@@ -90,7 +90,7 @@ pub fn admit(cx: &mut Context, id: LinkId, link: &Link, header: &Header, address
     rival.is_copy |= has_answered(cx, node, &rival);
     if rival.is_copy {
         refuse_copy(cx, id, link, header);
-    } else if !is_contested(cx, node, process, address) || is_absent(cx, node) {
+    } else if !is_contested(cx, node, &rival, address) || is_absent(cx, node) {
         return true;
     } else {
         rival.probe = probe(cx, sender, rival.probe);
@@ -98,6 +98,10 @@ pub fn admit(cx: &mut Context, id: LinkId, link: &Link, header: &Header, address
     }
     cx.view.contact(sender).rivals.put(rival);
     false
+}
+
+fn connect_wait_ms(cx: &Context) -> u64 {
+    CONNECT_WAIT_MS.min(cx.node_timeout() / 4)
 }
 
 fn run_on(cx: &Context, link: Option<LinkId>) -> Option<RunId> {
@@ -112,14 +116,17 @@ fn is_incumbent(cx: &Context, node: &Node, process: Process) -> bool {
 }
 
 /// Whether there is a sign of another process than this one.
-fn is_contested(cx: &Context, node: &Node, process: Process, address: (Host, u16)) -> bool {
+fn is_contested(cx: &Context, node: &Node, rival: &Rival, address: (Host, u16)) -> bool {
     if run_on(cx, node.contact.outbound).is_some() {
         return true;
     }
-    match process {
+    match rival.process {
         Process::Run(_) => node.bus_address() != Some(address),
-        // A machine may connect from another address than the one that it is reached at, but a process opens only one link.
-        Process::BusAddress(..) => node.contact.inbound.is_some(),
+        // A machine may connect from another address than the one that it is reached at, but a process opens only one link. So the
+        // incumbent gets time to open its own, which it has not yet done if this node has just started.
+        Process::BusAddress(..) => {
+            node.contact.inbound.is_some() || cx.now() < rival.first_seen_at + connect_wait_ms(cx)
+        }
     }
 }
 
@@ -132,7 +139,7 @@ fn is_absent(cx: &Context, node: &Node) -> bool {
     // A link that tries an address of the node's host name may lead to the rival.
     let open = cx.link_to(node).and_then(|id| cx.links.get(id));
     let takes_connections = open.is_some_and(|link| Some(link.peer_ip) == cx.ip_of(node));
-    let wait_ms = if takes_connections { cx.node_timeout() / 2 } else { CONNECT_WAIT_MS.min(cx.node_timeout() / 4) };
+    let wait_ms = if takes_connections { cx.node_timeout() / 2 } else { connect_wait_ms(cx) };
     cx.now() >= asked_at.max(node.contact.heard_at.unwrap_or(0)) + wait_ms
 }
 

@@ -43,7 +43,10 @@ pub fn restore_drill(seed: u64) -> Verdict {
     let (tells_origins, latency) = (rng.below(3) != 0, [1, 3, 20][rng.below(3) as usize]);
     // With names, each copy announces the address of its original.
     let base = if tells_origins && rng.below(2) == 0 { with_names_for_ips() } else { Plan::quiet(3, 3, TIMEOUT) };
-    let world = &mut form(&Plan { seed, tells_origins, latency, ..base }, false)?;
+    let world = &mut form(
+        &Plan { seed, tells_origins, latency, ..base },
+        std::env::var_os("DRILL_SEEDS").is_some_and(|count| count == "1"),
+    )?;
     let originals: Vec<_> = (0..6).filter(|_| seed.is_multiple_of(2) || rng.below(2) == 0).collect();
     let copies: Vec<_> = originals.into_iter().map(|original| world.copy_machine(original)).collect();
     world.run_for(rng.below(TIMEOUT))?;
@@ -66,12 +69,14 @@ pub fn restore_drill(seed: u64) -> Verdict {
     world.crash(shard, rng.below(2) == 0);
     takes_over(world, 3 + shard, 3 * TIMEOUT)?;
     require(world, world.machines[3 + shard].writes.starts_with(&acknowledged[shard]), "no write is lost")?;
-    world.machines[shard].ip = world.new_ip();
+    if rng.below(2) == 0 {
+        world.machines[shard].ip = world.new_ip();
+    }
     world.start(shard);
     within(world, 5 * TIMEOUT, "the original returns", |world| disagreement(&world.machines[..6]).is_none())
 }
 
-/// `DRILL_SEEDS=n` runs n seeds, from `DRILL_FIRST` on.
+/// `DRILL_SEEDS=n` runs n seeds, from `DRILL_FIRST` on. A single seed prints what happens.
 #[test]
 fn copies_of_a_running_cluster_never_take_the_place_of_its_nodes() {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
