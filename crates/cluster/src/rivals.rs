@@ -150,6 +150,12 @@ fn probe(cx: &mut Context, id: NodeId, last: Option<Probe>) -> Option<Probe> {
         return last;
     }
     gossip::ping(cx, id);
+    // Without run IDs the inbound link counts as a sign of life. One that a loss of power has left half open breaks only when it is used.
+    if let Some(inbound) = cx.view.node(id).contact.inbound
+        && run_on(cx, Some(inbound)).is_none()
+    {
+        gossip::pong(cx, inbound);
+    }
     Some(Probe { link, number: cx.links.get(link)?.pings })
 }
 
