@@ -67,7 +67,9 @@ In a commit quorum those steps let the replicas elect a primary, which undoes th
   1. Stop all servers, and their sentinels.
   2. On each, move dump.rdb, appendonlydir and quorum-*.voter away, and remove quorum-voters, quorum-group and replicaof from the configuration.
   3. Copy the restored file to one server. Start that one as the primary, and the others as its replicas.
-  4. Run CONFIG SET quorum-voters 3 (or 5) on the primary, and then CONFIG REWRITE on every server.",
+  4. Run CONFIG SET quorum-voters 3 (or 5) on the primary, and then CONFIG REWRITE on every server.
+
+In a cluster a running replica undoes the restore too. Follow \"Restore a cluster in place\" in docs/cluster.md.",
             path.display()
         );
         Ok(true)
