@@ -5,6 +5,7 @@ use super::*;
 use alloc::string::ToString;
 use alloc::{format, vec};
 use base::host::Host;
+use core::net::IpAddr;
 use proptest::collection::vec as many;
 use proptest::option::of as maybe;
 use proptest::prelude::*;
