@@ -229,6 +229,9 @@ fn answer_stranger(cx: &mut Context, id: LinkId, link: &Link, header: &Header, b
         }
         start_handshake(cx, Address::of_sender(cx, link, header));
     }
+    if let Some(link) = cx.links.get_mut(id) {
+        link.stranger = Some(sender);
+    }
     // The PONG tells a node that has come to the wrong address, even if that node is this one.
     if matches!(body, Body::Ping(_) | Body::Meet(_)) {
         gossip::pong(cx, id);

@@ -25,6 +25,8 @@ pub struct Link {
     pub peer_ip: IpAddr,
     /// The node at the other end. An inbound link has none until a packet names a known sender.
     pub node: Option<NodeId>,
+    /// The id that the peer has shown while this node did not know it.
+    pub stranger: Option<NodeId>,
     pub created_at: u64,
     pub heard_at: u64,
     /// Whether the peer can tell who is at this end. It closes a link that brings a light header before that.
@@ -63,6 +65,7 @@ impl Links {
             heard_at: now,
             is_introduced: false,
             run: None,
+            stranger: None,
             pings: 0,
             pongs: 0,
         };
@@ -87,6 +90,14 @@ impl Links {
     pub fn of_strangers(&mut self) -> impl Iterator<Item = (LinkId, &Link)> {
         self.strangers.retain(|id| self.links.get(id).is_some_and(|link| link.node.is_none()));
         self.strangers.iter().map(|id| (*id, &self.links[id]))
+    }
+
+    /// Whether a node has opened a link before it became known, and has sent nothing on it since.
+    pub fn has_unbound(&self, node: NodeId) -> bool {
+        self.strangers
+            .iter()
+            .filter_map(|id| self.get(*id))
+            .any(|link| link.node.is_none() && link.stranger == Some(node))
     }
 
     /// Whether bad input on this link is the peer's first for a long time, and so worth a line in the log.

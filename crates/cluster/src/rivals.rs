@@ -125,7 +125,9 @@ fn is_contested(cx: &Context, node: &Node, rival: &Rival, address: (Host, u16)) 
         // A machine may connect from another address than the one that it is reached at, but a process opens only one link. So the
         // incumbent gets time to open its own, which it has not yet done if this node has just started.
         Process::BusAddress(..) => {
-            node.contact.inbound.is_some() || cx.now() < rival.first_seen_at + connect_wait_ms(cx)
+            node.contact.inbound.is_some()
+                || cx.links.has_unbound(node.id)
+                || cx.now() < rival.first_seen_at + connect_wait_ms(cx)
         }
     }
 }

@@ -86,6 +86,12 @@ fn copies_of_a_running_cluster_never_take_the_place_of_its_nodes() {
 }
 
 #[test]
+fn a_copy_is_refused_while_the_link_of_its_newly_met_original_is_still_unbound() -> Verdict {
+    restore_drill(6299)?;
+    restore_drill(12_964)
+}
+
+#[test]
 fn a_primary_that_restarts_at_another_address_is_admitted_before_it_is_replaced() -> Verdict {
     for (tells_origins, is_silent) in [(true, true), (true, false), (false, true), (false, false)] {
         let world = &mut form(&Plan { tells_origins, ..Plan::quiet(3, 3, TIMEOUT) }, true)?;
