@@ -60,6 +60,8 @@ pub fn restore_drill(seed: u64) -> Verdict {
     }
     for _ in 0..30 {
         world.run_for(TIMEOUT / 10)?;
+        // A young cluster still saves its file now and then, also without copies.
+        world.run_until(20, |world| (0..6).all(|at| !world.core(at).has_unsaved_changes()))?;
         let fault = disagreement(&world.machines[..6]);
         require(world, fault.is_none(), &format!("a copy leaves the cluster alone: {fault:?}"))?;
     }
