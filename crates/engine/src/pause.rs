@@ -84,7 +84,7 @@ impl Engine {
         self.pause_changed();
     }
 
-    /// A pause has begun or ended, maybe because its time is up: those it put off go on.
+    /// A pause has begun or ended, maybe because its time is up: the commands that it postponed resume.
     pub fn pause_changed(&mut self) {
         if self.pause.lifted(self.steady_ms) {
             // What still has to wait is postponed again.
@@ -95,7 +95,7 @@ impl Engine {
     }
 
     /// Keeps expired keys only while no write can run: a write that skips such a key does something else on a replica, which still sees it.
-    /// A transaction or script that began before the pause may go on writing.
+    /// A transaction or script that began before the pause may keep writing.
     pub(crate) fn freeze_while_paused(&mut self) {
         let may_still_write = !self.store.frozen && self.propagation.is_in_transaction();
         self.store.frozen = self.pause.holds_writes(self.steady_ms) && !may_still_write;
