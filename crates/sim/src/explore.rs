@@ -118,10 +118,20 @@ pub fn shrink<P: Explored>(mut plan: P, mut violation: Violation) -> Failure<P> 
     Failure { plan, violation }
 }
 
-/// Runs seeds from `first` on, `count` of them, on `threads` threads. All failures, at most a few.
-pub fn explore<P: Explored>(first: u64, count: u64, threads: usize) -> (u64, Vec<Failure<P>>) {
+/// The result of many seeds.
+struct Exploration<P> {
+    steps: u64,
+    /// The sum of their traces. A change that keeps the behaviour keeps this number.
+    trace: u64,
+    /// At most a few.
+    failures: Vec<Failure<P>>,
+}
+
+/// Runs seeds from `first` on, `count` of them, on `threads` threads.
+fn explore<P: Explored>(first: u64, count: u64, threads: usize) -> Exploration<P> {
     let next = AtomicU64::new(first);
     let steps = AtomicU64::new(0);
+    let trace = AtomicU64::new(0);
     let end = first.saturating_add(count);
     let failures = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
@@ -134,14 +144,18 @@ pub fn explore<P: Explored>(first: u64, count: u64, threads: usize) -> (u64, Vec
                         return;
                     }
                     match run_seed(seed) {
-                        Ok(outcome) => _ = steps.fetch_add(outcome.steps, Ordering::Relaxed),
+                        Ok(outcome) => {
+                            steps.fetch_add(outcome.steps, Ordering::Relaxed);
+                            trace.fetch_add(outcome.trace, Ordering::Relaxed);
+                        }
                         Err(failure) => failures.lock().expect("no thread panics with it").push(*failure),
                     }
                 }
             });
         }
     });
-    (steps.into_inner(), failures.into_inner().expect("no thread panics with it"))
+    let failures = failures.into_inner().expect("no thread panics with it");
+    Exploration { steps: steps.into_inner(), trace: trace.into_inner(), failures }
 }
 
 fn from_env<P: Explored>(name: &str) -> Option<u64> {
@@ -157,12 +171,12 @@ pub fn seeds_must_hold<P: Explored>(count: u64) {
     let (first, count) = (from_env::<P>("FIRST").unwrap_or(1), from_env::<P>("SEEDS").unwrap_or(count));
     let begin = std::time::Instant::now();
     let threads = std::thread::available_parallelism().map_or(2, usize::from);
-    let (steps, failures) = explore::<P>(first, count, threads);
+    let Exploration { steps, trace, failures } = explore::<P>(first, count, threads);
     for failure in &failures {
         eprintln!("{failure}");
     }
     assert!(failures.is_empty(), "{} of the seeds from {first} on failed; see above", failures.len());
-    eprintln!("{count} seeds from {first} on: {steps} steps in {:?}", begin.elapsed());
+    eprintln!("{count} seeds from {first} on: {steps} steps with the trace {trace:016x} in {:?}", begin.elapsed());
 }
 
 /// For a test: runs the seeds of past bugs, one a line, each followed by what it found.
