@@ -23,6 +23,7 @@ mod discovery;
 mod durability;
 mod feeder;
 pub mod files;
+pub mod fuzz;
 pub mod kept;
 mod member;
 pub mod quorum;

@@ -5,11 +5,13 @@
 
 mod acl;
 mod contents;
+mod import;
 mod mutate;
 mod program;
 mod sync;
 
 pub use acl::fuzz_acl;
+pub use import::fuzz_import;
 pub use mutate::mutate_commands;
 
 use crate::client::{ClientFlags, ClientKey};
@@ -35,11 +37,14 @@ const STRING_BYTES_MAX: i64 = 400_000;
 /// The hard output limit of subscribers. `SRANDMEMBER` with a huge negative count fills it, which takes seconds with the default.
 const SUBSCRIBER_OUTPUT_BYTES_MAX: i64 = 500_000;
 
-/// An outside that refuses everything.
+/// An outside that refuses everything but the messages of an import stream.
 struct Nowhere;
 
 impl Host for Nowhere {
-    fn command(&mut self, _: HostCommand, _: &mut Engine, _: &Args) -> Result {
+    fn command(&mut self, _: HostCommand, engine: &mut Engine, _: &Args) -> Result {
+        if engine.client().flags.any(ClientFlags::IMPORT) {
+            return Ok(());
+        }
         Err(Error::fixed("ERR there is no server around this engine"))
     }
 }
@@ -52,7 +57,11 @@ struct Side {
 
 impl Side {
     fn new() -> Side {
-        let mut engine = Engine::new(Config::default(), 1, || 0);
+        Side::with_config(Config::default())
+    }
+
+    fn with_config(config: Config) -> Side {
+        let mut engine = Engine::new(config, 1, || 0);
         engine.propagation.enabled = true;
         engine.set_time(START_MS);
         let mut side = Side { engine, clients: Vec::new() };
@@ -295,6 +304,7 @@ mod tests {
         run_corpus("acl", fuzz_acl);
         run_corpus("commands", fuzz_commands);
         run_corpus("data", fuzz_data);
+        run_corpus("import_stream", fuzz_import);
         run_corpus("rdb", fuzz_data);
     }
 
