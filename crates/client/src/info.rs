@@ -17,6 +17,11 @@ impl Info {
         self.0.get(field).map_or("", String::as_str)
     }
 
+    /// Sets a field that was learned in another way.
+    pub fn insert(&mut self, field: String, value: String) {
+        self.0.insert(field, value);
+    }
+
     /// A numeric field's value, or 0 if it is missing.
     pub fn number(&self, field: &str) -> i64 {
         self.get(field).parse().unwrap_or(0)

@@ -5,7 +5,11 @@ use crate::it::cluster::Nodes;
 use crate::it::cluster::nodes::run;
 use crate::support::data::{assert_same, fill};
 use crate::support::session::document;
-use crate::support::{PATIENCE, Product, Server, newest, ours, wait_until};
+use crate::support::{PATIENCE, Product, Server, newest, ours, program, wait_until};
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::process::Command;
+use std::thread;
 
 const FORBIDDEN: &str =
     "PSYNC SYNC REPLCONF CONFIG REPLICAOF SLAVEOF FAILOVER MIGRATE ACL DEBUG SAVE BGSAVE MODULE SHUTDOWN";
@@ -153,4 +157,68 @@ fn a_copy_keeps_the_data_that_its_source_has_lost_in_a_restart() {
     // A restart that keeps the data is no obstacle.
     from.ok(&["MSET", "a", "1", "b", "2", "c", "3"]);
     copy(&from, &to, "--yes").ends(0, "Keys compared: 4.");
+}
+
+/// The address of a proxy before this server, behind which `INFO` lists no database.
+fn hiding_databases(server: &Server) -> String {
+    let (listener, port) = (TcpListener::bind("127.0.0.1:0").unwrap(), server.port);
+    let own = listener.local_addr().unwrap().to_string();
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let Ok(server) = TcpStream::connect(("127.0.0.1", port)) else { return };
+            let (mut requests, mut forwarded) = (client.try_clone().unwrap(), server.try_clone().unwrap());
+            thread::spawn(move || {
+                _ = io::copy(&mut requests, &mut forwarded);
+                _ = forwarded.shutdown(Shutdown::Both);
+            });
+            thread::spawn(move || pass_without_databases(server, client));
+        }
+    });
+    own
+}
+
+fn pass_without_databases(mut server: TcpStream, mut client: TcpStream) -> io::Result<()> {
+    client.set_nodelay(true)?;
+    let (mut input, mut chunk) = (Vec::new(), [0; 4096]);
+    while let count @ 1.. = server.read(&mut chunk)? {
+        input.extend_from_slice(&chunk[..count]);
+        while let Ok(Some((_, len))) = resp::parse_value(&input) {
+            let reply: Vec<u8> = input.drain(..len).collect();
+            match std::str::from_utf8(&reply) {
+                // Another name of the same length leaves the reply's header right.
+                Ok(info) if info.contains("# Keyspace") => client.write_all(info.replace("\ndb", "\nxx").as_bytes())?,
+                Ok(_) | Err(_) => client.write_all(&reply)?,
+            }
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_source_whose_info_lists_no_database_is_copied_whole() {
+    let (from, to) = (ours(&[]), ours(&[]));
+    for line in ["SELECT 9", "SET elsewhere 1", "SELECT 0", "MSET a 1 b 2"] {
+        run(&from, line);
+    }
+    Tool::with_args(&[&hiding_databases(&from), &address(&to), "--by-copy", "--yes"]).ends(0, "Keys compared: 3.");
+    assert_same(&from, &to);
+}
+
+#[test]
+fn a_target_whose_info_lists_no_database_keeps_its_own_keys() {
+    let (from, to) = (ours(&[]), ours(&[]));
+    from.ok(&["SET", "a", "1"]);
+    to.ok(&["SET", "own", "precious"]);
+    Tool::with_args(&[&address(&from), &hiding_databases(&to), "--by-copy", "--yes"]).ends(1, "TO holds data");
+    assert_eq!(to.text(&["GET", "own"]), "precious");
+}
+
+#[test]
+fn a_copy_shows_its_progress_on_a_terminal() {
+    let (from, to) = (ours(&[]), ours(&[]));
+    from.ok(&["MSET", "a", "1", "b", "2", "c", "3"]);
+    let line = format!("stty cols 100; exec {} migrate {} {} --by-copy --yes", program(), address(&from), address(&to));
+    let tool = Tool::spawn(Command::new("script").args(["-qec", &line, "/dev/null"]).env("TERM", "xterm"));
+    let printed = tool.ends(0, "Verified");
+    assert!(["Copying", "/3 keys", "Verifying"].iter().all(|words| printed.contains(words)), "{printed}");
 }

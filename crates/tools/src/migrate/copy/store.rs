@@ -15,6 +15,9 @@ use std::time::Duration;
 
 pub type Keys = Vec<Vec<u8>>;
 
+/// How many databases are tried on a server whose `INFO` lists none.
+const UNLISTED_DATABASES_MAX: u32 = 256;
+
 pub struct Shard {
     pub node: Node,
     side: Side,
@@ -24,6 +27,25 @@ pub struct Shard {
 impl Shard {
     fn open(node: Node, slots: SlotSet, timeout: Duration) -> Result<Self, Halt> {
         Ok(Self { side: node.side(timeout)?, node, slots })
+    }
+
+    /// A service whose `INFO` lists no database must not pass for empty, so this adds the counts of `DBSIZE` to the report.
+    fn count_unlisted_keys(&mut self, key: &RandomState) -> Result<(), Halt> {
+        if self.report().info.numbered("db").next().is_some() {
+            return Ok(());
+        }
+        for db in 0..UNLISTED_DATABASES_MAX {
+            match self.side.select(db, key) {
+                Ok(()) if self.side.has_database() => {}
+                // A node of a cluster may refuse `SELECT` as such.
+                Ok(()) | Err(Failure::Refused(_)) => break,
+                Err(failure) => return Err(Halt::Failed(self.node.blame(&failure))),
+            }
+            if let Some(keys @ 1..) = self.call("dbsize", &[])?.as_int() {
+                self.side.report.info.insert(format!("db{db}"), format!("keys={keys}"));
+            }
+        }
+        self.with(|side| side.select(0, key))
     }
 
     pub fn report(&self) -> &Report {
@@ -93,13 +115,15 @@ impl Store {
         } else {
             shards.push(first);
         }
-        for shard in &shards {
+        let unused_key = RandomState::new();
+        for shard in &mut shards {
             let report = shard.report();
             if report.is_sentinel() || report.info.get("role") != "master" || report.info.get("loading") == "1" {
                 return Err(Halt::Refused(format!("{} is no primary, or is loading its data", shard.node)));
             }
+            shard.count_unlisted_keys(&unused_key)?;
         }
-        Ok(Self { shards, unused_key: RandomState::new() })
+        Ok(Self { shards, unused_key })
     }
 
     pub fn report(&self) -> &Report {
@@ -115,7 +139,6 @@ impl Store {
     pub fn parts(&self) -> Vec<(usize, u32)> {
         let mut parts = Vec::new();
         for (at, shard) in self.shards.iter().enumerate() {
-            // A service whose `INFO` lists no database must not pass for empty.
             parts.push((at, 0));
             parts.extend(shard.report().info.numbered("db").filter(|(db, _)| *db > 0).map(|(db, _)| (at, db)));
         }
