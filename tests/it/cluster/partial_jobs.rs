@@ -98,3 +98,14 @@ fn a_backup_fails_if_a_slot_moves_meanwhile() {
     assert!(lines.any(|line| line.contains("may lack their keys")));
     assert_eq!(tool.0.wait().unwrap().code(), Some(1));
 }
+
+#[test]
+fn import_fails_if_it_leaves_the_keys_of_another_database_behind() {
+    let (nodes, source) = (Nodes::form(Product::Ours, &[], &[]), ours(&[]));
+    for line in ["SELECT 9", "SET elsewhere 1", "SELECT 0", "SET b imported"] {
+        ok(&source, line);
+    }
+    let import = format!("cli --cluster import {} --cluster-from 127.0.0.1:{}", nodes.address(0), source.port);
+    expect(&import, false, "The keys of DB 9 are still only on");
+    assert_eq!(run(&nodes[0], "GET b"), "imported");
+}

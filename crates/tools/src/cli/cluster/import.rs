@@ -26,7 +26,8 @@ pub fn import(options: &Options, entry: &Address) -> Result {
     }
     let count = info.part("db0", "keys").parse().unwrap_or(0);
     println!("*** Importing {count} keys from DB 0");
-    for db in info.names().filter_map(|name| name.strip_prefix("db")?.parse::<u32>().ok()).filter(|db| *db != 0) {
+    let others: Vec<String> = info.numbered("db").filter(|(db, _)| *db != 0).map(|(db, _)| db.to_string()).collect();
+    for db in &others {
         println!("[WARNING] The keys of DB {db} are not imported.");
     }
     copy_functions(&mut group, &mut source)?;
@@ -40,9 +41,16 @@ pub fn import(options: &Options, entry: &Address) -> Result {
         }
         cursor = String::from_utf8_lossy(next).into_owned();
         if cursor == "0" {
-            return Ok(());
+            break;
         }
     }
+    if others.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::Finding(format!(
+        "[ERR] Only DB 0 is imported. The keys of DB {} are still only on {from}.",
+        others.join(", ")
+    )))
 }
 
 /// The source of each library by its name.
