@@ -142,3 +142,18 @@ fn a_starting_primary_does_not_believe_a_sentinel_of_another_group() {
     wait_for_log(&own, "becoming its replica");
     assert_eq!(shop.info("role"), "master");
 }
+
+#[test]
+fn each_compose_example_gives_all_its_processes_a_name_of_its_own() {
+    for example in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/compose")).unwrap().flatten() {
+        let name = format!("group-name {}-example", example.file_name().to_string_lossy());
+        for file in std::fs::read_dir(example.path()).into_iter().flatten().flatten() {
+            let (path, text) = (file.path(), std::fs::read_to_string(file.path()).unwrap_or_default());
+            if path.extension().is_some_and(|extension| extension == "conf" || extension == "sh") {
+                assert!(text.contains(&name), "{path:?}");
+            } else if path.ends_with("compose.yaml") {
+                assert!(text.lines().all(|line| !line.contains("redis-server --") || line.contains(&name)), "{path:?}");
+            }
+        }
+    }
+}

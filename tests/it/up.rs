@@ -52,6 +52,10 @@ fn one_command_starts_a_primary_its_replicas_and_sentinels() {
         wait_until(PATIENCE, || Client::tcp(port).is_ok_and(|mut c| c.answers()));
         pids.push(process_id(port));
     }
+    for other in port..port + 6 {
+        let info = Client::tcp(other).unwrap().text(&["INFO", "server"]);
+        assert!(info.contains(&format!("group_name:up-{port}\r")), "{info}");
+    }
     Client::tcp(port).unwrap().ok(&["SET", "greeting", "hello"]);
     wait_until(PATIENCE, || Client::tcp(port + 2).unwrap().call(&["GET", "greeting"]) == bulk("hello"));
     let mut lines = BufReader::new(running.0.stdout.take().unwrap()).lines().map(Result::unwrap);

@@ -2,6 +2,7 @@
  *
  *   NO_LOCKS      flock fails as on NFS without its lock daemon
  *   NO_HUGE_PAGES the process starts with transparent huge pages turned off, as a supervisor can arrange
+ *   NO_DIR_SYNC   the sync of a folder fails as on a broken disk
  *   THREADS_MAX   so many threads can be started
  *   ADDRESSES     the IPv4 addresses of the name `many.test`, separated by spaces
  *   HOSTS         a folder with a file for each name that ends in `.group.test`: its address, or `hang`; without a file it is not found */
@@ -15,6 +16,7 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/prctl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #define REAL(name) ((__typeof__(name) *)dlsym(RTLD_NEXT, #name))
@@ -26,6 +28,13 @@ __attribute__((constructor)) static void start(void) {
 int flock(int fd, int operation) {
     if (!getenv("NO_LOCKS")) return REAL(flock)(fd, operation);
     errno = ENOLCK;
+    return -1;
+}
+
+int fsync(int fd) {
+    struct stat file;
+    if (!getenv("NO_DIR_SYNC") || fstat(fd, &file) != 0 || !S_ISDIR(file.st_mode)) return REAL(fsync)(fd);
+    errno = EIO;
     return -1;
 }
 

@@ -132,6 +132,18 @@ fn sidecars_volumes_an_account_and_another_key_reach_the_pods() {
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
+fn servers_and_sentinels_share_a_group_name_that_no_other_release_has() {
+    let Some(tools) = Tools::find() else { return };
+    let mut names = std::collections::BTreeSet::new();
+    for (release, namespace) in [("shop", "live"), ("shop", "drill"), ("mail", "live")] {
+        let text = tools.helm(&["template", release, "--namespace", namespace], "layout=sentinel").unwrap();
+        let own: Vec<&str> = text.lines().filter_map(|line| line.trim().strip_prefix("group-name ")).collect();
+        assert!(own.len() == 2 && own[0] == own[1] && names.insert(own[0].to_owned()), "{own:?}");
+    }
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_parent_chart_switches_it_on_and_off() {
     let Some(tools) = Tools::find() else { return };
     std::fs::create_dir_all(tools.folder.file("shop/charts")).unwrap();

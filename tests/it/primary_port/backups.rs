@@ -39,3 +39,22 @@ fn a_backup_to_a_hyphen_goes_to_the_standard_output() {
         assert!(!full.status.success() && String::from_utf8_lossy(&full.stderr).contains("standard output: No space"));
     }
 }
+
+#[test]
+fn a_backup_through_a_primary_port_trusts_no_address_while_info_is_denied() {
+    let (nodes, folder) = (group(1, &[]), Folder::new());
+    let backup_with = |rule: &str| {
+        for node in &nodes {
+            node.ok(&["ACL", "SETUSER", "saver", "on", ">secret", "~*", "+@all", rule]);
+        }
+        let address = format!("127.0.0.1:{}", nodes[1].one);
+        let words = ["backup", &address, "dump.rdb", "--user", "saver", "--pass", "secret"];
+        Command::new(program()).args(words).current_dir(folder.path()).output().unwrap()
+    };
+    let denied = backup_with("-info");
+    let complaint = String::from_utf8_lossy(&denied.stderr);
+    assert!(!denied.status.success() && complaint.contains("permit the user INFO"), "{denied:?}");
+    assert!(!folder.path().join("dump.rdb").exists());
+    let permitted = backup_with("+info");
+    assert!(permitted.status.success(), "{permitted:?}");
+}

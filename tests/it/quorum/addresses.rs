@@ -187,7 +187,8 @@ fn the_primary_tells_when_the_other_voters_cannot_reach_each_other() {
     named.point([2], 1, "127.0.0.3");
     named.group.0[1..].iter().for_each(|server| drop(server.call(&["CLIENT", "KILL", "TYPE", "normal"])));
     named.wait_until_survival_is("0");
-    named.group.settle(3);
+    let primary = named.group.settle(3);
+    assert_eq!(named.group.0[primary].info("quorum_survives_primary_loss"), "0");
     named.point([1], 2, "127.0.0.1");
     named.point([2], 1, "127.0.0.1");
     named.wait_until_survival_is("1");

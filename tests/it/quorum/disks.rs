@@ -1,6 +1,7 @@
 //! What the group promises while an append-only file lacks its base, or cannot be written (rules 4 and 18).
 
 use super::{Voters, state};
+use crate::support::client::text;
 use crate::support::{Server, holds_within, ours};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use std::time::Duration;
@@ -38,6 +39,8 @@ fn reads_continue_when_no_voter_can_write_its_files() {
     let reads = |server: &Server| {
         state(server) == "leading" && server.client().try_call(&["GET", "k"]).is_ok_and(|v| v.as_bytes() == Some(b"v"))
     };
+    let has_failed = |info: resp::Value| text(&info).contains("aof_last_write_status:err");
+    group.wait(|| group.0[0].client().try_call(&["INFO", "persistence"]).is_ok_and(has_failed));
     group.wait(|| reads(&group.0[0]));
     assert!(!holds_within(Duration::from_secs(6), || !reads(&group.0[0])), "the primary has stopped serving reads");
 }

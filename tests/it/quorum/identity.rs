@@ -1,6 +1,7 @@
 //! What a restart keeps (rule 3).
 
 use super::{Voters, voter_file};
+use crate::support::system::System;
 use crate::support::{PATIENCE, Product, Server};
 use std::fs;
 use std::time::Instant;
@@ -119,4 +120,15 @@ fn a_damaged_voter_file_keeps_a_server_without_the_option_from_serving_until_an_
     server.ok(&["CONFIG", "SET", "quorum-voters", "0"]);
     server.ok(&["SET", "k", "v"]);
     crate::support::wait_until(crate::support::PATIENCE, || !fs::exists(voter_file(&server)).unwrap());
+}
+
+#[test]
+fn a_start_believes_no_voter_file_whose_folder_it_cannot_sync() {
+    let (system, mut group) = (System::new(), Voters::start(&[]));
+    let id = group.0[2].info("quorum_id");
+    group.0[2].shutdown(&["SAVE"]);
+    group.0[2].env = system.with("NO_DIR_SYNC", "1");
+    group.0[2].restart();
+    group.wait(|| group.0[2].log().contains(".voter cannot be used: Input/output error"));
+    assert_ne!(group.0[2].info("quorum_id"), id);
 }
