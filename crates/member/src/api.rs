@@ -96,7 +96,7 @@ pub struct Loaded {
     /// The data came from the append-only file.
     pub is_replayed: bool,
     /// The last record of a commit quorum in the data.
-    pub record: Option<String>,
+    pub config_entry: Option<String>,
 }
 
 /// What happened outside.

@@ -61,13 +61,13 @@ pub struct Refused {
 
 /// A point in a commit quorum's progress: an offset that a majority has, and a probe that it has answered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Horizon {
+pub(crate) struct CommitPoint {
     pub offset: u64,
     /// Probes count from 1, so a ticket with 0 does not wait for the quorum.
     pub probe: u64,
 }
 
-impl Horizon {
+impl CommitPoint {
     pub const NOTHING: Self = Self { offset: 0, probe: 0 };
     pub const ALL: Self = Self { offset: u64::MAX, probe: u64::MAX };
 
@@ -86,20 +86,20 @@ struct Change {
 
 /// What a reply waits for. Of two tickets of one round, the greater covers both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ticket {
+pub struct ReplyBarrier {
     change: Change,
     probe: u64,
 }
 
-impl Ticket {
-    pub(crate) fn new(seq: CommitSeq, Horizon { offset, probe }: Horizon) -> Self {
+impl ReplyBarrier {
+    pub(crate) fn new(seq: CommitSeq, CommitPoint { offset, probe }: CommitPoint) -> Self {
         Self { change: Change { seq, offset }, probe }
     }
 
     #[inline]
-    fn verdict(self, aof: &Aof, horizon: Horizon) -> Verdict {
+    fn verdict(self, aof: &Aof, commit_point: CommitPoint) -> Verdict {
         match aof.verdict(self.change.seq) {
-            Verdict::Send if !horizon.covers(Horizon { offset: self.change.offset, probe: self.probe }) => {
+            Verdict::Send if !commit_point.covers(CommitPoint { offset: self.change.offset, probe: self.probe }) => {
                 Verdict::Wait
             }
             verdict @ (Verdict::Send | Verdict::Wait | Verdict::Refuse) => verdict,
@@ -109,7 +109,7 @@ impl Ticket {
 
 #[derive(Clone, Copy, Debug)]
 struct Pending {
-    ticket: Ticket,
+    barrier: ReplyBarrier,
     output: Output,
     since_ns: u64,
     /// The sum of [`Output::shared_bytes`] over what was pending before it.
@@ -148,22 +148,28 @@ pub(crate) struct CommitGate {
 
 impl CommitGate {
     /// The gate for a round whose changes end at `latest`, unless those are committed already.
-    pub fn open<'a>(&'a mut self, now_ns: u64, aof: &'a Aof, horizon: Horizon, latest: Ticket) -> Option<Gate<'a>> {
+    pub fn open<'a>(
+        &'a mut self,
+        now_ns: u64,
+        aof: &'a Aof,
+        commit_point: CommitPoint,
+        latest: ReplyBarrier,
+    ) -> Option<Gate<'a>> {
         // A refusal of the file has reached its replies already, but those of a commit quorum still need their majority.
-        let waits = |ticket: Ticket| {
-            aof.verdict(ticket.change.seq) == Verdict::Wait
-                || !horizon.covers(Horizon { offset: ticket.change.offset, probe: ticket.probe })
+        let waits = |barrier: ReplyBarrier| {
+            aof.verdict(barrier.change.seq) == Verdict::Wait
+                || !commit_point.covers(CommitPoint { offset: barrier.change.offset, probe: barrier.probe })
         };
         if !waits(latest) {
             return None;
         }
-        let is_open = |change: Change| waits(Ticket { change, probe: 0 });
+        let is_open = |change: Change| waits(ReplyBarrier { change, probe: 0 });
         if !is_open(self.oldest_key) {
             self.keys.retain(|_, change| is_open(*change));
             self.keys.shrink_to(self.keys.len() * 4 + 1024);
             self.oldest_key = self.keys.values().copied().min().unwrap_or(latest.change);
         }
-        Some(Gate { state: self, aof, horizon, latest, now_ns })
+        Some(Gate { state: self, aof, commit_point, latest, now_ns })
     }
 
     pub fn held(&self) -> Held {
@@ -207,30 +213,31 @@ impl CommitGate {
     }
 
     /// Releases the output whose changes are committed, and refuses that whose sync has failed.
-    pub fn release(&mut self, now_ns: u64, aof: &Aof, horizon: Horizon, cx: &mut Context) {
+    pub fn release(&mut self, now_ns: u64, aof: &Aof, commit_point: CommitPoint, cx: &mut Context) {
         self.held = Held::default();
         self.waiting.retain(|&client| {
             let pending = &mut self.pending[client as usize];
-            let committed = pending.iter().take_while(|at| at.ticket.verdict(aof, horizon) == Verdict::Send).count();
+            let committed =
+                pending.iter().take_while(|at| at.barrier.verdict(aof, commit_point) == Verdict::Send).count();
             if committed > 0 {
-                if pending[0].ticket.probe > 0 {
+                if pending[0].barrier.probe > 0 {
                     self.longest_wait_ns = self.longest_wait_ns.max(Some(now_ns.saturating_sub(pending[0].since_ns)));
                 }
                 pending.drain(..if breaks(Mutant::GateReleasesLaterReplies) { pending.len() } else { committed });
                 cx.push(Action::Release(client));
             }
             let (Some(&first), Some(&last)) = (pending.front(), pending.back()) else { return false };
-            if first.ticket.verdict(aof, horizon) == Verdict::Refuse {
+            if first.barrier.verdict(aof, commit_point) == Verdict::Refuse {
                 pending.clear();
                 cx.push(Action::Refuse(Refused { client, output: first.output, closes: closes(last) }));
                 return false;
             }
-            if last.ticket.probe > 0 {
+            if last.barrier.probe > 0 {
                 let since_ms = (first.since_ns / 1_000_000) as i64;
                 self.held.since_ms = Some(self.held.since_ms.map_or(since_ms, |oldest_ms| oldest_ms.min(since_ms)));
                 let shared = last.shared_before + last.output.shared_bytes - first.shared_before;
                 self.held.bytes += last.output.end - first.output.start + shared;
-                self.held.probe = self.held.probe.max(last.ticket.probe);
+                self.held.probe = self.held.probe.max(last.barrier.probe);
             }
             true
         });
@@ -241,7 +248,7 @@ impl CommitGate {
         self.held = Held::default();
         self.waiting.retain(|&client| {
             let pending = &mut self.pending[client as usize];
-            let Some(&for_quorum) = pending.iter().find(|at| at.ticket.probe > 0) else { return true };
+            let Some(&for_quorum) = pending.iter().find(|at| at.barrier.probe > 0) else { return true };
             let refused = Refused { client, output: pending[0].output, closes: closes(for_quorum) };
             cx.push(if breaks(Mutant::QuorumReleasesAtStepDown) {
                 Action::Release(client)
@@ -261,7 +268,7 @@ impl CommitGate {
 }
 
 fn closes(pending: Pending) -> bool {
-    pending.ticket.probe > 0 && !breaks(Mutant::QuorumErrorInsteadOfClose)
+    pending.barrier.probe > 0 && !breaks(Mutant::QuorumErrorInsteadOfClose)
 }
 
 /// The gate during one round whose changes are not committed yet. Report removals first, then the requests in their order.
@@ -269,9 +276,9 @@ fn closes(pending: Pending) -> bool {
 pub struct Gate<'a> {
     state: &'a mut CommitGate,
     aof: &'a Aof,
-    horizon: Horizon,
+    commit_point: CommitPoint,
     /// Covers all changes so far.
-    latest: Ticket,
+    latest: ReplyBarrier,
     now_ns: u64,
 }
 
@@ -285,14 +292,14 @@ impl Gate<'_> {
 
     /// There is output that answers no request of the batch: a message, or the reply to a command that had to wait. Nothing shows what
     /// it has changed or depends on. Returns what it waits for.
-    pub fn unprompted(&mut self) -> Ticket {
-        let ticket = self.request(Access::Write(None));
-        if breaks(Mutant::QuorumMessageNotHeld) { Ticket::default() } else { ticket }
+    pub fn unprompted(&mut self) -> ReplyBarrier {
+        let barrier = self.request(Access::Write(None));
+        if breaks(Mutant::QuorumMessageNotHeld) { ReplyBarrier::default() } else { barrier }
     }
 
     /// Takes note of a request, and returns what its reply waits for.
     #[inline]
-    pub fn request(&mut self, access: Access) -> Ticket {
+    pub fn request(&mut self, access: Access) -> ReplyBarrier {
         let (state, latest) = (&mut *self.state, self.latest.change);
         let change = match access {
             Access::Write(key) => {
@@ -303,18 +310,18 @@ impl Gate<'_> {
             Access::Read(_) if breaks(Mutant::GateLetsReadsPass) => Change::default(),
             Access::Read(Some(key)) => state.keys.get(&key).map_or(state.any_key, |change| state.any_key.max(*change)),
             Access::Read(None) => state.last_change,
-            Access::Nothing => return Ticket::default(),
+            Access::Nothing => return ReplyBarrier::default(),
         };
-        Ticket { change, probe: self.latest.probe }
+        ReplyBarrier { change, probe: self.latest.probe }
     }
 
     /// The client in this slot has new output, which waits for `ticket`.
-    pub fn hold(&mut self, client: u32, mut ticket: Ticket, output: Output) {
-        let mut verdict = ticket.verdict(self.aof, self.horizon);
+    pub fn hold(&mut self, client: u32, mut barrier: ReplyBarrier, output: Output) {
+        let mut verdict = barrier.verdict(self.aof, self.commit_point);
         if verdict == Verdict::Refuse {
             // That failure has refused the replies of its own time. Later ones wait only for the commit quorum.
-            ticket.change.seq = CommitSeq::default();
-            verdict = ticket.verdict(self.aof, self.horizon);
+            barrier.change.seq = CommitSeq::default();
+            verdict = barrier.verdict(self.aof, self.commit_point);
         }
         if output.start >= output.end || verdict != Verdict::Wait {
             return;
@@ -329,6 +336,6 @@ impl Gate<'_> {
             None => waiting.push(client),
         }
         let shared_before = pending.back().map_or(0, |last| last.shared_before + last.output.shared_bytes);
-        pending.push_back(Pending { ticket, output, since_ns: self.now_ns, shared_before });
+        pending.push_back(Pending { barrier, output, since_ns: self.now_ns, shared_before });
     }
 }

@@ -18,9 +18,9 @@
 
 mod api;
 mod commit;
+mod committer;
 mod context;
 mod discovery;
-mod durability;
 mod feeder;
 pub mod files;
 pub mod fuzz;
@@ -35,7 +35,7 @@ mod stop;
 mod tests;
 
 pub use api::{Action, EngineState, Event, HostPort, Loaded, Now, PromoteError, SaveState, Settings, Start, SyncError};
-pub use commit::{Access, Gate, Output, Refused, Ticket};
+pub use commit::{Access, Gate, Output, Refused, ReplyBarrier};
 pub use discovery::Answer;
 pub use feeder::Feeder;
 pub use member::{Member, Reception, SyncRequest};

@@ -2,9 +2,9 @@
 
 use crate::api::{Action, EngineState, Event, HostPort, Loaded, Now, PromoteError, Settings, Start, SyncError};
 use crate::commit::Gate;
+use crate::committer::{Committer, aof_context};
 use crate::context::Context;
 use crate::discovery::{Discovery, Verdict};
-use crate::durability::{Durability, aof_context};
 use crate::feeder::Feeder;
 use crate::files::{self, Keep, StartFile};
 use crate::quorum::{self, CommandError, Introduction, PeerAnswer, PeerError, PeerRequest, Quorum, ShardSeat, shard};
@@ -31,7 +31,7 @@ use std::time::Duration;
 #[derive(Debug)]
 pub struct Member {
     cx: Context,
-    durability: Durability,
+    committer: Committer,
     quorum: Quorum,
     restart: Restart,
     sentinels: Sentinels,
@@ -73,7 +73,7 @@ impl Member {
     pub fn new(entropy: [u8; 20], settings: Settings) -> Self {
         Self {
             cx: Context::new(entropy, settings),
-            durability: Durability::default(),
+            committer: Committer::default(),
             quorum: Quorum::new(entropy),
             restart: Restart::new(),
             sentinels: Sentinels::default(),
@@ -86,7 +86,7 @@ impl Member {
 
     /// Something happened outside.
     pub fn handle(&mut self, now: Now, event: Event) {
-        let Self { cx, durability, quorum, restart, sentinels, .. } = self;
+        let Self { cx, committer, quorum, restart, sentinels, .. } = self;
         match event {
             Event::Start(start) => self.start(now, *start),
             Event::SentinelAnswered(sentinel, answer) => self.discover(now, |discovery, cx| {
@@ -111,16 +111,16 @@ impl Member {
                 cx.settings = *settings;
                 cx.node.configure(settings.replication);
                 if restart.loading().is_none() {
-                    durability.aof.configure(settings.aof);
+                    committer.aof.configure(settings.aof);
                 }
             }
 
-            Event::RoundBegins => restart.wake(now.ms, quorum.seat.is_bound(), cx),
+            Event::RoundBegins => restart.wake(now.ms, quorum.role_state.is_bound(), cx),
             Event::BatchDone => {
                 restart.advance_check(now.ms, cx);
                 cx.node.advance_failover(now.ms);
                 if cx.node.failover_stage() == repl::Stage::InProgress {
-                    quorum.seat.stop_waiting(cx);
+                    quorum.role_state.stop_waiting(cx);
                 }
                 self.is_slowed = cx.node.apply_backpressure(now.ms);
             }
@@ -128,13 +128,13 @@ impl Member {
             Event::TickDone => self.end_tick(now),
 
             Event::Follow((host, port)) => {
-                quorum.seat.obey(now, cx);
+                quorum.role_state.obey(now, cx);
                 cx.node.follow(now.ms, host, port);
             }
             // For a member of a commit quorum the command only says where the group is. It takes `FORCE` to give the data up.
-            Event::OperatorChosePrimary if quorum.seat.is_bound() => {}
+            Event::OperatorChosePrimary if quorum.role_state.is_bound() => {}
             Event::OperatorChosePrimary => cx.node.consent_to_replacement(),
-            Event::Replication(repl::Event::Cluster(order)) if !shard::obeys(&quorum.seat, &order) => {}
+            Event::Replication(repl::Event::Cluster(order)) if !shard::obeys(&quorum.role_state, &order) => {}
             Event::Replication(mut event) => {
                 if let repl::Event::LinkOpened { attempt, identity } = &mut event
                     && *attempt == cx.node.attempt()
@@ -152,14 +152,14 @@ impl Member {
             Event::ClientGone(client) => {
                 cx.node.forget_client(client);
                 quorum.forget_client(client);
-                durability.gate.forget(client.slot);
+                committer.gate.forget(client.slot);
             }
             Event::AwaitsReplicas => {
                 self.asks_replicas = true;
                 self.ask_replicas(now);
             }
             Event::DataDiffers => {
-                quorum.seat.data_differs(now, cx);
+                quorum.role_state.data_differs(now, cx);
                 cx.node.data_differs(now.ms);
             }
             Event::RenameHistory => cx.node.rename_history(),
@@ -171,25 +171,25 @@ impl Member {
 
             Event::Saving(state) => cx.saving = state,
             Event::Append => {
-                if !durability.aof.is_idle() || !quorum.is_active() {
+                if !committer.aof.is_idle() || !quorum.is_active() {
                     let can_snapshot = !Loading::of(cx, restart).awaits_data() && !self.stop.is_exiting();
-                    durability.append(now, quorum.seat.horizon(), cx, can_snapshot);
+                    committer.append(now, quorum.role_state.commit_point(), cx, can_snapshot);
                 }
                 if quorum.is_active() {
-                    durability.settle(now, quorum, self.stop.deadline_ms().is_some(), cx);
+                    committer.advance_quorum(now, quorum, self.stop.deadline_ms().is_some(), cx);
                 }
             }
-            Event::FlushAof => durability.set_flushing(true),
-            Event::AofFlushed => durability.set_flushing(false),
+            Event::FlushAof => committer.set_flushing(true),
+            Event::AofFlushed => committer.set_flushing(false),
             Event::JobDone { outcome, sync_ns } => {
-                durability.job_done(now, quorum.seat.horizon(), cx, outcome, sync_ns)
+                committer.job_done(now, quorum.role_state.commit_point(), cx, outcome, sync_ns)
             }
             Event::BaseWritten(rewrite, result) => {
-                durability.aof.base_written(rewrite, result, &aof_context(now, cx, false));
+                committer.aof.base_written(rewrite, result, &aof_context(now, cx, false));
             }
-            Event::Rewrite => durability.aof.request_rewrite(),
+            Event::Rewrite => committer.aof.request_rewrite(),
             Event::ResetStats => {
-                durability.aof.reset_stats();
+                committer.aof.reset_stats();
                 quorum.reset_stats();
             }
 
@@ -200,7 +200,7 @@ impl Member {
     /// The next thing to do. The actions of the append-only file come first: its snapshot must precede any further change.
     #[inline]
     pub fn poll(&mut self) -> Option<Action> {
-        self.durability.aof.poll_action().map(Action::Aof).or_else(|| self.cx.poll())
+        self.committer.aof.poll_action().map(Action::Aof).or_else(|| self.cx.poll())
     }
 
     /// The hot path of [`Event::RoundBegins`], which leaves the status alone. After a stall it returns false, and the event is needed.
@@ -212,14 +212,14 @@ impl Member {
     /// Whether [`Member::poll`] has anything. Most rounds have nothing, and this is cheaper to ask.
     #[inline]
     pub fn has_actions(&self) -> bool {
-        self.durability.aof.has_actions() || self.cx.has_actions()
+        self.committer.aof.has_actions() || self.cx.has_actions()
     }
 
     /// How long the driver may wait before the next round, apart from the next tick.
     pub fn next_deadline(&self, now: Now) -> Option<Duration> {
         let node = &self.cx.node;
         let at_ms = self.is_slowed.then(|| node.backpressure_ends_ms());
-        let waits_ns = node.held_ns(now.ns).into_iter().chain(self.durability.waits_ns(now.ns)).min();
+        let waits_ns = node.held_ns(now.ns).into_iter().chain(self.committer.waits_ns(now.ns)).min();
         let wait = at_ms.map(|at_ms| Duration::from_millis((at_ms - now.ms).max(0) as u64));
         let wait = wait.into_iter().chain(waits_ns.map(Duration::from_nanos)).min();
         if !self.quorum.is_active() {
@@ -231,7 +231,7 @@ impl Member {
     /// The role, the state of the data, and what happens to writes.
     #[inline]
     pub fn status(&self, now_ms: i64) -> Status {
-        Status::of(now_ms, &self.cx, &self.durability.aof, &self.quorum, &self.restart, &self.stop, self.is_slowed)
+        Status::of(now_ms, &self.cx, &self.committer.aof, &self.quorum, &self.restart, &self.stop, self.is_slowed)
     }
 
     // Reading, for INFO and the like.
@@ -245,7 +245,7 @@ impl Member {
     /// The state of the append-only file.
     #[inline]
     pub fn aof(&self) -> &Aof {
-        &self.durability.aof
+        &self.committer.aof
     }
 
     /// Whether the data is there.
@@ -282,41 +282,41 @@ impl Member {
 
     /// How many clients have replies that wait at the commit gate.
     pub fn waiting_clients(&self) -> usize {
-        self.durability.gate.waiting()
+        self.committer.gate.waiting()
     }
 
     /// The state of the commit quorum.
     pub fn quorum_report(&self, now: Now) -> quorum::Report {
-        self.quorum.seat.report(now, self.durability.gate.held().bytes, &self.cx)
+        self.quorum.role_state.report(now, self.committer.gate.held().bytes, &self.cx)
     }
 
     /// The name of the server's commit quorum, if it is in one.
     #[inline]
     pub fn group(&self) -> Option<u64> {
-        self.quorum.seat.own.affiliation.group().map(|group| group.0)
+        self.quorum.role_state.local.affiliation.group().map(|group| group.0)
     }
 
     /// The last record of a commit quorum, which a snapshot with a position must carry.
-    pub fn record_text(&self) -> Option<String> {
-        self.quorum.seat.record_text()
+    pub fn config_entry_text(&self) -> Option<String> {
+        self.quorum.role_state.config_entry_text()
     }
 
     /// The server's place in the commit quorum of its shard, and the deed in its data.
     #[inline]
     pub fn shard(&self) -> (Option<ShardSeat>, Option<&Arc<str>>) {
-        let seat = &self.quorum.seat;
-        (shard::seat_of(seat), seat.own.affiliation.record().and_then(|record| record.deed.as_ref()))
+        let role_state = &self.quorum.role_state;
+        (shard::seat_of(role_state), role_state.local.affiliation.config().and_then(|config| config.ownership.as_ref()))
     }
 
     /// Whether the server is to stand for election, or does. It may have left the primary that it names.
     pub fn is_candidate(&self) -> bool {
-        self.quorum.seat.is_candidate()
+        self.quorum.role_state.is_campaigning()
     }
 
     /// The offset that [`repl::Action::Acknowledge`] reports, and the epoch if it counts for a commit quorum.
     pub fn acknowledgement(&self) -> (u64, Option<u64>) {
         self.quorum
-            .seat
+            .role_state
             .acknowledgement(&self.cx)
             .map_or((self.cx.node.offset(), None), |(offset, epoch)| (offset, Some(epoch)))
     }
@@ -326,7 +326,7 @@ impl Member {
     /// Whether a round needs neither [`Member::commit`] nor [`Event::Append`].
     #[inline]
     pub fn is_idle(&self) -> bool {
-        self.durability.aof.is_idle() && !self.quorum.is_active()
+        self.committer.aof.is_idle() && !self.quorum.is_active()
     }
 
     /// Whether [`Member::commit`] reads its `boot_ms`.
@@ -338,7 +338,7 @@ impl Member {
     /// The longest wait for a commit quorum among the replies that were released since the last call, nanoseconds.
     #[inline]
     pub fn take_commit_wait_ns(&mut self) -> Option<u64> {
-        self.durability.gate.take_longest_wait_ns()
+        self.committer.gate.take_longest_wait_ns()
     }
 
     /// Takes note of the engine's state.
@@ -369,25 +369,25 @@ impl Member {
     /// Takes note of this round's changes: those in the log, and the `local` ones, which it drains. If they are not committed yet, the
     /// driver must show the gate all new replies. `boot_ms` is a clock that also counts a suspension, read after the batch.
     pub fn commit(&mut self, now: Now, boot_ms: i64, local: &mut Vec<(u64, Vec<u8>)>) -> Option<Gate<'_>> {
-        self.durability.commit(now, boot_ms, &mut self.quorum, &mut self.cx, local)
+        self.committer.commit(now, boot_ms, &mut self.quorum, &mut self.cx, local)
     }
 
     /// How many bytes of a client's output may leave, unless all may.
     #[inline]
     pub fn sendable(&self, client: u32) -> Option<usize> {
-        self.durability.gate.sendable(client)
+        self.committer.gate.sendable(client)
     }
 
     /// The front of a client's output is gone: the `bytes` that [`Member::sendable`] allowed were sent. With `None` the engine has taken all
     /// of it back, and nothing that follows may leave before the replies that were pending.
     pub fn shift_output(&mut self, client: u32, bytes: Option<usize>) {
-        self.durability.gate.shift(client, bytes);
+        self.committer.gate.shift(client, bytes);
     }
 
     /// The log, for feeding replicas.
     #[inline]
     pub fn feeder(&mut self) -> Feeder<'_> {
-        Feeder { node: &mut self.cx.node, aof: &mut self.durability.aof }
+        Feeder { node: &mut self.cx.node, aof: &mut self.committer.aof }
     }
 
     // Commands that are answered at once.
@@ -399,8 +399,8 @@ impl Member {
     /// If it would be a primary without data.
     pub fn promote(&mut self, now: Now, by_sentinel: bool) -> Result<(), PromoteError> {
         let Self { cx, quorum, sentinels, .. } = self;
-        if quorum.seat.is_bound() {
-            return quorum.seat.stand(now, None, cx).map_err(PromoteError::Quorum);
+        if quorum.role_state.is_bound() {
+            return quorum.role_state.campaign(now, None, cx).map_err(PromoteError::Quorum);
         }
         if cx.node.link().and_then(Link::receiving) == Some(OldData::Dropped) {
             return Err(PromoteError::Loading);
@@ -422,7 +422,7 @@ impl Member {
     /// # Errors
     /// If it knows of no group, has dropped its data, or might overlook a member's data.
     pub fn force(&mut self, now: Now, force: quorum::Force) -> Result<(), CommandError> {
-        self.quorum.seat.stand(now, Some(force), &mut self.cx)
+        self.quorum.role_state.campaign(now, Some(force), &mut self.cx)
     }
 
     /// `REPLICAOF NO ONE FORCE PREVIEW`: the other members that the server knows of, and what each has.
@@ -430,7 +430,7 @@ impl Member {
     /// # Errors
     /// If it knows of no group.
     pub fn preview_force(&self) -> Result<Vec<quorum::Sighting>, CommandError> {
-        if self.quorum.seat.is_bound() { Ok(self.quorum.sightings()) } else { Err(CommandError::NoGroup) }
+        if self.quorum.role_state.is_bound() { Ok(self.quorum.sightings()) } else { Err(CommandError::NoGroup) }
     }
 
     /// `QUORUM FOUND`.
@@ -438,13 +438,13 @@ impl Member {
     /// # Errors
     /// If the server has a group, is a replica, or lacks `quorum-voters`.
     pub fn found(&mut self) -> Result<(), CommandError> {
-        self.quorum.seat.order_founding(&mut self.cx)
+        self.quorum.role_state.order_founding(&mut self.cx)
     }
 
     /// `REPLICAOF host port FORCE`: the server leaves its commit quorum, and takes whatever data that primary has.
     pub fn leave(&mut self, now: Now, (host, port): HostPort) {
-        let was_bound = self.quorum.seat.is_bound();
-        self.quorum.seat.force_out(now, &mut self.cx);
+        let was_bound = self.quorum.role_state.is_bound();
+        self.quorum.role_state.force_out(now, &mut self.cx);
         self.cx.node.follow(now.ms, host, port);
         if was_bound {
             self.cx.node.data_differs(now.ms);
@@ -456,12 +456,12 @@ impl Member {
     /// # Errors
     /// If the group's record decides it.
     pub fn may_set_voters(&self, voters: u8) -> Result<(), CommandError> {
-        self.quorum.seat.may_set_size(voters)
+        self.quorum.role_state.may_set_size(voters)
     }
 
     /// `CONFIG SET quorum-voters`.
     pub fn set_voters(&mut self, now: Now, voters: u8) {
-        self.quorum.seat.set_size(now, voters, &mut self.cx);
+        self.quorum.role_state.set_size(now, voters, &mut self.cx);
     }
 
     /// `REPLCONF quorum`. Returns this server's state.
@@ -555,11 +555,11 @@ impl Member {
     }
 
     /// The primary's data is in memory, and the driver is about to install it. It has this record of a commit quorum.
-    pub fn data_is_built(&mut self, now: Now, attempt: u64, record: Option<&str>) -> bool {
+    pub fn data_is_built(&mut self, now: Now, attempt: u64, config_entry: Option<&str>) -> bool {
         let is_wanted = self.cx.node.data_is_built(now.ms, attempt);
         if is_wanted {
             self.restart.data_replaced();
-            self.quorum.data_replaced(now, record, &mut self.cx);
+            self.quorum.data_replaced(now, config_entry, &mut self.cx);
         }
         is_wanted
     }
@@ -590,10 +590,10 @@ impl Member {
     }
 
     /// The role is known and the files are read: this server, or its replicas, can resume from their position.
-    fn install(&mut self, now: Now, Loaded { position, aof, has_snapshot_keys, is_replayed, record }: Loaded) {
+    fn install(&mut self, now: Now, Loaded { position, aof, has_snapshot_keys, is_replayed, config_entry }: Loaded) {
         let started_as_primary = self.restart.started_as_primary(&self.cx);
         let offset = position.map(|(_, offset)| offset).filter(|offset| *offset <= repl::OFFSET_MAX);
-        self.quorum.loaded(now, record.as_deref(), offset, is_replayed, &mut self.cx);
+        self.quorum.loaded(now, config_entry.as_deref(), offset, is_replayed, &mut self.cx);
         self.restart.note_files(&self.cx, is_replayed, position.is_some());
         if let Some((id, offset)) = position {
             self.cx.node.restore_with_backlog(id, offset, aof.as_ref().map_or(&[], |opened| &opened.backlog));
@@ -602,14 +602,14 @@ impl Member {
             self.start_file = Some(StartFile { offset: position.map(|(_, offset)| offset), loaded_ms: now.ms });
         }
         if let Some(opened) = aof {
-            self.durability.resume(now, &mut self.cx, opened);
+            self.committer.resume(now, &mut self.cx, opened);
         }
         self.cx.push(Action::InstallData);
     }
 
     fn serve(&mut self, now: Now, is_empty: bool) {
         let Self { cx, sentinels, .. } = self;
-        self.durability.aof.configure(cx.settings.aof);
+        self.committer.aof.configure(cx.settings.aof);
         if let Some((host, port)) = cx.node.primary().cloned() {
             cx.notice("Ready to accept connections in read-only mode.");
             cx.notice(format!("Connecting to MASTER {host}:{port}"));
@@ -623,10 +623,10 @@ impl Member {
             is_whole: files::is_whole(stopped_at, cx.node.offset()),
         };
         self.restart.serve(now.ms, cx, is_empty, last);
-        if self.quorum.seat.is_bound() {
+        if self.quorum.role_state.is_bound() {
             self.restart.join_quorum();
         } else if cx.node.is_clustered() {
-            self.restart.stand_aside();
+            self.restart.disable_guards();
         }
         self.quorum.serve(now, is_empty);
         sentinels.store_changes(cx);
@@ -636,8 +636,8 @@ impl Member {
     fn tick(&mut self, now: Now, has_sentinel_subscriber: bool) {
         self.ask_replicas(now);
         let Self { cx, quorum, restart, sentinels, .. } = self;
-        quorum.tick(now, &self.durability.aof, cx);
-        if quorum.seat.is_bound() {
+        quorum.tick(now, &self.committer.aof, cx);
+        if quorum.role_state.is_bound() {
             restart.join_quorum();
         }
         cx.node.watch(has_sentinel_subscriber || sentinels.are_expected(now.ms));
@@ -648,7 +648,7 @@ impl Member {
 
     fn end_tick(&mut self, now: Now) {
         let Self { cx, restart, sentinels, .. } = self;
-        let files = stop::Files { aof: &self.durability.aof, awaits_data: Loading::of(cx, restart).awaits_data() };
+        let files = stop::Files { aof: &self.committer.aof, awaits_data: Loading::of(cx, restart).awaits_data() };
         self.stop.tick(now.ms, cx, files);
         // A write in the background could overtake the record of a clean stop.
         if !self.stop.is_closing() {
@@ -671,7 +671,7 @@ impl Member {
     }
 
     fn handle_stop(&mut self, now: Now, event: StopEvent) {
-        let files = stop::Files { aof: &self.durability.aof, awaits_data: self.loading().awaits_data() };
+        let files = stop::Files { aof: &self.committer.aof, awaits_data: self.loading().awaits_data() };
         let Some(exit) = self.stop.handle(now.ms, &mut self.cx, files, event) else { return };
         if exit.is_clean {
             let offset = self.cx.node.lineage().position().map_or(0, |(_, offset)| offset);

@@ -221,7 +221,7 @@ impl Restart {
     }
 
     /// A commit quorum or a cluster protects the server, so no guard here applies.
-    pub fn stand_aside(&mut self) {
+    pub fn disable_guards(&mut self) {
         self.empty_start = None;
         if self.loading().is_none() {
             self.state = State::Serving;
@@ -237,7 +237,7 @@ impl Restart {
     /// A commit quorum decides whose data counts.
     pub fn join_quorum(&mut self) {
         self.has_old_files = false;
-        self.stand_aside();
+        self.disable_guards();
     }
 
     /// Whether the server is a primary that has taken no write since its start, and whose files may lack writes of its last run.

@@ -157,9 +157,9 @@ impl Status {
         let (is_replica, loading) = (node.is_replica(), Loading::of(cx, restart));
         let has_too_few = || node.replicas().good(now_ms, settings.min_replicas_lag_s) < settings.min_replicas;
         let save_blocks = saving.last_failed && settings.stops_writes_on_save_error && settings.has_save_points;
-        let lacks_quorum = quorum.seat.lacks_quorum(cx) && !loading.hides_data();
+        let lacks_quorum = quorum.role_state.lacks_quorum(cx) && !loading.hides_data();
         let reasons = Reason::Loading.bit_if(loading.hides_data())
-            | Reason::NoQuorum.bit_if(lacks_quorum || quorum.seat.is_congested())
+            | Reason::NoQuorum.bit_if(lacks_quorum || quorum.role_state.is_congested())
             | Reason::ReadOnly.bit_if(is_replica && settings.replica_read_only)
             | Reason::StaleData.bit_if(is_replica && !node.is_linked() && !settings.replica_serves_stale_data)
             | Reason::AofFailed.bit_if(aof.failure().is_some())
@@ -177,10 +177,10 @@ impl Status {
             is_shared: node.is_shared(),
             appends: aof.is_on(),
             aof_is_complete: aof.is_healthy(),
-            leads_quorum: quorum.seat.leads(),
-            fails_sentinel_pings: lacks_quorum && node.primary().is_none() && !quorum.seat.is_warming_up(),
-            quorum_voters: quorum.seat.size(),
-            quorum_group: quorum.seat.own.affiliation.group().map(|group| group.0),
+            leads_quorum: quorum.role_state.leads(),
+            fails_sentinel_pings: lacks_quorum && node.primary().is_none() && !quorum.role_state.is_warming_up(),
+            quorum_voters: quorum.role_state.size(),
+            quorum_group: quorum.role_state.local.affiliation.group().map(|group| group.0),
             reasons,
         }
     }

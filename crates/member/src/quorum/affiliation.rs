@@ -6,8 +6,8 @@
 //!      └──────────────── a first record ──────────────────┘ └── FORCE ─► Outside        └─ as Outside
 //! ```
 
+use super::config_entry::{ConfigEntry, Id, Position, VOTERS_MAX};
 use super::identity::FORCE_EPOCHS;
-use super::record::{Id, Position, Record, VOTERS_MAX};
 use super::wire::PeerState;
 use crate::api::HostPort;
 use repl::mutants::{Mutant, breaks};
@@ -22,55 +22,55 @@ pub enum Affiliation {
     #[default]
     Outside,
     /// The server knows of a group, and has none of its data.
-    Met { group: Id, peers: Vec<HostPort> },
+    Joining { group: Id, peers: Vec<HostPort> },
     Member {
-        record: Record,
+        config: ConfigEntry,
         /// The record ends at this offset or before.
-        record_end: u64,
+        config_end: u64,
         /// The latest position that the data has had. It outlasts the data, which a failed full sync may have taken.
         floor: Position,
     },
     /// The group has ended with this record.
-    Closed(Record),
+    Closed(ConfigEntry),
 }
 
 impl Affiliation {
     /// The server has this record, in data that ends at `offset`.
-    pub fn member(record: Record, offset: u64) -> Self {
-        Self::Member { floor: Position { epoch: record.epoch, offset }, record, record_end: offset }
+    pub fn member(config: ConfigEntry, offset: u64) -> Self {
+        Self::Member { floor: Position { epoch: config.epoch, offset }, config, config_end: offset }
     }
 
     /// Whether the rules of a group apply.
     #[inline]
     pub fn is_bound(&self) -> bool {
-        matches!(self, Self::Met { .. } | Self::Member { .. })
+        matches!(self, Self::Joining { .. } | Self::Member { .. })
     }
 
     /// The group whose rules apply.
     pub fn group(&self) -> Option<Id> {
         match self {
-            Self::Met { group, .. } | Self::Member { record: Record { group, .. }, .. } => Some(*group),
+            Self::Joining { group, .. } | Self::Member { config: ConfigEntry { group, .. }, .. } => Some(*group),
             Self::Outside | Self::Closed(_) => None,
         }
     }
 
     /// The record of a member.
-    pub fn record(&self) -> Option<&Record> {
-        if let Self::Member { record, .. } = self { Some(record) } else { None }
+    pub fn config(&self) -> Option<&ConfigEntry> {
+        if let Self::Member { config, .. } = self { Some(config) } else { None }
     }
 
     /// The last record in the data.
-    pub fn last_record(&self) -> Option<&Record> {
-        if let Self::Closed(record) = self { Some(record) } else { self.record() }
+    pub fn last_config(&self) -> Option<&ConfigEntry> {
+        if let Self::Closed(config) = self { Some(config) } else { self.config() }
     }
 
     /// Where the data stands in its group, if that is known.
     pub fn position(&self, node: &Node) -> Option<Position> {
         let is_known = node.lineage().has_backlog();
         if !is_known && breaks(Mutant::QuorumPromisesWithoutData) {
-            return self.record().map(|_| Position { epoch: 1, offset: 0 });
+            return self.config().map(|_| Position { epoch: 1, offset: 0 });
         }
-        self.last_record().filter(|_| is_known).map(|record| Position { epoch: record.epoch, offset: node.offset() })
+        self.last_config().filter(|_| is_known).map(|config| Position { epoch: config.epoch, offset: node.offset() })
     }
 
     /// Remembers the position before any of it is acknowledged.
@@ -81,11 +81,11 @@ impl Affiliation {
     }
 
     /// Whether data with this record holds all of the group's that this server has acknowledged.
-    pub fn is_continued_by(&self, new: Option<&Record>, offset: u64) -> bool {
+    pub fn is_continued_by(&self, new: Option<&ConfigEntry>, offset: u64) -> bool {
         match (self, new) {
-            (Self::Outside | Self::Met { .. }, _) => true,
-            (Self::Member { record, floor, .. }, Some(new)) => {
-                new.group == record.group
+            (Self::Outside | Self::Joining { .. }, _) => true,
+            (Self::Member { config, floor, .. }, Some(new)) => {
+                new.group == config.group
                     && (Position { epoch: new.epoch, offset } >= *floor || breaks(Mutant::QuorumCopiesOlderData))
             }
             (Self::Member { .. }, None) | (Self::Closed(_), _) => false,
@@ -95,8 +95,8 @@ impl Affiliation {
     /// Where the group's servers are, as far as this one knows.
     pub fn addresses(&self) -> Vec<HostPort> {
         let mut all = match self {
-            Self::Met { peers, .. } => peers.clone(),
-            Self::Member { record, .. } => record.voters.iter().map(|voter| voter.address.clone()).collect(),
+            Self::Joining { peers, .. } => peers.clone(),
+            Self::Member { config, .. } => config.voters.iter().map(|voter| voter.address.clone()).collect(),
             Self::Outside | Self::Closed(_) => Vec::new(),
         };
         all.sort();
@@ -106,7 +106,7 @@ impl Affiliation {
 
     /// A server without the group's data has learned where one of its members is.
     pub fn add_peer(&mut self, address: HostPort) {
-        if let Self::Met { peers, .. } = self
+        if let Self::Joining { peers, .. } = self
             && !peers.contains(&address)
         {
             peers.truncate(VOTERS_MAX - 1);
@@ -125,18 +125,18 @@ impl Affiliation {
     /// Whether the server takes data from one with this state. `None` stands for another product.
     pub fn judge(&self, source: Option<&PeerState>) -> SourceVerdict {
         let (group, position) = source.map_or((None, None), |source| (source.group, source.position));
-        let Some(own) = self.group() else {
+        let Some(local) = self.group() else {
             // A partial resync might begin behind the record, and the server would never learn that it is a member.
             let lacks_record = source.and_then(PeerState::open_group).is_some();
             return if lacks_record { SourceVerdict::Copy } else { SourceVerdict::Resume };
         };
         match (group, position, self) {
             (None, ..) => SourceVerdict::Refuse(format!(
-                "This server belongs to the commit quorum {own}, and its primary to none: it takes no data from there. \
+                "This server belongs to the commit quorum {local}, and its primary to none: it takes no data from there. \
                  If the other voters have lost their data, REPLICAOF NO ONE FORCE founds the group again with this server's. {LEAVE}"
             )),
-            (Some(other), ..) if other != own => SourceVerdict::Refuse(format!(
-                "This server belongs to the commit quorum {own}, and its primary to {other}: it takes no data from there. {LEAVE}"
+            (Some(other), ..) if other != local => SourceVerdict::Refuse(format!(
+                "This server belongs to the commit quorum {local}, and its primary to {other}: it takes no data from there. {LEAVE}"
             )),
             (_, None, _) => SourceVerdict::NotYet("The primary does not have the data of the commit quorum".into()),
             (_, Some(position), Self::Member { floor, .. })
@@ -147,7 +147,7 @@ impl Affiliation {
                 ))
             }
             (_, Some(_), Self::Member { .. }) => SourceVerdict::Resume,
-            (_, Some(_), Self::Met { .. } | Self::Outside | Self::Closed(_)) => SourceVerdict::Copy,
+            (_, Some(_), Self::Joining { .. } | Self::Outside | Self::Closed(_)) => SourceVerdict::Copy,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Everything of a commit quorum that goes into a [`Member`](crate::Member) and comes out of it.
 
 use super::shard::ShardOrder;
-use super::voter_file::{Claim, VoterFile};
+use super::voter_file::{Durability, VoterFile};
 use crate::api::HostPort;
 use repl::ReplicaId;
 use std::fmt;
@@ -71,7 +71,7 @@ impl Start {
     /// Whether the last run was a voter that ended without a clean stop, and that has acknowledged nothing after the last position mark
     /// of its append-only file. After any other run, what follows that mark may be another server's writes.
     pub fn may_cut_to_mark(&self) -> bool {
-        self.own_voter_file().is_some_and(|file| matches!(file.claim, Claim::Boot(_) | Claim::Synced))
+        self.own_voter_file().is_some_and(|file| matches!(file.durability, Durability::Boot(_) | Durability::Synced))
     }
 
     /// The voter file, if it is whole and this server's.
@@ -92,7 +92,7 @@ pub enum Event {
         port: u16,
     },
     /// The primary's stream has had this record.
-    Record(String),
+    ConfigEntry(String),
     /// A replica's acknowledgement names an epoch.
     Acknowledged {
         /// The replica.

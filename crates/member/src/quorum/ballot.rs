@@ -1,8 +1,8 @@
 //! A candidate's attempt at one epoch: it collects promises, fetches what it lacks, and wins (rules 7 to 9).
 
-use super::own::Own;
+use super::config_entry::{ConfigEntry, Id, Position};
+use super::local::LocalVoter;
 use super::probes::LEASE_WAIT_MS;
-use super::record::{Id, Position, Record};
 use super::wire::{PeerState, Reply, Request};
 use crate::api::HostPort;
 use crate::context::Context;
@@ -47,7 +47,7 @@ impl Fetch {
     }
 
     /// Whether data has stopped coming. A full sync watches the time itself.
-    pub fn is_still(&mut self, now_ms: i64, cx: &Context) -> bool {
+    pub fn is_stalled(&mut self, now_ms: i64, cx: &Context) -> bool {
         if cx.node.offset() != self.moved.0 || cx.node.link().and_then(Link::receiving).is_some() {
             self.moved = (cx.node.offset(), now_ms);
         }
@@ -64,7 +64,7 @@ impl Fetch {
 pub struct Ballot {
     pub epoch: u64,
     /// The record at the beginning.
-    first: Record,
+    first: ConfigEntry,
     /// The addresses that have been asked, and when.
     asked: BTreeMap<HostPort, i64>,
     promises: BTreeMap<HostPort, (Id, Position)>,
@@ -77,14 +77,14 @@ pub struct Ballot {
     pub fetch: Option<Fetch>,
 }
 
-fn is_behind(own: Position, other: Position) -> bool {
-    if breaks(Mutant::QuorumOffsetOnly) { own.offset < other.offset } else { own < other }
+fn is_behind(local: Position, other: Position) -> bool {
+    if breaks(Mutant::QuorumOffsetOnly) { local.offset < other.offset } else { local < other }
 }
 
 impl Ballot {
     /// The server has promised itself this epoch.
-    pub fn new(epoch: u64, first: Record, alive: Vec<HostPort>, own: &Own) -> Self {
-        let (asked, promises, not_before_ms) = (BTreeMap::new(), BTreeMap::new(), own.probed_ms + LEASE_WAIT_MS);
+    pub fn new(epoch: u64, first: ConfigEntry, alive: Vec<HostPort>, local: &LocalVoter) -> Self {
+        let (asked, promises, not_before_ms) = (BTreeMap::new(), BTreeMap::new(), local.probed_ms + LEASE_WAIT_MS);
         Self { epoch, first, asked, promises, alive, not_before_ms, refused_ms: None, able_ms: None, fetch: None }
     }
 
@@ -106,53 +106,62 @@ impl Ballot {
     }
 
     /// Asks, fetches, and decides.
-    pub fn advance(&mut self, now_ms: i64, steady_ms: i64, own: &mut Own, cx: &mut Context) -> Option<Outcome> {
-        let Some(record) = own.affiliation.record().cloned() else { return Some(Outcome::Lost("the group has ended")) };
-        if record.epoch >= self.epoch && !(breaks(Mutant::QuorumWinsTakenEpoch) && record.epoch == self.epoch) {
+    pub fn advance(
+        &mut self,
+        now_ms: i64,
+        steady_ms: i64,
+        local: &mut LocalVoter,
+        cx: &mut Context,
+    ) -> Option<Outcome> {
+        let Some(config) = local.affiliation.config().cloned() else {
+            return Some(Outcome::Lost("the group has ended"));
+        };
+        if config.epoch >= self.epoch && !(breaks(Mutant::QuorumWinsTakenEpoch) && config.epoch == self.epoch) {
             return Some(Outcome::Lost("its data has a record of that epoch or a later one"));
         }
-        let has_epoch = own.identity.candidate() == Some(own.id()) || breaks(Mutant::QuorumWinsTakenEpoch);
-        if own.identity.promised() != self.epoch || !has_epoch {
+        let has_epoch = local.identity.candidate() == Some(local.id()) || breaks(Mutant::QuorumWinsTakenEpoch);
+        if local.identity.promised() != self.epoch || !has_epoch {
             return Some(Outcome::Lost("another server has that epoch or a later one"));
         }
-        if !own.identity.is_promise_safe() {
-            return (!own.identity.is_storing()).then_some(Outcome::Lost("its voter file cannot be written"));
+        if !local.identity.is_vote_safe() {
+            return (!local.identity.is_storing()).then_some(Outcome::Lost("its voter file cannot be written"));
         }
         let epoch = self.epoch;
-        let is_open = |own: &Own, address: &HostPort| {
-            own.peers
+        let is_open = |local: &LocalVoter, address: &HostPort| {
+            local
+                .peers
                 .awaits(address, |request| matches!(request, Request::Elect { epoch: asked, .. } if *asked == epoch))
         };
-        let request = Request::Elect { group: record.group, epoch, candidate: own.id() };
-        for address in own.voter_addresses() {
+        let request = Request::Elect { group: config.group, epoch, candidate: local.id() };
+        for address in local.voter_addresses() {
             let is_source = self.fetch.as_ref().is_some_and(|fetch| fetch.source == address);
             let is_due = self.asked.get(&address).is_none_or(|at_ms| is_source && now_ms - at_ms >= RECHECK_MS);
-            if is_due && !is_open(own, &address) {
-                own.peers.ask(now_ms, cx, &address, request.clone());
+            if is_due && !is_open(local, &address) {
+                local.peers.ask(now_ms, cx, &address, request.clone());
                 self.asked.insert(address, now_ms);
             }
         }
-        let is_stuck = self.fetch.as_mut().is_some_and(|fetch| fetch.is_still(now_ms, cx));
-        let Some(position) = own.position(cx).filter(|_| !cx.engine.script_suspended) else {
+        let is_stuck = self.fetch.as_mut().is_some_and(|fetch| fetch.is_stalled(now_ms, cx));
+        let Some(position) = local.position(cx).filter(|_| !cx.engine.script_suspended) else {
             return (is_stuck || self.fetch.is_none()).then_some(Outcome::Lost("its data has no position"));
         };
-        let list = if breaks(Mutant::QuorumCountsOldList) { &self.first } else { &record };
+        let list = if breaks(Mutant::QuorumCountsOldList) { &self.first } else { &config };
         let promised = |id: Id, holds: &dyn Fn(Position) -> bool| {
-            id == own.id() || self.promises.values().any(|(voter, at)| *voter == id && holds(*at))
+            id == local.id() || self.promises.values().any(|(voter, at)| *voter == id && holds(*at))
         };
         let is_covered = |at| !is_behind(position, at) || breaks(Mutant::QuorumWinsWithoutCatchUp);
         let ahead = self.promises.iter().filter(|(_, (_, at))| !is_covered(*at));
         let furthest = ahead.max_by_key(|(_, (_, at))| *at).map(|(address, _)| address.clone());
         if list.has_majority(|id| promised(id, &is_covered)) {
             let waited_ms = now_ms - *self.able_ms.get_or_insert(now_ms);
-            let awaits = self.alive.iter().any(|address| is_open(own, address)) && waited_ms < STRAGGLERS_MS;
+            let awaits = self.alive.iter().any(|address| is_open(local, address)) && waited_ms < STRAGGLERS_MS;
             if !awaits && (furthest.is_none() || waited_ms >= OPTIONAL_FETCH_MS) {
                 return Some(Outcome::Won { not_before_ms: self.not_before_ms });
             }
         } else if is_stuck {
             return Some(Outcome::Lost("the furthest voter sends no data"));
         } else if !list.has_majority(|id| promised(id, &|_| true)) {
-            let awaits = self.asked.keys().any(|address| is_open(own, address))
+            let awaits = self.asked.keys().any(|address| is_open(local, address))
                 && self.refused_ms.is_none_or(|at_ms| now_ms - at_ms < REFUSED_MS);
             return (!awaits).then_some(Outcome::Lost("no majority has promised"));
         }
@@ -164,7 +173,7 @@ impl Ballot {
     }
 
     /// The link to this peer has ended. A full sync from it would notice that only after `repl-timeout`.
-    pub fn has_lost_source(&self, own: &Own) -> bool {
-        self.fetch.as_ref().is_some_and(|fetch| own.peers.is_failing(&fetch.source))
+    pub fn has_lost_source(&self, local: &LocalVoter) -> bool {
+        self.fetch.as_ref().is_some_and(|fetch| local.peers.is_failing(&fetch.source))
     }
 }

@@ -7,13 +7,13 @@
 //! ```
 
 use super::ballot::{Ballot, Fetch, Outcome};
+use super::config_entry::{ConfigEntry, Id, Position};
 use super::force::{self, Finding, Force};
 use super::identity::FORCE_EPOCHS;
-use super::own::Own;
+use super::local::LocalVoter;
 use super::peers::Exchange;
 use super::probes::PROBE_MS;
-use super::record::{Id, Position, Record};
-use super::wire::{PeerState, Reply, Request, Role};
+use super::wire::{PeerRole, PeerState, Reply, Request};
 use crate::api::HostPort;
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
@@ -76,7 +76,7 @@ enum Phase {
     Idle,
     Polling(Poll),
     /// The second field is the primary that the server followed before.
-    Standing(Box<Ballot>, Option<HostPort>),
+    Candidate(Box<Ballot>, Option<HostPort>),
     /// It fetches up to this position before it founds the group again.
     Forcing(Fetch, Position, Option<HostPort>),
 }
@@ -104,7 +104,7 @@ pub enum Decision {
 
 /// What an election needs to know about the server.
 #[derive(Clone, Copy, Debug)]
-pub struct Circumstances {
+pub struct ElectionInputs {
     pub now_ms: i64,
     /// [`Now::ms`](crate::Now::ms), for the node.
     pub steady_ms: i64,
@@ -137,8 +137,8 @@ impl Election {
     }
 
     /// Whether the server has left its primary to stand.
-    pub fn is_standing(&self) -> bool {
-        matches!(self.phase, Phase::Standing(..) | Phase::Forcing(..))
+    pub fn is_candidate(&self) -> bool {
+        matches!(self.phase, Phase::Candidate(..) | Phase::Forcing(..))
     }
 
     pub fn has_seen_all(&self) -> bool {
@@ -155,14 +155,14 @@ impl Election {
         self.order.is_some_and(|ordered| ordered.order.is_force())
     }
 
-    pub fn order(&mut self, now_ms: i64, steady_ms: i64, order: Order, own: &Own, cx: &mut Context) {
+    pub fn order(&mut self, now_ms: i64, steady_ms: i64, order: Order, local: &LocalVoter, cx: &mut Context) {
         if order.is_force() {
-            self.go_home(steady_ms, cx);
+            self.abort_candidacy(steady_ms, cx);
         } else if self.is_forced() {
             return;
         }
         let is_repeated = self.order.is_some_and(|ordered| ordered.order == order);
-        self.order = Some(Ordered { order, epoch: own.identity.epoch_with_primary(), progress_ms: now_ms });
+        self.order = Some(Ordered { order, epoch: local.identity.epoch_with_primary(), progress_ms: now_ms });
         self.next_ms = now_ms;
         if matches!(self.phase, Phase::Polling(_)) && !is_repeated {
             self.phase = Phase::Idle;
@@ -175,13 +175,13 @@ impl Election {
     }
 
     /// Another candidate has this server's promise, and gets time to use it.
-    pub fn make_way(&mut self, now_ms: i64, steady_ms: i64, cx: &mut Context) {
-        self.go_home(steady_ms, cx);
+    pub fn yield_to_candidate(&mut self, now_ms: i64, steady_ms: i64, cx: &mut Context) {
+        self.abort_candidacy(steady_ms, cx);
         (self.next_ms, self.deferrals) = (now_ms + LOOK_MS, 0);
     }
 
     /// The primary of this epoch has sent a probe.
-    pub fn meet_primary(&mut self, epoch: u64, cx: &mut Context) {
+    pub fn observe_primary(&mut self, epoch: u64, cx: &mut Context) {
         self.deferrals = 0;
         if self.order.take_if(|ordered| epoch > ordered.epoch && !ordered.order.is_force()).is_some() {
             cx.notice(format!("Commit quorum: no longer a candidate, since epoch {epoch} has a primary"));
@@ -189,44 +189,44 @@ impl Election {
     }
 
     /// When the next step is due, if no answer comes before.
-    pub fn next_ms(&self, now_ms: i64, own: &Own, cx: &Context) -> Option<i64> {
+    pub fn next_ms(&self, now_ms: i64, local: &LocalVoter, cx: &Context) -> Option<i64> {
         match self.phase {
-            Phase::Idle => self.due_ms(own, cx),
-            Phase::Polling(_) | Phase::Standing(..) | Phase::Forcing(..) => Some(now_ms + STRAGGLERS_MS / 2),
+            Phase::Idle => self.due_ms(local, cx),
+            Phase::Polling(_) | Phase::Candidate(..) | Phase::Forcing(..) => Some(now_ms + STRAGGLERS_MS / 2),
         }
     }
 
     /// When the next poll begins.
-    fn due_ms(&self, own: &Own, cx: &Context) -> Option<i64> {
+    fn due_ms(&self, local: &LocalVoter, cx: &Context) -> Option<i64> {
         let after_ms = cx.settings.quorum.failover_after_ms;
-        if self.order.is_some() || cx.node.primary().is_none() || !own.is_listed() {
+        if self.order.is_some() || cx.node.primary().is_none() || !local.is_listed() {
             Some(self.next_ms)
         } else {
-            (after_ms > 0).then(|| self.next_ms.max(own.probed_ms + after_ms))
+            (after_ms > 0).then(|| self.next_ms.max(local.probed_ms + after_ms))
         }
     }
 
-    pub fn hear(&mut self, now_ms: i64, Exchange { address, request, sent_ms, reply }: Exchange, own: &Own) {
+    pub fn hear(&mut self, now_ms: i64, Exchange { address, request, sent_ms, reply }: Exchange, local: &LocalVoter) {
         let is_foreign =
-            reply.state().is_some_and(|state| state.group != own.affiliation.group() || state.id == own.id());
+            reply.state().is_some_and(|state| state.group != local.affiliation.group() || state.id == local.id());
         match (&mut self.phase, reply) {
             _ if is_foreign => {}
             (Phase::Polling(poll), Reply::State(state)) if sent_ms >= poll.began_ms => {
                 poll.answers.insert(address, state);
             }
-            (Phase::Standing(ballot, _), reply) => ballot.hear(now_ms, address, &request, reply),
+            (Phase::Candidate(ballot, _), reply) => ballot.hear(now_ms, address, &request, reply),
             (Phase::Idle | Phase::Polling(_) | Phase::Forcing(..), _) => {}
         }
     }
 
     /// Whether [`Election::step`] has anything to do.
     #[inline]
-    pub fn is_due(&self, now_ms: i64, own: &Own, cx: &Context) -> bool {
-        !matches!(self.phase, Phase::Idle) || self.due_ms(own, cx).is_some_and(|due_ms| now_ms >= due_ms)
+    pub fn is_due(&self, now_ms: i64, local: &LocalVoter, cx: &Context) -> bool {
+        !matches!(self.phase, Phase::Idle) || self.due_ms(local, cx).is_some_and(|due_ms| now_ms >= due_ms)
     }
 
-    pub fn step(&mut self, at: Circumstances, own: &mut Own, cx: &mut Context) -> Option<Decision> {
-        let Circumstances { now_ms, steady_ms, .. } = at;
+    pub fn step(&mut self, at: ElectionInputs, local: &mut LocalVoter, cx: &mut Context) -> Option<Decision> {
+        let ElectionInputs { now_ms, steady_ms, .. } = at;
         match &mut self.phase {
             Phase::Idle => {
                 let timeout_ms = cx.settings.replication.timeout_ms;
@@ -234,16 +234,16 @@ impl Election {
                     cx.warn("Commit quorum: no longer a candidate, since it has made no progress for repl-timeout");
                 }
                 let mut asked = match self.is_forced() {
-                    true => force::sightings(own).into_iter().map(|sighting| sighting.address).collect(),
-                    false => own.voter_addresses(),
+                    true => force::sightings(local).into_iter().map(|sighting| sighting.address).collect(),
+                    false => local.voter_addresses(),
                 };
-                asked.retain(|address| own.peers.ask(now_ms, cx, address, Request::Status));
+                asked.retain(|address| local.peers.ask(now_ms, cx, address, Request::Status));
                 self.phase =
                     Phase::Polling(Poll { began_ms: now_ms, asked, answers: BTreeMap::new(), majority_ms: None });
                 None
             }
             Phase::Polling(poll) => {
-                if poll.has_majority(own, |_| true) {
+                if poll.has_majority(local, |_| true) {
                     poll.majority_ms.get_or_insert(now_ms);
                 }
                 let patience_ms = match self.order.map(|ordered| ordered.order) {
@@ -256,19 +256,19 @@ impl Election {
                     || !poll
                         .asked
                         .iter()
-                        .any(|address| own.peers.awaits(address, |request| *request == Request::Status));
+                        .any(|address| local.peers.awaits(address, |request| *request == Request::Status));
                 if !is_over {
                     return None;
                 }
                 let Phase::Polling(poll) = std::mem::take(&mut self.phase) else { unreachable!("it was polling") };
-                self.conclude(at, &poll, own, cx)
+                self.conclude(at, &poll, local, cx)
             }
-            Phase::Standing(ballot, _) => {
+            Phase::Candidate(ballot, _) => {
                 if let (Some(ordered), Some(fetch)) = (&mut self.order, &ballot.fetch) {
                     ordered.progress_ms = fetch.moved_ms();
                 }
-                let lost_source = ballot.has_lost_source(own).then_some(Outcome::Lost("the furthest voter is gone"));
-                let (outcome, epoch) = (ballot.advance(now_ms, steady_ms, own, cx).or(lost_source)?, ballot.epoch);
+                let lost_source = ballot.has_lost_source(local).then_some(Outcome::Lost("the furthest voter is gone"));
+                let (outcome, epoch) = (ballot.advance(now_ms, steady_ms, local, cx).or(lost_source)?, ballot.epoch);
                 match outcome {
                     Outcome::Won { not_before_ms } => {
                         let is_waived = self.order.is_some_and(|ordered| ordered.order == Order::Handover(epoch - 1));
@@ -276,29 +276,29 @@ impl Election {
                     }
                     Outcome::Lost(why) => {
                         cx.notice(format!("Commit quorum: epoch {epoch} is not won, since {why}"));
-                        self.go_home(steady_ms, cx);
-                        self.next_ms = now_ms + PAUSE_MS + own.random_ms(4 * PAUSE_MS);
+                        self.abort_candidacy(steady_ms, cx);
+                        self.next_ms = now_ms + PAUSE_MS + local.random_ms(4 * PAUSE_MS);
                         None
                     }
                 }
             }
             Phase::Forcing(fetch, target, _) => {
-                if own.position(cx) >= Some(*target) && !cx.engine.script_suspended {
+                if local.position(cx) >= Some(*target) && !cx.engine.script_suspended {
                     if let Some(Ordered { order: Order::Force(force), .. }) = self.order
-                        && force::must_look_again(force, own, own.position(cx))
+                        && force::must_look_again(force, local, local.position(cx))
                         && !breaks(Mutant::QuorumForcesPastLoading)
                     {
                         cx.warn(
                             "Commit quorum: FORCE waits until the members that the fetched data names have answered. \
                              REPLICAOF NO ONE FORCE PREVIEW shows who answers",
                         );
-                        self.go_home(steady_ms, cx);
+                        self.abort_candidacy(steady_ms, cx);
                         return None;
                     }
-                    return Some(Decision::Found { epoch: own.identity.promised() + FORCE_EPOCHS });
+                    return Some(Decision::Found { epoch: local.identity.promised() + FORCE_EPOCHS });
                 }
-                if fetch.is_still(now_ms, cx) {
-                    self.go_home(steady_ms, cx);
+                if fetch.is_stalled(now_ms, cx) {
+                    self.abort_candidacy(steady_ms, cx);
                 }
                 None
             }
@@ -306,80 +306,89 @@ impl Election {
     }
 
     /// Ends a poll or a candidacy, and takes up the link that the server had before.
-    fn go_home(&mut self, steady_ms: i64, cx: &mut Context) {
+    fn abort_candidacy(&mut self, steady_ms: i64, cx: &mut Context) {
         match std::mem::take(&mut self.phase) {
-            Phase::Standing(_, Some((host, port))) | Phase::Forcing(_, _, Some((host, port))) => {
+            Phase::Candidate(_, Some((host, port))) | Phase::Forcing(_, _, Some((host, port))) => {
                 cx.node.follow(steady_ms, host, port);
                 // The old primary has most likely stepped down, and the next candidacy would close the link again.
                 cx.node.drop_link(steady_ms, Some(LOOK_MS));
             }
-            Phase::Standing(_, None) | Phase::Forcing(_, _, None) => cx.node.resign(steady_ms, None),
+            Phase::Candidate(_, None) | Phase::Forcing(_, _, None) => cx.node.resign(steady_ms, None),
             Phase::Idle | Phase::Polling(_) => {}
         }
     }
 
-    fn conclude(&mut self, at: Circumstances, poll: &Poll, own: &mut Own, cx: &mut Context) -> Option<Decision> {
-        let (now_ms, promised, home) = (at.now_ms, own.identity.promised(), cx.node.primary().cloned());
-        let looks = self.order.is_none() && !(own.has_data(cx) && (own.is_listed() || home.is_none()));
-        self.next_ms = now_ms + if looks { LOOK_MS } else { PAUSE_MS + own.random_ms(PAUSE_MS) };
-        self.has_seen_all = own.affiliation.record().is_some_and(|record| {
-            record.voters.len() >= record.size.into() && record.voters.iter().all(|voter| poll.of(voter.id).is_some())
+    fn conclude(
+        &mut self,
+        at: ElectionInputs,
+        poll: &Poll,
+        local: &mut LocalVoter,
+        cx: &mut Context,
+    ) -> Option<Decision> {
+        let (now_ms, promised, former_primary) = (at.now_ms, local.identity.promised(), cx.node.primary().cloned());
+        let looks = self.order.is_none() && !(local.has_data(cx) && (local.is_listed() || former_primary.is_none()));
+        self.next_ms = now_ms + if looks { LOOK_MS } else { PAUSE_MS + local.random_ms(PAUSE_MS) };
+        self.has_seen_all = local.affiliation.config().is_some_and(|config| {
+            config.voters.len() >= config.size.into() && config.voters.iter().all(|voter| poll.of(voter.id).is_some())
         });
         self.lacks_voter_ms = (!self.has_seen_all).then(|| self.lacks_voter_ms.unwrap_or(now_ms));
         if self.is_forced() {
-            if self.must_wait_to_force(now_ms, poll, own) {
+            if self.must_wait_to_force(now_ms, poll, local) {
                 return None;
             }
             let known = poll.answers.iter().filter_map(|(address, state)| Some((state.position?, address)));
-            let Some((target, source)) = known.max().filter(|(position, _)| Some(*position) > own.position(cx)) else {
+            let Some((target, source)) = known.max().filter(|(position, _)| Some(*position) > local.position(cx))
+            else {
                 return Some(Decision::Found { epoch: promised + FORCE_EPOCHS });
             };
             // The promise makes the source serve this server, although it has no primary.
-            let (group, epoch) = (own.affiliation.group()?, promised + 1);
-            own.peers.ask(now_ms, cx, source, Request::Elect { group, epoch, candidate: own.id() });
-            self.phase = Phase::Forcing(Fetch::begin(now_ms, at.steady_ms, source.clone(), cx), target, home);
+            let (group, epoch) = (local.affiliation.group()?, promised + 1);
+            local.peers.ask(now_ms, cx, source, Request::Elect { group, epoch, candidate: local.id() });
+            self.phase = Phase::Forcing(Fetch::begin(now_ms, at.steady_ms, source.clone(), cx), target, former_primary);
             return None;
         }
         let known_epoch =
-            self.order.map_or(if home.is_some() { at.followed_epoch } else { 0 }, |ordered| ordered.epoch);
+            self.order.map_or(if former_primary.is_some() { at.followed_epoch } else { 0 }, |ordered| ordered.epoch);
         let leads =
-            |state: &PeerState| state.role == Role::Primary && state.promised == promised && promised > known_epoch;
+            |state: &PeerState| state.role == PeerRole::Primary && state.promised == promised && promised > known_epoch;
         if let Some((primary, _)) = poll.answers.iter().find(|(_, state)| leads(state)) {
             return Some(Decision::Follow { primary: primary.clone(), epoch: promised });
         }
-        let is_lost = self.order.is_none() && promised > known_epoch && (home.is_none() || !own.is_listed());
-        if let Some(source) = self.search(poll, is_lost, own, cx) {
+        let is_lost =
+            self.order.is_none() && promised > known_epoch && (former_primary.is_none() || !local.is_listed());
+        if let Some(source) = self.search(poll, is_lost, local, cx) {
             return Some(Decision::Relay { source, why: "it has a primary that is not in this server's list" });
         }
-        if let Some(source) = poll.ended_at(own, cx).filter(|_| home.is_none()) {
+        if let Some(source) = poll.ended_at(local, cx).filter(|_| former_primary.is_none()) {
             return Some(Decision::Relay { source, why: "a majority has ended the group" });
         }
-        self.explain(now_ms, poll, own, cx);
-        let record = own.affiliation.record().filter(|_| own.has_data(cx) && poll.has_majority(own, |_| true))?.clone();
-        if poll.answers.values().any(|state| state.role == Role::Candidate && state.promised == promised) {
+        self.explain(now_ms, poll, local, cx);
+        let config =
+            local.affiliation.config().filter(|_| local.has_data(cx) && poll.has_majority(local, |_| true))?.clone();
+        if poll.answers.values().any(|state| state.role == PeerRole::Candidate && state.promised == promised) {
             return None;
         }
-        let why = self.reason(at, poll, &record, own, cx)?;
+        let why = self.reason(at, poll, &config, local, cx)?;
         let epoch = promised + 1;
-        assert!(own.identity.give(epoch, own.id()), "nobody has an epoch after the last promise");
-        own.counts.elections += 1;
+        assert!(local.identity.grant_vote(epoch, local.id()), "nobody has an epoch after the last promise");
+        local.counts.elections += 1;
         cx.notice(format!("Commit quorum: standing for epoch {epoch}, since {why}"));
         cx.node.drop_link(at.steady_ms, None);
-        if !own.identity.is_promise_safe() {
-            own.store(cx, own.file(own.identity.claim()));
+        if !local.identity.is_vote_safe() {
+            local.store(cx, local.file(local.identity.durability()));
         }
-        let ballot = Ballot::new(epoch, record, poll.answers.keys().cloned().collect(), own);
-        (self.phase, self.deferrals) = (Phase::Standing(Box::new(ballot), home), 0);
-        self.step(at, own, cx)
+        let ballot = Ballot::new(epoch, config, poll.answers.keys().cloned().collect(), local);
+        (self.phase, self.deferrals) = (Phase::Candidate(Box::new(ballot), former_primary), 0);
+        self.step(at, local, cx)
     }
 
     /// Whether a known member may have more data than the answers of this poll show (rule 14).
-    fn must_wait_to_force(&mut self, now_ms: i64, poll: &Poll, own: &Own) -> bool {
+    fn must_wait_to_force(&mut self, now_ms: i64, poll: &Poll, local: &LocalVoter) -> bool {
         if breaks(Mutant::QuorumForcesPastLoading) {
             return false;
         }
         let ordered = self.order.as_mut().expect("FORCE is an order");
-        let sightings = force::sightings(own);
+        let sightings = force::sightings(local);
         if sightings.iter().any(|sighting| sighting.finding == Finding::Loading) {
             // Loading takes as long as it takes, and ends by itself.
             ordered.progress_ms = now_ms;
@@ -388,17 +397,17 @@ impl Election {
         let missed_poll = sightings.iter().any(|sighting| {
             matches!(sighting.finding, Finding::Data { .. }) && !poll.answers.contains_key(&sighting.address)
         });
-        missed_poll || ordered.order == Order::Force(Force::IfAllAnswer) && force::may_overlook_data(own, &sightings)
+        missed_poll || ordered.order == Order::Force(Force::IfAllAnswer) && force::may_overlook_data(local, &sightings)
     }
 
     /// Logs once why polls lead to no primary, if that lasts.
-    fn explain(&mut self, now_ms: i64, poll: &Poll, own: &Own, cx: &mut Context) {
-        let has_primary = |state: &PeerState| matches!(state.role, Role::Primary | Role::Closed);
+    fn explain(&mut self, now_ms: i64, poll: &Poll, local: &LocalVoter, cx: &mut Context) {
+        let has_primary = |state: &PeerState| matches!(state.role, PeerRole::Primary | PeerRole::Closed);
         let may_stand = |state: &PeerState| state.priority > 0 && state.position.is_some();
         let obstacle = match () {
             () if cx.node.is_linked() || poll.answers.values().any(has_primary) => None,
-            () if !own.has_data(cx) && poll.answers.values().any(|state| state.position.is_some()) => None,
-            () if !own.has_data(cx) || !poll.has_majority(own, |_| true) => Some(
+            () if !local.has_data(cx) && poll.answers.values().any(|state| state.position.is_some()) => None,
+            () if !local.has_data(cx) || !poll.has_majority(local, |_| true) => Some(
                 "no majority of the voters answers with its id and its data. If those are lost for good, REPLICAOF NO ONE FORCE founds the group again",
             ),
             () if self.order.is_none() && cx.settings.quorum.priority == 0 && !poll.answers.values().any(may_stand) => {
@@ -417,20 +426,27 @@ impl Election {
     }
 
     /// The member to follow, if the server `is_lost` and the primary has joined the list after its last record.
-    fn search(&mut self, poll: &Poll, is_lost: bool, own: &Own, cx: &Context) -> Option<HostPort> {
+    fn search(&mut self, poll: &Poll, is_lost: bool, local: &LocalVoter, cx: &Context) -> Option<HostPort> {
         let has_source = cx.node.link().is_some_and(|link| link.is_up() || link.receiving().is_some());
         let has_primary = |state: &PeerState| {
-            state.position.is_some_and(|at| at.epoch == own.identity.promised()) && state.silent_ms < LIVE_MS as u64
+            state.position.is_some_and(|at| at.epoch == local.identity.promised()) && state.silent_ms < LIVE_MS as u64
         };
-        let is_behind = own.affiliation.record().is_none_or(|record| record.epoch < own.identity.promised());
+        let is_behind = local.affiliation.config().is_none_or(|config| config.epoch < local.identity.promised());
         let relay = poll.answers.iter().find(|(_, state)| is_lost && is_behind && !has_source && has_primary(state));
         self.searches = relay.map_or(0, |_| self.searches + 1);
         relay.filter(|_| self.searches >= SEARCHES_MAX).map(|(address, _)| address.clone())
     }
 
     /// Why the server stands, if it does. A majority has answered, and no later primary or candidate is among it.
-    fn reason(&mut self, at: Circumstances, poll: &Poll, record: &Record, own: &Own, cx: &Context) -> Option<String> {
-        let is_fit = |state: &PeerState| state.priority > 0 && state.position.is_some() && record.lists(state.id);
+    fn reason(
+        &mut self,
+        at: ElectionInputs,
+        poll: &Poll,
+        config: &ConfigEntry,
+        local: &LocalVoter,
+        cx: &Context,
+    ) -> Option<String> {
+        let is_fit = |state: &PeerState| state.priority > 0 && state.position.is_some() && config.lists(state.id);
         match self.order.map(|ordered| ordered.order) {
             Some(Order::Command) if cx.node.is_clustered() => return Some("it was told CLUSTER FAILOVER".into()),
             Some(Order::Command | Order::Force(_)) => return Some("it was told REPLICAOF NO ONE".into()),
@@ -438,24 +454,25 @@ impl Election {
             Some(Order::Handover(_)) => return Some("the primary has handed its role over".into()),
             None if at.is_stopping => return None,
             // Without its append-only file a primary still serves reads, which is better than none.
-            None if own.aof_failed_ms.is_some() && poll.answers.values().any(is_fit) => return None,
+            None if local.aof_failed_ms.is_some() && poll.answers.values().any(is_fit) => return None,
             None => {}
         }
         let settings = cx.settings.quorum;
         if cx.node.primary().is_none() {
             let has_later_primary =
-                |state: &PeerState| state.promised > record.epoch && state.silent_ms < LIVE_MS as u64;
+                |state: &PeerState| state.promised > config.epoch && state.silent_ms < LIVE_MS as u64;
             return (!poll.answers.values().any(has_later_primary))
                 .then(|| "it was the primary, and finds no other".into());
         }
         // The last probes reach the voters at different times.
         let is_silent = |state: &PeerState| {
-            state.role != Role::Primary
+            state.role != PeerRole::Primary
                 && state.silent_ms.saturating_add(PROBE_MS as u64) >= settings.failover_after_ms as u64
         };
-        let own_state = PeerState { priority: settings.priority, ..own.state(at.now_ms, cx, Role::Follower) };
+        let own_state =
+            PeerState { priority: settings.priority, ..local.peer_state(at.now_ms, cx, PeerRole::Follower) };
         let may_stand = |state: &PeerState| is_fit(state) && is_silent(state);
-        if settings.failover_after_ms == 0 || !may_stand(&own_state) || !poll.has_majority(own, is_silent) {
+        if settings.failover_after_ms == 0 || !may_stand(&own_state) || !poll.has_majority(local, is_silent) {
             return None;
         }
         let rank = |state: &PeerState| (state.priority, Reverse(state.position), state.id);
@@ -471,16 +488,16 @@ impl Poll {
     }
 
     /// The furthest server, if as many as a majority have the closing record after this server's position.
-    fn ended_at(&self, own: &Own, cx: &Context) -> Option<HostPort> {
-        let has_ended = |state: &PeerState| state.role == Role::Closed && state.position > own.position(cx);
+    fn ended_at(&self, local: &LocalVoter, cx: &Context) -> Option<HostPort> {
+        let has_ended = |state: &PeerState| state.role == PeerRole::Closed && state.position > local.position(cx);
         let ended = self.answers.iter().filter(|(_, state)| has_ended(state));
-        let is_majority = ended.clone().count() >= own.affiliation.record()?.majority();
+        let is_majority = ended.clone().count() >= local.affiliation.config()?.majority();
         ended.filter(|_| is_majority).max_by_key(|(_, state)| state.position).map(|(address, _)| address.clone())
     }
 
     /// Whether a majority of the list, this server included, has its data and a state for which this holds.
-    fn has_majority(&self, own: &Own, holds: impl Fn(&PeerState) -> bool) -> bool {
-        let counts = |id| id == own.id() || self.of(id).is_some_and(|state| state.position.is_some() && holds(state));
-        own.affiliation.record().is_some_and(|record| record.has_majority(counts))
+    fn has_majority(&self, local: &LocalVoter, holds: impl Fn(&PeerState) -> bool) -> bool {
+        let counts = |id| id == local.id() || self.of(id).is_some_and(|state| state.position.is_some() && holds(state));
+        local.affiliation.config().is_some_and(|config| config.has_majority(counts))
     }
 }

@@ -1,8 +1,8 @@
 //! A member as a replica: whose stream it takes, and what it acknowledges (rules 4, 5 and 10).
 
-use super::own::Own;
-use super::record::Id;
-use super::wire::{PeerState, Role};
+use super::config_entry::Id;
+use super::local::LocalVoter;
+use super::wire::{PeerRole, PeerState};
 use crate::api::{Action, HostPort};
 use crate::context::Context;
 use repl::LinkState;
@@ -85,11 +85,11 @@ impl Follower {
     }
 
     /// The latest epoch whose primary is no reason to change the link. A server that `is_needed` as a voter leaves a chain for it.
-    pub fn followed_epoch(&self, steady_ms: i64, is_needed: bool, own: &Own, cx: &Context) -> u64 {
+    pub fn followed_epoch(&self, steady_ms: i64, is_needed: bool, local: &LocalVoter, cx: &Context) -> u64 {
         let source = self.present(cx).and_then(|handshake| handshake.source.flatten());
-        let data_epoch = own.affiliation.record().map_or(0, |record| record.epoch);
+        let data_epoch = local.affiliation.config().map_or(0, |config| config.epoch);
         // No operator makes a chain in a cluster. There one is left by a winner that was replaced before the bus heard of it.
-        let may_be_chained = !(own.is_listed() || is_needed && cx.settings.quorum.votes || cx.node.is_clustered());
+        let may_be_chained = !(local.is_listed() || is_needed && cx.settings.quorum.votes || cx.node.is_clustered());
         let by_link = match (cx.node.link().map(|link| (link.state(), link.heard_ms())), source) {
             // The old data is gone, and the new data needs no link to be built.
             (Some((LinkState::Receiving { .. }, _)), _) if cx.node.lineage().is_missing() => u64::MAX,
@@ -100,12 +100,14 @@ impl Follower {
             }
             (Some((LinkState::Up | LinkState::Announced { .. } | LinkState::Receiving { .. }, _)), Some(source)) => {
                 match source.role {
-                    Role::Primary => source.promised.max(data_epoch),
+                    PeerRole::Primary => source.promised.max(data_epoch),
                     // The operator has chained a server that does not vote.
-                    Role::Follower | Role::Candidate | Role::Closed if may_be_chained && cx.node.is_linked() => {
+                    PeerRole::Follower | PeerRole::Candidate | PeerRole::Closed
+                        if may_be_chained && cx.node.is_linked() =>
+                    {
                         u64::MAX
                     }
-                    Role::Follower | Role::Candidate | Role::Closed => 0,
+                    PeerRole::Follower | PeerRole::Candidate | PeerRole::Closed => 0,
                 }
             }
             (Some(_) | None, _) => 0,
@@ -119,9 +121,10 @@ impl Follower {
 
     /// A probe has come from the primary of the epoch that the server follows already. Returns whether its link does not lead there: the
     /// primary has learned of another address of its own, or a name or an operator has led this voter to a replica (rule 25).
-    pub fn is_misled(&mut self, now_ms: i64, primary: &HostPort, own: &Own, cx: &Context) -> bool {
+    pub fn is_misled(&mut self, now_ms: i64, primary: &HostPort, local: &LocalVoter, cx: &Context) -> bool {
         let source = self.present(cx).and_then(|handshake| handshake.source.flatten());
-        let is_chained = own.is_listed() && cx.node.is_linked() && source.is_some_and(|at| at.role != Role::Primary);
+        let is_chained =
+            local.is_listed() && cx.node.is_linked() && source.is_some_and(|at| at.role != PeerRole::Primary);
         self.chained_ms = is_chained.then(|| self.chained_ms.unwrap_or(now_ms));
         let has_source = cx.node.is_linked() || cx.node.link().and_then(repl::Link::receiving).is_some();
         let has_old_address =
@@ -149,8 +152,8 @@ impl Follower {
 
     /// Acknowledges `offset` unasked if it is new. Without one, acknowledgements name no epoch.
     #[inline]
-    pub fn acknowledge(&mut self, offset: Option<u64>, own: &Own, cx: &mut Context) {
-        let is_known = self.present(cx).is_some_and(|handshake| handshake.offer.0 == own.id());
+    pub fn acknowledge(&mut self, offset: Option<u64>, local: &LocalVoter, cx: &mut Context) {
+        let is_known = self.present(cx).is_some_and(|handshake| handshake.offer.0 == local.id());
         let new = offset.filter(|_| is_known).map(|offset| (cx.node.attempt(), offset));
         if std::mem::replace(&mut self.acknowledged, new) != new && new.is_some() {
             cx.push(Action::Replication(repl::Action::Acknowledge));
@@ -158,9 +161,9 @@ impl Follower {
     }
 
     /// The offset and the epoch that an acknowledgement names now.
-    pub fn acknowledgement(&self, own: &Own, cx: &Context) -> Option<(u64, u64)> {
+    pub fn acknowledgement(&self, local: &LocalVoter, cx: &Context) -> Option<(u64, u64)> {
         let (_, offset) = self.acknowledged.filter(|(attempt, _)| *attempt == cx.node.attempt())?;
-        let data_epoch = own.affiliation.last_record().map(|record| record.epoch)?;
-        Some((offset, if breaks(Mutant::QuorumAcksOldEpoch) { data_epoch } else { own.identity.promised() }))
+        let data_epoch = local.affiliation.last_config().map(|config| config.epoch)?;
+        Some((offset, if breaks(Mutant::QuorumAcksOldEpoch) { data_epoch } else { local.identity.promised() }))
     }
 }

@@ -1,9 +1,9 @@
 //! What `REPLICAOF NO ONE FORCE` knows of the other members (rule 14). All servers take the data that it founds the group with, so it
 //! must not overlook a server that has more.
 
-use super::own::Own;
+use super::config_entry::Position;
+use super::local::LocalVoter;
 use super::peers::Contact;
-use super::record::Position;
 use crate::api::HostPort;
 use std::fmt;
 
@@ -55,19 +55,19 @@ pub struct Sighting {
 }
 
 /// All other members that the server knows of: the voters, and those that have made themselves known.
-pub(super) fn sightings(own: &Own) -> Vec<Sighting> {
-    let mut addresses = own.voter_addresses();
-    let answers = |address: &&HostPort| own.peers.contact(address) != Contact::Silent;
-    addresses.extend(own.directory.hinted_addresses().filter(answers).cloned());
+pub(super) fn sightings(local: &LocalVoter) -> Vec<Sighting> {
+    let mut addresses = local.voter_addresses();
+    let answers = |address: &&HostPort| local.peers.contact(address) != Contact::Silent;
+    addresses.extend(local.directory.hinted_addresses().filter(answers).cloned());
     addresses.sort();
     addresses.dedup();
     let mut all = Vec::new();
     for address in addresses {
-        let finding = match own.peers.contact(&address) {
+        let finding = match local.peers.contact(&address) {
             Contact::Silent => Finding::Silent,
             Contact::Loading => Finding::Loading,
-            Contact::Answers(state) if state.id == own.id() => continue,
-            Contact::Answers(state) => match state.position.filter(|_| state.group == own.affiliation.group()) {
+            Contact::Answers(state) if state.id == local.id() => continue,
+            Contact::Answers(state) => match state.position.filter(|_| state.group == local.affiliation.group()) {
                 Some(position) => Finding::Data { epoch: position.epoch, offset: position.offset },
                 None => Finding::NoData,
             },
@@ -78,12 +78,12 @@ pub(super) fn sightings(own: &Own) -> Vec<Sighting> {
 }
 
 /// Whether a member may have data that none of those that answer has.
-pub(super) fn may_overlook_data(own: &Own, sightings: &[Sighting]) -> bool {
+pub(super) fn may_overlook_data(local: &LocalVoter, sightings: &[Sighting]) -> bool {
     /// No group has fewer voters.
     const VOTERS_MIN: usize = 3;
     // A server that has lost its voter file too knows only those who have called on it. It gets the list with a member's data, and
     // looks again then.
-    let knows_list = own.affiliation.record().is_some() || own.affiliation.addresses().len() >= VOTERS_MIN;
+    let knows_list = local.affiliation.config().is_some() || local.affiliation.addresses().len() >= VOTERS_MIN;
     let has_data = |sighting: &Sighting| matches!(sighting.finding, Finding::Data { .. } | Finding::Loading);
     let gets_list = sightings.len() + 1 >= VOTERS_MIN && sightings.iter().any(has_data);
     let misses_members = !knows_list && !gets_list;
@@ -91,8 +91,8 @@ pub(super) fn may_overlook_data(own: &Own, sightings: &[Sighting]) -> bool {
 }
 
 /// Whether the list in the data that `FORCE` has fetched names a member that it must hear first.
-pub(super) fn must_look_again(force: Force, own: &Own, position: Option<Position>) -> bool {
-    sightings(own).iter().any(|sighting| match sighting.finding {
+pub(super) fn must_look_again(force: Force, local: &LocalVoter, position: Option<Position>) -> bool {
+    sightings(local).iter().any(|sighting| match sighting.finding {
         Finding::Silent => force == Force::IfAllAnswer,
         Finding::Loading => true,
         Finding::NoData => false,

@@ -1,6 +1,6 @@
 //! What the fuzz targets of the commit quorum run: `quorum_messages`, `quorum_record` and `voter_file`.
 
-use super::record::Record;
+use super::config_entry::ConfigEntry;
 use super::voter_file::VoterFile;
 use super::{Action, Event, Introduction, PeerAnswer, PeerRequest, State};
 use crate::{Loaded, Member, Now, Settings, Start};
@@ -15,10 +15,12 @@ const GROUP: &str = "00000000000000aa";
 /// # Panics
 /// If not.
 pub fn fuzz_record(data: &[u8]) {
-    let Some(record) = str::from_utf8(data).ok().and_then(Record::parse) else { return };
-    assert_eq!(record.to_string().as_bytes(), data);
-    assert!(record.without_deed().to_string().len() <= 4096 && record.encode().ends_with(&[data, b"\r\n"].concat()));
-    assert!(record.voters.is_empty() || record.majority() >= 2);
+    let Some(config) = str::from_utf8(data).ok().and_then(ConfigEntry::parse) else { return };
+    assert_eq!(config.to_string().as_bytes(), data);
+    assert!(
+        config.without_ownership().to_string().len() <= 4096 && config.encode().ends_with(&[data, b"\r\n"].concat())
+    );
+    assert!(config.voters.is_empty() || config.majority() >= 2);
 }
 
 /// A voter file that is read is written back the same, and no longer read once a byte has changed.
@@ -53,15 +55,15 @@ impl Server {
         let mut server = Self { member, ms: 1000, file, links: BTreeMap::new() };
         let voter_file = server.file.clone().map(String::into_bytes);
         let quorum = super::Start { voters: 3, voter_file, owner: "owner".into(), ..super::Start::default() };
-        let own = server.member.quorum_report(server.now()).id;
-        let record = Some(format!("quorum {GROUP} 1 3 {own}@a:1 0000000000000002@b:2 0000000000000003@c:3"));
+        let id = server.member.quorum_report(server.now()).id;
+        let config = Some(format!("quorum {GROUP} 1 3 {id}@a:1 0000000000000002@b:2 0000000000000003@c:3"));
         let position = Some((ReplicationId::from_random([1; 20]), 100));
         server.handle(crate::Event::Start(Box::new(Start {
             follows: Some(("b".into(), 2)),
             quorum,
             ..Start::default()
         })));
-        server.handle(crate::Event::Loaded(Box::new(Loaded { position, record, ..Loaded::default() })));
+        server.handle(crate::Event::Loaded(Box::new(Loaded { position, config_entry: config, ..Loaded::default() })));
         server.handle(crate::Event::Installed { is_empty: false });
         server.handle(crate::Event::Quorum(Event::Address { host: String::new(), port: 1 }));
         server
@@ -147,12 +149,12 @@ impl Server {
 
 /// A link begins with `REPLCONF group-name`, which the member does not see. The line is both the name in it and the error in reply.
 fn compare_names(line: &[u8]) {
-    let own = GroupName::parse(b"shop").expect("it is a name");
+    let local = GroupName::parse(b"shop").expect("it is a name");
     if let Ok(theirs) = GroupName::parse(line) {
         assert_eq!(theirs.get().as_bytes(), line);
-        assert_eq!(own.excludes(line), theirs.excludes(b"shop"), "both sides agree");
+        assert_eq!(local.excludes(line), theirs.excludes(b"shop"), "both sides agree");
     }
-    assert!(own.objection(line).is_none_or(|why| !why.contains(char::is_control)));
+    assert!(local.objection(line).is_none_or(|why| !why.contains(char::is_control)));
     assert!(!(group_name::is_unknown_request(line) && line.starts_with(group_name::REFUSAL.as_bytes())));
 }
 

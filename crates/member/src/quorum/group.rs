@@ -1,24 +1,24 @@
-//! A server's commit quorum as a whole: it judges what comes in, gives it to the [`Seat`], and orders the steps of a round.
+//! A server's commit quorum as a whole: it judges what comes in, gives it to the [`RoleState`], and orders the steps of a round.
 //!
 //! Outside a group the node decides its role as it does without the option, and nothing here runs in a round.
 
 use super::affiliation::Affiliation;
 use super::api::{Action, Event, Introduction, PeerAnswer, PeerError, PeerRequest, Start};
 use super::complaints::Complaints;
-use super::election::{Circumstances, Election, LIVE_MS, Order};
+use super::config_entry::{CONFIG_FORM, ConfigEntry, Id, Position, Voter, is_address};
+use super::election::{Election, ElectionInputs, LIVE_MS, Order};
 use super::follower::Follower;
 use super::force::{self, Sighting};
 use super::identity::Found;
 use super::leader::Origin;
-use super::own::{Own, fresh_ms};
-use super::record::{Id, Position, RECORD_FORM, Record, Voter, is_address};
-use super::seat::{Intent, Part, Seat};
+use super::local::{LocalVoter, fresh_ms};
+use super::role::{Intent, Role, RoleState};
 use super::shard;
-use super::voter_file::Claim;
+use super::voter_file::Durability;
 use super::voters::Voters;
-use super::wire::{PeerState, Reply, Request, Role, SEEN_HOST, STATE_FORM};
+use super::wire::{PeerRole, PeerState, Reply, Request, SEEN_HOST, STATE_FORM};
 use crate::api::{self, Now};
-use crate::commit::{Held, Horizon};
+use crate::commit::{CommitPoint, Held};
 use crate::context::Context;
 use aof::Aof;
 use repl::mutants::{Mutant, breaks};
@@ -52,7 +52,7 @@ enum Life {
 /// See the module's description.
 #[derive(Debug)]
 pub(crate) struct Quorum {
-    pub seat: Seat,
+    pub role_state: RoleState,
     voters: Voters,
     complaints: Complaints,
     life: Life,
@@ -68,7 +68,7 @@ pub(crate) struct Quorum {
 impl Quorum {
     pub fn new(entropy: [u8; 20]) -> Self {
         Self {
-            seat: Seat::new(entropy),
+            role_state: RoleState::new(entropy),
             voters: Voters::default(),
             complaints: Complaints::default(),
             life: Life::Loading,
@@ -81,90 +81,91 @@ impl Quorum {
 
     // What the rest of the member asks.
 
-    /// Whether a round needs [`Quorum::ticket`] and [`Quorum::advance`].
+    /// Whether a round needs [`Quorum::barrier`] and [`Quorum::advance`].
     #[inline]
     pub fn is_active(&self) -> bool {
-        self.seat.own.affiliation.is_bound()
-            || self.seat.has_news
-            || self.seat.gives_up
-            || self.seat.farewell_until_ms.is_some()
+        self.role_state.local.affiliation.is_bound()
+            || self.role_state.has_news
+            || self.role_state.gives_up
+            || self.role_state.farewell_until_ms.is_some()
     }
 
     /// How long the driver may wait, milliseconds.
     pub fn waits_ms(&self, now: Now, cx: &Context) -> Option<i64> {
         let now_ms = fresh_ms(now);
-        let at_ms = match &self.seat.part {
+        let at_ms = match &self.role_state.role {
             _ if self.life != Life::Running => None,
-            _ if self.seat.has_news || self.seat.gives_up && !cx.engine.script_suspended => Some(now_ms),
-            Part::Leader(leader) => leader
+            _ if self.role_state.has_news || self.role_state.gives_up && !cx.engine.script_suspended => Some(now_ms),
+            Role::Leader(leader) => leader
                 .not_before_ms()
                 .filter(|at_ms| *at_ms > self.round_ms)
                 .into_iter()
                 .chain([leader.probes.next_ms()])
                 .min(),
-            Part::Replica(_, election) if self.seat.is_bound() && cx.node.is_replica() => {
-                election.next_ms(now_ms, &self.seat.own, cx)
+            Role::Follower(_, election) if self.role_state.is_bound() && cx.node.is_replica() => {
+                election.next_ms(now_ms, &self.role_state.local, cx)
             }
-            Part::Replica(..) => None,
+            Role::Follower(..) => None,
         };
         at_ms.map(|at_ms| (at_ms - now_ms).max(0))
     }
 
     /// The other members that `FORCE` would ask, and what they have answered last.
     pub fn sightings(&self) -> Vec<Sighting> {
-        force::sightings(&self.seat.own)
+        force::sightings(&self.role_state.local)
     }
 
     pub fn reset_stats(&mut self) {
-        self.seat.own.counts = Default::default();
+        self.role_state.local.counts = Default::default();
     }
 
     // The start and the stop.
 
     /// Returns whether the last run was in a group.
     pub fn start(&mut self, now: Now, start: Start) -> bool {
-        (self.seat.size, self.seat.own.probed_ms) = (start.voters, fresh_ms(now));
-        self.seat.intent = if start.voters > 0 { Intent::AwaitGroup } else { Intent::Serve };
+        (self.role_state.size, self.role_state.local.probed_ms) = (start.voters, fresh_ms(now));
+        self.role_state.intent = if start.voters > 0 { Intent::AwaitGroup } else { Intent::Serve };
         let has_file = start.voter_file.is_some();
         let remembered = Id::parse(&start.group).filter(|_| start.voters > 0);
-        if let Some(file) = self.seat.own.identity.start(start) {
-            self.seat.own.affiliation = Affiliation::Met { group: file.group, peers: file.peers.clone() };
+        if let Some(file) = self.role_state.local.identity.start(start) {
+            self.role_state.local.affiliation = Affiliation::Joining { group: file.group, peers: file.peers.clone() };
         } else if let Some(group) = remembered {
-            self.seat.own.affiliation = Affiliation::Met { group, peers: Vec::new() };
+            self.role_state.local.affiliation = Affiliation::Joining { group, peers: Vec::new() };
         } else if has_file {
             // Without a record nothing else would keep the server from serving what is left.
-            self.seat.intent = Intent::AwaitGroup;
+            self.role_state.intent = Intent::AwaitGroup;
         }
         has_file
     }
 
     /// The files are read, and the node is about to restore their position, which ends at `offset`.
     pub fn loaded(&mut self, now: Now, text: Option<&str>, offset: Option<u64>, is_replayed: bool, cx: &mut Context) {
-        let record = text.and_then(|text| self.read_record(text, "the data file", cx)).zip(offset);
+        let config = text.and_then(|text| self.read_config(text, "the data file", cx)).zip(offset);
         let data =
-            record.as_ref().map(|(record, offset)| (record.group, Position { epoch: record.epoch, offset: *offset }));
-        if record.as_ref().is_some_and(|(record, _)| Some(record.group) != self.seat.own.affiliation.group()) {
-            self.seat.own.identity.forget_epochs();
+            config.as_ref().map(|(config, offset)| (config.group, Position { epoch: config.epoch, offset: *offset }));
+        if config.as_ref().is_some_and(|(config, _)| Some(config.group) != self.role_state.local.affiliation.group()) {
+            self.role_state.local.identity.forget_epochs();
         }
-        match record {
-            Some((record, _)) if record.is_closing() => self.seat.own.affiliation = Affiliation::Closed(record),
-            Some((record, offset)) if cx.settings.quorum.is_exact => {
-                self.seat.own.identity.meet_primary(record.epoch);
-                (self.seat.size, self.seat.own.affiliation) = (record.size, Affiliation::member(record, offset));
+        match config {
+            Some((config, _)) if config.is_closing() => self.role_state.local.affiliation = Affiliation::Closed(config),
+            Some((config, offset)) if cx.settings.quorum.is_exact => {
+                self.role_state.local.identity.observe_primary(config.epoch);
+                (self.role_state.size, self.role_state.local.affiliation) =
+                    (config.size, Affiliation::member(config, offset));
             }
-            Some((record, _)) => {
-                self.seat.own.affiliation = Affiliation::Met { group: record.group, peers: Vec::new() }
+            Some((config, _)) => {
+                self.role_state.local.affiliation = Affiliation::Joining { group: config.group, peers: Vec::new() }
             }
             None => {}
         }
         if !cx.settings.quorum.is_exact && cx.node.is_replica() {
-            self.seat.own.affiliation = Affiliation::Outside;
+            self.role_state.local.affiliation = Affiliation::Outside;
         }
-        let Some(group) = self.seat.own.affiliation.group() else {
-            if self.seat.intent == Intent::AwaitGroup && !cx.node.is_replica() {
-                cx.notice(if self.seat.size > 0 && !cx.settings.quorum.bootstraps {
+        let Some(group) = self.role_state.local.affiliation.group() else {
+            if self.role_state.intent == Intent::AwaitGroup && !cx.node.is_replica() {
+                cx.notice(if self.role_state.size > 0 && !cx.settings.quorum.bootstraps {
                     "Commit quorum: this server serves no data until it has joined a group, or QUORUM FOUND has made it found one"
-                } else if self.seat.size > 0 {
+                } else if self.role_state.size > 0 {
                     "Commit quorum: this server serves no data until it has founded a group or has joined one"
                 } else {
                     "Commit quorum: the voter file is damaged or another server's, so this server serves no data until it has joined a group. CONFIG SET quorum-voters 0 removes the file"
@@ -172,32 +173,36 @@ impl Quorum {
             }
             return;
         };
-        match self.seat.own.identity.resume(Found { data, is_replayed }) {
-            Ok(()) => cx.notice(format!("Commit quorum: resuming in the group {group} as {}", self.seat.own.id())),
+        match self.role_state.local.identity.resume(Found { data, is_replayed }) {
+            Ok(()) => {
+                cx.notice(format!("Commit quorum: resuming in the group {group} as {}", self.role_state.local.id()))
+            }
             Err(why) => cx.warn(format!(
                 "Commit quorum: rejoining the group {group} with the new id {}, since {why}",
-                self.seat.own.id()
+                self.role_state.local.id()
             )),
         }
         cx.node.set_elective(true);
         if !cx.node.is_replica() {
             cx.node.resign(now.ms, None);
-            self.seat.part = Part::Replica(Follower::deposed(), Election::default());
+            self.role_state.role = Role::Follower(Follower::deposed(), Election::default());
             // While it was loading, it has told them that it is the primary.
             cx.push(api::Action::Quorum(Action::CloseClients));
         }
     }
 
     pub fn serve(&mut self, now: Now, is_empty: bool) {
-        self.seat.has_keys = !is_empty;
-        (self.life, self.round_ms, self.seat.has_news) = (Life::Running, fresh_ms(now), self.is_active());
+        self.role_state.has_keys = !is_empty;
+        (self.life, self.round_ms, self.role_state.has_news) = (Life::Running, fresh_ms(now), self.is_active());
     }
 
     /// The process is about to end. If it `is_clean`, its files hold all data.
     pub fn stop(&mut self, is_clean: bool, cx: &mut Context) {
         let was_running = std::mem::replace(&mut self.life, Life::Stopped) == Life::Running;
-        if let Some(position) = self.seat.own.position(cx).filter(|_| is_clean && was_running && self.seat.is_bound()) {
-            self.seat.own.store(cx, self.seat.own.file(Claim::Stopped(position)));
+        if let Some(position) =
+            self.role_state.local.position(cx).filter(|_| is_clean && was_running && self.role_state.is_bound())
+        {
+            self.role_state.local.store(cx, self.role_state.local.file(Durability::Stopped(position)));
         }
     }
 
@@ -206,51 +211,52 @@ impl Quorum {
     pub fn handle(&mut self, now: Now, event: Event, cx: &mut Context) {
         let now_ms = fresh_ms(now);
         match event {
-            Event::Address { host, port } => self.seat.own.announced = (host, port),
-            Event::Record(text) => self.record_arrived(now, &text, cx),
+            Event::Address { host, port } => self.role_state.local.announced = (host, port),
+            Event::ConfigEntry(text) => self.config_arrived(now, &text, cx),
             Event::Acknowledged { replica, offset, epoch } => {
-                let counts = matches!(&self.seat.part, Part::Leader(leader) if !leader.predates_group(offset));
+                let counts = matches!(&self.role_state.role, Role::Leader(leader) if !leader.predates_group(offset));
                 let Some(id) = self.voters.id_of(replica).filter(|_| counts) else { return };
-                self.seat.meet(now, epoch, "a replica", cx);
-                let (Part::Leader(leader), Some(record)) = (&mut self.seat.part, self.seat.own.affiliation.record())
+                self.role_state.observe_epoch(now, epoch, "a replica", cx);
+                let (Role::Leader(leader), Some(config)) =
+                    (&mut self.role_state.role, self.role_state.local.affiliation.config())
                 else {
                     return;
                 };
-                if epoch == record.epoch && offset <= cx.node.offset() && cx.node.replicas().get(replica).is_some() {
+                if epoch == config.epoch && offset <= cx.node.offset() && cx.node.replicas().get(replica).is_some() {
                     cx.node.contact_mut(replica, "").is_member = true;
-                    leader.acknowledge(now_ms, id, offset, record.lists(id));
+                    leader.acknowledge(now_ms, id, offset, config.lists(id));
                 }
             }
             Event::Answered { link, line } => {
-                let Some(exchange) = self.seat.own.peers.answered(cx, link, &line) else { return };
+                let Some(exchange) = self.role_state.local.peers.answered(cx, link, &line) else { return };
                 if let Some(state) = exchange.reply.state() {
-                    self.seat.meet_state(now, state, cx);
+                    self.role_state.observe_peer(now, state, cx);
                 }
-                match (&mut self.seat.part, &exchange.request, &exchange.reply) {
+                match (&mut self.role_state.role, &exchange.request, &exchange.reply) {
                     (_, _, Reply::Peers(state, found)) => {
-                        let Own { directory, affiliation, .. } = &mut self.seat.own;
-                        directory.hear(now_ms, state.id, found.clone(), affiliation.record());
+                        let LocalVoter { directory, affiliation, .. } = &mut self.role_state.local;
+                        directory.hear(now_ms, state.id, found.clone(), affiliation.config());
                     }
-                    (Part::Leader(leader), &Request::Probe { group, epoch, .. }, &Reply::Alive(number, id)) => {
-                        let record = self.seat.own.affiliation.record().expect("a primary has its record");
-                        if (group, epoch) == (record.group, record.epoch) {
-                            leader.probes.answered(now_ms, record, self.seat.own.id(), id, number);
+                    (Role::Leader(leader), &Request::Probe { group, epoch, .. }, &Reply::Alive(number, id)) => {
+                        let config = self.role_state.local.affiliation.config().expect("a primary has its record");
+                        if (group, epoch) == (config.group, config.epoch) {
+                            leader.probes.answered(now_ms, config, self.role_state.local.id(), id, number);
                         }
                         leader.probes.retry();
                     }
-                    (Part::Leader(leader), ..) => leader.probes.retry(),
-                    (Part::Replica(_, election), ..) => election.hear(now_ms, exchange, &self.seat.own),
+                    (Role::Leader(leader), ..) => leader.probes.retry(),
+                    (Role::Follower(_, election), ..) => election.hear(now_ms, exchange, &self.role_state.local),
                 }
             }
-            Event::Closed { link, why } => self.seat.own.peers.closed(cx, link, &why),
-            Event::Shard(order) => shard::carry_out(&mut self.seat, now, order, cx),
+            Event::Closed { link, why } => self.role_state.local.peers.closed(cx, link, &why),
+            Event::Shard(order) => shard::carry_out(&mut self.role_state, now, order, cx),
             Event::Stored { is_stored } => {
-                if self.seat.own.identity.end_store(now_ms, is_stored) && self.life == Life::Running {
-                    self.seat.own.store(cx, None);
+                if self.role_state.local.identity.end_store(now_ms, is_stored) && self.life == Life::Running {
+                    self.role_state.local.store(cx, None);
                 }
             }
         }
-        self.seat.has_news = self.is_active();
+        self.role_state.has_news = self.is_active();
     }
 
     pub fn forget_client(&mut self, client: ReplicaId) {
@@ -261,8 +267,8 @@ impl Quorum {
 
     /// What the handshake says about this server.
     pub fn introduction(&mut self, now: Now, cx: &Context) -> String {
-        let state = self.seat.state(fresh_ms(now), cx);
-        if let Part::Replica(follower, _) = &mut self.seat.part {
+        let state = self.role_state.peer_state(fresh_ms(now), cx);
+        if let Role::Follower(follower, _) = &mut self.role_state.role {
             follower.introduced(&state, cx);
         }
         state.to_string()
@@ -272,73 +278,74 @@ impl Quorum {
     pub fn judge_source(&mut self, now: Now, cx: &mut Context) {
         let Some(line) = cx.node.source() else { return };
         let error = || base::private::reply_of_peer(line);
-        if line.starts_with(b"-LOADING") || line.starts_with(b"-BUSY") && self.seat.is_bound() {
+        if line.starts_with(b"-LOADING") || line.starts_with(b"-BUSY") && self.role_state.is_bound() {
             return cx.node.judge_source(now.ms, repl::SourceVerdict::NotYet(error()));
         }
-        if line.starts_with(b"-NO") && self.seat.is_bound() {
+        if line.starts_with(b"-NO") && self.role_state.is_bound() {
             // Any product may answer so.
             let why = format!("The primary refuses REPLCONF: {} (check masterauth and masteruser)", error());
             return cx.node.judge_source(now.ms, repl::SourceVerdict::Refuse(why));
         }
         let source = line.strip_prefix(b"+").and_then(PeerState::parse);
         if source.is_none()
-            && !self.seat.own.is_listed()
-            && self.seat.own.affiliation.last_record().is_some() | self.seat.is_bound()
+            && !self.role_state.local.is_listed()
+            && self.role_state.local.affiliation.last_config().is_some() | self.role_state.is_bound()
         {
-            self.seat.leave("its primary is a server that knows no commit quorum", cx);
+            self.role_state.leave("its primary is a server that knows no commit quorum", cx);
         }
-        if let Part::Replica(follower, election) = &mut self.seat.part {
+        if let Role::Follower(follower, election) = &mut self.role_state.role {
             follower.answered(source);
             let is_relayed =
-                source.is_some_and(|source| source.role == Role::Follower && source.silent_ms < LIVE_MS as u64);
-            if is_relayed && self.seat.own.is_listed() && !election.is_standing() {
+                source.is_some_and(|source| source.role == PeerRole::Follower && source.silent_ms < LIVE_MS as u64);
+            if is_relayed && self.role_state.local.is_listed() && !election.is_candidate() {
                 cx.warn(
                     "Commit quorum: this voter does not count, since it follows a replica. Point it at the primary",
                 );
             }
         }
         let mut verdict = repl::SourceVerdict::Resume;
-        if cx.settings.quorum.is_exact || self.seat.is_bound() {
+        if cx.settings.quorum.is_exact || self.role_state.is_bound() {
             let group = source.filter(|source| source.position.is_some()).and_then(|source| source.open_group());
-            if let Some(group) = group.filter(|_| !self.seat.is_bound()) {
-                if matches!(self.seat.own.affiliation, Affiliation::Closed(_)) {
-                    self.seat.leave("", cx);
+            if let Some(group) = group.filter(|_| !self.role_state.is_bound()) {
+                if matches!(self.role_state.local.affiliation, Affiliation::Closed(_)) {
+                    self.role_state.leave("", cx);
                 }
-                self.seat.meet_group(now, group, cx);
+                self.role_state.join_group(now, group, cx);
                 cx.node
                     .primary()
                     .cloned()
                     .filter(is_address)
                     .into_iter()
-                    .for_each(|at| self.seat.own.affiliation.add_peer(at));
+                    .for_each(|at| self.role_state.local.affiliation.add_peer(at));
             }
-            source.iter().for_each(|source| self.seat.meet_state(now, source, cx));
+            source.iter().for_each(|source| self.role_state.observe_peer(now, source, cx));
             if breaks(Mutant::QuorumEpochFromHandshake) {
                 source
                     .and_then(|source| source.position)
                     .into_iter()
-                    .for_each(|at| self.seat.own.identity.meet_primary(at.epoch));
+                    .for_each(|at| self.role_state.local.identity.observe_primary(at.epoch));
             }
-            self.seat.own.affiliation.raise_floor(&cx.node);
-            verdict = self.seat.own.affiliation.judge(source.as_ref());
-            if source.is_some_and(|source| self.seat.own.affiliation.is_covered_by(&source)) {
+            self.role_state.local.affiliation.raise_floor(&cx.node);
+            verdict = self.role_state.local.affiliation.judge(source.as_ref());
+            if source.is_some_and(|source| self.role_state.local.affiliation.is_covered_by(&source)) {
                 cx.node.vouch_for_source();
             }
         }
         cx.node.judge_source(now.ms, verdict);
     }
 
-    fn read_record(&mut self, text: &str, from: &str, cx: &mut Context) -> Option<Record> {
-        let record = Record::parse(text).filter(|record| record.epoch <= self.seat.own.identity.epoch_max());
-        if record.is_none() {
-            self.complaints.log(cx, from, format!("expected {RECORD_FORM}"), &[text.as_bytes()]);
+    fn read_config(&mut self, text: &str, from: &str, cx: &mut Context) -> Option<ConfigEntry> {
+        let config =
+            ConfigEntry::parse(text).filter(|config| config.epoch <= self.role_state.local.identity.epoch_max());
+        if config.is_none() {
+            self.complaints.log(cx, from, format!("expected {CONFIG_FORM}"), &[text.as_bytes()]);
         }
-        record
+        config
     }
 
     /// The record of the primary's stream or data, unless this server only follows.
-    fn accept_record(&mut self, text: &str, cx: &mut Context) -> Option<Record> {
-        let Part::Replica(follower, _) = &self.seat.part else { return None };
+    fn accept_config(&mut self, text: &str, cx: &mut Context) -> Option<ConfigEntry> {
+        let Role::Follower(follower, _) = &self.role_state.role else { return None };
         if follower.follows_stranger(cx) {
             return None;
         }
@@ -347,18 +354,18 @@ impl Quorum {
             self.complaints.log(cx, "the primary", why.into(), &[text.as_bytes()]);
             return None;
         }
-        self.read_record(text, "the primary", cx)
+        self.read_config(text, "the primary", cx)
     }
 
-    fn record_arrived(&mut self, now: Now, text: &str, cx: &mut Context) {
-        let Some(record) = self.accept_record(text, cx) else { return };
-        let is_foreign = self.seat.own.affiliation.group().is_some_and(|group| group != record.group);
+    fn config_arrived(&mut self, now: Now, text: &str, cx: &mut Context) {
+        let Some(config) = self.accept_config(text, cx) else { return };
+        let is_foreign = self.role_state.local.affiliation.group().is_some_and(|group| group != config.group);
         if is_foreign {
             // The group has ended and another one was founded, both within one batch.
-            self.seat.leave("the primary's stream has the record of another group", cx);
+            self.role_state.leave("the primary's stream has the record of another group", cx);
         }
-        self.seat.adopt(now, record, cx);
-        if self.may_differ && self.seat.is_bound() && cx.node.is_linked() {
+        self.role_state.adopt(now, config, cx);
+        if self.may_differ && self.role_state.is_bound() && cx.node.is_linked() {
             cx.notice("Commit quorum: a full sync follows, since an option has allowed this replica's data to differ");
             cx.node.drop_link(now.ms, Some(0));
             cx.node.data_differs(now.ms);
@@ -372,16 +379,20 @@ impl Quorum {
 
     /// A full sync has replaced the data.
     pub fn data_replaced(&mut self, now: Now, text: Option<&str>, cx: &mut Context) {
-        let record = text.and_then(|text| self.accept_record(text, cx));
-        let is_expected =
-            self.seat.own.affiliation.group().is_none_or(|group| record.as_ref().is_some_and(|new| new.group == group));
-        if !is_expected || !self.seat.own.affiliation.is_continued_by(record.as_ref(), cx.node.offset()) {
-            self.seat.leave("the data of the full sync does not continue its own", cx);
+        let config = text.and_then(|text| self.accept_config(text, cx));
+        let is_expected = self
+            .role_state
+            .local
+            .affiliation
+            .group()
+            .is_none_or(|group| config.as_ref().is_some_and(|new| new.group == group));
+        if !is_expected || !self.role_state.local.affiliation.is_continued_by(config.as_ref(), cx.node.offset()) {
+            self.role_state.leave("the data of the full sync does not continue its own", cx);
         }
-        self.seat.own.identity.data_replaced();
-        self.seat.has_keys = true;
+        self.role_state.local.identity.data_replaced();
+        self.role_state.has_keys = true;
         self.may_differ = false;
-        record.into_iter().for_each(|record| self.seat.adopt(now, record, cx));
+        config.into_iter().for_each(|config| self.role_state.adopt(now, config, cx));
     }
 
     // Peers.
@@ -399,45 +410,47 @@ impl Quorum {
             self.complaints.log(cx, from.seen_ip, error.to_string(), &[b"REPLCONF quorum", from.state]);
             return Err(error);
         };
-        let (ours, theirs) = (self.seat.own.affiliation.group(), state.open_group());
-        let founds =
-            ours.is_none() && self.seat.size > 0 && !cx.node.is_replica() && !breaks(Mutant::QuorumFoundsBesideGroup);
+        let (ours, theirs) = (self.role_state.local.affiliation.group(), state.open_group());
+        let founds = ours.is_none()
+            && self.role_state.size > 0
+            && !cx.node.is_replica()
+            && !breaks(Mutant::QuorumFoundsBesideGroup);
         if self.life != Life::Running {
             return Err(PeerError::Loading);
         } else if !from.has_right || ours.is_some() && theirs.is_some() && ours != theirs {
             let error = if from.has_right { PeerError::OtherGroup } else { PeerError::NoRight };
-            if self.seat.size > 0 {
+            if self.role_state.size > 0 {
                 self.complaints.log(cx, from.seen_ip, error.to_string(), &[b"REPLCONF quorum", from.state]);
             }
             self.voters.forget(client);
-            return Ok(self.seat.state(fresh_ms(now), cx).to_string());
+            return Ok(self.role_state.peer_state(fresh_ms(now), cx).to_string());
         } else if let Some(group) = theirs
             && ours.is_none()
             && !cx.node.is_replica()
             && !breaks(Mutant::QuorumFoundsBesideGroup)
-            && self.seat.accept_claim(group, cx)
+            && self.role_state.accept_claim(group, cx)
         {
-            self.seat.meet_group(now, group, cx);
-        } else if let Some(group) = theirs.filter(|_| founds && self.seat.intent == Intent::Serve) {
+            self.role_state.join_group(now, group, cx);
+        } else if let Some(group) = theirs.filter(|_| founds && self.role_state.intent == Intent::Serve) {
             cx.warn(format!(
                 "Commit quorum: no group is founded, since a replica at {} belongs to the group {group}",
                 from.seen_ip
             ));
-            self.seat.intent = Intent::Refrain;
+            self.role_state.intent = Intent::Refrain;
         }
         if let Some(contact) = cx.node.replicas().contact(client).filter(|_| theirs.is_some()) {
             let address = Some((contact.ip().to_owned(), contact.port)).filter(is_address);
-            address.into_iter().for_each(|address| self.seat.own.affiliation.add_peer(address));
+            address.into_iter().for_each(|address| self.role_state.local.affiliation.add_peer(address));
         }
-        self.seat.meet_state(now, &state, cx);
+        self.role_state.observe_peer(now, &state, cx);
         self.voters.introduce(client, state, from.own_ip);
-        Ok(self.seat.state(fresh_ms(now), cx).to_string())
+        Ok(self.role_state.peer_state(fresh_ms(now), cx).to_string())
     }
 
     /// Whether this client is the candidate that has our promise (rule 9).
     pub fn may_fetch(&self, client: ReplicaId) -> bool {
-        self.seat.is_bound()
-            && self.voters.id_of(client).is_some_and(|id| self.seat.own.identity.candidate() == Some(id))
+        self.role_state.is_bound()
+            && self.voters.id_of(client).is_some_and(|id| self.role_state.local.identity.candidate() == Some(id))
     }
 
     /// `QUORUM`.
@@ -456,12 +469,12 @@ impl Quorum {
             Ok(Some(answer)) => answer,
             Err(PeerError::OtherGroup) if !is_stand => {
                 // A first probe may overtake the first record, and a last one the closing record.
-                if self.seat.is_bound() || !cx.node.is_linked() {
+                if self.role_state.is_bound() || !cx.node.is_linked() {
                     complain(self, PeerError::OtherGroup, cx);
                 }
-                PeerAnswer::Line(Reply::Refused(self.seat.state(fresh_ms(now), cx)).to_string())
+                PeerAnswer::Line(Reply::Refused(self.role_state.peer_state(fresh_ms(now), cx)).to_string())
             }
-            Ok(None) => PeerAnswer::Line(Reply::Refused(self.seat.state(fresh_ms(now), cx)).to_string()),
+            Ok(None) => PeerAnswer::Line(Reply::Refused(self.role_state.peer_state(fresh_ms(now), cx)).to_string()),
             Err(error) => {
                 complain(self, error, cx);
                 PeerAnswer::Error(error)
@@ -479,51 +492,55 @@ impl Quorum {
     ) -> Result<Option<PeerAnswer>, PeerError> {
         let (now_ms, line) = (fresh_ms(now), |reply: Reply| Ok(Some(PeerAnswer::Line(reply.to_string()))));
         let (group, epoch) = match request {
-            Request::Status => return line(Reply::State(self.seat.state(now_ms, cx))),
+            Request::Status => return line(Reply::State(self.role_state.peer_state(now_ms, cx))),
             Request::Peers { group, sender } => return line(self.answer_peers(now_ms, group, sender, seen_ip, cx)),
             Request::Elect { group, epoch, .. }
             | Request::Probe { group, epoch, .. }
             | Request::Stand { group, epoch } => (group, epoch),
         };
-        if epoch > self.seat.own.identity.epoch_max() {
+        if epoch > self.role_state.local.identity.epoch_max() {
             return Err(PeerError::Epoch);
         }
         if matches!(request, Request::Probe { .. })
-            && !self.seat.is_bound()
+            && !self.role_state.is_bound()
             && !cx.node.is_linked()
             && cx.settings.quorum.is_exact
         {
             // The closing record of a deposed primary may never have committed.
-            let was_reopened =
-                self.seat.own.affiliation.last_record().is_some_and(|last| last.group == group && last.epoch < epoch);
+            let was_reopened = self
+                .role_state
+                .local
+                .affiliation
+                .last_config()
+                .is_some_and(|last| last.group == group && last.epoch < epoch);
             if was_reopened && cx.node.is_replica()
-                || cx.node.link().and_then(repl::Link::receiving).is_none() && self.seat.accept_claim(group, cx)
+                || cx.node.link().and_then(repl::Link::receiving).is_none() && self.role_state.accept_claim(group, cx)
             {
-                self.seat.leave("", cx);
-                self.seat.meet_group(now, group, cx);
+                self.role_state.leave("", cx);
+                self.role_state.join_group(now, group, cx);
             }
         }
-        if self.seat.own.affiliation.group() != Some(group) {
+        if self.role_state.local.affiliation.group() != Some(group) {
             return Err(PeerError::OtherGroup);
         }
         match request {
             Request::Status | Request::Peers { .. } => unreachable!("it was answered"),
-            Request::Elect { candidate, .. } => Ok(self.seat.promise(now, epoch, candidate, cx)),
+            Request::Elect { candidate, .. } => Ok(self.role_state.promise(now, epoch, candidate, cx)),
             Request::Probe { number, primary: (host, port), commit, .. } => {
                 let primary = (if host == SEEN_HOST { seen_ip.to_owned() } else { host }, port);
-                if self.seat.hear_probe(now, epoch, primary, commit, cx) {
-                    line(Reply::Alive(number, self.seat.own.id()))
+                if self.role_state.hear_probe(now, epoch, primary, commit, cx) {
+                    line(Reply::Alive(number, self.role_state.local.id()))
                 } else {
                     Ok(None)
                 }
             }
             Request::Stand { .. } => {
-                let Part::Replica(_, election) = &mut self.seat.part else { return Err(PeerError::Epoch) };
-                if epoch != self.seat.own.identity.promised() || !self.seat.own.has_data(cx) {
+                let Role::Follower(_, election) = &mut self.role_state.role else { return Err(PeerError::Epoch) };
+                if epoch != self.role_state.local.identity.promised() || !self.role_state.local.has_data(cx) {
                     return Err(PeerError::Epoch);
                 }
-                self.seat.own.identity.meet_primary(epoch);
-                election.order(now_ms, now.ms, Order::Handover(epoch), &self.seat.own, cx);
+                self.role_state.local.identity.observe_primary(epoch);
+                election.order(now_ms, now.ms, Order::Handover(epoch), &self.role_state.local, cx);
                 line(Reply::Ok)
             }
         }
@@ -531,34 +548,34 @@ impl Quorum {
 
     /// Rule 25.
     fn answer_peers(&mut self, now_ms: i64, group: Id, mut sender: Voter, seen_ip: &str, cx: &Context) -> Reply {
-        let state = self.seat.state(now_ms, cx);
-        let own = &mut self.seat.own;
-        if own.affiliation.group() != Some(group) {
+        let state = self.role_state.peer_state(now_ms, cx);
+        let local = &mut self.role_state.local;
+        if local.affiliation.group() != Some(group) {
             return Reply::Refused(state);
         }
         if sender.address.0 == SEEN_HOST {
             sender.address.0 = seen_ip.to_owned();
         }
         if is_address(&sender.address) {
-            own.directory.add_hint(now_ms, sender, own.affiliation.record());
+            local.directory.add_hint(now_ms, sender, local.affiliation.config());
         }
-        Reply::Peers(state, own.found_voters())
+        Reply::Peers(state, local.found_voters())
     }
 
     // A round.
 
     /// The offset and the probe that this round's replies wait for, if any. `boot_ms` was read after the batch.
     #[inline]
-    pub fn ticket(&mut self, boot_ms: i64, cx: &Context) -> Option<Horizon> {
+    pub fn barrier(&mut self, boot_ms: i64, cx: &Context) -> Option<CommitPoint> {
         let before_ms = std::mem::replace(&mut self.boot_ms, boot_ms);
         let boot_ms = if breaks(Mutant::QuorumClockBeforeBatch) { before_ms } else { boot_ms };
-        match &mut self.seat.part {
-            _ if self.seat.gives_up => Some(Horizon::ALL),
-            Part::Leader(leader) => Some(Horizon {
+        match &mut self.role_state.role {
+            _ if self.role_state.gives_up => Some(CommitPoint::ALL),
+            Role::Leader(leader) => Some(CommitPoint {
                 offset: cx.node.offset(),
                 probe: leader.probes.needed(cx.settings.quorum.reads, boot_ms),
             }),
-            Part::Replica(..) => None,
+            Role::Follower(..) => None,
         }
     }
 
@@ -568,22 +585,22 @@ impl Quorum {
         if self.life != Life::Running {
             return;
         }
-        let (own, now_ms) = (&mut self.seat.own, fresh_ms(now));
-        self.seat.has_news = false;
+        let (local, now_ms) = (&mut self.role_state.local, fresh_ms(now));
+        self.role_state.has_news = false;
         if now_ms - std::mem::replace(&mut self.round_ms, now_ms) > STALL_MS {
             self.awake_ms = now_ms;
         }
-        own.affiliation.raise_floor(&cx.node);
-        let has_position = own.position(cx).is_some();
-        let is_stale = has_position && own.identity.is_claim_stale(aof, &cx.settings.aof);
-        if own.affiliation.is_bound() && (is_stale || own.identity.lacks_file(now_ms)) {
-            store_changes(now_ms, aof, own, cx);
+        local.affiliation.raise_floor(&cx.node);
+        let has_position = local.position(cx).is_some();
+        let is_stale = has_position && local.identity.is_durability_stale(aof, &cx.settings.aof);
+        if local.affiliation.is_bound() && (is_stale || local.identity.lacks_file(now_ms)) {
+            store_changes(now_ms, aof, local, cx);
         }
-        let is_counted = has_position && (cx.node.is_linked() || matches!(self.seat.part, Part::Leader(_)));
-        let offset = is_counted.then(|| own.identity.acknowledge(aof, &cx.settings.aof, &cx.node)).flatten();
-        match &mut self.seat.part {
-            Part::Leader(leader) => leader.count(now_ms, offset, own, cx),
-            Part::Replica(follower, _) => follower.acknowledge(offset, own, cx),
+        let is_counted = has_position && (cx.node.is_linked() || matches!(self.role_state.role, Role::Leader(_)));
+        let offset = is_counted.then(|| local.identity.acknowledge(aof, &cx.settings.aof, &cx.node)).flatten();
+        match &mut self.role_state.role {
+            Role::Leader(leader) => leader.count(now_ms, offset, local, cx),
+            Role::Follower(follower, _) => follower.acknowledge(offset, local, cx),
         }
     }
 
@@ -593,27 +610,28 @@ impl Quorum {
         if self.life != Life::Running {
             return;
         }
-        let (own, now_ms) = (&mut self.seat.own, fresh_ms(now));
-        match &mut self.seat.part {
-            Part::Leader(leader) => {
+        let (local, now_ms) = (&mut self.role_state.local, fresh_ms(now));
+        match &mut self.role_state.role {
+            Role::Leader(leader) => {
                 let held = process.held;
-                leader.probe(now_ms, self.boot_ms, held, own, cx);
-                self.seat.is_congested =
+                leader.probe(now_ms, self.boot_ms, held, local, cx);
+                self.role_state.is_congested =
                     held.bytes > HELD_BYTES_MAX && held.since_ms.is_some_and(|at_ms| now_ms - at_ms >= HELD_MS);
-                self.seat.gives_up = now_ms - self.awake_ms >= STALL_MS && leader.time_out(now_ms, held, own, cx);
+                self.role_state.gives_up =
+                    now_ms - self.awake_ms >= STALL_MS && leader.time_out(now_ms, held, local, cx);
                 let is_handing_over = cx.node.failover_stage() == Stage::WaitForSync;
                 let has_answered = leader.has_answered_for_handover(now_ms, is_handing_over, held);
                 let (is_settled, has_all) = (leader.is_settled(), leader.commit() == Some(cx.node.offset()));
-                if let Some(record) =
-                    own.affiliation.record().filter(|record| record.is_closing() && is_settled).cloned()
+                if let Some(config) =
+                    local.affiliation.config().filter(|config| config.is_closing() && is_settled).cloned()
                 {
-                    self.seat.close(record, cx);
+                    self.role_state.close(config, cx);
                 } else if is_handing_over {
-                    self.seat.hand_over(now, has_all && has_answered, cx);
+                    self.role_state.hand_over(now, has_all && has_answered, cx);
                 }
             }
-            Part::Replica(..) if !own.affiliation.is_bound() => {}
-            Part::Replica(..) if !cx.node.is_replica() => {
+            Role::Follower(..) if !local.affiliation.is_bound() => {}
+            Role::Follower(..) if !cx.node.is_replica() => {
                 if !cx.engine.script_suspended {
                     cx.node.resign(now.ms, None);
                     // The script's reply may have come after the others were given up.
@@ -621,18 +639,21 @@ impl Quorum {
                 }
             }
             // A win changes the data's position, so it waits for the next round.
-            Part::Replica(..) if process.aof.awaits_snapshot() => self.seat.has_news = true,
-            Part::Replica(follower, election) => {
-                if cx.node.is_linked() && !election.is_standing() {
+            Role::Follower(..) if process.aof.awaits_snapshot() => self.role_state.has_news = true,
+            Role::Follower(follower, election) => {
+                if cx.node.is_linked() && !election.is_candidate() {
                     follower.note_link();
                 }
-                if election.is_due(now_ms, own, cx) {
-                    own.aof_failed_ms = process.aof.failure().map(|_| own.aof_failed_ms.unwrap_or(now_ms));
+                if election.is_due(now_ms, local, cx) {
+                    local.aof_failed_ms = process.aof.failure().map(|_| local.aof_failed_ms.unwrap_or(now_ms));
                     let followed_epoch =
-                        follower.followed_epoch(now.ms, election.has_seen_vacancy(now_ms, cx), own, cx);
+                        follower.followed_epoch(now.ms, election.has_seen_vacancy(now_ms, cx), local, cx);
                     let at =
-                        Circumstances { now_ms, steady_ms: now.ms, followed_epoch, is_stopping: process.is_stopping };
-                    election.step(at, own, cx).into_iter().for_each(|decision| self.seat.decide(now, decision, cx));
+                        ElectionInputs { now_ms, steady_ms: now.ms, followed_epoch, is_stopping: process.is_stopping };
+                    election
+                        .step(at, local, cx)
+                        .into_iter()
+                        .for_each(|decision| self.role_state.decide(now, decision, cx));
                 }
             }
         }
@@ -643,25 +664,25 @@ impl Quorum {
         if self.life != Life::Running {
             return;
         }
-        let (now_ms, state) = (fresh_ms(now), self.seat.state(fresh_ms(now), cx));
+        let (now_ms, state) = (fresh_ms(now), self.role_state.peer_state(fresh_ms(now), cx));
         let is_awake = now_ms - self.awake_ms >= STALL_MS && now_ms - self.round_ms <= STALL_MS;
         // A damaged voter file is all that keeps the next start from serving outside its group, so it stays.
-        if self.seat.is_bound() || self.seat.intent != Intent::AwaitGroup {
-            store_changes(now_ms, aof, &mut self.seat.own, cx);
+        if self.role_state.is_bound() || self.role_state.intent != Intent::AwaitGroup {
+            store_changes(now_ms, aof, &mut self.role_state.local, cx);
         }
         if is_awake {
-            self.seat.own.peers.tick(now_ms, cx);
+            self.role_state.local.peers.tick(now_ms, cx);
         }
-        let own = &mut self.seat.own;
-        own.aof_failed_ms = aof.failure().map(|_| own.aof_failed_ms.unwrap_or(now_ms));
-        own.survey(now_ms, cx);
-        match &mut self.seat.part {
-            Part::Leader(_) => self.review(now, is_awake, cx),
-            Part::Replica(follower, _) => {
-                if self.seat.farewell_until_ms.take_if(|until_ms| now_ms >= *until_ms).is_some() {
-                    follower.acknowledge(None, &self.seat.own, cx);
+        let local = &mut self.role_state.local;
+        local.aof_failed_ms = aof.failure().map(|_| local.aof_failed_ms.unwrap_or(now_ms));
+        local.survey(now_ms, cx);
+        match &mut self.role_state.role {
+            Role::Leader(_) => self.review(now, is_awake, cx),
+            Role::Follower(follower, _) => {
+                if self.role_state.farewell_until_ms.take_if(|until_ms| now_ms >= *until_ms).is_some() {
+                    follower.acknowledge(None, &self.role_state.local, cx);
                 }
-                let is_outside = !self.seat.own.affiliation.is_bound();
+                let is_outside = !self.role_state.local.affiliation.is_bound();
                 if is_outside && (cx.node.is_linked() || !cx.node.is_replica()) {
                     follower.note_link();
                 }
@@ -670,13 +691,13 @@ impl Quorum {
                 }
                 if !is_outside
                     && cx.node.failover_stage() == Stage::InProgress
-                    && now_ms - self.seat.stepped_down_ms > HANDOVER_MS
+                    && now_ms - self.role_state.stepped_down_ms > HANDOVER_MS
                 {
                     cx.node.abort_failover(now.ms, "the target has not won in time");
                 }
                 let is_settled =
-                    !cx.node.is_replica() && cx.node.failover_stage() == Stage::None && !self.seat.gives_up;
-                if is_outside && self.seat.may_found(cx) && is_settled {
+                    !cx.node.is_replica() && cx.node.failover_stage() == Stage::None && !self.role_state.gives_up;
+                if is_outside && self.role_state.may_found(cx) && is_settled {
                     self.found(now_ms, cx);
                 }
             }
@@ -685,9 +706,11 @@ impl Quorum {
 
     /// Rule 13.
     fn found(&mut self, now_ms: i64, cx: &mut Context) {
-        let Ok(voters) = self.voters.first_list(now_ms, self.seat.size, &self.seat.own, &cx.node) else { return };
+        let Ok(voters) = self.voters.first_list(now_ms, self.role_state.size, &self.role_state.local, &cx.node) else {
+            return;
+        };
         // Without answers to its probes, a primary that has founded a group would stop serving.
-        let peers = &mut self.seat.own.peers;
+        let peers = &mut self.role_state.local.peers;
         let is_unproven =
             |voter: &&Voter| peers.id_at(&voter.address) != Some(voter.id) || peers.is_failing(&voter.address);
         let unproven: Vec<&Voter> = voters[1..].iter().filter(is_unproven).collect();
@@ -699,52 +722,66 @@ impl Quorum {
         if !unproven.is_empty() {
             return;
         }
-        let record = Record { group: self.seat.own.random_id(), epoch: 1, size: self.seat.size, voters, deed: None };
-        cx.notice(format!("Commit quorum: founding a group, since enough replicas have caught up: {record}"));
-        self.seat.own.identity.forget_epochs();
-        self.seat.lead(now_ms, Origin::Founded { was_serving: self.seat.intent != Intent::AwaitGroup }, record, cx);
+        let config = ConfigEntry {
+            group: self.role_state.local.random_id(),
+            epoch: 1,
+            size: self.role_state.size,
+            voters,
+            ownership: None,
+        };
+        cx.notice(format!("Commit quorum: founding a group, since enough replicas have caught up: {config}"));
+        self.role_state.local.identity.forget_epochs();
+        self.role_state.lead(
+            now_ms,
+            Origin::Founded { was_serving: self.role_state.intent != Intent::AwaitGroup },
+            config,
+            cx,
+        );
     }
 
     /// A primary changes the list (rule 12), or makes way if it cannot commit (rule 18).
     fn review(&mut self, now: Now, is_awake: bool, cx: &mut Context) {
-        let (Part::Leader(leader), Some(record)) = (&mut self.seat.part, self.seat.own.affiliation.record()) else {
+        let (Role::Leader(leader), Some(config)) =
+            (&mut self.role_state.role, self.role_state.local.affiliation.config())
+        else {
             return;
         };
         let (now_ms, after_ms) = (fresh_ms(now), cx.settings.quorum.failover_after_ms);
-        leader.retain(|id| record.lists(id) || self.voters.is_connected(id));
-        if self.voters.is_copying(record, &cx.node) {
+        leader.retain(|id| config.lists(id) || self.voters.is_connected(id));
+        if self.voters.is_copying(config, &cx.node) {
             leader.note_progress(now_ms);
         }
         // Stepping down for the disk's sake would only end the reads too, unless another voter can do better.
-        let failed_ms = self.seat.own.aof_failed_ms;
-        let failed_ms =
-            failed_ms.filter(|at_ms| self.seat.own.has_fit_successor(*at_ms) || breaks(Mutant::QuorumLeavesForNobody));
+        let failed_ms = self.role_state.local.aof_failed_ms;
+        let failed_ms = failed_ms
+            .filter(|at_ms| self.role_state.local.has_fit_successor(*at_ms) || breaks(Mutant::QuorumLeavesForNobody));
         let failed = failed_ms.map(|since_ms| (since_ms, "its append-only file fails"));
         let stuck =
             leader.stuck().into_iter().chain(failed).min().filter(|(since_ms, _)| now_ms - since_ms >= after_ms);
         if let Some((_, why)) = stuck.filter(|_| after_ms > 0 && is_awake && !leader.is_founding()) {
-            return self.seat.step_down(now, &format!("for quorum-failover-after {why}"), None, cx);
+            return self.role_state.step_down(now, &format!("for quorum-failover-after {why}"), None, cx);
         }
         if cx.node.failover_stage() == Stage::None
-            && let Some((record, why)) = self.voters.next_record(now_ms, self.seat.size, leader, &self.seat.own, cx)
+            && let Some((config, why)) =
+                self.voters.next_config(now_ms, self.role_state.size, leader, &self.role_state.local, cx)
         {
-            cx.notice(format!("Commit quorum: {why}: {}", record.without_deed()));
-            leader.append(now_ms, record, &mut self.seat.own, cx);
+            cx.notice(format!("Commit quorum: {why}: {}", config.without_ownership()));
+            leader.append(now_ms, config, &mut self.role_state.local, cx);
         }
     }
 }
 
 /// Brings the voter file up to date.
-fn store_changes(now_ms: i64, aof: &Aof, own: &mut Own, cx: &mut Context) {
-    let claim = if own.identity.keeps_claim(aof, &cx.settings.aof, &cx.node) {
-        own.identity.claim()
-    } else if own.has_data(cx) {
-        own.identity.due_claim(aof, &cx.settings.aof, &cx.node)
+fn store_changes(now_ms: i64, aof: &Aof, local: &mut LocalVoter, cx: &mut Context) {
+    let durability = if local.identity.keeps_durability(aof, &cx.settings.aof, &cx.node) {
+        local.identity.durability()
+    } else if local.has_data(cx) {
+        local.identity.due_durability(aof, &cx.settings.aof, &cx.node)
     } else {
-        Claim::Nothing
+        Durability::Nothing
     };
-    let file = own.file(claim);
-    if own.identity.must_store(now_ms, &file) {
-        own.store(cx, file);
+    let file = local.file(durability);
+    if local.identity.must_store(now_ms, &file) {
+        local.store(cx, file);
     }
 }

@@ -4,8 +4,8 @@
 //! So it acknowledges only what the claim *on the disk* covers, and a promise leaves only when the file has it or has no claim.
 
 use super::api::Start;
-use super::record::{Id, Position};
-use super::voter_file::{self, Claim, VoterFile};
+use super::config_entry::{Id, Position};
+use super::voter_file::{self, Durability, VoterFile};
 use crate::api::HostPort;
 use aof::{Aof, Fsync};
 use repl::Node;
@@ -33,7 +33,7 @@ struct OnDisk {
     /// The file, unless it is unknown: unreadable, another server's, or in doubt after a failure.
     known: Option<Option<VoterFile>>,
     /// The strongest claim that it may make for our id.
-    claim: Claim,
+    durability: Durability,
     /// The least that it has promised, if it makes a claim.
     promised: u64,
     /// The change that the driver is making.
@@ -50,7 +50,7 @@ pub struct Identity {
     /// The latest epoch that the server has met. It acknowledges nothing for an earlier one.
     promised: u64,
     /// The latest epoch that it can no longer give to a candidate, and the candidate that got it.
-    given: (u64, Option<Id>),
+    vote: (u64, Option<Id>),
     /// The latest epoch that it knows to have had a primary.
     with_primary: u64,
     /// The most that it has acknowledged of its present data.
@@ -62,13 +62,19 @@ pub struct Identity {
 
 impl Identity {
     pub fn new(id: Id) -> Self {
-        let disk = OnDisk { known: Some(None), claim: Claim::Nothing, promised: 0, storing: None, retry_ms: i64::MIN };
+        let disk = OnDisk {
+            known: Some(None),
+            durability: Durability::Nothing,
+            promised: 0,
+            storing: None,
+            retry_ms: i64::MIN,
+        };
         Self {
             id,
             owner: String::new(),
             boot_id: None,
             promised: 0,
-            given: (0, None),
+            vote: (0, None),
             with_primary: 0,
             acknowledged: 0,
             awaits_base: false,
@@ -82,7 +88,7 @@ impl Identity {
         (self.owner, self.boot_id) = (start.owner, start.boot_id.as_deref().map(voter_file::boot_id));
         let file = self.disk.known.as_ref()?.as_ref()?;
         if !breaks(Mutant::QuorumForgetsPromise) {
-            (self.promised, self.given) = (file.promised, (file.promised, None));
+            (self.promised, self.vote) = (file.promised, (file.promised, None));
         }
         Some(file)
     }
@@ -92,33 +98,39 @@ impl Identity {
         let file = self.disk.known.as_ref().ok_or("the voter file is damaged or another server's")?;
         let file = file.as_ref().ok_or("there is no voter file")?;
         let position = data.filter(|(group, _)| *group == file.group).map(|(_, position)| position);
-        let doubt = match &file.claim {
-            Claim::Nothing => Some("the last run had no complete append-only file, and did not save when it stopped"),
-            Claim::Boot(_) | Claim::Synced | Claim::Stopped(_) if position.is_none() => {
+        let doubt = match &file.durability {
+            Durability::Nothing => {
+                Some("the last run had no complete append-only file, and did not save when it stopped")
+            }
+            Durability::Boot(_) | Durability::Synced | Durability::Stopped(_) if position.is_none() => {
                 Some("the data files do not hold the group's data")
             }
-            Claim::Stopped(at) => (position != Some(*at)).then_some("the data files are not those of the last stop"),
-            Claim::Boot(_) | Claim::Synced if !is_replayed => Some("the data is not from the append-only file"),
-            Claim::Boot(id) => (self.boot_id != Some(*id) && !breaks(Mutant::QuorumBootBelieved))
+            Durability::Stopped(at) => {
+                (position != Some(*at)).then_some("the data files are not those of the last stop")
+            }
+            Durability::Boot(_) | Durability::Synced if !is_replayed => {
+                Some("the data is not from the append-only file")
+            }
+            Durability::Boot(id) => (self.boot_id != Some(*id) && !breaks(Mutant::QuorumBootBelieved))
                 .then_some("the machine has restarted, and appendfsync was not always"),
-            Claim::Synced => None,
+            Durability::Synced => None,
         };
         doubt.filter(|_| !breaks(Mutant::QuorumAmnesiacKeepsId)).map_or(Ok(()), Err)?;
         (self.id, self.acknowledged) = (file.id, position.map_or(0, |at| at.offset));
-        (self.disk.claim, self.disk.promised) = (file.claim, file.promised);
+        (self.disk.durability, self.disk.promised) = (file.durability, file.promised);
         Ok(())
     }
 
     /// The server no longer has what it has acknowledged, so it is somebody else. In another group, epochs begin again.
     pub fn renew(&mut self, id: Id, keeps_group: bool) {
-        (self.id, self.acknowledged, self.disk.claim) = (id, 0, Claim::Nothing);
+        (self.id, self.acknowledged, self.disk.durability) = (id, 0, Durability::Nothing);
         if !keeps_group {
             self.forget_epochs();
         }
     }
 
     pub fn forget_epochs(&mut self) {
-        (self.promised, self.given, self.with_primary) = (0, (0, None), 0);
+        (self.promised, self.vote, self.with_primary) = (0, (0, None), 0);
     }
 
     pub fn id(&self) -> Id {
@@ -137,15 +149,15 @@ impl Identity {
     }
 
     /// Somebody has promised this epoch. The server may still give it to the candidate.
-    pub fn meet(&mut self, epoch: u64) {
+    pub fn observe_epoch(&mut self, epoch: u64) {
         self.promised = self.promised.max(epoch.min(self.epoch_max()));
     }
 
     /// This epoch has a primary.
-    pub fn meet_primary(&mut self, epoch: u64) {
-        self.meet(epoch);
-        if epoch >= self.given.0 && epoch <= self.promised {
-            self.given = (epoch, None);
+    pub fn observe_primary(&mut self, epoch: u64) {
+        self.observe_epoch(epoch);
+        if epoch >= self.vote.0 && epoch <= self.promised {
+            self.vote = (epoch, None);
         }
         self.with_primary = self.with_primary.max(epoch.min(self.promised));
     }
@@ -155,35 +167,35 @@ impl Identity {
     }
 
     /// Promises an epoch to a candidate, unless another one has it. Asking twice is harmless.
-    pub fn give(&mut self, epoch: u64, candidate: Id) -> bool {
-        let is_again = self.given == (epoch, Some(candidate))
-            || breaks(Mutant::QuorumPromisesTwice) && self.given.1.is_some_and(|other| other != self.id);
-        let gives = epoch >= self.promised && (epoch > self.given.0 || is_again);
+    pub fn grant_vote(&mut self, epoch: u64, candidate: Id) -> bool {
+        let is_again = self.vote == (epoch, Some(candidate))
+            || breaks(Mutant::QuorumPromisesTwice) && self.vote.1.is_some_and(|other| other != self.id);
+        let gives = epoch >= self.promised && (epoch > self.vote.0 || is_again);
         if gives {
-            (self.promised, self.given) = (epoch, (epoch, Some(candidate)));
+            (self.promised, self.vote) = (epoch, (epoch, Some(candidate)));
         }
         gives
     }
 
     /// The candidate that has the latest epoch from this server.
     pub fn candidate(&self) -> Option<Id> {
-        self.given.1.filter(|_| self.given.0 == self.promised)
+        self.vote.1.filter(|_| self.vote.0 == self.promised)
     }
 
     /// Whether the server would come back with its last promise, or as somebody else.
-    pub fn is_promise_safe(&self) -> bool {
-        self.disk.claim == Claim::Nothing || self.given.1.is_none() || self.disk.promised >= self.given.0
+    pub fn is_vote_safe(&self) -> bool {
+        self.disk.durability == Durability::Nothing || self.vote.1.is_none() || self.disk.promised >= self.vote.0
     }
 
     // Claims.
 
     /// The strongest claim that the append-only file supports.
-    fn possible_claim(&self, aof: &Aof, settings: &aof::Settings) -> Claim {
+    fn possible_durability(&self, aof: &Aof, settings: &aof::Settings) -> Durability {
         match self.boot_id {
-            Some(_) if !aof.is_healthy() || !settings.enabled => Claim::Nothing,
-            Some(_) if settings.fsync == Fsync::Always && !settings.no_fsync_on_rewrite => Claim::Synced,
-            Some(boot_id) => Claim::Boot(boot_id),
-            None => Claim::Nothing,
+            Some(_) if !aof.is_healthy() || !settings.enabled => Durability::Nothing,
+            Some(_) if settings.fsync == Fsync::Always && !settings.no_fsync_on_rewrite => Durability::Synced,
+            Some(boot_id) => Durability::Boot(boot_id),
+            None => Durability::Nothing,
         }
     }
 
@@ -194,8 +206,8 @@ impl Identity {
             return None;
         }
         // Keeping within the possible claim lets the files catch up with it.
-        let possible = covered(self.possible_claim(aof, settings), aof, node);
-        let claimed = if breaks(Mutant::QuorumClaimWeakenedLate) { Claim::Nothing } else { self.disk.claim };
+        let possible = covered(self.possible_durability(aof, settings), aof, node);
+        let claimed = if breaks(Mutant::QuorumClaimWeakenedLate) { Durability::Nothing } else { self.disk.durability };
         let offset = possible.unwrap_or(node.offset()).min(covered(claimed, aof, node)?);
         let offset = if breaks(Mutant::QuorumAcksBeforeAppend) { node.offset() } else { offset };
         self.acknowledged = self.acknowledged.max(offset);
@@ -220,32 +232,32 @@ impl Identity {
 
     /// Whether the claim stays during a full sync. The synced files of the old data remain until the new base replaces them, and they hold
     /// all that the server has acknowledged.
-    pub fn keeps_claim(&self, aof: &Aof, settings: &aof::Settings, node: &Node) -> bool {
-        self.disk.claim == Claim::Synced
+    pub fn keeps_durability(&self, aof: &Aof, settings: &aof::Settings, node: &Node) -> bool {
+        self.disk.durability == Durability::Synced
             && self.is_writing_base(aof, settings, node)
             && !breaks(Mutant::QuorumAcksBeforeBase)
     }
 
     /// The claim that the file is to make while the server runs. It grows only when it covers all that was acknowledged.
-    pub fn due_claim(&self, aof: &Aof, settings: &aof::Settings, node: &Node) -> Claim {
-        let possible = self.possible_claim(aof, settings);
+    pub fn due_durability(&self, aof: &Aof, settings: &aof::Settings, node: &Node) -> Durability {
+        let possible = self.possible_durability(aof, settings);
         match covered(possible, aof, node) {
-            Some(offset) if offset >= self.acknowledged || possible <= self.disk.claim => possible,
-            Some(_) => self.disk.claim,
-            None => Claim::Nothing,
+            Some(offset) if offset >= self.acknowledged || possible <= self.disk.durability => possible,
+            Some(_) => self.disk.durability,
+            None => Durability::Nothing,
         }
     }
 
     /// Whether the file's claim differs from what the append-only file supports. This is cheap enough for each round.
-    pub fn is_claim_stale(&self, aof: &Aof, settings: &aof::Settings) -> bool {
-        self.possible_claim(aof, settings) != self.disk.claim
+    pub fn is_durability_stale(&self, aof: &Aof, settings: &aof::Settings) -> bool {
+        self.possible_durability(aof, settings) != self.disk.durability
     }
 
     // The file.
 
     /// The file for a server of this group.
-    pub fn file(&self, claim: Claim, group: Id, peers: Vec<HostPort>) -> VoterFile {
-        VoterFile { owner: self.owner.clone(), id: self.id, promised: self.promised, claim, group, peers }
+    pub fn file(&self, durability: Durability, group: Id, peers: Vec<HostPort>) -> VoterFile {
+        VoterFile { owner: self.owner.clone(), id: self.id, promised: self.promised, durability, group, peers }
     }
 
     /// Whether there is no file, and it is time to write one. Without it a restart would know nothing of the group.
@@ -257,8 +269,8 @@ impl Identity {
         self.disk.storing.is_some()
     }
 
-    pub fn claim(&self) -> Claim {
-        self.disk.claim
+    pub fn durability(&self) -> Durability {
+        self.disk.durability
     }
 
     /// Whether the disk is to be changed to this. Epochs that were only met need no write: the data holds those that matter.
@@ -267,17 +279,17 @@ impl Identity {
             (Some(known), Some(wanted)) => *known == VoterFile { promised: known.promised, ..wanted.clone() },
             (known, wanted) => known.is_none() && wanted.is_none(),
         };
-        let is_current = self.disk.known.as_ref().is_some_and(is_same) && self.is_promise_safe();
+        let is_current = self.disk.known.as_ref().is_some_and(is_same) && self.is_vote_safe();
         !is_current && self.disk.storing.is_none() && now_ms >= self.disk.retry_ms
     }
 
     /// The driver is about to store this. Returns its text.
     pub fn begin_store(&mut self, file: Option<VoterFile>) -> Option<String> {
-        if let Some(file) = file.as_ref().filter(|file| file.claim > self.disk.claim) {
-            if self.disk.claim == Claim::Nothing {
+        if let Some(file) = file.as_ref().filter(|file| file.durability > self.disk.durability) {
+            if self.disk.durability == Durability::Nothing {
                 self.disk.promised = file.promised;
             }
-            self.disk.claim = file.claim;
+            self.disk.durability = file.durability;
         }
         self.disk.storing.insert(file).as_ref().map(VoterFile::write)
     }
@@ -287,21 +299,22 @@ impl Identity {
         let Some(file) = self.disk.storing.take() else { return false };
         if !is_stored {
             (self.disk.known, self.disk.retry_ms) = (None, now_ms + RETRY_MS);
-            return file.is_some() && self.disk.claim != Claim::Nothing;
+            return file.is_some() && self.disk.durability != Durability::Nothing;
         }
-        let own = file.as_ref().filter(|file| file.id == self.id);
-        (self.disk.claim, self.disk.promised) = own.map_or((Claim::Nothing, 0), |file| (file.claim, file.promised));
+        let local = file.as_ref().filter(|file| file.id == self.id);
+        (self.disk.durability, self.disk.promised) =
+            local.map_or((Durability::Nothing, 0), |file| (file.durability, file.promised));
         self.disk.known = Some(file);
         false
     }
 }
 
 /// How much of the data a claim covers.
-fn covered(claim: Claim, aof: &Aof, node: &Node) -> Option<u64> {
-    match claim {
-        Claim::Nothing => Some(node.offset()),
-        Claim::Boot(_) => aof.written_offset_in(node),
-        Claim::Synced => aof.synced_offset_in(node),
-        Claim::Stopped(_) => None,
+fn covered(durability: Durability, aof: &Aof, node: &Node) -> Option<u64> {
+    match durability {
+        Durability::Nothing => Some(node.offset()),
+        Durability::Boot(_) => aof.written_offset_in(node),
+        Durability::Synced => aof.synced_offset_in(node),
+        Durability::Stopped(_) => None,
     }
 }

@@ -1,11 +1,11 @@
 //! A primary of one epoch: what is committed (rule 6), and whether it can commit at all (rules 17 and 18).
 
 use super::affiliation::Affiliation;
-use super::own::Own;
+use super::config_entry::{ConfigEntry, Id};
+use super::local::LocalVoter;
 use super::probes::{Probe, Probes};
-use super::record::{Id, Record};
 use crate::api::HostPort;
-use crate::commit::{Held, Horizon};
+use crate::commit::{CommitPoint, Held};
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
 use std::collections::BTreeMap;
@@ -37,7 +37,7 @@ pub struct Leader {
     origin: Origin,
     since_ms: i64,
     /// The end of the last record. Nothing before it is committed without it: only a voter that has the record knows that it counts.
-    record_end: u64,
+    config_end: u64,
     /// The end of its first record.
     first_end: u64,
     /// Nothing, until the first record is committed.
@@ -49,24 +49,24 @@ pub struct Leader {
     /// An offset that is not committed yet, and when a voter last came closer to it.
     behind: Option<(u64, i64)>,
     /// The primary has timed out, and serves again when this offset and this probe are through.
-    stall: Option<Horizon>,
+    stall: Option<CommitPoint>,
     /// It has made no progress for `quorum-timeout`, and has not committed yet.
     is_overdue: bool,
     /// What [`Leader::count`] has last seen, unless an acknowledgement has come since.
     counted: Option<(u64, Option<u64>)>,
     /// The numbers of the last deed that was appended, and of the last one that is committed.
-    deeds: (u64, u64),
+    ownerships: (u64, u64),
     /// Since when a `FAILOVER` waits.
     handover_ms: Option<i64>,
 }
 
 impl Leader {
     /// Appends the first record of an epoch. The node is a primary.
-    pub fn new(now_ms: i64, origin: Origin, record: Record, own: &mut Own, cx: &mut Context) -> Self {
+    pub fn new(now_ms: i64, origin: Origin, config: ConfigEntry, local: &mut LocalVoter, cx: &mut Context) -> Self {
         let mut leader = Self {
             origin,
             since_ms: now_ms,
-            record_end: 0,
+            config_end: 0,
             first_end: 0,
             commit: None,
             majority_has: 0,
@@ -76,31 +76,31 @@ impl Leader {
             stall: None,
             is_overdue: false,
             counted: None,
-            deeds: (0, 0),
+            ownerships: (0, 0),
             handover_ms: None,
         };
-        own.identity.meet_primary(record.epoch);
-        leader.append(now_ms, record, own, cx);
-        leader.first_end = leader.record_end;
+        local.identity.observe_primary(config.epoch);
+        leader.append(now_ms, config, local, cx);
+        leader.first_end = leader.config_end;
         leader
     }
 
     /// Appends a record, which applies at once.
-    pub fn append(&mut self, now_ms: i64, record: Record, own: &mut Own, cx: &mut Context) {
-        cx.node.record(&record.encode());
-        (self.record_end, self.counted) = (cx.node.offset(), None);
-        self.probes.count(now_ms, &record, own.id());
+    pub fn append(&mut self, now_ms: i64, config: ConfigEntry, local: &mut LocalVoter, cx: &mut Context) {
+        cx.node.record(&config.encode());
+        (self.config_end, self.counted) = (cx.node.offset(), None);
+        self.probes.count(now_ms, &config, local.id());
         self.probes.retry();
-        own.affiliation = Affiliation::member(record, self.record_end);
+        local.affiliation = Affiliation::member(config, self.config_end);
     }
 
     /// The last record has the deed with this number.
-    pub fn note_deed(&mut self, number: u64) {
-        self.deeds.0 = number;
+    pub fn note_ownership(&mut self, number: u64) {
+        self.ownerships.0 = number;
     }
 
-    pub fn committed_deed(&self) -> u64 {
-        self.deeds.1
+    pub fn committed_ownership(&self) -> u64 {
+        self.ownerships.1
     }
 
     pub fn commit(&self) -> Option<u64> {
@@ -109,13 +109,13 @@ impl Leader {
 
     /// Whether the last record is committed.
     pub fn is_settled(&self) -> bool {
-        self.commit >= Some(self.record_end)
+        self.commit >= Some(self.config_end)
     }
 
     /// Whether a majority has the last record, so that no election can count an earlier list. That holds for a founding too: its voters
     /// may have elected another primary already.
     pub fn may_change_list(&self) -> bool {
-        self.majority_has >= self.record_end
+        self.majority_has >= self.config_end
     }
 
     /// Whether the first record of the group waits for all voters.
@@ -143,9 +143,9 @@ impl Leader {
 
     /// The replies that may leave.
     #[inline]
-    pub fn horizon(&self) -> Horizon {
+    pub fn commit_point(&self) -> CommitPoint {
         let probe = if breaks(Mutant::QuorumReadsWithoutProbe) { u64::MAX - 1 } else { self.probes.confirmed() };
-        self.commit.map_or(Horizon::NOTHING, |offset| Horizon { offset, probe })
+        self.commit.map_or(CommitPoint::NOTHING, |offset| CommitPoint { offset, probe })
     }
 
     pub fn since_ms(&self) -> i64 {
@@ -194,50 +194,50 @@ impl Leader {
 
     /// Commits what a majority has. This server has the data up to `own_offset`.
     #[inline]
-    pub fn count(&mut self, now_ms: i64, own_offset: Option<u64>, own: &Own, cx: &mut Context) {
+    pub fn count(&mut self, now_ms: i64, own_offset: Option<u64>, local: &LocalVoter, cx: &mut Context) {
         let (end, is_unchanged) = (cx.node.offset(), self.counted == Some((cx.node.offset(), own_offset)));
         if is_unchanged && self.stall.is_none() || self.not_before_ms().is_some_and(|at_ms| now_ms < at_ms) {
             return;
         }
         self.counted = Some((end, own_offset));
-        let record = own.affiliation.record().expect("a primary has its record");
+        let config = local.affiliation.config().expect("a primary has its record");
         let needed = match () {
             () if breaks(Mutant::QuorumReplyBeforeMajority) && !self.is_founding() => 1,
-            () if self.is_founding() && !breaks(Mutant::QuorumFoundsByMajority) => record.voters.len(),
-            () => record.majority(),
+            () if self.is_founding() && !breaks(Mutant::QuorumFoundsByMajority) => config.voters.len(),
+            () => config.majority(),
         };
-        let offset_of = |id| if id == own.id() { own_offset } else { self.acknowledged(id).map(|last| last.offset) };
-        let reached_by = |count| record.reached_by(count, |id| offset_of(id).unwrap_or(0));
+        let offset_of = |id| if id == local.id() { own_offset } else { self.acknowledged(id).map(|last| last.offset) };
+        let reached_by = |count| config.reached_by(count, |id| offset_of(id).unwrap_or(0));
         let reached = reached_by(needed);
-        self.majority_has = if needed > record.majority() { reached_by(record.majority()) } else { reached };
+        self.majority_has = if needed > config.majority() { reached_by(config.majority()) } else { reached };
         if breaks(Mutant::QuorumCommitsInheritedTail) && self.commit.is_none() && !self.is_founding() && reached > 0 {
             self.commit = Some(reached);
         }
-        if reached >= self.record_end {
+        if reached >= self.config_end {
             if self.commit.is_none() {
                 cx.notice(format!(
                     "Commit quorum: leading epoch {}, since its first record is committed",
-                    record.epoch
+                    config.epoch
                 ));
             }
-            (self.commit, self.deeds.1) = (self.commit.max(Some(reached)), self.deeds.0);
+            (self.commit, self.ownerships.1) = (self.commit.max(Some(reached)), self.ownerships.0);
         }
         let commit = self.commit.unwrap_or(0);
         self.behind = self.behind.filter(|(target, _)| commit < *target).or((commit < end).then_some((end, now_ms)));
-        let horizon = self.horizon();
-        if self.stall.take_if(|needed| horizon.covers(*needed)).is_some() {
+        let commit_point = self.commit_point();
+        if self.stall.take_if(|needed| commit_point.covers(*needed)).is_some() {
             cx.notice("Commit quorum: leading again, since a majority has caught up");
         }
     }
 
     /// Sends probes.
     #[inline]
-    pub fn probe(&mut self, now_ms: i64, boot_ms: i64, held: Held, own: &mut Own, cx: &mut Context) {
+    pub fn probe(&mut self, now_ms: i64, boot_ms: i64, held: Held, local: &mut LocalVoter, cx: &mut Context) {
         let also = match &self.origin {
             Origin::Forced { peers } if self.commit.is_none() => &peers[..],
             Origin::Forced { .. } | Origin::Elected { .. } | Origin::Founded { .. } => &[],
         };
-        self.probes.advance(now_ms, boot_ms, held.probe, Probe { commit: self.commit.unwrap_or(0), also }, own, cx);
+        self.probes.advance(now_ms, boot_ms, held.probe, Probe { commit: self.commit.unwrap_or(0), also }, local, cx);
     }
 
     /// Whether a `FAILOVER` waits, and the replies from before it have left. Stepping down would close their clients. Later replies do not
@@ -258,7 +258,7 @@ impl Leader {
     }
 
     /// Stops serving if the primary or a reply has waited for `quorum-timeout`. Returns whether the held replies are to be given up.
-    pub fn time_out(&mut self, now_ms: i64, held: Held, own: &mut Own, cx: &mut Context) -> bool {
+    pub fn time_out(&mut self, now_ms: i64, held: Held, local: &mut LocalVoter, cx: &mut Context) -> bool {
         let timeout_ms = cx.settings.quorum.timeout_ms;
         self.is_overdue =
             self.commit.is_none() && self.stuck().is_some_and(|(since_ms, _)| now_ms - since_ms >= timeout_ms);
@@ -266,8 +266,8 @@ impl Leader {
         let late = self.stuck().filter(|_| self.serves()).into_iter().chain(reply);
         let Some((_, why)) = late.filter(|(since_ms, _)| now_ms - since_ms >= timeout_ms).min() else { return false };
         if self.serves() {
-            own.counts.timeouts += 1;
-            self.stall = Some(Horizon { offset: cx.node.offset(), probe: self.probes.next_number() });
+            local.counts.timeouts += 1;
+            self.stall = Some(CommitPoint { offset: cx.node.offset(), probe: self.probes.next_number() });
             cx.warn(format!(
                 "Commit quorum: no quorum after {timeout_ms} ms, since {why}. Clients that wait are closed, and data commands are refused"
             ));

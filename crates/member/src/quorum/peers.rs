@@ -1,7 +1,7 @@
 //! A member's own connections to other members: which are open, and which requests wait for an answer.
 
 use super::api::Action;
-use super::record::{Id, Voter};
+use super::config_entry::{Id, Voter};
 use super::wire::{PeerState, Reply, Request};
 use crate::api::{self, HostPort};
 use crate::context::Context;

@@ -4,8 +4,8 @@
 //! [`LEASE_MS`] before the reply's command ended. A voter has one probe in flight, and its answer stands for all earlier ones.
 
 use super::api::Reads;
-use super::own::Own;
-use super::record::{Id, Record};
+use super::config_entry::{ConfigEntry, Id};
+use super::local::LocalVoter;
 use super::wire::{Request, SEEN_HOST};
 use crate::api::HostPort;
 use crate::context::Context;
@@ -68,19 +68,19 @@ impl Probes {
         self.answers.get(&id).map(|(_, at_ms)| *at_ms)
     }
 
-    pub fn answered(&mut self, now_ms: i64, record: &Record, own: Id, id: Id, number: u64) {
-        if record.lists(id) {
+    pub fn answered(&mut self, now_ms: i64, config: &ConfigEntry, local: Id, id: Id, number: u64) {
+        if config.lists(id) {
             let answer = self.answers.entry(id).or_default();
             *answer = (answer.0.max(number), now_ms);
-            self.count(now_ms, record, own);
+            self.count(now_ms, config, local);
         }
     }
 
     /// Counts the answers of the present list.
-    pub fn count(&mut self, now_ms: i64, record: &Record, own: Id) {
-        self.answers.retain(|id, _| record.lists(*id));
-        let answer = |id| if id == own { self.number } else { self.answers.get(&id).map_or(0, |answer| answer.0) };
-        self.confirmed = record.reached_by(record.majority(), answer);
+    pub fn count(&mut self, now_ms: i64, config: &ConfigEntry, local: Id) {
+        self.answers.retain(|id, _| config.lists(*id));
+        let answer = |id| if id == local { self.number } else { self.answers.get(&id).map_or(0, |answer| answer.0) };
+        self.confirmed = config.reached_by(config.majority(), answer);
         if self.overdue.is_some_and(|(number, _)| number <= self.confirmed) {
             self.overdue = (self.confirmed < self.number).then_some((self.number, now_ms));
         }
@@ -88,7 +88,15 @@ impl Probes {
 
     /// Sends the next probe if it is time, or a reply waits for it (`wanted`).
     #[inline]
-    pub fn advance(&mut self, now_ms: i64, boot_ms: i64, wanted: u64, probe: Probe, own: &mut Own, cx: &mut Context) {
+    pub fn advance(
+        &mut self,
+        now_ms: i64,
+        boot_ms: i64,
+        wanted: u64,
+        probe: Probe,
+        local: &mut LocalVoter,
+        cx: &mut Context,
+    ) {
         if now_ms >= self.next_ms || wanted > self.number && self.confirmed == self.number {
             (self.number, self.next_ms, self.is_sent) = (self.number + 1, now_ms + PROBE_MS, false);
             self.overdue.get_or_insert((self.number, now_ms));
@@ -97,7 +105,7 @@ impl Probes {
             }
         }
         if !self.is_sent {
-            self.send(now_ms, probe, own, cx);
+            self.send(now_ms, probe, local, cx);
         }
     }
 
@@ -106,19 +114,19 @@ impl Probes {
         self.is_sent = false;
     }
 
-    fn send(&mut self, now_ms: i64, probe: Probe, own: &mut Own, cx: &mut Context) {
+    fn send(&mut self, now_ms: i64, probe: Probe, local: &mut LocalVoter, cx: &mut Context) {
         self.is_sent = true;
-        let Some(&Record { group, epoch, .. }) = own.affiliation.record() else { return };
-        let (own_address, mut addresses) = (own.address(), own.voter_addresses());
+        let Some(&ConfigEntry { group, epoch, .. }) = local.affiliation.config() else { return };
+        let (own_address, mut addresses) = (local.address(), local.voter_addresses());
         addresses.extend(probe.also.iter().filter(|address| Some(*address) != own_address.as_ref()).cloned());
         self.sent.retain(|address, _| addresses.contains(address));
-        let primary = own_address.unwrap_or_else(|| (SEEN_HOST.into(), own.announced.1));
+        let primary = own_address.unwrap_or_else(|| (SEEN_HOST.into(), local.announced.1));
         for address in addresses {
             let is_due = self.sent.get(&address).is_none_or(|number| *number < self.number)
-                && !own.peers.awaits(&address, |request| matches!(request, Request::Probe { .. }));
+                && !local.peers.awaits(&address, |request| matches!(request, Request::Probe { .. }));
             let request =
                 || Request::Probe { group, epoch, number: self.number, primary: primary.clone(), commit: probe.commit };
-            if is_due && own.peers.ask(now_ms, cx, &address, request()) {
+            if is_due && local.peers.ask(now_ms, cx, &address, request()) {
                 self.sent.insert(address, self.number);
             }
         }

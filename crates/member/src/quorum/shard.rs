@@ -1,9 +1,9 @@
 //! What the cluster asks of a group that is one of its shards. The rules of the group stay as they are.
 
+use super::config_entry::ConfigEntry;
 use super::election::Order;
-use super::own::fresh_ms;
-use super::record::Record;
-use super::seat::{Intent, Part, Seat};
+use super::local::fresh_ms;
+use super::role::{Intent, Role, RoleState};
 use crate::api::Now;
 use crate::context::Context;
 use repl::{ClusterOrder, FailoverRequest};
@@ -50,48 +50,56 @@ pub enum ShardOrder {
     },
 }
 
-pub(crate) fn seat_of(seat: &Seat) -> Option<ShardSeat> {
-    Some(match (&seat.part, seat.own.affiliation.record()) {
-        _ if !seat.is_bound() => return None,
-        (Part::Leader(leader), Some(record)) => {
-            ShardSeat::Leads { epoch: record.epoch, committed: leader.committed_deed() }
+pub(crate) fn seat_of(role_state: &RoleState) -> Option<ShardSeat> {
+    Some(match (&role_state.role, role_state.local.affiliation.config()) {
+        _ if !role_state.is_bound() => return None,
+        (Role::Leader(leader), Some(config)) => {
+            ShardSeat::Leads { epoch: config.epoch, committed: leader.committed_ownership() }
         }
-        (Part::Leader(_) | Part::Replica(..), _) => ShardSeat::Follows,
+        (Role::Leader(_) | Role::Follower(..), _) => ShardSeat::Follows,
     })
 }
 
 /// Whether an order of the bus applies. A voter finds its primary by the group's rules. Other members get no probes, and would stay
 /// behind a primary that has become a replica.
-pub(crate) fn obeys(seat: &Seat, order: &ClusterOrder) -> bool {
+pub(crate) fn obeys(role_state: &RoleState, order: &ClusterOrder) -> bool {
     match order {
-        ClusterOrder::Follow { .. } => !seat.own.is_listed() && !seat.leads() && !seat.is_candidate(),
-        ClusterOrder::Promote => !seat.is_bound(),
+        ClusterOrder::Follow { .. } => {
+            !role_state.local.is_listed() && !role_state.leads() && !role_state.is_campaigning()
+        }
+        ClusterOrder::Promote => !role_state.is_bound(),
         ClusterOrder::Enable | ClusterOrder::Pause(_) => true,
     }
 }
 
-pub(crate) fn carry_out(seat: &mut Seat, now: Now, order: ShardOrder, cx: &mut Context) {
+pub(crate) fn carry_out(role_state: &mut RoleState, now: Now, order: ShardOrder, cx: &mut Context) {
     match order {
         ShardOrder::Record { epoch, number, deed } => {
-            let record = seat.own.affiliation.record().filter(|record| record.epoch == epoch && !record.is_closing());
-            if let (Part::Leader(leader), Some(record)) = (&mut seat.part, record) {
-                leader.append(fresh_ms(now), Record { deed: Some(deed.into()), ..record.clone() }, &mut seat.own, cx);
-                leader.note_deed(number);
+            let config =
+                role_state.local.affiliation.config().filter(|config| config.epoch == epoch && !config.is_closing());
+            if let (Role::Leader(leader), Some(config)) = (&mut role_state.role, config) {
+                leader.append(
+                    fresh_ms(now),
+                    ConfigEntry { ownership: Some(deed.into()), ..config.clone() },
+                    &mut role_state.local,
+                    cx,
+                );
+                leader.note_ownership(number);
             }
         }
         ShardOrder::Stand(None) => {
-            if let Err(error) = seat.stand(now, None, cx) {
+            if let Err(error) = role_state.campaign(now, None, cx) {
                 cx.warn(format!("Commit quorum: no candidate, since {error}"));
             }
         }
         ShardOrder::Stand(Some(epoch)) => {
-            let own = &seat.own;
-            let is_fit = own.is_listed() && own.has_data(cx) && cx.settings.quorum.priority > 0;
-            if let Part::Replica(_, election) = &mut seat.part
+            let local = &role_state.local;
+            let is_fit = local.is_listed() && local.has_data(cx) && cx.settings.quorum.priority > 0;
+            if let Role::Follower(_, election) = &mut role_state.role
                 && is_fit
-                && own.identity.promised() == epoch
+                && local.identity.promised() == epoch
             {
-                election.order(fresh_ms(now), now.ms, Order::Verdict, own, cx);
+                election.order(fresh_ms(now), now.ms, Order::Verdict, local, cx);
             }
         }
         ShardOrder::HandOver { to, timeout_ms } => {
@@ -104,10 +112,10 @@ pub(crate) fn carry_out(seat: &mut Seat, now: Now, order: ShardOrder, cx: &mut C
             }
         }
         ShardOrder::Leave { founds_anew } => {
-            let size = seat.size;
-            seat.force_out(now, cx);
+            let size = role_state.size;
+            role_state.force_out(now, cx);
             if founds_anew && size > 0 {
-                (seat.size, seat.intent) = (size, Intent::AwaitGroup);
+                (role_state.size, role_state.intent) = (size, Intent::AwaitGroup);
             }
         }
     }

@@ -10,7 +10,7 @@
 //!   checksum <CRC-64 of all before this line>
 //! ```
 
-use super::record::{Id, Position, VOTERS_MAX, parse_address, parse_number};
+use super::config_entry::{Id, Position, VOTERS_MAX, parse_address, parse_number};
 use super::wire::PeerState;
 use crate::api::HostPort;
 use crc_fast::{CrcAlgorithm, checksum};
@@ -20,7 +20,7 @@ const HEADER: &str = "rekindle-voter 1";
 
 /// When the data files hold all that the server has acknowledged. The later a claim stands here, the less may be acknowledged under it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Claim {
+pub enum Durability {
     /// Never.
     Nothing,
     /// Until the kernel with this boot id restarts: the append-only file is complete.
@@ -42,7 +42,7 @@ pub struct VoterFile {
     pub owner: String,
     pub id: Id,
     pub promised: u64,
-    pub claim: Claim,
+    pub durability: Durability,
     pub group: Id,
     pub peers: Vec<HostPort>,
 }
@@ -75,13 +75,14 @@ fn checksum_line(body: &str) -> String {
 impl VoterFile {
     pub fn write(&self) -> String {
         let Self { owner, id, promised, group, .. } = self;
-        let claim = match self.claim {
-            Claim::Nothing => "nothing".into(),
-            Claim::Boot(boot_id) => format!("boot {boot_id}"),
-            Claim::Synced => "synced".into(),
-            Claim::Stopped(Position { epoch, offset }) => format!("stopped {epoch} {offset}"),
+        let durability = match self.durability {
+            Durability::Nothing => "nothing".into(),
+            Durability::Boot(boot_id) => format!("boot {boot_id}"),
+            Durability::Synced => "synced".into(),
+            Durability::Stopped(Position { epoch, offset }) => format!("stopped {epoch} {offset}"),
         };
-        let mut body = format!("{HEADER}\nowner {owner}\nid {id}\npromised {promised}\nclaim {claim}\ngroup {group}");
+        let mut body =
+            format!("{HEADER}\nowner {owner}\nid {id}\npromised {promised}\nclaim {durability}\ngroup {group}");
         for (host, port) in &self.peers {
             let _ = write!(body, " {host}:{port}");
         }
@@ -103,19 +104,26 @@ impl VoterFile {
         let mut field = |name: &str| lines.next()?.strip_prefix(name)?.strip_prefix(' ');
         let (owner, id) = (field("owner")?.to_owned(), Id::parse(field("id")?)?);
         let promised = parse_number(field("promised")?)?;
-        let claim = match field("claim")?.splitn(4, ' ').collect::<Vec<_>>()[..] {
-            ["nothing"] => Claim::Nothing,
-            ["boot", boot_id] => Claim::Boot(Id::parse(boot_id)?),
-            ["synced"] => Claim::Synced,
+        let durability = match field("claim")?.splitn(4, ' ').collect::<Vec<_>>()[..] {
+            ["nothing"] => Durability::Nothing,
+            ["boot", boot_id] => Durability::Boot(Id::parse(boot_id)?),
+            ["synced"] => Durability::Synced,
             ["stopped", epoch, offset] => {
-                Claim::Stopped(Position { epoch: parse_number(epoch)?, offset: parse_number(offset)? })
+                Durability::Stopped(Position { epoch: parse_number(epoch)?, offset: parse_number(offset)? })
             }
             _ => return None,
         };
         let mut words = field("group")?.split(' ');
         let group = Id::parse(words.next()?)?;
         let peers = words.by_ref().take(VOTERS_MAX).map(parse_address).collect::<Option<_>>()?;
-        (words.next().is_none() && lines.next().is_none()).then_some(Self { owner, id, promised, claim, group, peers })
+        (words.next().is_none() && lines.next().is_none()).then_some(Self {
+            owner,
+            id,
+            promised,
+            durability,
+            group,
+            peers,
+        })
     }
 }
 
@@ -147,9 +155,12 @@ mod tests {
                 let Ok(text) = std::fs::read_to_string(release.join(format!("{name}.voter"))) else { continue };
                 let file = VoterFile::parse(text.as_bytes()).expect(&text);
                 assert_eq!(file.write(), text);
-                claims.push(file.claim);
+                claims.push(file.durability);
             }
         }
-        assert!(matches!(claims[..], [Claim::Nothing, Claim::Boot(_), Claim::Synced, Claim::Stopped(_), ..]));
+        assert!(matches!(
+            claims[..],
+            [Durability::Nothing, Durability::Boot(_), Durability::Synced, Durability::Stopped(_), ..]
+        ));
     }
 }

@@ -1,8 +1,8 @@
 //! Who could vote, and how a primary changes the list (rules 12 and 13).
 
+use super::config_entry::{ConfigEntry, Id, Voter, is_address};
 use super::leader::Leader;
-use super::own::Own;
-use super::record::{Id, Record, Voter, is_address};
+use super::local::LocalVoter;
 use super::wire::PeerState;
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
@@ -58,26 +58,26 @@ impl Voters {
     }
 
     /// Whether a listed voter is getting or loading a full sync.
-    pub fn is_copying(&self, record: &Record, node: &Node) -> bool {
+    pub fn is_copying(&self, config: &ConfigEntry, node: &Node) -> bool {
         self.replicas(node)
-            .any(|(state, progress, _)| record.lists(state.id) && progress.state() != ReplicaState::Streaming)
+            .any(|(state, progress, _)| config.lists(state.id) && progress.state() != ReplicaState::Streaming)
     }
 
     /// This server as an entry of the list.
-    fn own_entry(&self, own: &Own) -> Option<Voter> {
+    fn own_entry(&self, local: &LocalVoter) -> Option<Voter> {
         let is_loopback = |ip: &&String| ip.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
         let seen = self.introduced.values().map(|replica| &replica.own_ip).min_by_key(is_loopback);
-        let address = own.address().or(seen.map(|ip| (ip.clone(), own.announced.1)));
-        Some(Voter { id: own.id(), address: address.filter(is_address)? })
+        let address = local.address().or(seen.map(|ip| (ip.clone(), local.announced.1)));
+        Some(Voter { id: local.id(), address: address.filter(is_address)? })
     }
 
     /// The replicas that offer to vote and are `ready`, each once, the best priority first.
-    fn offers(&self, own: &Own, node: &Node, ready: impl Fn(Id, &Progress) -> bool) -> Vec<Voter> {
+    fn offers(&self, local: &LocalVoter, node: &Node, ready: impl Fn(Id, &Progress) -> bool) -> Vec<Voter> {
         let mut offers: Vec<(u32, Voter)> = Vec::new();
         let mut seen: Vec<Voter> = Vec::new();
         for (state, progress, voter) in self.replicas(node) {
             let is_new =
-                voter.id != own.id() && !seen.iter().any(|old| old.id == voter.id || old.address == voter.address);
+                voter.id != local.id() && !seen.iter().any(|old| old.id == voter.id || old.address == voter.address);
             if is_new && state.votes && progress.state() == ReplicaState::Streaming && ready(voter.id, progress) {
                 offers.push((state.priority.wrapping_sub(1), voter.clone()));
             }
@@ -89,68 +89,70 @@ impl Voters {
     }
 
     /// The first list of a group with `size` voters, or how many replicas are ready so far.
-    pub fn first_list(&self, now_ms: i64, size: u8, own: &Own, node: &Node) -> Result<Vec<Voter>, usize> {
-        let offers = self.offers(own, node, |_, replica| replica.has_all(0) && replica.lag_ms(now_ms) <= CAUGHT_UP_MS);
+    pub fn first_list(&self, now_ms: i64, size: u8, local: &LocalVoter, node: &Node) -> Result<Vec<Voter>, usize> {
+        let offers =
+            self.offers(local, node, |_, replica| replica.has_all(0) && replica.lag_ms(now_ms) <= CAUGHT_UP_MS);
         let (ready, size) = (offers.len(), usize::from(size));
-        let list: Vec<Voter> = self.own_entry(own).into_iter().chain(offers).take(size).collect();
-        if list.len() == size && list[0].id == own.id() { Ok(list) } else { Err(ready) }
+        let list: Vec<Voter> = self.own_entry(local).into_iter().chain(offers).take(size).collect();
+        if list.len() == size && list[0].id == local.id() { Ok(list) } else { Err(ready) }
     }
 
     /// The next record of a primary that is to have `size` voters, and the reason for it. Call it with each tick.
-    pub fn next_record(
+    pub fn next_config(
         &mut self,
         now_ms: i64,
         size: u8,
         leader: &Leader,
-        own: &Own,
+        local: &LocalVoter,
         cx: &Context,
-    ) -> Option<(Record, String)> {
-        let record = own.affiliation.record()?;
+    ) -> Option<(ConfigEntry, String)> {
+        let config = local.affiliation.config()?;
         let mark = std::mem::replace(&mut self.mark, leader.commit().unwrap_or(0)).min(self.mark);
-        let with = |voters: Vec<Voter>, why: String| Some((Record { voters, ..record.clone() }, why));
+        let with = |voters: Vec<Voter>, why: String| Some((ConfigEntry { voters, ..config.clone() }, why));
         let has_mark = |id, _: &Progress| leader.acknowledged(id).is_some_and(|last| last.offset >= mark);
-        let mut offers = self.offers(own, &cx.node, has_mark);
-        let own_entry = self.own_entry(own).filter(|_| cx.settings.quorum.votes);
+        let mut offers = self.offers(local, &cx.node, has_mark);
+        let own_entry = self.own_entry(local).filter(|_| cx.settings.quorum.votes);
         offers.splice(0..0, own_entry);
-        let spare = offers.iter().find(|offer| !record.lists(offer.id));
+        let spare = offers.iter().find(|offer| !config.lists(offer.id));
         let is_gone = |voter: &Voter| {
             let successor = offers.iter().find(|offer| offer.address == voter.address).map(|offer| offer.id);
             // Another voter at its address shows only that the addresses have changed.
-            let is_newcomer = |id: Id| !record.lists(id);
-            let is_found = own.peers.is_at(voter.id, own.peers.locate(voter));
-            let newcomer = successor.or(own.peers.id_at(&voter.address)).filter(|id| is_newcomer(*id));
-            voter.id != own.id() && newcomer.is_some() && (!is_found || own.peers.locate(voter) == &voter.address)
+            let is_newcomer = |id: Id| !config.lists(id);
+            let is_found = local.peers.is_at(voter.id, local.peers.locate(voter));
+            let newcomer = successor.or(local.peers.id_at(&voter.address)).filter(|id| is_newcomer(*id));
+            voter.id != local.id() && newcomer.is_some() && (!is_found || local.peers.locate(voter) == &voter.address)
         };
-        if record.voters.is_empty() {
-            let voters = self.first_list(now_ms, size.max(record.size), own, &cx.node).ok()?;
+        if config.voters.is_empty() {
+            let voters = self.first_list(now_ms, size.max(config.size), local, &cx.node).ok()?;
             return with(voters, "enough replicas have caught up".into());
         }
         let may_change = leader.may_change_list()
             || breaks(Mutant::QuorumChangesOverlap) && leader.commit().is_some()
             || breaks(Mutant::QuorumChangesBeforeOwnRecord) && leader.commit().is_none();
-        if !may_change || record.is_closing() {
+        if !may_change || config.is_closing() {
             return None;
         }
-        if size != record.size {
-            return Some((Record { size, ..record.clone() }, format!("quorum-voters is now {size}")));
+        if size != config.size {
+            return Some((ConfigEntry { size, ..config.clone() }, format!("quorum-voters is now {size}")));
         }
         let has_moved =
-            |offer: &&Voter| record.voters.iter().any(|old| old.id == offer.id && old.address != offer.address);
+            |offer: &&Voter| config.voters.iter().any(|old| old.id == offer.id && old.address != offer.address);
         if let Some(moved) = offers.iter().find(has_moved) {
-            let voters = record.voters.iter().map(|old| if old.id == moved.id { moved } else { old });
+            let voters = config.voters.iter().map(|old| if old.id == moved.id { moved } else { old });
             return with(voters.cloned().collect(), format!("{moved} has a new address"));
         }
-        let is_up = |id| id == own.id() || leader.is_up(now_ms, id);
+        let is_up = |id| id == local.id() || leader.is_up(now_ms, id);
         let without = |gone: &Voter| {
-            let voters = record.voters.iter().filter(|voter| voter.id != gone.id).cloned().collect();
-            Some(Record { voters, ..record.clone() }).filter(|rest| rest.voters.len() >= 2 && rest.has_majority(is_up))
+            let voters = config.voters.iter().filter(|voter| voter.id != gone.id).cloned().collect();
+            Some(ConfigEntry { voters, ..config.clone() })
+                .filter(|rest| rest.voters.len() >= 2 && rest.has_majority(is_up))
         };
         let heard_ms = |id| leader.acknowledged(id).map_or(leader.since_ms(), |last| last.at_ms);
         let is_silent = |voter: &Voter| now_ms - heard_ms(voter.id) > cx.settings.replication.timeout_ms;
         let has_resigned = |voter: &Voter| {
             self.replicas(&cx.node).find(|(state, ..)| state.id == voter.id).is_some_and(|(state, ..)| !state.votes)
         };
-        let (is_long, is_full) = (record.voters.len() > size.into(), record.voters.len() >= size.into());
+        let (is_long, is_full) = (config.voters.len() > size.into(), config.voters.len() >= size.into());
         let reasons: [Removal; 5] = [
             (is_long || spare.is_some(), &is_gone, "its address has a new id"),
             (is_long || is_full && spare.is_some(), &is_silent, "it has been silent for repl-timeout"),
@@ -159,7 +161,7 @@ impl Voters {
             (is_long, &|_| true, "the list is too long"),
         ];
         for (_, applies, why) in reasons.into_iter().filter(|(is_due, ..)| *is_due) {
-            let mut others = record.voters.iter().rev().filter(|voter| voter.id != own.id() && applies(voter));
+            let mut others = config.voters.iter().rev().filter(|voter| voter.id != local.id() && applies(voter));
             if let Some((mut rest, gone)) = others.find_map(|voter| Some((without(voter)?, voter))) {
                 rest.voters.extend(spare.filter(|_| breaks(Mutant::QuorumSwapsVoter) && !is_long).cloned());
                 return Some((rest, format!("{gone} is removed, since {why}")));
@@ -167,7 +169,7 @@ impl Voters {
         }
         let spare = spare.filter(|_| !is_full)?;
         with(
-            record.voters.iter().chain([spare]).cloned().collect(),
+            config.voters.iter().chain([spare]).cloned().collect(),
             format!("{spare} is added, since it has caught up"),
         )
     }

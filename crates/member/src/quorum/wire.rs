@@ -13,7 +13,7 @@
 //! A server whose data has no position names the epoch 0. The host `-` stands for the address that the request comes from.
 
 use super::api::PeerError;
-use super::record::{Id, Position, VOTERS_MAX, Voter, parse_host_port, parse_number};
+use super::config_entry::{Id, Position, VOTERS_MAX, Voter, parse_host_port, parse_number};
 use crate::api::HostPort;
 use std::fmt;
 
@@ -25,7 +25,7 @@ pub const SEEN_HOST: &str = "-";
 
 /// What a server is to its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
+pub enum PeerRole {
     Follower,
     Candidate,
     Primary,
@@ -33,11 +33,11 @@ pub enum Role {
     Closed,
 }
 
-const ROLES: [(Role, &str); 4] = [
-    (Role::Follower, "follower"),
-    (Role::Candidate, "candidate"),
-    (Role::Primary, "primary"),
-    (Role::Closed, "closed"),
+const ROLES: [(PeerRole, &str); 4] = [
+    (PeerRole::Follower, "follower"),
+    (PeerRole::Candidate, "candidate"),
+    (PeerRole::Primary, "primary"),
+    (PeerRole::Closed, "closed"),
 ];
 
 /// What a server says about itself.
@@ -47,7 +47,7 @@ pub struct PeerState {
     pub id: Id,
     pub promised: u64,
     pub position: Option<Position>,
-    pub role: Role,
+    pub role: PeerRole,
     pub votes: bool,
     pub priority: u32,
     /// Since it last answered a probe, or started.
@@ -73,7 +73,7 @@ impl PeerState {
 
     /// Its group, unless that has ended.
     pub fn open_group(&self) -> Option<Id> {
-        self.group.filter(|_| self.role != Role::Closed)
+        self.group.filter(|_| self.role != PeerRole::Closed)
     }
 }
 
@@ -104,7 +104,7 @@ impl Request {
         let is = |name: &str| text(0).is_some_and(|word| word.eq_ignore_ascii_case(name));
         let has = |lengths: &[usize]| lengths.contains(&words.len()).then_some(());
         let elect = || has(&[4]).and(Some(Self::Elect { group: id(1)?, epoch: number(2)?, candidate: id(3)? }));
-        let stand = || has(&[3]).and(Some(Self::Stand { group: id(1)?, epoch: number(2)? }));
+        let campaign = || has(&[3]).and(Some(Self::Stand { group: id(1)?, epoch: number(2)? }));
         let probe = || {
             let (group, epoch, primary) = (id(1)?, number(2)?, parse_host_port(text(4)?, text(5)?)?);
             let commit = if words.len() == 7 { number(6)? } else { 0 };
@@ -118,7 +118,7 @@ impl Request {
             () if is("status") => (has(&[1]).map(|()| Self::Status), "QUORUM STATUS"),
             () if is("elect") => (elect(), "QUORUM ELECT <group> <epoch> <id>"),
             () if is("probe") => (probe(), "QUORUM PROBE <group> <epoch> <number> <host> <port> [<commit offset>]"),
-            () if is("stand") => (stand(), "QUORUM STAND <group> <epoch>"),
+            () if is("stand") => (campaign(), "QUORUM STAND <group> <epoch>"),
             () if is("peers") => (peers(), "QUORUM PEERS <group> <id> <host> <port>"),
             () => (None, "QUORUM STATUS, ELECT, PROBE, STAND, PEERS or FOUND"),
         };

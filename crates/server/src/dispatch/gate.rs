@@ -6,7 +6,7 @@ use crate::io::{Batch, Connections, Part, Peer};
 use engine::client::{ClientFlags, ClientKey};
 use engine::engine::Engine;
 use engine::spec::Flags;
-use member::{Access, Gate, Output, Refused, Ticket};
+use member::{Access, Gate, Output, Refused, ReplyBarrier};
 use net::ConnId;
 
 /// In place of the key's hash of a request that the engine has to resolve: it uses no data.
@@ -93,17 +93,17 @@ pub fn hold_replies(cx: &mut Context, batch: Option<&Batch<Command>>, unprompted
         };
         let tickets =
             part.requests.clone().map(|at| gate.request(access(batch.requests[at].command, batch.hashes[at])));
-        let mut ticket = tickets.max().unwrap_or_default();
+        let mut barrier = tickets.max().unwrap_or_default();
         // Any request can evict, and its own client is told of that among its replies.
         if has_removals && is_told_of_removals(engine, connections, part.conn) {
-            ticket = ticket.max(gate.request(Access::Read(None)));
+            barrier = barrier.max(gate.request(Access::Read(None)));
         }
         if !is_unprompted {
-            hold(&mut gate, engine, connections, part.conn, ticket);
+            hold(&mut gate, engine, connections, part.conn, barrier);
         }
     }
-    for (id, ticket) in unprompted.iter().zip(everything.into_iter().cycle()) {
-        hold(&mut gate, engine, connections, *id, ticket);
+    for (id, barrier) in unprompted.iter().zip(everything.into_iter().cycle()) {
+        hold(&mut gate, engine, connections, *id, barrier);
     }
 }
 
@@ -114,7 +114,7 @@ fn is_told_of_removals(engine: &Engine, connections: &Connections, id: ConnId) -
     engine.clients.get(key).is_some_and(|client| client.flags.any(ClientFlags::PUBSUB) || client.tracking.is_some())
 }
 
-fn hold(gate: &mut Gate, engine: &Engine, connections: &mut Connections, id: ConnId, ticket: Ticket) {
+fn hold(gate: &mut Gate, engine: &Engine, connections: &mut Connections, id: ConnId, barrier: ReplyBarrier) {
     let Some(conn) = connections.get_mut(id).filter(|conn| conn.peer == Peer::Client) else { return };
     let Some(key) = key_of(conn) else { return };
     let Some(out) = engine.clients.get(key).map(|client| &client.out) else { return };
@@ -122,7 +122,7 @@ fn hold(gate: &mut Gate, engine: &Engine, connections: &mut Connections, id: Con
     if end > conn.old_output {
         let start = std::mem::replace(&mut conn.old_output, end);
         let (shared_bytes, is_one_reply) = (out.shared_len_from(start), std::mem::take(&mut conn.new_replies) == 1);
-        gate.hold(key.0, ticket, Output { start, end, shared_bytes, is_one_reply });
+        gate.hold(key.0, barrier, Output { start, end, shared_bytes, is_one_reply });
     }
 }
 

@@ -149,7 +149,7 @@ impl Membership {
             .arrived_record
             .take()
             .into_iter()
-            .for_each(|text| self.member.handle(now, Event::Quorum(quorum::Event::Record(text))));
+            .for_each(|text| self.member.handle(now, Event::Quorum(quorum::Event::ConfigEntry(text))));
     }
 
     fn update_engine(&mut self, engine: &mut Engine, now: Now) {
@@ -370,7 +370,7 @@ impl Membership {
         let (id, offset) = self.node().lineage().position()?;
         let db =
             if self.node().is_replica() { self.stream_db(engine) } else { engine.propagation.selected().unwrap_or(0) };
-        Some(Position { id: id.to_string(), offset, db, quorum: self.record_text() })
+        Some(Position { id: id.to_string(), offset, db, quorum: self.config_entry_text() })
     }
 
     /// What writers get when the append-only file cannot take their writes.

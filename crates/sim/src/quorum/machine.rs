@@ -232,7 +232,7 @@ impl Machine {
         }
         let store = Store { record: snapshot.position.and(snapshot.store.record), ..snapshot.store };
         loaded.position = snapshot.position;
-        loaded.record = store.record.map(|record| check.records[record].text.clone());
+        loaded.config_entry = store.record.map(|record| check.records[record].text.clone());
         Ok((store, loaded))
     }
 }

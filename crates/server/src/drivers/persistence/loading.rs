@@ -291,7 +291,13 @@ impl Loading {
         self.data = Some(loaded);
         membership.handle(
             engine,
-            Event::Loaded(Box::new(member::Loaded { position, aof: opened, has_snapshot_keys, is_replayed, record })),
+            Event::Loaded(Box::new(member::Loaded {
+                position,
+                aof: opened,
+                has_snapshot_keys,
+                is_replayed,
+                config_entry: record,
+            })),
         );
     }
 

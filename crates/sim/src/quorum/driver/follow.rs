@@ -199,7 +199,7 @@ impl Driver<'_> {
                 let record = self.check.record_named(text);
                 self.p.store.take_record(&mut self.check.tree, record);
                 self.record_applies();
-                self.handle(Event::Quorum(quorum::Event::Record(text.to_owned())));
+                self.handle(Event::Quorum(quorum::Event::ConfigEntry(text.to_owned())));
             } else if &args[0] == b"CLUSTER" {
                 self.obey_stream(&args);
             } else if let Some((command, number)) = Command::decode(&args) {

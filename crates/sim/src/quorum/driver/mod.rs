@@ -530,7 +530,7 @@ impl Driver<'_> {
     }
 
     fn snapshot(&self) -> Snapshot {
-        let record = self.p.member.record_text().map(|text| self.check.record_named(&text));
+        let record = self.p.member.config_entry_text().map(|text| self.check.record_named(&text));
         Snapshot { store: Store { record, ..self.p.store }, position: self.p.member.node().lineage().position() }
     }
 

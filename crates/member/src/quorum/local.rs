@@ -2,12 +2,12 @@
 
 use super::affiliation::Affiliation;
 use super::api::{Action, Counts};
+use super::config_entry::{Id, Position, Voter, is_address};
 use super::directory::{Directory, Survey};
 use super::identity::Identity;
 use super::peers::Peers;
-use super::record::{Id, Position, Voter, is_address};
-use super::voter_file::{Claim, VoterFile};
-use super::wire::{PeerState, Request, Role, SEEN_HOST};
+use super::voter_file::{Durability, VoterFile};
+use super::wire::{PeerRole, PeerState, Request, SEEN_HOST};
 use crate::api::{self, HostPort, Now};
 use crate::context::Context;
 use base::rng::Rng;
@@ -21,7 +21,7 @@ pub fn fresh_ms(now: Now) -> i64 {
 
 /// See the module's description.
 #[derive(Debug)]
-pub struct Own {
+pub struct LocalVoter {
     pub identity: Identity,
     pub affiliation: Affiliation,
     pub peers: Peers,
@@ -36,7 +36,7 @@ pub struct Own {
     rng: Rng,
 }
 
-impl Own {
+impl LocalVoter {
     pub fn new(entropy: [u8; 20]) -> Self {
         let seed = entropy.iter().fold(0u64, |seed, byte| (seed ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01B3));
         let mut rng = Rng::new(seed);
@@ -63,12 +63,12 @@ impl Own {
 
     /// Whether the list in the data has this server's id.
     pub fn is_listed(&self) -> bool {
-        self.affiliation.record().is_some_and(|record| record.lists(self.id()))
+        self.affiliation.config().is_some_and(|config| config.lists(self.id()))
     }
 
     /// Whether the server is a member that knows its position, and so may promise and stand.
     pub fn has_data(&self, cx: &Context) -> bool {
-        self.affiliation.record().is_some() && self.position(cx).is_some()
+        self.affiliation.config().is_some() && self.position(cx).is_some()
     }
 
     /// Where others reach this server, if it knows.
@@ -87,19 +87,19 @@ impl Own {
     }
 
     fn voters(&self) -> &[Voter] {
-        self.affiliation.record().map_or(&[], |record| &record.voters)
+        self.affiliation.config().map_or(&[], |config| &config.voters)
     }
 
     /// Where the other voters are, as far as this server knows.
     pub fn voter_addresses(&self) -> Vec<HostPort> {
         let others = self.voters().iter().filter(|voter| voter.id != self.id());
-        let mut addresses: Vec<HostPort> = match self.affiliation.record() {
+        let mut addresses: Vec<HostPort> = match self.affiliation.config() {
             Some(_) => others.map(|voter| self.peers.locate(voter).clone()).collect(),
             None => self.affiliation.addresses(),
         };
         // An earlier id of this server may be listed at its address.
-        if let Some(own) = self.address().filter(|own| self.peers.id_at(own).is_none_or(|id| id == self.id())) {
-            addresses.retain(|address| *address != own);
+        if let Some(local) = self.address().filter(|local| self.peers.id_at(local).is_none_or(|id| id == self.id())) {
+            addresses.retain(|address| *address != local);
         }
         addresses.sort();
         addresses.dedup();
@@ -129,7 +129,7 @@ impl Own {
         let sender = Voter { id: self.id(), address: (host, self.announced.1) };
         let survey = Survey {
             own_id: self.id(),
-            record: self.affiliation.record(),
+            config: self.affiliation.config(),
             listed: self.affiliation.addresses(),
             own_address: self.address(),
             request: if is_address(&sender.address) { Request::Peers { group, sender } } else { Request::Status },
@@ -138,18 +138,18 @@ impl Own {
     }
 
     /// What the server tells its peers.
-    pub fn state(&self, now_ms: i64, cx: &Context, role: Role) -> PeerState {
+    pub fn peer_state(&self, now_ms: i64, cx: &Context, role: PeerRole) -> PeerState {
         let (settings, promised, mut position) = (cx.settings.quorum, self.identity.promised(), self.position(cx));
         if breaks(Mutant::QuorumEpochFromHandshake) {
             position = position.map(|at| Position { epoch: at.epoch.max(self.identity.epoch_with_primary()), ..at });
         }
-        let closed = self.affiliation.last_record().filter(|_| !self.affiliation.is_bound());
+        let closed = self.affiliation.last_config().filter(|_| !self.affiliation.is_bound());
         PeerState {
-            group: self.affiliation.group().or(closed.map(|record| record.group)),
+            group: self.affiliation.group().or(closed.map(|config| config.group)),
             id: self.id(),
             promised: promised.max(position.map_or(0, |at| at.epoch)),
             position,
-            role: if closed.is_some() { Role::Closed } else { role },
+            role: if closed.is_some() { PeerRole::Closed } else { role },
             votes: settings.votes && settings.is_exact,
             // A primary without its append-only file refuses writes.
             priority: if self.aof_failed_ms.is_some() { 0 } else { settings.priority },
@@ -158,8 +158,8 @@ impl Own {
     }
 
     /// The voter file with this claim. A server outside a group has none.
-    pub fn file(&self, claim: Claim) -> Option<VoterFile> {
-        Some(self.identity.file(claim, self.affiliation.group()?, self.affiliation.addresses()))
+    pub fn file(&self, durability: Durability) -> Option<VoterFile> {
+        Some(self.identity.file(durability, self.affiliation.group()?, self.affiliation.addresses()))
     }
 
     pub fn store(&mut self, cx: &mut Context, file: Option<VoterFile>) {

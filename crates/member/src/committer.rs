@@ -1,14 +1,14 @@
 //! Joins the append-only file and the commit quorum to the commit gate: each step of either may release or refuse replies.
 
 use crate::api::{Action, Now};
-use crate::commit::{CommitGate, Gate, Horizon, Ticket};
+use crate::commit::{CommitGate, CommitPoint, Gate, ReplyBarrier};
 use crate::context::Context;
 use crate::quorum::{Process, Quorum};
 use aof::{Aof, CommitSeq, GroupCommit, Outcome};
 
 /// See the module's description.
 #[derive(Debug, Default)]
-pub(crate) struct Durability {
+pub(crate) struct Committer {
     pub aof: Aof,
     pub gate: CommitGate,
     group_commit: GroupCommit,
@@ -35,7 +35,7 @@ pub(crate) fn aof_context(now: Now, cx: &Context, can_snapshot: bool) -> aof::Co
     }
 }
 
-impl Durability {
+impl Committer {
     /// Continues the files of the start.
     pub fn resume(&mut self, now: Now, cx: &mut Context, opened: aof::Opened) {
         let context = aof_context(now, cx, false);
@@ -64,49 +64,56 @@ impl Durability {
             let context = aof_context(now, cx, false);
             self.latest = self.aof.observe(&mut cx.node, local, &context);
         }
-        let needed = if quorum.is_active() { quorum.ticket(boot_ms, cx) } else { None };
+        let needed = if quorum.is_active() { quorum.barrier(boot_ms, cx) } else { None };
         self.has_led |= needed.is_some();
-        let latest = Ticket::new(self.latest, needed.unwrap_or(Horizon::NOTHING));
-        self.gate.open(now.ns, &self.aof, quorum.seat.horizon(), latest)
+        let latest = ReplyBarrier::new(self.latest, needed.unwrap_or(CommitPoint::NOTHING));
+        self.gate.open(now.ns, &self.aof, quorum.role_state.commit_point(), latest)
     }
 
     /// The commit quorum's part of a round, after the file's.
-    pub fn settle(&mut self, now: Now, quorum: &mut Quorum, is_stopping: bool, cx: &mut Context) {
+    pub fn advance_quorum(&mut self, now: Now, quorum: &mut Quorum, is_stopping: bool, cx: &mut Context) {
         self.give_up_if_due(quorum, cx);
         quorum.count(now, &self.aof, cx);
-        self.gate.release(now.ns, &self.aof, quorum.seat.horizon(), cx);
+        self.gate.release(now.ns, &self.aof, quorum.role_state.commit_point(), cx);
         quorum.advance(now, Process { aof: &self.aof, held: self.gate.held(), is_stopping }, cx);
         self.give_up_if_due(quorum, cx);
-        if !quorum.seat.leads() {
+        if !quorum.role_state.leads() {
             if std::mem::take(&mut self.has_led) {
                 self.gate.forget_offsets();
             }
-            self.gate.release(now.ns, &self.aof, quorum.seat.horizon(), cx);
+            self.gate.release(now.ns, &self.aof, quorum.role_state.commit_point(), cx);
         }
     }
 
     fn give_up_if_due(&mut self, quorum: &mut Quorum, cx: &mut Context) {
-        if quorum.seat.take_giving_up(cx) {
+        if quorum.role_state.take_giving_up(cx) {
             self.gate.give_up(cx);
         }
     }
 
-    pub fn job_done(&mut self, now: Now, horizon: Horizon, cx: &mut Context, outcome: Outcome, sync_ns: Option<u64>) {
+    pub fn job_done(
+        &mut self,
+        now: Now,
+        commit_point: CommitPoint,
+        cx: &mut Context,
+        outcome: Outcome,
+        sync_ns: Option<u64>,
+    ) {
         self.aof.job_done(outcome, &aof_context(now, cx, false));
         if let Some(sync_ns) = sync_ns {
             self.group_commit.synced(now.ns, sync_ns, self.gate.waiting());
         }
-        self.gate.release(now.ns, &self.aof, horizon, cx);
+        self.gate.release(now.ns, &self.aof, commit_point, cx);
     }
 
     /// Appends what is due and starts the next job.
-    pub fn append(&mut self, now: Now, horizon: Horizon, cx: &mut Context, can_snapshot: bool) {
+    pub fn append(&mut self, now: Now, commit_point: CommitPoint, cx: &mut Context, can_snapshot: bool) {
         let mut context = aof_context(now, cx, can_snapshot && !self.is_flushing);
         context.expects_writers = self.group_commit.expects_more(now.ns, self.gate.waiting()) && !self.is_flushing;
         // An action since `commit` may have put a heartbeat into the log.
         self.aof.observe(&mut cx.node, &mut Vec::new(), &context);
         self.aof.advance(&mut cx.node, &context);
-        self.gate.release(now.ns, &self.aof, horizon, cx);
+        self.gate.release(now.ns, &self.aof, commit_point, cx);
         let has_failed = self.aof.failure().is_some();
         if !std::mem::replace(&mut self.has_failed, has_failed) && has_failed {
             cx.push(Action::AofFailed);

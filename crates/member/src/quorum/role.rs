@@ -8,16 +8,16 @@
 
 use super::affiliation::Affiliation;
 use super::api::{Action, CommandError, PeerAnswer, Report, State};
+use super::config_entry::{ConfigEntry, Id, Voter, is_address};
 use super::election::{Decision, Election, LIVE_MS, Order};
 use super::follower::Follower;
 use super::force::{self, Force};
 use super::identity::FORCE_EPOCHS;
 use super::leader::{Leader, Origin};
-use super::own::{Own, fresh_ms};
-use super::record::{Id, Record, Voter, is_address};
-use super::wire::{PeerState, Reply, Request, Role};
+use super::local::{LocalVoter, fresh_ms};
+use super::wire::{PeerRole, PeerState, Reply, Request};
 use crate::api::{self, HostPort, Now};
-use crate::commit::Horizon;
+use crate::commit::CommitPoint;
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
 
@@ -26,9 +26,9 @@ const FAREWELL_MS: i64 = 10_000;
 
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "a server has one")]
-pub enum Part {
+pub enum Role {
     /// It is not a primary of the group. It may be one outside.
-    Replica(Follower, Election),
+    Follower(Follower, Election),
     Leader(Box<Leader>),
 }
 
@@ -56,9 +56,9 @@ pub enum Founding {
 
 /// See the module's description.
 #[derive(Debug)]
-pub struct Seat {
-    pub own: Own,
-    pub part: Part,
+pub struct RoleState {
+    pub local: LocalVoter,
+    pub role: Role,
     pub intent: Intent,
     pub founding: Founding,
     /// The server has keys, or has had a primary's data since its start.
@@ -77,11 +77,11 @@ pub struct Seat {
     pub has_news: bool,
 }
 
-impl Seat {
+impl RoleState {
     pub fn new(entropy: [u8; 20]) -> Self {
         Self {
-            own: Own::new(entropy),
-            part: Part::Replica(Follower::default(), Election::default()),
+            local: LocalVoter::new(entropy),
+            role: Role::Follower(Follower::default(), Election::default()),
             intent: Intent::Serve,
             founding: Founding::ByOption,
             has_keys: false,
@@ -97,7 +97,7 @@ impl Seat {
     /// Whether the rules of a group, and not the guards for restarts and stalls, protect this server.
     #[inline]
     pub fn is_bound(&self) -> bool {
-        self.own.affiliation.is_bound()
+        self.local.affiliation.is_bound()
     }
 
     #[inline]
@@ -107,15 +107,15 @@ impl Seat {
 
     #[inline]
     pub fn leads(&self) -> bool {
-        matches!(self.part, Part::Leader(_))
+        matches!(self.role, Role::Leader(_))
     }
 
     /// Whether the server cannot commit although clients may take it for the primary.
     #[inline]
     pub fn lacks_quorum(&self, cx: &Context) -> bool {
-        match &self.part {
-            Part::Leader(leader) => !leader.serves(),
-            Part::Replica(follower, _) => {
+        match &self.role {
+            Role::Leader(leader) => !leader.serves(),
+            Role::Follower(follower, _) => {
                 follower.is_deposed() || self.intent == Intent::AwaitGroup && !cx.node.is_replica()
             }
         }
@@ -124,7 +124,7 @@ impl Seat {
     /// See [`Leader::is_warming_up`].
     #[inline]
     pub fn is_warming_up(&self) -> bool {
-        matches!(&self.part, Part::Leader(leader) if leader.is_warming_up())
+        matches!(&self.role, Role::Leader(leader) if leader.is_warming_up())
     }
 
     #[inline]
@@ -133,57 +133,58 @@ impl Seat {
     }
 
     /// The last record, for a snapshot.
-    pub fn record_text(&self) -> Option<String> {
-        self.own.affiliation.last_record().map(Record::to_string)
+    pub fn config_entry_text(&self) -> Option<String> {
+        self.local.affiliation.last_config().map(ConfigEntry::to_string)
     }
 
     pub fn acknowledgement(&self, cx: &Context) -> Option<(u64, u64)> {
-        if let Part::Replica(follower, _) = &self.part { follower.acknowledgement(&self.own, cx) } else { None }
+        if let Role::Follower(follower, _) = &self.role { follower.acknowledgement(&self.local, cx) } else { None }
     }
 
-    pub fn state(&self, now_ms: i64, cx: &Context) -> PeerState {
-        let role = match &self.part {
-            Part::Leader(_) => Role::Primary,
-            Part::Replica(_, election) if election.is_standing() => Role::Candidate,
-            Part::Replica(..) if cx.node.is_replica() || self.is_bound() => Role::Follower,
-            Part::Replica(..) => Role::Primary,
+    pub fn peer_state(&self, now_ms: i64, cx: &Context) -> PeerState {
+        let role = match &self.role {
+            Role::Leader(_) => PeerRole::Primary,
+            Role::Follower(_, election) if election.is_candidate() => PeerRole::Candidate,
+            Role::Follower(..) if cx.node.is_replica() || self.is_bound() => PeerRole::Follower,
+            Role::Follower(..) => PeerRole::Primary,
         };
-        self.own.state(now_ms, cx, role)
+        self.local.peer_state(now_ms, cx, role)
     }
 
     pub fn report(&self, now: Now, held_bytes: usize, cx: &Context) -> Report {
-        let (own, now_ms, record) = (&self.own, fresh_ms(now), self.own.affiliation.record());
-        let (epoch, voters) = record.map_or((0, &[][..]), |record| (record.epoch, &record.voters));
-        let is_covered = |record| self.leads() && own.directory.survives_loss_of(own.id(), record, &own.peers);
+        let (local, now_ms, config) = (&self.local, fresh_ms(now), self.local.affiliation.config());
+        let (epoch, voters) = config.map_or((0, &[][..]), |config| (config.epoch, &config.voters));
+        let is_covered = |config| self.leads() && local.directory.survives_loss_of(local.id(), config, &local.peers);
         let (mut voters_up, offers) = (0, cx.settings.quorum.votes);
-        let (state, commit_offset, is_settled) = match &self.part {
-            Part::Leader(leader) => {
-                let is_up =
-                    |voter: &Voter| leader.is_up(now_ms, voter.id) && !own.peers.is_failing(own.peers.locate(voter));
-                voters_up = voters.iter().filter(|voter| voter.id == own.id() || is_up(voter)).count();
+        let (state, commit_offset, is_settled) = match &self.role {
+            Role::Leader(leader) => {
+                let is_up = |voter: &Voter| {
+                    leader.is_up(now_ms, voter.id) && !local.peers.is_failing(local.peers.locate(voter))
+                };
+                voters_up = voters.iter().filter(|voter| voter.id == local.id() || is_up(voter)).count();
                 let state = match () {
-                    () if record.is_some_and(Record::is_closing) => State::Closing,
+                    () if config.is_some_and(ConfigEntry::is_closing) => State::Closing,
                     () if leader.is_founding() => State::Founding,
                     () if leader.serves() => State::Leading,
                     () => State::NoQuorum,
                 };
-                let is_settled = leader.serves() && leader.is_settled() && (own.is_listed() || !offers);
+                let is_settled = leader.serves() && leader.is_settled() && (local.is_listed() || !offers);
                 (state, leader.commit().unwrap_or(0), is_settled)
             }
-            Part::Replica(follower, election) => {
+            Role::Follower(follower, election) => {
                 let commit = follower.commit_in(epoch);
-                match own.affiliation {
-                    Affiliation::Member { record_end, .. } => {
+                match local.affiliation {
+                    Affiliation::Member { config_end, .. } => {
                         let state = match cx.node.primary() {
-                            _ if election.is_ordered() || election.is_standing() => State::Candidate,
+                            _ if election.is_ordered() || election.is_candidate() => State::Candidate,
                             Some(_) => State::Following,
                             None => State::NoQuorum,
                         };
                         let is_settled =
-                            if own.is_listed() { commit >= record_end } else { !offers || election.has_seen_all() };
+                            if local.is_listed() { commit >= config_end } else { !offers || election.has_seen_all() };
                         (state, commit, is_settled)
                     }
-                    Affiliation::Met { .. } => (State::Joining, 0, false),
+                    Affiliation::Joining { .. } => (State::Joining, 0, false),
                     Affiliation::Outside | Affiliation::Closed(_)
                         if self.size == 0 && self.intent != Intent::AwaitGroup =>
                     {
@@ -199,33 +200,33 @@ impl Seat {
         };
         Report {
             state,
-            group: own.affiliation.group().map_or("-".into(), |group| group.to_string()),
-            id: own.id().to_string(),
+            group: local.affiliation.group().map_or("-".into(), |group| group.to_string()),
+            id: local.id().to_string(),
             epoch,
-            promised_epoch: own.identity.promised(),
+            promised_epoch: local.identity.promised(),
             commit_offset,
             voters: voters.iter().map(|voter| (voter.id.to_string(), voter.address.clone())).collect(),
             voters_up,
-            survives_primary_loss: record.is_some_and(is_covered),
-            is_voter: own.is_listed(),
-            can_stand: own.has_data(cx),
+            survives_primary_loss: config.is_some_and(is_covered),
+            is_voter: local.is_listed(),
+            can_stand: local.has_data(cx),
             is_settled,
             held_bytes,
-            counts: own.counts,
+            counts: local.counts,
         }
     }
 
     /// Somebody of this server's group has promised this epoch (rule 5).
-    pub fn meet(&mut self, now: Now, epoch: u64, who: &str, cx: &mut Context) {
-        if epoch > self.own.identity.promised() {
-            self.own.identity.meet(epoch);
+    pub fn observe_epoch(&mut self, now: Now, epoch: u64, who: &str, cx: &mut Context) {
+        if epoch > self.local.identity.promised() {
+            self.local.identity.observe_epoch(epoch);
             self.step_down(now, &format!("{who} has promised epoch {epoch}"), None, cx);
         }
     }
 
-    pub fn meet_state(&mut self, now: Now, state: &PeerState, cx: &mut Context) {
-        if self.is_bound() && state.open_group() == self.own.affiliation.group() {
-            self.meet(now, state.promised, &format!("the server {}", state.id), cx);
+    pub fn observe_peer(&mut self, now: Now, state: &PeerState, cx: &mut Context) {
+        if self.is_bound() && state.open_group() == self.local.affiliation.group() {
+            self.observe_epoch(now, state.promised, &format!("the server {}", state.id), cx);
         }
     }
 
@@ -277,164 +278,164 @@ impl Seat {
     }
 
     /// A server outside any group has met one.
-    pub fn meet_group(&mut self, now: Now, group: Id, cx: &mut Context) {
+    pub fn join_group(&mut self, now: Now, group: Id, cx: &mut Context) {
         cx.notice(format!(
             "Commit quorum: joining the group {group} as {}, without any of its data so far",
-            self.own.id()
+            self.local.id()
         ));
-        self.own.identity.forget_epochs();
-        self.own.affiliation = Affiliation::Met { group, peers: Vec::new() };
+        self.local.identity.forget_epochs();
+        self.local.affiliation = Affiliation::Joining { group, peers: Vec::new() };
         self.has_news = true;
         cx.node.set_elective(true);
         if !cx.node.is_replica() {
             cx.node.resign(now.ms, None);
-            self.part = Part::Replica(Follower::deposed(), Election::default());
+            self.role = Role::Follower(Follower::deposed(), Election::default());
             cx.push(api::Action::Quorum(Action::CloseClients));
         }
     }
 
     /// Rule 10. The node follows when no script is halfway through its changes.
     pub fn step_down(&mut self, now: Now, why: &str, successor: Option<HostPort>, cx: &mut Context) {
-        let Some(record) = self.own.affiliation.record().filter(|_| self.leads()).cloned() else { return };
-        cx.warn(format!("Commit quorum: no longer leading epoch {}, since {why}", record.epoch));
+        let Some(config) = self.local.affiliation.config().filter(|_| self.leads()).cloned() else { return };
+        cx.warn(format!("Commit quorum: no longer leading epoch {}, since {why}", config.epoch));
         self.stepped_down_ms = fresh_ms(now);
         let mut election = Election::default();
         election.cancel(self.stepped_down_ms + LIVE_MS.max(cx.settings.quorum.failover_after_ms));
-        self.part = Part::Replica(Follower::deposed(), election);
-        (self.size, self.gives_up, self.is_congested) = (record.size, true, false);
-        self.own.affiliation.raise_floor(&cx.node);
-        if !cx.engine.script_suspended || record.is_closing() {
+        self.role = Role::Follower(Follower::deposed(), election);
+        (self.size, self.gives_up, self.is_congested) = (config.size, true, false);
+        self.local.affiliation.raise_floor(&cx.node);
+        if !cx.engine.script_suspended || config.is_closing() {
             cx.node.resign(now.ms, successor);
         }
         cx.push(api::Action::Quorum(Action::CloseClients));
-        if record.is_closing() {
-            self.close(record, cx);
+        if config.is_closing() {
+            self.close(config, cx);
         }
     }
 
     fn follow(&mut self, now: Now, (host, port): HostPort, epoch: u64, cx: &mut Context) {
-        let Part::Replica(follower, election) = &mut self.part else { unreachable!("a primary steps down first") };
+        let Role::Follower(follower, election) = &mut self.role else { unreachable!("a primary steps down first") };
         cx.notice(format!("Commit quorum: following {host}:{port}, since it leads epoch {epoch}"));
         follower.note_followed(epoch);
         follower.note_followed_address((host.clone(), port));
         election.cancel(fresh_ms(now) + LIVE_MS / 2);
-        self.own.identity.meet_primary(epoch);
-        self.own.affiliation.add_peer((host.clone(), port));
+        self.local.identity.observe_primary(epoch);
+        self.local.affiliation.add_peer((host.clone(), port));
         cx.node.follow(now.ms, host, port);
         cx.push(api::Action::Replication(repl::Action::SaveRole));
     }
 
     /// The group has ended with this record.
-    pub fn close(&mut self, record: Record, cx: &mut Context) {
-        cx.notice(format!("Commit quorum: the group {} has ended, and replication is asynchronous", record.group));
-        (self.own.affiliation, self.size, self.intent) = (Affiliation::Closed(record), 0, Intent::Serve);
+    pub fn close(&mut self, config: ConfigEntry, cx: &mut Context) {
+        cx.notice(format!("Commit quorum: the group {} has ended, and replication is asynchronous", config.group));
+        (self.local.affiliation, self.size, self.intent) = (Affiliation::Closed(config), 0, Intent::Serve);
         self.release(cx);
     }
 
     /// The server is somebody else from now on, and in no group.
     pub fn leave(&mut self, why: &str, cx: &mut Context) {
-        if let Some(group) = self.own.affiliation.group() {
+        if let Some(group) = self.local.affiliation.group() {
             cx.warn(format!("Commit quorum: leaving the group {group}, since {why}"));
             (self.size, self.intent) = (0, Intent::Serve);
             self.release(cx);
         }
-        let id = self.own.random_id();
-        self.own.identity.renew(id, false);
-        (self.own.affiliation, self.farewell_until_ms) = (Affiliation::Outside, None);
+        let id = self.local.random_id();
+        self.local.identity.renew(id, false);
+        (self.local.affiliation, self.farewell_until_ms) = (Affiliation::Outside, None);
     }
 
     fn release(&mut self, cx: &mut Context) {
-        match &mut self.part {
-            Part::Leader(_) => self.part = Part::Replica(Follower::default(), Election::default()),
-            Part::Replica(follower, election) => {
+        match &mut self.role {
+            Role::Leader(_) => self.role = Role::Follower(Follower::default(), Election::default()),
+            Role::Follower(follower, election) => {
                 follower.forget_epochs();
                 election.cancel(0);
             }
         }
         // One more round releases the replies that were held.
         (self.is_congested, self.has_news) = (false, true);
-        self.own.store(cx, None);
-        self.own.peers.close_all(cx);
-        (self.own.directory, self.founding) = (Default::default(), Founding::ByOption);
+        self.local.store(cx, None);
+        self.local.peers.close_all(cx);
+        (self.local.directory, self.founding) = (Default::default(), Founding::ByOption);
         cx.node.set_elective(false);
     }
 
     /// The data has this record now (rule 1).
-    pub fn adopt(&mut self, now: Now, record: Record, cx: &mut Context) {
-        let (was_bound, own) = (self.is_bound(), &mut self.own);
-        if record.is_closing() && !was_bound {
-            return own.affiliation = Affiliation::Closed(record);
+    pub fn adopt(&mut self, now: Now, config: ConfigEntry, cx: &mut Context) {
+        let (was_bound, local) = (self.is_bound(), &mut self.local);
+        if config.is_closing() && !was_bound {
+            return local.affiliation = Affiliation::Closed(config);
         }
         if !was_bound {
-            own.identity.forget_epochs();
+            local.identity.forget_epochs();
         }
-        own.identity.meet_primary(record.epoch);
+        local.identity.observe_primary(config.epoch);
         self.has_news = true;
-        if record.is_closing() {
+        if config.is_closing() {
             self.farewell_until_ms = Some(fresh_ms(now) + FAREWELL_MS);
-            return self.close(record, cx);
+            return self.close(config, cx);
         }
-        if own.affiliation.record().is_none() {
+        if local.affiliation.config().is_none() {
             // The first probe is still to come, and silence counts from here.
-            own.probed_ms = fresh_ms(now);
+            local.probed_ms = fresh_ms(now);
         }
-        if own.affiliation.record().is_none() || own.is_listed() != record.lists(own.id()) {
-            let part = if record.lists(own.id()) { "a voter" } else { "a member that does not vote" };
+        if local.affiliation.config().is_none() || local.is_listed() != config.lists(local.id()) {
+            let role = if config.lists(local.id()) { "a voter" } else { "a member that does not vote" };
             cx.notice(format!(
-                "Commit quorum: {} is {part} in the group {}, by a record of epoch {}",
-                own.id(),
-                record.group,
-                record.epoch
+                "Commit quorum: {} is {role} in the group {}, by a record of epoch {}",
+                local.id(),
+                config.group,
+                config.epoch
             ));
         }
-        (self.size, self.farewell_until_ms) = (record.size, None);
-        own.affiliation = Affiliation::member(record, cx.node.offset());
+        (self.size, self.farewell_until_ms) = (config.size, None);
+        local.affiliation = Affiliation::member(config, cx.node.offset());
         cx.node.set_elective(true);
     }
 
     /// Rule 8.
     pub fn promise(&mut self, now: Now, epoch: u64, candidate: Id, cx: &mut Context) -> Option<PeerAnswer> {
-        if candidate == self.own.id() {
+        if candidate == self.local.id() {
             return None;
         }
-        self.meet(now, epoch, &format!("the candidate {candidate}"), cx);
+        self.observe_epoch(now, epoch, &format!("the candidate {candidate}"), cx);
         // A primary that waits for its script does not know its last position yet.
-        let is_new = self.own.identity.candidate() != Some(candidate) || self.own.identity.promised() != epoch;
-        let Part::Replica(_, election) = &mut self.part else { return None };
-        if !self.own.has_data(cx) || !cx.node.is_replica() || !self.own.identity.give(epoch, candidate) {
+        let is_new = self.local.identity.candidate() != Some(candidate) || self.local.identity.promised() != epoch;
+        let Role::Follower(_, election) = &mut self.role else { return None };
+        if !self.local.has_data(cx) || !cx.node.is_replica() || !self.local.identity.grant_vote(epoch, candidate) {
             return None;
         }
         if is_new {
             cx.notice(format!("Commit quorum: epoch {epoch} is promised to {candidate}"));
-            election.make_way(fresh_ms(now), now.ms, cx);
+            election.yield_to_candidate(fresh_ms(now), now.ms, cx);
             if !breaks(Mutant::QuorumAcksOldEpoch) {
                 cx.node.drop_link(now.ms, Some(LIVE_MS));
             }
         }
-        if self.own.identity.is_promise_safe() {
-            return Some(PeerAnswer::Line(Reply::Promise(self.state(fresh_ms(now), cx)).to_string()));
+        if self.local.identity.is_vote_safe() {
+            return Some(PeerAnswer::Line(Reply::Promise(self.peer_state(fresh_ms(now), cx)).to_string()));
         }
-        let file = self.own.file(self.own.identity.claim());
-        let may_store = self.own.identity.must_store(fresh_ms(now), &file);
-        may_store.then(|| self.own.identity.begin_store(file)).flatten().map(PeerAnswer::AfterStore)
+        let file = self.local.file(self.local.identity.durability());
+        let may_store = self.local.identity.must_store(fresh_ms(now), &file);
+        may_store.then(|| self.local.identity.begin_store(file)).flatten().map(PeerAnswer::AfterStore)
     }
 
     /// Rules 5 and 9. Returns whether the probe is answered.
     pub fn hear_probe(&mut self, now: Now, epoch: u64, primary: HostPort, commit: u64, cx: &mut Context) -> bool {
-        if epoch < self.own.identity.promised() {
+        if epoch < self.local.identity.promised() {
             return breaks(Mutant::QuorumAcksOldEpoch) && !self.leads();
         }
-        self.meet(now, epoch, &format!("the primary {}:{}", primary.0, primary.1), cx);
-        let Part::Replica(follower, election) = &mut self.part else { return false };
-        self.own.identity.meet_primary(epoch);
-        self.own.probed_ms = fresh_ms(now);
+        self.observe_epoch(now, epoch, &format!("the primary {}:{}", primary.0, primary.1), cx);
+        let Role::Follower(follower, election) = &mut self.role else { return false };
+        self.local.identity.observe_primary(epoch);
+        self.local.probed_ms = fresh_ms(now);
         follower.note_commit(epoch, commit);
-        election.meet_primary(epoch, cx);
+        election.observe_primary(epoch, cx);
         let is_free = cx.node.is_replica() && !election.is_ordered() && is_address(&primary);
         // Probes go to the addresses of voters, so this server is one or is to take the place of one.
-        let followed_epoch = follower.followed_epoch(now.ms, true, &self.own, cx);
-        let is_misled = follower.is_misled(fresh_ms(now), &primary, &self.own, cx);
-        if is_free && (epoch > followed_epoch || election.is_standing() || is_misled) {
+        let followed_epoch = follower.followed_epoch(now.ms, true, &self.local, cx);
+        let is_misled = follower.is_misled(fresh_ms(now), &primary, &self.local, cx);
+        if is_free && (epoch > followed_epoch || election.is_candidate() || is_misled) {
             self.follow(now, primary, epoch, cx);
         } else if followed_epoch == epoch {
             follower.note_followed(epoch);
@@ -444,9 +445,9 @@ impl Seat {
 
     /// A primary becomes a replica. If it was waiting for a group, its clients take it for the primary of one, and must read nothing more.
     pub fn stop_waiting(&mut self, cx: &mut Context) {
-        let is_done = matches!(&self.part, Part::Replica(follower, _) if follower.is_deposed());
+        let is_done = matches!(&self.role, Role::Follower(follower, _) if follower.is_deposed());
         if !self.is_bound() && self.intent == Intent::AwaitGroup && !is_done {
-            self.part = Part::Replica(Follower::deposed(), Election::default());
+            self.role = Role::Follower(Follower::deposed(), Election::default());
             cx.push(api::Action::Quorum(Action::CloseClients));
         }
     }
@@ -457,8 +458,8 @@ impl Seat {
             self.stop_waiting(cx);
         }
         self.step_down(now, "it was told to follow another server", None, cx);
-        if let Part::Replica(follower, election) = &mut self.part {
-            follower.note_followed(self.own.affiliation.record().map_or(0, |record| record.epoch));
+        if let Role::Follower(follower, election) = &mut self.role {
+            follower.note_followed(self.local.affiliation.config().map_or(0, |config| config.epoch));
             election.cancel(0);
         }
     }
@@ -470,14 +471,14 @@ impl Seat {
     }
 
     /// `REPLICAOF NO ONE [FORCE]` in a group.
-    pub fn stand(&mut self, now: Now, force: Option<Force>, cx: &mut Context) -> Result<(), CommandError> {
+    pub fn campaign(&mut self, now: Now, force: Option<Force>, cx: &mut Context) -> Result<(), CommandError> {
         if !self.is_bound() {
             return Err(CommandError::NoGroup);
         }
-        let (is_forced, serves) = (force.is_some(), matches!(&self.part, Part::Leader(leader) if leader.serves()));
+        let (is_forced, serves) = (force.is_some(), matches!(&self.role, Role::Leader(leader) if leader.serves()));
         if force == Some(Force::IfAllAnswer)
             && !serves
-            && force::may_overlook_data(&self.own, &force::sightings(&self.own))
+            && force::may_overlook_data(&self.local, &force::sightings(&self.local))
             && !breaks(Mutant::QuorumForcesPastLoading)
         {
             return Err(CommandError::SilentMember);
@@ -485,22 +486,22 @@ impl Seat {
         if is_forced && !serves {
             self.step_down(now, "it was told REPLICAOF NO ONE FORCE", None, cx);
         }
-        let Part::Replica(_, election) = &mut self.part else { return Ok(()) };
-        if cx.node.lineage().is_missing() || !is_forced && !self.own.has_data(cx) || !cx.settings.quorum.is_exact {
+        let Role::Follower(_, election) = &mut self.role else { return Ok(()) };
+        if cx.node.lineage().is_missing() || !is_forced && !self.local.has_data(cx) || !cx.settings.quorum.is_exact {
             return Err(CommandError::NoData);
         }
-        election.order(fresh_ms(now), now.ms, force.map_or(Order::Command, Order::Force), &self.own, cx);
+        election.order(fresh_ms(now), now.ms, force.map_or(Order::Command, Order::Force), &self.local, cx);
         Ok(())
     }
 
     /// Whether the link is not what `REPLICAOF` with the same address would make it.
-    pub fn is_candidate(&self) -> bool {
-        matches!(&self.part, Part::Replica(_, election) if election.is_ordered() || election.is_standing())
+    pub fn is_campaigning(&self) -> bool {
+        matches!(&self.role, Role::Follower(_, election) if election.is_ordered() || election.is_candidate())
     }
 
     pub fn may_set_size(&self, size: u8) -> Result<(), CommandError> {
         let is_fixed =
-            self.is_bound() && !self.leads() || self.own.affiliation.record().is_some_and(Record::is_closing);
+            self.is_bound() && !self.leads() || self.local.affiliation.config().is_some_and(ConfigEntry::is_closing);
         if is_fixed && size != self.size { Err(CommandError::NotPrimary) } else { Ok(()) }
     }
 
@@ -516,12 +517,12 @@ impl Seat {
             cx.notice(format!("Commit quorum: a group is founded when {} replicas that vote have caught up", size - 1));
         }
         // Nothing was promised yet, and the missing voter may never come.
-        if let (Part::Leader(leader), Some(record), 0) = (&mut self.part, self.own.affiliation.record(), size)
+        if let (Role::Leader(leader), Some(config), 0) = (&mut self.role, self.local.affiliation.config(), size)
             && leader.is_founding()
         {
-            let record = Record { size, ..record.clone() };
-            leader.append(fresh_ms(now), record.clone(), &mut self.own, cx);
-            self.close(record, cx);
+            let config = ConfigEntry { size, ..config.clone() };
+            leader.append(fresh_ms(now), config.clone(), &mut self.local, cx);
+            self.close(config, cx);
         }
     }
 
@@ -535,11 +536,11 @@ impl Seat {
 
     /// The replies that may leave.
     #[inline]
-    pub fn horizon(&self) -> Horizon {
-        match &self.part {
-            _ if self.gives_up => Horizon::NOTHING,
-            Part::Leader(leader) => leader.horizon(),
-            Part::Replica(..) => Horizon::ALL,
+    pub fn commit_point(&self) -> CommitPoint {
+        match &self.role {
+            _ if self.gives_up => CommitPoint::NOTHING,
+            Role::Leader(leader) => leader.commit_point(),
+            Role::Follower(..) => CommitPoint::ALL,
         }
     }
 
@@ -557,13 +558,14 @@ impl Seat {
             return;
         }
         // Nobody leads from the step down until the successor has got STAND, so it must be known to answer.
-        let voters = self.own.affiliation.record().map_or(&[][..], |record| &record.voters[..]);
-        let lost = voters.iter().filter(|voter| voter.id != self.own.id() && self.own.peers.has_lost(voter));
+        let voters = self.local.affiliation.config().map_or(&[][..], |config| &config.voters[..]);
+        let lost = voters.iter().filter(|voter| voter.id != self.local.id() && self.local.peers.has_lost(voter));
         cx.node.pass_over(now.ms, lost.map(|voter| voter.address.clone()).collect());
         let Some(successor) = cx.node.choose_successor(now.ms, has_all) else { return };
         let voter = voters.iter().find(|voter| voter.address == successor);
-        let located = voter.map_or(&successor, |voter| self.own.peers.locate(voter)).clone();
-        let (Part::Leader(leader), Some(&Record { group, epoch, .. })) = (&self.part, self.own.affiliation.record())
+        let located = voter.map_or(&successor, |voter| self.local.peers.locate(voter)).clone();
+        let (Role::Leader(leader), Some(&ConfigEntry { group, epoch, .. })) =
+            (&self.role, self.local.affiliation.config())
         else {
             return;
         };
@@ -572,54 +574,54 @@ impl Seat {
             return cx.node.abort_failover(now.ms, "this primary has not committed yet, or a script is running");
         }
         self.step_down(now, &format!("it hands over to {}:{}", successor.0, successor.1), Some(successor.clone()), cx);
-        self.own.peers.ask(fresh_ms(now), cx, &located, Request::Stand { group, epoch });
+        self.local.peers.ask(fresh_ms(now), cx, &located, Request::Stand { group, epoch });
     }
 
     pub fn decide(&mut self, now: Now, decision: Decision, cx: &mut Context) {
-        let (own, now_ms) = (&mut self.own, fresh_ms(now));
-        let (origin, record) = match decision {
+        let (local, now_ms) = (&mut self.local, fresh_ms(now));
+        let (origin, config) = match decision {
             Decision::Follow { primary, epoch } => return self.follow(now, primary, epoch, cx),
             Decision::Relay { source: (host, port), why } => {
                 cx.notice(format!("Commit quorum: following {host}:{port}, since {why}"));
-                if let Part::Replica(_, election) = &mut self.part {
+                if let Role::Follower(_, election) = &mut self.role {
                     election.cancel(now_ms + LIVE_MS);
                 }
                 cx.node.follow(now.ms, host, port);
                 return cx.push(api::Action::Replication(repl::Action::SaveRole));
             }
             Decision::Lead { epoch, not_before_ms } => {
-                own.counts.elections_won += 1;
+                local.counts.elections_won += 1;
                 cx.notice(format!(
                     "Commit quorum: epoch {epoch} is won, since a majority has promised it and none of it is ahead"
                 ));
                 (
                     Origin::Elected { not_before_ms },
-                    Record { epoch, ..own.affiliation.record().expect("a candidate has one").clone() },
+                    ConfigEntry { epoch, ..local.affiliation.config().expect("a candidate has one").clone() },
                 )
             }
             Decision::Found { .. } if cx.node.lineage().is_missing() => return,
             Decision::Found { epoch } => {
                 // Two servers that are forced at once must not share an epoch.
-                let epoch = epoch + own.random_ms(FORCE_EPOCHS as i64 / 2) as u64;
-                let group = own.affiliation.group().expect("FORCE needs a group");
+                let epoch = epoch + local.random_ms(FORCE_EPOCHS as i64 / 2) as u64;
+                let group = local.affiliation.group().expect("FORCE needs a group");
                 cx.warn(format!(
                     "Commit quorum: founding the group {group} again in epoch {epoch}, by FORCE. Writes may be lost"
                 ));
                 self.size = self.size.max(3);
                 (
-                    Origin::Forced { peers: force::sightings(own).into_iter().map(|found| found.address).collect() },
-                    Record { group, epoch, size: self.size, voters: Vec::new(), deed: None },
+                    Origin::Forced { peers: force::sightings(local).into_iter().map(|found| found.address).collect() },
+                    ConfigEntry { group, epoch, size: self.size, voters: Vec::new(), ownership: None },
                 )
             }
         };
         cx.node.promote(now.ms);
         cx.push(api::Action::Replication(repl::Action::SaveRole));
-        self.lead(now_ms, origin, record, cx);
+        self.lead(now_ms, origin, config, cx);
     }
 
-    pub fn lead(&mut self, now_ms: i64, origin: Origin, record: Record, cx: &mut Context) {
+    pub fn lead(&mut self, now_ms: i64, origin: Origin, config: ConfigEntry, cx: &mut Context) {
         cx.node.set_elective(true);
-        self.part = Part::Leader(Box::new(Leader::new(now_ms, origin, record, &mut self.own, cx)));
+        self.role = Role::Leader(Box::new(Leader::new(now_ms, origin, config, &mut self.local, cx)));
         (self.has_news, self.farewell_until_ms) = (true, None);
     }
 }

@@ -11,7 +11,7 @@ use std::fmt;
 use std::sync::Arc;
 
 /// The form of a record, for the log.
-pub const RECORD_FORM: &str = "quorum <group> <epoch> <0|3|5> <id>@<host>:<port> ...";
+pub const CONFIG_FORM: &str = "quorum <group> <epoch> <0|3|5> <id>@<host>:<port> ...";
 /// The most voters of a group.
 pub const VOTERS_MAX: usize = 5;
 const HOST_BYTES_MAX: usize = 255;
@@ -92,32 +92,33 @@ impl fmt::Display for Voter {
 
 /// See the module's description.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Record {
+pub struct ConfigEntry {
     pub group: Id,
     pub epoch: u64,
     pub size: u8,
     pub voters: Vec<Voter>,
-    pub deed: Option<Arc<str>>,
+    pub ownership: Option<Arc<str>>,
 }
 
-impl Record {
+impl ConfigEntry {
     pub fn parse(text: &str) -> Option<Self> {
-        let (text, deed) = text.split_once(" deed=").map_or((text, None), |(text, deed)| (text, Some(deed)));
-        if deed.is_some_and(|deed| !deed.bytes().all(|byte| byte.is_ascii_graphic())) {
+        let (text, ownership) =
+            text.split_once(" deed=").map_or((text, None), |(text, ownership)| (text, Some(ownership)));
+        if ownership.is_some_and(|ownership| !ownership.bytes().all(|byte| byte.is_ascii_graphic())) {
             return None;
         }
         let mut words = text.strip_prefix("quorum ")?.split(' ');
         let group = Id::parse(words.next()?)?;
         let epoch = parse_number(words.next()?).filter(|epoch| *epoch > 0)?;
         let size = parse_number(words.next()?).filter(|size| [0, 3, 5].contains(size))? as u8;
-        let mut record = Self { group, epoch, size, voters: Vec::new(), deed: deed.map(Arc::from) };
+        let mut config = Self { group, epoch, size, voters: Vec::new(), ownership: ownership.map(Arc::from) };
         for word in words {
             let voter =
-                Voter::parse(word).filter(|voter| !record.lists(voter.id) && record.voters.len() < VOTERS_MAX)?;
-            record.voters.push(voter);
+                Voter::parse(word).filter(|voter| !config.lists(voter.id) && config.voters.len() < VOTERS_MAX)?;
+            config.voters.push(voter);
         }
         // A lone voter would be its own majority.
-        (record.voters.len() != 1).then_some(record)
+        (config.voters.len() != 1).then_some(config)
     }
 
     /// As the stream has it: a plain `PING` to other products.
@@ -127,8 +128,8 @@ impl Record {
     }
 
     /// For the log, where a deed would be too long.
-    pub fn without_deed(&self) -> Self {
-        Self { deed: None, ..self.clone() }
+    pub fn without_ownership(&self) -> Self {
+        Self { ownership: None, ..self.clone() }
     }
 
     pub fn is_closing(&self) -> bool {
@@ -158,10 +159,10 @@ impl Record {
     }
 }
 
-impl fmt::Display for Record {
+impl fmt::Display for ConfigEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "quorum {} {} {}", self.group, self.epoch, self.size)?;
         self.voters.iter().try_for_each(|voter| write!(f, " {voter}"))?;
-        self.deed.iter().try_for_each(|deed| write!(f, " deed={deed}"))
+        self.ownership.iter().try_for_each(|ownership| write!(f, " deed={ownership}"))
     }
 }
