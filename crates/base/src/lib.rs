@@ -14,6 +14,7 @@ pub mod host;
 pub mod intset;
 pub mod kind;
 pub mod listpack;
+mod mutant_switch;
 pub mod num;
 pub mod private;
 pub mod restart_timers;
