@@ -247,7 +247,7 @@ impl Reader<'_> {
                         *start += len as u64;
                     }
                 }
-                Record::Mark(None) => self.distrust(),
+                Record::Mark(None) => self.discard_marks(),
                 Record::Mark(Some((mark, expected))) => {
                     self.scan.checksum.add(&bytes[summed..at + len - MARK_END_BYTES]);
                     summed = at + len - MARK_END_BYTES;
@@ -308,7 +308,7 @@ impl Reader<'_> {
             return Err(AofError::Damaged { path: self.path.to_owned(), offset, intact, damage });
         }
         let (true, Some(start), Some(id)) = (is_valid, start, mark.id.or(self.id)) else {
-            self.distrust();
+            self.discard_marks();
             return Ok(());
         };
         self.id = Some(id);
@@ -328,7 +328,7 @@ impl Reader<'_> {
         }
     }
 
-    fn distrust(&mut self) {
+    fn discard_marks(&mut self) {
         (self.scan.trail, self.id, self.segment) = (Trail::Unknown, None, None);
         self.scan.last_mark = LastMark::Void;
         self.archive.clear();

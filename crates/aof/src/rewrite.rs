@@ -216,7 +216,7 @@ impl Aof {
     }
 
     fn end_rewrite(&mut self, context: &Context) {
-        (self.rewrites.stage, self.is_untidy) = (None, true);
+        (self.rewrites.stage, self.needs_cleanup) = (None, true);
         self.stats.last_rewrite_ms = Some(context.now_ms - self.rewrites.began_ms);
     }
 

@@ -74,7 +74,7 @@ pub struct Aof {
     pub(crate) stats: Stats,
     pub(crate) actions: VecDeque<Action>,
     /// Files may be waiting for removal, or the directory for its release.
-    pub(crate) is_untidy: bool,
+    pub(crate) needs_cleanup: bool,
     running: Option<Running>,
     /// Unwritten commands that are not in the stream, each with the offset where it ran.
     local: Vec<(u64, Vec<u8>)>,
@@ -112,7 +112,7 @@ impl Aof {
             archive,
             closed_bytes,
             stats,
-            is_untidy: true,
+            needs_cleanup: true,
             gaps: node.gaps(),
             seen: point,
             written: point,
@@ -130,7 +130,7 @@ impl Aof {
     /// Takes new settings. They apply from the next [`Aof::observe`].
     pub fn configure(&mut self, settings: Settings) {
         let retention = |settings: &Settings| (settings.keeps_history, settings.archive_bytes);
-        self.is_untidy |= retention(&settings) != retention(&self.settings);
+        self.needs_cleanup |= retention(&settings) != retention(&self.settings);
         if self.settings.enabled && !settings.enabled {
             self.cancel_request();
         }
@@ -142,7 +142,7 @@ impl Aof {
     pub fn is_idle(&self) -> bool {
         self.state == State::Off
             && !self.settings.enabled
-            && !self.is_untidy
+            && !self.needs_cleanup
             && self.running.is_none()
             && !self.is_rewriting()
     }
@@ -159,7 +159,7 @@ impl Aof {
             self.local.append(local);
             self.note_change(context);
         }
-        self.decide(context);
+        self.release_replies(context);
         self.seen.seq
     }
 
@@ -189,7 +189,7 @@ impl Aof {
             self.running = Some(Running { covers: self.written, uncovered_since_ms: None, is_stale: false });
             self.actions.push_back(Action::Run(Job(work)));
         }
-        self.decide(context);
+        self.release_replies(context);
         self.register(node, context);
         assert!(self.synced.seq <= self.written.seq && self.written.seq <= self.seen.seq);
         assert!(self.state != State::On || self.tail.is_some(), "a complete append-only file has a tail");
@@ -218,7 +218,7 @@ impl Aof {
         }
         self.synced = running.covers;
         self.unsynced_since_ms = running.uncovered_since_ms;
-        self.decide(context);
+        self.release_replies(context);
     }
 
     /// The next thing for the driver to do.
@@ -324,8 +324,8 @@ impl Aof {
         if let Some(work) = self.next_rewrite_job(node, context) {
             return Some(work);
         }
-        if self.is_untidy && !self.rewrites.is_running() {
-            self.is_untidy = false;
+        if self.needs_cleanup && !self.rewrites.is_running() {
+            self.needs_cleanup = false;
             return Some(if self.state == State::Off { Work::Release } else { Work::Tidy(self.kept_history()) });
         }
         if self.state != State::On {
@@ -420,7 +420,7 @@ impl Aof {
     }
 
     /// Releases the replies that the policy allows.
-    fn decide(&mut self, context: &Context) {
+    fn release_replies(&mut self, context: &Context) {
         let is_late = self.unsynced_since_ms.is_some_and(|since_ms| context.now_ms - since_ms >= UNSYNCED_MS_MAX);
         let is_delayed = is_late
             && self.is_healthy()
@@ -501,7 +501,7 @@ impl Aof {
         if let Some(running) = &mut self.running {
             running.is_stale = true;
         }
-        (self.state, self.tail, self.next_retry_ms, self.is_untidy) = (state, None, 0, true);
+        (self.state, self.tail, self.next_retry_ms, self.needs_cleanup) = (state, None, 0, true);
         self.archive.clear();
         self.skip_to_end();
     }

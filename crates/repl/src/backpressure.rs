@@ -26,11 +26,11 @@ pub struct Backpressure {
 }
 
 impl Backpressure {
-    /// Whether writes wait now, where a replica has used up `strain` percent of the second half of its limit and writes may wait for `most` percent of
+    /// Whether writes wait now, where a replica has used up `pressure` percent of the second half of its limit and writes may wait for `most` percent of
     /// the time.
-    pub(crate) fn press(&mut self, now_ms: i64, strain: i64, most: i64) -> bool {
-        if strain > 0 && most > 0 && now_ms >= self.next_ms {
-            let wait_ms = (PERIOD_MS * strain * most / 10_000).max(1);
+    pub(crate) fn throttle(&mut self, now_ms: i64, pressure: i64, most: i64) -> bool {
+        if pressure > 0 && most > 0 && now_ms >= self.next_ms {
+            let wait_ms = (PERIOD_MS * pressure * most / 10_000).max(1);
             self.until_ms = now_ms + wait_ms;
             self.next_ms = now_ms + PERIOD_MS;
             self.total_ms += wait_ms;
@@ -54,23 +54,25 @@ mod tests {
     use super::*;
 
     /// How many of a thousand milliseconds writes wait.
-    fn share(strain: i64, most: i64) -> usize {
+    fn share(pressure: i64, most: i64) -> usize {
         let mut backpressure = Backpressure::default();
-        let waited = (0..1000).filter(|now_ms| backpressure.press(*now_ms, strain, most)).count();
+        let waited = (0..1000).filter(|now_ms| backpressure.throttle(*now_ms, pressure, most)).count();
         assert_eq!(backpressure.total_ms(), waited as i64);
         waited
     }
 
     #[test]
     fn writes_wait_the_longer_the_nearer_the_limit_is() {
-        assert_eq!([0, 1, 50, 100].map(|strain| share(strain, 80)), [0, 100, 400, 800]);
+        assert_eq!([0, 1, 50, 100].map(|pressure| share(pressure, 80)), [0, 100, 400, 800]);
         assert_eq!(share(100, 0), 0, "it is switched off");
     }
 
     #[test]
     fn they_go_on_when_the_strain_is_over() {
         let mut backpressure = Backpressure::default();
-        assert!(backpressure.press(0, 100, 50) && backpressure.press(4, 0, 50) && !backpressure.press(5, 0, 50));
+        assert!(
+            backpressure.throttle(0, 100, 50) && backpressure.throttle(4, 0, 50) && !backpressure.throttle(5, 0, 50)
+        );
         assert_eq!(backpressure.until_ms(), 5);
     }
 }

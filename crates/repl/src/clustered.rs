@@ -49,7 +49,7 @@ impl Node {
         self.clustered == Clustered::Paused
     }
 
-    pub(crate) fn obey(&mut self, now_ms: i64, order: ClusterOrder) {
+    pub(crate) fn apply_cluster_order(&mut self, now_ms: i64, order: ClusterOrder) {
         match order {
             ClusterOrder::Enable | ClusterOrder::Pause(false) => self.clustered = Clustered::Yes,
             ClusterOrder::Pause(true) => self.clustered = Clustered::Paused,
@@ -110,7 +110,7 @@ mod tests {
 
     fn primary_with_replica() -> Node {
         let mut node = primary(1);
-        node.obey(0, ClusterOrder::Enable);
+        node.apply_cluster_order(0, ClusterOrder::Enable);
         attach(&mut node, ReplicaId { number: 1, slot: 0 }, 0);
         node
     }
@@ -119,7 +119,7 @@ mod tests {
     fn data_of_another_shard_has_no_position() {
         for keeps_history in [true, false] {
             let mut node = synced(1, Settings::default(), HISTORY, 500);
-            node.obey(0, follow(keeps_history));
+            node.apply_cluster_order(0, follow(keeps_history));
             assert_eq!(node.lineage().position().map(|(_, offset)| offset), keeps_history.then_some(500));
         }
     }
@@ -127,12 +127,12 @@ mod tests {
     #[test]
     fn a_promotion_in_the_middle_of_a_full_sync_ends_it_and_begins_a_new_history() {
         let mut node = synced(1, Settings::default(), HISTORY, 500);
-        node.obey(0, follow(false));
+        node.apply_cluster_order(0, follow(false));
         answer_psync(&mut node, 0, "+FULLRESYNC 9999999999999999999999999999999999999999 7");
         let attempt = node.attempt();
         assert!(node.receive_data(0, attempt, false).is_some() && node.data_is_whole(attempt));
         assert!(node.lineage().is_missing());
-        node.obey(0, ClusterOrder::Promote);
+        node.apply_cluster_order(0, ClusterOrder::Promote);
         assert!(!node.is_replica() && !node.lineage().is_missing() && !node.data_is_built(0, attempt));
         assert!(matches!(node.decide(HISTORY.as_bytes(), 501), crate::Decision::FullResync(_)));
     }
@@ -140,7 +140,7 @@ mod tests {
     #[test]
     fn a_replica_takes_no_role_from_its_primary_alone() {
         let mut node = synced(1, Settings::default(), HISTORY, 500);
-        node.obey(0, ClusterOrder::Enable);
+        node.apply_cluster_order(0, ClusterOrder::Enable);
         assert_eq!(node.take_role_over(0, HISTORY.as_bytes()), Err(PsyncError::FailoverInCluster));
     }
 
@@ -148,7 +148,7 @@ mod tests {
     fn a_pause_holds_heartbeats_back() {
         let mut node = primary_with_replica();
         for (now_ms, is_paused) in [(1000, true), (2000, false)] {
-            node.obey(now_ms, ClusterOrder::Pause(is_paused));
+            node.apply_cluster_order(now_ms, ClusterOrder::Pause(is_paused));
             node.handle(now_ms, Event::Tick);
             assert_eq!(actions(&mut node).contains(&Action::Append(Signal::Heartbeat)), !is_paused);
         }
@@ -160,7 +160,7 @@ mod tests {
         assert_eq!(node.begin_stop(0, PLAN), StopAdvice::Wait);
         assert_eq!(actions(&mut node), [Action::AskToTakeOver("10.0.0.1".into(), 7000)]);
         assert_eq!(node.advance_stop(100), StopAdvice::Wait);
-        node.obey(100, follow(true));
+        node.apply_cluster_order(100, follow(true));
         assert_eq!([node.advance_stop(200), node.advance_stop(300)], [StopAdvice::HandedOver, StopAdvice::Go]);
     }
 

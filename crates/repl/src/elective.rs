@@ -41,7 +41,7 @@ impl Node {
         if successor.is_some() {
             self.failover = Failover { stage: Stage::InProgress, target: successor, ..Failover::default() };
         }
-        self.check();
+        self.check_role();
     }
 
     /// Closes the link to the primary. The next attempt begins after `wait_ms`, or without it only after another call.
@@ -50,7 +50,7 @@ impl Node {
             Some(wait_ms) => self.retry_link(now_ms, wait_ms),
             None => self.leave_link(now_ms),
         }
-        self.check();
+        self.check_role();
     }
 
     /// The primary's answer to [`Identity::introduction`](crate::Identity::introduction), while the handshake waits for a verdict.
@@ -79,6 +79,6 @@ impl Node {
                 self.retry_link_later(now_ms, REFUSED_MS_MAX);
             }
         }
-        self.check();
+        self.check_role();
     }
 }

@@ -166,15 +166,15 @@ impl World {
     }
 
     /// Sends each replica what there is for it.
-    fn feed(&mut self, lets_go: bool) {
-        let lets_go = self.node.begin_feeding(self.now_ms, self.now_ms as u64 * 1_000_000) || lets_go;
+    fn feed(&mut self, may_flush: bool) {
+        let may_flush = self.node.begin_feeding(self.now_ms, self.now_ms as u64 * 1_000_000) || may_flush;
         self.node.apply_backpressure(self.now_ms);
         let mut last = None;
-        while let Some(id) = self.node.next_due(last, lets_go) {
+        while let Some(id) = self.node.next_due(last, may_flush) {
             last = Some(id);
             let cursor = self.node.replicas().get(id).expect("who is due is there").cursor();
             let mut bytes = Vec::new();
-            match self.node.feed(id, lets_go, FEED_BYTES, &mut bytes) {
+            match self.node.feed(id, may_flush, FEED_BYTES, &mut bytes) {
                 Feed::Stored { position, len } => {
                     assert!(position == cursor && len <= FEED_BYTES && position >= self.first);
                     self.node.fed(id, len);

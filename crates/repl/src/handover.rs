@@ -85,7 +85,7 @@ impl Node {
             ..Failover::default()
         };
         self.ask_replicas();
-        self.check();
+        self.check_role();
     }
 
     /// Ends a fail-over that cannot or shall not go on; a server that has already given its role away takes it back.
@@ -102,7 +102,7 @@ impl Node {
             self.promote(now_ms);
         }
         self.failover = Failover::default();
-        self.check();
+        self.check_role();
     }
 
     /// Whether a replica has caught up, or the time for that is over. All that was written before is in the log.
@@ -234,7 +234,7 @@ impl Node {
         (self.failover.target, self.failover.reach_until_ms) = (Some((host.clone(), port)), now_ms + REACH_MS);
         self.follow(now_ms, host, port);
         self.failover.stage = Stage::InProgress;
-        self.check();
+        self.check_role();
     }
 
     /// `PSYNC id offset FAILOVER`: our primary asks us to take its role.
@@ -333,7 +333,7 @@ impl Node {
     /// The stop goes on as soon as the replicas have everything.
     fn catch_up(&mut self, now_ms: i64, plan: StopPlan) -> StopAdvice {
         let waits =
-            plan.wait && !breaks(Mutant::StopAtOnce) && now_ms < plan.deadline_ms && !self.have_everything(plan);
+            plan.wait && !breaks(Mutant::StopAtOnce) && now_ms < plan.deadline_ms && !self.replicas_caught_up(plan);
         self.stop = Some(Stop { plan: StopPlan { wait: waits, ..plan }, step: StopStep::CatchUp });
         if !waits {
             return StopAdvice::Go;
@@ -345,7 +345,7 @@ impl Node {
     }
 
     /// Whether the replicas have all that was written, and all that is being written, where the stop waits for that.
-    fn have_everything(&self, plan: StopPlan) -> bool {
+    fn replicas_caught_up(&self, plan: StopPlan) -> bool {
         (!self.is_changing || plan.abandons_change) && self.replicas.lagging(self.offset()) == 0
     }
 
@@ -356,7 +356,7 @@ impl Node {
         match step {
             StopStep::HandedOver { until_ms } if now_ms >= until_ms => StopAdvice::Go,
             StopStep::HandedOver { .. } => StopAdvice::Wait,
-            StopStep::CatchUp if time_is_up || self.have_everything(plan) => StopAdvice::Go,
+            StopStep::CatchUp if time_is_up || self.replicas_caught_up(plan) => StopAdvice::Go,
             StopStep::CatchUp => StopAdvice::Wait,
             StopStep::AwaitsDemotion { until_ms } if !self.is_replica() => {
                 if now_ms < until_ms {

@@ -281,7 +281,7 @@ impl Link {
     }
 
     /// The primary can't be reached, or is not ready: how long the next attempt waits, milliseconds.
-    pub(crate) fn unready(&self, now_ms: i64) -> i64 {
+    pub(crate) fn reconnect_delay_ms(&self, now_ms: i64) -> i64 {
         if self.down_since_ms.is_some_and(|since_ms| now_ms - since_ms < RESTART_MS) { SOON_MS } else { RETRY_MS }
     }
 
@@ -291,7 +291,7 @@ impl Link {
     }
 
     /// What made attempts fail may have changed: the next one begins now.
-    pub(crate) fn hurry(&mut self, now_ms: i64) {
+    pub(crate) fn retry_now(&mut self, now_ms: i64) {
         self.refusals = 0;
         if let LinkState::Waiting { until_ms } = &mut self.state {
             *until_ms = now_ms;

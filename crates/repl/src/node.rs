@@ -181,7 +181,7 @@ impl Node {
         if self.primary().is_some() {
             self.connect(now_ms);
         }
-        self.check();
+        self.check_role();
     }
 
     /// For how long it has served, milliseconds, if it has been a primary since it started.
@@ -228,7 +228,7 @@ impl Node {
             let new = self.ids.fresh();
             self.lineage.promote(new);
         }
-        self.check();
+        self.check_role();
     }
 
     /// The history gets another name, and its old ones are forgotten: nobody can go on.
@@ -243,22 +243,24 @@ impl Node {
             Event::Tick => {
                 self.link_tick(now_ms);
                 self.advance_failover(now_ms);
-                self.look_for_transfers(now_ms);
+                self.schedule_full_syncs(now_ms);
                 if now_ms - self.second_ms >= 1000 {
                     self.second_ms = now_ms;
                     self.seconds += 1;
-                    self.replicas_second(now_ms);
+                    self.tick_replicas(now_ms);
                     if self.is_linked() {
                         self.actions.push_back(Action::Acknowledge);
                     }
                 }
             }
-            Event::LinkOpened { attempt, identity } if self.is_present(attempt) => self.link_opened(now_ms, identity),
-            Event::LinkFailed { attempt } if self.is_present(attempt) => self.link_failed(now_ms),
-            Event::LinkData { attempt, bytes } if self.is_present(attempt) => self.link_data(now_ms, &bytes),
-            Event::LinkSent { attempt } if self.is_present(attempt) => self.link_sent(now_ms),
-            Event::LinkClosed { attempt, error } if self.is_present(attempt) => self.link_closed(now_ms, error),
-            Event::ReceptionFailed { attempt, error, lasting } if self.is_present(attempt) => {
+            Event::LinkOpened { attempt, identity } if self.is_current_attempt(attempt) => {
+                self.link_opened(now_ms, identity)
+            }
+            Event::LinkFailed { attempt } if self.is_current_attempt(attempt) => self.link_failed(now_ms),
+            Event::LinkData { attempt, bytes } if self.is_current_attempt(attempt) => self.link_data(now_ms, &bytes),
+            Event::LinkSent { attempt } if self.is_current_attempt(attempt) => self.link_sent(now_ms),
+            Event::LinkClosed { attempt, error } if self.is_current_attempt(attempt) => self.link_closed(now_ms, error),
+            Event::ReceptionFailed { attempt, error, lasting } if self.is_current_attempt(attempt) => {
                 self.reception_failed(now_ms, &error, lasting);
             }
             Event::LinkOpened { .. }
@@ -267,22 +269,22 @@ impl Node {
             | Event::LinkSent { .. }
             | Event::LinkClosed { .. }
             | Event::ReceptionFailed { .. } => {}
-            Event::Cluster(order) => self.obey(now_ms, order),
+            Event::Cluster(order) => self.apply_cluster_order(now_ms, order),
             Event::SuccessorRefused(why) => self.successor_refused(now_ms, &why),
             Event::StreamBroken { what } => self.stream_broken(now_ms, &what),
             Event::LinkSettingsChanged => {
                 if let Some(link) = &mut self.link {
-                    link.hurry(now_ms);
+                    link.retry_now(now_ms);
                 }
             }
             Event::TransferSending { replica } => self.transfer_sending(replica),
             Event::TransferEnded { replica, result } => self.transfer_ended(now_ms, replica, result),
         }
-        self.check();
+        self.check_role();
     }
 
     /// Whether something comes from the present attempt to follow the primary.
-    fn is_present(&self, attempt: u64) -> bool {
+    fn is_current_attempt(&self, attempt: u64) -> bool {
         attempt == self.attempt || breaks(Mutant::OldAttemptCounts)
     }
 
@@ -307,7 +309,7 @@ impl Node {
     }
 
     /// What holds after every transition.
-    pub(crate) fn check(&self) {
+    pub(crate) fn check_role(&self) {
         assert_eq!(
             self.link.is_some(),
             self.lineage.is_replica(),

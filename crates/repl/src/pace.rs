@@ -36,7 +36,7 @@ pub struct Pace {
 
 impl Pace {
     /// Whether the kernel is to let go now what it gets, the log up to `end`. What it keeps waits until [`Pace::held_ns`] has passed.
-    pub fn lets_go(&mut self, now_ns: u64, end: u64) -> bool {
+    pub fn may_flush(&mut self, now_ns: u64, end: u64) -> bool {
         let passed = now_ns.saturating_sub(self.window.0);
         if passed >= WINDOW_NS {
             let rate = end.saturating_sub(self.window.1).saturating_mul(1_000_000_000) / passed;
@@ -59,12 +59,12 @@ impl Pace {
     }
 
     /// There is nobody to send to.
-    pub fn rest(&mut self) {
+    pub fn clear_deadline(&mut self) {
         self.held_until = None;
     }
 
     /// What is in the log is to be let go whatever the pace: somebody waits for it to arrive.
-    pub fn hurry(&mut self) {
+    pub fn flush_next_batch(&mut self) {
         self.pushed.0 = 0;
     }
 
@@ -91,7 +91,7 @@ mod tests {
                 waiting_since.get_or_insert(now);
             }
             if let Some(since) = waiting_since
-                && pace.lets_go(now, end)
+                && pace.may_flush(now, end)
             {
                 times += 1;
                 alone += usize::from(!writes);
@@ -121,26 +121,26 @@ mod tests {
     fn what_no_batch_follows_leaves_by_the_clock() {
         let at = 10_000_000_000;
         let mut pace = Pace { much: true, window: (at, 0), pushed: (at, 500), held_until: None };
-        assert!(!pace.lets_go(at + 100, 600));
+        assert!(!pace.may_flush(at + 100, 600));
         assert_eq!(pace.held_ns(at + 100), Some(ALONE_NS - 100));
-        assert!(pace.lets_go(at + ALONE_NS, 600) && pace.held_ns(at + ALONE_NS).is_none());
+        assert!(pace.may_flush(at + ALONE_NS, 600) && pace.held_ns(at + ALONE_NS).is_none());
     }
 
     #[test]
     fn what_was_let_go_before_is_not_held() {
         let at = 10_000_000_000;
         let mut pace = Pace { much: true, window: (at, 0), pushed: (at, 500), held_until: None };
-        assert!(pace.lets_go(at + 100, 500) && pace.held_ns(at + 100).is_none());
-        assert!(!pace.lets_go(at + 200, 600), "the last time still counts");
-        assert!(pace.lets_go(at + HOLD_NS, 600));
-        assert!(!pace.lets_go(at + HOLD_NS + 100, 700));
+        assert!(pace.may_flush(at + 100, 500) && pace.held_ns(at + 100).is_none());
+        assert!(!pace.may_flush(at + 200, 600), "the last time still counts");
+        assert!(pace.may_flush(at + HOLD_NS, 600));
+        assert!(!pace.may_flush(at + HOLD_NS + 100, 700));
     }
 
     #[test]
     fn a_hurry_ends_the_waiting() {
         let mut pace = Pace { much: true, window: (10_000_000_000, 0), pushed: (10_000_000_000, 0), held_until: None };
-        assert!(!pace.lets_go(10_000_000_100, 100));
-        pace.hurry();
-        assert!(pace.lets_go(10_000_000_200, 200));
+        assert!(!pace.may_flush(10_000_000_100, 100));
+        pace.flush_next_batch();
+        assert!(pace.may_flush(10_000_000_200, 200));
     }
 }

@@ -142,12 +142,12 @@ impl Node {
                 replica.count_lag_from(self.log().first());
                 self.is_shared = true;
                 self.replicas.table.insert(client, replica);
-                self.check();
+                self.check_role();
                 Ok(PsyncAnswer::Continue(if psync2 { format!("CONTINUE {history}") } else { "CONTINUE".into() }))
             }
             Decision::FullResync(why) => {
-                self.tell_refusal(why, &name, id, offset);
-                self.attach_for_everything(now_ms, client, false);
+                self.log_refusal(why, &name, id, offset);
+                self.attach_for_full_sync(now_ms, client, false);
                 Ok(PsyncAnswer::FullSync { refused: why != Refusal::NotAsked })
             }
         }
@@ -160,7 +160,7 @@ impl Node {
     pub fn sync(&mut self, now_ms: i64, client: ReplicaId, seen_ip: &str) -> Result<(), PsyncError> {
         self.contact_mut(client, seen_ip);
         self.can_serve_replicas()?;
-        self.attach_for_everything(now_ms, client, true);
+        self.attach_for_full_sync(now_ms, client, true);
         Ok(())
     }
 
@@ -176,7 +176,7 @@ impl Node {
         }
     }
 
-    fn tell_refusal(&mut self, why: Refusal, name: &str, id: &[u8], offset: i64) {
+    fn log_refusal(&mut self, why: Refusal, name: &str, id: &[u8], offset: i64) {
         let history = *self.history();
         match why {
             Refusal::NotAsked => {}
@@ -196,7 +196,7 @@ impl Node {
         }
     }
 
-    fn attach_for_everything(&mut self, now_ms: i64, client: ReplicaId, old_sync: bool) {
+    fn attach_for_full_sync(&mut self, now_ms: i64, client: ReplicaId, old_sync: bool) {
         let new = self.ids.fresh();
         self.lineage.begin_recording(new);
         self.is_shared = true;
@@ -204,8 +204,8 @@ impl Node {
         self.notice(format!("Full resync requested by replica {name}"));
         let replica = Progress::waiting(old_sync, self.offset(), now_ms, self.settings.tcp_merges);
         self.replicas.table.insert(client, replica);
-        self.look_for_transfers(now_ms);
-        self.check();
+        self.schedule_full_syncs(now_ms);
+        self.check_role();
     }
 
     /// A client's connection is gone.
@@ -241,21 +241,21 @@ impl Node {
     pub fn ask_replicas(&mut self) {
         if self.lineage.is_recording() && !self.replicas.is_empty() {
             self.actions.push_back(Action::Append(Signal::AskAcknowledgement));
-            self.replicas.pace.hurry();
+            self.replicas.pace.flush_next_batch();
         }
     }
 
     /// Asks for full syncs to begin if somebody has waited long enough for others to join.
-    pub(crate) fn look_for_transfers(&mut self, now_ms: i64) {
+    pub(crate) fn schedule_full_syncs(&mut self, now_ms: i64) {
         if !self.serves || self.actions.contains(&Action::Transfer) {
             return;
         }
         let delay_ms = if self.settings.diskless_sync { self.settings.sync_delay_ms } else { 0 };
         let (mut waiting, mut due) = (0, false);
-        let disk_rests = self.replicas.file_retry.is_some_and(|(_, at_ms)| now_ms < at_ms);
+        let is_backing_off = self.replicas.file_retry.is_some_and(|(_, at_ms)| now_ms < at_ms);
         for (id, replica) in &self.replicas.table {
             if let crate::ReplicaState::Waiting { since_ms, .. } = replica.state()
-                && (!disk_rests || self.is_diskless(*id))
+                && (!is_backing_off || self.is_diskless(*id))
             {
                 waiting += 1;
                 due |= now_ms - since_ms >= delay_ms;
@@ -273,7 +273,7 @@ impl Node {
     }
 
     /// Each attempt reads all data and fills the disk again, so replicas wait longer and longer for the next one.
-    fn rest_disk(&mut self, now_ms: i64) {
+    fn back_off_file_sync(&mut self, now_ms: i64) {
         let (failures, at_ms) = self.replicas.file_retry.unwrap_or((0, now_ms));
         // Replicas that shared the file report the same failure.
         if now_ms >= at_ms {
@@ -325,7 +325,7 @@ impl Node {
                         text
                     }
                     TransferError::NoFile(text) => {
-                        self.rest_disk(now_ms);
+                        self.back_off_file_sync(now_ms);
                         text
                     }
                     TransferError::Failed(text) => text,
@@ -349,7 +349,7 @@ impl Node {
     pub fn begin_feeding(&mut self, now_ms: i64, now_ns: u64) -> bool {
         let end = self.offset();
         if self.replicas.is_empty() {
-            self.replicas.pace.rest();
+            self.replicas.pace.clear_deadline();
             return false;
         }
         self.replicas.timeline.mark(now_ms, end);
@@ -361,11 +361,11 @@ impl Node {
         }
         if self.is_elective {
             // Replies wait for these bytes.
-            self.replicas.pace.rest();
+            self.replicas.pace.clear_deadline();
             return true;
         }
         let released = self.released();
-        self.replicas.pace.lets_go(now_ns, released)
+        self.replicas.pace.may_flush(now_ns, released)
     }
 
     /// How far replicas may be behind.
@@ -387,8 +387,9 @@ impl Node {
             return false;
         }
         let (end, limit) = (self.offset(), self.lag_limit());
-        let strain = self.replicas.table.values().map(|replica| replica.strain(&limit, end, now_ms)).max().unwrap_or(0);
-        self.replicas.backpressure.press(now_ms, strain, self.settings.backpressure_percent)
+        let pressure =
+            self.replicas.table.values().map(|replica| replica.pressure(&limit, end, now_ms)).max().unwrap_or(0);
+        self.replicas.backpressure.throttle(now_ms, pressure, self.settings.backpressure_percent)
     }
 
     /// When the writes that [`Node::apply_backpressure`] holds back may resume, milliseconds on the steady clock.
@@ -402,15 +403,15 @@ impl Node {
     }
 
     /// The replica after `last` that is to be sent something.
-    pub fn next_due(&self, last: Option<ReplicaId>, lets_go: bool) -> Option<ReplicaId> {
+    pub fn next_due(&self, last: Option<ReplicaId>, may_flush: bool) -> Option<ReplicaId> {
         use core::ops::Bound::{Excluded, Unbounded};
         let end = self.released();
         let rest = self.replicas.table.range((last.map_or(Unbounded, Excluded), Unbounded));
-        rest.into_iter().find(|(_, replica)| replica.is_due(end, lets_go)).map(|(id, _)| *id)
+        rest.into_iter().find(|(_, replica)| replica.is_due(end, may_flush)).map(|(id, _)| *id)
     }
 
     /// Puts what a replica is sent next into `buf`, until that has `bytes_max` or a little more.
-    pub fn feed(&mut self, id: ReplicaId, lets_go: bool, bytes_max: usize, buf: &mut Vec<u8>) -> Feed {
+    pub fn feed(&mut self, id: ReplicaId, may_flush: bool, bytes_max: usize, buf: &mut Vec<u8>) -> Feed {
         let (log, end) = (self.lineage.log(), self.released());
         let Some(replica) = self.replicas.table.get_mut(&id) else { return Feed::Nothing };
         if replica.cursor() < log.held() {
@@ -432,9 +433,9 @@ impl Node {
             }
         }
         if buf.is_empty() {
-            return if replica.let_go(lets_go) { Feed::LetGo } else { Feed::Nothing };
+            return if replica.take_flush(may_flush) { Feed::LetGo } else { Feed::Nothing };
         }
-        Feed::Bytes { more: replica.cursor() < end, keep_back: replica.send(end, lets_go) }
+        Feed::Bytes { more: replica.cursor() < end, keep_back: replica.send(end, may_flush) }
     }
 
     /// A replica gets so many bytes that [`Feed::Stored`] named.
@@ -470,7 +471,7 @@ impl Node {
     }
 
     /// Once a second: heartbeats, time-outs, whether the stream is still to be recorded.
-    pub(crate) fn replicas_second(&mut self, now_ms: i64) {
+    pub(crate) fn tick_replicas(&mut self, now_ms: i64) {
         // A replica passes on its primary's heartbeats. One more would be one more thing for the target of a fail-over to catch up with.
         // Without a time limit the others would take this server for dead before that ends.
         let is_urgent = self.failover.stage != Stage::None && self.failover.deadline_ms.is_some();

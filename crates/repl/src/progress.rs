@@ -42,7 +42,7 @@ pub enum ReplicaState {
 }
 
 /// Who takes nothing for so long is taken for standing still, milliseconds.
-const STILL_MS: i64 = 1000;
+const STALL_MS: i64 = 1000;
 
 /// See the module's description.
 #[derive(Clone, Debug)]
@@ -51,7 +51,7 @@ pub struct Progress {
     /// The position of the next byte that it gets.
     cursor: u64,
     /// The kernel may keep the last bytes back, to let them go with others.
-    kept_back: bool,
+    is_corked: bool,
     /// TCP merges what it is sent, so that nobody tells the kernel when to let it go.
     tcp_merges: bool,
     /// The offset up to which it has said to have everything; nothing until it has said so.
@@ -76,7 +76,7 @@ impl Progress {
         Self {
             state,
             cursor: position,
-            kept_back: false,
+            is_corked: false,
             tcp_merges,
             acknowledged,
             acknowledged_ms: now_ms,
@@ -231,8 +231,8 @@ impl Progress {
 
     /// Whether it is to be sent something, given the log's end and whether what is kept back is to go.
     #[inline]
-    pub(crate) fn is_due(&self, end: u64, lets_go: bool) -> bool {
-        self.state == ReplicaState::Streaming && (self.cursor < end || (lets_go && self.kept_back))
+    pub(crate) fn is_due(&self, end: u64, may_flush: bool) -> bool {
+        self.state == ReplicaState::Streaming && (self.cursor < end || (may_flush && self.is_corked))
     }
 
     /// It gets the next `bytes` of the log.
@@ -243,15 +243,15 @@ impl Progress {
 
     /// What it was given goes to the kernel now. Says whether the kernel may keep the last of it back.
     #[inline]
-    pub(crate) fn send(&mut self, end: u64, lets_go: bool) -> bool {
-        self.kept_back = (self.cursor < end || !lets_go) && !self.tcp_merges;
-        self.kept_back
+    pub(crate) fn send(&mut self, end: u64, may_flush: bool) -> bool {
+        self.is_corked = (self.cursor < end || !may_flush) && !self.tcp_merges;
+        self.is_corked
     }
 
     /// Whether the kernel holds something back that is to go now.
     #[inline]
-    pub(crate) fn let_go(&mut self, lets_go: bool) -> bool {
-        lets_go && core::mem::take(&mut self.kept_back) && !breaks(Mutant::KeepBackForEver)
+    pub(crate) fn take_flush(&mut self, may_flush: bool) -> bool {
+        may_flush && core::mem::take(&mut self.is_corked) && !breaks(Mutant::KeepBackForEver)
     }
 
     /// Whether it is further behind `end` than the limit allows.
@@ -274,8 +274,8 @@ impl Progress {
 
     /// How much it has used up of the second half of what the limit allows, percent. Nothing if it has taken nothing for a while: it does not catch up
     /// however long others wait.
-    pub(crate) fn strain(&self, limit: &LagLimit, end: u64, now_ms: i64) -> i64 {
-        if self.is_waiting() || now_ms - self.moved.1 > STILL_MS {
+    pub(crate) fn pressure(&self, limit: &LagLimit, end: u64, now_ms: i64) -> i64 {
+        if self.is_waiting() || now_ms - self.moved.1 > STALL_MS {
             return 0;
         }
         let part = |used: i64, allowed: i64| match allowed - allowed / 2 {
@@ -330,7 +330,7 @@ mod tests {
         let mut replica = Progress::streaming(0, 0, false);
         replica.take(10);
         assert!(replica.send(10, false) && replica.is_due(10, true) && !replica.is_due(10, false));
-        assert!(!replica.let_go(false) && replica.let_go(true) && !replica.let_go(true));
+        assert!(!replica.take_flush(false) && replica.take_flush(true) && !replica.take_flush(true));
         let mut merged = Progress::streaming(0, 0, true);
         assert!(!merged.send(10, false), "TCP merges by itself");
     }
@@ -371,20 +371,23 @@ mod tests {
     fn who_takes_something_strains_its_limit_from_the_half_on() {
         let limit = LagLimit { hard_bytes: 1000, soft_bytes: 300, soft_ms: 2000 };
         let mut replica = Progress::streaming(0, 0, false);
-        let mut strain = |end, now_ms| {
+        let mut pressure = |end, now_ms| {
             assert!(!replica.is_over(&limit, end, now_ms));
-            replica.strain(&limit, end, now_ms)
+            replica.pressure(&limit, end, now_ms)
         };
-        assert_eq!([(200, 0), (500, 0), (750, 10), (999, 20)].map(|(end, now_ms)| strain(end, now_ms)), [0, 0, 50, 99]);
-        assert_eq!(strain(999, 1001), 0, "it takes nothing");
+        assert_eq!(
+            [(200, 0), (500, 0), (750, 10), (999, 20)].map(|(end, now_ms)| pressure(end, now_ms)),
+            [0, 0, 50, 99]
+        );
+        assert_eq!(pressure(999, 1001), 0, "it takes nothing");
         replica.take(600);
         assert!(!replica.is_over(&limit, 999, 1500));
         assert_eq!(
-            replica.strain(&limit, 999, 1500),
+            replica.pressure(&limit, 999, 1500),
             50,
             "it has been over the soft limit for three quarters of the time"
         );
-        assert_eq!(replica.strain(&LagLimit::default(), 999, 1500), 0, "there is no limit");
+        assert_eq!(replica.pressure(&LagLimit::default(), 999, 1500), 0, "there is no limit");
     }
 
     #[test]

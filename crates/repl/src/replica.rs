@@ -36,7 +36,7 @@ impl Node {
         if self.serves {
             self.connect(now_ms);
         }
-        self.check();
+        self.check_role();
     }
 
     pub(crate) fn become_replica(&mut self, now_ms: i64, primary: (String, u16)) {
@@ -80,7 +80,7 @@ impl Node {
         if self.failover.stage == Stage::InProgress {
             self.failover = Failover::default();
         }
-        self.check();
+        self.check_role();
     }
 
     /// The role was given up within a transaction: its first changes are in the data and will be in no log. A server that is a primary again
@@ -96,7 +96,7 @@ impl Node {
             self.rename_history();
             self.close_replicas();
         }
-        self.check();
+        self.check_role();
     }
 
     /// The bytes of a command of the primary that has been run, or, within a transaction, that waits for its end: they go on to our own
@@ -206,7 +206,7 @@ impl Node {
         if self.is_unasked_target() {
             self.target_failed(now_ms, "Failover target cannot be reached");
         } else {
-            self.retry_link(now_ms, self.unready_ms(now_ms));
+            self.retry_link(now_ms, self.reconnect_delay_ms(now_ms));
         }
     }
 
@@ -348,12 +348,12 @@ impl Node {
         } else if error.is_lasting() {
             self.retry_link_later(now_ms, REFUSED_MS_MAX);
         } else {
-            self.retry_link(now_ms, self.unready_ms(now_ms));
+            self.retry_link(now_ms, self.reconnect_delay_ms(now_ms));
         }
     }
 
-    fn unready_ms(&self, now_ms: i64) -> i64 {
-        self.link.as_ref().map_or(RETRY_MS, |link| link.unready(now_ms))
+    fn reconnect_delay_ms(&self, now_ms: i64) -> i64 {
+        self.link.as_ref().map_or(RETRY_MS, |link| link.reconnect_delay_ms(now_ms))
     }
 
     fn announced(&mut self, offer: Offer, input: Vec<u8>) {
@@ -413,7 +413,7 @@ impl Node {
                 self.guard.note_drop(offer);
             }
         }
-        self.check();
+        self.check_role();
         Some(Reception { input, old_data, was_refused, to_keep })
     }
 
@@ -424,7 +424,7 @@ impl Node {
         *old_data = OldData::Dropped;
         self.guard.note_drop(*offer);
         self.give_up_data(true);
-        self.check();
+        self.check_role();
         true
     }
 
@@ -441,7 +441,7 @@ impl Node {
         self.lineage.adopt(offer.history.id, offer.offset + u64::from(breaks(Mutant::AdoptOneByteTooMuch)));
         self.replicas.timeline.clear();
         self.actions.push_back(Action::Acknowledge);
-        self.check();
+        self.check_role();
         true
     }
 

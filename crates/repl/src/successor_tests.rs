@@ -29,7 +29,7 @@ fn a_stopping_primary_waits_a_second_for_a_silent_successor_and_then_takes_the_n
 #[test]
 fn a_stopping_primary_of_a_cluster_asks_each_replica_once() {
     let mut node = primary_with_two_replicas();
-    node.obey(0, ClusterOrder::Enable);
+    node.apply_cluster_order(0, ClusterOrder::Enable);
     node.begin_stop(0, PLAN);
     for port in [7000, 7001] {
         assert_eq!(actions(&mut node), [Action::AskToTakeOver("10.0.0.1".into(), port)]);

@@ -153,7 +153,7 @@ impl Sentinel {
 
     /// An instance has answered on this address of its name. Only that changes what clients and other sentinels are told: the
     /// addresses that are tried in vain during an outage would keep the sentinels from agreeing on who is down.
-    pub(crate) fn settle_on(&mut self, id: InstanceId, address: IpAddr) {
+    pub(crate) fn adopt_address(&mut self, id: InstanceId, address: IpAddr) {
         if self.names.addresses(&self.at(id).addr.host).contains(&address) {
             self.at_mut(id).addr.ip = Some(address);
         }

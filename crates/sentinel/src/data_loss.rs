@@ -45,7 +45,7 @@ const ROUNDING_MS: u64 = 2000;
 
 /// What a primary was before it restarted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Past {
+struct BeforeRestart {
     /// Its replication id; `None` if we did not see it and it has loaded nothing.
     replid: Option<String>,
     /// The one that it had last, where it was restarted again soon. Whether its replicas had gone on from its data by then is not known.
@@ -64,9 +64,9 @@ enum State {
     /// We see it for the first time, and it has not said yet whether it has just started.
     FirstSeen,
     /// It was restarted and has not said yet what it has loaded.
-    Loading(Past),
+    Loading(BeforeRestart),
     /// The data that it has loaded goes no further than this offset.
-    Less(Past, u64),
+    Less(BeforeRestart, u64),
 }
 
 /// How a primary came back from its last restart.
@@ -79,10 +79,17 @@ impl DataLossCheck {
         let accepted = self.lost(now).is_none();
         self.0 = match core::mem::take(&mut self.0) {
             // It died again before it had its data: what counts is what it had when it was whole.
-            State::Loading(past) => State::Loading(Past { back_at: now, ..past }),
-            State::Less(past, _) if !accepted => State::Loading(Past { last_replid: replid, back_at: now, ..past }),
+            State::Loading(past) => State::Loading(BeforeRestart { back_at: now, ..past }),
+            State::Less(past, _) if !accepted => {
+                State::Loading(BeforeRestart { last_replid: replid, back_at: now, ..past })
+            }
             State::Known | State::FirstSeen | State::Less(..) => replid.map_or(State::Known, |replid| {
-                State::Loading(Past { replid: Some(replid), last_replid: None, gone_at: Some(gone_at), back_at: now })
+                State::Loading(BeforeRestart {
+                    replid: Some(replid),
+                    last_replid: None,
+                    gone_at: Some(gone_at),
+                    back_at: now,
+                })
             }),
         };
     }
@@ -101,11 +108,11 @@ impl DataLossCheck {
         let is_told = report.role == Role::Primary && report.tells_start;
         let is_new = report.served_ms.is_some_and(|ms| ms < KEPT_MS);
         self.0 = match core::mem::take(&mut self.0) {
-            State::Loading(past) if is_told => State::Less(Past { back_at: now, ..past }, end),
+            State::Loading(past) if is_told => State::Less(BeforeRestart { back_at: now, ..past }, end),
             State::FirstSeen if is_told && is_new && (report.second_replid.is_some() || report.loaded_nothing) => {
                 let back_at = now.saturating_sub(report.served_ms.unwrap_or(0));
                 State::Less(
-                    Past { replid: report.second_replid.clone(), last_replid: None, gone_at: None, back_at },
+                    BeforeRestart { replid: report.second_replid.clone(), last_replid: None, gone_at: None, back_at },
                     end,
                 )
             }
@@ -126,7 +133,7 @@ impl DataLossCheck {
     }
 
     /// What it was, and how far its data goes.
-    fn lost(&self, now: u64) -> Option<(&Past, u64)> {
+    fn lost(&self, now: u64) -> Option<(&BeforeRestart, u64)> {
         match &self.0 {
             State::Less(past, end) if now < past.back_at + KEPT_MS => Some((past, *end)),
             State::Known | State::FirstSeen | State::Loading(_) | State::Less(..) => None,

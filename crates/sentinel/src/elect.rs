@@ -33,7 +33,7 @@ use alloc::vec::Vec;
 /// How much later the next one in the order stands.
 const STEP_MS: u64 = 100;
 /// The most that chance adds.
-const CHANCE_MS: u64 = 20;
+const JITTER_MS: u64 = 20;
 /// Others are asked this often at first.
 const ASK_FAST_MS: u64 = 200;
 /// For this long.
@@ -145,7 +145,7 @@ impl Sentinel {
 
     /// Somebody names an epoch. Whether it is ours now, or was already: an impossible one is not, and one that is too far away is
     /// approached only, so that no message ever takes us to an epoch after which there is no next one.
-    pub(crate) fn learn_epoch(&mut self, id: InstanceId, epoch: u64) -> bool {
+    pub(crate) fn observe_epoch(&mut self, id: InstanceId, epoch: u64) -> bool {
         if epoch <= self.current_epoch {
             return true;
         }
@@ -165,7 +165,7 @@ impl Sentinel {
     /// Votes for `candidate`, or says how we voted before: for whom, in which epoch. The answer must wait until
     /// [`Self::epochs_are_saved`].
     pub(crate) fn vote(&mut self, id: InstanceId, epoch: u64, candidate: &str) -> Vote {
-        if !self.learn_epoch(id, epoch) {
+        if !self.observe_epoch(id, epoch) {
             self.log_refusal(format!("request for a vote in the impossible epoch {epoch}"));
             return Vote::default();
         }
@@ -246,7 +246,7 @@ impl Sentinel {
             .count() as u64;
         let at = match before {
             0 => self.now,
-            places => self.now + places * STEP_MS + self.rng.below(CHANCE_MS),
+            places => self.now + places * STEP_MS + self.rng.below(JITTER_MS),
         };
         self.at_mut(id).primary_mut().candidacy_at = Some(at);
         at

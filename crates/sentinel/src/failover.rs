@@ -66,13 +66,13 @@ pub(crate) struct Manual {
     /// Who waits for the answer to that.
     pub client: Option<ClientId>,
     /// It goes on without a majority, in an epoch drawn by chance.
-    pub leapt: bool,
+    pub has_random_epoch: bool,
     /// It only names the primary that a commit quorum has elected.
     pub adopts: bool,
 }
 
 impl Manual {
-    pub const ADOPTION: Self = Self { coordinated: false, client: None, leapt: false, adopts: true };
+    pub const ADOPTION: Self = Self { coordinated: false, client: None, has_random_epoch: false, adopts: true };
 }
 
 /// A fail-over that this sentinel leads or wants to lead.
@@ -93,7 +93,7 @@ pub(crate) struct Failover {
 
 impl Sentinel {
     /// The acting half for a primary. Returns when to look again.
-    pub(crate) fn act(&mut self, id: InstanceId) -> u64 {
+    pub(crate) fn drive_failover(&mut self, id: InstanceId) -> u64 {
         self.check_objectively_down(id);
         let mut next = self.start_adoption(id).unwrap_or_else(|| self.start_if_needed(id));
         loop {
@@ -225,13 +225,13 @@ impl Sentinel {
             (Election::Open, _) if !over => return since + limit + 1,
             // The user has decided, without a majority. Nobody vouches for this epoch to be ours alone, so we take one by chance, far
             // from those that elections count up to.
-            (_, Some(Manual { leapt: false, .. })) => {
+            (_, Some(Manual { has_random_epoch: false, .. })) => {
                 self.current_epoch += 1 + self.rng.below(EPOCH_LEAP);
                 self.epoch_changed();
                 let epoch = self.current_epoch;
                 let failover = self.failover_mut(id);
                 failover.epoch = epoch;
-                failover.manual = manual.map(|m| Manual { leapt: true, ..m });
+                failover.manual = manual.map(|m| Manual { has_random_epoch: true, ..m });
                 self.emit_text(LogLevel::Warning, "+new-epoch", id, epoch.to_string());
                 return NEVER;
             }
@@ -307,7 +307,7 @@ impl Sentinel {
     fn promote(&mut self, id: InstanceId) -> u64 {
         let replica = self.promoted(id);
         if !self.needs_no_promotion(id, replica) && !self.send_slaveof(replica, None, false) {
-            return self.give_up_late(id);
+            return self.abort_if_overdue(id);
         }
         self.renew_pause(id);
         self.emit_for(LogLevel::Notice, "+failover-state-wait-promotion", replica, "");
@@ -322,7 +322,7 @@ impl Sentinel {
             return NEVER;
         }
         let next = self.renew_pause(id);
-        next.min(self.give_up_late(id))
+        next.min(self.abort_if_overdue(id))
     }
 
     /// Whether the chosen replica is down, or has restarted during this step.
@@ -331,7 +331,7 @@ impl Sentinel {
         promoted.s_down || promoted.replica().reports.restarted_at >= Some(self.failover(id).step_since)
     }
 
-    fn give_up_late(&mut self, id: InstanceId) -> u64 {
+    fn abort_if_overdue(&mut self, id: InstanceId) -> u64 {
         let replica = self.promoted(id);
         if self.promoted_has_failed(id) {
             self.abort_failover(id, "-failover-abort-slave-timeout", "the chosen replica does not answer any more");
@@ -365,7 +365,7 @@ impl Sentinel {
         let (from, to) = (self.at(id).addr.clone(), self.at(replica).addr.clone());
         self.call_reconfig_script(id, "leader", &from, &to);
         self.repoint_old_primary(id);
-        self.spread(id);
+        self.broadcast_configuration(id);
     }
 
     /// Points the remaining replicas at the new primary, `parallel-syncs` at a time.
@@ -399,7 +399,7 @@ impl Sentinel {
             let is_astray = self.at(*replica).replica().reports.role == Role::Primary;
             if self.at(*replica).replica().reconf == Reconf::None
                 && (in_progress < at_a_time || is_astray)
-                && !self.stands(*replica)
+                && !self.is_candidate(*replica)
                 && self.send_slaveof(*replica, self.new_primary(id), false)
             {
                 self.at_mut(*replica).replica_mut().reconf = Reconf::Sent(now);
@@ -433,7 +433,7 @@ impl Sentinel {
         if over {
             for replica in replicas {
                 if self.at(*replica).replica().reconf == Reconf::None
-                    && !self.stands(*replica)
+                    && !self.is_candidate(*replica)
                     && self.send_slaveof(*replica, self.new_primary(id), false)
                 {
                     self.emit_for(LogLevel::Notice, "+slave-reconf-sent-be", *replica, "");
@@ -449,7 +449,7 @@ impl Sentinel {
         let (from, to) = (self.at(id).addr.clone(), self.at(self.promoted(id)).addr.clone());
         self.emit_switch(id, &from, &to);
         self.switch_primary(id, to);
-        self.spread(id);
+        self.broadcast_configuration(id);
         NEVER
     }
 

@@ -117,7 +117,7 @@ impl Sentinel {
         }
         let Some(&primary) = self.primaries.get(&hello.name) else { return };
         let sender = self.sender_of(primary, &hello);
-        if !self.learn_epoch(primary, hello.current_epoch) {
+        if !self.observe_epoch(primary, hello.current_epoch) {
             return self.log_refusal(format!("hello with an impossible epoch: {:?}", hello.current_epoch.to_string()));
         }
         let Some(sender) = sender else { return };
@@ -202,7 +202,7 @@ impl Sentinel {
     }
 
     /// Forgets a sentinel that was not verified and says nothing any more. Returns when to look again, or nothing if it is gone.
-    pub(crate) fn forget_stranger(&mut self, id: InstanceId) -> Option<u64> {
+    pub(crate) fn expire_unverified(&mut self, id: InstanceId) -> Option<u64> {
         let peer = self.at(id).peer();
         if peer.verified {
             return Some(NEVER);
@@ -311,7 +311,7 @@ impl Sentinel {
     }
 
     /// Tells our configuration of a primary to everybody at once.
-    pub(crate) fn spread(&mut self, primary: InstanceId) {
+    pub(crate) fn broadcast_configuration(&mut self, primary: InstanceId) {
         let now = self.now;
         self.at_mut(primary).hello_at = now;
         self.touch(primary);

@@ -431,7 +431,7 @@ impl Sentinel {
             if core::mem::take(&mut link.failures) > 0
                 && let Some(address) = link.command.address
             {
-                users.iter().for_each(|user| self.settle_on(*user, address));
+                users.iter().for_each(|user| self.adopt_address(*user, address));
             }
         }
         let Some(&user) = users.first() else { return };

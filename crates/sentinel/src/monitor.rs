@@ -42,7 +42,7 @@ const INFO_PATIENCE_MS: u64 = 5000;
 
 impl Sentinel {
     /// Does all that is due for an instance. Returns when to do so again.
-    pub(crate) fn tend(&mut self, id: InstanceId) -> u64 {
+    pub(crate) fn process_instance(&mut self, id: InstanceId) -> u64 {
         // Always:
         let mut next = self.reconnect(id);
         next = next.min(self.send_periodic(id));
@@ -55,7 +55,7 @@ impl Sentinel {
             return next.min(until);
         }
         if matches!(self.at(id).kind, Kind::Sentinel(_)) {
-            match self.forget_stranger(id) {
+            match self.expire_unverified(id) {
                 Some(later) => next = next.min(later),
                 None => return NEVER,
             }
@@ -63,7 +63,7 @@ impl Sentinel {
         next = next.min(self.check_link(id));
         next = next.min(self.check_subjectively_down(id));
         if self.at(id).is_primary() {
-            next = next.min(self.act(id));
+            next = next.min(self.drive_failover(id));
         }
         next
     }

@@ -186,26 +186,26 @@ impl Sentinel {
     pub(crate) fn select_member(&self, id: InstanceId) -> Option<InstanceId> {
         let is_fit = |r: &InstanceId| {
             let replica = self.at(*r).replica();
-            let may_stand = self.quorum_of(*r).can_stand && replica.priority != 0;
-            may_stand && replica.reports.role == Role::Replica && self.is_responsive(id, *r)
+            let may_campaign = self.quorum_of(*r).can_stand && replica.priority != 0;
+            may_campaign && replica.reports.role == Role::Replica && self.is_responsive(id, *r)
         };
         let rank = |r: &InstanceId| {
             let (instance, replica) = (self.at(*r), self.at(*r).replica());
             let position = Reverse((self.quorum_of(*r).epoch, replica.offset));
             // A second candidate would only disturb the first.
-            (replica.candidacies_lost, !self.stands(*r), replica.priority, position, instance.run_id.as_ref())
+            (replica.candidacies_lost, !self.is_candidate(*r), replica.priority, position, instance.run_id.as_ref())
         };
         self.successor(id).or_else(|| self.members(id).filter(is_fit).min_by_key(rank))
     }
 
     /// Whether a server is a candidate. `SLAVEOF` would end its candidacy.
-    pub(crate) fn stands(&self, server: InstanceId) -> bool {
+    pub(crate) fn is_candidate(&self, server: InstanceId) -> bool {
         self.quorum_of(server).state == QuorumState::Candidate
     }
 
     /// Whether the chosen replica stands or has won without being told to.
     pub(crate) fn needs_no_promotion(&self, id: InstanceId, replica: InstanceId) -> bool {
-        self.stands(replica) || self.successor(id) == Some(replica)
+        self.is_candidate(replica) || self.successor(id) == Some(replica)
     }
 
     /// Whether the group has elected another primary since the one in our configuration, so that no server may be pointed at ours.
@@ -277,7 +277,8 @@ impl Sentinel {
         let (replica, since) = (self.promoted(id), self.failover(id).step_since);
         let reports = &self.at(replica).replica().reports;
         // An INFO that was sent before SLAVEOF says `following` too.
-        let has_lost = reports.answered_ask > Some(since) && reports.role == Role::Replica && !self.stands(replica);
+        let has_lost =
+            reports.answered_ask > Some(since) && reports.role == Role::Replica && !self.is_candidate(replica);
         let is_late = self.now > since + self.at(id).primary().failover_timeout_ms;
         if !self.is_in_group(id) || !(has_lost || is_late) {
             return false;

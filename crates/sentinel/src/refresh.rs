@@ -196,10 +196,10 @@ impl Sentinel {
         });
         match role {
             Role::Primary if promoting => self.handle_promoted(owner),
-            Role::Primary => self.convert_if_astray(id),
+            Role::Primary => self.demote_if_stale_primary(id),
             Role::Replica => {
                 self.follow_reconf(id);
-                self.fix_if_astray(id);
+                self.repoint_if_misconfigured(id);
             }
             Role::Unknown => {}
         }

@@ -35,7 +35,7 @@ const AGAIN_MS: u64 = 1000;
 
 impl Sentinel {
     /// A replica says that it is a primary.
-    pub(crate) fn convert_if_astray(&mut self, id: InstanceId) {
+    pub(crate) fn demote_if_stale_primary(&mut self, id: InstanceId) {
         let wait = self.periods.publish * PERIODS;
         let role_since = self.at(id).reports().expect("a replica reports").role_since;
         let slow = self.not_down_for(id, wait) && self.now > role_since + wait;
@@ -83,7 +83,7 @@ impl Sentinel {
     }
 
     /// A replica follows somebody; is it our primary?
-    pub(crate) fn fix_if_astray(&mut self, id: InstanceId) {
+    pub(crate) fn repoint_if_misconfigured(&mut self, id: InstanceId) {
         let owner = self.at(id).owner;
         let (instance, replica) = (self.at(owner), self.at(id).replica());
         let right = replica.primary_port == instance.addr.port
@@ -113,7 +113,7 @@ impl Sentinel {
             && !owner.s_down
             && !primary.o_down
             && heard
-            && !self.stands(id)
+            && !self.is_candidate(id)
             && !self.is_superseded(owner.id)
     }
 

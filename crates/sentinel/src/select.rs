@@ -36,7 +36,7 @@ const DOWN_AFTERS: u64 = 10;
 
 /// Whose history a replica's data is part of, the best first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Kinship {
+enum HistoryMatch {
     /// The primary's, or one that goes on from that.
     Same,
     /// The one that the primary's goes on from.
@@ -66,7 +66,7 @@ impl Sentinel {
             let run_id = instance.run_id.as_ref();
             let never_linked = replica.link_down_ms == NEVER_LINKED;
             let rank = (replica.priority, Reverse(replica.offset), run_id.is_none(), run_id);
-            (self.kinship(id, *r), never_linked, rank)
+            (self.history_match(id, *r), never_linked, rank)
         })
     }
 
@@ -94,18 +94,18 @@ impl Sentinel {
         reports.role == Role::Primary && replid.is_some() && reports.second_replid == *replid
     }
 
-    fn kinship(&self, id: InstanceId, replica: InstanceId) -> Kinship {
+    fn history_match(&self, id: InstanceId, replica: InstanceId) -> HistoryMatch {
         let (ours, theirs) = (&self.at(id).primary().reports, &self.at(replica).replica().reports);
         // Where it left the primary's history before the end of that, it has something else.
         let goes_on =
             ours.replid.is_some() && ours.replid == theirs.second_replid && theirs.second_offset >= ours.offset;
         // A primary that has lost data tells a history that is older than that of any replica that still has it.
         if ours.replid == theirs.replid || goes_on || self.lost_its_data(id) {
-            Kinship::Same
+            HistoryMatch::Same
         } else if ours.second_replid.is_some() && ours.second_replid == theirs.replid {
-            Kinship::Earlier
+            HistoryMatch::Earlier
         } else {
-            Kinship::Other
+            HistoryMatch::Other
         }
     }
 

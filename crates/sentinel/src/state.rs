@@ -234,7 +234,7 @@ impl Sentinel {
 
     /// Something happened. Afterwards [`Self::poll_action`] says what is to be done.
     pub fn handle(&mut self, now: Millis, event: Event) {
-        self.look_at_clock(now);
+        self.advance_clock(now);
         match event {
             Event::Tick => {}
             Event::LinkOpened { link, local } => self.handle_opened(link, local),
@@ -310,7 +310,7 @@ impl Sentinel {
 
     /// Takes the time over and enters TILT where we were stopped for long: what looks overdue then may only be unread. That somebody sets the
     /// time of day changes nothing; Redis, which has no other clock, enters TILT then.
-    fn look_at_clock(&mut self, now: Millis) {
+    fn advance_clock(&mut self, now: Millis) {
         let passed = now.monotonic.saturating_sub(self.now);
         self.stall.wake(now.monotonic, self.next_deadline());
         self.now = self.now.max(now.monotonic);
@@ -351,7 +351,7 @@ impl Sentinel {
         while let Some(id) = self.touched.pop_front().or_else(|| self.touched_primaries.pop_front()) {
             let Some(instance) = self.instances.get_mut(&id) else { continue };
             instance.touched = false;
-            let wake_at = self.tend(id);
+            let wake_at = self.process_instance(id);
             self.schedule(id, wake_at);
         }
         self.run_scripts();

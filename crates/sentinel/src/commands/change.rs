@@ -68,7 +68,7 @@ impl Sentinel {
     }
 
     /// `FAILOVER name [COORDINATED]`.
-    pub(super) fn failover_by_hand(&mut self, client: ClientId, args: &[&[u8]]) -> Result<Outcome, Reply> {
+    pub(super) fn manual_failover(&mut self, client: ClientId, args: &[&[u8]]) -> Result<Outcome, Reply> {
         let id = self.named_or_error(args[2])?;
         let coordinated = match args.get(3) {
             None => false,
@@ -81,10 +81,10 @@ impl Sentinel {
         if self.select_replica(id).is_none() {
             return Err(Reply::Error(b"NOGOODSLAVE No suitable replica to promote".to_vec()));
         }
-        self.log_wish(format!("Executing user requested FAILOVER of '{}'", self.at(id).name));
+        self.log_request(format!("Executing user requested FAILOVER of '{}'", self.at(id).name));
         self.start_failover(
             id,
-            Some(Manual { coordinated, client: coordinated.then_some(client), leapt: false, adopts: false }),
+            Some(Manual { coordinated, client: coordinated.then_some(client), has_random_epoch: false, adopts: false }),
         );
         Ok(if coordinated { Outcome::HandOver(id) } else { Outcome::Reply(ok()) })
     }

@@ -228,7 +228,7 @@ impl Sentinel {
             "help" => show::help(),
             "is-master-down-by-addr" | "is-primary-down-by-addr" => return self.answer_primary_down(args),
             "reset" => self.reset(args[2])?,
-            "failover" => return self.failover_by_hand(client, args),
+            "failover" => return self.manual_failover(client, args),
             "monitor" => return self.monitor(args),
             "remove" => return self.remove(args[2]),
             "flushconfig" => {
@@ -281,7 +281,7 @@ impl Sentinel {
     }
 
     /// Logs that something happened at a user's wish.
-    pub(crate) fn log_wish(&mut self, text: String) {
+    pub(crate) fn log_request(&mut self, text: String) {
         self.log(LogLevel::Notice, text);
     }
 }

@@ -80,7 +80,7 @@ impl Sentinel {
         while let [option, ..] = rest {
             let values = if option.eq_ignore_ascii_case(b"rename-command") { 2 } else { 1 };
             let (used, after) = rest.split_at((1 + values).min(rest.len()));
-            match self.understand(used)? {
+            match self.parse_change(used)? {
                 Ok(change) => changes.push((change, used)),
                 Err(need) => return Ok(Outcome::Needs(need)),
             }
@@ -94,7 +94,7 @@ impl Sentinel {
     }
 
     /// One option with its values.
-    fn understand(&mut self, words: &[&[u8]]) -> Result<Result<Change, Need>, Reply> {
+    fn parse_change(&mut self, words: &[&[u8]]) -> Result<Result<Change, Need>, Reply> {
         let option = shown(words[0]);
         let unknown = || error(format!("Unknown option or number of arguments for SENTINEL SET '{option}'"));
         let invalid = |value: &[u8]| error(format!("Invalid argument '{}' for SENTINEL SET '{option}'", shown(value)));
