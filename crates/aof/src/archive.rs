@@ -70,7 +70,8 @@ impl Archive {
         }
         match self.stretches.back_mut().filter(|last| last.path.as_os_str() == path.as_os_str()) {
             Some(last) if bytes.end - last.bytes.start < STRETCH_BYTES => {
-                (last.bytes.end, last.offsets.end) = (bytes.end, offsets.end)
+                last.bytes.end = bytes.end;
+                last.offsets.end = offsets.end;
             }
             last => {
                 let path = last.map_or_else(|| path.into(), |last| last.path.clone());

@@ -194,7 +194,8 @@ impl Directory {
             }
             Work::Release => {
                 self.remove_unlisted();
-                (self.increment, self.lock) = (None, None);
+                self.increment = None;
+                self.lock = None;
                 Ok(Done::Nothing)
             }
         };
@@ -335,7 +336,8 @@ impl Directory {
                 return Err(AofError::Gone(path));
             }
         }
-        self.increment.iter().try_for_each(|open| self.check_name(&open.file, &self.path(&open.entry)))
+        let Some(open) = &self.increment else { return Ok(()) };
+        self.check_name(&open.file, &self.path(&open.entry))
     }
 
     /// Notices that somebody emptied a file, as log rotation does. Appends since then have left a hole at its start.
@@ -352,7 +354,8 @@ impl Directory {
     }
 
     fn check_lock(&self) -> Result<(), AofError> {
-        self.lock.iter().try_for_each(|lock| self.check_name(lock, &self.location.lock_file()))
+        let Some(lock) = &self.lock else { return Ok(()) };
+        self.check_name(lock, &self.location.lock_file())
     }
 
     fn check_name(&self, file: &Handle, path: &Path) -> Result<(), AofError> {
@@ -382,8 +385,8 @@ impl Directory {
     }
 
     fn sync(&self, open: &Option<OpenFile>) -> Result<(), AofError> {
-        open.iter()
-            .try_for_each(|open| open.file.sync().map_err(|error| Operation::Sync.on(&self.path(&open.entry))(error)))
+        let Some(open) = open else { return Ok(()) };
+        open.file.sync().map_err(|error| Operation::Sync.on(&self.path(&open.entry))(error))
     }
 
     pub(crate) fn sync_dir(&self, dir: &Path) -> Result<(), AofError> {

@@ -117,6 +117,8 @@ mod tests {
         let corpus = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz/corpus/aof")).unwrap();
         let inputs: Vec<_> = corpus.map(|file| std::fs::read(file.unwrap().path()).unwrap()).collect();
         assert!(!inputs.is_empty());
-        inputs.iter().for_each(|input| super::fuzz_aof(input));
+        for input in &inputs {
+            super::fuzz_aof(input);
+        }
     }
 }

@@ -66,10 +66,12 @@ impl GroupCommit {
             until @ Phase::Until(_) => until,
         };
         if writers >= wait.writers {
-            (self.wait, self.timeouts) = (None, 0);
+            self.wait = None;
+            self.timeouts = 0;
         } else if matches!(wait.phase, Phase::Until(until_ns) if now_ns >= until_ns) {
             self.wait = None;
-            (self.skips, self.timeouts) = (self.timeouts, (self.timeouts + 1).min(SKIPS_MAX));
+            self.skips = self.timeouts;
+            self.timeouts = (self.timeouts + 1).min(SKIPS_MAX);
         }
         self.wait.is_some()
     }
@@ -134,7 +136,8 @@ mod tests {
             now_ns = now_ns.max(began_ns + sync_ns);
             group_commit.synced(now_ns, sync_ns, arrived(&arrivals, now_ns));
             arrivals.drain(..group);
-            (writes, unanswered) = (writes + group, group);
+            writes = writes + group;
+            unanswered = group;
         }
         (writes + SYNCS / 2) / SYNCS
     }

@@ -329,7 +329,9 @@ impl Reader<'_> {
     }
 
     fn discard_marks(&mut self) {
-        (self.scan.trail, self.id, self.segment) = (Trail::Unknown, None, None);
+        self.scan.trail = Trail::Unknown;
+        self.id = None;
+        self.segment = None;
         self.scan.last_mark = LastMark::Void;
         self.archive.clear();
     }

@@ -183,7 +183,10 @@ pub fn recover(
     let files = open_listed(directory.disk(), &directory.location().dir, &manifest)?;
     let mut archive = if options.reads_history { index_history(directory) } else { Archive::default() };
     let (mut position, mut joint, mut is_disjointed) = (None, None, false);
-    let (mut bytes, mut base_bytes, mut torn, mut last) = (0, 0, None, None);
+    let mut bytes = 0;
+    let mut base_bytes = 0;
+    let mut torn = None;
+    let mut last = None;
     for (index, (entry, (path, file))) in manifest.files().zip(&files).enumerate() {
         let is_base = manifest.base.as_ref() == Some(entry);
         is_disjointed |= !is_base && entry.position.is_some() && entry.position != joint;
@@ -212,8 +215,14 @@ pub fn recover(
         } else {
             match scan.trail {
                 Trail::Unchanged => {}
-                Trail::Unknown => (position, joint) = (None, None),
-                Trail::Known(at, db) => (position, joint) = (Some((at, db)), Some(at)),
+                Trail::Unknown => {
+                    position = None;
+                    joint = None;
+                }
+                Trail::Known(at, db) => {
+                    position = Some((at, db));
+                    joint = Some(at);
+                }
             }
             last = Some((entry.clone(), scan));
         }
@@ -221,7 +230,9 @@ pub fn recover(
     }
     // After `kill -9` the replayed bytes, and the manifest, may exist only in the page cache.
     if !breaks(Mutant::AofRecoveredUnsynced) {
-        files.iter().try_for_each(|(path, file)| file.sync().map_err(Operation::Sync.on(path)))?;
+        for (path, file) in &files {
+            file.sync().map_err(Operation::Sync.on(path))?;
+        }
         directory.sync_dir(&directory.location().dir)?;
     }
     if manifest.is_outdated {

@@ -183,7 +183,9 @@ impl Aof {
     pub(crate) fn installed(&mut self, base_bytes: u64, cleanup: Result<(), AofError>, context: &Context) {
         self.end_rewrite(context);
         self.closed_bytes = base_bytes;
-        (self.stats.base_bytes, self.stats.failed_rewrites, self.rewrites.automatic_ms) = (self.size(), 0, 0);
+        self.stats.base_bytes = self.size();
+        self.stats.failed_rewrites = 0;
+        self.rewrites.automatic_ms = 0;
         self.log(Level::Notice, "Background AOF rewrite finished successfully".into());
         if let Err(error) = cleanup {
             self.log(Level::Warning, format!("Can't remove the replaced append only files: {error}"));
@@ -216,7 +218,8 @@ impl Aof {
     }
 
     fn end_rewrite(&mut self, context: &Context) {
-        (self.rewrites.stage, self.needs_cleanup) = (None, true);
+        self.rewrites.stage = None;
+        self.needs_cleanup = true;
         self.stats.last_rewrite_ms = Some(context.now_ms - self.rewrites.began_ms);
     }
 

@@ -251,7 +251,9 @@ impl Aof {
 
     /// Asks for everything to be verified, written and synced now, whatever the policy.
     pub fn flush(&mut self) {
-        (self.is_flushing, self.next_retry_ms, self.next_verify_ms) = (true, 0, 0);
+        self.is_flushing = true;
+        self.next_retry_ms = 0;
+        self.next_verify_ms = 0;
     }
 
     /// Whether there is an append-only file, complete or not.
@@ -312,7 +314,9 @@ impl Aof {
 
     /// `CONFIG RESETSTAT`.
     pub fn reset_stats(&mut self) {
-        (self.stats.rewrites, self.stats.fsyncs, self.stats.delayed_fsyncs) = (0, 0, 0);
+        self.stats.rewrites = 0;
+        self.stats.fsyncs = 0;
+        self.stats.delayed_fsyncs = 0;
     }
 
     /// The part of the stream that the files hold.
@@ -501,7 +505,10 @@ impl Aof {
         if let Some(running) = &mut self.running {
             running.is_stale = true;
         }
-        (self.state, self.tail, self.next_retry_ms, self.needs_cleanup) = (state, None, 0, true);
+        self.state = state;
+        self.tail = None;
+        self.next_retry_ms = 0;
+        self.needs_cleanup = true;
         self.archive.clear();
         self.skip_to_end();
     }

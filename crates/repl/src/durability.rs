@@ -127,7 +127,9 @@ mod tests {
         node.record(&vec![0; 3 << 20]);
         node.trim();
         node.stored(1 << 20);
-        (1..5).for_each(|second| node.handle(second * 1000, Event::Tick));
+        for second in 1..5 {
+            node.handle(second * 1000, Event::Tick);
+        }
         assert_eq!((node.log().held(), node.lineage().is_recording()), (0, true));
         node.follow(5000, "primary".into(), 6379);
         assert_eq!(node.lineage().position(), None, "no other server knows this history");

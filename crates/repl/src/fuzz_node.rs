@@ -197,7 +197,8 @@ impl World {
         }
         let log = self.node.log();
         if log.restarts() != self.restarts {
-            (self.restarts, self.first) = (log.restarts(), log.end());
+            self.restarts = log.restarts();
+            self.first = log.end();
             self.stream.clear();
         }
         if self.node.lineage().transaction_len() == 0 {

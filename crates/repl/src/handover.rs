@@ -231,7 +231,8 @@ impl Node {
 
     fn give_role_to(&mut self, now_ms: i64, host: String, port: u16) {
         self.notice(format!("Connecting to MASTER {host}:{port}"));
-        (self.failover.target, self.failover.reach_until_ms) = (Some((host.clone(), port)), now_ms + REACH_MS);
+        self.failover.target = Some((host.clone(), port));
+        self.failover.reach_until_ms = now_ms + REACH_MS;
         self.follow(now_ms, host, port);
         self.failover.stage = Stage::InProgress;
         self.check_role();

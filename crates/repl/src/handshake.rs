@@ -268,7 +268,8 @@ impl Handshake {
             }
             Await::ReplConf { .. } if self.identity.introduction.is_empty() => Ok(Step::Send(self.psync(true))),
             Await::ReplConf { .. } => {
-                (self.awaiting, self.source) = (Await::Verdict, line.to_vec());
+                self.awaiting = Await::Verdict;
+                self.source = line.to_vec();
                 Ok(Step::Wait)
             }
             Await::Verdict => unreachable!("no line is read before the verdict"),
@@ -315,7 +316,8 @@ impl Handshake {
 
     /// The request for the stream. Unless it `may_resume`, it asks for everything.
     pub(crate) fn psync(&mut self, may_resume: bool) -> Vec<u8> {
-        (self.awaiting, self.have) = (Await::Psync, self.have.filter(|_| may_resume));
+        self.awaiting = Await::Psync;
+        self.have = self.have.filter(|_| may_resume);
         let mut out = Vec::new();
         match &self.have {
             Some((id, next)) => {
@@ -578,7 +580,9 @@ mod tests {
         let id = ReplicationId::from_random([9; 20]);
         let refused = |failover, refusal: &str| {
             let (mut h, _) = Handshake::begin(identity(""), Some((id, 51)), failover);
-            (0..4).for_each(|_| drop(h.handle_line(b"+OK")));
+            for _ in 0..4 {
+                drop(h.handle_line(b"+OK"));
+            }
             let step = h.handle_line(refusal.as_bytes());
             (h, step)
         };

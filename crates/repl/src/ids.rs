@@ -24,7 +24,9 @@ impl Ids {
         let mut bytes = self.entropy;
         for chunk in bytes.chunks_mut(8) {
             let mask = self.sequence.next_u64().to_le_bytes();
-            chunk.iter_mut().zip(mask).for_each(|(byte, mask)| *byte ^= mask);
+            for (byte, mask) in chunk.iter_mut().zip(mask) {
+                *byte ^= mask;
+            }
         }
         ReplicationId::from_random(bytes)
     }

@@ -266,12 +266,14 @@ impl World {
             }
             Happening::Follow(n, whom) if n != whom && !self.leads_to(whom, n) => {
                 self.servers[n].node.follow();
-                (self.servers[n].follows, self.servers[n].linked) = (Some(whom), false);
+                self.servers[n].follows = Some(whom);
+                self.servers[n].linked = false;
             }
             Happening::Promote(n) if self.servers[n].follows.is_some() => {
                 let new = self.new_id();
                 self.servers[n].node.promote(new);
-                (self.servers[n].follows, self.servers[n].linked) = (None, false);
+                self.servers[n].follows = None;
+                self.servers[n].linked = false;
                 self.cut_off_followers(n);
             }
             Happening::Save(n) => {

@@ -250,9 +250,12 @@ impl Link {
 
     pub(crate) fn come_up(&mut self, now_ms: i64) {
         self.state = LinkState::Up;
-        (self.heard_ms, self.up_since_ms) = (now_ms, Some(now_ms));
-        (self.shorter_since_ms, self.broken_receptions) = (None, 0);
-        (self.idle_at_ms, self.idle_ms) = (None, 0);
+        self.heard_ms = now_ms;
+        self.up_since_ms = Some(now_ms);
+        self.shorter_since_ms = None;
+        self.broken_receptions = 0;
+        self.idle_at_ms = None;
+        self.idle_ms = 0;
         self.heartbeats = Heartbeats::default();
         self.breakage.end();
     }

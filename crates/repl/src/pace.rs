@@ -81,8 +81,14 @@ mod tests {
     /// Writes `bytes` each `every_ns` for a second; how often the kernel let something go, how often the clock was needed
     /// for it, and the longest time that a byte waited.
     fn play(bytes: u64, every_ns: u64) -> (usize, usize, u64) {
-        let (mut pace, mut times, mut alone, mut longest) = (Pace::default(), 0, 0, 0);
-        let (mut end, mut waiting_since, mut next_write, mut now) = (0, None, 1_000_000_000, 1_000_000_000);
+        let mut pace = Pace::default();
+        let mut times = 0;
+        let mut alone = 0;
+        let mut longest = 0;
+        let mut end = 0;
+        let mut waiting_since = None;
+        let mut next_write = 1_000_000_000;
+        let mut now = 1_000_000_000;
         while now < 2_000_000_000 {
             let writes = now == next_write;
             if writes {

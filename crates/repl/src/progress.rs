@@ -205,7 +205,8 @@ impl Progress {
         } else {
             ReplicaState::Streaming
         };
-        (self.acknowledged_ms, self.heard_ms) = (now_ms, now_ms);
+        self.acknowledged_ms = now_ms;
+        self.heard_ms = now_ms;
         now_ms - since_ms
     }
 
@@ -222,7 +223,8 @@ impl Progress {
     /// It says that it has everything up to `offset`. What lies beyond `end` cannot be true, and is read as `end`.
     pub(crate) fn acknowledge(&mut self, offset: i64, end: u64, now_ms: i64, timeline: &Timeline) {
         self.acknowledged = self.acknowledged.max(Some(u64::try_from(offset).unwrap_or(0).min(end)));
-        (self.acknowledged_ms, self.heard_ms) = (now_ms, now_ms);
+        self.acknowledged_ms = now_ms;
+        self.heard_ms = now_ms;
         self.lag_ms = timeline.age_ms(now_ms, self.acknowledged());
         if self.state == ReplicaState::AwaitingAck {
             self.state = ReplicaState::Streaming;

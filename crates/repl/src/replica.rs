@@ -135,7 +135,8 @@ impl Node {
     pub(crate) fn connect(&mut self, now_ms: i64) {
         self.leave_link(now_ms);
         let Some(link) = &mut self.link else { return };
-        (link.state, link.heard_ms) = (LinkState::Connecting, now_ms);
+        link.state = LinkState::Connecting;
+        link.heard_ms = now_ms;
         self.actions.push_back(Action::Connect { attempt: self.attempt });
     }
 

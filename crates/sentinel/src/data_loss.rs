@@ -235,7 +235,9 @@ mod tests {
     fn after(reports: &[&str]) -> DataLossCheck {
         let mut data_loss = DataLossCheck::default();
         data_loss.restarted(Some(OLD.into()), 900, 1000);
-        reports.iter().for_each(|text| _ = data_loss.judge(&InfoReport::parse(text.as_bytes()), 1000));
+        for text in reports {
+            _ = data_loss.judge(&InfoReport::parse(text.as_bytes()), 1000);
+        }
         data_loss
     }
 

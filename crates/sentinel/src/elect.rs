@@ -109,7 +109,8 @@ impl Sentinel {
                 &["SENTINEL", "is-master-down-by-addr", &address.0, &address.1, &shown.to_string(), &run_id],
             );
             let peer = self.at_mut(other).peer_mut();
-            (peer.asked_at, peer.asked_epoch) = (Some(now), vote_epoch);
+            peer.asked_at = Some(now);
+            peer.asked_epoch = vote_epoch;
             next = next.min(now + period);
         }
         next

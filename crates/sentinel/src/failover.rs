@@ -201,7 +201,8 @@ impl Sentinel {
     pub(crate) fn enter(&mut self, id: InstanceId, step: FailoverStep) {
         let now = self.now;
         let failover = self.failover_mut(id);
-        (failover.step, failover.step_since) = (step, now);
+        failover.step = step;
+        failover.step_since = now;
         self.touch(id);
     }
 

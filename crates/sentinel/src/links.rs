@@ -133,10 +133,12 @@ impl Channel {
     }
 
     fn enter(&mut self, state: ChannelState, now: u64) {
-        (self.state, self.since) = (state, now);
+        self.state = state;
+        self.since = now;
         if state == ChannelState::Closed {
             self.asked.clear();
-            (self.has_reply, self.has_message) = (false, false);
+            self.has_reply = false;
+            self.has_message = false;
         }
     }
 }
@@ -253,9 +255,16 @@ impl Sentinel {
         self.disconnect(id);
         let now = self.now;
         let link = self.link_mut(id);
-        (link.ping_pending_since, link.last_ping, link.reconnect_at) = (None, None, None);
-        (link.failures, link.complaints, link.is_stranger) = (0, Complaints::default(), false);
-        (link.last_available, link.alive_at, link.last_pong, link.pubsub_activity) = (now, now, now, now);
+        link.ping_pending_since = None;
+        link.last_ping = None;
+        link.reconnect_at = None;
+        link.failures = 0;
+        link.complaints = Complaints::default();
+        link.is_stranger = false;
+        link.last_available = now;
+        link.alive_at = now;
+        link.last_pong = now;
+        link.pubsub_activity = now;
     }
 
     /// Closes both connections; they are made anew.
@@ -377,7 +386,8 @@ impl Sentinel {
             }
             let channel = if pubsub { &mut link.pubsub } else { &mut link.command };
             if channel.state == ChannelState::Closed {
-                (channel.id, channel.address) = (connection, Some(address));
+                channel.id = connection;
+                channel.address = Some(address);
                 channel.enter(ChannelState::Opening, now);
                 self.next_connection += 1;
                 self.connections.insert(connection, key);
@@ -431,7 +441,9 @@ impl Sentinel {
             if core::mem::take(&mut link.failures) > 0
                 && let Some(address) = link.command.address
             {
-                users.iter().for_each(|user| self.adopt_address(*user, address));
+                for user in &users {
+                    self.adopt_address(*user, address);
+                }
             }
         }
         let Some(&user) = users.first() else { return };
@@ -610,7 +622,9 @@ impl Sentinel {
             if let (Some(Asked::Group), Some(user)) = (asked, users.first()) {
                 self.handle_group(key, true, *user, &reply);
             } else if asked == Some(Asked::Subscribe) {
-                users.iter().take(1).for_each(|user| self.check_reply(*user, "SUBSCRIBE", &reply));
+                if let Some(user) = users.first() {
+                    self.check_reply(*user, "SUBSCRIBE", &reply);
+                }
                 self.close_channel(key, true);
             }
             return;

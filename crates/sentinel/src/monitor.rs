@@ -131,7 +131,8 @@ impl Sentinel {
         self.send(id, false, Asked::Info(id), &["INFO"]);
         let now = self.now;
         let reports = self.at_mut(id).reports_mut().expect("checked above");
-        (reports.asked_at, reports.wanted) = (Some(now), false);
+        reports.asked_at = Some(now);
+        reports.wanted = false;
         now + INFO_PATIENCE_MS
     }
 

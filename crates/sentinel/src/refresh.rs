@@ -32,14 +32,17 @@ impl Sentinel {
         text.truncate(INFO_BYTES_MAX);
         let report = InfoReport::parse(&text);
         reports.text = Some(text);
-        (reports.at, reports.answered_ask) = (Some(now), asked_at);
+        reports.at = Some(now);
+        reports.answered_ask = asked_at;
         reports.quorum.clone_from(&report.quorum);
         let replid = core::mem::replace(&mut reports.replid, report.replid.clone());
         reports.introduce = report.remembers;
         let is_new = report.remembers && !core::mem::replace(&mut reports.greeted, report.remembers);
         reports.second_replid.clone_from(&report.second_replid);
-        (reports.never_replica, reports.offset) = (report.never_replica, report.offset);
-        (reports.second_offset, reports.hands_over) = (report.second_offset, report.hands_over);
+        reports.never_replica = report.never_replica;
+        reports.offset = report.offset;
+        reports.second_offset = report.second_offset;
+        reports.hands_over = report.hands_over;
         if is_new {
             // Until it knows us, it can't tell us that it hands its role over.
             self.at_mut(id).hello_at = now;
@@ -118,7 +121,8 @@ impl Sentinel {
     fn note_whom_it_follows(&mut self, id: InstanceId, report: &InfoReport) {
         let to = report.primary_host.clone().zip(report.primary_port).filter(|_| report.role == Role::Replica);
         let primary = self.at_mut(id).primary_mut();
-        (primary.follows, primary.link_down_ms) = (to, report.link_down_ms);
+        primary.follows = to;
+        primary.link_down_ms = report.link_down_ms;
         primary.link_up = report.link_up == Some(true);
         // Only both of them together can tell that.
         if let Some(replica) = self.followed_replica(id)
@@ -168,7 +172,8 @@ impl Sentinel {
         if reports.role == role || role == Role::Unknown {
             return;
         }
-        (reports.role, reports.role_since) = (role, now);
+        reports.role = role;
+        reports.role_since = now;
         if let (Kind::Replica(replica), Role::Replica) = (&mut instance.kind, role) {
             replica.conf_changed_at = now;
         }

@@ -20,6 +20,16 @@ use alloc::string::String;
 /// A failed save is tried again after this long.
 const RETRY_MS: u64 = 1000;
 
+/// A save that the driver has not finished yet.
+#[derive(Clone, Copy, Debug)]
+struct Save {
+    id: SaveId,
+    /// The number of the last change that it contains.
+    changes: u64,
+    /// The current epoch that it contains.
+    epoch: u64,
+}
+
 /// Which changes are on the disk.
 #[derive(Debug, Default)]
 pub(crate) struct Saving {
@@ -31,8 +41,7 @@ pub(crate) struct Saving {
     pub saved: u64,
     /// The current epoch as it is on the disk.
     pub saved_epoch: u64,
-    /// The save under way, the changes in it, and the current epoch.
-    under_way: Option<(SaveId, u64, u64)>,
+    under_way: Option<Save>,
     next: u64,
     retry_at: Option<u64>,
 }
@@ -73,7 +82,7 @@ impl Sentinel {
         }
         let save = SaveId(saving.next);
         saving.next += 1;
-        saving.under_way = Some((save, saving.changes, self.current_epoch));
+        saving.under_way = Some(Save { id: save, changes: saving.changes, epoch: self.current_epoch });
         saving.retry_at = None;
         let text = self.configuration_text();
         self.push(Action::Save { save, text });
@@ -81,10 +90,13 @@ impl Sentinel {
 
     /// A save has ended.
     pub(crate) fn handle_saved(&mut self, save: SaveId, error: Option<String>) {
-        let Some((_, changes, epoch)) = self.saving.under_way.take_if(|(id, _, _)| *id == save) else { return };
+        let Some(Save { changes, epoch, .. }) = self.saving.under_way.take_if(|pending| pending.id == save) else {
+            return;
+        };
         match error {
             None => {
-                (self.saving.saved, self.saving.saved_epoch) = (changes, epoch);
+                self.saving.saved = changes;
+                self.saving.saved_epoch = epoch;
                 self.log(LogLevel::Notice, "Sentinel new configuration saved on disk".into());
                 self.finish_saved_answers(changes, true);
                 for id in self.primary_ids() {

@@ -581,20 +581,30 @@ impl Sentinel {
         // What the others said was about the primary as it was; its successor must not be found down by that.
         for other in self.at(id).primary().sentinels.values().copied().collect::<Vec<_>>() {
             let peer = self.at_mut(other).peer_mut();
-            (peer.primary_down, peer.asked_at) = (false, None);
+            peer.primary_down = false;
+            peer.asked_at = None;
         }
         let now = self.now;
         let instance = self.at_mut(id);
-        (instance.s_down, instance.script_kill_sent, instance.run_id) = (false, false, None);
+        instance.s_down = false;
+        instance.script_kill_sent = false;
+        instance.run_id = None;
         instance.hello_at = now;
         let primary = instance.primary_mut();
         primary.reports = Reports::new(Role::Primary, now);
-        (primary.o_down, primary.rebooted_at, primary.data_loss) = (false, None, DataLossCheck::default());
+        primary.o_down = false;
+        primary.rebooted_at = None;
+        primary.data_loss = DataLossCheck::default();
         // The vote's epoch stays: a vote is never given twice.
         primary.vote.leader = None;
-        (primary.failover, primary.candidacy_at) = (None, None);
-        (primary.attempt_at, primary.attempt_not_before, primary.elections_lost) = (None, 0, 0);
-        (primary.found_none, primary.follows, primary.membership) = (false, None, Membership::Unknown);
+        primary.failover = None;
+        primary.candidacy_at = None;
+        primary.attempt_at = None;
+        primary.attempt_not_before = 0;
+        primary.elections_lost = 0;
+        primary.found_none = false;
+        primary.follows = None;
+        primary.membership = Membership::Unknown;
         self.reset_link(id);
         self.touch(id);
     }
@@ -627,7 +637,8 @@ impl Sentinel {
         if let Some((run_id, reports, data_loss)) = known {
             instance.run_id = run_id;
             let primary = instance.primary_mut();
-            (primary.reports, primary.data_loss) = (reports, data_loss);
+            primary.reports = reports;
+            primary.data_loss = data_loss;
         }
         instance.addr = to;
         instance.s_down_since = None;
@@ -635,7 +646,8 @@ impl Sentinel {
         for (addr, deposed, missed) in replicas {
             if let Some(replica) = self.add_replica(id, addr) {
                 let state = self.at_mut(replica).replica_mut();
-                (state.deposed, state.missed_failover) = (deposed, missed);
+                state.deposed = deposed;
+                state.missed_failover = missed;
                 self.emit_for(LogLevel::Notice, "+slave", replica, "");
             }
         }

@@ -146,10 +146,12 @@ pub(crate) fn parse(bytes: &[u8], included: &[IncludedLine]) -> Result<(File, Ve
 }
 
 pub(crate) fn yes_or_no(text: &str) -> Option<bool> {
-    match () {
-        () if text.eq_ignore_ascii_case("yes") => Some(true),
-        () if text.eq_ignore_ascii_case("no") => Some(false),
-        () => None,
+    if text.eq_ignore_ascii_case("yes") {
+        Some(true)
+    } else if text.eq_ignore_ascii_case("no") {
+        Some(false)
+    } else {
+        None
     }
 }
 

@@ -78,7 +78,9 @@ struct Pending {
 impl Pending {
     fn new(wanted: Vec<Wanted>, includes: &Includes) -> Self {
         let mut pending = Self::default();
-        wanted.into_iter().for_each(|wanted| pending.add(wanted, includes));
+        for wanted in wanted {
+            pending.add(wanted, includes);
+        }
         for (key, included) in &includes.options {
             if !pending.by_key.contains_key(key) {
                 pending.add(Wanted { text: included.undoing(), always: true }, includes);

@@ -109,7 +109,8 @@ fn a_primary_that_refuses_is_tried_often_until_it_is_down_and_then_each_second()
 fn a_server_of_ours_is_told_who_watches_it_after_each_info() {
     let told = |info: &str| {
         let mut bench = Bench::new(MONITOR);
-        (bench.healthy, bench.info) = (true, format!("{}{info}", bench.info));
+        bench.healthy = true;
+        bench.info = format!("{}{info}", bench.info);
         for (link, _) in bench.connects() {
             bench.give(Event::LinkOpened { link, local: "10.0.0.9".parse().unwrap() });
         }
@@ -331,7 +332,9 @@ fn a_sentinel_that_cannot_be_reached_counts_once_it_was_heard_for_long() {
     };
     let peers = ["a", "b"].map(|digit| digit.repeat(40));
     for _ in 0..17 {
-        peers.iter().enumerate().for_each(|(n, run_id)| _ = bench.ask(&hello(&format!("10.0.1.{n}"), run_id)));
+        for (n, run_id) in peers.iter().enumerate() {
+            _ = bench.ask(&hello(&format!("10.0.1.{n}"), run_id));
+        }
         bench.run_for(2000);
     }
     let sentinels = |bench: &Bench| bench.sentinel.views()[0].sentinels;

@@ -25,7 +25,8 @@ fn group(down_after_ms: u64) -> Bench {
     ));
     bench.info = primary("leading", 4);
     bench.replica_infos = vec![follower(1, "following", 4), follower(1, "following", 4).replace(":50", ":40")];
-    (bench.healthy, bench.stands) = (true, true);
+    bench.healthy = true;
+    bench.stands = true;
     for (link, _) in bench.connects() {
         bench.give(Event::LinkOpened { link, local: "10.0.0.9".parse().unwrap() });
     }
@@ -70,7 +71,8 @@ fn a_new_primary_that_waits_out_the_lease_is_not_down() {
     let mut bench = group(1000);
     cannot_commit(&mut bench);
     bench.run_for(700);
-    (bench.info, bench.primary_pong) = (primary("leading", 4), None);
+    bench.info = primary("leading", 4);
+    bench.primary_pong = None;
     bench.run_for(2000);
     assert!(!bench.events().iter().any(|event| event.starts_with("+sdown")), "{:?}", bench.events());
 }
@@ -118,7 +120,8 @@ fn a_manual_failover_pauses_nobody() {
 fn the_winner_of_a_later_epoch_is_adopted_long_before_the_primary_is_down() {
     for old in [primary("leading", 4), primary("no-quorum", 4), follower(3, "following", 5)] {
         let mut bench = group(30_000);
-        (bench.info, bench.replica_infos) = (old, vec![follower(3, "following", 5), primary("leading", 5)]);
+        bench.info = old;
+        bench.replica_infos = vec![follower(3, "following", 5), primary("leading", 5)];
         bench.run_for(1100);
         assert_eq!(address(&bench), ("10.0.0.3".into(), 1));
         assert!(told(&bench, "PUBLISH").iter().any(|hello| hello.ends_with(",1,mymaster,10.0.0.3,6379,1")));
