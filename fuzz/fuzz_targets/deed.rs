@@ -1,4 +1,4 @@
-//! Reads any bytes as the deed of a shard: `.ci/fuzz 60 deed`.
+//! Reads any bytes as the slot ownership of a shard: `.ci/fuzz 60 deed`.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| cluster::fuzz_deed(data));

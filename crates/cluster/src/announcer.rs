@@ -58,8 +58,7 @@ impl Announcer {
             cx.actions.push_back(Action::Changed);
         }
         self.tell_role(cx);
-        if let Some(slots) =
-            cx.slots_to_drop.take().filter(|_| cx.view.myself().is_primary() && !cx.group.stands_back())
+        if let Some(slots) = cx.slots_to_drop.take().filter(|_| cx.view.myself().is_primary() && !cx.group.is_passive())
         {
             cx.actions.push_back(Action::DropSlots(Box::new(slots)));
         }

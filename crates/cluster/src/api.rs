@@ -171,7 +171,7 @@ pub struct Data {
     /// The link to the primary.
     pub link: PrimaryLink,
     /// The node's place in a commit quorum, if it is in one.
-    pub seat: Option<Seat>,
+    pub group_role: Option<GroupRole>,
     /// What the data consists of.
     pub contents: Contents,
 }
@@ -187,11 +187,11 @@ pub struct Contents {
 
 /// A node's place in the commit quorum of its shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Seat {
+pub enum GroupRole {
     /// It does not lead.
-    Follows,
+    Follower,
     /// It has won or founded an epoch of the group.
-    Leads {
+    Leader {
         /// That epoch, which is no config epoch.
         epoch: u64,
         /// The number of the last [`GroupOrder::Record`] of that epoch that is committed, or 0.
@@ -211,17 +211,17 @@ pub struct Successor {
 /// What the commit quorum of this node's shard has to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GroupOrder {
-    /// Append a record with a new deed, before any further write.
+    /// Append a record with a new ownership record, before any further write.
     Record {
         /// The order holds only while this node leads this epoch of the group.
         epoch: u64,
-        /// The deed's number within that epoch.
+        /// The ownership record's number within that epoch.
         number: u64,
-        /// The deed: one word.
-        deed: String,
+        /// The ownership record: one word.
+        ownership: String,
     },
-    /// Stand for election.
-    Stand {
+    /// Campaign.
+    Campaign {
         /// The epoch of the group whose primary has failed on the bus. Without one, an operator asks.
         against: Option<u64>,
     },
@@ -272,8 +272,8 @@ pub enum Event<'a> {
     Settings(&'a Settings),
     /// The offset or the replication link has changed. The event is cheap enough for every round of the event loop.
     Data(Data),
-    /// The last record of a commit quorum in the data now has this deed, or none. It precedes the [`Event::Data`] that it belongs to.
-    Deed(Option<&'a str>),
+    /// The last record of a commit quorum in the data now has this ownership record, or none. It precedes the [`Event::Data`] that it belongs to.
+    SlotOwnership(Option<&'a str>),
     /// A full sync has replaced the data. It came with this result of the primary's [`crate::Cluster::open_slots`], or with none.
     Synced(&'a [u8]),
     /// [`Action::PauseWrites`] is in force: the offset stays at this value until [`Action::ResumeWrites`].

@@ -112,8 +112,8 @@ pub fn read_update(cx: &mut Context, id: NodeId, epoch: u64, slots: &SlotSet) {
         unbind_disowned(cx, id);
     } else {
         // Redis and Valkey may name slots that the node gave up before it took this epoch. Only a handover needs their word at once.
-        let settled = difference(cx.view.myself().slots(), cx.view.moving());
-        claim(cx, id, epoch, &difference(slots, &settled), is_my_shard);
+        let stable = difference(cx.view.myself().slots(), cx.view.moving());
+        claim(cx, id, epoch, &difference(slots, &stable), is_my_shard);
     }
 }
 
@@ -243,9 +243,9 @@ pub fn newer_owner(cx: &Context, slots: &SlotSet, epoch: u64, except: NodeId) ->
 /// Tells a primary with an old claim who has its slots now.
 fn correct(cx: &mut Context, link: LinkId, header: &Header) {
     // The source of an import deletes the keys when it hears the claim, so the target decides when that is.
-    let is_discreet =
+    let hides_moving_slots =
         cx.view.myself().is_replica() && !cx.view.moving().is_empty() && !breaks(Mutant::PassesOnWithheldClaim);
-    let slots = if is_discreet { &difference(&header.slots, cx.view.moving()) } else { &header.slots };
+    let slots = if hides_moving_slots { &difference(&header.slots, cx.view.moving()) } else { &header.slots };
     if let Some(owner) = newer_owner(cx, slots, header.config_epoch, header.sender) {
         send_update(cx, link, owner);
     }

@@ -2,7 +2,7 @@
 
 use crate::announcer::Announcer;
 use crate::api::{Action, Answer, Caller, ClientId, Counters, Data, DropReason, Event, Facts, LinkId, Millis};
-use crate::api::{Contents, PrimaryLink, Reply, SaveError, SaveId, Seat, Settings, Summary};
+use crate::api::{Contents, GroupRole, PrimaryLink, Reply, SaveError, SaveId, Settings, Summary};
 use crate::blacklist::Blacklist;
 use crate::collision::Collision;
 use crate::commands::{self, EPOCH_JUMP_MAX};
@@ -10,16 +10,16 @@ use crate::context::{Context, Random};
 use crate::election::Election;
 use crate::failure::{self, Detector};
 use crate::file::{Endpoint, NodesFile};
-use crate::group::{self, Fate, Group, Ticket};
+use crate::group::{self, CommitStatus, Group, ProposalId};
 use crate::links::{Direction, Link};
 use crate::migration::Migration;
 use crate::moves::{JobId, Moves, Refusal};
 use crate::node::{Node, Role};
-use crate::open_slots::{self, Inheritance};
+use crate::open_slots::{self, PendingOpenSlots};
 use crate::pause::Pause;
-use crate::relay::Relay;
+use crate::replicated_setslot::ReplicatedSetSlot;
 use crate::restart::Restart;
-use crate::saving::{Saving, Standing};
+use crate::saving::{SavedState, Saving};
 use crate::state::State;
 use crate::view::View;
 use crate::vote::Voter;
@@ -42,11 +42,11 @@ const JITTER_MS: u64 = 50;
 const DROP_NONE: i64 = -1;
 const DROP_ALL: i64 = -2;
 
-/// A reply that waits until a revision is saved, and until a commit quorum has the deed that the command has changed.
+/// A reply that waits until a revision is saved, and until a commit quorum has the ownership record that the command has changed.
 #[derive(Debug)]
 struct HeldReply {
     revision: u64,
-    ticket: Option<Ticket>,
+    proposal: Option<ProposalId>,
     client: ClientId,
     reply: Reply,
 }
@@ -63,12 +63,12 @@ pub struct Cluster {
     migration: Migration,
     moves: Moves,
     restart: Restart,
-    inheritance: Inheritance,
+    pending_open_slots: PendingOpenSlots,
     state: State,
     announcer: Announcer,
     held_replies: Vec<HeldReply>,
     /// What the driver has last said.
-    seat: Option<Seat>,
+    group_role: Option<GroupRole>,
     /// Whether a link has shown this node's address since the start. The address in the file may be an old one.
     has_seen_own_ip: bool,
     dropped_kind: i64,
@@ -81,7 +81,7 @@ impl Cluster {
         let mut random = Random::new(entropy);
         let blacklist = Blacklist::from_file(file.as_ref().map_or(&[], |file| &file.forgotten), now);
         let loaded = file.and_then(|file| View::from_file(&file, now.monotonic, || random.id()));
-        let saving = Saving::new(loaded.as_ref().map(Standing::of));
+        let saving = Saving::new(loaded.as_ref().map(SavedState::of));
         let greeting = if loaded.is_some() { "Node configuration loaded" } else { "No cluster configuration found" };
         let view = loaded.unwrap_or_else(|| {
             View::new(Node::new(random.id(), random.id(), Endpoint::default(), Role::Primary, now.monotonic))
@@ -128,17 +128,17 @@ impl Cluster {
             migration: Migration::default(),
             moves: Moves::default(),
             restart: Restart::default(),
-            inheritance: Inheritance::default(),
+            pending_open_slots: PendingOpenSlots::default(),
             state: State::default(),
             announcer: Announcer::default(),
             held_replies: Vec::new(),
-            seat: None,
+            group_role: None,
             has_seen_own_ip: false,
             dropped_kind: DROP_NONE,
             closes_on_drop: false,
         };
         cluster.apply_settings();
-        cluster.settle();
+        cluster.advance();
         cluster
     }
 
@@ -165,8 +165,8 @@ impl Cluster {
                     return;
                 }
             }
-            Event::Deed(text) => group::take_deed(cx, text),
-            Event::Synced(list) => self.inheritance.take_list(cx, list),
+            Event::SlotOwnership(text) => group::observe_ownership(cx, text),
+            Event::Synced(list) => self.pending_open_slots.take_list(cx, list),
             Event::Paused { offset } => self.pause.see_offset(cx, offset),
             Event::Publish { sharded, channel, message } => return self.publish(sharded, channel, message),
             Event::Move(event) => self.moves.take(cx, event),
@@ -174,7 +174,7 @@ impl Cluster {
             Event::CloseOnDrop(closes) => self.closes_on_drop = closes,
             Event::ResetCounters => cx.counters = Counters::default(),
         }
-        self.settle();
+        self.advance();
     }
 
     /// Registers a link that a peer has opened, and returns its id.
@@ -182,15 +182,15 @@ impl Cluster {
         self.set_clock(now);
         let link =
             self.cx.links.add(Direction::Inbound(local.to_canonical()), peer.to_canonical(), None, self.cx.now());
-        self.settle();
+        self.advance();
         link
     }
 
     /// Runs a subcommand of `CLUSTER`; `words` begins with its name. A change is acknowledged when it is saved, if the caller can wait.
     pub fn command(&mut self, now: Millis, caller: Caller, words: &[&[u8]], facts: &dyn Facts) -> Answer {
         self.set_clock(now);
-        if caller.is_primary && self.inheritance.take_command(&self.cx, words) {
-            self.settle();
+        if caller.is_primary && self.pending_open_slots.take_command(&self.cx, words) {
+            self.advance();
             return Answer::Now(Reply::Status("OK".into()));
         }
         let is_named = |name: &str| words.first().is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()));
@@ -198,37 +198,44 @@ impl Cluster {
             return Answer::Now(commands::error(&format!("{}", Refusal::RestartedEmpty)));
         }
         if let Some(outcome) = self.moves.command(&mut self.cx, caller.is_primary, words) {
-            self.settle();
+            self.advance();
             return Answer::Now(outcome.unwrap_or_else(|refusal| commands::error(&format!("{refusal}"))));
         }
-        let (before, old_ticket) = (self.cx.view.revision(), self.cx.group.ticket());
+        let (before, old_proposal) = (self.cx.view.revision(), self.cx.group.last_proposal());
         let reply = commands::run(&mut self.cx, &mut self.election, caller, words, facts);
-        group::settle_deed(&mut self.cx);
-        let (revision, ticket) = (self.cx.view.revision(), self.cx.group.ticket());
+        group::propose_changes(&mut self.cx);
+        let (revision, proposal) = (self.cx.view.revision(), self.cx.group.last_proposal());
         // A primary that leaves its group closes its clients, so that reply cannot wait.
-        let has_left = old_ticket.is_some() && ticket.is_none();
-        let ticket = ticket.filter(|_| ticket != old_ticket);
-        let waits = revision != before && !has_left && (ticket.is_some() || commands::waits_for_save(&self.cx, words));
+        let has_left = old_proposal.is_some() && proposal.is_none();
+        let proposal = proposal.filter(|_| proposal != old_proposal);
+        let waits =
+            revision != before && !has_left && (proposal.is_some() || commands::waits_for_save(&self.cx, words));
         let answer = match caller.client.filter(|_| waits) {
             Some(client) => {
                 self.cx.saving.hurry();
-                self.held_replies.push(HeldReply { revision, ticket, client, reply });
+                self.held_replies.push(HeldReply { revision, proposal, client, reply });
                 Answer::Later
             }
             None => Answer::Now(reply),
         };
-        self.settle();
+        self.advance();
         answer
     }
 
     /// Tells whether a subcommand of `CLUSTER` is a valid `SETSLOT` that the replicas are to get before it runs.
-    pub fn relay(&self, words: &[&[u8]], facts: &dyn Facts) -> Option<Relay> {
-        Relay::of(&self.cx, words, facts)
+    pub fn replicated_setslot(&self, words: &[&[u8]], facts: &dyn Facts) -> Option<ReplicatedSetSlot> {
+        ReplicatedSetSlot::of(&self.cx, words, facts)
     }
 
     /// Runs a `SETSLOT` that the replicas have acknowledged. A primary that was replaced meanwhile refuses it, but its successor has it
     /// from the stream, so it takes it as a replica does. If the successor lacks it, a full sync replaces the open slots.
-    pub fn run_relayed(&mut self, now: Millis, caller: Caller, words: &[&[u8]], facts: &dyn Facts) -> Answer {
+    pub fn run_replicated_setslot(
+        &mut self,
+        now: Millis,
+        caller: Caller,
+        words: &[&[u8]],
+        facts: &dyn Facts,
+    ) -> Answer {
         if self.myself().is_replica() {
             self.command(now, Caller { client: None, is_primary: true, ..caller }, words, facts);
         }
@@ -237,8 +244,8 @@ impl Cluster {
 
     /// The subcommand to stream when a `SETSLOT` has waited, and has then run or been refused. It takes a refused change back, and
     /// reaches the replicas whose full sync began during the wait.
-    pub fn restate(&self, relay: Relay, has_succeeded: bool) -> Option<Vec<String>> {
-        relay.restate(&self.cx, has_succeeded)
+    pub fn restate(&self, setslot: ReplicatedSetSlot, has_succeeded: bool) -> Option<Vec<String>> {
+        setslot.restate(&self.cx, has_succeeded)
     }
 
     /// The open slots, for the header of a full sync.
@@ -257,27 +264,27 @@ impl Cluster {
             return Err(Refusal::RestartedEmpty);
         }
         let job = self.moves.establish(&mut self.cx, words);
-        self.settle();
+        self.advance();
         job
     }
 
-    /// A `MIGRATE` in a commit quorum has its turn at the target. Its keys may leave when the ticket is committed. Without a ticket they
+    /// A `MIGRATE` in a commit quorum has its turn at the target. Its keys may leave when the proposal is committed. Without a proposal they
     /// may not: this node does not lead, the slot is not migrating, or another `MIGRATE` is under way in it.
-    pub fn begin_migrate(&mut self, now: Millis, slot: u16) -> Option<Ticket> {
+    pub fn begin_migrate(&mut self, now: Millis, slot: u16) -> Option<ProposalId> {
         self.set_clock(now);
         group::begin_copy(&mut self.cx, slot)
     }
 
-    /// What has become of that ticket.
-    pub fn fate_of(&self, ticket: Ticket) -> Fate {
-        self.cx.group.fate_of(ticket)
+    /// What has become of that proposal.
+    pub fn commit_status(&self, proposal: ProposalId) -> CommitStatus {
+        self.cx.group.commit_status(proposal)
     }
 
     /// That `MIGRATE` has ended, and its deletions are in the stream. `is_sure`: no key that is still here has arrived, or ever will.
-    pub fn end_migrate(&mut self, now: Millis, ticket: Ticket, slot: u16, is_sure: bool) {
+    pub fn end_migrate(&mut self, now: Millis, proposal: ProposalId, slot: u16, is_sure: bool) {
         self.set_clock(now);
-        group::end_copy(&mut self.cx, ticket, slot, is_sure);
-        self.settle();
+        group::end_copy(&mut self.cx, proposal, slot, is_sure);
+        self.advance();
     }
 
     /// The migrating slots that must take no write, because a `MIGRATE` was interrupted.
@@ -289,7 +296,7 @@ impl Cluster {
     pub fn kill_links(&mut self, now: Millis, direction: &[u8], id: &[u8]) -> Reply {
         self.set_clock(now);
         let reply = commands::kill_links(&mut self.cx, direction, id);
-        self.settle();
+        self.advance();
         reply
     }
 
@@ -384,35 +391,35 @@ impl Cluster {
             Millis { monotonic, wall: if steady.abs_diff(now.wall) < JITTER_MS { steady } else { now.wall } };
     }
 
-    fn settle(&mut self) {
+    fn advance(&mut self) {
         let cx = &mut self.cx;
         if let Some(deadline) = cx.deadline.take() {
             self.detector.wake(cx, deadline);
         }
         if !self.restart.is_loading() {
             if cx.has_saved_id() {
-                self.detector.settle(cx);
+                self.detector.run_duties(cx);
             }
-            group::settle_role(cx);
+            group::update_role(cx);
             claims::skip_intermediate_replica(cx);
-            self.inheritance.settle(cx);
-            self.restart.settle(cx);
-            self.election.settle(cx);
-            self.voter.settle(cx);
-            let stands_back = !self.restart.serves() || (cx.group.stands_back() && cx.view.myself().is_primary());
+            self.pending_open_slots.apply(cx);
+            self.restart.advance(cx);
+            self.election.advance(cx);
+            self.voter.send_saved_votes(cx);
+            let is_passive = !self.restart.serves() || (cx.group.is_passive() && cx.view.myself().is_primary());
             claims::finish_imports(cx);
             claims::drop_departed(cx);
-            epoch::settle(cx);
-            self.moves.settle(cx, stands_back || self.pause.is_on());
-            let keeps_epoch = stands_back || self.pause.is_on() || self.moves.fixes_epoch();
-            self.collision.settle(cx, keeps_epoch);
-            imported::settle(cx, keeps_epoch);
-            self.state.settle(cx, stands_back);
-            self.migration.settle(cx);
-            let has_pause_ended = self.pause.settle(cx);
-            group::settle_deed(cx);
+            epoch::reset_if_replica(cx);
+            self.moves.advance(cx, is_passive || self.pause.is_on());
+            let keeps_epoch = is_passive || self.pause.is_on() || self.moves.fixes_epoch();
+            self.collision.resolve(cx, keeps_epoch);
+            imported::defend(cx, keeps_epoch);
+            self.state.update(cx, is_passive);
+            self.migration.migrate_if_spare(cx);
+            let has_pause_ended = self.pause.advance(cx);
+            group::propose_changes(cx);
             self.announcer.tell_peers(cx);
-            self.announcer.tell_driver(cx, !stands_back);
+            self.announcer.tell_driver(cx, !is_passive);
             Moves::tell_driver(cx);
             if has_pause_ended {
                 cx.actions.push_back(Action::ResumeWrites);
@@ -422,10 +429,15 @@ impl Cluster {
                 self.detector.watch(cx);
             }
         }
-        let fate = |held: &HeldReply| held.ticket.map_or(Fate::Committed, |ticket| cx.group.fate_of(ticket));
-        for held in self.held_replies.extract_if(.., |held| cx.saving.has(held.revision) && fate(held) != Fate::Pending)
+        let status = |held: &HeldReply| {
+            held.proposal.map_or(CommitStatus::Committed, |proposal| cx.group.commit_status(proposal))
+        };
+        for held in self
+            .held_replies
+            .extract_if(.., |held| cx.saving.has(held.revision) && status(held) != CommitStatus::Pending)
         {
-            let reply = if fate(&held) == Fate::InDoubt { commands::error(commands::IN_DOUBT) } else { held.reply };
+            let reply =
+                if status(&held) == CommitStatus::InDoubt { commands::error(commands::IN_DOUBT) } else { held.reply };
             cx.actions.push_back(Action::Reply { client: held.client, reply });
         }
         self.save_if_due();
@@ -445,8 +457,8 @@ impl Cluster {
         let revision = self.cx.view.revision();
         if self.cx.saving.due_at(revision).is_some_and(|at| self.cx.is_due(at)) {
             let view = self.view_to_save();
-            let (standing, text) = (Standing::of(&view), self.text_of(&view));
-            let id = self.cx.saving.begin(revision, standing);
+            let (saved_state, text) = (SavedState::of(&view), self.text_of(&view));
+            let id = self.cx.saving.begin(revision, saved_state);
             self.cx.actions.push_back(Action::Save { id, text });
         }
     }
@@ -489,17 +501,17 @@ impl Cluster {
     fn take_data(&mut self, data: Data) -> bool {
         let cx = &mut self.cx;
         cx.data = data.contents;
-        let has_new_seat = core::mem::replace(&mut self.seat, data.seat) != data.seat;
-        if has_new_seat {
+        let has_new_role = core::mem::replace(&mut self.group_role, data.group_role) != data.group_role;
+        if has_new_role {
             // A group can end while the bus takes one of its replicas for the primary.
-            if data.seat.is_none() && cx.group.stands_back() {
+            if data.group_role.is_none() && cx.group.is_passive() {
                 cx.has_left_group = true;
                 self.restart.resign_if_primary(cx);
             }
-            group::take_seat(cx, data.seat);
+            group::observe_role(cx, data.group_role);
         }
         if cx.has_foreign_data {
-            return has_new_seat;
+            return has_new_role;
         }
         let topology = cx.view.topology();
         // A primary that restarts empty would wait for ever for this replica, which has nothing to save and will not take over.
@@ -507,7 +519,7 @@ impl Cluster {
             data.contents.is_empty_replica && cx.settings.replica_no_failover && data.link != PrimaryLink::Up;
         self.announcer.set_offset(cx, cx.view.me(), if is_of_no_use { 0 } else { data.offset });
         let link = core::mem::replace(&mut cx.primary_link, data.link);
-        has_new_seat || link != data.link || topology != cx.view.topology() || self.election.waits_for_offset()
+        has_new_role || link != data.link || topology != cx.view.topology() || self.election.waits_for_offset()
     }
 
     fn change_settings(&mut self, settings: &Settings) {

@@ -29,7 +29,7 @@ impl Collision {
     }
 
     /// `may_be_replaced` says that a replica is known to be taking over.
-    pub fn settle(&mut self, cx: &mut Context, may_be_replaced: bool) {
+    pub fn resolve(&mut self, cx: &mut Context, may_be_replaced: bool) {
         let Some((rival, floor)) = self.open.take() else { return };
         let myself = cx.view.myself();
         let collides = cx.view.get(rival).is_some_and(|rival| rival.is_primary() && rival.epoch == myself.epoch);

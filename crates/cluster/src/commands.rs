@@ -61,7 +61,7 @@ fn dispatch(cx: &mut Context, election: &mut Election, caller: Caller, words: &[
     let subcommand = lowercase(name);
     let changes_claim =
         subcommand.contains("slots") && subcommand != "slots" || ["setslot", "bumpepoch"].contains(&&*subcommand);
-    if changes_claim && cx.group.stands_back() && cx.view.myself().is_primary() && !caller.is_primary {
+    if changes_claim && cx.group.is_passive() && cx.view.myself().is_primary() && !caller.is_primary {
         return Err("This node does not lead the commit quorum of its shard.".into());
     }
     match (subcommand.as_str(), arguments) {
@@ -314,7 +314,7 @@ pub fn parse_slot_change(
         }
         _ => return Err(INVALID.into()),
     };
-    // TIMEOUT limits the wait for the replicas (`relay.rs`).
+    // TIMEOUT limits the wait for the replicas (`replicated_setslot.rs`).
     match options {
         [] => Ok(change),
         [name] if lowercase(name) == "timeout" => Err("Missing timeout value".into()),

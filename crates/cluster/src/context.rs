@@ -143,7 +143,7 @@ impl Context {
 
     /// Whether this node is a primary whose commit quorum, if it has one, agrees.
     pub fn leads(&self) -> bool {
-        self.view.myself().is_primary() && !self.group.stands_back()
+        self.view.myself().is_primary() && !self.group.is_passive()
     }
 
     /// A node's name in the log.
@@ -171,13 +171,13 @@ impl Context {
 
     /// The config epoch that this primary shows.
     pub fn my_saved_epoch(&self) -> u64 {
-        self.saving.standing(self.view.me()).map_or(0, |saved| saved.config_epoch)
+        self.saving.saved_state(self.view.me()).map_or(0, |saved| saved.config_epoch)
     }
 
     /// The epoch and the slots that this primary has both in memory and on the disk.
     fn saved_claim(&self) -> (u64, SlotSet) {
         let myself = self.view.myself();
-        match self.saving.standing(myself.id) {
+        match self.saving.saved_state(myself.id) {
             _ if breaks(Mutant::ClaimsBeforeSave) => (myself.epoch, myself.slots().clone()),
             Some(saved) => (saved.config_epoch.min(myself.epoch), intersection(&saved.slots, myself.slots())),
             None => (0, SlotSet::default()),
@@ -186,7 +186,7 @@ impl Context {
 
     /// Whether this node may show its id.
     pub fn has_saved_id(&self) -> bool {
-        self.saving.standing(self.view.me()).is_some()
+        self.saving.saved_state(self.view.me()).is_some()
     }
 
     pub fn origin(&self) -> Origin {
@@ -205,7 +205,7 @@ impl Context {
             port,
             other_port,
             bus_port: endpoint.bus_port,
-            current_epoch: self.saving.standing(myself.id).map_or(0, |saved| saved.current_epoch),
+            current_epoch: self.saving.saved_state(myself.id).map_or(0, |saved| saved.current_epoch),
             config_epoch,
             offset: self.paused.map_or(myself.offset, |(_, offset)| offset),
             sender: myself.id,

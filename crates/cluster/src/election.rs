@@ -42,7 +42,7 @@ struct Manual {
 }
 
 #[derive(Clone, Debug)]
-struct Ballot {
+struct Candidacy {
     epoch: u64,
     asked_at: u64,
     /// The primary's config epoch in the request.
@@ -65,7 +65,7 @@ enum Phase {
         epoch: u64,
         revision: u64,
     },
-    Asking(Ballot),
+    Asking(Candidacy),
     Won {
         epoch: u64,
         revision: u64,
@@ -131,10 +131,10 @@ impl Election {
     }
 
     pub fn read_vote(&mut self, header: &Header) {
-        if let Phase::Asking(ballot) = &mut self.phase
-            && header.current_epoch == ballot.epoch
+        if let Phase::Asking(candidacy) = &mut self.phase
+            && header.current_epoch == candidacy.epoch
         {
-            ballot.votes.insert(header.sender);
+            candidacy.votes.insert(header.sender);
         }
     }
 
@@ -149,10 +149,10 @@ impl Election {
 
     /// Repeats the request on a new link, since the old one may have lost it.
     pub fn ask_again(&self, cx: &mut Context, link: LinkId, id: NodeId) {
-        if let Phase::Asking(ballot) = &self.phase
-            && !ballot.votes.contains(&id)
+        if let Phase::Asking(candidacy) = &self.phase
+            && !candidacy.votes.contains(&id)
         {
-            self.ask(cx, &[link], ballot.epoch);
+            self.ask(cx, &[link], candidacy.epoch);
         }
     }
 
@@ -160,7 +160,7 @@ impl Election {
     /// of a move learns that a winner's file may have slots that its header lacks.
     pub fn repeat_request(&self, cx: &mut Context, link: LinkId, ping: &Header) {
         let is_from_primary = Some(ping.sender) == self.primary;
-        let asked_in = if let Phase::Asking(ballot) = &self.phase { Some(ballot.epoch) } else { None };
+        let asked_in = if let Phase::Asking(candidacy) = &self.phase { Some(candidacy.epoch) } else { None };
         // `TAKEOVER` wins without an attempt.
         let epoch = asked_in.filter(|_| is_from_primary).or(self.won_epoch().filter(|_| self.attempts > 0));
         let is_current = self.primary == cx.view.myself().primary();
@@ -201,16 +201,16 @@ impl Election {
         *self = Self { primary: cx.view.myself().primary(), ..Self::default() };
     }
 
-    pub fn settle(&mut self, cx: &mut Context) {
+    pub fn advance(&mut self, cx: &mut Context) {
         if self.primary != cx.view.myself().primary() || cx.group.is_member() {
             self.start_over(cx);
         }
         let Some(primary) = self.primary.filter(|_| !cx.group.is_member()) else { return };
-        self.settle_manual(cx);
+        self.advance_manual(cx);
         while self.step(cx, primary) {}
     }
 
-    fn settle_manual(&mut self, cx: &mut Context) {
+    fn advance_manual(&mut self, cx: &mut Context) {
         let Some(manual) = &mut self.manual else { return };
         // A replica in its first full sync reports offset 0, and so may a primary that has data.
         let is_linked = cx.primary_link == PrimaryLink::Up;
@@ -231,7 +231,7 @@ impl Election {
 
     /// Returns whether the phase has changed.
     fn step(&mut self, cx: &mut Context, primary: NodeId) -> bool {
-        if self.won_epoch().is_none() && !self.may_stand(cx, primary) {
+        if self.won_epoch().is_none() && !self.may_campaign(cx, primary) {
             return false;
         }
         let next = match &self.phase {
@@ -255,10 +255,10 @@ impl Election {
                     self.ask(cx, &cx.links_to(|_| true), epoch);
                     let (claim_epoch, jitter) = (cx.view.node(primary).epoch, cx.random.below(2 * short_delay(cx)));
                     let votes = BTreeSet::new();
-                    Phase::Asking(Ballot { epoch, asked_at: cx.now(), claim_epoch, votes, jitter })
+                    Phase::Asking(Candidacy { epoch, asked_at: cx.now(), claim_epoch, votes, jitter })
                 })
             }
-            Phase::Asking(ballot) => self.count(cx, primary, ballot),
+            Phase::Asking(candidacy) => self.count(cx, primary, candidacy),
             &Phase::Won { epoch, revision } => {
                 if cx.view.node(primary).epoch > epoch {
                     self.start_over(cx);
@@ -280,14 +280,14 @@ impl Election {
         };
         let Some(next) = next else { return false };
         self.attempts = self.attempts.saturating_add(u32::from(matches!(next, Phase::Asking(_))));
-        if let Phase::Asking(ballot) = &next {
-            self.asked_at = Some(ballot.asked_at);
+        if let Phase::Asking(candidacy) = &next {
+            self.asked_at = Some(candidacy.asked_at);
         }
         self.phase = next;
         true
     }
 
-    fn may_stand(&mut self, cx: &mut Context, primary: NodeId) -> bool {
+    fn may_campaign(&mut self, cx: &mut Context, primary: NodeId) -> bool {
         if self.is_manual() {
             return true;
         }
@@ -321,25 +321,25 @@ impl Election {
         Phase::Waiting { since: now, not_before: now + delay }
     }
 
-    fn count(&self, cx: &mut Context, primary: NodeId, ballot: &Ballot) -> Option<Phase> {
-        let votes = ballot.votes.iter().filter(|&&id| cx.view.get(id).is_some_and(Node::is_voter)).count();
+    fn count(&self, cx: &mut Context, primary: NodeId, candidacy: &Candidacy) -> Option<Phase> {
+        let votes = candidacy.votes.iter().filter(|&&id| cx.view.get(id).is_some_and(Node::is_voter)).count();
         let needed = cx.view.majority() - usize::from(breaks(Mutant::WinsWithoutMajority));
         let final_offset =
             self.manual.and_then(|manual| manual.final_offset).filter(|_| !breaks(Mutant::FailsOverBehind));
         let is_in_step = final_offset.is_none_or(|offset| offset <= cx.view.myself().offset);
         let claim_epoch = cx.view.node(primary).epoch;
-        if votes >= needed.max(1) && is_in_step && claim_epoch < ballot.epoch {
+        if votes >= needed.max(1) && is_in_step && claim_epoch < candidacy.epoch {
             cx.notice("Failover election won: I'm the new primary.");
             cx.saving.hurry();
-            return Some(Phase::Won { epoch: ballot.epoch, revision: cx.view.touch() });
+            return Some(Phase::Won { epoch: candidacy.epoch, revision: cx.view.touch() });
         }
         let limit = time_limit(cx);
         // A voter stays with one replica of a primary for a time, so two that keep asking can split the votes for ever. The worse one
         // pauses until its voters are free and the better one has asked again.
-        if self.rival_asked_at > Some(ballot.asked_at) && !self.is_manual() && rank(cx, primary) > 0 {
+        if self.rival_asked_at > Some(candidacy.asked_at) && !self.is_manual() && rank(cx, primary) > 0 {
             return Some(self.begin(cx, primary, 2 * limit));
         }
-        if cx.is_due(ballot.asked_at + limit) {
+        if cx.is_due(candidacy.asked_at + limit) {
             cx.notice(format!(
                 "Currently unable to failover: Failover attempt expired with {votes} of {needed} votes."
             ));
@@ -348,9 +348,9 @@ impl Election {
             return Some(self.begin(cx, primary, delay));
         }
         // Votes are denied in silence. These signs show that waiting for the limit is useless; the growing wait ends a duel.
-        let is_overtaken = self.is_taken(cx, ballot.epoch) || claim_epoch > ballot.claim_epoch;
-        let patience = (short_delay(cx) + ballot.jitter) << self.attempts.min(10);
-        (is_overtaken && cx.is_due(ballot.asked_at + patience)).then(|| self.begin(cx, primary, 0))
+        let is_overtaken = self.is_taken(cx, candidacy.epoch) || claim_epoch > candidacy.claim_epoch;
+        let patience = (short_delay(cx) + candidacy.jitter) << self.attempts.min(10);
+        (is_overtaken && cx.is_due(candidacy.asked_at + patience)).then(|| self.begin(cx, primary, 0))
     }
 }
 

@@ -3,7 +3,7 @@
 //! ```text
 //!   reserve: current epoch = e ─► save ─► each replica and a majority answer a PING ─► config epoch = e
 //! ```
-//! A replica that has heard of `e` stands only in later epochs, so its claim beats `e` however late that is shown. One that stands already
+//! A replica that has heard of `e` campaigns only in later epochs, so its claim beats `e` however late that is shown. One that campaigns already
 //! repeats its request for votes ahead of its answer, and one that has won answers with its claim. A replica that has failed is not asked:
 //! the majority denies it the votes of an earlier epoch.
 //!
@@ -18,7 +18,7 @@ const ELECTION_MS: u64 = 5000;
 
 /// Makes sure that no replica of this node can win an election in the current epoch or an earlier one.
 #[derive(Clone, Debug)]
-pub struct Canvass {
+pub struct EpochBarrier {
     epoch: u64,
     /// Headers show the epoch once this revision is saved.
     revision: u64,
@@ -26,7 +26,7 @@ pub struct Canvass {
     is_done: bool,
 }
 
-impl Canvass {
+impl EpochBarrier {
     pub fn new(cx: &Context) -> Self {
         Self { epoch: cx.view.current_epoch(), revision: cx.view.revision(), round: Round::default(), is_done: false }
     }
@@ -36,7 +36,7 @@ impl Canvass {
     }
 
     /// Returns whether the replicas have answered, and with `needs_majority` most primaries too.
-    pub fn settle(&mut self, cx: &mut Context, needs_majority: bool) -> bool {
+    pub fn poll(&mut self, cx: &mut Context, needs_majority: bool) -> bool {
         if self.is_done || !cx.saving.has(self.revision) || !cx.is_due(cx.epochs.challenged_until) {
             return self.is_done;
         }
@@ -52,8 +52,8 @@ impl Canvass {
 /// What all parts that want a new epoch share, so that they take one together.
 #[derive(Debug, Default)]
 pub struct Epochs {
-    reserved: Option<Canvass>,
-    /// No canvass begins before this moment, because a replica has asked for votes.
+    reserved: Option<EpochBarrier>,
+    /// No barrier begins before this moment, because a replica has asked for votes.
     challenged_until: u64,
 }
 
@@ -67,7 +67,7 @@ pub fn is_challenged(cx: &mut Context) -> bool {
     !cx.is_due(cx.epochs.challenged_until)
 }
 
-pub fn settle(cx: &mut Context) {
+pub fn reset_if_replica(cx: &mut Context) {
     if cx.view.myself().is_replica() {
         cx.epochs = Epochs::default();
     }
@@ -88,15 +88,15 @@ pub fn rise_above(cx: &mut Context, floor: u64, is_disputed: bool) -> bool {
     if own > floor {
         return true;
     }
-    let mut canvass = cx.epochs.reserved.take().filter(|canvass| canvass.epoch > floor).unwrap_or_else(|| {
+    let mut barrier = cx.epochs.reserved.take().filter(|barrier| barrier.epoch > floor).unwrap_or_else(|| {
         cx.view.next_epoch();
-        Canvass::new(cx)
+        EpochBarrier::new(cx)
     });
     let can_be_replaced = cx.view.myself().is_voter() && cx.view.replicas_of(me).next().is_some();
-    if (is_disputed || can_be_replaced) && !breaks(Mutant::TakesEpochAtOnce) && !canvass.settle(cx, true) {
-        cx.epochs.reserved = Some(canvass);
+    if (is_disputed || can_be_replaced) && !breaks(Mutant::TakesEpochAtOnce) && !barrier.poll(cx, true) {
+        cx.epochs.reserved = Some(barrier);
         return false;
     }
-    cx.view.raise_epoch(me, canvass.epoch);
+    cx.view.raise_epoch(me, barrier.epoch);
     true
 }

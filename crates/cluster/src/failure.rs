@@ -54,7 +54,7 @@ impl Detector {
         }
     }
 
-    pub fn settle(&mut self, cx: &mut Context) {
+    pub fn run_duties(&mut self, cx: &mut Context) {
         let mut suspects = Vec::new();
         loop {
             let due = self.due_duties(cx);

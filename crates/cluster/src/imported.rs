@@ -27,7 +27,7 @@ struct Source {
 #[derive(Debug, Default)]
 pub struct Imported(BTreeMap<NodeId, Source>);
 
-/// `SETSLOT … NODE` has given this shard a slot that it was importing from `source`. A commit quorum goes by its deed.
+/// `SETSLOT … NODE` has given this shard a slot that it was importing from `source`. A commit quorum goes by its ownership record.
 pub fn add(cx: &mut Context, slot: u16, source: NodeId) {
     if cx.view.myself().is_primary() && !cx.group.is_member() && !breaks(Mutant::ReturnsImportedSlot) {
         let source = cx.imported.0.entry(cx.view.node(source).shard).or_default();
@@ -50,14 +50,14 @@ pub fn read_header(cx: &mut Context, header: &Header) {
 }
 
 /// `keeps_epoch` says that a replica is known to be taking over, or that an atomic move counts on the present epoch.
-pub fn settle(cx: &mut Context, keeps_epoch: bool) {
+pub fn defend(cx: &mut Context, keeps_epoch: bool) {
     let mut sources = core::mem::take(&mut cx.imported.0);
     sources.retain(|&shard, source| {
         // A slot that moves on may be going back to its source.
         let leaving = union(&cx.view.migrating().map(|(slot, _)| slot).collect(), cx.view.moving());
         *source.slots = difference(&intersection(&source.slots, cx.view.myself().slots()), &leaving);
-        let kin = cx.view.peers().filter(|node| node.shard == shard);
-        let floor = kin.map(|node| if node.is_primary() { node.epoch } else { 0 }).max();
+        let members = cx.view.peers().filter(|node| node.shard == shard);
+        let floor = members.map(|node| if node.is_primary() { node.epoch } else { 0 }).max();
         let Some(floor) = floor.filter(|_| !source.slots.is_empty() && !cx.group.is_member()) else { return false };
         if floor <= cx.view.myself().epoch {
             return true;

@@ -112,7 +112,7 @@ pub fn identify(cx: &mut Context, id: LinkId, link: &Link, header: &Header, body
         Some(node) if node == sender => true,
         Some(node) if cx.view.node(node).role == Role::Handshake => finish_handshake(cx, id, link, node, header),
         Some(node) => {
-            meet_impostor(cx, id, link, node, sender);
+            handle_wrong_sender(cx, id, link, node, sender);
             false
         }
         None if sender != cx.view.me() && cx.view.member(sender).is_some() => {
@@ -190,7 +190,7 @@ fn finish_handshake(cx: &mut Context, id: LinkId, link: &Link, placeholder: Node
 }
 
 /// A packet on the link of `expected` has another sender.
-fn meet_impostor(cx: &mut Context, id: LinkId, link: &Link, expected: NodeId, sender: NodeId) {
+fn handle_wrong_sender(cx: &mut Context, id: LinkId, link: &Link, expected: NodeId, sender: NodeId) {
     cx.close(id);
     if link.is_inbound() {
         return cx.refuse(link, format_args!("the link of node {expected} has brought a packet of node {sender}"));

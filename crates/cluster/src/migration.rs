@@ -19,7 +19,7 @@ pub struct Migration {
 }
 
 impl Migration {
-    pub fn settle(&mut self, cx: &mut Context) {
+    pub fn migrate_if_spare(&mut self, cx: &mut Context) {
         let before = self.orphan.take();
         let Some(primary) = cx.view.myself().primary() else { return };
         if cx.is_down || cx.group.is_member() || !cx.settings.allow_replica_migration {

@@ -35,10 +35,10 @@ pub enum Mutant {
     FailsOverBehind,
     /// The pause of a failed manual failover does not end.
     StaysPaused,
-    /// The winner in a commit quorum takes the slots of its view, not those of the deed.
-    TrustsViewOverDeed,
+    /// The winner in a commit quorum takes the slots of its view, not those of the ownership record.
+    TrustsViewOverOwnership,
     /// The primary of a commit quorum yields its slots to a greater claim.
-    YieldsDeededSlots,
+    YieldsOwnedSlots,
     /// A primary that restarts empty serves its replicas.
     ServesEmpty,
     /// A primary that has restarted does not stand back for a replica with more data.

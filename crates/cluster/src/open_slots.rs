@@ -1,6 +1,6 @@
 //! The open slots of a replica, which are those of its primary, so that a move resumes after a failover.
 //!
-//! A replica learns them from `CLUSTER SETSLOT` in the replication stream (`relay.rs` is the primary's side), and from a list in the
+//! A replica learns them from `CLUSTER SETSLOT` in the replication stream (`replicated_setslot.rs` is the primary's side), and from a list in the
 //! header of a full sync. The list has Valkey's form: `5<ID,7>ID,` imports slot 5 from a node and migrates slot 7 to one.
 
 use crate::commands;
@@ -41,12 +41,12 @@ pub(crate) fn parse_list(list: &[u8]) -> Option<BTreeMap<u16, Open>> {
 
 /// What the primary has said about its open slots and the view does not hold yet.
 #[derive(Debug, Default)]
-pub(crate) struct Inheritance {
+pub(crate) struct PendingOpenSlots {
     /// The slots whose other end gossip has not introduced yet.
     pending: BTreeMap<u16, Open>,
 }
 
-impl Inheritance {
+impl PendingOpenSlots {
     /// Takes the list of a full sync in place of all open slots.
     pub fn take_list(&mut self, cx: &mut Context, list: &[u8]) {
         if cx.view.myself().is_primary() {
@@ -83,9 +83,9 @@ impl Inheritance {
         true
     }
 
-    pub fn settle(&mut self, cx: &mut Context) {
+    pub fn apply(&mut self, cx: &mut Context) {
         if cx.has_foreign_data || cx.group.is_member() || cx.view.my_primary().is_some_and(lacks_replicated_slots) {
-            // Nobody would ever close them. The winner in a commit quorum takes them from the deed.
+            // Nobody would ever close them. The winner in a commit quorum takes them from the ownership record.
             self.pending.clear();
             if cx.view.myself().is_replica() {
                 cx.view.close_all_slots();

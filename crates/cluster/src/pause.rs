@@ -71,7 +71,7 @@ impl Pause {
     }
 
     /// Returns whether the pause has ended.
-    pub fn settle(&mut self, cx: &mut Context) -> bool {
+    pub fn advance(&mut self, cx: &mut Context) -> bool {
         let Some(attempt) = &mut self.0 else { return false };
         let me = cx.view.me();
         if cx.view.myself().is_primary() {

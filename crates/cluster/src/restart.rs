@@ -60,7 +60,7 @@ impl Restart {
             // A former primary that the file does not know as a replica may have a greater offset, but of a history that has lost.
             Phase::Watching(cx.view.replicas_of(myself.id).map(Node::id).collect())
         };
-        // In a commit quorum the deed says which keys stay.
+        // In a commit quorum the ownership record says which keys stay.
         if myself.is_primary() && !cx.group.is_member() {
             reconcile(cx, slots_with_keys);
         }
@@ -91,7 +91,7 @@ impl Restart {
         matches!(self.phase, Phase::Resigned { .. })
     }
 
-    pub fn settle(&mut self, cx: &mut Context) {
+    pub fn advance(&mut self, cx: &mut Context) {
         if matches!(self.phase, Phase::Loading | Phase::Done) {
             return;
         }
@@ -100,7 +100,7 @@ impl Restart {
         } else if self.serves() {
             self.watch(cx);
         } else if let Some(successor) = self.successor(cx, |_| true) {
-            self.stand_back(cx, successor);
+            self.resign_for(cx, successor);
         } else {
             self.serve_if_all_are_heard(cx);
         }
@@ -140,11 +140,11 @@ impl Restart {
             self.phase = Phase::Done;
         }
         if let Some(successor) = self.successor(cx, |id| heard.contains(&id)) {
-            self.stand_back(cx, successor);
+            self.resign_for(cx, successor);
         }
     }
 
-    fn stand_back(&mut self, cx: &mut Context, successor: NodeId) {
+    fn resign_for(&mut self, cx: &mut Context, successor: NodeId) {
         let successor = cx.name(successor);
         if !self.has_resigned() {
             cx.warn(match self.loaded_offset {
@@ -177,7 +177,7 @@ impl Restart {
         }
     }
 
-    /// A Redis replica that has restarted never stands, so a primary that has data waits only for the time of two elections.
+    /// A Redis replica that has restarted never campaigns, so a primary that has data waits only for the time of two elections.
     fn has_waited_enough(&mut self, cx: &mut Context) -> bool {
         let census = cx.view.census();
         let has_majority = census.reachable.min(census.heard + 1) > census.voters / 2;

@@ -17,7 +17,7 @@ enum Outage {
     Minority,
     /// The node has not heard from a majority since its start, or since a late victory.
     Unheard,
-    StandsBack,
+    Restarted,
     Deposed,
 }
 
@@ -27,7 +27,7 @@ impl fmt::Display for Outage {
             Self::Unassigned(count) => write!(f, "{count} slots have no owner"),
             Self::FailedOwner(slot) => write!(f, "the owner of slot {slot} has failed"),
             Self::Minority | Self::Unheard => f.write_str("this node reaches no majority of the primaries"),
-            Self::StandsBack => f.write_str("this primary has restarted without data, or with less than a replica"),
+            Self::Restarted => f.write_str("this primary has restarted without data, or with less than a replica"),
             Self::Deposed => f.write_str("this primary does not lead the commit quorum of its shard"),
         }
     }
@@ -45,11 +45,11 @@ impl State {
         self.writable_at = now + START_DELAY_MS;
     }
 
-    pub fn settle(&mut self, cx: &mut Context, stands_back: bool) {
+    pub fn update(&mut self, cx: &mut Context, is_passive: bool) {
         if let Some(mut fence) = cx.late_victory.take() {
-            cx.late_victory = (cx.view.myself().is_primary() && !fence.settle(cx, true, |_| false)).then_some(fence);
+            cx.late_victory = (cx.view.myself().is_primary() && !fence.poll(cx, true, |_| false)).then_some(fence);
         }
-        let outage = outage(cx, stands_back).or(cx.late_victory.as_ref().map(|_| Outage::Unheard));
+        let outage = outage(cx, is_passive).or(cx.late_victory.as_ref().map(|_| Outage::Unheard));
         // The majority may have replaced this primary, and gets time to say so.
         if core::mem::replace(&mut self.is_in_minority, outage == Some(Outage::Minority)) {
             self.writable_at = self.writable_at.max(cx.now() + cx.node_timeout().clamp(500, 5000));
@@ -71,7 +71,7 @@ impl State {
     }
 }
 
-fn outage(cx: &mut Context, stands_back: bool) -> Option<Outage> {
+fn outage(cx: &mut Context, is_passive: bool) -> Option<Outage> {
     let Census { voters: size, reachable, failed, heard, slots: assigned } = cx.view.census();
     // No packet of this node itself ever comes.
     let heard = heard + usize::from(cx.view.myself().is_voter());
@@ -82,8 +82,8 @@ fn outage(cx: &mut Context, stands_back: bool) -> Option<Outage> {
         Some(Outage::Minority)
     } else if heard <= size / 2 {
         Some(Outage::Unheard)
-    } else if stands_back {
-        Some(if cx.group.is_member() { Outage::Deposed } else { Outage::StandsBack })
+    } else if is_passive {
+        Some(if cx.group.is_member() { Outage::Deposed } else { Outage::Restarted })
     } else if !cx.settings.require_full_coverage {
         None
     } else if assigned < SLOTS {

@@ -34,7 +34,7 @@ impl fmt::Display for Denial {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Ballot {
+struct PendingVote {
     candidate: NodeId,
     /// The link that the request came on. The vote follows any UPDATE that was sent there.
     link: LinkId,
@@ -44,7 +44,7 @@ struct Ballot {
 
 #[derive(Debug, Default)]
 pub struct Voter {
-    unsaved: Vec<Ballot>,
+    unsaved: Vec<PendingVote>,
 }
 
 impl Voter {
@@ -54,7 +54,7 @@ impl Voter {
             return;
         }
         let (candidate, epoch) = (request.sender, request.current_epoch);
-        match judge(cx, request, has_resigned) {
+        match check_request(cx, request, has_resigned) {
             Ok(primary) => {
                 // A candidate that has missed its primary's last slots would leave them without a server.
                 if !difference(&cx.view.node(primary).owned.claimed(), &request.slots).is_empty() {
@@ -62,11 +62,11 @@ impl Voter {
                 }
                 cx.view.record_vote();
                 // A repeated vote does not prolong the favour, or two candidates could each hold their voters for ever.
-                if favourite(cx, primary) != Some(candidate) {
+                if recent_candidate(cx, primary) != Some(candidate) {
                     cx.view.contact(primary).last_vote = Some((candidate, cx.now()));
                 }
                 cx.saving.hurry();
-                self.unsaved.push(Ballot { candidate, link, epoch, revision: cx.view.revision() });
+                self.unsaved.push(PendingVote { candidate, link, epoch, revision: cx.view.revision() });
             }
             Err(denial) => {
                 cx.warn(format!("Failover auth denied to {} for epoch {epoch}: {denial}", cx.name(candidate)));
@@ -79,24 +79,24 @@ impl Voter {
 
     /// A save of this revision has failed.
     pub fn lose_votes(&mut self, revision: u64) {
-        self.unsaved.retain(|ballot| ballot.revision > revision);
+        self.unsaved.retain(|vote| vote.revision > revision);
     }
 
-    pub fn settle(&mut self, cx: &mut Context) {
-        let is_saved = |ballot: &mut Ballot| cx.saving.has(ballot.revision) || breaks(Mutant::VotesBeforeSave);
-        for ballot in self.unsaved.extract_if(.., is_saved).collect::<Vec<_>>() {
-            let Some(candidate) = cx.view.get(ballot.candidate) else { continue };
-            let link = cx.links.get(ballot.link).map(|_| ballot.link).or(cx.link_to(candidate));
-            cx.notice(format!("Failover auth granted to {} for epoch {}", candidate.name(), ballot.epoch));
+    pub fn send_saved_votes(&mut self, cx: &mut Context) {
+        let is_saved = |vote: &mut PendingVote| cx.saving.has(vote.revision) || breaks(Mutant::VotesBeforeSave);
+        for vote in self.unsaved.extract_if(.., is_saved).collect::<Vec<_>>() {
+            let Some(candidate) = cx.view.get(vote.candidate) else { continue };
+            let link = cx.links.get(vote.link).map(|_| vote.link).or(cx.link_to(candidate));
+            cx.notice(format!("Failover auth granted to {} for epoch {}", candidate.name(), vote.epoch));
             // With a later epoch in the header, the candidate would count the vote in a later election.
-            let header = Header { current_epoch: ballot.epoch, ..cx.header() };
+            let header = Header { current_epoch: vote.epoch, ..cx.header() };
             cx.send_with(link.as_slice(), Some(&header), &Body::Vote);
         }
     }
 }
 
 /// Returns the primary that the candidate may replace.
-fn judge(cx: &Context, request: &Header, has_resigned: bool) -> Result<NodeId, Denial> {
+fn check_request(cx: &Context, request: &Header, has_resigned: bool) -> Result<NodeId, Denial> {
     let current = cx.view.current_epoch();
     if request.current_epoch < current {
         return Err(Denial::OldEpoch(current));
@@ -117,14 +117,14 @@ fn judge(cx: &Context, request: &Header, has_resigned: bool) -> Result<NodeId, D
         return Err(Denial::PrimaryIsUp);
     }
     // A second winner would replace the first and lose its writes.
-    if favourite(cx, primary.id).is_some_and(|id| id != request.sender) {
+    if recent_candidate(cx, primary.id).is_some_and(|id| id != request.sender) {
         return Err(Denial::VotedForSibling);
     }
     Ok(primary.id)
 }
 
 /// The replica of this primary that has recently got this node's vote.
-fn favourite(cx: &Context, primary: NodeId) -> Option<NodeId> {
+fn recent_candidate(cx: &Context, primary: NodeId) -> Option<NodeId> {
     let (id, at) = cx.view.node(primary).contact.last_vote?;
     (cx.now() < at + 2 * cx.node_timeout()).then_some(id)
 }

@@ -280,7 +280,7 @@ impl EventLoop {
         let may_write = !self.engine.script_suspended() && (self.engine.may_remove_keys() || is_awaited);
         for ended in self.services.migration.end_round(&mut self.engine, may_write) {
             self.in_cluster(|driver, cx| {
-                driver.end_migrate(cx.engine, cx.membership, ended.ticket, ended.slot, ended.is_sure)
+                driver.end_migrate(cx.engine, cx.membership, ended.proposal, ended.slot, ended.is_sure)
             });
         }
         if may_write && self.engine.store.has_ready() {
@@ -734,7 +734,7 @@ impl EventLoop {
                 let (engine, membership) = (&mut self.engine, &mut self.services.membership);
                 self.services
                     .migration
-                    .confirm_turns(|slot, ticket| driver.confirm_migrate(engine, membership, slot, ticket));
+                    .confirm_turns(|slot, proposal| driver.confirm_migrate(engine, membership, slot, proposal));
             }
         }
     }

@@ -116,7 +116,7 @@ fn our_tool_leaves_no_shard_without_its_voters() {
 #[ignore = "runs in .ci/nightly"]
 fn a_winner_takes_its_slots_from_the_data_and_not_from_an_old_file() {
     let mut nodes = shards(&["--appendonly", "yes", "--cluster-require-full-coverage", "no"]);
-    // Every second slot of a range makes the deed longer than any record of a group outside a cluster.
+    // Every second slot of a range makes the slot ownership longer than any record of a group outside a cluster.
     let slots: Vec<String> = (0..3000).step_by(2).map(|slot| slot.to_string()).collect();
     let file = nodes[3].folder.file("nodes.conf");
     let old = std::fs::read(&file).unwrap();

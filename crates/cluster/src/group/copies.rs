@@ -1,7 +1,7 @@
 //! The migrating slots of which the target may have a copy of a key that is still here.
 //!
 //! `MIGRATE` makes such a copy until it has deleted the key. If it ends without knowing what has arrived, or its node is replaced, the copy
-//! may stay, or be on its way. A client that then deleted the key here would be sent to that copy. So the deed lists the slot before any key
+//! may stay, or be on its way. A client that then deleted the key here would be sent to that copy. So the ownership record lists the slot before any key
 //! leaves, and a slot that stays listed is *in doubt*: it takes no write here until its move is over.
 
 use crate::view::{Open, View};
@@ -43,7 +43,7 @@ impl Copies {
         &self.in_doubt
     }
 
-    /// What the deed has to list.
+    /// What the ownership record has to list.
     pub fn listed(&self) -> BTreeSet<u16> {
         &self.under_way | &self.in_doubt
     }

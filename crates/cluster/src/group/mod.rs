@@ -1,16 +1,16 @@
 //! A shard that is a commit quorum. The group decides who is the primary and what it owns; the bus only spreads that.
 //!
-//! The group's record carries a deed (`deed.rs`) that lists the shard's slots, so a winner has the last committed one whatever its view
+//! The group's record carries an ownership record (`ownership.rs`) that lists the shard's slots, so a winner has the last committed one whatever its view
 //! says. Hence its claim is right, and needs no vote of other shards (`term.rs`). No claim on the bus takes a slot from it, unless the slot is
 //! on its way to the claimant. Any other member serves no slot, deletes no key, takes no epoch, and stays in its shard.
 
 mod copies;
-mod deed;
+mod ownership;
 mod term;
 
-pub use deed::{Pledge, Step, fuzz};
+pub use ownership::{MigrationIntent, Step, fuzz};
 
-use crate::api::{Action, GroupOrder, PrimaryLink, Seat, Successor};
+use crate::api::{Action, GroupOrder, GroupRole, PrimaryLink, Successor};
 use crate::claims;
 use crate::context::Context;
 use crate::election::{self, Mode};
@@ -22,31 +22,31 @@ use crate::wire::{Body, NodeId};
 use alloc::boxed::Box;
 use alloc::format;
 use base::slots::SlotSet;
-use deed::Deed;
+use ownership::SlotOwnership;
 use term::Term;
 
 #[derive(Debug, Default)]
-enum Part {
+enum RoleState {
     #[default]
     Outside,
-    /// With the moment at which it stands, once the bus has called the holder failed.
+    /// With the moment at which it campaigns, once the bus has called the holder failed.
     Follower(Option<u64>),
     Leader(Box<Term>),
 }
 
-/// A deed whose commit somebody waits for.
+/// An ownership record whose commit somebody waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ticket {
+pub struct ProposalId {
     epoch: u64,
     number: u64,
 }
 
-/// What has become of a [`Ticket`].
+/// What has become of a [`ProposalId`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
-    /// A majority lacks the deed so far.
+pub enum CommitStatus {
+    /// A majority lacks the ownership record so far.
     Pending,
-    /// A majority has the deed, and all writes before it.
+    /// A majority has the ownership record, and all writes before it.
     Committed,
     /// This node no longer leads, and does not know.
     InDoubt,
@@ -55,27 +55,27 @@ pub enum Fate {
 /// See the module's description.
 #[derive(Debug, Default)]
 pub struct Group {
-    part: Part,
-    /// The last deed in the data.
-    deed: Option<Deed>,
+    state: RoleState,
+    /// The last ownership record in the data.
+    ownership: Option<SlotOwnership>,
 }
 
 impl Group {
     pub fn is_member(&self) -> bool {
-        !matches!(self.part, Part::Outside)
+        !matches!(self.state, RoleState::Outside)
     }
 
     fn term(&self) -> Option<&Term> {
-        if let Part::Leader(term) = &self.part { Some(term) } else { None }
+        if let RoleState::Leader(term) = &self.state { Some(term) } else { None }
     }
 
-    /// Whether this node leads a group, and its view has the deed's slots.
+    /// Whether this node leads a group, and its view has the ownership record's slots.
     pub fn is_serving(&self) -> bool {
         self.term().is_some_and(Term::is_serving)
     }
 
     /// Whether this node must not act as a primary, even if the bus takes it for one.
-    pub fn stands_back(&self) -> bool {
+    pub fn is_passive(&self) -> bool {
         self.is_member() && !self.is_serving()
     }
 
@@ -89,33 +89,33 @@ impl Group {
         self.term().filter(|term| term.is_serving()).map(Term::committed_slots)
     }
 
-    /// The last deed that this node has written, if it leads.
-    pub fn ticket(&self) -> Option<Ticket> {
-        self.term().map(|term| Ticket { epoch: term.epoch(), number: term.number() })
+    /// The last ownership record that this node has written, if it leads.
+    pub fn last_proposal(&self) -> Option<ProposalId> {
+        self.term().map(|term| ProposalId { epoch: term.epoch(), number: term.number() })
     }
 
     /// The epoch of the group in which this node serves.
-    pub fn office(&self) -> Option<u64> {
+    pub fn serving_epoch(&self) -> Option<u64> {
         self.term().filter(|term| term.is_serving()).map(Term::epoch)
     }
 
-    fn last_deed(&self) -> Option<&Deed> {
-        self.term().map(Term::deed).or(self.deed.as_ref()).filter(|_| self.is_member())
+    fn last_ownership(&self) -> Option<&SlotOwnership> {
+        self.term().map(Term::ownership).or(self.ownership.as_ref()).filter(|_| self.is_member())
     }
 
-    /// The shard's slots by the last deed in the data.
-    pub fn deeded_slots(&self) -> Option<&SlotSet> {
-        self.last_deed().map(|deed| &*deed.slots)
+    /// The shard's slots by the last ownership record in the data.
+    pub fn owned_slots(&self) -> Option<&SlotSet> {
+        self.last_ownership().map(|ownership| &*ownership.slots)
     }
 
-    /// The pledges of that deed, each with the name of its job.
-    pub fn pledges(&self) -> impl Iterator<Item = (&NodeId, &Pledge)> {
-        self.last_deed().into_iter().flat_map(|deed| &deed.pledges)
+    /// The intents of that ownership record, each with the name of its job.
+    pub fn intents(&self) -> impl Iterator<Item = (&NodeId, &MigrationIntent)> {
+        self.last_ownership().into_iter().flat_map(|ownership| &ownership.intents)
     }
 
     /// The slots of those with this step.
-    pub fn pledged(&self, step: Step) -> SlotSet {
-        self.last_deed().map(|deed| deed.pledged(step)).unwrap_or_default()
+    pub fn slots_with_intent(&self, step: Step) -> SlotSet {
+        self.last_ownership().map(|ownership| ownership.slots_with_intent(step)).unwrap_or_default()
     }
 
     /// The slots that take no write, because a target may have copies of their keys.
@@ -123,23 +123,23 @@ impl Group {
         self.term().into_iter().flat_map(Term::slots_in_doubt)
     }
 
-    /// Whether the deed of [`pledge`] has yet to commit. The primary of a group that has ended waits for nothing.
-    pub fn awaits(&self, ticket: Option<Ticket>) -> bool {
-        self.is_member() && ticket.is_some_and(|ticket| self.fate_of(ticket) != Fate::Committed)
+    /// Whether the ownership record of [`propose_intent`] has yet to commit. The primary of a group that has ended waits for nothing.
+    pub fn awaits(&self, proposal: Option<ProposalId>) -> bool {
+        self.is_member() && proposal.is_some_and(|proposal| self.commit_status(proposal) != CommitStatus::Committed)
     }
 
-    pub fn fate_of(&self, ticket: Ticket) -> Fate {
-        match self.term().filter(|term| term.epoch() == ticket.epoch) {
-            Some(term) if term.has_committed(ticket.number) => Fate::Committed,
-            Some(_) => Fate::Pending,
-            None => Fate::InDoubt,
+    pub fn commit_status(&self, proposal: ProposalId) -> CommitStatus {
+        match self.term().filter(|term| term.epoch() == proposal.epoch) {
+            Some(term) if term.has_committed(proposal.number) => CommitStatus::Committed,
+            Some(_) => CommitStatus::Pending,
+            None => CommitStatus::InDoubt,
         }
     }
 
     /// Changes a copy of the view to what the file has to say, if a winner waits for a save.
     pub fn amend(&self, view: &mut alloc::borrow::Cow<'_, View>) {
-        if let Some((deed, config_epoch)) = self.term().and_then(Term::unsaved) {
-            deed.install(view.to_mut(), config_epoch);
+        if let Some((ownership, config_epoch)) = self.term().and_then(Term::unsaved) {
+            ownership.install(view.to_mut(), config_epoch);
         }
     }
 }
@@ -147,65 +147,65 @@ impl Group {
 /// Runs a step of the term, which needs all of the context.
 fn with_term<T>(cx: &mut Context, step: impl FnOnce(&mut Term, &mut Context) -> T) -> Option<T> {
     cx.group.term()?;
-    let mut part = core::mem::replace(&mut cx.group.part, Part::Follower(None));
-    let result = if let Part::Leader(term) = &mut part { Some(step(term, cx)) } else { None };
-    cx.group.part = part;
+    let mut state = core::mem::replace(&mut cx.group.state, RoleState::Follower(None));
+    let result = if let RoleState::Leader(term) = &mut state { Some(step(term, cx)) } else { None };
+    cx.group.state = state;
     result
 }
 
-/// Writes a deed in which a job has this pledge, or none. Its commit shows that this node still leads, and covers all writes so far.
-pub fn pledge(cx: &mut Context, name: NodeId, pledge: Option<Pledge>) -> Option<Ticket> {
-    cx.group.office()?;
-    with_term(cx, |term, cx| term.pledge(cx, name, pledge));
-    cx.group.ticket()
+/// Writes an ownership record in which a job has this intent, or none. Its commit shows that this node still leads, and covers all writes so far.
+pub fn propose_intent(cx: &mut Context, name: NodeId, intent: Option<MigrationIntent>) -> Option<ProposalId> {
+    cx.group.serving_epoch()?;
+    with_term(cx, |term, cx| term.propose_intent(cx, name, intent));
+    cx.group.last_proposal()
 }
 
-/// Writes the deed that has to commit before keys of a migrating slot leave (`copies.rs`).
-pub fn begin_copy(cx: &mut Context, slot: u16) -> Option<Ticket> {
-    let epoch = cx.group.office()?;
+/// Writes the ownership record that has to commit before keys of a migrating slot leave (`copies.rs`).
+pub fn begin_copy(cx: &mut Context, slot: u16) -> Option<ProposalId> {
+    let epoch = cx.group.serving_epoch()?;
     let number = with_term(cx, |term, cx| term.begin_copy(cx, slot))??;
-    Some(Ticket { epoch, number })
+    Some(ProposalId { epoch, number })
 }
 
-/// The `MIGRATE` of this ticket has ended. In a later term its slot is in doubt anyway.
-pub fn end_copy(cx: &mut Context, ticket: Ticket, slot: u16, is_sure: bool) {
-    if cx.group.office() == Some(ticket.epoch) {
+/// The `MIGRATE` of this proposal has ended. In a later term its slot is in doubt anyway.
+pub fn end_copy(cx: &mut Context, proposal: ProposalId, slot: u16, is_sure: bool) {
+    if cx.group.serving_epoch() == Some(proposal.epoch) {
         with_term(cx, |term, cx| term.end_copy(cx, slot, is_sure));
     }
 }
 
-/// The last record in the data has this deed.
-pub fn take_deed(cx: &mut Context, text: Option<&str>) {
-    cx.group.deed = text.and_then(Deed::parse);
-    if text.is_some() && cx.group.deed.is_none() {
+/// The last record in the data has this ownership record.
+pub fn observe_ownership(cx: &mut Context, text: Option<&str>) {
+    cx.group.ownership = text.and_then(SlotOwnership::parse);
+    if text.is_some() && cx.group.ownership.is_none() {
         cx.warn("The deed in the record of the commit quorum is malformed, and is ignored.");
     }
 }
 
 /// The node's place in a group has changed.
-pub fn take_seat(cx: &mut Context, seat: Option<Seat>) {
-    match (&mut cx.group.part, seat) {
-        (Part::Outside, None) | (Part::Follower(_), Some(Seat::Follows)) => {}
-        (Part::Leader(term), Some(Seat::Leads { epoch, committed })) if term.epoch() == epoch => {
+pub fn observe_role(cx: &mut Context, group_role: Option<GroupRole>) {
+    match (&mut cx.group.state, group_role) {
+        (RoleState::Outside, None) | (RoleState::Follower(_), Some(GroupRole::Follower)) => {}
+        (RoleState::Leader(term), Some(GroupRole::Leader { epoch, committed })) if term.epoch() == epoch => {
             term.see_commit(committed);
         }
-        (part, seat) => {
-            if matches!(part, Part::Leader(term) if term.unsaved().is_some()) {
+        (state, group_role) => {
+            if matches!(state, RoleState::Leader(term) if term.unsaved().is_some()) {
                 // The file may already name this node as primary.
                 cx.view.touch();
             }
             // Its claim has no limit from now on, and a source would yield a slot to it that the group may never get.
-            if let (Part::Leader(term), Some(_)) = (&*part, seat)
+            if let (RoleState::Leader(term), Some(_)) = (&*state, group_role)
                 && term.is_serving()
             {
                 cx.view.assign(&intersection(&term.uncommitted_gains(), cx.view.myself().slots()), None);
             }
-            cx.group.part = match seat {
-                None => Part::Outside,
-                Some(Seat::Follows) => Part::Follower(None),
-                Some(Seat::Leads { epoch, .. }) => {
-                    let inherited = cx.group.deed.clone();
-                    Part::Leader(Box::new(Term::begin(cx, epoch, inherited.as_ref())))
+            cx.group.state = match group_role {
+                None => RoleState::Outside,
+                Some(GroupRole::Follower) => RoleState::Follower(None),
+                Some(GroupRole::Leader { epoch, .. }) => {
+                    let inherited = cx.group.ownership.clone();
+                    RoleState::Leader(Box::new(Term::new(cx, epoch, inherited.as_ref())))
                 }
             };
         }
@@ -224,7 +224,7 @@ pub fn leave(cx: &mut Context) {
 
 /// The part of a claim that this node does not accept because its group owns the slots.
 pub fn refused(cx: &mut Context, claimant: NodeId, epoch: u64, slots: &SlotSet) -> SlotSet {
-    if !cx.group.is_serving() || breaks(Mutant::YieldsDeededSlots) {
+    if !cx.group.is_serving() || breaks(Mutant::YieldsOwnedSlots) {
         return SlotSet::default();
     }
     let (view, myself) = (&cx.view, cx.view.myself());
@@ -232,9 +232,9 @@ pub fn refused(cx: &mut Context, claimant: NodeId, epoch: u64, slots: &SlotSet) 
     let contested = intersection(slots, myself.slots());
     let kept = difference(&contested, &view.migrating().map(|(slot, _)| slot).filter(is_on_its_way).collect());
     // Granted slots stay until the target has answered, but are not fought for.
-    if !difference(&kept, &cx.group.pledged(Step::Granted)).is_empty()
+    if !difference(&kept, &cx.group.slots_with_intent(Step::Granted)).is_empty()
         && epoch >= myself.epoch
-        && let Part::Leader(term) = &mut cx.group.part
+        && let RoleState::Leader(term) = &mut cx.group.state
     {
         term.see_challenge();
     }
@@ -251,7 +251,7 @@ pub fn start_failover(cx: &mut Context, mode: Mode) {
         }
         Mode::Force | Mode::Takeover => {
             cx.notice("Forced failover user request accepted: standing for election in the commit quorum.");
-            cx.actions.push_back(Action::Group(GroupOrder::Stand { against: None }));
+            cx.actions.push_back(Action::Group(GroupOrder::Campaign { against: None }));
         }
     }
 }
@@ -267,34 +267,34 @@ pub fn hand_over(cx: &mut Context, replica: NodeId) {
 }
 
 /// The steps that may change this node's role on the bus. They come before the other parts.
-pub fn settle_role(cx: &mut Context) {
-    with_term(cx, Term::take_office);
-    let Part::Follower(stands_at) = cx.group.part else { return };
-    let deed = cx.group.deed.as_ref().filter(|deed| deed.holder != cx.view.me());
-    let holder = deed.and_then(|deed| Some((deed.epoch, cx.view.member(deed.holder)?)));
+pub fn update_role(cx: &mut Context) {
+    with_term(cx, Term::begin_term);
+    let RoleState::Follower(campaigns_at) = cx.group.state else { return };
+    let ownership = cx.group.ownership.as_ref().filter(|ownership| ownership.holder != cx.view.me());
+    let holder = ownership.and_then(|ownership| Some((ownership.epoch, cx.view.member(ownership.holder)?)));
     let Some((epoch, holder, is_failed)) =
         holder.filter(|(_, node)| node.is_primary()).map(|(epoch, node)| (epoch, node.id, Node::is_failed(node)))
     else {
-        return cx.group.part = Part::Follower(None);
+        return cx.group.state = RoleState::Follower(None);
     };
-    // Without a link the deed may be an old one.
+    // Without a link the ownership record may be an old one.
     if cx.primary_link == PrimaryLink::Up && cx.view.myself().primary() != Some(holder) {
         cx.notice(format!("Following node {}, which leads the commit quorum of this shard.", cx.name(holder)));
         claims::follow(cx, holder, true);
     }
     // Voters that miss their primary elect another by themselves, and get time for that. This is for a primary that only the other
     // shards miss.
-    let mut stands_at =
-        is_failed.then(|| stands_at.unwrap_or_else(|| cx.now() + election::turn_after_others(cx, holder)));
-    if let Some(at) = stands_at.as_mut().filter(|at| cx.is_due(**at)) {
-        cx.actions.push_back(Action::Group(GroupOrder::Stand { against: Some(epoch) }));
+    let mut campaigns_at =
+        is_failed.then(|| campaigns_at.unwrap_or_else(|| cx.now() + election::turn_after_others(cx, holder)));
+    if let Some(at) = campaigns_at.as_mut().filter(|at| cx.is_due(**at)) {
+        cx.actions.push_back(Action::Group(GroupOrder::Campaign { against: Some(epoch) }));
         *at = cx.now() + 2 * cx.node_timeout();
         cx.is_due(*at);
     }
-    cx.group.part = Part::Follower(stands_at);
+    cx.group.state = RoleState::Follower(campaigns_at);
 }
 
-/// Writes what the other parts have changed into a deed, and answers challenges.
-pub fn settle_deed(cx: &mut Context) {
-    with_term(cx, Term::keep_office);
+/// Writes what the other parts have changed into an ownership record, and answers challenges.
+pub fn propose_changes(cx: &mut Context) {
+    with_term(cx, Term::maintain_term);
 }

@@ -1,12 +1,12 @@
 //! What the primary of a group does on the bus during one of the group's epochs.
 //!
 //! ```text
-//!   Elected ─────────────────► Saving ─────────────────────► Serving ◄─┐ a greater claim: it commits a deed
-//!   until its own deed commits   until the file has the deed's slots  └──┘ again, and takes a greater epoch
+//!   Elected ─────────────────► Saving ─────────────────────► Serving ◄─┐ a greater claim: it commits a record
+//!   until its record commits     until the file has its slots         └──┘ again, and takes a greater epoch
 //! ```
 
 use super::copies::Copies;
-use super::deed::{Deed, Pledge, Step};
+use super::ownership::{MigrationIntent, SlotOwnership, Step};
 use crate::api::{Action, GroupOrder};
 use crate::context::Context;
 use crate::mutants::{Mutant, breaks};
@@ -24,7 +24,7 @@ const DEFENCE_MS: u64 = 1000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Elected,
-    /// The data has no deed, as after `FORCE`. The node shows its claim before any commit, since its voters may have yet to join it.
+    /// The data has no ownership record, as after `FORCE`. The node shows its claim before any commit, since its voters may have yet to join it.
     Forced,
     Saving {
         config_epoch: u64,
@@ -37,43 +37,45 @@ enum Stage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Challenge {
     Heard,
-    /// The commit of the deed with this number shows that this node still led after it had heard the claim.
+    /// The commit of the ownership record with this number shows that this node still led after it had heard the claim.
     Proving(u64),
 }
 
 #[derive(Debug)]
 pub struct Term {
     stage: Stage,
-    /// The last deed that was written, and its number.
-    deed: Deed,
+    /// The last ownership record that was written, and its number.
+    ownership: SlotOwnership,
     number: u64,
     committed: u64,
-    /// The slots of the last deed that is known to be committed, without those that it has granted.
+    /// The slots of the last ownership record that is known to be committed, without those that it has granted.
     committed_slots: Box<SlotSet>,
     copies: Copies,
     challenge: Option<Challenge>,
     defends_at: u64,
     hands_over_at: u64,
-    /// The revision of the view that the deed was last compared with.
+    /// The revision of the view that the ownership record was last compared with.
     seen_revision: u64,
 }
 
 impl Term {
-    /// This node has won `epoch`. `inherited` is the last deed in its data; a group that was just founded has none.
-    pub fn begin(cx: &mut Context, epoch: u64, inherited: Option<&Deed>) -> Self {
-        let (own, inherited) = (Deed::of(&cx.view, epoch), inherited.filter(|_| !breaks(Mutant::TrustsViewOverDeed)));
+    /// This node has won `epoch`. `inherited` is the last ownership record in its data; a group that was just founded has none.
+    pub fn new(cx: &mut Context, epoch: u64, inherited: Option<&SlotOwnership>) -> Self {
+        let (own, inherited) =
+            (SlotOwnership::of(&cx.view, epoch), inherited.filter(|_| !breaks(Mutant::TrustsViewOverOwnership)));
         let stage = match inherited {
             Some(_) => Stage::Elected,
             // The founder keeps serving, with the claim that it has shown so far.
             None if cx.view.myself().is_primary() && epoch == 1 => Stage::Serving,
             None => Stage::Forced,
         };
-        let deed = inherited.map_or(own, |deed| Deed { epoch, holder: cx.view.me(), ..deed.clone() });
+        let ownership =
+            inherited.map_or(own, |ownership| SlotOwnership { epoch, holder: cx.view.me(), ..ownership.clone() });
         let mut term = Self {
             stage,
-            committed_slots: Box::new(difference(&deed.slots, &deed.pledged(Step::Granted))),
-            copies: Copies::inherit(&deed.copied),
-            deed,
+            committed_slots: Box::new(difference(&ownership.slots, &ownership.slots_with_intent(Step::Granted))),
+            copies: Copies::inherit(&ownership.copied),
+            ownership,
             number: 0,
             committed: 0,
             challenge: None,
@@ -86,19 +88,19 @@ impl Term {
     }
 
     pub fn epoch(&self) -> u64 {
-        self.deed.epoch
+        self.ownership.epoch
     }
 
     pub fn is_serving(&self) -> bool {
         self.stage == Stage::Serving
     }
 
-    /// The last deed that was written.
-    pub fn deed(&self) -> &Deed {
-        &self.deed
+    /// The last ownership record that was written.
+    pub fn ownership(&self) -> &SlotOwnership {
+        &self.ownership
     }
 
-    /// The number of the last deed that was written.
+    /// The number of the last ownership record that was written.
     pub fn number(&self) -> u64 {
         self.number
     }
@@ -111,20 +113,23 @@ impl Term {
         &self.committed_slots
     }
 
-    /// The slots that only deeds in doubt have added.
+    /// The slots that only ownership records in doubt have added.
     pub fn uncommitted_gains(&self) -> SlotSet {
-        difference(&difference(&self.deed.slots, &self.committed_slots), &self.deed.pledged(Step::Granted))
+        difference(
+            &difference(&self.ownership.slots, &self.committed_slots),
+            &self.ownership.slots_with_intent(Step::Granted),
+        )
     }
 
-    /// The deed and the config epoch that the file has to show before this node acts on them.
-    pub fn unsaved(&self) -> Option<(&Deed, u64)> {
-        if let Stage::Saving { config_epoch, .. } = self.stage { Some((&self.deed, config_epoch)) } else { None }
+    /// The ownership record and the config epoch that the file has to show before this node acts on them.
+    pub fn unsaved(&self) -> Option<(&SlotOwnership, u64)> {
+        if let Stage::Saving { config_epoch, .. } = self.stage { Some((&self.ownership, config_epoch)) } else { None }
     }
 
     pub fn see_commit(&mut self, number: u64) {
         self.committed = number;
         if number == self.number {
-            *self.committed_slots = difference(&self.deed.slots, &self.deed.pledged(Step::Granted));
+            *self.committed_slots = difference(&self.ownership.slots, &self.ownership.slots_with_intent(Step::Granted));
         }
     }
 
@@ -132,24 +137,28 @@ impl Term {
         self.challenge.get_or_insert(Challenge::Heard);
     }
 
-    /// Appends the deed to the stream. Its commit implies that of all earlier writes.
+    /// Appends the ownership record to the stream. Its commit implies that of all earlier writes.
     pub fn write(&mut self, cx: &mut Context) -> u64 {
         self.number += 1;
-        let (epoch, number, deed) = (self.epoch(), self.number, self.deed.to_string());
-        cx.actions.push_back(Action::Group(GroupOrder::Record { epoch, number, deed }));
+        let (epoch, number, ownership) = (self.epoch(), self.number, self.ownership.to_string());
+        cx.actions.push_back(Action::Group(GroupOrder::Record { epoch, number, ownership }));
         number
     }
 
-    /// The deed with what has changed in the view.
-    fn amended(&self, cx: &Context) -> Deed {
-        Deed { pledges: self.deed.pledges.clone(), copied: self.copies.listed(), ..Deed::of(&cx.view, self.epoch()) }
+    /// The ownership record with what has changed in the view.
+    fn amended(&self, cx: &Context) -> SlotOwnership {
+        SlotOwnership {
+            intents: self.ownership.intents.clone(),
+            copied: self.copies.listed(),
+            ..SlotOwnership::of(&cx.view, self.epoch())
+        }
     }
 
-    /// Writes one deed with both the changes of the view and the job's new pledge.
-    pub fn pledge(&mut self, cx: &mut Context, name: NodeId, pledge: Option<Pledge>) {
-        self.deed = self.amended(cx);
-        self.deed.pledges.remove(&name);
-        self.deed.pledges.extend(pledge.map(|pledge| (name, pledge)));
+    /// Writes one ownership record with both the changes of the view and the job's new intent.
+    pub fn propose_intent(&mut self, cx: &mut Context, name: NodeId, intent: Option<MigrationIntent>) {
+        self.ownership = self.amended(cx);
+        self.ownership.intents.remove(&name);
+        self.ownership.intents.extend(intent.map(|intent| (name, intent)));
         self.write(cx);
     }
 
@@ -158,10 +167,10 @@ impl Term {
         self.copies.in_doubt().iter().copied()
     }
 
-    /// Writes a deed that lists the slot, unless no `MIGRATE` may begin in it.
+    /// Writes an ownership record that lists the slot, unless no `MIGRATE` may begin in it.
     pub fn begin_copy(&mut self, cx: &mut Context, slot: u16) -> Option<u64> {
         self.copies.begin(&cx.view, slot).then(|| {
-            self.deed = self.amended(cx);
+            self.ownership = self.amended(cx);
             self.write(cx)
         })
     }
@@ -175,15 +184,15 @@ impl Term {
     }
 
     fn write_changes(&mut self, cx: &mut Context) {
-        let deed = self.amended(cx);
-        if deed != self.deed {
-            self.deed = deed;
+        let ownership = self.amended(cx);
+        if ownership != self.ownership {
+            self.ownership = ownership;
             self.write(cx);
         }
     }
 
     /// Brings a winner to the point where it serves.
-    pub fn take_office(&mut self, cx: &mut Context) {
+    pub fn begin_term(&mut self, cx: &mut Context) {
         let may_claim =
             self.stage == Stage::Forced || (self.stage == Stage::Elected && self.has_committed(self.number));
         if may_claim && !is_alone(cx) {
@@ -196,18 +205,18 @@ impl Term {
             cx.notice(format!(
                 "Failover completed: this node leads the commit quorum of its shard, with configEpoch {config_epoch}."
             ));
-            self.deed.install(&mut cx.view, config_epoch);
+            self.ownership.install(&mut cx.view, config_epoch);
             (self.stage, cx.elected_epoch) = (Stage::Serving, Some(config_epoch));
             self.copies.follow(&cx.view);
             self.slots_in_doubt().for_each(|slot| warn_of_doubt(cx, slot));
             // An earlier primary may have stopped before it had deleted the keys of slots that it gave away.
-            let others = cx.view.voters().filter(|node| node.id != cx.view.me() && node.shard != self.deed.shard);
+            let others = cx.view.voters().filter(|node| node.id != cx.view.me() && node.shard != self.ownership.shard);
             cx.departed = Some(others.fold(SlotSet::default(), |all, node| crate::sets::union(&all, node.slots())));
         }
     }
 
-    /// Follows all other parts, so that the deed has their changes before the driver hears of them.
-    pub fn keep_office(&mut self, cx: &mut Context) {
+    /// Follows all other parts, so that the ownership record has their changes before the driver hears of them.
+    pub fn maintain_term(&mut self, cx: &mut Context) {
         self.hand_over_if_unable(cx);
         if !self.is_serving() {
             return;

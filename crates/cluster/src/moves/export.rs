@@ -5,16 +5,16 @@
 //!                                                                └─ writers wait ───┴─► Fencing ───► failed, or Releasing
 //! ```
 //! Before the grant a failure just ends the job. After it the target may have claimed the slots without this node knowing, so the writers
-//! wait until the claim arrives, or until a fence has made it void. In a commit quorum `courier.rs` takes over in place of `Granted`.
+//! wait until the claim arrives, or until a fence has made it void. In a commit quorum `outcome_sender.rs` takes over in place of `Granted`.
 
 use super::api::{JobEvent, MoveAction};
-use super::job::{Job, Leave, OUT_OF_ORDER, QUORUM_CHANGED, Share, TIMED_OUT};
+use super::job::{Job, OUT_OF_ORDER, Permissions, QUORUM_CHANGED, Share, TIMED_OUT};
 use super::message::Message;
 use super::record::Outcome;
 use super::rounds::{Fence, Release};
 use crate::context::Context;
-use crate::epoch::Canvass;
-use crate::group::{self, Pledge, Step, Ticket};
+use crate::epoch::EpochBarrier;
+use crate::group::{self, MigrationIntent, ProposalId, Step};
 use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
 use crate::wire::NodeId;
@@ -48,23 +48,24 @@ enum Stage {
     Ended(Outcome),
 }
 
-/// What a source in a commit quorum has of a job in its deed.
+/// What a source in a commit quorum has of a job in its ownership record.
 #[derive(Clone, Copy, Debug)]
 struct Offer {
     /// The target's shard.
     shard: NodeId,
-    /// The deed with the offer, once that is written.
-    ticket: Option<Ticket>,
+    /// The ownership record with the offer, once that is written.
+    proposal: Option<ProposalId>,
 }
 
 impl Offer {
-    /// Returns whether the offer is committed, so that the target may pledge itself.
-    fn settle(&mut self, cx: &mut Context, job: &Job) -> bool {
-        if self.ticket.is_none() {
-            let pledge = Pledge { step: Step::Offered, shard: self.shard, slots: Box::new(job.slots().clone()) };
-            self.ticket = group::pledge(cx, job.record.name, Some(pledge));
+    /// Returns whether the offer is committed, so that the target may commit its own intent.
+    fn poll_commit(&mut self, cx: &mut Context, job: &Job) -> bool {
+        if self.proposal.is_none() {
+            let intent =
+                MigrationIntent { step: Step::Offered, shard: self.shard, slots: Box::new(job.slots().clone()) };
+            self.proposal = group::propose_intent(cx, job.record.name, Some(intent));
         }
-        !cx.group.awaits(self.ticket)
+        !cx.group.awaits(self.proposal)
     }
 }
 
@@ -73,15 +74,15 @@ pub struct Export {
     target: NodeId,
     offer: Option<Offer>,
     stage: Stage,
-    canvass: Option<Canvass>,
+    barrier: Option<EpochBarrier>,
 }
 
 impl Export {
     pub fn start(cx: &mut Context, job: &mut Job, target: NodeId) -> Self {
         let endpoint = &cx.view.node(target).endpoint;
         let port = if cx.settings.tls_replication { endpoint.tls_port } else { endpoint.tcp_port };
-        let offer = cx.group.is_member().then(|| Offer { shard: cx.view.node(target).shard, ticket: None });
-        let mut export = Self { target, offer, stage: Stage::Connecting, canvass: None };
+        let offer = cx.group.is_member().then(|| Offer { shard: cx.view.node(target).shard, proposal: None });
+        let mut export = Self { target, offer, stage: Stage::Connecting, barrier: None };
         match cx.ip_of(cx.view.node(target)) {
             Some(ip) => cx.move_actions.push(MoveAction::Connect { job: job.id, ip, port }),
             None => export.abort(cx, job, Outcome::failed("Unable to connect to target node: it has no address")),
@@ -108,9 +109,9 @@ impl Export {
         matches!(self.stage, Stage::Paused { .. } | Stage::Granted { .. } | Stage::Fencing { .. })
     }
 
-    /// The shard that has to be told the outcome, if this node's deed has an offer to one.
+    /// The shard that has to be told the outcome, if this node's ownership record has an offer to one.
     pub fn offered_to(&self) -> Option<NodeId> {
-        self.offer.filter(|offer| offer.ticket.is_some()).map(|offer| offer.shard)
+        self.offer.filter(|offer| offer.proposal.is_some()).map(|offer| offer.shard)
     }
 
     pub fn is_paused(&self) -> bool {
@@ -174,18 +175,18 @@ impl Export {
     }
 
     /// Returns the outcome once the job has ended.
-    pub fn settle(&mut self, cx: &mut Context, job: &mut Job, leave: Leave) -> Option<Outcome> {
+    pub fn advance(&mut self, cx: &mut Context, job: &mut Job, permissions: Permissions) -> Option<Outcome> {
         self.follow_owner(cx, job);
         if self.offer.is_some() != cx.group.is_member() {
             self.abort(cx, job, Outcome::failed(QUORUM_CHANGED));
         }
         let is_unopposed = matches!(self.stage, Stage::WaitingToPause | Stage::Paused { .. })
             && match &mut self.offer {
-                Some(offer) => offer.settle(cx, job),
-                None => self.canvass(cx),
+                Some(offer) => offer.poll_commit(cx, job),
+                None => self.poll_barrier(cx),
             };
         match &self.stage {
-            Stage::WaitingToPause if is_unopposed && may_pause(cx, job, leave) => {
+            Stage::WaitingToPause if is_unopposed && may_pause(cx, job, permissions) => {
                 job.send(cx, Message::Paused);
                 let until = cx.now().saturating_add(cx.settings.moves.pause_timeout_ms);
                 self.stage = Stage::Paused { until, is_asked: false };
@@ -221,23 +222,23 @@ impl Export {
             Stage::Fencing { fence, until, outcome } => {
                 let waits = !cx.is_due(*until);
                 let is_target = |node: &Node| waits && node.id == self.target && node.is_reachable();
-                fence.settle(cx, leave.may_fence, is_target).then(|| outcome.clone())
+                fence.poll(cx, permissions.may_fence, is_target).then(|| outcome.clone())
             }
             Stage::Releasing(release, outcome) => {
-                (cx.view.myself().is_replica() || release.settle(cx, job.slots())).then(|| outcome.clone())
+                (cx.view.myself().is_replica() || release.poll(cx, job.slots())).then(|| outcome.clone())
             }
             Stage::Ended(outcome) => Some(outcome.clone()),
         }
     }
 
     /// Whether any replica that replaces this node will beat the target's claim. One with a lower epoch would take writes and lose them.
-    fn canvass(&mut self, cx: &mut Context) -> bool {
+    fn poll_barrier(&mut self, cx: &mut Context) -> bool {
         if cx.view.replicas_of(cx.view.me()).next().is_none() || breaks(Mutant::GrantsDuringElection) {
             return true;
         }
         let claimed_in = cx.view.get(self.target).map_or(0, |target| target.epoch);
-        self.canvass.take_if(|canvass| canvass.epoch() < claimed_in);
-        self.canvass.get_or_insert_with(|| Canvass::new(cx)).settle(cx, false)
+        self.barrier.take_if(|barrier| barrier.epoch() < claimed_in);
+        self.barrier.get_or_insert_with(|| EpochBarrier::new(cx)).poll(cx, false)
     }
 
     fn follow_owner(&mut self, cx: &mut Context, job: &mut Job) {
@@ -261,9 +262,9 @@ impl Export {
 }
 
 /// The target must be able to learn this node's epoch, and a restart of this node must know that the slots may be gone.
-fn may_pause(cx: &Context, job: &Job, leave: Leave) -> bool {
-    leave.may_pause
-        && leave.has_slots_alone
+fn may_pause(cx: &Context, job: &Job, permissions: Permissions) -> bool {
+    permissions.may_pause
+        && permissions.has_slots_alone
         && job.record.unsent_bytes <= cx.settings.moves.pause_lag_bytes
         && job.is_saved(cx)
         && cx.my_claim().0 == cx.view.myself().epoch

@@ -13,14 +13,14 @@
 //! In a commit quorum the first preparation is a commit, and `prepared.rs` takes over in place of the second.
 
 use super::api::{JobEvent, MoveAction};
-use super::job::{Job, Leave, OUT_OF_ORDER, QUORUM_CHANGED, Share, TIMED_OUT};
+use super::job::{Job, OUT_OF_ORDER, Permissions, QUORUM_CHANGED, Share, TIMED_OUT};
 use super::message::Message;
 use super::record::Outcome;
 use super::rounds::{Fence, Release};
 use crate::context::Context;
-use crate::epoch::{self, Canvass};
+use crate::epoch::{self, EpochBarrier};
 use crate::gossip;
-use crate::group::{self, Ticket};
+use crate::group::{self, ProposalId};
 use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
 use crate::round::Round;
@@ -72,7 +72,7 @@ impl Preparation {
             && !breaks(Mutant::ClaimsBeforeReplicasHaveData)
     }
 
-    fn settle(&mut self, cx: &mut Context, source: NodeId, leave: Leave) -> bool {
+    fn poll(&mut self, cx: &mut Context, source: NodeId, permissions: Permissions) -> bool {
         let (me, epoch) = (cx.view.me(), cx.view.myself().epoch);
         let is_spread = cx.my_claim().0 == epoch && {
             if self.epoch.is_some_and(|spread| spread != epoch) {
@@ -81,8 +81,8 @@ impl Preparation {
             self.round.has_majority(cx, |node| node.id == source)
         };
         let beats_source = epoch > cx.view.node(source).epoch;
-        let goes_first = leave.may_break_tie && me < source && epoch == cx.view.node(source).epoch;
-        let may_bump = leave.may_bump || (goes_first && cx.is_due(self.breaks_tie_at));
+        let goes_first = permissions.may_break_tie && me < source && epoch == cx.view.node(source).epoch;
+        let may_bump = permissions.may_bump || (goes_first && cx.is_due(self.breaks_tie_at));
         let wants_epoch = may_bump && (self.epoch.is_none() || !beats_source);
         self.floor.take_if(|_| !wants_epoch);
         if is_spread && wants_epoch && !epoch::is_greatest(cx) {
@@ -93,7 +93,7 @@ impl Preparation {
                 let taken = cx.view.myself().epoch;
                 cx.notice(format!("configEpoch set to {taken} for an import of slots"));
                 (self.round, self.epoch, self.floor) = (Round::default(), Some(taken), None);
-                return self.settle(cx, source, leave);
+                return self.poll(cx, source, permissions);
             }
             return false;
         }
@@ -119,7 +119,7 @@ enum Stage {
     Receiving,
     Preparing(Preparation),
     /// A commit quorum gets the snapshot before writers wait.
-    Committing(Option<Ticket>),
+    Committing(Option<ProposalId>),
     AwaitingPause,
     /// A commit quorum has got the last write.
     Complete,
@@ -129,8 +129,8 @@ enum Stage {
     Granted {
         epoch: u64,
     },
-    /// Only this node's replicas are shown the claim, once it is saved. One that stands for election may have saved its slots already.
-    Claiming(Canvass),
+    /// Only this node's replicas are shown the claim, once it is saved. One that campaigns may have saved its slots already.
+    Claiming(EpochBarrier),
     Confirming {
         round: Round,
         /// The nodes that have shown a header in which only this node has the slots.
@@ -255,7 +255,7 @@ impl Import {
             (Stage::Emptying(outcome), JobEvent::Emptied) => Stage::Ended(outcome.clone()),
             (Stage::AwaitingAck, JobEvent::Message(Message::Ack)) => Stage::Receiving,
             (Stage::Receiving, JobEvent::Message(Message::SnapshotEof)) if self.has_quorum => {
-                Stage::Committing(group::pledge(cx, job.record.name, None))
+                Stage::Committing(group::propose_intent(cx, job.record.name, None))
             }
             (Stage::AwaitingPause, JobEvent::Message(Message::Paused)) if self.has_quorum => Stage::Complete,
             (Stage::Receiving, JobEvent::Message(Message::SnapshotEof)) => {
@@ -272,12 +272,12 @@ impl Import {
     }
 
     /// Returns the outcome once the job has ended. This node is a primary.
-    pub fn settle(&mut self, cx: &mut Context, job: &mut Job, leave: Leave) -> Option<Outcome> {
+    pub fn advance(&mut self, cx: &mut Context, job: &mut Job, permissions: Permissions) -> Option<Outcome> {
         self.follow_owner(cx, job);
         if self.has_quorum != cx.group.is_member() {
             self.abort(cx, job, QUORUM_CHANGED);
         }
-        while let Some(next) = self.step(cx, job, leave) {
+        while let Some(next) = self.step(cx, job, permissions) {
             self.stage = next;
         }
         if !matches!(self.stage, Stage::Queued | Stage::Clearing | Stage::AwaitingAck) {
@@ -302,15 +302,15 @@ impl Import {
         }
     }
 
-    fn step(&mut self, cx: &mut Context, job: &mut Job, leave: Leave) -> Option<Stage> {
+    fn step(&mut self, cx: &mut Context, job: &mut Job, permissions: Permissions) -> Option<Stage> {
         let (me, source) = (cx.view.me(), self.source);
         match &mut self.stage {
-            Stage::Queued => leave.has_slots_alone.then(|| {
+            Stage::Queued => permissions.has_slots_alone.then(|| {
                 job.empty(cx);
                 Stage::Clearing
             }),
             Stage::Preparing(preparation) => {
-                if preparation.settle(cx, source, leave) {
+                if preparation.poll(cx, source, permissions) {
                     let (is_last, epoch) = (preparation.is_last, cx.view.myself().epoch);
                     job.send(cx, if is_last { Message::RequestFailover } else { Message::RequestPause });
                     return Some(if is_last { Stage::Requested { epoch } } else { Stage::AwaitingPause });
@@ -324,7 +324,7 @@ impl Import {
                 }
                 None
             }
-            Stage::Committing(ticket) => (!cx.group.awaits(*ticket)).then(|| {
+            Stage::Committing(proposal) => (!cx.group.awaits(*proposal)).then(|| {
                 // The epoch is only for the routes of other nodes, and is saved by the time that the claim is shown.
                 if cx.view.myself().epoch <= cx.view.node(source).epoch {
                     cx.view.bump_epoch();
@@ -336,13 +336,13 @@ impl Import {
                 self.abort(cx, job, "The config epoch of the target changed during the handover");
                 None
             }
-            Stage::Granted { .. } => leave.may_claim.then(|| {
+            Stage::Granted { .. } => permissions.may_claim.then(|| {
                 cx.view.assign(job.slots(), Some(me));
                 cx.saving.hurry();
-                Stage::Claiming(Canvass::new(cx))
+                Stage::Claiming(EpochBarrier::new(cx))
             }),
-            Stage::Claiming(canvass) => {
-                canvass.settle(cx, false).then(|| {
+            Stage::Claiming(barrier) => {
+                barrier.poll(cx, false).then(|| {
                     cx.withheld = difference(&cx.withheld, job.slots());
                     // Valkey builds its answer to a PING before it reads the claim in it.
                     gossip::announce(cx, |_| true);
@@ -354,8 +354,8 @@ impl Import {
             }
             Stage::Confirming { round, yielded } => {
                 let shard = cx.view.get(source).map(|node| node.shard);
-                let is_kin = |node: &Node| node.primary() == Some(source) || Some(node.shard) == shard;
-                let is_peer = |node: &Node| node.is_reachable() && is_kin(node);
+                let is_in_source_shard = |node: &Node| node.primary() == Some(source) || Some(node.shard) == shard;
+                let is_peer = |node: &Node| node.is_reachable() && is_in_source_shard(node);
                 let has_yielded = |node: &Node| yielded.contains(&node.id);
                 if !round.has_majority(cx, is_peer) || cx.view.peers().any(|node| is_peer(node) && !has_yielded(node)) {
                     return None;
@@ -363,13 +363,14 @@ impl Import {
                 // A source that is not heard may have saved a fence, and a replica of it a victory with these slots.
                 let has_heard_shard = yielded.contains(&source)
                     && (breaks(Mutant::IgnoresSilentWinner)
-                        || (!self.has_seen_election && cx.view.peers().all(|node| !is_kin(node) || has_yielded(node))));
+                        || (!self.has_seen_election
+                            && cx.view.peers().all(|node| !is_in_source_shard(node) || has_yielded(node))));
                 Some(if has_heard_shard { Stage::Ended(Outcome::Success) } else { Stage::Fencing(Fence::default()) })
             }
             Stage::Fencing(fence) => {
-                fence.settle(cx, leave.may_fence, |_| false).then_some(Stage::Ended(Outcome::Success))
+                fence.poll(cx, permissions.may_fence, |_| false).then_some(Stage::Ended(Outcome::Success))
             }
-            Stage::Releasing(release, outcome) => release.settle(cx, job.slots()).then(|| {
+            Stage::Releasing(release, outcome) => release.poll(cx, job.slots()).then(|| {
                 job.empty(cx);
                 Stage::Emptying(outcome.clone())
             }),

@@ -2,7 +2,7 @@
 
 use super::api::{JobId, MoveAction};
 use super::message::{Message, Ranges};
-use super::record::{Part, Record};
+use super::record::{Operation, Record};
 use crate::context::Context;
 use crate::group::Step;
 use crate::node::Node;
@@ -20,7 +20,7 @@ pub const OUT_OF_ORDER: &str = "Unexpected state machine transition";
 
 /// What the rest of the node allows a job just now.
 #[derive(Clone, Copy, Debug)]
-pub struct Leave {
+pub struct Permissions {
     /// No other unfinished job came earlier with any of its slots.
     pub has_slots_alone: bool,
     /// It may take a new epoch for a claim. That would defeat the claim that a paused export waits for.
@@ -49,10 +49,10 @@ pub struct Job {
 }
 
 impl Job {
-    pub fn new(cx: &mut Context, id: JobId, name: NodeId, part: Part, ranges: Ranges) -> Self {
+    pub fn new(cx: &mut Context, id: JobId, name: NodeId, operation: Operation, ranges: Ranges) -> Self {
         cx.view.set_moving(union(cx.view.moving(), ranges.slots()));
-        let (record, now) = (Record::new(cx, name, part, &ranges), cx.now());
-        let is_open = !matches!(part, Part::Tracking);
+        let (record, now) = (Record::new(cx, name, operation, &ranges), cx.now());
+        let is_open = !matches!(operation, Operation::Tracking);
         Self {
             id,
             first_id: id,
@@ -105,10 +105,10 @@ impl Job {
         (self.id, self.is_open) = (id, true);
     }
 
-    /// Has the keys deleted, but for those of slots that this node has got in another way, or has pledged to keep.
+    /// Has the keys deleted, but for those of slots that this node has got in another way, or has a prepared intent for.
     pub fn empty(&self, cx: &mut Context) {
         let kept = union(cx.view.myself().slots(), &cx.view.importing().map(|(slot, _)| slot).collect());
-        let kept = union(&kept, &cx.group.pledged(Step::Prepared));
+        let kept = union(&kept, &cx.group.slots_with_intent(Step::Prepared));
         cx.move_actions.push(MoveAction::Empty(self.id, Box::new(difference(self.slots(), &kept))));
     }
 

@@ -14,15 +14,15 @@
 //! From the pause until one claim has won for good, both shards have all keys and neither takes a write. So it does not matter which claim
 //! wins. `nodes.conf` lists the moving slots, so that this also holds for a node that restarts.
 //!
-//! Between commit quorums the handover is a two-phase commit in their deeds, and the bus decides nothing (`courier.rs`, `prepared.rs`).
+//! Between commit quorums the handover is a two-phase commit in their ownership records, and the bus decides nothing (`outcome_sender.rs`, `prepared.rs`).
 
 mod api;
-mod courier;
 mod export;
 pub mod fuzz;
 mod import;
 mod job;
 mod message;
+mod outcome_sender;
 mod prepared;
 mod record;
 mod refusal;
@@ -45,13 +45,13 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::slots::SlotSet;
-use courier::Courier;
 use export::Export;
 use import::Import;
-use job::{Job, Leave, primary_of};
+use job::{Job, Permissions, primary_of};
 use message::is;
-use prepared::{Prepared, Receipt};
-use record::{Outcome, Part, Record};
+use outcome_sender::OutcomeSender;
+use prepared::{Prepared, SettleReply};
+use record::{Operation, Outcome, Record};
 pub use refusal::Refusal;
 pub(crate) use rounds::Fence;
 use tracking::Tracking;
@@ -63,7 +63,7 @@ const DEPOSED: &str =
 enum Side {
     Export(Export),
     Import(Import),
-    Courier(Courier),
+    OutcomeSender(OutcomeSender),
     Prepared(Prepared),
     Tracking(Tracking),
 }
@@ -94,24 +94,24 @@ impl Running {
     /// Whether the slots may have keys that are not this shard's yet.
     fn has_imported_keys(&self) -> bool {
         match &self.side {
-            Side::Export(_) | Side::Courier(_) => false,
+            Side::Export(_) | Side::OutcomeSender(_) => false,
             Side::Import(import) => !import.is_queued(),
             Side::Prepared(_) | Side::Tracking(_) => true,
         }
     }
 
     fn is_source(&self) -> bool {
-        matches!(self.side, Side::Export(_) | Side::Courier(_))
+        matches!(self.side, Side::Export(_) | Side::OutcomeSender(_))
     }
 
     /// Whether a commit quorum has granted the slots, so that the target may be taking writes.
     fn is_sealed(&self) -> bool {
-        matches!(&self.side, Side::Courier(courier) if courier.is_granted())
+        matches!(&self.side, Side::OutcomeSender(sender) if sender.is_granted())
     }
 
     /// Whether the job has only to tell its target of a failure.
     fn is_withdrawn(&self) -> bool {
-        matches!(&self.side, Side::Courier(courier) if !courier.is_granted())
+        matches!(&self.side, Side::OutcomeSender(sender) if !sender.is_granted())
     }
 
     fn is_in_doubt(&self) -> bool {
@@ -130,7 +130,7 @@ impl Running {
         match &self.side {
             Side::Export(export) => export.has_lost_slots(),
             Side::Import(import) => import.has_claimed() || import.has_failed(),
-            Side::Courier(_) | Side::Prepared(_) => !self.holds_writers(),
+            Side::OutcomeSender(_) | Side::Prepared(_) => !self.holds_writers(),
             Side::Tracking(_) => true,
         }
     }
@@ -144,9 +144,9 @@ pub(crate) struct Moves {
     last_id: u64,
     /// Slots that were moving when this node stopped or was promoted, and that it has. Their writers wait until the fence stands.
     doubted: Option<(Box<SlotSet>, Fence)>,
-    receipts: Vec<Receipt>,
-    /// The epoch of the commit quorum whose pledges have their jobs.
-    office: Option<u64>,
+    settle_replies: Vec<SettleReply>,
+    /// The epoch of the commit quorum whose intents have their jobs.
+    serving_epoch: Option<u64>,
     /// The hidden and the sealed slots, as the driver knows them.
     hidden: Box<SlotSet>,
     sealed: Box<SlotSet>,
@@ -161,7 +161,7 @@ pub(crate) struct Moves {
 
 impl Moves {
     /// The data of the start is loaded. A primary has already ordered the deletion of keys that it was importing. A commit
-    /// quorum goes by its deed.
+    /// quorum goes by its ownership record.
     pub fn finish_loading(&mut self, cx: &mut Context) {
         let Some(ranges) = Ranges::of(cx.view.moving()).filter(|_| !cx.group.is_member()) else { return };
         if cx.view.myself().is_replica() {
@@ -183,9 +183,9 @@ impl Moves {
         self.doubted = Some((Box::new(union(&earlier, slots)), Fence::default()));
     }
 
-    fn add(&mut self, cx: &mut Context, name: NodeId, part: Part, ranges: Ranges) -> Job {
+    fn add(&mut self, cx: &mut Context, name: NodeId, operation: Operation, ranges: Ranges) -> Job {
         self.last_id += 1;
-        Job::new(cx, JobId(self.last_id), name, part, ranges)
+        Job::new(cx, JobId(self.last_id), name, operation, ranges)
     }
 
     fn slots_of(&self, is_wanted: impl Fn(&Running) -> bool) -> SlotSet {
@@ -214,7 +214,7 @@ impl Moves {
         let busy = self.slots_of(|running| running.is_source() && !running.is_withdrawn());
         for (ranges, target) in requests::exports(cx, words, &busy)? {
             let name = cx.random.id();
-            let mut job = self.add(cx, name, Part::Export { source: cx.view.me(), target }, ranges);
+            let mut job = self.add(cx, name, Operation::Export { source: cx.view.me(), target }, ranges);
             let side = Side::Export(Export::start(cx, &mut job, target));
             self.running.push(Running::new(job, side));
         }
@@ -227,10 +227,10 @@ impl Moves {
             if let Side::Export(export) = side {
                 export.abort(cx, job, Outcome::Cancelled);
                 result = Ok(());
-            } else if let Side::Courier(courier) = side {
-                if courier.cancel(cx) {
+            } else if let Side::OutcomeSender(sender) = side {
+                if sender.cancel(cx) {
                     result = Ok(());
-                } else if courier.is_granted() {
+                } else if sender.is_granted() {
                     result = result.or(Err(Refusal::Granted));
                 }
             }
@@ -265,7 +265,7 @@ impl Moves {
         let is_busy = |running: &Running| running.import().is_some_and(|import| !import.has_failed());
         let busy = self.slots_of(|running| is_busy(running) || running.is_in_doubt());
         requests::check_import(cx, source, &ranges, &busy)?;
-        let job = self.add(cx, name, Part::Import { source, target: cx.view.me() }, ranges);
+        let job = self.add(cx, name, Operation::Import { source, target: cx.view.me() }, ranges);
         let id = job.id;
         self.running.push(Running::new(job, Side::Import(Import::new(source, shard.is_some()))));
         Ok(id)
@@ -279,44 +279,45 @@ impl Moves {
             return Err(Refusal::FailoverPrevented);
         }
         let running = self.running.iter_mut().find(|running| running.job.record.name == name && !running.is_source());
-        let ticket = match running {
+        let proposal = match running {
             Some(Running { job, side: Side::Prepared(prepared), .. }) if prepared.is_in_doubt() => {
                 prepared.resolve(cx, job, is_granted)
             }
             running => {
                 // Only a commit can show that the shard has nothing of the job.
                 requests::check_quorums(cx, true)?;
-                if cx.group.pledges().any(|(pledged, _)| *pledged == name) {
+                if cx.group.intents().any(|(job, _)| *job == name) {
                     return Err(Refusal::OwnExport);
                 }
                 if let Some(Running { job, side: Side::Import(import), .. }) = running {
                     import.abort(cx, job, "The source has withdrawn the slots");
                 }
-                group::pledge(cx, name, None)
+                group::propose_intent(cx, name, None)
             }
         };
         self.last_id += 1;
-        self.receipts.push(Receipt { stream: JobId(self.last_id), ticket });
+        self.settle_replies.push(SettleReply { stream: JobId(self.last_id), proposal });
         Ok(JobId(self.last_id))
     }
 
-    /// This node has begun to serve in a commit quorum, and resumes the jobs that its predecessors have pledged.
+    /// This node has begun to serve in a commit quorum, and resumes the jobs of the intents that its predecessors have committed.
     fn inherit(&mut self, cx: &mut Context) {
-        let pledges: Vec<_> = cx.group.pledges().map(|(name, pledge)| (*name, pledge.clone())).collect();
-        for (name, pledge) in pledges {
-            let Some(ranges) = Ranges::of(&pledge.slots) else { continue };
-            let (me, peer) = (cx.view.me(), primary_of(cx, pledge.shard).map_or(pledge.shard, |node| node.id));
-            let (part, side) = match pledge.step {
-                Step::Prepared => (Part::Import { source: peer, target: me }, Side::Prepared(Prepared::Waiting)),
-                Step::Offered | Step::Granted => {
-                    (Part::Export { source: me, target: peer }, Side::Courier(Courier::inherit(&pledge)))
-                }
+        let intents: Vec<_> = cx.group.intents().map(|(name, intent)| (*name, intent.clone())).collect();
+        for (name, intent) in intents {
+            let Some(ranges) = Ranges::of(&intent.slots) else { continue };
+            let (me, peer) = (cx.view.me(), primary_of(cx, intent.shard).map_or(intent.shard, |node| node.id));
+            let (operation, side) = match intent.step {
+                Step::Prepared => (Operation::Import { source: peer, target: me }, Side::Prepared(Prepared::Waiting)),
+                Step::Offered | Step::Granted => (
+                    Operation::Export { source: me, target: peer },
+                    Side::OutcomeSender(OutcomeSender::inherit(&intent)),
+                ),
             };
             let is_replicated = self
                 .running
                 .extract_if(.., |running| running.job.record.name == name)
                 .any(|tracked| tracked.is_replicated);
-            let job = self.add(cx, name, part, ranges).without_stream();
+            let job = self.add(cx, name, operation, ranges).without_stream();
             self.running.push(Running { is_replicated, ..Running::new(job, side) });
         }
     }
@@ -330,7 +331,7 @@ impl Moves {
             return;
         }
         self.end_tracking(cx, |job| job.ranges.overlap(ranges.slots()));
-        let job = self.add(cx, name, Part::Tracking, ranges);
+        let job = self.add(cx, name, Operation::Tracking, ranges);
         self.running.push(Running { is_replicated, ..Running::new(job, Side::Tracking(Tracking::Following)) });
     }
 
@@ -379,7 +380,7 @@ impl Moves {
                 match side {
                     Side::Export(export) => export.take(cx, job, event),
                     Side::Import(import) => import.take(cx, job, event),
-                    Side::Courier(courier) => courier.take(cx, job, event),
+                    Side::OutcomeSender(sender) => sender.take(cx, job, event),
                     Side::Prepared(prepared) => prepared.take(cx, job, &event),
                     Side::Tracking(tracking) => tracking.take(&event),
                 }
@@ -389,7 +390,7 @@ impl Moves {
                     match side {
                         Side::Export(export) => export.abort(cx, job, Outcome::failed("Data was flushed")),
                         Side::Import(import) => import.abort(cx, job, "Data was flushed"),
-                        Side::Courier(_) | Side::Prepared(_) | Side::Tracking(_) => {}
+                        Side::OutcomeSender(_) | Side::Prepared(_) | Side::Tracking(_) => {}
                     }
                 }
             }
@@ -439,7 +440,7 @@ impl Moves {
         !may_be_replaced && !self.running.iter().any(|running| running.import().is_some_and(Import::forbids_fence))
     }
 
-    fn leave_of(&self, at: usize, may_be_replaced: bool) -> Leave {
+    fn permissions_of(&self, at: usize, may_be_replaced: bool) -> Permissions {
         let own = &self.running[at];
         let fixes_epoch = |running: &Running| {
             running.import().is_some_and(Import::fixes_epoch) || running.export().is_some_and(Export::awaits_claim)
@@ -447,7 +448,7 @@ impl Moves {
         let may_break_tie = !may_be_replaced && self.doubted.is_none() && !self.running.iter().any(fixes_epoch);
         let is_paused = self.running.iter().any(|running| running.export().is_some_and(Export::is_paused));
         let is_doubted = self.doubted.as_ref().is_some_and(|(slots, _)| own.job.ranges.overlap(slots));
-        Leave {
+        Permissions {
             has_slots_alone: !is_doubted
                 && !self.running[..at]
                     .iter()
@@ -461,12 +462,12 @@ impl Moves {
     }
 
     /// `may_be_replaced` says that a replica is known to be taking over.
-    pub fn settle(&mut self, cx: &mut Context, may_be_replaced: bool) {
-        let office = cx.group.office();
-        if core::mem::replace(&mut self.office, office) != office && office.is_some() {
+    pub fn advance(&mut self, cx: &mut Context, may_be_replaced: bool) {
+        let serving_epoch = cx.group.serving_epoch();
+        if core::mem::replace(&mut self.serving_epoch, serving_epoch) != serving_epoch && serving_epoch.is_some() {
             self.inherit(cx);
         }
-        self.receipts.retain(|receipt| !receipt.settle(cx));
+        self.settle_replies.retain(|reply| !reply.send_if_committed(cx));
         if !self.running.is_empty() || self.doubted.is_some() || !cx.view.moving().is_empty() {
             let may_be_replaced = may_be_replaced || epoch::is_challenged(cx);
             if let Some(lost) = &mut cx.slots_to_drop {
@@ -476,9 +477,9 @@ impl Moves {
                 }
             }
             // The end of one job may unblock another.
-            self.settle_doubt(cx, may_be_replaced);
-            while self.settle_jobs(cx, may_be_replaced) {
-                self.settle_doubt(cx, may_be_replaced);
+            self.fence_doubted_slots(cx, may_be_replaced);
+            while self.advance_jobs(cx, may_be_replaced) {
+                self.fence_doubted_slots(cx, may_be_replaced);
             }
             self.restrict(cx);
             self.owes_list |= self.listed.as_deref().unwrap_or("") != self.list_imports();
@@ -504,44 +505,46 @@ impl Moves {
         )
     }
 
-    fn settle_doubt(&mut self, cx: &mut Context, may_be_replaced: bool) {
+    fn fence_doubted_slots(&mut self, cx: &mut Context, may_be_replaced: bool) {
         let may_fence = self.may_fence(may_be_replaced);
         let Some((slots, fence)) = &mut self.doubted else { return };
         **slots = intersection(slots, cx.view.myself().slots());
-        if slots.is_empty() || fence.settle(cx, may_fence, |_| false) {
+        if slots.is_empty() || fence.poll(cx, may_fence, |_| false) {
             self.doubted = None;
         }
     }
 
     /// Returns whether a job has ended, or has begun its next part.
-    fn settle_jobs(&mut self, cx: &mut Context, may_be_replaced: bool) -> bool {
+    fn advance_jobs(&mut self, cx: &mut Context, may_be_replaced: bool) -> bool {
         for at in 0..self.running.len() {
-            let leave = self.leave_of(at, may_be_replaced);
+            let permissions = self.permissions_of(at, may_be_replaced);
             let Running { job, side, is_replicated, .. } = &mut self.running[at];
             if matches!(side, Side::Import(_) | Side::Prepared(_)) && !cx.leads() {
                 // The successor has the keys too, and decides what becomes of them.
                 job.close(cx);
-                (job.record.part, *side) = (Part::Tracking, Side::Tracking(Tracking::Following));
+                (job.record.operation, *side) = (Operation::Tracking, Side::Tracking(Tracking::Following));
             }
             let (outcome, state) = match side {
-                Side::Export(_) | Side::Courier(_) if cx.group.stands_back() => (Some(Outcome::failed(DEPOSED)), ""),
-                Side::Courier(_) if !cx.leads() => (Some(Outcome::failed(DEPOSED)), ""),
-                Side::Export(export) => match (export.settle(cx, job, leave), export.offered_to()) {
+                Side::Export(_) | Side::OutcomeSender(_) if cx.group.is_passive() => {
+                    (Some(Outcome::failed(DEPOSED)), "")
+                }
+                Side::OutcomeSender(_) if !cx.leads() => (Some(Outcome::failed(DEPOSED)), ""),
+                Side::Export(export) => match (export.advance(cx, job, permissions), export.offered_to()) {
                     (Some(outcome), Some(shard)) => {
-                        *side = Side::Courier(Courier::begin(cx, job, shard, outcome));
+                        *side = Side::OutcomeSender(OutcomeSender::begin(cx, job, shard, outcome));
                         return true;
                     }
                     (outcome, _) => (outcome, export.state()),
                 },
-                Side::Courier(courier) => {
-                    let outcome = courier.settle(cx, job, JobId(self.last_id + 1));
+                Side::OutcomeSender(sender) => {
+                    let outcome = sender.advance(cx, job, JobId(self.last_id + 1));
                     self.last_id = self.last_id.max(job.id.0);
-                    (outcome, courier.state())
+                    (outcome, sender.state())
                 }
-                Side::Prepared(prepared) => (prepared.settle(cx, job), prepared.state()),
+                Side::Prepared(prepared) => (prepared.advance(cx, job), prepared.state()),
                 Side::Import(import) => {
                     let was_queued = import.is_queued();
-                    let outcome = import.settle(cx, job, leave);
+                    let outcome = import.advance(cx, job, permissions);
                     if import.is_complete() {
                         *side = Side::Prepared(Prepared::begin(cx, job, cx.view.node(import.source()).shard));
                         return true;
@@ -560,7 +563,7 @@ impl Moves {
                 }
                 Side::Tracking(tracking) => {
                     self.listed.get_or_insert_default();
-                    (tracking.settle(cx, job), tracking.state())
+                    (tracking.advance(cx, job), tracking.state())
                 }
             };
             let Some(outcome) = outcome else {
@@ -588,9 +591,9 @@ impl Moves {
             Side::Tracking(Tracking::Ended(Outcome::Failed(_))) if !cx.group.is_member() => {
                 cx.departed = Some(union(&cx.departed.take().unwrap_or_default(), job.slots()));
             }
-            Side::Export(_) | Side::Import(_) | Side::Courier(_) | Side::Prepared(_) | Side::Tracking(_) => {}
+            Side::Export(_) | Side::Import(_) | Side::OutcomeSender(_) | Side::Prepared(_) | Side::Tracking(_) => {}
         }
-        if cx.leads() && !matches!(side, Side::Export(_) | Side::Courier(_)) {
+        if cx.leads() && !matches!(side, Side::Export(_) | Side::OutcomeSender(_)) {
             self.owes_list = true;
             if is_replicated {
                 let failure = if let Outcome::Failed(why) = &outcome { Some(why.clone()) } else { None };

@@ -1,4 +1,4 @@
-//! The target's side of a move between commit quorums, once it has all keys. `courier.rs` shows the messages.
+//! The target's side of a move between commit quorums, once it has all keys. `outcome_sender.rs` shows the messages.
 //!
 //! The source may have granted the slots and deleted its own keys, so nothing but its `SETTLE` ends the wait: no timer, no broken stream,
 //! no claim on the bus and no failover.
@@ -8,16 +8,16 @@ use super::job::Job;
 use super::message::Message;
 use super::record::Outcome;
 use crate::context::Context;
-use crate::group::{self, Pledge, Step, Ticket};
+use crate::group::{self, MigrationIntent, ProposalId, Step};
 use crate::mutants::{Mutant, breaks};
 use crate::wire::NodeId;
 use alloc::boxed::Box;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Prepared {
-    Committing(Option<Ticket>),
+    Committing(Option<ProposalId>),
     Waiting,
-    Taking(Option<Ticket>),
+    Taking(Option<ProposalId>),
     Emptying,
     Emptied,
 }
@@ -25,8 +25,8 @@ pub enum Prepared {
 impl Prepared {
     /// The stream has brought the last write of a source in `shard`.
     pub fn begin(cx: &mut Context, job: &Job, shard: NodeId) -> Self {
-        let pledge = Pledge { step: Step::Prepared, shard, slots: Box::new(job.slots().clone()) };
-        Self::Committing(group::pledge(cx, job.record.name, Some(pledge)))
+        let intent = MigrationIntent { step: Step::Prepared, shard, slots: Box::new(job.slots().clone()) };
+        Self::Committing(group::propose_intent(cx, job.record.name, Some(intent)))
     }
 
     /// The state's name in Valkey.
@@ -51,8 +51,8 @@ impl Prepared {
         }
     }
 
-    /// The source has told the outcome. Returns the deed that has it.
-    pub fn resolve(&mut self, cx: &mut Context, job: &mut Job, is_granted: bool) -> Option<Ticket> {
+    /// The source has told the outcome. Returns the ownership record that has it.
+    pub fn resolve(&mut self, cx: &mut Context, job: &mut Job, is_granted: bool) -> Option<ProposalId> {
         job.close(cx);
         if is_granted {
             // The epoch is only for the routes of other nodes.
@@ -62,41 +62,41 @@ impl Prepared {
             }
             cx.view.assign(job.slots(), Some(cx.view.me()));
         }
-        let ticket = group::pledge(cx, job.record.name, None);
-        *self = if is_granted { Self::Taking(ticket) } else { Self::Emptying };
+        let proposal = group::propose_intent(cx, job.record.name, None);
+        *self = if is_granted { Self::Taking(proposal) } else { Self::Emptying };
         if !is_granted {
             job.empty(cx);
         }
-        ticket
+        proposal
     }
 
     /// Returns the outcome once the job has ended. This node leads.
-    pub fn settle(&mut self, cx: &mut Context, job: &Job) -> Option<Outcome> {
+    pub fn advance(&mut self, cx: &mut Context, job: &Job) -> Option<Outcome> {
         match *self {
-            Self::Committing(ticket) if !cx.group.awaits(ticket) || breaks(Mutant::AsksBeforeCommit) => {
+            Self::Committing(proposal) if !cx.group.awaits(proposal) || breaks(Mutant::AsksBeforeCommit) => {
                 job.send(cx, Message::RequestFailover);
                 *self = Self::Waiting;
                 None
             }
-            Self::Taking(ticket) if !cx.group.awaits(ticket) => Some(Outcome::Success),
+            Self::Taking(proposal) if !cx.group.awaits(proposal) => Some(Outcome::Success),
             Self::Emptied => Some(Outcome::failed("The source has withdrawn the slots")),
             Self::Committing(_) | Self::Waiting | Self::Taking(_) | Self::Emptying => None,
         }
     }
 }
 
-/// The answer to a `SETTLE`, which waits for a deed. Its commit shows that no other primary of this shard still waits for the outcome.
+/// The answer to a `SETTLE`, which waits for an ownership record. Its commit shows that no other primary of this shard still waits for the outcome.
 #[derive(Debug)]
-pub struct Receipt {
+pub struct SettleReply {
     pub stream: JobId,
-    pub ticket: Option<Ticket>,
+    pub proposal: Option<ProposalId>,
 }
 
-impl Receipt {
+impl SettleReply {
     /// Returns whether the stream is closed.
-    pub fn settle(&self, cx: &mut Context) -> bool {
+    pub fn send_if_committed(&self, cx: &mut Context) -> bool {
         if cx.leads() {
-            if cx.group.awaits(self.ticket) && !breaks(Mutant::AnswersBeforeCommit) {
+            if cx.group.awaits(self.proposal) && !breaks(Mutant::AnswersBeforeCommit) {
                 return false;
             }
             cx.move_actions.push(MoveAction::Accept(self.stream, Box::default()));

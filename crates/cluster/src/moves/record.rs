@@ -11,7 +11,7 @@ use alloc::vec;
 
 /// This node's part in a job.
 #[derive(Clone, Copy, Debug)]
-pub enum Part {
+pub enum Operation {
     Export {
         source: NodeId,
         target: NodeId,
@@ -41,7 +41,7 @@ impl Outcome {
 #[derive(Debug)]
 pub struct Record {
     pub name: NodeId,
-    pub part: Part,
+    pub operation: Operation,
     /// The ranges as the reply shows them.
     ranges: String,
     state: &'static str,
@@ -54,9 +54,19 @@ pub struct Record {
 }
 
 impl Record {
-    pub fn new(cx: &Context, name: NodeId, part: Part, ranges: &Ranges) -> Self {
+    pub fn new(cx: &Context, name: NodeId, operation: Operation, ranges: &Ranges) -> Self {
         let (ranges, message, now) = (ranges.text(" "), String::new(), cx.clock.wall);
-        Self { name, part, ranges, state: "", message, created: now, updated: now, acknowledged: now, unsent_bytes: 0 }
+        Self {
+            name,
+            operation,
+            ranges,
+            state: "",
+            message,
+            created: now,
+            updated: now,
+            acknowledged: now,
+            unsent_bytes: 0,
+        }
     }
 
     pub fn note_ack(&mut self, cx: &Context) {
@@ -94,19 +104,19 @@ impl Record {
     }
 
     fn title(&self) -> String {
-        let part = match self.part {
-            Part::Export { target, .. } => format!("export, target_node_id: {target}"),
-            Part::Import { source, .. } => format!("import, source_node_id: {source}"),
-            Part::Tracking => "import".into(),
+        let operation = match self.operation {
+            Operation::Export { target, .. } => format!("export, target_node_id: {target}"),
+            Operation::Import { source, .. } => format!("import, source_node_id: {source}"),
+            Operation::Tracking => "import".into(),
         };
-        format!("{{name: {}, operation: {part}, slots: {}}}", self.name, self.ranges)
+        format!("{{name: {}, operation: {operation}, slots: {}}}", self.name, self.ranges)
     }
 
     pub fn describe(&self) -> Reply {
-        let operation = if matches!(self.part, Part::Export { .. }) { "EXPORT" } else { "IMPORT" };
+        let operation = if matches!(self.operation, Operation::Export { .. }) { "EXPORT" } else { "IMPORT" };
         let mut fields =
             vec![("name", bulk(self.name)), ("operation", bulk(operation)), ("slot_ranges", bulk(&self.ranges))];
-        if let Part::Export { source, target } | Part::Import { source, target } = self.part {
+        if let Operation::Export { source, target } | Operation::Import { source, target } = self.operation {
             fields.extend([("target_node", bulk(target)), ("source_node", bulk(source))]);
         }
         fields.extend([

@@ -15,7 +15,7 @@ const PAUSE_MS: u64 = 60;
 /// Takes a config epoch that beats every claim to this node's slots which is still on its way, or waits on some disk.
 ///
 /// A first round lets a claim that has already won, or a successor, take the slots instead. After the last round a majority knows the new
-/// epoch, and so denies its vote to any replica that stands with the other claim.
+/// epoch, and so denies its vote to any replica that campaigns with the other claim.
 #[derive(Clone, Debug, Default)]
 pub struct Fence {
     stage: Stage,
@@ -38,7 +38,7 @@ impl Default for Stage {
 
 impl Fence {
     /// Returns whether the fence stands. The first round also waits for the nodes that `is_needed` chooses.
-    pub fn settle(&mut self, cx: &mut Context, may_bump: bool, is_needed: impl Fn(&Node) -> bool) -> bool {
+    pub fn poll(&mut self, cx: &mut Context, may_bump: bool, is_needed: impl Fn(&Node) -> bool) -> bool {
         while cx.is_due(self.not_before) {
             self.stage = match &mut self.stage {
                 Stage::Asking(round) => {
@@ -87,7 +87,7 @@ pub struct Release {
 
 impl Release {
     /// Returns whether the replicas know.
-    pub fn settle(&mut self, cx: &mut Context, slots: &SlotSet) -> bool {
+    pub fn poll(&mut self, cx: &mut Context, slots: &SlotSet) -> bool {
         if breaks(Mutant::DeletesBeforeReplicasKnow) {
             return true;
         }

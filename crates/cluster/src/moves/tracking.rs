@@ -26,7 +26,7 @@ impl Tracking {
 
     /// The primary no longer imports the slots, and has not said why.
     pub fn end(&mut self, cx: &Context, job: &Job) {
-        let slots = cx.group.deeded_slots().unwrap_or(cx.view.head_of(cx.view.myself()).slots());
+        let slots = cx.group.owned_slots().unwrap_or(cx.view.head_of(cx.view.myself()).slots());
         let has_succeeded = difference(job.slots(), slots).is_empty();
         *self =
             Self::Ended(if has_succeeded { Outcome::Success } else { Outcome::failed("The primary ended the import") });
@@ -39,7 +39,7 @@ impl Tracking {
     }
 
     /// Returns the outcome once the job has ended.
-    pub fn settle(&mut self, cx: &mut Context, job: &Job) -> Option<Outcome> {
+    pub fn advance(&mut self, cx: &mut Context, job: &Job) -> Option<Outcome> {
         let is_primary = cx.leads();
         match self {
             Self::Following if is_primary && job.share_of(cx, cx.view.me()) == Share::All => Some(Outcome::Success),

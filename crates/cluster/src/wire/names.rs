@@ -94,7 +94,7 @@ impl Flags {
     pub const MEET: Self = Self(1 << 7);
     /// Replicas of other primaries may migrate to the node.
     pub const MIGRATE_TO: Self = Self(1 << 8);
-    /// The node does not stand for election.
+    /// The node does not campaign.
     pub const NO_FAILOVER: Self = Self(1 << 9);
     /// The node reads extensions.
     pub const EXTENSIONS: Self = Self(1 << 10);

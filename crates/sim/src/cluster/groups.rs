@@ -7,7 +7,7 @@ use super::ledger::Entry;
 use super::streams;
 use super::world::World;
 use crate::Time;
-use cluster::{Event, GroupOrder, PrimaryLink, Seat};
+use cluster::{Event, GroupOrder, GroupRole, PrimaryLink};
 
 /// The voters of a shard.
 pub const VOTERS: usize = 3;
@@ -16,21 +16,21 @@ pub const VOTERS: usize = 3;
 #[derive(Debug, Default)]
 pub struct Voter {
     /// `None` in a world without groups.
-    pub seat: Option<Seat>,
+    pub group_role: Option<GroupRole>,
     promised: u64,
     /// The epoch of the primary that its log is from.
     log_epoch: u64,
-    /// The number of a primary's last deed.
+    /// The number of a primary's last ownership record.
     written: u64,
-    /// The entry with the deed that the core was last told of.
+    /// The entry with the ownership record that the core was last told of.
     told: Option<u32>,
-    stands_at: Time,
+    campaigns_at: Time,
 }
 
 impl Voter {
     /// The epoch in which it takes itself for the primary.
     fn leads(&self) -> Option<u64> {
-        if let Some(Seat::Leads { epoch, .. }) = self.seat { Some(epoch) } else { None }
+        if let Some(GroupRole::Leader { epoch, .. }) = self.group_role { Some(epoch) } else { None }
     }
 }
 
@@ -45,14 +45,15 @@ fn reaches(world: &World, at: usize, other: usize) -> bool {
 
 fn wait_for_primary(world: &mut World, at: usize) {
     let timeout = world.settings.node_timeout_ms;
-    world.machines[at].voter.stands_at = world.now + timeout / 2 + world.rng.below(timeout / 2);
+    world.machines[at].voter.campaigns_at = world.now + timeout / 2 + world.rng.below(timeout / 2);
 }
 
 fn tell(world: &mut World, at: usize) {
-    let deed = world.ledger.last_deed(&world.machines[at].writes).map(|(number, text)| (number, text.to_owned()));
-    let number = deed.as_ref().map(|(number, _)| *number);
+    let ownership =
+        world.ledger.last_ownership(&world.machines[at].writes).map(|(number, text)| (number, text.to_owned()));
+    let number = ownership.as_ref().map(|(number, _)| *number);
     if std::mem::replace(&mut world.machines[at].voter.told, number) != number {
-        world.handle(at, Event::Deed(deed.as_ref().map(|(_, text)| text.as_str())));
+        world.handle(at, Event::SlotOwnership(ownership.as_ref().map(|(_, text)| text.as_str())));
     }
     world.handle(at, Event::Data(world.machines[at].data()));
 }
@@ -60,8 +61,10 @@ fn tell(world: &mut World, at: usize) {
 /// Makes a group of each shard. The first machines are the primaries.
 pub fn found(world: &mut World) {
     for at in 0..world.machines.len() {
-        let seat = if at < world.ledger.shards { Seat::Leads { epoch: 1, committed: 0 } } else { Seat::Follows };
-        world.machines[at].voter = Voter { seat: Some(seat), promised: 1, log_epoch: 1, ..Voter::default() };
+        let group_role =
+            if at < world.ledger.shards { GroupRole::Leader { epoch: 1, committed: 0 } } else { GroupRole::Follower };
+        world.machines[at].voter =
+            Voter { group_role: Some(group_role), promised: 1, log_epoch: 1, ..Voter::default() };
         wait_for_primary(world, at);
         tell(world, at);
     }
@@ -70,8 +73,8 @@ pub fn found(world: &mut World) {
 /// A process has started, and is about to load.
 pub fn restart(world: &mut World, at: usize) {
     let voter = &mut world.machines[at].voter;
-    if voter.seat.is_some() {
-        (voter.seat, voter.told) = (Some(Seat::Follows), None);
+    if voter.group_role.is_some() {
+        (voter.group_role, voter.told) = (Some(GroupRole::Follower), None);
         wait_for_primary(world, at);
         tell(world, at);
     }
@@ -79,33 +82,33 @@ pub fn restart(world: &mut World, at: usize) {
 
 pub fn obey(world: &mut World, at: usize, order: GroupOrder) {
     match order {
-        GroupOrder::Record { epoch, number, deed } => {
+        GroupOrder::Record { epoch, number, ownership } => {
             if world.machines[at].voter.leads() == Some(epoch) {
-                streams::append(world, at, |_| Entry::Deed(deed));
+                streams::append(world, at, |_| Entry::SlotOwnership(ownership));
                 world.machines[at].voter.written = number;
             }
         }
-        GroupOrder::Stand { against } => {
+        GroupOrder::Campaign { against } => {
             let voter = &mut world.machines[at].voter;
             if against.is_none_or(|epoch| epoch == voter.promised) {
-                voter.stands_at = 0;
+                voter.campaigns_at = 0;
             }
         }
         GroupOrder::HandOver { .. } => {
             let successor = siblings(world, at).find(|other| reaches(world, at, *other));
-            successor.into_iter().for_each(|other| world.machines[other].voter.stands_at = 0);
+            successor.into_iter().for_each(|other| world.machines[other].voter.campaigns_at = 0);
         }
         GroupOrder::Leave { .. } => unreachable!("no node of this world changes its shard"),
     }
 }
 
-/// A primary takes writes; a follower copies, or stands.
+/// A primary takes writes; a follower copies, or campaigns.
 pub fn work(world: &mut World, at: usize) {
     let near: Vec<_> = siblings(world, at).filter(|other| reaches(world, at, *other)).collect();
     let voter = |at: usize| &world.machines[at].voter;
     if let Some(epoch) = voter(at).leads() {
         if near.iter().any(|other| voter(*other).promised > epoch) {
-            world.machines[at].voter.seat = Some(Seat::Follows);
+            world.machines[at].voter.group_role = Some(GroupRole::Follower);
             wait_for_primary(world, at);
         } else {
             streams::write(world, at);
@@ -114,7 +117,7 @@ pub fn work(world: &mut World, at: usize) {
     }
     let primary = near.iter().copied().filter(|other| voter(*other).leads() >= Some(voter(at).promised));
     let primary = primary.max_by_key(|other| voter(*other).promised);
-    if voter(at).stands_at <= world.now && !near.is_empty() {
+    if voter(at).campaigns_at <= world.now && !near.is_empty() {
         let elector = near[world.rng.below(near.len() as u64) as usize];
         elect(world, at, elector);
     } else if let Some(primary) = primary {
@@ -136,11 +139,12 @@ fn elect(world: &mut World, at: usize, elector: usize) {
     }
     world.say(at, format_args!("wins epoch {epoch} of its group"));
     let voter = &mut world.machines[elector].voter;
-    (voter.seat, voter.promised) = (Some(Seat::Follows), epoch);
+    (voter.group_role, voter.promised) = (Some(GroupRole::Follower), epoch);
     wait_for_primary(world, elector);
     tell(world, elector);
     let voter = &mut world.machines[at].voter;
-    (voter.seat, voter.promised, voter.log_epoch) = (Some(Seat::Leads { epoch, committed: 0 }), epoch, epoch);
+    (voter.group_role, voter.promised, voter.log_epoch) =
+        (Some(GroupRole::Leader { epoch, committed: 0 }), epoch, epoch);
     world.process(at).primary_link = PrimaryLink::DownSince(world.now);
     tell(world, at);
 }
@@ -165,6 +169,6 @@ fn copy(world: &mut World, at: usize, primary: usize) {
     };
     let shared = world.ledger.slots.iter().copied().find(|slot| readers(*slot) > 1);
     world.judge(primary, shared.map_or(Ok(()), |slot| Err(format!("commits while two shards serve slot {slot}"))));
-    world.machines[primary].voter.seat = Some(Seat::Leads { epoch, committed: written });
+    world.machines[primary].voter.group_role = Some(GroupRole::Leader { epoch, committed: written });
     tell(world, primary);
 }

@@ -16,8 +16,8 @@ pub enum Entry {
     Drop(Box<SlotSet>),
     /// The primary lists its imports.
     List(String),
-    /// The primary of a commit quorum writes a deed.
-    Deed(String),
+    /// The primary of a commit quorum writes an ownership record.
+    SlotOwnership(String),
 }
 
 #[derive(Debug, Default)]
@@ -48,7 +48,7 @@ impl Ledger {
             match entry {
                 Entry::Put(new) => keys.extend(new),
                 Entry::Drop(slots) => keys.retain(|(slot, _): &Key| !slots.contains(*slot)),
-                Entry::List(_) | Entry::Deed(_) => {}
+                Entry::List(_) | Entry::SlotOwnership(_) => {}
             }
         }
         keys
@@ -58,14 +58,14 @@ impl Ledger {
     pub fn last_list(&self, log: &[u32]) -> Option<(u32, &str)> {
         log.iter().rev().find_map(|number| match self.entries.get(number)? {
             Entry::List(text) => Some((*number, text.as_str())),
-            Entry::Put(_) | Entry::Drop(_) | Entry::Deed(_) => None,
+            Entry::Put(_) | Entry::Drop(_) | Entry::SlotOwnership(_) => None,
         })
     }
 
-    /// The last deed in a log, with its number.
-    pub fn last_deed(&self, log: &[u32]) -> Option<(u32, &str)> {
+    /// The last ownership record in a log, with its number.
+    pub fn last_ownership(&self, log: &[u32]) -> Option<(u32, &str)> {
         log.iter().rev().find_map(|number| match self.entries.get(number)? {
-            Entry::Deed(text) => Some((*number, text.as_str())),
+            Entry::SlotOwnership(text) => Some((*number, text.as_str())),
             Entry::Put(_) | Entry::Drop(_) | Entry::List(_) => None,
         })
     }

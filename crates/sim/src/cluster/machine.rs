@@ -133,7 +133,7 @@ impl Machine {
 
     pub(super) fn data(&self) -> Data {
         let link = self.process.as_ref().map_or(PrimaryLink::NeverUp, |process| process.primary_link);
-        Data { offset: self.writes.len() as u64, link, seat: self.voter.seat, ..Data::default() }
+        Data { offset: self.writes.len() as u64, link, group_role: self.voter.group_role, ..Data::default() }
     }
 }
 

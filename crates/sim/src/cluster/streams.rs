@@ -139,7 +139,7 @@ pub fn write(world: &mut World, at: usize) {
             continue;
         }
         let key = (slot, append(world, at, |number| Entry::Put(vec![(slot, number)])));
-        if world.machines[at].voter.seat.is_none() {
+        if world.machines[at].voter.group_role.is_none() {
             world.ledger.see_write(at, key);
         }
         let exported = world.process(at).streams.exported.iter().find(|(_, slots)| slots.contains(slot));

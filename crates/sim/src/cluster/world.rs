@@ -576,7 +576,7 @@ impl World {
         if !self.is_awake(at) {
             return;
         }
-        if self.machines[at].voter.seat.is_some() {
+        if self.machines[at].voter.group_role.is_some() {
             return groups::work(self, at);
         }
         let now = self.now;

@@ -6,7 +6,7 @@ use crate::quorum::store::{KEYS, Version};
 use crate::replication::Tree;
 use cluster::file::NodesFile;
 use cluster::wire::{self, Body};
-use cluster::{Cluster, Seat};
+use cluster::{Cluster, GroupRole};
 
 /// A *trail* is the list of the writes that have made a key's value. It goes with the key to other shards, and ends at a deletion.
 #[derive(Debug, Default)]
@@ -107,11 +107,11 @@ impl NodeChecker {
         is_vote
     }
 
-    pub fn see_promotion(&mut self, server: usize, core: &Cluster, seat: Option<Seat>) {
-        let verdict = match seat {
+    pub fn see_promotion(&mut self, server: usize, core: &Cluster, group_role: Option<GroupRole>) {
+        let verdict = match group_role {
             None => self.bus.see_promotion(server, core),
-            Some(Seat::Leads { .. }) => Ok(()),
-            Some(Seat::Follows) => Err("takes the slots of a group that it does not lead".into()),
+            Some(GroupRole::Leader { .. }) => Ok(()),
+            Some(GroupRole::Follower) => Err("takes the slots of a group that it does not lead".into()),
         };
         self.judge(server, verdict);
     }

@@ -91,8 +91,8 @@ const BY_SCENARIO: &[Directed] = &[
 
 /// The same in the world of whole clusters, where clients notice.
 const WITH_CLIENTS: &[Directed] = &[
-    (Mutant::TrustsViewOverDeed, whole::a_winner_goes_on_with_the_move_of_its_predecessor, "has lost write"),
-    (Mutant::YieldsDeededSlots, whole::a_winner_keeps_its_slots_against_a_greater_epoch, NO_AGREEMENT),
+    (Mutant::TrustsViewOverOwnership, whole::a_winner_goes_on_with_the_move_of_its_predecessor, "has lost write"),
+    (Mutant::YieldsOwnedSlots, whole::a_winner_keeps_its_slots_against_a_greater_epoch, NO_AGREEMENT),
     (Mutant::TakesLateKeys, whole::keys_that_come_late_overwrite_nothing, "has lost write"),
     (Mutant::FailsOverBehind, whole::a_manual_failover_waits_for_a_lagging_replica, "has lost write"),
     (Mutant::ServesEmpty, whole::a_primary_that_restarts_empty_wipes_no_replica, "has lost write"),

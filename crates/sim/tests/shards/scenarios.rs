@@ -35,7 +35,7 @@ fn a_winner_that_restarts_empty_at_once_leaves_the_shard_to_the_old_primary() {
 }
 
 #[test]
-fn a_primary_that_is_replaced_while_it_relays_setslot_keeps_the_open_slot() {
+fn a_primary_that_is_replaced_while_it_replicates_setslot_keeps_the_open_slot() {
     for seed in 1..=8 {
         let mut plan = Plan::quiet(&[2, 1], 0);
         plan.stage.seed = seed;

@@ -17,9 +17,9 @@ mod links;
 mod moves;
 mod names;
 mod outbox;
-mod relay;
 mod replies;
 mod routes;
+mod setslot;
 
 use crate::config;
 use crate::dispatch::Context;
@@ -32,7 +32,7 @@ use cluster::file::NodeLine;
 use cluster::moves::{JobEvent, Message, MoveEvent};
 use cluster::wire::Flags;
 use cluster::{Action, Answer, Caller, ClientId, Cluster, Data, DropReason, Event, LinkId, LogLevel, Millis};
-use cluster::{Fate, Relayed, Reply, Settings, Ticket};
+use cluster::{CommitStatus, ProposalId, Reply, SetSlotOutcome, Settings};
 use engine::client::{ClientFlags, ClientKey};
 use engine::commands::options::is;
 use engine::config::Config;
@@ -72,12 +72,12 @@ pub struct Driver {
     resolver: LoopHandle<names::Resolved>,
     cache: replies::Cache,
     deferred: deferred::Deferred,
-    relaying: relay::Relaying,
+    setslots: setslot::SetSlotReplication,
     /// The port that the bus listens on.
     bus_port: u16,
     /// What the core was last told.
     told: (Settings, Data),
-    deed: Option<Arc<str>>,
+    ownership: Option<Arc<str>>,
     /// Clients whose command waits for the replicas or a save.
     waiting: BTreeMap<ClientId, ClientKey>,
     /// Writes are paused, and the core has not heard the final offset yet.
@@ -169,10 +169,10 @@ impl Driver {
             resolver: threads.map(Report::Resolved),
             cache: replies::Cache::default(),
             deferred: deferred::Deferred::default(),
-            relaying: relay::Relaying::default(),
+            setslots: setslot::SetSlotReplication::default(),
             bus_port,
             told: (settings, Data::default()),
-            deed: None,
+            ownership: None,
             waiting: BTreeMap::new(),
             owes_offset: false,
             has_refused: false,
@@ -232,10 +232,10 @@ impl Driver {
     /// Milliseconds until the driver needs a round. With `is_timed` false the core's timers do not count.
     pub fn wakes_in_ms(&self, membership: &Membership, is_timed: bool) -> i64 {
         let deadline = self.core.next_deadline().filter(|_| is_timed).unwrap_or(u64::MAX);
-        let deadline = deadline.min(self.relaying.next_deadline().unwrap_or(u64::MAX));
+        let deadline = deadline.min(self.setslots.next_deadline().unwrap_or(u64::MAX));
         // A commit or an election ends after the driver's part of a round.
-        let has_new_seat = data::seat(membership) != self.told.1.seat && self.deferred.is_empty();
-        if has_new_seat || self.links.has_orders() || self.moves.has_orders() {
+        let has_new_role = data::group_role(membership) != self.told.1.group_role && self.deferred.is_empty();
+        if has_new_role || self.links.has_orders() || self.moves.has_orders() {
             0
         } else {
             deadline.saturating_sub(moment(clock::steady_ms())).min(1000) as i64
@@ -269,9 +269,9 @@ impl Driver {
         if !self.deferred.is_empty() {
             return;
         }
-        if membership.shard().1 != self.deed.as_ref() {
-            self.deed = membership.shard().1.cloned();
-            self.core.handle(now(), Event::Deed(self.deed.as_deref()));
+        if membership.shard().1 != self.ownership.as_ref() {
+            self.ownership = membership.shard().1.cloned();
+            self.core.handle(now(), Event::SlotOwnership(self.ownership.as_deref()));
         }
         if std::mem::replace(&mut self.told.1, data) != data {
             self.core.handle(now(), Event::Data(data));
@@ -318,9 +318,9 @@ impl Driver {
             engine.out.raw(bytes);
             return Ok(());
         }
-        let relay = self.core.relay(&words, &Facts(engine, &self.links));
-        let waits =
-            relay.is_some_and(|relay| self.relaying.begin(engine, membership, now().monotonic, (relay, caller), args));
+        let setslot = self.core.replicated_setslot(&words, &Facts(engine, &self.links));
+        let waits = setslot
+            .is_some_and(|setslot| self.setslots.begin(engine, membership, now().monotonic, (setslot, caller), args));
         let answer =
             if waits { Answer::Later } else { self.core.command(now(), caller, &words, &Facts(engine, &self.links)) };
         match (answer, form) {
@@ -340,21 +340,21 @@ impl Driver {
     }
 
     /// Runs or refuses each `SETSLOT` whose wait for the replicas is over, also if its client has left.
-    fn finish_relays(&mut self, engine: &mut Engine, membership: &mut Membership) {
-        while let Some((request, end)) = self.relaying.poll(engine, membership, moment(engine.steady_ms)) {
+    fn finish_setslots(&mut self, engine: &mut Engine, membership: &mut Membership) {
+        while let Some((request, end)) = self.setslots.poll(engine, membership, moment(engine.steady_ms)) {
             let args = request.words.args();
             let answer = match end {
-                Relayed::Acknowledged => {
+                SetSlotOutcome::Acknowledged => {
                     let words: Vec<_> = args.iter_from(1).collect();
-                    self.core.run_relayed(now(), request.caller, &words, &Facts(engine, &self.links))
+                    self.core.run_replicated_setslot(now(), request.caller, &words, &Facts(engine, &self.links))
                 }
-                Relayed::TimedOut => {
+                SetSlotOutcome::TimedOut => {
                     Answer::Now(Reply::Error(String::from_utf8_lossy(error::NO_REPLICAS.text()).into()))
                 }
             };
             self.act(engine, membership);
-            if let Some(words) = self.core.restate(request.relay, !matches!(answer, Answer::Now(Reply::Error(_)))) {
-                relay::stream(engine, membership, &words);
+            if let Some(words) = self.core.restate(request.setslot, !matches!(answer, Answer::Now(Reply::Error(_)))) {
+                setslot::stream(engine, membership, &words);
             }
             let Answer::Now(reply) = answer else { continue };
             let Some(key) = request.caller.client.and_then(|client| self.waiting.remove(&client)) else { continue };
@@ -390,17 +390,17 @@ impl Driver {
         }
     }
 
-    /// The ticket of a `MIGRATE` and its fate. One that has none yet begins: see [`Cluster::begin_migrate`].
+    /// The proposal of a `MIGRATE` and its commit status. One that has none yet begins: see [`Cluster::begin_migrate`].
     pub fn confirm_migrate(
         &mut self,
         engine: &mut Engine,
         membership: &mut Membership,
         slot: u16,
-        ticket: Option<Ticket>,
-    ) -> Option<(Ticket, Fate)> {
-        let ticket = ticket.or_else(|| self.core.begin_migrate(now(), slot))?;
+        proposal: Option<ProposalId>,
+    ) -> Option<(ProposalId, CommitStatus)> {
+        let proposal = proposal.or_else(|| self.core.begin_migrate(now(), slot))?;
         self.act(engine, membership);
-        Some((ticket, self.core.fate_of(ticket)))
+        Some((proposal, self.core.commit_status(proposal)))
     }
 
     /// See [`Cluster::end_migrate`].
@@ -408,13 +408,13 @@ impl Driver {
         &mut self,
         engine: &mut Engine,
         membership: &mut Membership,
-        ticket: Ticket,
+        proposal: ProposalId,
         slot: u16,
         is_sure: bool,
     ) {
         membership.catch_up(engine);
         self.tell_data(engine, membership);
-        self.core.end_migrate(now(), ticket, slot, is_sure);
+        self.core.end_migrate(now(), proposal, slot, is_sure);
         self.act(engine, membership);
     }
 
@@ -521,7 +521,7 @@ impl Driver {
         cx.membership.catch_up(cx.engine);
         self.act(cx.engine, cx.membership);
         self.tell_data(cx.engine, cx.membership);
-        self.finish_relays(cx.engine, cx.membership);
+        self.finish_setslots(cx.engine, cx.membership);
         cx.engine.set_replica_count(cx.membership.node().replicas().len());
         // A script or a MIGRATE that began before the pause still writes.
         if self.owes_offset && !cx.engine.script_suspended() && !cx.engine.has_migrating_keys() {

@@ -16,7 +16,7 @@ use crate::os::descriptors::Lease;
 use crate::os::worker::{self, LoopHandle};
 use crate::os::{clock, process};
 use base::slots::{Slot, slot_of};
-use cluster::{Fate, Ticket};
+use cluster::{CommitStatus, ProposalId};
 use engine::commands::dump::{Decoded, Dump, Refusal};
 use engine::engine::Engine;
 use engine::error::{Error, Result};
@@ -165,9 +165,12 @@ impl Migration {
     }
 
     /// Lets the threads that have their turn go on, when the commit quorum has agreed.
-    pub fn confirm_turns(&mut self, mut ask: impl FnMut(Slot, Option<Ticket>) -> Option<(Ticket, Fate)>) {
+    pub fn confirm_turns(
+        &mut self,
+        mut ask: impl FnMut(Slot, Option<ProposalId>) -> Option<(ProposalId, CommitStatus)>,
+    ) {
         for job in self.jobs.iter_mut().filter(|job| job.outcome.is_none()) {
-            job.turn.iter_mut().for_each(|turn| turn.confirm(|ticket| ask(job.slot, ticket)));
+            job.turn.iter_mut().for_each(|turn| turn.confirm(|proposal| ask(job.slot, proposal)));
         }
     }
 

@@ -2,13 +2,13 @@
 //!
 //! ```text
 //!   thread:  takes a turn at the target ─┐                                   ┌─► sends the keys ─┐
-//!   loop:                                └─► the deed lists the slot; commit ┘                   └─► deletes them; the deed drops the slot
+//!   loop:                                └─► a record lists the slot; commit ┘                   └─► deletes them; a record drops the slot
 //! ```
 //! The commit shows that this node still led after it had its turn (`base/src/turns.rs`), and that the values are committed.
-//! `cluster/src/group/copies.rs` says why the deed lists the slot.
+//! `cluster/src/group/copies.rs` says why the ownership record lists the slot.
 
 use base::slots::Slot;
-use cluster::{Fate, Ticket};
+use cluster::{CommitStatus, ProposalId};
 use engine::error::{Error, Result};
 use std::sync::mpsc;
 use std::time::Duration;
@@ -20,9 +20,9 @@ const TIMED_OUT: Error = Error::fixed("IOERR error or timeout waiting for the co
 enum Stage {
     Taking,
     Taken,
-    Confirming(Ticket),
-    Sending(Ticket),
-    /// There was no ticket, or its term is over.
+    Confirming(ProposalId),
+    Sending(ProposalId),
+    /// There was no proposal, or its term is over.
     Refused,
 }
 
@@ -40,10 +40,10 @@ pub struct Waiter {
     timeout: Duration,
 }
 
-/// The end of a `MIGRATE` whose slot the deed lists.
+/// The end of a `MIGRATE` whose slot the ownership record lists.
 #[derive(Clone, Copy, Debug)]
 pub struct Ended {
-    pub ticket: Ticket,
+    pub proposal: ProposalId,
     pub slot: Slot,
     /// No key that is still here has arrived, or ever will.
     pub is_sure: bool,
@@ -61,17 +61,17 @@ impl Turn {
         self.stage = Stage::Taken;
     }
 
-    /// Asks the commit quorum, and gives the thread its answer. `ask` gets the ticket that it has returned before.
-    pub fn confirm(&mut self, ask: impl FnOnce(Option<Ticket>) -> Option<(Ticket, Fate)>) {
+    /// Asks the commit quorum, and gives the thread its answer. `ask` gets the proposal that it has returned before.
+    pub fn confirm(&mut self, ask: impl FnOnce(Option<ProposalId>) -> Option<(ProposalId, CommitStatus)>) {
         let answer = match self.stage {
             Stage::Taken => ask(None),
-            Stage::Confirming(ticket) => ask(Some(ticket)),
+            Stage::Confirming(proposal) => ask(Some(proposal)),
             Stage::Taking | Stage::Sending(_) | Stage::Refused => return,
         };
         self.stage = match answer {
-            Some((ticket, Fate::Pending)) => return self.stage = Stage::Confirming(ticket),
-            Some((ticket, Fate::Committed)) => Stage::Sending(ticket),
-            Some((_, Fate::InDoubt)) | None => Stage::Refused,
+            Some((proposal, CommitStatus::Pending)) => return self.stage = Stage::Confirming(proposal),
+            Some((proposal, CommitStatus::Committed)) => Stage::Sending(proposal),
+            Some((_, CommitStatus::InDoubt)) | None => Stage::Refused,
         };
         // A thread that has timed out has its report on the way.
         _ = self.verdict.send(matches!(self.stage, Stage::Sending(_)));
@@ -81,8 +81,8 @@ impl Turn {
     pub fn ended(&self, slot: Slot, is_settled: bool) -> Option<Ended> {
         match self.stage {
             Stage::Taking | Stage::Taken | Stage::Refused => None,
-            Stage::Confirming(ticket) => Some(Ended { ticket, slot, is_sure: true }),
-            Stage::Sending(ticket) => Some(Ended { ticket, slot, is_sure: is_settled }),
+            Stage::Confirming(proposal) => Some(Ended { proposal, slot, is_sure: true }),
+            Stage::Sending(proposal) => Some(Ended { proposal, slot, is_sure: is_settled }),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `CLUSTER` of clients and of the primary's stream. `SETSLOT` waits for the replicas, as `cluster/src/relay.rs` describes.
+//! `CLUSTER` of clients and of the primary's stream. `SETSLOT` waits for the replicas, as `cluster/src/replicated_setslot.rs` describes.
 
 use super::moves::{IMPORTS, Item};
 use super::{Driver, Note, moment};
@@ -6,13 +6,13 @@ use crate::quorum::store::{KEYS, Value};
 use crate::quorum::wire::{Parcel, Socket};
 use base::slots::Slot;
 use cluster::moves::MoveEvent;
-use cluster::{Answer, Caller, ClientId, Cluster, Facts, LinkId, Relay, Relayed, Reply};
+use cluster::{Answer, Caller, ClientId, Cluster, Facts, LinkId, ReplicatedSetSlot, Reply, SetSlotOutcome};
 use member::Event;
 
 /// A `SETSLOT` that has been streamed and has not run yet.
 #[derive(Debug)]
 pub struct Request {
-    relay: Relay,
+    setslot: ReplicatedSetSlot,
     client: ClientId,
     text: String,
 }
@@ -93,15 +93,15 @@ impl Driver<'_> {
         }
         let (client, keys) = (ClientId(socket.number()), self.keys());
         self.node().waiting.push((client, socket));
-        let relay = self.node().core.relay(&words_of(&text), &keys).filter(|_| self.status().records);
-        if let Some(relay) = relay {
+        let setslot = self.node().core.replicated_setslot(&words_of(&text), &keys).filter(|_| self.status().records);
+        if let Some(setslot) = setslot {
             self.stream(&text);
             let (now, node) = (self.clock().monotonic, self.p.member.node());
             let online: Vec<_> =
                 node.replicas().iter().filter(|(_, replica)| replica.is_online()).map(|(id, _)| id).collect();
-            if relay.waits() && !online.is_empty() {
+            if setslot.waits() && !online.is_empty() {
                 let offset = node.offset();
-                self.node().relays.begin(now, relay, offset, online, Request { relay, client, text });
+                self.node().pending_setslots.begin(now, setslot, offset, online, Request { setslot, client, text });
                 return self.handle(Event::AwaitsReplicas);
             }
         }
@@ -109,9 +109,9 @@ impl Driver<'_> {
     }
 
     /// Returns whether the command was not refused.
-    fn run_in_core(&mut self, client: ClientId, text: &str, was_relayed: bool) -> bool {
+    fn run_in_core(&mut self, client: ClientId, text: &str, was_replicated: bool) -> bool {
         let (now, keys, caller) = (self.clock(), self.keys(), Caller { client: Some(client), ..Caller::default() });
-        let run = if was_relayed { Cluster::run_relayed } else { Cluster::command };
+        let run = if was_replicated { Cluster::run_replicated_setslot } else { Cluster::command };
         let answer = run(&mut self.node().core, now, caller, &words_of(text), &keys);
         let has_succeeded = !matches!(answer, Answer::Now(Reply::Error(_)));
         self.act();
@@ -122,18 +122,20 @@ impl Driver<'_> {
     }
 
     /// Runs or refuses each `SETSLOT` whose wait for the replicas is over.
-    pub(super) fn finish_relays(&mut self) {
+    pub(super) fn finish_setslots(&mut self) {
         while !self.is_paused() {
             let (replicas, node) = (self.p.member.node().replicas(), self.p.node.as_mut().expect("it is a node"));
             let lacks = |id, offset| replicas.get(id).is_some_and(|replica| !replica.has_all(offset));
-            let Some((Request { relay, client, text }, end)) = node.relays.poll(moment(self.p.now_ms), lacks) else {
+            let Some((Request { setslot, client, text }, end)) =
+                node.pending_setslots.poll(moment(self.p.now_ms), lacks)
+            else {
                 return;
             };
-            let has_succeeded = end == Relayed::Acknowledged && self.run_in_core(client, &text, true);
-            if end == Relayed::TimedOut {
+            let has_succeeded = end == SetSlotOutcome::Acknowledged && self.run_in_core(client, &text, true);
+            if end == SetSlotOutcome::TimedOut {
                 self.answer_later(client, Reply::Error("NOREPLICAS".into()));
             }
-            if let Some(words) = self.node().core.restate(relay, has_succeeded) {
+            if let Some(words) = self.node().core.restate(setslot, has_succeeded) {
                 self.stream(&words.join(" "));
             }
         }

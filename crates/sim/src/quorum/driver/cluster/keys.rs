@@ -9,7 +9,7 @@ use crate::quorum::store::{Command, KEYS, Value, Version};
 use crate::quorum::wire::{Parcel, Socket};
 use base::slots::{Slot, SlotSet};
 use cluster::mutants::{Mutant, breaks};
-use cluster::{Fate, Reply, Ticket};
+use cluster::{CommitStatus, ProposalId, Reply};
 use member::{Access, Reason, Writes};
 
 /// The timeout of `MIGRATE`, milliseconds.
@@ -37,13 +37,13 @@ pub struct Migrate {
     reply: Option<Reply>,
 }
 
-/// Only a `MIGRATE` in a commit quorum takes a turn, and has a ticket.
+/// Only a `MIGRATE` in a commit quorum takes a turn, and has a proposal.
 #[derive(Clone, Copy, Debug)]
 enum Stage {
     TakingTurn,
     HasTurn,
-    Confirming(Ticket),
-    Sent(Option<Ticket>),
+    Confirming(ProposalId),
+    Sent(Option<ProposalId>),
 }
 
 impl Driver<'_> {
@@ -177,24 +177,26 @@ impl Driver<'_> {
         if let Stage::HasTurn = migrate.stage {
             migrate.stage = self.node().core.begin_migrate(now, migrate.slot).map_or(Stage::HasTurn, Stage::Confirming);
         }
-        let (socket, fate) = match migrate.stage {
-            Stage::TakingTurn | Stage::Sent(_) => (migrate.socket, Fate::Pending),
-            Stage::HasTurn => (migrate.socket, Fate::InDoubt),
-            Stage::Confirming(ticket) => (migrate.socket, self.node().core.fate_of(ticket)),
+        let (socket, status) = match migrate.stage {
+            Stage::TakingTurn | Stage::Sent(_) => (migrate.socket, CommitStatus::Pending),
+            Stage::HasTurn => (migrate.socket, CommitStatus::InDoubt),
+            Stage::Confirming(proposal) => (migrate.socket, self.node().core.commit_status(proposal)),
         };
         let copies = migrate.copies.clone();
-        if let (Fate::Committed, Stage::Confirming(ticket)) = (fate, migrate.stage) {
-            migrate.stage = Stage::Sent(Some(ticket));
+        if let (CommitStatus::Committed, Stage::Confirming(proposal)) = (status, migrate.stage) {
+            migrate.stage = Stage::Sent(Some(proposal));
         }
         self.node().migrate = Some(migrate);
         self.act();
-        match fate {
-            Fate::Pending => {}
-            Fate::Committed => {
+        match status {
+            CommitStatus::Pending => {}
+            CommitStatus::Committed => {
                 self.send(socket, Parcel::Cluster(Note::Restore(copies)));
                 self.reach(Moment::Move);
             }
-            Fate::InDoubt => self.end_migrate(socket, Reply::Error("ERR the commit quorum does not agree".into())),
+            CommitStatus::InDoubt => {
+                self.end_migrate(socket, Reply::Error("ERR the commit quorum does not agree".into()))
+            }
         }
     }
 
@@ -221,10 +223,10 @@ impl Driver<'_> {
             self.check.counts.migrated_keys += copies.len() as u64;
             copies.into_iter().for_each(|copy| self.delete(copy.key));
         }
-        if let Stage::Confirming(ticket) | Stage::Sent(Some(ticket)) = stage {
+        if let Stage::Confirming(proposal) | Stage::Sent(Some(proposal)) = stage {
             self.tell_data();
             let (now, is_sure) = (self.clock(), is_answered || matches!(stage, Stage::Confirming(_)));
-            self.node().core.end_migrate(now, ticket, slot, is_sure);
+            self.node().core.end_migrate(now, proposal, slot, is_sure);
             self.act();
         }
         if let Some(slot) = self.slot_of(client) {

@@ -19,7 +19,7 @@ use crate::shards::check::NodeChecker;
 use base::turns::Turns;
 use cluster::moves::MoveEvent;
 use cluster::wire::NodeId;
-use cluster::{Action, ClientId, Cluster, Data, Event, LinkId, Millis, Relays, Reply, SaveId, Seat};
+use cluster::{Action, ClientId, Cluster, Data, Event, GroupRole, LinkId, Millis, PendingSetSlots, Reply, SaveId};
 use commands::Request;
 pub use disk::NodeDisk;
 use keys::{Copied, Migrate};
@@ -73,14 +73,14 @@ pub struct Node {
     routes: Routes,
     /// What the core was last told.
     told: Data,
-    deed: Option<Arc<str>>,
+    ownership: Option<Arc<str>>,
     /// The open slots that a full sync has brought, until the core is told.
     synced: Option<String>,
     /// Writes are paused, and the core has not heard the final offset yet.
     owes_offset: bool,
     /// The keys of lost slots that are still to be deleted.
     dropping: [bool; KEYS],
-    relays: Relays<ReplicaId, Request>,
+    pending_setslots: PendingSetSlots<ReplicaId, Request>,
     /// Clients whose command waits for the replicas or a save.
     waiting: Vec<(ClientId, Socket)>,
     migrate: Option<Migrate>,
@@ -119,11 +119,11 @@ impl Node {
             core,
             links: Vec::new(),
             told: Data::default(),
-            deed: None,
+            ownership: None,
             synced: None,
             owes_offset: false,
             dropping: [false; KEYS],
-            relays: Relays::default(),
+            pending_setslots: PendingSetSlots::default(),
             waiting: Vec::new(),
             migrate: None,
             turns: Turns::default(),
@@ -142,10 +142,10 @@ impl Node {
     /// Milliseconds of the steady clock until the node needs a round.
     pub fn wakes_in_ms(&self, member: &Member, steady_ms: i64) -> Option<u64> {
         // A commit or an election ends after the node's part of a round.
-        if data::seat(member) != self.told.seat || self.streams.has_events() {
+        if data::group_role(member) != self.told.group_role || self.streams.has_events() {
             return Some(0);
         }
-        let deadline = self.core.next_deadline().into_iter().chain(self.relays.next_deadline()).min();
+        let deadline = self.core.next_deadline().into_iter().chain(self.pending_setslots.next_deadline()).min();
         deadline.map(|deadline| deadline.saturating_sub(moment(steady_ms)))
     }
 
@@ -211,13 +211,13 @@ impl Driver<'_> {
             self.give_core(Event::Synced(list.as_bytes()));
         }
         let data = data::of(&self.p.member, || self.p.store.values != [0; KEYS]);
-        let (now, deed) = (self.clock(), self.p.member.shard().1);
+        let (now, ownership) = (self.clock(), self.p.member.shard().1);
         let node = self.p.node.as_mut().expect("the server is in a cluster");
-        if deed != node.deed.as_ref() {
-            node.deed = deed.cloned();
-            node.core.handle(now, Event::Deed(node.deed.as_deref()));
+        if ownership != node.ownership.as_ref() {
+            node.ownership = ownership.cloned();
+            node.core.handle(now, Event::SlotOwnership(node.ownership.as_deref()));
         }
-        let leads = |data: Data| matches!(data.seat, Some(Seat::Leads { .. }));
+        let leads = |data: Data| matches!(data.group_role, Some(GroupRole::Leader { .. }));
         if leads(node.told) != leads(data) {
             node.turns.end_all();
         }
@@ -334,7 +334,7 @@ impl Driver<'_> {
         self.drop_lost_keys();
         self.tell_data();
         self.confirm_turn();
-        self.finish_relays();
+        self.finish_setslots();
         let node = self.node();
         if node.migrate.is_none() && std::mem::take(&mut node.owes_offset) {
             self.tell_core(Event::Paused { offset: self.p.member.node().offset() });
@@ -396,7 +396,7 @@ impl Driver<'_> {
             }
             Action::Promote => {
                 let node = self.p.node.as_ref().expect("it has acted");
-                self.check.nodes.see_promotion(self.s, &node.core, node.told.seat);
+                self.check.nodes.see_promotion(self.s, &node.core, node.told.group_role);
                 self.check.counts.promotions += 1;
                 self.order(ClusterOrder::Promote);
                 self.reach(Moment::Promotion);

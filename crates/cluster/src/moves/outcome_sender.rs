@@ -1,13 +1,13 @@
 //! The source's side of a move between commit quorums, once the outcome is decided.
 //!
 //! ```text
-//!   source's deed                                         target's deed
+//!   source's ownership record                             target's ownership record
 //!   offered ───────── last writes, PAUSED ─────────────►  prepared
 //!   granted ◄──────── REQUEST-FAILOVER ─────────────────
 //!           ───────── SETTLE, on a new connection ─────►  with the slots
 //!   without them ◄─── OK ───────────────────────────────
 //! ```
-//! Each message leaves when the deed before it is committed. The source alone decides, and each of its primaries repeats `SETTLE` until
+//! Each message leaves when the ownership record before it is committed. The source alone decides, and each of its primaries repeats `SETTLE` until
 //! the target answers. An offer whose job has ended, or whose primary was replaced, can never be granted, and is withdrawn.
 //! `model/move/` checks these rules.
 
@@ -16,7 +16,7 @@ use super::job::{Job, Share, primary_of};
 use super::message::Message;
 use super::record::Outcome;
 use crate::context::Context;
-use crate::group::{self, Pledge, Step, Ticket};
+use crate::group::{self, MigrationIntent, ProposalId, Step};
 use crate::mutants::{Mutant, breaks};
 use crate::sets::{intersection, union};
 use crate::wire::NodeId;
@@ -28,7 +28,7 @@ const RETRY_MS: u64 = 50;
 
 #[derive(Debug)]
 enum Stage {
-    Committing(Option<Ticket>),
+    Committing(Option<ProposalId>),
     Resting { until: u64 },
     Calling { to: NodeId, until: u64 },
     Answered { by: NodeId },
@@ -36,7 +36,7 @@ enum Stage {
 }
 
 #[derive(Debug)]
-pub struct Courier {
+pub struct OutcomeSender {
     /// The target's shard.
     shard: NodeId,
     outcome: Outcome,
@@ -44,21 +44,22 @@ pub struct Courier {
     failures: u32,
 }
 
-impl Courier {
+impl OutcomeSender {
     /// An export that has made an offer has ended. A success is the decision to grant.
     pub fn begin(cx: &mut Context, job: &mut Job, shard: NodeId, outcome: Outcome) -> Self {
         job.close(cx);
-        let pledge = Pledge { step: Step::Granted, shard, slots: Box::new(job.slots().clone()) };
-        let ticket = if outcome == Outcome::Success { group::pledge(cx, job.record.name, Some(pledge)) } else { None };
-        Self { shard, outcome, stage: Stage::Committing(ticket), failures: 0 }
+        let intent = MigrationIntent { step: Step::Granted, shard, slots: Box::new(job.slots().clone()) };
+        let proposal =
+            if outcome == Outcome::Success { group::propose_intent(cx, job.record.name, Some(intent)) } else { None };
+        Self { shard, outcome, stage: Stage::Committing(proposal), failures: 0 }
     }
 
-    /// This node has won, and has committed its predecessor's pledge.
-    pub fn inherit(pledge: &Pledge) -> Self {
-        let is_granted = pledge.step == Step::Granted && !breaks(Mutant::WinnerWithdrawsGrant);
+    /// This node has won, and has committed its predecessor's intent.
+    pub fn inherit(intent: &MigrationIntent) -> Self {
+        let is_granted = intent.step == Step::Granted && !breaks(Mutant::WinnerWithdrawsGrant);
         let outcome =
             if is_granted { Outcome::Success } else { Outcome::failed("A failover occurred during slot export") };
-        Self { shard: pledge.shard, outcome, stage: Stage::Committing(None), failures: 0 }
+        Self { shard: intent.shard, outcome, stage: Stage::Committing(None), failures: 0 }
     }
 
     pub fn is_granted(&self) -> bool {
@@ -89,12 +90,12 @@ impl Courier {
                 );
             }
             JobEvent::Accepted => self.stage = Stage::Answered { by: to },
-            JobEvent::Broken(why) => self.hang_up(cx, job, &why),
+            JobEvent::Broken(why) => self.disconnect(cx, job, &why),
             JobEvent::Message(_) | JobEvent::Heard | JobEvent::Unsent(_) | JobEvent::Emptied => {}
         }
     }
 
-    fn hang_up(&mut self, cx: &mut Context, job: &mut Job, why: &str) {
+    fn disconnect(&mut self, cx: &mut Context, job: &mut Job, why: &str) {
         job.close(cx);
         job.record.note_obstacle(cx, &format!("The target's shard has not confirmed the outcome yet: {why}"));
         self.stage = Stage::Resting { until: cx.now() + (RETRY_MS << self.failures.min(4)) };
@@ -102,7 +103,7 @@ impl Courier {
     }
 
     /// Returns the outcome once the job has ended. This node leads. `spare` is an id that no stream has had.
-    pub fn settle(&mut self, cx: &mut Context, job: &mut Job, spare: JobId) -> Option<Outcome> {
+    pub fn advance(&mut self, cx: &mut Context, job: &mut Job, spare: JobId) -> Option<Outcome> {
         // When its group has ended, a source goes by the bus as any other does.
         let is_moot = if self.is_granted() { job.share_of(cx, cx.view.me()) == Share::None } else { self.failures > 0 };
         if is_moot && !cx.group.is_member() {
@@ -110,7 +111,7 @@ impl Courier {
         }
         loop {
             match self.stage {
-                Stage::Committing(ticket) if cx.group.awaits(ticket) && !breaks(Mutant::TellsBeforeCommit) => {
+                Stage::Committing(proposal) if cx.group.awaits(proposal) && !breaks(Mutant::TellsBeforeCommit) => {
                     return None;
                 }
                 Stage::Resting { until } if !cx.is_due(until) => return None,
@@ -119,7 +120,7 @@ impl Courier {
                     if !cx.is_due(until) && primary_of(cx, self.shard).is_some_and(|node| node.id == to) {
                         return None;
                     }
-                    self.hang_up(cx, job, "its primary does not answer");
+                    self.disconnect(cx, job, "its primary does not answer");
                 }
                 Stage::Answered { by } => {
                     if self.is_granted() {
@@ -130,7 +131,7 @@ impl Courier {
                 Stage::Abandoned => break,
             }
         }
-        group::pledge(cx, job.record.name, None);
+        group::propose_intent(cx, job.record.name, None);
         Some(self.outcome.clone())
     }
 
@@ -143,16 +144,16 @@ impl Courier {
                 if cx.settings.tls_replication { endpoint.tls_port } else { endpoint.tcp_port },
             ))
         });
-        let Some((to, ip, port)) = address else { return self.hang_up(cx, job, "this node knows no primary of it") };
+        let Some((to, ip, port)) = address else { return self.disconnect(cx, job, "this node knows no primary of it") };
         job.reopen(spare);
         cx.move_actions.push(MoveAction::Connect { job: job.id, ip, port });
         self.stage = Stage::Calling { to, until: cx.now() + cx.node_timeout().max(1000) };
     }
 
-    fn give_up_slots(&self, cx: &mut Context, job: &Job, heir: NodeId) {
+    fn give_up_slots(&self, cx: &mut Context, job: &Job, new_owner: NodeId) {
         let slots = intersection(job.slots(), cx.view.myself().slots());
-        let heir = cx.view.member(heir).filter(|node| node.is_primary()).map(|node| node.id);
-        cx.view.assign(&slots, heir);
+        let new_owner = cx.view.member(new_owner).filter(|node| node.is_primary()).map(|node| node.id);
+        cx.view.assign(&slots, new_owner);
         cx.slots_to_drop = Some(union(&cx.slots_to_drop.take().unwrap_or_default(), &slots));
     }
 }

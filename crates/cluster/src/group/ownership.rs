@@ -1,10 +1,10 @@
-//! The deed: what a shard owns, as a part of its data.
+//! The ownership record: what a shard owns, as a part of its data.
 //!
 //! ```text
 //!   <epoch>/<holder>/<shard>/<slots>[/>ID=<slots>][/<ID=<slots>]…[/<step>:JOB:SHARD=<slots>]…[/copied=<slots>]
 //! ```
 //! The primary of the group's `epoch`, whose id on the bus is `holder`, has written it. `>` lists the slots that migrate to a node, and
-//! `<` those that are imported from one. Then come the pledges, whose step is `offered`, `granted` or `prepared`, and the slots of
+//! `<` those that are imported from one. Then come the intents, whose step is `offered`, `granted` or `prepared`, and the slots of
 //! `copies.rs`. `<slots>` is like `0-5,9`, or empty. The text is one word of the group's record, so it is a stored format.
 
 use crate::commands;
@@ -18,21 +18,21 @@ use core::fmt;
 
 /// See the module's description.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Deed {
+pub struct SlotOwnership {
     pub epoch: u64,
     pub holder: NodeId,
     pub shard: NodeId,
     pub slots: Box<SlotSet>,
     pub open: BTreeMap<u16, Open>,
     /// By the name of the job.
-    pub pledges: BTreeMap<NodeId, Pledge>,
+    pub intents: BTreeMap<NodeId, MigrationIntent>,
     /// The slots of which a target may have copies of keys.
     pub copied: BTreeSet<u16>,
 }
 
 /// What a shard has promised in an atomic move of slots. It binds every later primary.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pledge {
+pub struct MigrationIntent {
     pub step: Step,
     /// The shard at the other end.
     pub shard: NodeId,
@@ -59,12 +59,12 @@ impl Step {
     }
 }
 
-fn parse_pledge(label: &str, slots: &str) -> Option<(NodeId, Pledge)> {
+fn parse_intent(label: &str, slots: &str) -> Option<(NodeId, MigrationIntent)> {
     let (step, ids) = label.split_once(':')?;
     let (name, shard) = ids.split_once(':')?;
     let step = [Step::Offered, Step::Granted, Step::Prepared].into_iter().find(|known| known.word() == step)?;
     let slots = Box::new(parse_slots(slots).filter(|slots| !slots.is_empty())?);
-    Some((NodeId::parse(name.as_bytes())?, Pledge { step, shard: NodeId::parse(shard.as_bytes())?, slots }))
+    Some((NodeId::parse(name.as_bytes())?, MigrationIntent { step, shard: NodeId::parse(shard.as_bytes())?, slots }))
 }
 
 fn parse_slots(text: &str) -> Option<SlotSet> {
@@ -84,8 +84,8 @@ fn write_slots(f: &mut fmt::Formatter<'_>, slots: &SlotSet) -> fmt::Result {
     })
 }
 
-impl Deed {
-    /// What this node's shard has in its view, with this node as the holder. The view knows no pledges and no copies.
+impl SlotOwnership {
+    /// What this node's shard has in its view, with this node as the holder. The view knows no intents and no copies.
     pub fn of(view: &View, epoch: u64) -> Self {
         let (myself, open) = (view.myself(), view.open_slots().into_iter().collect());
         let slots = Box::new(view.head_of(myself).slots().clone());
@@ -95,28 +95,28 @@ impl Deed {
             shard: myself.shard,
             slots,
             open,
-            pledges: BTreeMap::new(),
+            intents: BTreeMap::new(),
             copied: BTreeSet::new(),
         }
     }
 
-    /// The slots of the pledges with this step.
-    pub fn pledged(&self, step: Step) -> SlotSet {
-        let pledges = self.pledges.values().filter(|pledge| pledge.step == step);
-        pledges.fold(SlotSet::default(), |all, pledge| union(&all, &pledge.slots))
+    /// The slots of the intents with this step.
+    pub fn slots_with_intent(&self, step: Step) -> SlotSet {
+        let intents = self.intents.values().filter(|intent| intent.step == step);
+        intents.fold(SlotSet::default(), |all, intent| union(&all, &intent.slots))
     }
 
     pub fn parse(text: &str) -> Option<Self> {
         let (mut fields, id) = (text.split('/'), |word: &str| NodeId::parse(word.as_bytes()));
         let epoch = u64::try_from(base::num::parse_i64(fields.next()?.as_bytes())?).ok()?;
         let (holder, shard) = (id(fields.next()?)?, id(fields.next()?)?);
-        let mut deed = Self {
+        let mut ownership = Self {
             epoch,
             holder,
             shard,
             slots: Box::new(parse_slots(fields.next()?)?),
             open: BTreeMap::new(),
-            pledges: BTreeMap::new(),
+            intents: BTreeMap::new(),
             copied: BTreeSet::new(),
         };
         for field in fields {
@@ -124,24 +124,24 @@ impl Deed {
             let open = match peer.split_at_checked(1)? {
                 (">", peer) => Open::MigratingTo(id(peer)?),
                 ("<", peer) => Open::ImportingFrom(id(peer)?),
-                _ if peer == "copied" && deed.copied.is_empty() => {
-                    deed.copied = parse_slots(slots).filter(|slots| !slots.is_empty())?.iter().collect();
+                _ if peer == "copied" && ownership.copied.is_empty() => {
+                    ownership.copied = parse_slots(slots).filter(|slots| !slots.is_empty())?.iter().collect();
                     continue;
                 }
                 _ => {
-                    let (name, pledge) = parse_pledge(peer, slots)?;
-                    deed.pledges.insert(name, pledge).is_none().then_some(())?;
+                    let (name, intent) = parse_intent(peer, slots)?;
+                    ownership.intents.insert(name, intent).is_none().then_some(())?;
                     continue;
                 }
             };
             for slot in parse_slots(slots)?.iter() {
-                deed.open.insert(slot, open).is_none().then_some(())?;
+                ownership.open.insert(slot, open).is_none().then_some(())?;
             }
         }
-        Some(deed)
+        Some(ownership)
     }
 
-    /// Makes this node the primary of exactly what the deed lists, with this config epoch.
+    /// Makes this node the primary of exactly what the ownership record lists, with this config epoch.
     pub fn install(&self, view: &mut View, config_epoch: u64) {
         let (me, mut slots) = (view.me(), (*self.slots).clone());
         view.make_primary(me);
@@ -149,7 +149,7 @@ impl Deed {
         view.raise_epoch(me, config_epoch);
         view.close_all_slots();
         for (&slot, &open) in &self.open {
-            // The deed may be older than a failover at the other end.
+            // The ownership record may be older than a failover at the other end.
             let Some(peer) = view.member(open.peer()).map(|peer| view.head_of(peer)) else { continue };
             match open {
                 // The move has ended since.
@@ -163,7 +163,7 @@ impl Deed {
     }
 }
 
-impl fmt::Display for Deed {
+impl fmt::Display for SlotOwnership {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}/{}/", self.epoch, self.holder, self.shard)?;
         write_slots(f, &self.slots)?;
@@ -176,9 +176,9 @@ impl fmt::Display for Deed {
             write!(f, "/{sign}{peer}=")?;
             write_slots(f, slots)
         })?;
-        self.pledges.iter().try_for_each(|(name, pledge)| {
-            write!(f, "/{}:{name}:{}=", pledge.step.word(), pledge.shard)?;
-            write_slots(f, &pledge.slots)
+        self.intents.iter().try_for_each(|(name, intent)| {
+            write!(f, "/{}:{name}:{}=", intent.step.word(), intent.shard)?;
+            write_slots(f, &intent.slots)
         })?;
         if !self.copied.is_empty() {
             f.write_str("/copied=")?;
@@ -190,8 +190,8 @@ impl fmt::Display for Deed {
 
 /// The fuzz target: whatever is read is written in a form that reads the same.
 pub fn fuzz(input: &[u8]) {
-    if let Some(deed) = str::from_utf8(input).ok().and_then(Deed::parse) {
-        assert_eq!(Deed::parse(&alloc::format!("{deed}")), Some(deed));
+    if let Some(ownership) = str::from_utf8(input).ok().and_then(SlotOwnership::parse) {
+        assert_eq!(SlotOwnership::parse(&alloc::format!("{ownership}")), Some(ownership));
     }
 }
 
@@ -205,62 +205,62 @@ mod tests {
     }
 
     #[test]
-    fn a_deed_lists_slots_and_their_moves() {
+    fn a_record_lists_slots_and_their_moves() {
         let (written, b) = (text("7/A/B/0-2,9/<B=16383/>B=1-2"), NodeId::parse(&[b'b'; 40]).unwrap());
-        let deed = Deed::parse(&written).unwrap();
-        assert_eq!((deed.epoch, deed.shard, &*deed.slots), (7, b, &SlotSet::from_iter([0, 1, 2, 9])));
+        let ownership = SlotOwnership::parse(&written).unwrap();
+        assert_eq!((ownership.epoch, ownership.shard, &*ownership.slots), (7, b, &SlotSet::from_iter([0, 1, 2, 9])));
         let open = [(1, Open::MigratingTo(b)), (2, Open::MigratingTo(b)), (16383, Open::ImportingFrom(b))];
-        assert_eq!((&deed.open, deed.to_string()), (&open.into(), written));
-        assert!(Deed::parse(&text("1/A/A/")).unwrap().slots.is_empty());
+        assert_eq!((&ownership.open, ownership.to_string()), (&open.into(), written));
+        assert!(SlotOwnership::parse(&text("1/A/A/")).unwrap().slots.is_empty());
     }
 
     #[test]
-    fn a_deed_lists_pledges() {
+    fn a_record_lists_migration_intents() {
         let written = text("7/A/A/0-9/granted:A:B=1-2,4/prepared:B:B=20");
-        let deed = Deed::parse(&written).unwrap();
-        let steps = [Step::Offered, Step::Granted, Step::Prepared].map(|step| deed.pledged(step));
+        let ownership = SlotOwnership::parse(&written).unwrap();
+        let steps = [Step::Offered, Step::Granted, Step::Prepared].map(|step| ownership.slots_with_intent(step));
         assert_eq!(steps, [SlotSet::default(), SlotSet::from_iter([1, 2, 4]), SlotSet::from_iter([20])]);
-        assert_eq!(deed.to_string(), written);
-        for pledges in ["taken:A:B=1", "granted:A=1", "granted:A:B=", "granted:A:B=1/offered:A:B=2"] {
-            assert_eq!(Deed::parse(&text(&alloc::format!("1/A/A/1/{pledges}"))), None, "{pledges}");
+        assert_eq!(ownership.to_string(), written);
+        for intents in ["taken:A:B=1", "granted:A=1", "granted:A:B=", "granted:A:B=1/offered:A:B=2"] {
+            assert_eq!(SlotOwnership::parse(&text(&alloc::format!("1/A/A/1/{intents}"))), None, "{intents}");
         }
     }
 
     #[test]
-    fn a_deed_lists_the_slots_with_copies() {
+    fn a_record_lists_the_slots_with_copies() {
         let written = text("7/A/A/0-9/>B=1-3/copied=1,3");
-        let deed = Deed::parse(&written).unwrap();
-        assert_eq!((&deed.copied, deed.to_string()), (&[1, 3].into(), written));
+        let ownership = SlotOwnership::parse(&written).unwrap();
+        assert_eq!((&ownership.copied, ownership.to_string()), (&[1, 3].into(), written));
         for copies in ["copied=", "copied", "copied=1/copied=2"] {
-            assert_eq!(Deed::parse(&text(&alloc::format!("1/A/A/1/{copies}"))), None, "{copies}");
+            assert_eq!(SlotOwnership::parse(&text(&alloc::format!("1/A/A/1/{copies}"))), None, "{copies}");
         }
     }
 
-    /// A server that loaded the file would call the voters that it lists, so only the deed is read.
-    fn released(file: &[u8]) -> Deed {
+    /// A server that loaded the file would call the voters that it lists, so only the ownership record is read.
+    fn released(file: &[u8]) -> SlotOwnership {
         let file = String::from_utf8_lossy(file);
         let written = file.split_once(" deed=").unwrap().1.split(|c: char| !c.is_ascii_graphic()).next().unwrap();
-        let deed = Deed::parse(written).unwrap();
-        assert_eq!(deed.to_string(), written);
-        deed
+        let ownership = SlotOwnership::parse(written).unwrap();
+        assert_eq!(ownership.to_string(), written);
+        ownership
     }
 
     #[test]
-    fn the_deeds_of_released_builds_are_read_whole() {
-        let deed = released(include_bytes!("../../../../tests/fixtures/released/f223e30/deed.rdb"));
-        let steps = [Step::Offered, Step::Granted, Step::Prepared].map(|step| deed.pledged(step));
+    fn the_records_of_released_builds_are_read_whole() {
+        let ownership = released(include_bytes!("../../../../tests/fixtures/released/f223e30/deed.rdb"));
+        let steps = [Step::Offered, Step::Granted, Step::Prepared].map(|step| ownership.slots_with_intent(step));
         assert_eq!(steps, [SlotSet::from_iter([10]), (0..=5).chain([7]).collect(), SlotSet::from_iter([9000])]);
-        assert_eq!(*deed.slots, (0..=8000).collect());
-        let deed = released(include_bytes!("../../../../tests/fixtures/released/97a9b4d/deed.rdb"));
-        assert_eq!((deed.copied, deed.open.into_keys().collect()), ([3300].into(), alloc::vec![3300]));
+        assert_eq!(*ownership.slots, (0..=8000).collect());
+        let ownership = released(include_bytes!("../../../../tests/fixtures/released/97a9b4d/deed.rdb"));
+        assert_eq!((ownership.copied, ownership.open.into_keys().collect()), ([3300].into(), alloc::vec![3300]));
     }
 
     #[test]
-    fn a_damaged_deed_is_refused_whole() {
+    fn a_damaged_record_is_refused_whole() {
         let forms =
             ["", "1/A/A", "-1/A/A/", "1/Aa/A/", "1/A/A/16384", "1/A/A/2-1", "1/A/A/1,", "1/A/A/1/", "1/A/A/1/é=1"];
         for form in forms.into_iter().chain(["1/A/A/1/>B", "1/A/A/1/B=1", "1/A/A/1/>B=1/<B=1"]) {
-            assert_eq!(Deed::parse(&text(form)), None, "{form}");
+            assert_eq!(SlotOwnership::parse(&text(form)), None, "{form}");
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Puts `CLUSTER SETSLOT` into the replication stream, and watches the replicas' acknowledgements. `cluster/src/relay.rs` has the rules.
+//! Puts `CLUSTER SETSLOT` into the replication stream, and watches the replicas' acknowledgements. `cluster/src/replicated_setslot.rs` has the rules.
 
 use crate::dispatch::membership::Membership;
-use cluster::{Caller, Relay, Relayed, Relays};
+use cluster::{Caller, PendingSetSlots, ReplicatedSetSlot, SetSlotOutcome};
 use engine::client::Kept;
 use engine::engine::{Action, Engine};
 use repl::{FieldFormat, ReplicaId};
@@ -10,15 +10,15 @@ use resp::Args;
 /// A `SETSLOT` that has been streamed and has not run yet.
 #[derive(Debug)]
 pub struct Request {
-    pub relay: Relay,
+    pub setslot: ReplicatedSetSlot,
     pub caller: Caller,
     pub words: Kept,
 }
 
 /// The requests that wait for replicas.
 #[derive(Debug, Default)]
-pub struct Relaying {
-    relays: Relays<ReplicaId, Request>,
+pub struct SetSlotReplication {
+    pending: PendingSetSlots<ReplicaId, Request>,
     /// Writes are paused, so the stream must not grow, and no wait ends.
     is_paused: bool,
 }
@@ -44,14 +44,14 @@ pub fn stream(engine: &mut Engine, membership: &mut Membership, words: &[String]
     }
 }
 
-impl Relaying {
-    /// Streams the running request. Returns whether it has to wait; [`Relaying::poll`] then returns it later.
+impl SetSlotReplication {
+    /// Streams the running request. Returns whether it has to wait; [`SetSlotReplication::poll`] then returns it later.
     pub fn begin(
         &mut self,
         engine: &mut Engine,
         membership: &mut Membership,
         now: u64,
-        (relay, caller): (Relay, Caller),
+        (setslot, caller): (ReplicatedSetSlot, Caller),
         args: &Args,
     ) -> bool {
         if !is_understood(engine, membership) {
@@ -63,26 +63,32 @@ impl Relaying {
         let node = membership.node();
         let online: Vec<_> =
             node.replicas().iter().filter(|(_, replica)| replica.is_online()).map(|(id, _)| id).collect();
-        let waits = relay.waits() && caller.client.is_some() && !online.is_empty();
+        let waits = setslot.waits() && caller.client.is_some() && !online.is_empty();
         if waits {
-            self.relays.begin(now, relay, node.offset(), online, Request { relay, caller, words: Kept::new(args) });
+            self.pending.begin(
+                now,
+                setslot,
+                node.offset(),
+                online,
+                Request { setslot, caller, words: Kept::new(args) },
+            );
             engine.actions.push_back(Action::AskReplicas);
         }
         waits
     }
 
     /// The next request whose wait is over.
-    pub fn poll(&mut self, engine: &Engine, membership: &Membership, now: u64) -> Option<(Request, Relayed)> {
+    pub fn poll(&mut self, engine: &Engine, membership: &Membership, now: u64) -> Option<(Request, SetSlotOutcome)> {
         self.is_paused = engine.script_suspended() || engine.pause.holds_writes(engine.steady_ms);
         if self.is_paused {
             return None;
         }
         let replicas = membership.node().replicas();
-        self.relays.poll(now, |id, offset| replicas.get(id).is_some_and(|replica| !replica.has_all(offset)))
+        self.pending.poll(now, |id, offset| replicas.get(id).is_some_and(|replica| !replica.has_all(offset)))
     }
 
-    /// When [`Relaying::poll`] has to be called again.
+    /// When [`SetSlotReplication::poll`] has to be called again.
     pub fn next_deadline(&self) -> Option<u64> {
-        self.relays.next_deadline().filter(|_| !self.is_paused)
+        self.pending.next_deadline().filter(|_| !self.is_paused)
     }
 }

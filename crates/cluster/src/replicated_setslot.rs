@@ -4,7 +4,7 @@
 //! they are earlier in the stream. `open_slots.rs` is the replica's side.
 //!
 //! ```text
-//!   Cluster::relay ─► the driver streams the command ─► Relays ─► Cluster::run_relayed ─► Cluster::restate ─► the driver streams that
+//!   Cluster::replicated_setslot ─► the driver streams the command ─► PendingSetSlots ─► Cluster::run_replicated_setslot ─► Cluster::restate ─► the driver streams that
 //! ```
 
 use crate::api::Facts;
@@ -22,7 +22,7 @@ const TIMEOUT_MS: u64 = 2000;
 
 /// A valid `SETSLOT` that the replicas are to get.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Relay {
+pub struct ReplicatedSetSlot {
     slot: u16,
     assigns: bool,
     concerns_shard: bool,
@@ -30,13 +30,13 @@ pub struct Relay {
     timeout_ms: u64,
 }
 
-impl Relay {
+impl ReplicatedSetSlot {
     pub(crate) fn of(cx: &Context, words: &[&[u8]], facts: &dyn Facts) -> Option<Self> {
         let [name, slot, action, rest @ ..] = words else { return None };
         let myself = cx.view.myself();
         // All replicas read one stream, and Redis reports the command as a critical error.
         let has_redis = || cx.view.replicas_of(myself.id).any(|node| !node.is_failed() && lacks_replicated_slots(node));
-        // In a commit quorum the deed tells the replicas.
+        // In a commit quorum the ownership record tells the replicas.
         if !name.eq_ignore_ascii_case(b"setslot") || !myself.is_primary() || cx.group.is_member() || has_redis() {
             return None;
         }
@@ -76,7 +76,7 @@ impl Relay {
 
 /// How the wait of a `SETSLOT` has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Relayed {
+pub enum SetSlotOutcome {
     /// All replicas that are still connected have the command: run it.
     Acknowledged,
     /// A replica has not acknowledged it in time: refuse it.
@@ -93,29 +93,29 @@ struct Waiting<R, T> {
 
 /// The commands that wait for replicas. `R` names a replica's connection, and `T` is what the driver keeps of a request.
 #[derive(Debug)]
-pub struct Relays<R, T>(VecDeque<Waiting<R, T>>);
+pub struct PendingSetSlots<R, T>(VecDeque<Waiting<R, T>>);
 
-impl<R, T> Default for Relays<R, T> {
+impl<R, T> Default for PendingSetSlots<R, T> {
     fn default() -> Self {
         Self(VecDeque::new())
     }
 }
 
-impl<R: Copy, T> Relays<R, T> {
+impl<R: Copy, T> PendingSetSlots<R, T> {
     /// A command has been streamed, and ends at `offset`. `replicas` are those that are online.
-    pub fn begin(&mut self, now: u64, relay: Relay, offset: u64, replicas: Vec<R>, request: T) {
+    pub fn begin(&mut self, now: u64, setslot: ReplicatedSetSlot, offset: u64, replicas: Vec<R>, request: T) {
         // The clock is rounded down to milliseconds.
-        let deadline = (relay.timeout_ms > 0).then(|| now.saturating_add(relay.timeout_ms).saturating_add(1));
+        let deadline = (setslot.timeout_ms > 0).then(|| now.saturating_add(setslot.timeout_ms).saturating_add(1));
         self.0.push_back(Waiting { offset, replicas, deadline, request });
     }
 
     /// The oldest command whose wait is over. `lacks` tells whether a replica is connected and has not acknowledged an offset.
-    pub fn poll(&mut self, now: u64, lacks: impl Fn(R, u64) -> bool) -> Option<(T, Relayed)> {
+    pub fn poll(&mut self, now: u64, lacks: impl Fn(R, u64) -> bool) -> Option<(T, SetSlotOutcome)> {
         let (at, end) = self.0.iter().enumerate().find_map(|(at, waiting)| {
             if !waiting.replicas.iter().any(|replica| lacks(*replica, waiting.offset)) {
-                return Some((at, Relayed::Acknowledged));
+                return Some((at, SetSlotOutcome::Acknowledged));
             }
-            waiting.deadline.is_some_and(|deadline| deadline <= now).then_some((at, Relayed::TimedOut))
+            waiting.deadline.is_some_and(|deadline| deadline <= now).then_some((at, SetSlotOutcome::TimedOut))
         })?;
         Some((self.0.remove(at)?.request, end))
     }
@@ -133,16 +133,16 @@ mod tests {
 
     #[test]
     fn a_command_waits_for_all_its_replicas_or_its_own_timeout() {
-        let (mut relays, acknowledged) =
-            (Relays::default(), |offsets: [u64; 2]| move |at: usize, end| offsets[at] < end);
+        let (mut pending, acknowledged) =
+            (PendingSetSlots::default(), |offsets: [u64; 2]| move |at: usize, end| offsets[at] < end);
         for (offset, timeout_ms) in [(10, 0), (20, 100), (30, 500)] {
-            let relay = Relay { slot: 1, assigns: false, concerns_shard: true, timeout_ms };
-            relays.begin(1000, relay, offset, vec![0, 1], offset);
+            let setslot = ReplicatedSetSlot { slot: 1, assigns: false, concerns_shard: true, timeout_ms };
+            pending.begin(1000, setslot, offset, vec![0, 1], offset);
         }
-        assert_eq!(relays.poll(1100, acknowledged([30, 9])), None);
-        assert_eq!(relays.next_deadline(), Some(1101));
-        assert_eq!(relays.poll(1101, acknowledged([30, 9])), Some((20, Relayed::TimedOut)));
-        let ends = [(); 3].map(|()| relays.poll(9000, acknowledged([30, 30])));
-        assert_eq!(ends, [Some((10, Relayed::Acknowledged)), Some((30, Relayed::Acknowledged)), None]);
+        assert_eq!(pending.poll(1100, acknowledged([30, 9])), None);
+        assert_eq!(pending.next_deadline(), Some(1101));
+        assert_eq!(pending.poll(1101, acknowledged([30, 9])), Some((20, SetSlotOutcome::TimedOut)));
+        let ends = [(); 3].map(|()| pending.poll(9000, acknowledged([30, 30])));
+        assert_eq!(ends, [Some((10, SetSlotOutcome::Acknowledged)), Some((30, SetSlotOutcome::Acknowledged)), None]);
     }
 }
