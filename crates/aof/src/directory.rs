@@ -179,8 +179,7 @@ impl Directory {
     /// Runs a job of [`Aof`](crate::Aof).
     pub fn run(&mut self, job: Job) -> Outcome {
         let result = match job.0 {
-            Work::Sync if breaks(Mutant::AofNoSync) => Ok(Done::Synced),
-            Work::Sync => self.sync(&self.increment).map(|()| Done::Synced),
+            Work::Sync => self.sync_increment().map(|()| Done::Synced),
             Work::Verify(len) => self.verify().and_then(|()| self.verify_lengths(len)).map(|()| Done::Nothing),
             Work::Prepare { increment, rdb, position } => {
                 self.prepare(increment, rdb, position).map(|(base, tail)| Done::Prepared { base, tail })
@@ -200,6 +199,13 @@ impl Directory {
             }
         };
         Outcome { result, removed: std::mem::take(&mut self.removed) }
+    }
+
+    fn sync_increment(&self) -> Result<(), AofError> {
+        if breaks(Mutant::AofNoSync) {
+            return Ok(());
+        }
+        self.sync(&self.increment)
     }
 
     pub(crate) fn prepare(
@@ -229,9 +235,17 @@ impl Directory {
         let base =
             self.create_after(self.manifest.base.as_ref(), if rdb { "base.rdb" } else { "base.aof" }, position)?;
         let file = self.base.insert(base).file.clone();
-        let is_listed = increment == Increment::Continuing || breaks(Mutant::AofListsAfterGap);
+        let is_listed = Self::is_listed_at_once(increment);
         let tail = (increment != Increment::None).then(|| self.add_increment(is_listed, position)).transpose()?;
         Ok((file, tail))
+    }
+
+    /// The manifest lists a new incremental file before the new base only if that file continues the listed ones.
+    fn is_listed_at_once(increment: Increment) -> bool {
+        if breaks(Mutant::AofListsAfterGap) {
+            return true;
+        }
+        increment == Increment::Continuing
     }
 
     pub(crate) fn add_increment(&mut self, is_listed: bool, position: Option<Position>) -> Result<Tail, AofError> {
@@ -311,7 +325,10 @@ impl Directory {
         }
         self.replace_manifest(manifest.text().as_bytes())?;
         self.manifest = manifest;
-        if breaks(Mutant::AofNoDirectorySync) { Ok(()) } else { self.sync_dir(&self.location.dir) }
+        if !breaks(Mutant::AofNoDirectorySync) {
+            self.sync_dir(&self.location.dir)?;
+        }
+        Ok(())
     }
 
     /// Writes a temporary file and renames it over the manifest. The temporary file is private, and is removed after an error.

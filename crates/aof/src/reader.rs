@@ -207,6 +207,14 @@ struct Reader<'a> {
     spans: Vec<Span>,
 }
 
+/// A transaction is replayed only if its `EXEC` is in the file.
+fn may_replay_transaction(has_exec: bool) -> bool {
+    if breaks(Mutant::AofHalfTransaction) {
+        return true;
+    }
+    has_exec
+}
+
 impl Reader<'_> {
     /// Replays the whole commands and transactions in `bytes` and returns their length.
     fn consume(&mut self, bytes: &[u8]) -> Result<usize, AofError> {
@@ -228,7 +236,8 @@ impl Reader<'_> {
                     self.forget_position();
                 }
                 Record::Multi => {
-                    if !self.find_exec(bytes, at, len)? && !breaks(Mutant::AofHalfTransaction) {
+                    let has_exec = self.find_exec(bytes, at, len)?;
+                    if !may_replay_transaction(has_exec) {
                         break;
                     }
                 }

@@ -174,10 +174,18 @@ impl Aof {
         };
         self.closed_bytes = self.size();
         self.tail = tail;
-        if let Some(tail) = self.tail.as_mut().filter(|_| !breaks(Mutant::AofForgetsDatabase)) {
+        self.select_database(db);
+        self.actions.push_back(Action::WriteBase { rewrite: self.rewrites.number, file: base });
+    }
+
+    /// A new incremental file begins by selecting the database that the stream had selected at the snapshot.
+    fn select_database(&mut self, db: Option<usize>) {
+        if breaks(Mutant::AofForgetsDatabase) {
+            return;
+        }
+        if let Some(tail) = &mut self.tail {
             tail.select_first(db);
         }
-        self.actions.push_back(Action::WriteBase { rewrite: self.rewrites.number, file: base });
     }
 
     pub(crate) fn installed(&mut self, base_bytes: u64, cleanup: Result<(), AofError>, context: &Context) {

@@ -209,7 +209,7 @@ impl Aof {
             Ok(Done::Synced) => self.stats.fsyncs += 1,
             Ok(Done::Prepared { base, tail }) => self.prepared(base, tail),
             Ok(Done::Installed { base_bytes, cleanup }) => self.installed(base_bytes, cleanup, context),
-            Err(error) if error.loses_data() && self.state == State::On && !breaks(Mutant::AofRetriesSync) => {
+            Err(error) if self.needs_new_base(&error) => {
                 self.fail(error);
                 return self.start_over();
             }
@@ -219,6 +219,14 @@ impl Aof {
         self.synced = running.covers;
         self.unsynced_since_ms = running.uncovered_since_ms;
         self.release_replies(context);
+    }
+
+    /// Whether a job's error makes the current files unusable. A failed sync does, because the kernel may have dropped the pages.
+    fn needs_new_base(&self, error: &AofError) -> bool {
+        if breaks(Mutant::AofRetriesSync) {
+            return false;
+        }
+        error.loses_data() && self.state == State::On
     }
 
     /// The next thing for the driver to do.
@@ -425,11 +433,7 @@ impl Aof {
 
     /// Releases the replies that the policy allows.
     fn release_replies(&mut self, context: &Context) {
-        let is_late = self.unsynced_since_ms.is_some_and(|since_ms| context.now_ms - since_ms >= UNSYNCED_MS_MAX);
-        let is_delayed = is_late
-            && self.is_healthy()
-            && self.policy(context) == Fsync::EverySec
-            && !breaks(Mutant::AofNoBackPressure);
+        let is_delayed = self.is_sync_overdue(context);
         if !std::mem::replace(&mut self.is_delayed, is_delayed) && is_delayed {
             self.stats.delayed_fsyncs += 1;
             self.log(
@@ -441,12 +445,9 @@ impl Aof {
             // The two seconds start when the promise does.
             self.unsynced_since_ms = self.unsynced_since_ms.map(|_| context.now_ms);
         }
-        let waits = is_delayed || self.syncs_first(context) && !breaks(Mutant::AofReplyBeforeSync);
-        // While a rewrite switches files nothing is written, and a killed process would take acknowledged writes with it.
-        let is_switching = self.rewrites.is_preparing() && self.is_healthy() && !breaks(Mutant::AofReplyBeforeWrite);
-        let allowed = if waits {
+        let allowed = if is_delayed || self.replies_wait_for_sync(context) {
             self.synced
-        } else if is_switching {
+        } else if self.replies_wait_for_write() {
             self.written
         } else {
             self.seen
@@ -454,16 +455,48 @@ impl Aof {
         self.decided = self.decided.max(allowed.seq);
     }
 
+    /// Under `everysec` writers wait once a change has been unsynced for [`UNSYNCED_MS_MAX`].
+    fn is_sync_overdue(&self, context: &Context) -> bool {
+        if breaks(Mutant::AofNoBackPressure) {
+            return false;
+        }
+        let is_late = self.unsynced_since_ms.is_some_and(|since_ms| context.now_ms - since_ms >= UNSYNCED_MS_MAX);
+        is_late && self.is_healthy() && self.policy(context) == Fsync::EverySec
+    }
+
+    /// Under `always` a reply leaves only after the sync of its change.
+    fn replies_wait_for_sync(&self, context: &Context) -> bool {
+        if breaks(Mutant::AofReplyBeforeSync) {
+            return false;
+        }
+        self.syncs_first(context)
+    }
+
+    /// While a rewrite switches files nothing is written, so a killed process would lose the writes that it acknowledged meanwhile.
+    fn replies_wait_for_write(&self) -> bool {
+        if breaks(Mutant::AofReplyBeforeWrite) {
+            return false;
+        }
+        self.rewrites.is_preparing() && self.is_healthy()
+    }
+
+    /// The offset up to which replicas may be fed. While the files are incomplete the replicas hold the only other copy, so there is no limit.
+    fn feed_limit(&self, context: &Context) -> Option<u64> {
+        if breaks(Mutant::AofFeedsBeforeWrite) {
+            return None;
+        }
+        let limit = if self.syncs_first(context) { self.synced } else { self.written };
+        self.is_healthy().then_some(limit.offset)
+    }
+
     fn register(&self, node: &mut Node, context: &Context) {
-        let released = if self.syncs_first(context) { self.synced.offset } else { self.written.offset };
         let archived = self
             .archive
             .offsets()
             .filter(|offsets| self.settings.archive_bytes > 0 && offsets.end >= node.log().first());
         let reader = AofReader {
             unwritten: self.follows_log().then_some(self.written.offset),
-            // While the files are incomplete the replicas hold the only other copy, so they get everything.
-            released: (self.is_healthy() && !breaks(Mutant::AofFeedsBeforeWrite)).then_some(released),
+            released: self.feed_limit(context),
             archived: archived.map(|offsets| offsets.start),
         };
         node.set_aof_reader((self.state != State::Off).then_some(reader));
@@ -487,7 +520,10 @@ impl Aof {
     }
 
     fn refuse_waiting(&mut self) {
-        if self.decided < self.seen.seq && !breaks(Mutant::AofFailureAcknowledges) {
+        if breaks(Mutant::AofFailureAcknowledges) {
+            return;
+        }
+        if self.decided < self.seen.seq {
             // Later replies get a sequence number outside the refused range.
             self.seen.seq.0 += 1;
             self.refused = CommitSeq(self.decided.0 + 1)..self.seen.seq;

@@ -174,17 +174,23 @@ impl Node {
         if self.is_changing {
             return None;
         }
-        let end = self.offset();
-        let has_all =
-            |replica: &Progress| replica.has_all(end) || breaks(Mutant::FailOverAtOnce) && replica.is_online();
         if let Some((host, port)) = self.failover.target.as_ref().filter(|_| self.failover.is_named) {
             let id = self.replicas.find(host, *port)?;
-            return has_all(&self.replicas.table[&id]).then(|| (host.clone(), *port));
+            return self.is_caught_up(&self.replicas.table[&id]).then(|| (host.clone(), *port));
         }
         let best = self.online_candidates().map(|(_, contact)| contact.priority()).min()?;
-        let ready = self.online_candidates().filter(|(replica, _)| has_all(replica)).map(|(_, contact)| contact);
+        let ready =
+            self.online_candidates().filter(|(replica, _)| self.is_caught_up(replica)).map(|(_, contact)| contact);
         let ready = ready.min_by_key(|contact| contact.priority())?;
         (is_late || ready.priority() == best).then(|| (String::from(ready.ip()), ready.port))
+    }
+
+    /// Whether a replica has acknowledged the whole stream, so that a failover to it loses nothing.
+    fn is_caught_up(&self, replica: &Progress) -> bool {
+        if breaks(Mutant::FailOverAtOnce) {
+            return replica.is_online();
+        }
+        replica.has_all(self.offset())
     }
 
     /// Those that could be asked to take over, and were not.
@@ -256,18 +262,31 @@ impl Node {
         if self.is_clustered() {
             return Err(PsyncError::FailoverInCluster);
         }
-        // Data that was given up is of no history, whatever the name says that it had a part in.
-        let ours = self.lineage.position().map(|(ours, _)| ours);
-        let is_ours = ours.is_some_and(|ours| ours.as_str().as_bytes().eq_ignore_ascii_case(id));
-        if !is_ours && !breaks(Mutant::TakeAnyRole) {
+        if !self.has_data_of(id) {
             return Err(PsyncError::FailoverOfAnotherHistory);
         }
-        if !self.link.as_ref().is_some_and(Link::was_ever_up) && !breaks(Mutant::RestartedTakesRole) {
+        if !self.has_followed_primary() {
             return Err(PsyncError::NoPrimaryLink);
         }
         self.promote(now_ms);
         self.actions.push_back(Action::SaveRole);
         Ok(())
+    }
+
+    /// Whether the data belongs to the history `id`. Unknown or dropped data belongs to none, although its replication ID remains.
+    fn has_data_of(&self, id: &[u8]) -> bool {
+        if breaks(Mutant::TakeAnyRole) {
+            return true;
+        }
+        self.lineage.position().is_some_and(|(ours, _)| ours.as_str().as_bytes().eq_ignore_ascii_case(id))
+    }
+
+    /// Whether this process has had a link to its present primary.
+    fn has_followed_primary(&self) -> bool {
+        if breaks(Mutant::RestartedTakesRole) {
+            return true;
+        }
+        self.link.as_ref().is_some_and(Link::was_ever_up)
     }
 
     /// The target answers as our primary, if there is a fail-over.
@@ -333,8 +352,7 @@ impl Node {
 
     /// The stop goes on as soon as the replicas have everything.
     fn catch_up(&mut self, now_ms: i64, plan: StopPlan) -> StopAdvice {
-        let waits =
-            plan.wait && !breaks(Mutant::StopAtOnce) && now_ms < plan.deadline_ms && !self.replicas_caught_up(plan);
+        let waits = self.must_wait_for_replicas(now_ms, plan);
         self.stop = Some(Stop { plan: StopPlan { wait: waits, ..plan }, step: StopStep::CatchUp });
         if !waits {
             return StopAdvice::Go;
@@ -343,6 +361,14 @@ impl Node {
         self.ask_replicas();
         self.notice("Waiting for replicas before shutting down.".into());
         StopAdvice::Wait
+    }
+
+    /// A stop waits for lagging replicas until its deadline, unless the plan says otherwise.
+    fn must_wait_for_replicas(&self, now_ms: i64, plan: StopPlan) -> bool {
+        if breaks(Mutant::StopAtOnce) {
+            return false;
+        }
+        plan.wait && now_ms < plan.deadline_ms && !self.replicas_caught_up(plan)
     }
 
     /// Whether the replicas have all that was written, and all that is being written, where the stop waits for that.

@@ -339,8 +339,11 @@ impl Handshake {
     }
 
     fn after_login(&mut self) -> Vec<u8> {
+        if breaks(Mutant::FollowsAnyGroup) {
+            return self.after_group();
+        }
         let name = self.identity.group_name;
-        let Some(request) = name.request().filter(|_| !breaks(Mutant::FollowsAnyGroup)) else {
+        let Some(request) = name.request() else {
             return self.after_group();
         };
         self.awaiting = Await::Group;

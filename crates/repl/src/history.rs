@@ -106,10 +106,24 @@ impl History {
     /// promoted, or a primary's data gets a new name.
     pub fn shift(&mut self, id: ReplicationId, offset: u64) {
         self.second_id = self.id;
-        // The old id's replicas ask for the byte after what they have: with everything that
-        // we have, that is offset + 1, which must still be granted.
-        self.second_offset = offset as i64 + i64::from(!breaks(Mutant::SecondIdTooShort));
+        self.second_offset = Self::fork_offset(offset);
         self.id = id;
+    }
+
+    /// The second offset of a history that ends at `end`. A replica that has all of it asks for `end + 1`, which must be granted.
+    fn fork_offset(end: u64) -> i64 {
+        if breaks(Mutant::SecondIdTooShort) {
+            return end as i64;
+        }
+        end as i64 + 1
+    }
+
+    /// Whether a replica that asks for `offset` under the second ID has bytes that the current history lacks.
+    fn is_beyond_fork(&self, offset: i64) -> bool {
+        if breaks(Mutant::SecondIdForEver) {
+            return false;
+        }
+        offset > self.second_offset
     }
 
     /// Answers `PSYNC id offset`. `kept` is the first position and the end of the backlog, if there is one.
@@ -123,7 +137,7 @@ impl History {
             if self.second_offset < 0 || !is(&self.second_id) {
                 return FullResync(Refusal::UnknownId);
             }
-            if offset > self.second_offset && !breaks(Mutant::SecondIdForEver) {
+            if self.is_beyond_fork(offset) {
                 return FullResync(Refusal::BeyondSecondId);
             }
         }

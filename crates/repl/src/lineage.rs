@@ -178,21 +178,31 @@ impl Lineage {
 
     /// The server follows a primary from now on, this or another one. Data that was recorded stays known: it may be a part of the primary's.
     pub fn follow(&mut self) {
-        self.role = match self.role {
-            Role::Unrecorded if breaks(Mutant::UnrecordedIsKnown) => Role::Replica(Data::Known),
-            Role::Unrecorded => Role::Replica(Data::Unknown),
-            Role::Primary => Role::Replica(Data::Known),
-            Role::Replica(data) => Role::Replica(data),
-        };
+        self.role = Role::Replica(self.data_as_replica());
         self.transaction.clear();
         self.check();
+    }
+
+    /// The state of the data once the server follows a primary. Unrecorded changes have no offset.
+    fn data_as_replica(&self) -> Data {
+        if breaks(Mutant::UnrecordedIsKnown) && self.role == Role::Unrecorded {
+            return Data::Known;
+        }
+        match self.role {
+            Role::Unrecorded => Data::Unknown,
+            Role::Primary => Data::Known,
+            Role::Replica(data) => data,
+        }
     }
 
     /// The bytes of a command of the primary that has been run, or, within a transaction, that waits for its end.
     #[inline]
     pub fn receive(&mut self, bytes: &[u8], in_transaction: bool) {
         assert!(self.role == Role::Replica(Data::Known), "a stream continues known data");
-        if in_transaction && !breaks(Mutant::HalfTransaction) {
+        if breaks(Mutant::HalfTransaction) {
+            return self.log.push(bytes);
+        }
+        if in_transaction {
             self.transaction.extend_from_slice(bytes);
             return;
         }
@@ -259,7 +269,7 @@ impl Lineage {
         assert!(data != Data::Missing, "a primary has data");
         let known = data == Data::Known;
         let old = known.then_some(self.history.id);
-        let id = if breaks(Mutant::PromotedKeepsName) { self.history.id } else { id };
+        let id = self.id_after_promotion(id);
         if known {
             self.history.shift(id, self.log.end());
         } else {
@@ -269,6 +279,14 @@ impl Lineage {
         self.transaction.clear();
         self.check();
         old
+    }
+
+    /// A promoted replica takes a new replication ID, because the old primary may write other bytes under the old one.
+    fn id_after_promotion(&self, fresh: ReplicationId) -> ReplicationId {
+        if breaks(Mutant::PromotedKeepsName) {
+            return self.history.id;
+        }
+        fresh
     }
 
     /// The history gets another name, and its old ones are forgotten: nobody can go on.

@@ -92,15 +92,26 @@ pub enum OldData {
 impl OldData {
     pub(crate) fn choose(policy: DataPolicy, same_history: bool, is_empty: bool) -> Self {
         match policy {
-            DataPolicy::SwapDb if same_history || breaks(Mutant::OldDataIsServed) => Self::Served,
-            DataPolicy::SwapDb => Self::Hidden,
+            DataPolicy::SwapDb => Self::beside_new_data(same_history),
             DataPolicy::FlushBeforeLoad => Self::Dropped,
-            // Where there is no old data a file would protect nothing.
-            DataPolicy::OnEmptyDb | DataPolicy::Disabled if is_empty || breaks(Mutant::OldDataGoesFirst) => {
-                Self::Dropped
-            }
-            DataPolicy::OnEmptyDb | DataPolicy::Disabled => Self::Kept,
+            DataPolicy::OnEmptyDb | DataPolicy::Disabled => Self::until_file_is_whole(is_empty),
         }
+    }
+
+    /// While the new data is built beside it, the old data is served only if both have the same history.
+    fn beside_new_data(same_history: bool) -> Self {
+        if breaks(Mutant::OldDataIsServed) {
+            return Self::Served;
+        }
+        if same_history { Self::Served } else { Self::Hidden }
+    }
+
+    /// The old data stays until the new data is in a file. Without old data a file would protect nothing.
+    fn until_file_is_whole(is_empty: bool) -> Self {
+        if breaks(Mutant::OldDataGoesFirst) {
+            return Self::Dropped;
+        }
+        if is_empty { Self::Dropped } else { Self::Kept }
     }
 }
 

@@ -285,7 +285,10 @@ impl Node {
 
     /// Whether something comes from the present attempt to follow the primary.
     fn is_current_attempt(&self, attempt: u64) -> bool {
-        attempt == self.attempt || breaks(Mutant::OldAttemptCounts)
+        if breaks(Mutant::OldAttemptCounts) {
+            return true;
+        }
+        attempt == self.attempt
     }
 
     /// The next thing to be done outside, in order.

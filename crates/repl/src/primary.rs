@@ -169,11 +169,10 @@ impl Node {
     /// # Errors
     /// If it is such a replica.
     pub fn can_serve_replicas(&self) -> Result<(), PsyncError> {
-        if self.is_replica() && !self.is_linked() && !breaks(Mutant::ServeWithoutLink) {
-            Err(PsyncError::NoPrimaryLink)
-        } else {
-            Ok(())
+        if breaks(Mutant::ServeWithoutLink) {
+            return Ok(());
         }
+        if self.is_replica() && !self.is_linked() { Err(PsyncError::NoPrimaryLink) } else { Ok(()) }
     }
 
     fn log_refusal(&mut self, why: Refusal, name: &str, id: &[u8], offset: i64) {
@@ -472,33 +471,53 @@ impl Node {
 
     /// Once a second: heartbeats, time-outs, whether the stream is still to be recorded.
     pub(crate) fn tick_replicas(&mut self, now_ms: i64) {
-        // A replica passes on its primary's heartbeats. One more would be one more thing for the target of a fail-over to catch up with.
-        // Without a time limit the others would take this server for dead before that ends.
-        let is_urgent = self.failover.stage != Stage::None && self.failover.deadline_ms.is_some();
-        let quiet = self.is_replica() || is_urgent || self.is_paused_by_cluster() || breaks(Mutant::NoHeartbeats);
-        // The nodes of a cluster take a replica at offset 0 for one that is still loading, and hide it from clients.
-        let is_due =
-            self.seconds % self.settings.heartbeat_s.max(1) == 0 || (self.is_clustered() && self.offset() == 0);
-        if !quiet && !self.replicas.is_empty() && is_due {
+        if self.is_heartbeat_due() {
             self.actions.push_back(Action::Append(Signal::Heartbeat));
         }
-        let late: Vec<ReplicaId> = self
-            .replicas
-            .iter()
-            .filter(|(_, replica)| replica.is_online() && now_ms - replica.heard_ms() > self.settings.timeout_ms)
-            .filter(|_| !breaks(Mutant::SilentReplicaStays))
-            .map(|(id, _)| id)
-            .collect();
-        for id in late {
+        self.close_silent_replicas(now_ms);
+        self.replicas.timeline.forget(self.replicas.acknowledged().min().unwrap_or(u64::MAX));
+        self.keep_waiting_replicas_alive();
+        self.free_backlog_if_unused(now_ms);
+    }
+
+    fn is_heartbeat_due(&self) -> bool {
+        if breaks(Mutant::NoHeartbeats) {
+            return false;
+        }
+        // A heartbeat would give the target of a failover more to catch up with. A failover without a time limit still gets heartbeats,
+        // or the other replicas would time out.
+        let is_failing_over = self.failover.stage != Stage::None && self.failover.deadline_ms.is_some();
+        // A replica only passes on the heartbeats of its primary.
+        if self.is_replica() || is_failing_over || self.is_paused_by_cluster() || self.replicas.is_empty() {
+            return false;
+        }
+        // The nodes of a cluster take a replica at offset 0 for one that is still loading, and hide it from clients.
+        self.seconds % self.settings.heartbeat_s.max(1) == 0 || (self.is_clustered() && self.offset() == 0)
+    }
+
+    /// Disconnects the online replicas that have sent nothing for `repl-timeout`.
+    fn close_silent_replicas(&mut self, now_ms: i64) {
+        if breaks(Mutant::SilentReplicaStays) {
+            return;
+        }
+        let is_silent =
+            |replica: &Progress| replica.is_online() && now_ms - replica.heard_ms() > self.settings.timeout_ms;
+        let silent: Vec<ReplicaId> =
+            self.replicas.iter().filter(|(_, replica)| is_silent(replica)).map(|(id, _)| id).collect();
+        for id in silent {
             let name = self.replicas.name(id);
             self.warn(format!("Disconnecting timedout replica (streaming sync): {name}"));
             self.actions.push_back(Action::CloseReplica(id));
         }
-        self.replicas.timeline.forget(self.replicas.acknowledged().min().unwrap_or(u64::MAX));
-        let waiting =
-            self.replicas.table.iter().filter(|(_, replica)| replica.is_waiting() && !breaks(Mutant::NoSignsOfLife));
+    }
+
+    /// A replica that waits for its full sync gets no stream, and would time out without a keepalive.
+    fn keep_waiting_replicas_alive(&mut self) {
+        if breaks(Mutant::NoSignsOfLife) {
+            return;
+        }
+        let waiting = self.replicas.table.iter().filter(|(_, replica)| replica.is_waiting());
         self.actions.extend(waiting.map(|(id, _)| Action::KeepAlive(*id)));
-        self.free_backlog_if_unused(now_ms);
     }
 
     fn free_backlog_if_unused(&mut self, now_ms: i64) {

@@ -96,8 +96,11 @@ impl Progress {
 
     /// One that needs everything: it has nothing until it says so, however long ago all was sent.
     pub(crate) fn waiting(old_sync: bool, end: u64, now_ms: i64, tcp_merges: bool) -> Self {
-        let acknowledged = breaks(Mutant::SentIsAcknowledged).then_some(end);
-        Self::new(ReplicaState::Waiting { since_ms: now_ms, old_sync }, end, acknowledged, now_ms, tcp_merges)
+        let state = ReplicaState::Waiting { since_ms: now_ms, old_sync };
+        if breaks(Mutant::SentIsAcknowledged) {
+            return Self::new(state, end, Some(end), now_ms, tcp_merges);
+        }
+        Self::new(state, end, None, now_ms, tcp_merges)
     }
 
     /// How far it is.
@@ -175,7 +178,10 @@ impl Progress {
 
     /// What it needs kept of the log: nothing before its full sync has begun.
     pub(crate) fn needs(&self) -> Needs {
-        if self.is_waiting() || breaks(Mutant::TrimPastReplica) { Needs::Nothing } else { Needs::From(self.cursor) }
+        if breaks(Mutant::TrimPastReplica) {
+            return Needs::Nothing;
+        }
+        if self.is_waiting() { Needs::Nothing } else { Needs::From(self.cursor) }
     }
 
     /// Its full sync begins: it will have everything up to `end`. Says whether it had used the old `SYNC`.
@@ -200,14 +206,18 @@ impl Progress {
         let ReplicaState::Transferring { since_ms, by_mark, .. } = self.state else {
             panic!("only a transfer that has begun can end")
         };
-        self.state = if by_mark && !breaks(Mutant::StreamBeforeMark) {
-            ReplicaState::AwaitingAck
-        } else {
-            ReplicaState::Streaming
-        };
+        self.state = Self::state_after_transfer(by_mark);
         self.acknowledged_ms = now_ms;
         self.heard_ms = now_ms;
         now_ms - since_ms
+    }
+
+    /// After an RDB that ends with a mark, the stream waits for an acknowledgement: the replica would read it as part of the RDB.
+    fn state_after_transfer(by_mark: bool) -> ReplicaState {
+        if breaks(Mutant::StreamBeforeMark) {
+            return ReplicaState::Streaming;
+        }
+        if by_mark { ReplicaState::AwaitingAck } else { ReplicaState::Streaming }
     }
 
     /// It lives, but says nothing about what it has: it is loading.
@@ -253,7 +263,11 @@ impl Progress {
     /// Whether the kernel holds something back that is to go now.
     #[inline]
     pub(crate) fn take_flush(&mut self, may_flush: bool) -> bool {
-        may_flush && core::mem::take(&mut self.is_corked) && !breaks(Mutant::KeepBackForEver)
+        if breaks(Mutant::KeepBackForEver) {
+            self.is_corked &= !may_flush;
+            return false;
+        }
+        may_flush && core::mem::take(&mut self.is_corked)
     }
 
     /// Whether it is further behind `end` than the limit allows.

@@ -26,9 +26,16 @@ pub struct Offer {
 impl Offer {
     /// Whether it has the first `offset` bytes of the history `id`.
     fn reaches(&self, id: ReplicationId, offset: u64) -> bool {
-        let History { id: current, second_id, second_offset } = self.history;
-        let is_before_fork = i128::from(offset) < i128::from(second_offset) || breaks(Mutant::SyncIgnoresFork);
-        (id == current && offset <= self.offset) || (id == second_id && is_before_fork)
+        let History { id: current, second_id, .. } = self.history;
+        (id == current && offset <= self.offset) || (id == second_id && self.is_before_fork(offset))
+    }
+
+    /// Whether the first `offset` bytes of the primary's previous history are also part of its current one.
+    fn is_before_fork(&self, offset: u64) -> bool {
+        if breaks(Mutant::SyncIgnoresFork) {
+            return true;
+        }
+        i128::from(offset) < i128::from(self.history.second_offset)
     }
 
     /// Whether it provably has every write of the data at this position.
@@ -62,7 +69,10 @@ pub(crate) struct Guard {
 impl Guard {
     /// The operator's word covers one sync with one primary, and not whatever that address holds later.
     pub fn end_consent(&mut self) {
-        self.has_consent &= breaks(Mutant::SyncConsentLasts);
+        if breaks(Mutant::SyncConsentLasts) {
+            return;
+        }
+        self.has_consent = false;
     }
 
     pub fn note_drop(&mut self, offer: Offer) {
@@ -71,7 +81,10 @@ impl Guard {
 
     /// The rule: what the full sync of this attempt could erase for good.
     fn at_risk(&self, attempt: u64, own: &Lineage, is_empty: bool, offer: &Offer) -> Option<AtRisk> {
-        if self.has_consent || self.vouched_attempt == Some(attempt) || breaks(Mutant::SyncKeepsNothing) {
+        if breaks(Mutant::SyncKeepsNothing) {
+            return None;
+        }
+        if self.has_consent || self.vouched_attempt == Some(attempt) {
             return None;
         }
         if own.is_missing() {

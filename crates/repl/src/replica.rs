@@ -144,8 +144,7 @@ impl Node {
     pub(crate) fn retry_link(&mut self, now_ms: i64, wait_ms: i64) {
         self.leave_link(now_ms);
         if let Some(link) = &mut self.link {
-            let wait_ms = if breaks(Mutant::NoRetry) { i64::MAX / 2 } else { wait_ms };
-            link.state = LinkState::Waiting { until_ms: now_ms + wait_ms };
+            link.state = LinkState::Waiting { until_ms: retry_at_ms(now_ms, wait_ms) };
         }
     }
 
@@ -167,7 +166,7 @@ impl Node {
 
     pub(crate) fn link_tick(&mut self, now_ms: i64) {
         let Some(link) = &self.link else { return };
-        let is_silent = now_ms - link.heard_ms > self.settings.timeout_ms && !breaks(Mutant::SilentPrimaryStays);
+        let is_silent = self.is_primary_silent(now_ms, link);
         if self.is_unasked_target() && self.target_is_overdue(now_ms) {
             return self.target_failed(now_ms, "Failover target does not answer in time");
         }
@@ -192,6 +191,14 @@ impl Node {
         }
     }
 
+    /// Whether the primary has sent nothing for `repl-timeout`.
+    fn is_primary_silent(&self, now_ms: i64, link: &Link) -> bool {
+        if breaks(Mutant::SilentPrimaryStays) {
+            return false;
+        }
+        now_ms - link.heard_ms > self.settings.timeout_ms
+    }
+
     /// Whether the handshake asks the other side to become the primary. In a commit quorum only an election does that.
     fn hands_role_over(&self) -> bool {
         self.failover.stage == Stage::InProgress && !self.is_elective
@@ -212,8 +219,7 @@ impl Node {
     }
 
     pub(crate) fn link_opened(&mut self, now_ms: i64, identity: Identity) {
-        let have =
-            self.lineage.position().map(|(id, offset)| (id, offset + 1 + u64::from(breaks(Mutant::AskOneByteTooFar))));
+        let have = self.lineage.position().map(|(id, offset)| (id, psync_offset(offset)));
         self.notice(match have {
             Some((history, next)) => format!("Trying a partial resynchronization (request {history}:{next})."),
             None => "Partial resynchronization not possible (no cached master)".into(),
@@ -324,11 +330,7 @@ impl Node {
             link.found_idle(now_ms);
         }
         let refused = match error {
-            // It has taken over when it was asked first, and its answer was lost.
-            HandshakeError::IsPrimary(_)
-                if self.failover.asked_in.is_some_and(|first| first != self.attempt)
-                    && !breaks(Mutant::DenySuccessor) =>
-            {
+            HandshakeError::IsPrimary(_) if self.target_was_asked_before() => {
                 self.end_failover();
                 return self.retry_link(now_ms, 0);
             }
@@ -351,6 +353,14 @@ impl Node {
         } else {
             self.retry_link(now_ms, self.reconnect_delay_ms(now_ms));
         }
+    }
+
+    /// Whether an earlier attempt asked the target to take over. If the target is a primary now, it did so and its reply was lost.
+    fn target_was_asked_before(&self) -> bool {
+        if breaks(Mutant::DenySuccessor) {
+            return false;
+        }
+        self.failover.asked_in.is_some_and(|first| first != self.attempt)
     }
 
     fn reconnect_delay_ms(&self, now_ms: i64) -> i64 {
@@ -439,7 +449,7 @@ impl Node {
         if !breaks(Mutant::ReplicasOutliveData) {
             self.close_replicas();
         }
-        self.lineage.adopt(offer.history.id, offer.offset + u64::from(breaks(Mutant::AdoptOneByteTooMuch)));
+        self.lineage.adopt(offer.history.id, offset_after_full_sync(&offer));
         self.replicas.timeline.clear();
         self.actions.push_back(Action::Acknowledge);
         self.check_role();
@@ -502,4 +512,28 @@ impl Node {
             self.give_up_data(false);
         }
     }
+}
+
+/// When the next attempt to follow the primary begins.
+fn retry_at_ms(now_ms: i64, wait_ms: i64) -> i64 {
+    if breaks(Mutant::NoRetry) {
+        return now_ms + i64::MAX / 2;
+    }
+    now_ms + wait_ms
+}
+
+/// The argument of `PSYNC` for data at `offset`: the first byte that the replica lacks.
+fn psync_offset(offset: u64) -> u64 {
+    if breaks(Mutant::AskOneByteTooFar) {
+        return offset + 2;
+    }
+    offset + 1
+}
+
+/// After a full sync the replica is at exactly the offset that the primary announced.
+fn offset_after_full_sync(offer: &Offer) -> u64 {
+    if breaks(Mutant::AdoptOneByteTooMuch) {
+        return offer.offset + 1;
+    }
+    offer.offset
 }

@@ -28,7 +28,10 @@ const TAG_PERIODS: u64 = 5;
 impl Sentinel {
     /// Whether connections begin with a comparison of names.
     pub(crate) fn checks_names(&self) -> bool {
-        self.options.group_name.is_set() && !breaks(Mutant::WatchesAnyGroup)
+        if breaks(Mutant::WatchesAnyGroup) {
+            return false;
+        }
+        self.options.group_name.is_set()
     }
 
     /// The reply to the `INFO` with which a connection begins.
@@ -66,7 +69,7 @@ impl Sentinel {
             return;
         }
         let (run_id, now) = (String::from_utf8_lossy(run_id).into_owned(), self.now);
-        let Some(why) = self.options.group_name.objection(name).filter(|_| !breaks(Mutant::HearsAnyGroup)) else {
+        let Some(why) = self.objection_to_hellos(name) else {
             self.strangers.remove(&run_id);
             return;
         };
@@ -78,6 +81,14 @@ impl Sentinel {
             self.log_refusal(format!("the hellos of sentinel {run_id}: {why}"));
         }
         self.strangers.insert(run_id, now + self.periods.publish * TAG_PERIODS);
+    }
+
+    /// Why the hellos of a sentinel with this `group-name` are ignored, if they are.
+    fn objection_to_hellos(&self, name: &[u8]) -> Option<String> {
+        if breaks(Mutant::HearsAnyGroup) {
+            return None;
+        }
+        self.options.group_name.objection(name)
     }
 
     /// Whether the sentinel with this run ID has lately told another name.
