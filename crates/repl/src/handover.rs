@@ -42,17 +42,7 @@ impl Node {
         let target = match request.target {
             None if self.candidates().next().is_none() => return Err(FailoverError::NoCandidates),
             None => None,
-            Some((host, port)) => {
-                let port = u16::try_from(port).map_err(|_| FailoverError::UnknownTarget)?;
-                let id = self.replicas.find(&host, port).ok_or(FailoverError::UnknownTarget)?;
-                if !self.replicas.table[&id].is_online() {
-                    return Err(FailoverError::TargetNotOnline);
-                }
-                if self.is_elective && !self.replicas.contacts[&id].is_member {
-                    return Err(FailoverError::TargetNotMember);
-                }
-                Some((host, port))
-            }
+            Some((host, port)) => Some(self.check_target(host, port)?),
         };
         self.notice(match &target {
             Some((host, port)) => format!("FAILOVER requested to {host}:{port}."),
@@ -60,6 +50,19 @@ impl Node {
         });
         self.begin_failover(now_ms, target, request.timeout_ms.map(|ms| now_ms.saturating_add(ms)), request.force);
         Ok(())
+    }
+
+    /// A target that the operator names must be an online replica, and in a commit quorum a member.
+    fn check_target(&self, host: String, port: i64) -> Result<(String, u16), FailoverError> {
+        let port = u16::try_from(port).map_err(|_| FailoverError::UnknownTarget)?;
+        let id = self.replicas.find(&host, port).ok_or(FailoverError::UnknownTarget)?;
+        if !self.replicas.table[&id].is_online() {
+            return Err(FailoverError::TargetNotOnline);
+        }
+        if self.is_elective && !self.replicas.contacts[&id].is_member {
+            return Err(FailoverError::TargetNotMember);
+        }
+        Ok((host, port))
     }
 
     /// `FAILOVER ABORT`.
@@ -137,28 +140,38 @@ impl Node {
         if self.failover.stage != Stage::WaitForSync {
             return None;
         }
-        let is_late =
-            now_ms >= self.failover.prefer_until_ms || self.failover.deadline_ms.is_some_and(|at| now_ms >= at);
-        if let Some((host, port)) = self.ready_target(is_late).filter(|_| is_ready) {
-            self.notice(format!("Failover target {host}:{port} is synced, failing over."));
-            let priority = |of: &str, at: u16| {
-                self.online_candidates().find(|(_, c)| (c.ip(), c.port) == (of, at)).map(|(_, c)| c.priority())
-            };
-            let best = self.online_candidates().map(|(_, contact)| contact.priority()).min();
-            if !self.failover.is_named && priority(&host, port) > best {
-                self.notice("A replica with a better priority is late and was not waited for.".into());
-            }
+        let has_timed_out = self.failover.deadline_ms.is_some_and(|at| now_ms >= at);
+        let is_late = has_timed_out || now_ms >= self.failover.prefer_until_ms;
+        if is_ready && let Some((host, port)) = self.ready_target(is_late) {
+            self.log_successor(&host, port);
             return Some((host, port));
         }
-        if self.failover.deadline_ms.is_some_and(|at| now_ms >= at) {
-            match self.failover.target.clone() {
-                Some((host, port)) if self.failover.force => {
-                    self.notice(format!("FAILOVER to {host}:{port} time out exceeded, failing over."));
-                    return Some((host, port));
-                }
-                Some(_) | None => self.abort_failover(now_ms, "Replica never caught up before timeout"),
-            }
+        if has_timed_out { self.force_or_abort(now_ms) } else { None }
+    }
+
+    fn log_successor(&mut self, host: &str, port: u16) {
+        self.notice(format!("Failover target {host}:{port} is synced, failing over."));
+        let chosen = self.online_candidates().find(|(_, contact)| contact.ip() == host && contact.port == port);
+        let priority = chosen.map(|(_, contact)| contact.priority());
+        if !self.failover.is_named && priority > self.best_priority() {
+            self.notice("A replica with a better priority is late and was not waited for.".into());
         }
+    }
+
+    /// The lowest `replica-priority` of the online candidates.
+    fn best_priority(&self) -> Option<u32> {
+        self.online_candidates().map(|(_, contact)| contact.priority()).min()
+    }
+
+    /// No replica has caught up in time. With `FORCE` the named target takes over anyway; otherwise the failover is aborted.
+    fn force_or_abort(&mut self, now_ms: i64) -> Option<(String, u16)> {
+        if self.failover.force
+            && let Some((host, port)) = self.failover.target.clone()
+        {
+            self.notice(format!("FAILOVER to {host}:{port} time out exceeded, failing over."));
+            return Some((host, port));
+        }
+        self.abort_failover(now_ms, "Replica never caught up before timeout");
         None
     }
 
@@ -178,7 +191,7 @@ impl Node {
             let id = self.replicas.find(host, *port)?;
             return self.is_caught_up(&self.replicas.table[&id]).then(|| (host.clone(), *port));
         }
-        let best = self.online_candidates().map(|(_, contact)| contact.priority()).min()?;
+        let best = self.best_priority()?;
         let ready =
             self.online_candidates().filter(|(replica, _)| self.is_caught_up(replica)).map(|(_, contact)| contact);
         let ready = ready.min_by_key(|contact| contact.priority())?;
@@ -379,49 +392,51 @@ impl Node {
     /// With each tick while the server stops: what it does next.
     pub fn advance_stop(&mut self, now_ms: i64) -> StopAdvice {
         let Some(Stop { plan, step }) = self.stop else { return StopAdvice::Wait };
-        let time_is_up = now_ms >= plan.deadline_ms;
         match step {
+            StopStep::HandOver => self.await_handover(now_ms, plan),
+            StopStep::AwaitsDemotion { .. } if self.is_replica() => self.confirm_handover(now_ms, plan),
+            StopStep::AwaitsDemotion { until_ms } if now_ms >= until_ms => self.stop_without_successor(now_ms, plan),
+            StopStep::TakenOver => self.confirm_handover(now_ms, plan),
             StopStep::HandedOver { until_ms } if now_ms >= until_ms => StopAdvice::Go,
-            StopStep::HandedOver { .. } => StopAdvice::Wait,
-            StopStep::CatchUp if time_is_up || self.replicas_caught_up(plan) => StopAdvice::Go,
-            StopStep::CatchUp => StopAdvice::Wait,
-            StopStep::AwaitsDemotion { until_ms } if !self.is_replica() => {
-                if now_ms < until_ms {
-                    return StopAdvice::Wait;
-                }
-                self.warn("No replica has taken over: shutting down all the same.".into());
-                self.catch_up(now_ms, plan)
-            }
-            StopStep::TakenOver | StopStep::AwaitsDemotion { .. } => {
-                let until_ms = now_ms + if self.is_watched { TELL_MS } else { 0 };
-                self.stop = Some(Stop { plan, step: StopStep::HandedOver { until_ms } });
-                if let Some((host, port)) = self.link.as_ref().map(|link| link.primary.clone()) {
-                    self.notice(format!("The replica {host}:{port} has taken over: shutting down."));
-                }
-                StopAdvice::HandedOver
-            }
-            StopStep::HandOver => match self.failover.stage {
-                // Whom we follow now, if anybody, is no sign of it: somebody may have ended the fail-over and pointed us there.
-                Stage::None => {
-                    self.warn("No replica has taken over: shutting down all the same.".into());
-                    self.catch_up(now_ms, plan)
-                }
-                // The target may have become the primary already. Taking the role back would make two of them, so the writes that wait
-                // are left unanswered.
-                Stage::InProgress if time_is_up => {
-                    self.warn(
-                        "The replica has not confirmed in time that it took over: shutting down all the same.".into(),
-                    );
-                    StopAdvice::Go
-                }
-                Stage::WaitForSync if time_is_up => {
-                    self.abort_failover(now_ms, "the time to shut down is over");
-                    self.warn("No replica has taken over in time: shutting down all the same.".into());
-                    StopAdvice::Go
-                }
-                Stage::InProgress | Stage::WaitForSync => StopAdvice::Wait,
-            },
+            StopStep::CatchUp if now_ms >= plan.deadline_ms || self.replicas_caught_up(plan) => StopAdvice::Go,
+            StopStep::AwaitsDemotion { .. } | StopStep::HandedOver { .. } | StopStep::CatchUp => StopAdvice::Wait,
         }
+    }
+
+    /// The stop waits for its failover until the deadline.
+    fn await_handover(&mut self, now_ms: i64, plan: StopPlan) -> StopAdvice {
+        match self.failover.stage {
+            // Being a replica now proves no handover: somebody may have aborted the failover and sent `REPLICAOF`.
+            Stage::None => self.stop_without_successor(now_ms, plan),
+            Stage::InProgress | Stage::WaitForSync if now_ms < plan.deadline_ms => StopAdvice::Wait,
+            // The target may be the primary already. Taking the role back would make two, so the paused writes get no reply.
+            Stage::InProgress => {
+                self.warn(
+                    "The replica has not confirmed in time that it took over: shutting down all the same.".into(),
+                );
+                StopAdvice::Go
+            }
+            Stage::WaitForSync => {
+                self.abort_failover(now_ms, "the time to shut down is over");
+                self.warn("No replica has taken over in time: shutting down all the same.".into());
+                StopAdvice::Go
+            }
+        }
+    }
+
+    /// A replica has taken over. A server that sentinels watch keeps answering them for [`TELL_MS`].
+    fn confirm_handover(&mut self, now_ms: i64, plan: StopPlan) -> StopAdvice {
+        let until_ms = now_ms + if self.is_watched { TELL_MS } else { 0 };
+        self.stop = Some(Stop { plan, step: StopStep::HandedOver { until_ms } });
+        if let Some((host, port)) = self.link.as_ref().map(|link| link.primary.clone()) {
+            self.notice(format!("The replica {host}:{port} has taken over: shutting down."));
+        }
+        StopAdvice::HandedOver
+    }
+
+    fn stop_without_successor(&mut self, now_ms: i64, plan: StopPlan) -> StopAdvice {
+        self.warn("No replica has taken over: shutting down all the same.".into());
+        self.catch_up(now_ms, plan)
     }
 
     /// The replica that was asked to take over does not, so the next one is asked. After the last one the stop no longer waits.

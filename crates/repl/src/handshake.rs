@@ -226,25 +226,8 @@ impl Handshake {
         }
         let text = || base::private::reply_of_peer(line);
         match self.awaiting {
-            Await::Pong => {
-                let speaks =
-                    line.starts_with(b"+") || is_denied(line) || line.starts_with(b"-ERR operation not permitted");
-                if !speaks {
-                    return Err(HandshakeError::Ping(text()));
-                }
-                if self.identity.password.is_empty() {
-                    return Ok(Step::Send(self.after_login()));
-                }
-                self.awaiting = Await::Auth;
-                let mut out = Vec::new();
-                let (user, password) = (self.identity.user.as_bytes(), self.identity.password.as_bytes());
-                if user.is_empty() {
-                    command(&mut out, &[b"AUTH", password]);
-                } else {
-                    command(&mut out, &[b"AUTH", user, password]);
-                }
-                Ok(Step::Send(out))
-            }
+            Await::Pong if is_redis_reply(line) => Ok(Step::Send(self.log_in())),
+            Await::Pong => Err(HandshakeError::Ping(text())),
             Await::Auth if line.starts_with(b"-") => Err(HandshakeError::Auth(text())),
             Await::Auth => Ok(Step::Send(self.after_login())),
             Await::Group if line.strip_prefix(b"-").is_none_or(group_name::is_unknown_request) => {
@@ -285,17 +268,7 @@ impl Handshake {
             Await::Sync if is_unknown(line) => Err(HandshakeError::NoData(text())),
             Await::Sync => Err(HandshakeError::Sync(text())),
             // Who has asked for everything cannot go on with what it has not.
-            Await::Psync => psync_answer(line).filter(|step| self.may_follow(step)).ok_or_else(|| match line {
-                _ if is_temporary(line) => HandshakeError::NotYet(text()),
-                _ if line.starts_with(b"-ERR PSYNC FAILOVER can't be sent to a master") => {
-                    HandshakeError::IsPrimary(text())
-                }
-                _ if is_unknown(line) => HandshakeError::NoData(text()),
-                _ if line.starts_with(b"+FULLRESYNC ") && named_offset(line).is_some() => {
-                    HandshakeError::Offset(text())
-                }
-                _ => HandshakeError::Psync(text()),
-            }),
+            Await::Psync => psync_answer(line).filter(|step| self.may_follow(step)).ok_or_else(|| psync_error(line)),
         }
     }
 
@@ -338,6 +311,22 @@ impl Handshake {
         }
     }
 
+    /// `AUTH` if there is a password, otherwise the request after it.
+    fn log_in(&mut self) -> Vec<u8> {
+        if self.identity.password.is_empty() {
+            return self.after_login();
+        }
+        self.awaiting = Await::Auth;
+        let mut out = Vec::new();
+        let (user, password) = (self.identity.user.as_bytes(), self.identity.password.as_bytes());
+        if user.is_empty() {
+            command(&mut out, &[b"AUTH", password]);
+        } else {
+            command(&mut out, &[b"AUTH", user, password]);
+        }
+        out
+    }
+
     fn after_login(&mut self) -> Vec<u8> {
         if breaks(Mutant::FollowsAnyGroup) {
             return self.after_group();
@@ -378,6 +367,27 @@ impl Handshake {
         }
         self.awaiting = Await::ReplConf { left };
         out
+    }
+}
+
+/// Whether a reply to `PING` comes from a Redis server. A demand for a password proves that too.
+fn is_redis_reply(line: &[u8]) -> bool {
+    line.starts_with(b"+") || is_denied(line) || line.starts_with(b"-ERR operation not permitted")
+}
+
+/// Classifies a reply to `PSYNC` that starts no sync.
+fn psync_error(line: &[u8]) -> HandshakeError {
+    let text = base::private::reply_of_peer(line);
+    if is_temporary(line) {
+        HandshakeError::NotYet(text)
+    } else if line.starts_with(b"-ERR PSYNC FAILOVER can't be sent to a master") {
+        HandshakeError::IsPrimary(text)
+    } else if is_unknown(line) {
+        HandshakeError::NoData(text)
+    } else if line.starts_with(b"+FULLRESYNC ") && named_offset(line).is_some() {
+        HandshakeError::Offset(text)
+    } else {
+        HandshakeError::Psync(text)
     }
 }
 

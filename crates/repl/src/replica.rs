@@ -302,18 +302,11 @@ impl Node {
                 }
                 Ok(Step::FullResync(offer)) => {
                     let input = core::mem::take(input);
-                    match self.waits_for_sentinels(now_ms, offer.offset) {
-                        Some(wait_ms) => self.retry_link(now_ms, wait_ms),
-                        None => self.announced(offer, input),
-                    }
+                    self.handle_offer(now_ms, offer, input);
                 }
                 Ok(Step::Sync) => {
                     let input = [line, core::mem::take(input)].concat();
-                    self.warn_of_primary("The master refuses PSYNC: using SYNC, so every lost link costs a full sync");
-                    // No other server has this ID. Offsets that count from 0 are never above the primary's own, so an
-                    // acknowledgement never claims too much.
-                    let id = self.ids.fresh();
-                    self.announced(Offer { history: History::new(id), offset: 0 }, input);
+                    self.fall_back_to_sync(input);
                 }
                 Ok(Step::Continue { id }) => {
                     let rest = core::mem::take(input);
@@ -324,34 +317,54 @@ impl Node {
         }
     }
 
+    /// The primary offers a full sync. It begins unless sentinels first get time to fail over to a server with more data.
+    fn handle_offer(&mut self, now_ms: i64, offer: Offer, input: Vec<u8>) {
+        match self.waits_for_sentinels(now_ms, offer.offset) {
+            Some(wait_ms) => self.retry_link(now_ms, wait_ms),
+            None => self.announced(offer, input),
+        }
+    }
+
+    /// The primary answers `SYNC`, whose data has neither a replication ID nor an offset.
+    fn fall_back_to_sync(&mut self, input: Vec<u8>) {
+        self.warn_of_primary("The master refuses PSYNC: using SYNC, so every lost link costs a full sync");
+        // No other server has this ID. Offsets that count from 0 are never above the primary's own, so an acknowledgement never claims
+        // too much.
+        let id = self.ids.fresh();
+        self.announced(Offer { history: History::new(id), offset: 0 }, input);
+    }
+
     pub(crate) fn handshake_failed(&mut self, now_ms: i64, error: &HandshakeError) {
         self.warn_of_primary(error);
         if let (HandshakeError::NotYet(_), Some(link)) = (error, &mut self.link) {
             link.found_idle(now_ms);
         }
-        let refused = match error {
-            HandshakeError::IsPrimary(_) if self.target_was_asked_before() => {
-                self.end_failover();
-                return self.retry_link(now_ms, 0);
-            }
+        if matches!(error, HandshakeError::IsPrimary(_)) && self.target_was_asked_before() {
+            self.end_failover();
+            self.retry_link(now_ms, 0);
+        } else if self.hands_role_over() && self.rules_out_target(error) {
+            self.target_failed(now_ms, "Failover target rejected psync request");
+        } else if error.is_lasting() {
+            self.retry_link_later(now_ms, REFUSED_MS_MAX);
+        } else {
+            self.retry_link(now_ms, self.reconnect_delay_ms(now_ms));
+        }
+    }
+
+    /// Whether this error ends the failover to the present target.
+    fn rules_out_target(&self, error: &HandshakeError) -> bool {
+        match error {
             HandshakeError::IsPrimary(_)
             | HandshakeError::Psync(_)
             | HandshakeError::Offset(_)
             | HandshakeError::NoData(_)
             | HandshakeError::Sync(_)
             | HandshakeError::NotYet(_) => true,
-            // A target that was never asked has not taken over, so the next one can be.
+            // A target that was never asked has not taken over, so the next one can be asked.
             HandshakeError::Ping(_) | HandshakeError::Auth(_) | HandshakeError::Stranger { .. } => {
                 self.is_unasked_target()
             }
             HandshakeError::Group(_) => self.failover.asked_in.is_none(),
-        };
-        if refused && self.hands_role_over() {
-            self.target_failed(now_ms, "Failover target rejected psync request");
-        } else if error.is_lasting() {
-            self.retry_link_later(now_ms, REFUSED_MS_MAX);
-        } else {
-            self.retry_link(now_ms, self.reconnect_delay_ms(now_ms));
         }
     }
 
@@ -406,16 +419,7 @@ impl Node {
         let input = core::mem::take(input);
         let to_keep = self.data_to_keep(&offer, is_empty);
         let was_refused = self.lineage.position().is_some();
-        // A voter without its position can neither promise nor stand, so it keeps that for as long as it can, even without keys.
-        let keeps_position = self.is_elective && was_refused;
-        let policy = match self.settings.data_policy {
-            DataPolicy::FlushBeforeLoad if keeps_position || to_keep.is_some() => DataPolicy::Disabled,
-            policy @ (DataPolicy::FlushBeforeLoad
-            | DataPolicy::Disabled
-            | DataPolicy::OnEmptyDb
-            | DataPolicy::SwapDb) => policy,
-        };
-        let old_data = OldData::choose(policy, self.lineage.is_of(offer.history.id), is_empty && !keeps_position);
+        let old_data = self.choose_old_data(&offer, is_empty, to_keep.is_some());
         self.link.as_mut()?.state = LinkState::Receiving { offer, old_data, since_ms: now_ms };
         if old_data == OldData::Dropped {
             // An empty server that never had any has lost nothing, whatever becomes of this.
@@ -426,6 +430,17 @@ impl Node {
         }
         self.check_role();
         Some(Reception { input, old_data, was_refused, to_keep })
+    }
+
+    /// Applies `repl-diskless-load`, except that data which must be copied first, and a voter's position, are never flushed early.
+    fn choose_old_data(&self, offer: &Offer, is_empty: bool, needs_copy: bool) -> OldData {
+        // A voter without its position can neither vote nor campaign, so it keeps the position as long as it can, even without keys.
+        let keeps_position = self.is_elective && self.lineage.position().is_some();
+        let mut policy = self.settings.data_policy;
+        if policy == DataPolicy::FlushBeforeLoad && (keeps_position || needs_copy) {
+            policy = DataPolicy::Disabled;
+        }
+        OldData::choose(policy, self.lineage.is_of(offer.history.id), is_empty && !keeps_position)
     }
 
     /// The data of a full sync lies in a file and is whole: the old data gives way to it. Says whether it is still wanted.

@@ -208,10 +208,10 @@ impl Sentinel {
         NEVER
     }
 
-    /// Whether a primary has lost its data, and when to look again. Logs the loss once.
-    pub(crate) fn check_data_loss(&mut self, id: InstanceId) -> (bool, u64) {
+    /// Until when a primary counts as down because it has lost data, if it has. Logs the loss once.
+    pub(crate) fn check_data_loss(&mut self, id: InstanceId) -> Option<u64> {
         if !self.lost_its_data(id) {
-            return (false, NEVER);
+            return None;
         }
         let until = self.at(id).primary().data_loss.lost(self.now).map_or(NEVER, |(past, _)| past.back_at + KEPT_MS);
         if !self.at(id).s_down {
@@ -220,7 +220,7 @@ impl Sentinel {
                 format!("The primary '{name}' came back with less data than a replica has: it is to be replaced");
             self.log(LogLevel::Warning, text);
         }
-        (true, until)
+        Some(until)
     }
 }
 

@@ -52,68 +52,99 @@ pub(crate) enum Election {
     Lost,
 }
 
+/// What this sentinel wants to know from its peers about one primary.
+#[derive(Clone, Copy)]
+struct Inquiry {
+    /// The primary is subjectively down.
+    is_down: bool,
+    /// The epoch in which votes are requested, or 0.
+    vote_epoch: u64,
+    /// The candidacy is for a manual failover, which asks for votes even while the primary is up.
+    is_manual: bool,
+    /// The interval between two questions to one peer.
+    period: u64,
+}
+
 impl Sentinel {
     /// Asks the other sentinels about a primary that is down for us, or for their votes. Returns when to ask
     /// again.
     pub(crate) fn ask_others(&mut self, id: InstanceId) -> u64 {
-        let instance = self.at(id);
-        let primary = instance.primary();
-        let candidacy = primary.failover.as_ref().filter(|f| f.step == FailoverStep::WaitStart);
-        let epoch = candidacy.map_or(0, |f| f.epoch);
-        let forced = candidacy.is_some_and(|f| f.manual.is_some());
-        let (down, down_since) = (instance.s_down, instance.s_down_since.unwrap_or(0));
-        let fast = down && self.now < down_since + ASK_FAST_FOR_MS || epoch != 0;
-        let period = if fast { self.periods.ask.min(ASK_FAST_MS) } else { self.periods.ask };
-        let others: Vec<InstanceId> = primary.sentinels.values().copied().collect();
-        let (stale, now) = (self.periods.ask * 5, self.now);
+        let inquiry = self.inquiry(id);
+        let others: Vec<InstanceId> = self.at(id).primary().sentinels.values().copied().collect();
         let mut next = NEVER;
         for other in others {
-            let peer = self.at_mut(other).peer_mut();
-            if peer.primary_down || peer.vote.leader.is_some() {
-                // What it said long ago does not count.
-                if now > peer.answered_at + stale {
-                    peer.primary_down = false;
-                    peer.vote.leader = None;
-                } else {
-                    next = next.min(peer.answered_at + stale + 1);
-                }
-            }
-            if !(down || forced) || !self.may_send(other) {
-                continue;
-            }
-            // A candidate's epoch is not shown before it is saved.
-            let asks_vote = epoch != 0 && self.epochs_are_saved();
-            let peer = self.at(other).peer();
-            if asks_vote && peer.answered_epoch == epoch && forced && !down {
-                continue;
-            }
-            // The first request for a vote does not wait for its turn after an earlier question.
-            let first = asks_vote && peer.asked_epoch != epoch;
-            let due = peer.asked_at.filter(|_| !first).map_or(now, |at| at + period);
-            if now < due {
-                next = next.min(due);
-                continue;
-            }
-            let (vote_epoch, run_id) = if asks_vote { (epoch, self.my_id.clone()) } else { (0, "*".into()) };
-            if vote_epoch == 0 && !down {
-                continue;
-            }
-            // Without a request for a vote nobody looks at the epoch; but it must not tell what is not saved.
-            let shown = if vote_epoch == 0 { self.saving.saved_epoch } else { vote_epoch };
-            let addr = &self.at(id).addr;
-            let address = (self.announced(addr), addr.port.to_string());
-            self.send(
-                other,
-                false,
-                Asked::PrimaryDown(other, vote_epoch),
-                &["SENTINEL", "is-master-down-by-addr", &address.0, &address.1, &shown.to_string(), &run_id],
-            );
-            let peer = self.at_mut(other).peer_mut();
-            peer.asked_at = Some(now);
-            peer.asked_epoch = vote_epoch;
-            next = next.min(now + period);
+            next = next.min(self.expire_answer(other));
+            next = next.min(self.ask_if_due(id, other, inquiry));
         }
         next
+    }
+
+    fn inquiry(&self, id: InstanceId) -> Inquiry {
+        let instance = self.at(id);
+        let candidacy = instance.primary().failover.as_ref().filter(|f| f.step == FailoverStep::WaitStart);
+        let epoch = candidacy.map_or(0, |f| f.epoch);
+        let is_newly_down = instance.s_down && self.now < instance.s_down_since.unwrap_or(0) + ASK_FAST_FOR_MS;
+        Inquiry {
+            is_down: instance.s_down,
+            // A candidate's epoch is not shown before it is saved.
+            vote_epoch: if self.epochs_are_saved() { epoch } else { 0 },
+            is_manual: candidacy.is_some_and(|f| f.manual.is_some()),
+            period: if is_newly_down || epoch != 0 { self.periods.ask.min(ASK_FAST_MS) } else { self.periods.ask },
+        }
+    }
+
+    /// Forgets a peer's answer after five ask periods. Returns when that is due.
+    fn expire_answer(&mut self, other: InstanceId) -> u64 {
+        let (now, lifetime) = (self.now, self.periods.ask * 5);
+        let peer = self.at_mut(other).peer_mut();
+        if !peer.primary_down && peer.vote.leader.is_none() {
+            return NEVER;
+        }
+        if now <= peer.answered_at + lifetime {
+            return peer.answered_at + lifetime + 1;
+        }
+        peer.primary_down = false;
+        peer.vote.leader = None;
+        NEVER
+    }
+
+    /// Asks one peer if its period is over. Returns when to ask it again.
+    fn ask_if_due(&mut self, id: InstanceId, other: InstanceId, inquiry: Inquiry) -> u64 {
+        let Inquiry { is_down, vote_epoch, is_manual, period } = inquiry;
+        if !(is_down || is_manual) || !self.may_send(other) {
+            return NEVER;
+        }
+        let (asks_vote, peer) = (vote_epoch != 0, self.at(other).peer());
+        // While the primary is up, a peer that has answered the request for its vote has nothing more to tell.
+        if asks_vote && peer.answered_epoch == vote_epoch && !is_down {
+            return NEVER;
+        }
+        // The first request for a vote does not wait for the period of an earlier question.
+        let is_first_request = asks_vote && peer.asked_epoch != vote_epoch;
+        let due = peer.asked_at.filter(|_| !is_first_request).map_or(self.now, |at| at + period);
+        if self.now < due {
+            return due;
+        }
+        if !asks_vote && !is_down {
+            return NEVER;
+        }
+        self.send_is_primary_down(id, other, vote_epoch);
+        self.now + period
+    }
+
+    /// Sends `is-master-down-by-addr`, with a request for a vote unless `vote_epoch` is 0.
+    fn send_is_primary_down(&mut self, id: InstanceId, other: InstanceId, vote_epoch: u64) {
+        // Without a request for a vote the peer ignores the epoch, but an unsaved one must still not be shown.
+        let (epoch, run_id) =
+            if vote_epoch == 0 { (self.saving.saved_epoch, "*".into()) } else { (vote_epoch, self.my_id.clone()) };
+        let addr = &self.at(id).addr;
+        let (host, port) = (self.announced(addr), addr.port.to_string());
+        let command = ["SENTINEL", "is-master-down-by-addr", &host, &port, &epoch.to_string(), &run_id];
+        self.send(other, false, Asked::PrimaryDown(other, vote_epoch), &command);
+        let now = self.now;
+        let peer = self.at_mut(other).peer_mut();
+        peer.asked_at = Some(now);
+        peer.asked_epoch = vote_epoch;
     }
 
     /// Another sentinel answered.
@@ -170,26 +201,33 @@ impl Sentinel {
             self.log_refusal(format!("request for a vote in the impossible epoch {epoch}"));
             return Vote::default();
         }
-        let vote = &mut self.at_mut(id).primary_mut().vote;
-        if vote.epoch < epoch && self.current_epoch <= epoch {
-            let vote = &mut self.at_mut(id).primary_mut().vote;
-            *vote = Vote { leader: Some(candidate.to_string()), epoch };
-            self.epoch_changed();
-            self.emit_text(LogLevel::Warning, "+vote-for-leader", id, format!("{candidate} {epoch}"));
-            if candidate != self.my_id {
-                // Whom we voted for may lead a fail-over now: leave it the time. Where the primary is fine for us it is probably a
-                // manual one, and if that is given up, a real failure shall not find us waiting.
-                let (now, down) = (self.now, self.at(id).s_down);
-                let timeout = self.at(id).primary().failover_timeout_ms * 2;
-                let wait = if down { timeout } else { timeout.min(self.periods.election_timeout) };
-                let primary = self.at_mut(id).primary_mut();
-                primary.attempt_at = Some(now);
-                primary.found_none = false;
-                primary.attempt_not_before = primary.attempt_not_before.max(now + wait);
-                self.touch(id);
-            }
+        // One vote in each epoch, and none in a past epoch.
+        if self.at(id).primary().vote.epoch < epoch && self.current_epoch <= epoch {
+            self.grant_vote(id, epoch, candidate);
         }
         self.at(id).primary().vote.clone()
+    }
+
+    fn grant_vote(&mut self, id: InstanceId, epoch: u64, candidate: &str) {
+        self.at_mut(id).primary_mut().vote = Vote { leader: Some(candidate.to_string()), epoch };
+        self.epoch_changed();
+        self.emit_text(LogLevel::Warning, "+vote-for-leader", id, format!("{candidate} {epoch}"));
+        if candidate != self.my_id {
+            self.postpone_own_attempt(id);
+        }
+    }
+
+    /// Leaves the candidate that got our vote the time for its failover. While the primary is up that is probably a manual one, and the
+    /// wait is short, so that a real failure after its abort is not delayed.
+    fn postpone_own_attempt(&mut self, id: InstanceId) {
+        let now = self.now;
+        let timeout = self.at(id).primary().failover_timeout_ms * 2;
+        let wait = if self.at(id).s_down { timeout } else { timeout.min(self.periods.election_timeout) };
+        let primary = self.at_mut(id).primary_mut();
+        primary.attempt_at = Some(now);
+        primary.found_none = false;
+        primary.attempt_not_before = primary.attempt_not_before.max(now + wait);
+        self.touch(id);
     }
 
     /// Counts the votes of our candidacy. Our own vote counts once it is saved.

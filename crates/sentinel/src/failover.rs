@@ -120,15 +120,7 @@ impl Sentinel {
         // All may have been away at once, and a replica is back before the others.
         let has_one_now = primary.found_none && (self.select_replica(id).is_some() || self.can_be_reinstated(id));
         if self.now < not_before && !self.leader_has_died(id) && !has_one_now {
-            if primary.delay_logged != primary.attempt_at {
-                let when = utc_text(self.wall.saturating_add_unsigned(not_before - self.now));
-                let primary = self.at_mut(id).primary_mut();
-                primary.delay_logged = primary.attempt_at;
-                self.log(
-                    LogLevel::Notice,
-                    format!("Next failover delay: I will not start a failover before {when} UTC"),
-                );
-            }
+            self.log_failover_delay(id);
             // The one that we have voted for may die.
             return not_before.min(self.now + self.periods.ping);
         }
@@ -138,6 +130,18 @@ impl Sentinel {
         }
         self.start_failover(id, None);
         NEVER
+    }
+
+    /// Logs, once for each attempt, when the next one may begin.
+    fn log_failover_delay(&mut self, id: InstanceId) {
+        let primary = self.at(id).primary();
+        if primary.delay_logged == primary.attempt_at {
+            return;
+        }
+        let when = utc_text(self.wall.saturating_add_unsigned(primary.attempt_not_before - self.now));
+        let primary = self.at_mut(id).primary_mut();
+        primary.delay_logged = primary.attempt_at;
+        self.log(LogLevel::Notice, format!("Next failover delay: I will not start a failover before {when} UTC"));
     }
 
     /// Whether the sentinel that we have voted for has died since, and cannot end what it has begun. If it had promoted a replica already, that
@@ -207,46 +211,64 @@ impl Sentinel {
     }
 
     fn wait_start(&mut self, id: InstanceId) -> u64 {
-        let failover = self.failover(id);
-        let (epoch, manual, since) = (failover.epoch, failover.manual, failover.started_at);
+        let &Failover { epoch, manual, started_at, .. } = self.failover(id);
         if manual.is_none() && !self.at(id).s_down {
-            // It answers again, so there is nothing to be done. (Redis would go on.)
+            // The primary answers again. Redis would continue the failover.
             self.abort_failover(id, "-failover-abort-not-elected", "the primary is back");
             self.at_mut(id).primary_mut().attempt_not_before = self.now;
             return NEVER;
         }
-        let election = self.count_votes(id, epoch);
-        let limit = match manual {
+        let deadline = started_at + self.election_ms(id);
+        match self.count_votes(id, epoch) {
+            Election::Won => self.become_leader(id),
+            Election::Open if self.now <= deadline => deadline + 1,
+            Election::Open | Election::Lost => match manual {
+                Some(manual) => self.proceed_without_majority(id, manual),
+                None => self.lose_election(id),
+            },
+        }
+    }
+
+    /// How long the failover under way waits for votes.
+    fn election_ms(&self, id: InstanceId) -> u64 {
+        match self.failover(id).manual {
             Some(_) => MANUAL_ELECTION_MS,
             None => self.periods.election_timeout.min(self.at(id).primary().failover_timeout_ms),
-        };
-        let over = self.now > since + limit;
-        match (election, manual) {
-            (Election::Won, _) => {}
-            (Election::Open, _) if !over => return since + limit + 1,
-            // The user has decided, without a majority. Nobody vouches for this epoch to be ours alone, so we take one by chance, far
-            // from those that elections count up to.
-            (_, Some(Manual { has_random_epoch: false, .. })) => {
-                self.current_epoch += 1 + self.rng.below(EPOCH_LEAP);
-                self.epoch_changed();
-                let epoch = self.current_epoch;
-                let failover = self.failover_mut(id);
-                failover.epoch = epoch;
-                failover.manual = manual.map(|m| Manual { has_random_epoch: true, ..m });
-                self.emit_text(LogLevel::Warning, "+new-epoch", id, epoch.to_string());
-                return NEVER;
-            }
-            (_, Some(_)) if self.epochs_are_saved() => {}
-            // An epoch that is not saved could be used again after a crash.
-            (_, Some(_)) if self.now <= since + self.periods.election_timeout => {
-                return since + self.periods.election_timeout + 1;
-            }
-            (_, _) => {
-                self.note_lost_election(id, epoch);
-                self.abort_failover(id, "-failover-abort-not-elected", "this sentinel was not elected");
-                return NEVER;
-            }
         }
+    }
+
+    /// A manual failover needs no majority, but it needs an epoch that nobody else uses and that is on the disk.
+    fn proceed_without_majority(&mut self, id: InstanceId, manual: Manual) -> u64 {
+        if !manual.has_random_epoch {
+            self.take_random_epoch(id, manual);
+            return NEVER;
+        }
+        if self.epochs_are_saved() {
+            return self.become_leader(id);
+        }
+        // An epoch that is not saved could be used again after a crash.
+        let deadline = self.failover(id).started_at + self.periods.election_timeout;
+        if self.now <= deadline { deadline + 1 } else { self.lose_election(id) }
+    }
+
+    /// Without a majority another sentinel may lead in the same epoch. A random one, far ahead of those that elections reach, avoids that.
+    fn take_random_epoch(&mut self, id: InstanceId, manual: Manual) {
+        self.current_epoch += 1 + self.rng.below(EPOCH_LEAP);
+        self.epoch_changed();
+        let epoch = self.current_epoch;
+        let failover = self.failover_mut(id);
+        failover.epoch = epoch;
+        failover.manual = Some(Manual { has_random_epoch: true, ..manual });
+        self.emit_text(LogLevel::Warning, "+new-epoch", id, epoch.to_string());
+    }
+
+    fn lose_election(&mut self, id: InstanceId) -> u64 {
+        self.note_lost_election(id, self.failover(id).epoch);
+        self.abort_failover(id, "-failover-abort-not-elected", "this sentinel was not elected");
+        NEVER
+    }
+
+    fn become_leader(&mut self, id: InstanceId) -> u64 {
         self.at_mut(id).primary_mut().elections_lost = 0;
         self.emit_for(LogLevel::Warning, "+elected-leader", id, "");
         if self.simulated.crash_after_election {
@@ -377,39 +399,49 @@ impl Sentinel {
             self.enter(id, FailoverStep::UpdateConfig);
             return NEVER;
         }
-        let (now, promoted) = (self.now, self.promoted(id));
+        let promoted = self.promoted(id);
         let primary = self.at(id).primary();
-        let at_a_time = primary.parallel_syncs;
+        let parallel_syncs = primary.parallel_syncs;
         let replicas: Vec<InstanceId> = primary.replicas.iter().copied().filter(|r| *r != promoted).collect();
-        let under_way = |r: &&InstanceId| matches!(self.at(**r).replica().reconf, Reconf::Sent(_) | Reconf::InProgress);
-        let mut in_progress = replicas.iter().filter(under_way).count() as u64;
+        let mut in_progress = replicas.iter().filter(|r| self.at(**r).replica().reconf.is_under_way()).count() as u64;
         let mut next = NEVER;
-        for replica in &replicas {
-            // A replica that does not get on is not waited for: others find its wrong configuration later.
-            if let Reconf::Sent(at) = self.at(*replica).replica().reconf {
+        for &replica in &replicas {
+            if let Reconf::Sent(at) = self.at(replica).replica().reconf {
                 let limit = at + self.periods.slave_reconf_timeout;
-                if now > limit {
-                    self.emit_for(LogLevel::Notice, "-slave-reconf-sent-timeout", *replica, "");
-                    self.at_mut(*replica).replica_mut().reconf = Reconf::Done;
+                if self.now > limit {
+                    self.give_up_reconf(replica);
                     in_progress -= 1;
                 } else {
                     next = next.min(limit + 1);
                 }
             }
-            // One that has been made a primary by somebody else takes writes that are lost.
-            let is_astray = self.at(*replica).replica().reports.role == Role::Primary;
-            if self.at(*replica).replica().reconf == Reconf::None
-                && (in_progress < at_a_time || is_astray)
-                && !self.is_candidate(*replica)
-                && self.send_slaveof(*replica, self.new_primary(id), false)
-            {
-                self.at_mut(*replica).replica_mut().reconf = Reconf::Sent(now);
-                self.emit_for(LogLevel::Notice, "+slave-reconf-sent", *replica, "");
-                self.want_info(*replica);
+            // A replica that somebody else has promoted takes writes that will be lost, so it does not wait for its turn.
+            let takes_writes = self.at(replica).replica().reports.role == Role::Primary;
+            if (in_progress < parallel_syncs || takes_writes) && self.send_reconf(id, replica) {
+                self.note_reconf_sent(replica);
                 in_progress += 1;
             }
         }
         next.min(self.detect_end(id, &replicas))
+    }
+
+    /// Points a replica at the promoted one, unless it has been told already or is a candidate. Returns whether the commands were sent.
+    fn send_reconf(&mut self, id: InstanceId, replica: InstanceId) -> bool {
+        self.at(replica).replica().reconf == Reconf::None
+            && !self.is_candidate(replica)
+            && self.send_slaveof(replica, self.new_primary(id), false)
+    }
+
+    fn note_reconf_sent(&mut self, replica: InstanceId) {
+        self.at_mut(replica).replica_mut().reconf = Reconf::Sent(self.now);
+        self.emit_for(LogLevel::Notice, "+slave-reconf-sent", replica, "");
+        self.want_info(replica);
+    }
+
+    /// Stops waiting for a replica that makes no progress. A later repair corrects its configuration.
+    fn give_up_reconf(&mut self, replica: InstanceId) {
+        self.emit_for(LogLevel::Notice, "-slave-reconf-sent-timeout", replica, "");
+        self.at_mut(replica).replica_mut().reconf = Reconf::Done;
     }
 
     /// The address of the promoted replica as it is told to servers.
@@ -433,10 +465,7 @@ impl Sentinel {
         self.emit_for(LogLevel::Warning, "+failover-end", id, "");
         if over {
             for replica in replicas {
-                if self.at(*replica).replica().reconf == Reconf::None
-                    && !self.is_candidate(*replica)
-                    && self.send_slaveof(*replica, self.new_primary(id), false)
-                {
+                if self.send_reconf(id, *replica) {
                     self.emit_for(LogLevel::Notice, "+slave-reconf-sent-be", *replica, "");
                 }
             }

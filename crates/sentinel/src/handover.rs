@@ -85,7 +85,7 @@ impl Sentinel {
         let pause = self.pause_ms(id).max(if manual.coordinated { COORDINATED_MIN_MS } else { 0 });
         let until = self.now + pause;
         self.ask_primary(id, until);
-        self.at_mut(id).primary_mut().failover.as_mut().expect("under way").paused_until = Some(until);
+        self.failover_mut(id).paused_until = Some(until);
         true
     }
 
@@ -126,19 +126,14 @@ impl Sentinel {
             let why = "the replica could not catch up with the primary in time; try again when its lag is small";
             return self.give_up_handover(id, why);
         }
-        let reports = &self.at(id).primary().reports;
-        if matches!(stage, HandOver::Pausing | HandOver::CatchingUp)
-            && (reports.hands_over || reports.role != Role::Primary)
-        {
+        if matches!(stage, HandOver::Pausing | HandOver::CatchingUp) && self.is_leaving_role(id) {
             return self.give_up_handover(id, "the primary is handing over by itself");
         }
         if stage == HandOver::CatchingUp && self.has_caught_up(id) {
             self.enter_promotion(id);
             return NEVER;
         }
-        if matches!(stage, HandOver::Pausing | HandOver::Accepting)
-            && self.link(id).command.asked.contains(&Asked::Publish(id))
-        {
+        if matches!(stage, HandOver::Pausing | HandOver::Accepting) && self.is_hello_pending(id) {
             let stuck_at = until - pause / 2;
             if self.now < stuck_at {
                 return stuck_at;
@@ -147,6 +142,17 @@ impl Sentinel {
             self.enter(id, FailoverStep::HandOver(HandOver::Reconnecting));
         }
         limit + 1
+    }
+
+    /// Whether the primary reports a handover of its own, or another role.
+    fn is_leaving_role(&self, id: InstanceId) -> bool {
+        let reports = &self.at(id).primary().reports;
+        reports.hands_over || reports.role != Role::Primary
+    }
+
+    /// Whether a hello awaits its reply. Somebody else's pause blocks it, and with it every later request on that connection.
+    fn is_hello_pending(&self, id: InstanceId) -> bool {
+        self.link(id).command.asked.contains(&Asked::Publish(id))
     }
 
     fn give_up_handover(&mut self, id: InstanceId, why: &str) -> u64 {
@@ -170,7 +176,7 @@ impl Sentinel {
         }
         self.send(id, false, Asked::Nothing, &["CLIENT", "PAUSE", &pause.to_string(), "WRITE"]);
         let until = self.now + pause;
-        self.at_mut(id).primary_mut().failover.as_mut().expect("under way").paused_until = Some(until);
+        self.failover_mut(id).paused_until = Some(until);
         until - pause / 2
     }
 
@@ -198,7 +204,7 @@ impl Sentinel {
             let text =
                 format!("The primary '{}' cannot pause its writers, failing over without: {error}", self.at(id).name);
             self.log(LogLevel::Warning, text);
-            self.at_mut(id).primary_mut().failover.as_mut().expect("checked above").paused_until = None;
+            self.failover_mut(id).paused_until = None;
             self.enter_promotion(id);
             return;
         }
@@ -215,7 +221,7 @@ impl Sentinel {
         if let Reply::Error(error) = reply {
             let why = format!("the primary cannot hand over: {}", String::from_utf8_lossy(error));
             self.log(LogLevel::Warning, format!("Failover of '{}' given up: {why}", self.at(id).name));
-            self.at_mut(id).primary_mut().failover.as_mut().expect("checked above").paused_until = None;
+            self.failover_mut(id).paused_until = None;
             self.abort_failover(id, "-failover-abort-slave-timeout", &why);
             return;
         }
@@ -256,7 +262,7 @@ impl Sentinel {
             // It was promoted by the old primary; its file and its clients are still to be seen to.
             self.send_slaveof(replica, None, false);
         }
-        self.at_mut(id).primary_mut().failover.as_mut().expect("under way").paused_until = None;
+        self.failover_mut(id).paused_until = None;
     }
 
     /// A fail-over is given up: writers need not wait any longer.

@@ -197,6 +197,13 @@ pub(crate) enum Reconf {
     Done,
 }
 
+impl Reconf {
+    /// Whether the replica counts against `parallel-syncs`.
+    pub fn is_under_way(self) -> bool {
+        matches!(self, Self::Sent(_) | Self::InProgress)
+    }
+}
+
 /// What a primary was when it lost its role; see `repair.rs`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Deposed {

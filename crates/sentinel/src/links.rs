@@ -13,7 +13,7 @@ use crate::complaints::{CONNECTING, Complaints};
 use crate::instance::{InstanceId, Kind};
 use crate::limits::PENDING_MAX;
 use crate::monitor::PING_MS_MIN;
-use crate::state::Sentinel;
+use crate::state::{NEVER, Sentinel};
 use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -185,6 +185,25 @@ impl Link {
     pub fn commands_pending(&self) -> usize {
         self.command.asked.len() + self.pubsub.asked.len()
     }
+
+    /// The command connection, and the Pub/Sub connection if the link has one.
+    fn channels(&self) -> impl Iterator<Item = &Channel> {
+        core::iter::once(&self.command).chain(self.has_pubsub.then_some(&self.pubsub))
+    }
+
+    /// When the next attempt to connect is due, or the present one times out.
+    fn connect_deadline(&self, now: u64, period: u64) -> u64 {
+        let deadline = |channel: &Channel| match channel.state {
+            // The resolver's answer is an event, so it needs no timer.
+            ChannelState::Closed if self.awaits_name => NEVER,
+            ChannelState::Closed => self.reconnect_at.map_or(now, |at| at + period),
+            ChannelState::Opening | ChannelState::Checking | ChannelState::Subscribing => {
+                channel.since + channel.limit_ms
+            }
+            ChannelState::Open => NEVER,
+        };
+        self.channels().map(deadline).min().unwrap_or(NEVER)
+    }
 }
 
 impl Sentinel {
@@ -311,56 +330,51 @@ impl Sentinel {
 
     /// Connects what is not connected. Returns when to look again.
     pub(crate) fn reconnect(&mut self, id: InstanceId) -> u64 {
-        let (now, key) = (self.now, self.at(id).link);
-        for pubsub in [false, true] {
-            let link = self.link_mut(id);
-            let channel = if pubsub { &mut link.pubsub } else { &mut link.command };
-            let waiting =
-                matches!(channel.state, ChannelState::Opening | ChannelState::Checking | ChannelState::Subscribing);
-            if waiting && now >= channel.since + channel.limit_ms {
-                channel.limit_ms = (channel.limit_ms * 2).min(CONNECT_LIMIT_MAX_MS);
-                link.failures += usize::from(!pubsub);
-                self.close_channel(key, pubsub);
-                if !pubsub {
-                    self.complain_of_connection(id, "timed out (with `tls-replication yes`, the port must speak TLS)");
-                }
-            }
+        self.close_if_slow_to_open(id, false);
+        self.close_if_slow_to_open(id, true);
+        if self.at(id).addr.port == 0 || !self.link(id).disconnected() {
+            return NEVER;
         }
         let period = self.connect_period(id);
-        let port = self.at(id).addr.port;
+        self.connect_if_due(id, period);
+        self.link(id).connect_deadline(self.now, period)
+    }
+
+    /// Closes a connection that has not become usable within its time limit, and doubles the limit.
+    fn close_if_slow_to_open(&mut self, id: InstanceId, pubsub: bool) {
+        let (now, key) = (self.now, self.at(id).link);
         let link = self.link_mut(id);
-        if port == 0 || !link.disconnected() {
-            return crate::state::NEVER;
+        let channel = if pubsub { &mut link.pubsub } else { &mut link.command };
+        let is_opening =
+            matches!(channel.state, ChannelState::Opening | ChannelState::Checking | ChannelState::Subscribing);
+        if !is_opening || now < channel.since + channel.limit_ms {
+            return;
         }
-        let closed = link.command.state == ChannelState::Closed
-            || (link.has_pubsub && link.pubsub.state == ChannelState::Closed);
-        let due = link.reconnect_at.map_or(now, |at| at + period);
-        if closed && now >= due && !link.awaits_name {
-            link.reconnect_at = Some(now);
-            let host = self.at(id).addr.host.clone();
-            if host.parse::<IpAddr>().is_err() && self.options.resolve_hostnames {
-                // The host may have moved, so its name is looked up for each try.
-                self.link_mut(id).awaits_name = true;
-                self.ask_name(&host);
-            } else {
-                self.connect(id);
-            }
+        channel.limit_ms = (channel.limit_ms * 2).min(CONNECT_LIMIT_MAX_MS);
+        link.failures += usize::from(!pubsub);
+        self.close_channel(key, pubsub);
+        if !pubsub {
+            self.complain_of_connection(id, "timed out (with `tls-replication yes`, the port must speak TLS)");
         }
-        let link = self.link(id);
-        let mut next = crate::state::NEVER;
-        for channel in [Some(&link.command), Some(&link.pubsub).filter(|_| link.has_pubsub)].into_iter().flatten() {
-            let at = match channel.state {
-                // A name that is looked up wakes us by itself.
-                ChannelState::Closed if link.awaits_name => crate::state::NEVER,
-                ChannelState::Closed => link.reconnect_at.map_or(now, |at| at + period),
-                ChannelState::Opening | ChannelState::Checking | ChannelState::Subscribing => {
-                    channel.since + channel.limit_ms
-                }
-                ChannelState::Open => crate::state::NEVER,
-            };
-            next = next.min(at);
+    }
+
+    /// Opens the closed connections of an instance, at most once in each `period`.
+    fn connect_if_due(&mut self, id: InstanceId, period: u64) {
+        let now = self.now;
+        let link = self.link_mut(id);
+        let is_closed = link.channels().any(|channel| channel.state == ChannelState::Closed);
+        if !is_closed || link.awaits_name || link.reconnect_at.is_some_and(|at| now < at + period) {
+            return;
         }
-        next
+        link.reconnect_at = Some(now);
+        let host = self.at(id).addr.host.clone();
+        if host.parse::<IpAddr>().is_err() && self.options.resolve_hostnames {
+            // The host may have moved, so its name is resolved for each attempt.
+            self.link_mut(id).awaits_name = true;
+            self.ask_name(&host);
+        } else {
+            self.connect(id);
+        }
     }
 
     /// The name that an instance's link waited for is known, or known to be unknown.

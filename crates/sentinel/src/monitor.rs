@@ -20,7 +20,7 @@
 use crate::api::{LogLevel, Reply};
 use crate::failover::FailoverStep;
 use crate::info::Role;
-use crate::instance::{InstanceId, Kind, Reconf};
+use crate::instance::{InstanceId, Kind, Replica};
 use crate::links::{Asked, ChannelState, LinkKey};
 use crate::state::{NEVER, Sentinel};
 use alloc::format;
@@ -137,37 +137,31 @@ impl Sentinel {
     }
 
     fn info_period(&self, id: InstanceId) -> u64 {
-        let owner = self.owner(id);
-        let step = owner.failover.as_ref().map(|f| &f.step);
-        let promoted = owner.failover.as_ref().and_then(|f| f.promoted);
         let tight = match &self.at(id).kind {
             Kind::Primary(_) if self.is_paused(id) => INFO_PAUSED_MS,
             Kind::Primary(p) if p.data_loss.is_open() => INFO_WAITING_MS,
             Kind::Primary(p) if p.reports.role != Role::Primary || p.replicas.is_empty() => INFO_ATTENTIVE_MS,
             Kind::Primary(_) | Kind::Sentinel(_) => NEVER,
-            Kind::Replica(r) => {
-                let promoting = promoted == Some(id);
-                if promoting && matches!(step, Some(FailoverStep::HandOver(_))) {
-                    INFO_PAUSED_MS
-                } else if promoting && matches!(step, Some(FailoverStep::WaitPromotion))
-                    || matches!(r.reconf, Reconf::Sent(_) | Reconf::InProgress)
-                {
-                    INFO_WAITING_MS
-                } else if owner.o_down
-                    || step.is_some()
-                    || r.link_down_ms != 0
-                    || r.deposed.is_some()
-                    || r.missed_failover
-                    || r.reports.role != Role::Replica
-                    || self.at(self.at(id).owner).s_down
-                {
-                    INFO_ATTENTIVE_MS
-                } else {
-                    NEVER
-                }
-            }
+            Kind::Replica(replica) => self.info_period_of_replica(id, replica),
         };
         self.periods.info.min(tight).min(self.info_period_in_group(id))
+    }
+
+    fn info_period_of_replica(&self, id: InstanceId, replica: &Replica) -> u64 {
+        let owner = self.owner(id);
+        let promotion_step = owner.failover.as_ref().filter(|f| f.promoted == Some(id)).map(|f| f.step);
+        if matches!(promotion_step, Some(FailoverStep::HandOver(_))) {
+            return INFO_PAUSED_MS;
+        }
+        if promotion_step == Some(FailoverStep::WaitPromotion) || replica.reconf.is_under_way() {
+            return INFO_WAITING_MS;
+        }
+        let is_primary_in_doubt = owner.o_down || owner.failover.is_some() || self.at(self.at(id).owner).s_down;
+        let may_need_repair = replica.link_down_ms != 0
+            || replica.deposed.is_some()
+            || replica.missed_failover
+            || replica.reports.role != Role::Replica;
+        if is_primary_in_doubt || may_need_repair { INFO_ATTENTIVE_MS } else { NEVER }
     }
 
     fn info_period_in_group(&self, id: InstanceId) -> u64 {
@@ -245,65 +239,77 @@ impl Sentinel {
         next
     }
 
-    /// Is this instance down for us?
+    /// Decides whether an instance is subjectively down. Returns when to check again.
     fn check_subjectively_down(&mut self, id: InstanceId) -> u64 {
-        let down_after = self.owner(id).down_after_ms;
-        let link = self.link(id);
-        let silent_since = match link.ping_pending_since {
-            Some(since) => Some(since),
-            None if link.disconnected() => Some(link.last_available),
-            None => None,
-        };
-        let mut moments = [NEVER; 3];
-        let (mut emptied, mut again) = (false, NEVER);
-        moments[0] = silent_since.map_or(NEVER, |since| since + down_after);
-        if let Kind::Primary(primary) = &self.at(id).kind {
-            if primary.reports.role == Role::Replica {
-                // Where it has handed over, there is nothing to be waited for: its clients get errors until they hear of the new primary.
-                let wait = if self.handed_over_to(id).is_some() {
-                    0
-                } else if self.is_stranded(id) || self.is_in_group(id) {
-                    down_after
-                } else {
-                    down_after + self.periods.info * 2
-                };
-                moments[1] = primary.reports.role_since + wait;
-            }
-            if let Some(rebooted) = primary.rebooted_at {
-                moments[2] = rebooted + primary.reboot_down_after_ms;
-            }
-        }
+        let mut down_at = self.silence_deadline(id);
+        let mut data_lost_until = None;
+        let mut is_joining = false;
         if self.at(id).is_primary() {
-            (emptied, again) = self.check_data_loss(id);
-            emptied |= self.is_joining(id);
+            down_at = down_at.min(self.wrong_role_deadline(id)).min(self.reboot_deadline(id));
+            data_lost_until = self.check_data_loss(id);
+            is_joining = self.is_joining(id);
         }
-        let down_at = moments.into_iter().min().unwrap_or(NEVER);
-        let down = emptied || self.now > down_at;
+        let down = data_lost_until.is_some() || is_joining || self.now > down_at;
+        if down != self.at(id).s_down {
+            self.set_subjectively_down(id, down);
+        }
+        if down { data_lost_until.unwrap_or(NEVER) } else { down_at.saturating_add(1) }
+    }
+
+    /// When an instance that does not answer PING counts as down.
+    fn silence_deadline(&self, id: InstanceId) -> u64 {
+        let link = self.link(id);
+        let silent_since = link.ping_pending_since.or_else(|| link.disconnected().then_some(link.last_available));
+        silent_since.map_or(NEVER, |since| since + self.owner(id).down_after_ms)
+    }
+
+    /// When a primary that reports the role of a replica counts as down.
+    fn wrong_role_deadline(&self, id: InstanceId) -> u64 {
+        let primary = self.at(id).primary();
+        if primary.reports.role != Role::Replica {
+            return NEVER;
+        }
+        // After a handover waiting gains nothing: clients get errors until they hear of the new primary.
+        let wait = if self.handed_over_to(id).is_some() {
+            0
+        } else if self.is_stranded(id) || self.is_in_group(id) {
+            primary.down_after_ms
+        } else {
+            primary.down_after_ms + self.periods.info * 2
+        };
+        primary.reports.role_since + wait
+    }
+
+    /// When a restarted primary that is still loading counts as down.
+    fn reboot_deadline(&self, id: InstanceId) -> u64 {
+        let primary = self.at(id).primary();
+        primary.rebooted_at.map_or(NEVER, |at| at + primary.reboot_down_after_ms)
+    }
+
+    /// Records and announces that an instance has gone down or come back.
+    fn set_subjectively_down(&mut self, id: InstanceId, down: bool) {
         let now = self.now;
         let instance = self.at_mut(id);
-        if down != instance.s_down {
-            instance.s_down = down;
-            if down {
-                instance.s_down_since = Some(now);
-            } else {
-                instance.script_kill_sent = false;
-            }
-            self.emit_for(LogLevel::Warning, if down { "+sdown" } else { "-sdown" }, id, "");
-            self.announce_return(id);
-            let owner = self.at(id).owner;
-            self.touch(owner);
-            if !down && matches!(&self.at(id).kind, Kind::Replica(r) if r.reports.role != Role::Replica) {
-                // Its INFO said what it should not be while it was still down for us: now that can be mended.
-                self.want_info(id);
-            }
-            if down && owner == id {
-                // Whoever is promoted is chosen by what replicas say now, not what they said ten seconds ago.
-                for replica in self.at(id).primary().replicas.clone() {
-                    self.want_info(replica);
-                }
+        instance.s_down = down;
+        if down {
+            instance.s_down_since = Some(now);
+        } else {
+            instance.script_kill_sent = false;
+        }
+        self.emit_for(LogLevel::Warning, if down { "+sdown" } else { "-sdown" }, id, "");
+        self.announce_return(id);
+        let owner = self.at(id).owner;
+        self.touch(owner);
+        if !down && matches!(&self.at(id).kind, Kind::Replica(r) if r.reports.role != Role::Replica) {
+            // The replica reported the wrong role while it counted as down. Its next INFO can start the repair.
+            self.want_info(id);
+        }
+        if down && owner == id {
+            // The choice of a replica needs fresh reports, and the last ones may be ten seconds old.
+            for replica in self.at(id).primary().replicas.clone() {
+                self.want_info(replica);
             }
         }
-        if down { again } else { down_at.saturating_add(1) }
     }
 
     /// Do enough sentinels say that the primary is down?

@@ -49,17 +49,7 @@ impl Sentinel {
         }
         self.note_run_id(id, &report, replid);
         if self.at(id).is_primary() {
-            self.note_membership(id, &report);
-            self.note_restart_report(id, &report);
-            self.learn_replicas(id, &report);
-            self.note_offset(id);
-            self.note_whom_it_follows(id, &report);
-            // Now that the primary is known to be one, whoever else says so is to be told.
-            for replica in self.at(id).primary().replicas.clone() {
-                if self.at(replica).replica().reports.role == Role::Primary {
-                    self.want_info(replica);
-                }
-            }
+            self.note_primary(id, &report);
         } else {
             self.note_replica(id, &report);
         }
@@ -69,6 +59,20 @@ impl Sentinel {
         }
         self.touch(id);
         self.touch(owner);
+    }
+
+    fn note_primary(&mut self, id: InstanceId, report: &InfoReport) {
+        self.note_membership(id, report);
+        self.note_restart_report(id, report);
+        self.learn_replicas(id, report);
+        self.note_offset(id);
+        self.note_whom_it_follows(id, report);
+        // Now that the primary is known to be one, whoever else says so is to be told.
+        for replica in self.at(id).primary().replicas.clone() {
+            if self.at(replica).replica().reports.role == Role::Primary {
+                self.want_info(replica);
+            }
+        }
     }
 
     fn note_run_id(&mut self, id: InstanceId, report: &InfoReport, replid: Option<String>) {

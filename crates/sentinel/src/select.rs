@@ -132,14 +132,19 @@ impl Sentinel {
     }
 
     fn is_fit(&self, id: InstanceId, replica: InstanceId) -> bool {
-        let (primary, instance) = (self.at(id), self.at(replica));
-        let down_for = if primary.s_down { self.now - self.link(id).last_available } else { 0 };
-        let without_primary = instance.replica().link_down_ms;
         self.is_responsive(id, replica)
-            && instance.replica().priority != 0
+            && self.at(replica).replica().priority != 0
             && self.has_best_data(id, replica)
             && !self.successor_lost_data(id, replica)
-            && (without_primary <= down_for + primary.primary().down_after_ms * DOWN_AFTERS
-                || primary.s_down && (without_primary == NEVER_LINKED || self.nobody_leads(id)))
+            && self.had_link_recently(id, replica)
+    }
+
+    /// Whether a replica lost its link not much earlier than the primary failed, or the length of that outage proves nothing.
+    fn had_link_recently(&self, id: InstanceId, replica: InstanceId) -> bool {
+        let primary = self.at(id);
+        let down_for = if primary.s_down { self.now - self.link(id).last_available } else { 0 };
+        let link_down_ms = self.at(replica).replica().link_down_ms;
+        link_down_ms <= down_for + primary.primary().down_after_ms * DOWN_AFTERS
+            || primary.s_down && (link_down_ms == NEVER_LINKED || self.nobody_leads(id))
     }
 }

@@ -14,7 +14,7 @@ use crate::config::{self, ConfigError, File, IncludedLine};
 use crate::data_loss::DataLossCheck;
 use crate::failover::FailoverStep;
 use crate::info::Role;
-use crate::instance::{Instance, InstanceId, Kind, Peer, Primary, Reconf, Replica, Reports, Vote};
+use crate::instance::{Deposed, Instance, InstanceId, Kind, Peer, Primary, Reconf, Replica, Reports, Vote};
 use crate::limits::{REPLICAS_MAX, SENTINELS_MAX};
 use crate::links::{Link, LinkKey};
 use crate::quorum::Membership;
@@ -91,6 +91,13 @@ impl Default for Periods {
 pub(crate) struct Simulated {
     pub crash_after_election: bool,
     pub crash_after_promotion: bool,
+}
+
+/// What is remembered of a replica when its primary's address changes.
+struct KeptReplica {
+    addr: Addr,
+    deposed: Option<Deposed>,
+    missed_failover: bool,
 }
 
 /// A primary as this sentinel sees it, for displays and checks.
@@ -611,19 +618,7 @@ impl Sentinel {
 
     /// The primary is now at `to`. Its replicas are those that we knew, without that one, and the old primary.
     pub(crate) fn switch_primary(&mut self, id: InstanceId, to: Addr) {
-        let old = self.at(id).addr.clone();
-        let deposed = crate::instance::Deposed::of(self.at(id));
-        let mut replicas: Vec<(Addr, Option<crate::instance::Deposed>, bool)> = Vec::new();
-        for replica in &self.at(id).primary().replicas {
-            let replica = self.at(*replica);
-            if !replica.addr.same(&to) {
-                let missed = replica.s_down || self.link(replica.id).disconnected();
-                replicas.push((replica.addr.clone(), replica.replica().deposed.clone(), missed));
-            }
-        }
-        if !old.same(&to) {
-            replicas.push((old, Some(deposed), false));
-        }
+        let replicas = self.replicas_after_switch(id, &to);
         // What we know of the successor stays: a restart around the switch must not go unnoticed.
         let successor = self.at(id).primary().replicas.iter().map(|r| self.at(*r)).find(|r| r.addr.same(&to));
         // Before its promotion it told the old primary's history, in which others may rightly be further.
@@ -643,15 +638,32 @@ impl Sentinel {
         instance.addr = to;
         instance.s_down_since = None;
         instance.primary_mut().o_down_since = None;
-        for (addr, deposed, missed) in replicas {
+        for KeptReplica { addr, deposed, missed_failover } in replicas {
             if let Some(replica) = self.add_replica(id, addr) {
                 let state = self.at_mut(replica).replica_mut();
                 state.deposed = deposed;
-                state.missed_failover = missed;
+                state.missed_failover = missed_failover;
                 self.emit_for(LogLevel::Notice, "+slave", replica, "");
             }
         }
         self.changed();
+    }
+
+    /// The replicas of the new primary at `to`: the other known replicas, and the old primary.
+    fn replicas_after_switch(&self, id: InstanceId, to: &Addr) -> Vec<KeptReplica> {
+        let old = self.at(id);
+        let mut kept = Vec::new();
+        for replica in old.primary().replicas.iter().map(|r| self.at(*r)).filter(|r| !r.addr.same(to)) {
+            kept.push(KeptReplica {
+                addr: replica.addr.clone(),
+                deposed: replica.replica().deposed.clone(),
+                missed_failover: replica.s_down || self.link(replica.id).disconnected(),
+            });
+        }
+        if !old.addr.same(to) {
+            kept.push(KeptReplica { addr: old.addr.clone(), deposed: Some(Deposed::of(old)), missed_failover: false });
+        }
+        kept
     }
 
     /// Where clients find the primary: as soon as the promoted replica is one, that is it.
