@@ -127,6 +127,22 @@ fn swapdb_keeps_the_old_data_and_serves_it_only_with_the_same_history() {
     assert_eq!(temporary_files(&replica), 0);
 }
 
+#[test]
+fn a_replica_with_an_append_only_file_keeps_its_data_through_a_broken_flush_before_load() {
+    for (keeps, expected) in [("auto", 1), ("no", 0)] {
+        let (impostor, replica) = (Impostor::new(), replica_with_data("flush-before-load"));
+        replica.ok(&["CONFIG", "SET", "save", "", "appendonly", "yes", "repl-keep-replaced", keeps]);
+        impostor.be_followed_by(&replica);
+        let mut stream = impostor.grant(ID);
+        stream.write_all(b"$1000\r\nREDIS0010").unwrap();
+        drop(stream);
+        // The replica calls again only when the first sync has failed.
+        let _next = impostor.accept();
+        wait_until(PATIENCE, || replica.number("loading") == 0);
+        assert_eq!(replica.call(&["DBSIZE"]).as_int(), Some(expected), "repl-keep-replaced {keeps}");
+    }
+}
+
 /// A stop while the old data is gone and the new has not come leaves the file of the old data.
 #[test]
 fn a_replica_that_has_dropped_its_data_saves_no_emptiness() {

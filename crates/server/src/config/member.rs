@@ -67,6 +67,14 @@ pub fn priority(config: &Config) -> u32 {
 
 fn replication(config: &Config) -> repl::Settings {
     let limit = &config.client_output_buffer_limit.0[1];
+    let keeps_replaced = match config.repl_keep_replaced {
+        KeepReplaced::Auto => config.appendonly || !(config.save.0.is_empty() || config.dbfilename.0.is_empty()),
+        KeepReplaced::Yes => true,
+        KeepReplaced::No => false,
+    };
+    // A kept copy is made from memory or from the RDB file. After an early flush, an append-only file would be the only place of
+    // the latest writes, and the next full sync would overwrite it.
+    let may_flush_early = !(keeps_replaced && config.appendonly);
     repl::Settings {
         timeout_ms: config.repl_timeout.get().saturating_mul(1000),
         heartbeat_s: config.repl_ping_replica_period.get(),
@@ -82,16 +90,13 @@ fn replication(config: &Config) -> repl::Settings {
         },
         backpressure_percent: config.repl_backpressure.get(),
         tcp_merges: config.repl_disable_tcp_nodelay,
-        keeps_replaced: match config.repl_keep_replaced {
-            KeepReplaced::Auto => config.appendonly || !(config.save.0.is_empty() || config.dbfilename.0.is_empty()),
-            KeepReplaced::Yes => true,
-            KeepReplaced::No => false,
-        },
+        keeps_replaced,
         data_policy: match config.repl_diskless_load {
             DisklessLoad::Disabled => DataPolicy::Disabled,
             DisklessLoad::OnEmptyDb => DataPolicy::OnEmptyDb,
             DisklessLoad::SwapDb => DataPolicy::SwapDb,
-            DisklessLoad::FlushBeforeLoad | DisklessLoad::FlushDb => DataPolicy::FlushBeforeLoad,
+            DisklessLoad::FlushBeforeLoad | DisklessLoad::FlushDb if may_flush_early => DataPolicy::FlushBeforeLoad,
+            DisklessLoad::FlushBeforeLoad | DisklessLoad::FlushDb => DataPolicy::Disabled,
         },
     }
 }
