@@ -19,6 +19,7 @@ mod frames;
 pub mod fuzz;
 mod handshake;
 mod introduction;
+pub mod mutants;
 mod relay;
 mod requests;
 mod route;

@@ -3,6 +3,7 @@
 use crate::api::{Action, Arrival, Counts, Event, HostPort, Origin, Place, SessionId, Settings, View};
 use crate::handshake::Outcome;
 use crate::introduction::Answer;
+use crate::mutants::{Mutant, breaks};
 use crate::route::Route;
 use crate::session::{BUFFER_BYTES, News, Phase, Session};
 use alloc::boxed::Box;
@@ -349,6 +350,9 @@ impl Relay {
 
     /// Whether a server that would take a session is outside this server's commit quorum.
     fn is_stranger(&self, outcome: &Outcome) -> bool {
+        if breaks(Mutant::TrustsAddress) {
+            return false;
+        }
         let Some(own) = &self.view.group else { return false };
         match outcome {
             Outcome::Answered(Answer::Relaying { group: Some(group), .. }) => group != own,

@@ -5,6 +5,7 @@ mod cluster;
 mod cut_to_mark;
 mod durability;
 mod quorum;
+mod relays;
 mod replication;
 mod scenarios;
 mod shards;
