@@ -263,7 +263,9 @@ impl CommitGate {
     /// The server no longer leads a commit quorum. The next time that it does, offsets may count another history.
     pub fn forget_offsets(&mut self) {
         let others = [&mut self.oldest_key, &mut self.any_key, &mut self.last_change];
-        self.keys.values_mut().chain(others).for_each(|change| change.offset = 0);
+        for change in self.keys.values_mut().chain(others) {
+            change.offset = 0;
+        }
     }
 }
 

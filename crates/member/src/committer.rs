@@ -6,7 +6,7 @@ use crate::context::Context;
 use crate::quorum::{Process, Quorum};
 use aof::{Aof, CommitSeq, GroupCommit, Outcome};
 
-/// See the module's description.
+/// The commit gate and the append-only file, which together decide when a reply may leave.
 #[derive(Debug, Default)]
 pub(crate) struct Committer {
     pub aof: Aof,

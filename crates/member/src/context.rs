@@ -4,7 +4,7 @@ use crate::api::{Action, EngineState, SaveState, Settings};
 use repl::{Level, Node};
 use std::collections::VecDeque;
 
-/// See the module's description.
+/// What all parts of a member read and change: the node, the options, and the queue of actions.
 #[derive(Debug)]
 pub(crate) struct Context {
     pub node: Node,

@@ -567,7 +567,8 @@ impl Member {
     fn start(&mut self, now: Now, Start { follows, mut hint, mut recalled, quorum }: Start) {
         if self.quorum.start(now, quorum) {
             // The voters know who leads.
-            (hint, recalled) = (None, Recalled::Nothing);
+            hint = None;
+            recalled = Recalled::Nothing;
         }
         let is_unreadable = matches!(recalled, Recalled::Unreadable);
         if let Recalled::Known(known) = recalled {

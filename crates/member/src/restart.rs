@@ -81,7 +81,7 @@ pub(crate) struct LastRun {
 /// How many replicas a primary of a cluster defers. It keeps refusing further ones until its first write.
 const DEFERRED_MAX: usize = 64;
 
-/// See the module's description.
+/// The guards of a server that starts or has stalled, and the state that each is in.
 #[derive(Debug)]
 pub(crate) struct Restart {
     /// The server has started as a primary, from files that may lack writes of its last run, and has been one since.

@@ -101,7 +101,8 @@ impl Sentinels {
 
     /// An operator has promoted this server, so it has left its old group.
     pub fn forget(&mut self) {
-        (self.known, self.is_changed) = (KnownSentinels::default(), true);
+        self.known = KnownSentinels::default();
+        self.is_changed = true;
     }
 
     /// The server stops, and its files hold everything up to `offset`.

@@ -223,7 +223,8 @@ impl Stop {
                 if !abandons_script || cx.node.failover_stage() != Stage::None {
                     return;
                 }
-                (mode, deadline_ms) = (StopMode { nosave: true, save: false, ..pending.mode }, pending.deadline_ms);
+                mode = StopMode { nosave: true, save: false, ..pending.mode };
+                deadline_ms = pending.deadline_ms;
                 cx.node.cancel_stop(now_ms);
             }
         }
@@ -327,5 +328,7 @@ fn report_replicas(now_ms: i64, cx: &mut Context) {
         let (in_sync, all) = (replicas.len() - lines.len(), replicas.len());
         lines.push(format!("{in_sync} of {all} replicas are in sync when shutting down."));
     }
-    lines.into_iter().for_each(|line| cx.notice(line));
+    for line in lines {
+        cx.notice(line);
+    }
 }

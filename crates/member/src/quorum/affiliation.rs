@@ -16,7 +16,7 @@ use repl::{Node, SourceVerdict};
 const LEAVE: &str =
     "To leave the group and give up its data here, run REPLICAOF <host> <port> FORCE, or in a cluster CLUSTER RESET";
 
-/// See the module's description.
+/// The group that a server belongs to, and how much of its data the server has.
 #[derive(Debug, Default)]
 pub enum Affiliation {
     #[default]

@@ -59,7 +59,7 @@ impl Fetch {
     }
 }
 
-/// See the module's description.
+/// One candidacy for one epoch: the votes so far, and the fetch of missing data.
 #[derive(Debug)]
 pub struct Ballot {
     pub epoch: u64,

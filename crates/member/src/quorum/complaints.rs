@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 const COMPLAINTS_MAX: usize = 256;
 const SHOWN_BYTES_MAX: usize = 200;
 
-/// See the module's description.
+/// The pairs of sender and reason that the log has reported.
 #[derive(Debug, Default)]
 pub struct Complaints(BTreeSet<(String, String)>);
 

@@ -90,7 +90,7 @@ impl fmt::Display for Voter {
     }
 }
 
-/// See the module's description.
+/// A configuration entry of the log, which the formats and the log call a record: the group's epoch and voters from here on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigEntry {
     pub group: Id,
@@ -153,7 +153,9 @@ impl ConfigEntry {
     /// The highest value that `count` voters have reached, or 0 if the list is shorter.
     pub fn reached_by(&self, count: usize, value: impl Fn(Id) -> u64) -> u64 {
         let mut values = [0; VOTERS_MAX];
-        values.iter_mut().zip(&self.voters).for_each(|(slot, voter)| *slot = value(voter.id));
+        for (slot, voter) in values.iter_mut().zip(&self.voters) {
+            *slot = value(voter.id);
+        }
         values.sort_unstable();
         values[VOTERS_MAX - count.max(1)]
     }
@@ -162,7 +164,12 @@ impl ConfigEntry {
 impl fmt::Display for ConfigEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "quorum {} {} {}", self.group, self.epoch, self.size)?;
-        self.voters.iter().try_for_each(|voter| write!(f, " {voter}"))?;
-        self.ownership.iter().try_for_each(|ownership| write!(f, " deed={ownership}"))
+        for voter in &self.voters {
+            write!(f, " {voter}")?;
+        }
+        if let Some(ownership) = &self.ownership {
+            write!(f, " deed={ownership}")?;
+        }
+        Ok(())
     }
 }

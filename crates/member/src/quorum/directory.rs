@@ -43,7 +43,7 @@ pub struct Survey<'a> {
     pub request: Request,
 }
 
-/// See the module's description.
+/// The addresses that other members have reported, and whom each of them reaches.
 #[derive(Debug, Default)]
 pub struct Directory {
     /// Where each server is said to be.

@@ -113,7 +113,7 @@ pub struct ElectionInputs {
     pub is_stopping: bool,
 }
 
-/// See the module's description.
+/// A follower's way to an election: its polls (Raft's pre-vote), an order to campaign, and its candidacy.
 #[derive(Debug, Default)]
 pub struct Election {
     phase: Phase,
@@ -177,7 +177,8 @@ impl Election {
     /// Another candidate has this server's promise, and gets time to use it.
     pub fn yield_to_candidate(&mut self, now_ms: i64, steady_ms: i64, cx: &mut Context) {
         self.abort_candidacy(steady_ms, cx);
-        (self.next_ms, self.deferrals) = (now_ms + LOOK_MS, 0);
+        self.next_ms = now_ms + LOOK_MS;
+        self.deferrals = 0;
     }
 
     /// The primary of this epoch has sent a probe.
@@ -378,7 +379,8 @@ impl Election {
             local.store(cx, local.file(local.identity.durability()));
         }
         let ballot = Ballot::new(epoch, config, poll.answers.keys().cloned().collect(), local);
-        (self.phase, self.deferrals) = (Phase::Candidate(Box::new(ballot), former_primary), 0);
+        self.phase = Phase::Candidate(Box::new(ballot), former_primary);
+        self.deferrals = 0;
         self.step(at, local, cx)
     }
 

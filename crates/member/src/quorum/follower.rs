@@ -23,7 +23,7 @@ struct Handshake {
     source: Option<Option<PeerState>>,
 }
 
-/// See the module's description.
+/// A follower's view of its link to the primary, and its last acknowledgement.
 #[derive(Debug, Default)]
 pub struct Follower {
     handshake: Option<Handshake>,
@@ -71,7 +71,9 @@ impl Follower {
     }
 
     pub fn answered(&mut self, source: Option<PeerState>) {
-        self.handshake.iter_mut().for_each(|handshake| handshake.source = Some(source));
+        if let Some(handshake) = &mut self.handshake {
+            handshake.source = Some(source);
+        }
     }
 
     /// Whether the primary is another product, which passes records on without keeping their rules.
@@ -116,7 +118,8 @@ impl Follower {
     }
 
     pub fn note_followed_address(&mut self, address: HostPort) {
-        (self.followed_address, self.chained_ms) = (Some(address), None);
+        self.followed_address = Some(address);
+        self.chained_ms = None;
     }
 
     /// A probe has come from the primary of the epoch that the server follows already. Returns whether its link does not lead there: the
@@ -138,7 +141,8 @@ impl Follower {
 
     /// Its group has ended. The next one counts from 1 again.
     pub fn forget_epochs(&mut self) {
-        (self.followed_epoch, self.commit) = (0, (0, 0));
+        self.followed_epoch = 0;
+        self.commit = (0, 0);
     }
 
     pub fn note_commit(&mut self, epoch: u64, commit: u64) {

@@ -88,7 +88,9 @@ impl Server {
             match action {
                 Action::Open { link, address: (_, port) } => _ = self.links.insert(link, (port, VecDeque::new())),
                 Action::Send { link, words } => {
-                    self.links.get_mut(&link).into_iter().for_each(|(_, open)| open.push_back(words.clone()))
+                    if let Some((_, open)) = self.links.get_mut(&link) {
+                        open.push_back(words.clone());
+                    }
                 }
                 Action::Avoid { .. } => {}
                 Action::Close { link } => _ = self.links.remove(&link),

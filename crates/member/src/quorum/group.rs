@@ -49,7 +49,7 @@ enum Life {
     Stopped,
 }
 
-/// See the module's description.
+/// A server's part in a commit quorum, from its start to its stop.
 #[derive(Debug)]
 pub(crate) struct Quorum {
     pub role_state: RoleState,
@@ -123,7 +123,8 @@ impl Quorum {
 
     /// Returns whether the last run was in a group.
     pub fn start(&mut self, now: Now, start: Start) -> bool {
-        (self.role_state.size, self.role_state.local.probed_ms) = (start.voters, fresh_ms(now));
+        self.role_state.size = start.voters;
+        self.role_state.local.probed_ms = fresh_ms(now);
         self.role_state.intent = if start.voters > 0 { Intent::AwaitGroup } else { Intent::Serve };
         let has_file = start.voter_file.is_some();
         let remembered = Id::parse(&start.group).filter(|_| start.voters > 0);
@@ -150,8 +151,8 @@ impl Quorum {
             Some((config, _)) if config.is_closing() => self.role_state.local.affiliation = Affiliation::Closed(config),
             Some((config, offset)) if cx.settings.quorum.is_exact => {
                 self.role_state.local.identity.observe_primary(config.epoch);
-                (self.role_state.size, self.role_state.local.affiliation) =
-                    (config.size, Affiliation::member(config, offset));
+                self.role_state.size = config.size;
+                self.role_state.local.affiliation = Affiliation::member(config, offset);
             }
             Some((config, _)) => {
                 self.role_state.local.affiliation = Affiliation::Joining { group: config.group, peers: Vec::new() }
@@ -193,7 +194,9 @@ impl Quorum {
 
     pub fn serve(&mut self, now: Now, is_empty: bool) {
         self.role_state.has_keys = !is_empty;
-        (self.life, self.round_ms, self.role_state.has_news) = (Life::Running, fresh_ms(now), self.is_active());
+        self.life = Life::Running;
+        self.round_ms = fresh_ms(now);
+        self.role_state.has_news = self.is_active();
     }
 
     /// The process is about to end. If it `is_clean`, its files hold all data.

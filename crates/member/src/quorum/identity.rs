@@ -41,7 +41,7 @@ struct OnDisk {
     retry_ms: i64,
 }
 
-/// See the module's description.
+/// A voter's persistent state: its id, its epoch and vote, and what the voter file guarantees of them.
 #[derive(Debug)]
 pub struct Identity {
     id: Id,
@@ -85,10 +85,12 @@ impl Identity {
     /// Reads the voter file, and returns it if it is this server's and whole.
     pub fn start(&mut self, start: Start) -> Option<&VoterFile> {
         self.disk.known = if start.voter_file.is_some() { start.own_voter_file().map(Some) } else { Some(None) };
-        (self.owner, self.boot_id) = (start.owner, start.boot_id.as_deref().map(voter_file::boot_id));
+        self.owner = start.owner;
+        self.boot_id = start.boot_id.as_deref().map(voter_file::boot_id);
         let file = self.disk.known.as_ref()?.as_ref()?;
         if !breaks(Mutant::QuorumForgetsPromise) {
-            (self.promised, self.vote) = (file.promised, (file.promised, None));
+            self.promised = file.promised;
+            self.vote = (file.promised, None);
         }
         Some(file)
     }
@@ -116,21 +118,27 @@ impl Identity {
             Durability::Synced => None,
         };
         doubt.filter(|_| !breaks(Mutant::QuorumAmnesiacKeepsId)).map_or(Ok(()), Err)?;
-        (self.id, self.acknowledged) = (file.id, position.map_or(0, |at| at.offset));
-        (self.disk.durability, self.disk.promised) = (file.durability, file.promised);
+        self.id = file.id;
+        self.acknowledged = position.map_or(0, |at| at.offset);
+        self.disk.durability = file.durability;
+        self.disk.promised = file.promised;
         Ok(())
     }
 
     /// The server no longer has what it has acknowledged, so it is somebody else. In another group, epochs begin again.
     pub fn renew(&mut self, id: Id, keeps_group: bool) {
-        (self.id, self.acknowledged, self.disk.durability) = (id, 0, Durability::Nothing);
+        self.id = id;
+        self.acknowledged = 0;
+        self.disk.durability = Durability::Nothing;
         if !keeps_group {
             self.forget_epochs();
         }
     }
 
     pub fn forget_epochs(&mut self) {
-        (self.promised, self.vote, self.with_primary) = (0, (0, None), 0);
+        self.promised = 0;
+        self.vote = (0, None);
+        self.with_primary = 0;
     }
 
     pub fn id(&self) -> Id {
@@ -172,7 +180,8 @@ impl Identity {
             || breaks(Mutant::QuorumPromisesTwice) && self.vote.1.is_some_and(|other| other != self.id);
         let gives = epoch >= self.promised && (epoch > self.vote.0 || is_again);
         if gives {
-            (self.promised, self.vote) = (epoch, (epoch, Some(candidate)));
+            self.promised = epoch;
+            self.vote = (epoch, Some(candidate));
         }
         gives
     }
@@ -216,7 +225,8 @@ impl Identity {
 
     /// A full sync has replaced the data with later data of the same group.
     pub fn data_replaced(&mut self) {
-        (self.acknowledged, self.awaits_base) = (0, true);
+        self.acknowledged = 0;
+        self.awaits_base = true;
     }
 
     /// Whether the data of a full sync is on its way into the append-only file. An acknowledgement from memory would count as a copy that
@@ -298,12 +308,13 @@ impl Identity {
     pub fn end_store(&mut self, now_ms: i64, is_stored: bool) -> bool {
         let Some(file) = self.disk.storing.take() else { return false };
         if !is_stored {
-            (self.disk.known, self.disk.retry_ms) = (None, now_ms + RETRY_MS);
+            self.disk.known = None;
+            self.disk.retry_ms = now_ms + RETRY_MS;
             return file.is_some() && self.disk.durability != Durability::Nothing;
         }
-        let local = file.as_ref().filter(|file| file.id == self.id);
-        (self.disk.durability, self.disk.promised) =
-            local.map_or((Durability::Nothing, 0), |file| (file.durability, file.promised));
+        let own_file = file.as_ref().filter(|file| file.id == self.id);
+        self.disk.durability = own_file.map_or(Durability::Nothing, |file| file.durability);
+        self.disk.promised = own_file.map_or(0, |file| file.promised);
         self.disk.known = Some(file);
         false
     }

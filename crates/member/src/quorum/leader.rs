@@ -31,7 +31,7 @@ pub struct Acknowledged {
     pub at_ms: i64,
 }
 
-/// See the module's description.
+/// The state of one epoch's primary: each voter's progress, and the commit offset.
 #[derive(Debug)]
 pub struct Leader {
     origin: Origin,
@@ -88,7 +88,8 @@ impl Leader {
     /// Appends a record, which applies at once.
     pub fn append(&mut self, now_ms: i64, config: ConfigEntry, local: &mut LocalVoter, cx: &mut Context) {
         cx.node.record(&config.encode());
-        (self.config_end, self.counted) = (cx.node.offset(), None);
+        self.config_end = cx.node.offset();
+        self.counted = None;
         self.probes.count(now_ms, &config, local.id());
         self.probes.retry();
         local.affiliation = Affiliation::member(config, self.config_end);
@@ -171,7 +172,8 @@ impl Leader {
         {
             *since_ms = now_ms.max(*since_ms);
         }
-        (*last, self.counted) = (Acknowledged { offset: offset.max(last.offset), at_ms: now_ms }, None);
+        *last = Acknowledged { offset: offset.max(last.offset), at_ms: now_ms };
+        self.counted = None;
     }
 
     /// A voter is getting a full sync, which the commit may have to wait for.
@@ -220,7 +222,8 @@ impl Leader {
                     config.epoch
                 ));
             }
-            (self.commit, self.ownerships.1) = (self.commit.max(Some(reached)), self.ownerships.0);
+            self.commit = self.commit.max(Some(reached));
+            self.ownerships.1 = self.ownerships.0;
         }
         let commit = self.commit.unwrap_or(0);
         self.behind = self.behind.filter(|(target, _)| commit < *target).or((commit < end).then_some((end, now_ms)));

@@ -19,7 +19,7 @@ pub fn fresh_ms(now: Now) -> i64 {
     (now.ns / 1_000_000) as i64
 }
 
-/// See the module's description.
+/// The state that a server keeps in every role.
 #[derive(Debug)]
 pub struct LocalVoter {
     pub identity: Identity,

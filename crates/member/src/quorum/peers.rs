@@ -54,7 +54,7 @@ pub struct Exchange {
     pub reply: Reply,
 }
 
-/// See the module's description.
+/// The links to other members, by address, with their open requests.
 #[derive(Debug, Default)]
 pub struct Peers {
     all: BTreeMap<HostPort, Peer>,
@@ -93,7 +93,8 @@ impl Peers {
             return false;
         }
         let link = *peer.link.get_or_insert_with(|| {
-            (self.links, peer.opened_ms) = (self.links + 1, Some(now_ms));
+            self.links = self.links + 1;
+            peer.opened_ms = Some(now_ms);
             peer.is_earlier_release = false;
             push(cx, Action::Open { link: self.links, address: address.clone() });
             self.links
@@ -202,7 +203,9 @@ impl Peers {
             cx.notice(format!("Commit quorum: {}:{} answers again", address.0, address.1));
         }
         if let Some(state) = reply.state() {
-            (peer.id, peer.contact, peer.asked_ms) = (Some(state.id), Contact::Answers(*state), sent_ms);
+            peer.id = Some(state.id);
+            peer.contact = Contact::Answers(*state);
+            peer.asked_ms = sent_ms;
         } else if let Reply::Alive(_, id) = reply {
             peer.id = Some(id);
         }
@@ -232,6 +235,8 @@ impl Peers {
     }
 
     pub fn close_all(&mut self, cx: &mut Context) {
-        std::mem::take(&mut self.all).values_mut().for_each(|peer| peer.close(cx));
+        for peer in std::mem::take(&mut self.all).values_mut() {
+            peer.close(cx);
+        }
     }
 }

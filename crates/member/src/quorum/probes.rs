@@ -18,7 +18,7 @@ pub const LEASE_WAIT_MS: i64 = LEASE_MS + LEASE_MS / 10 + 2;
 /// A probe leaves at least this often, milliseconds.
 pub const PROBE_MS: i64 = 90;
 
-/// See the module's description.
+/// A primary's numbered heartbeats, and the voters' answers to them.
 #[derive(Debug, Default)]
 pub struct Probes {
     number: u64,
@@ -98,7 +98,9 @@ impl Probes {
         cx: &mut Context,
     ) {
         if now_ms >= self.next_ms || wanted > self.number && self.confirmed == self.number {
-            (self.number, self.next_ms, self.is_sent) = (self.number + 1, now_ms + PROBE_MS, false);
+            self.number = self.number + 1;
+            self.next_ms = now_ms + PROBE_MS;
+            self.is_sent = false;
             self.overdue.get_or_insert((self.number, now_ms));
             if cx.settings.quorum.reads == Reads::Lease {
                 self.recent.push_back((self.number, boot_ms));

@@ -54,7 +54,7 @@ pub enum Founding {
     Ordered,
 }
 
-/// See the module's description.
+/// A server's role in its group, with the state that outlasts a change of role.
 #[derive(Debug)]
 pub struct RoleState {
     pub local: LocalVoter,
@@ -302,7 +302,9 @@ impl RoleState {
         let mut election = Election::default();
         election.cancel(self.stepped_down_ms + LIVE_MS.max(cx.settings.quorum.failover_after_ms));
         self.role = Role::Follower(Follower::deposed(), election);
-        (self.size, self.gives_up, self.is_congested) = (config.size, true, false);
+        self.size = config.size;
+        self.gives_up = true;
+        self.is_congested = false;
         self.local.affiliation.raise_floor(&cx.node);
         if !cx.engine.script_suspended || config.is_closing() {
             cx.node.resign(now.ms, successor);
@@ -328,7 +330,9 @@ impl RoleState {
     /// The group has ended with this record.
     pub fn close(&mut self, config: ConfigEntry, cx: &mut Context) {
         cx.notice(format!("Commit quorum: the group {} has ended, and replication is asynchronous", config.group));
-        (self.local.affiliation, self.size, self.intent) = (Affiliation::Closed(config), 0, Intent::Serve);
+        self.local.affiliation = Affiliation::Closed(config);
+        self.size = 0;
+        self.intent = Intent::Serve;
         self.release(cx);
     }
 
@@ -336,12 +340,14 @@ impl RoleState {
     pub fn leave(&mut self, why: &str, cx: &mut Context) {
         if let Some(group) = self.local.affiliation.group() {
             cx.warn(format!("Commit quorum: leaving the group {group}, since {why}"));
-            (self.size, self.intent) = (0, Intent::Serve);
+            self.size = 0;
+            self.intent = Intent::Serve;
             self.release(cx);
         }
         let id = self.local.random_id();
         self.local.identity.renew(id, false);
-        (self.local.affiliation, self.farewell_until_ms) = (Affiliation::Outside, None);
+        self.local.affiliation = Affiliation::Outside;
+        self.farewell_until_ms = None;
     }
 
     fn release(&mut self, cx: &mut Context) {
@@ -353,10 +359,12 @@ impl RoleState {
             }
         }
         // One more round releases the replies that were held.
-        (self.is_congested, self.has_news) = (false, true);
+        self.is_congested = false;
+        self.has_news = true;
         self.local.store(cx, None);
         self.local.peers.close_all(cx);
-        (self.local.directory, self.founding) = (Default::default(), Founding::ByOption);
+        self.local.directory = Default::default();
+        self.founding = Founding::ByOption;
         cx.node.set_elective(false);
     }
 
@@ -388,7 +396,8 @@ impl RoleState {
                 config.epoch
             ));
         }
-        (self.size, self.farewell_until_ms) = (config.size, None);
+        self.size = config.size;
+        self.farewell_until_ms = None;
         local.affiliation = Affiliation::member(config, cx.node.offset());
         cx.node.set_elective(true);
     }
@@ -622,6 +631,7 @@ impl RoleState {
     pub fn lead(&mut self, now_ms: i64, origin: Origin, config: ConfigEntry, cx: &mut Context) {
         cx.node.set_elective(true);
         self.role = Role::Leader(Box::new(Leader::new(now_ms, origin, config, &mut self.local, cx)));
-        (self.has_news, self.farewell_until_ms) = (true, None);
+        self.has_news = true;
+        self.farewell_until_ms = None;
     }
 }

@@ -115,7 +115,8 @@ pub(crate) fn carry_out(role_state: &mut RoleState, now: Now, order: ShardOrder,
             let size = role_state.size;
             role_state.force_out(now, cx);
             if founds_anew && size > 0 {
-                (role_state.size, role_state.intent) = (size, Intent::AwaitGroup);
+                role_state.size = size;
+                role_state.intent = Intent::AwaitGroup;
             }
         }
     }

@@ -36,7 +36,7 @@ pub fn boot_id(text: &str) -> Id {
     Id(checksum(CrcAlgorithm::Crc64Redis, text.as_bytes()))
 }
 
-/// See the module's description.
+/// The content of the voter file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VoterFile {
     pub owner: String,

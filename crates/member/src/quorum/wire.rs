@@ -203,7 +203,9 @@ impl fmt::Display for Reply {
             Self::Alive(number, id) => write!(f, "ALIVE {number} {id}"),
             Self::Peers(state, found) => {
                 write!(f, "PEERS {}", found.len())?;
-                found.iter().try_for_each(|voter| write!(f, " {voter}"))?;
+                for voter in found {
+                    write!(f, " {voter}")?;
+                }
                 write!(f, " {state}")
             }
             Self::Ok => f.write_str("OK"),
