@@ -2,24 +2,13 @@
 
 use super::config_entry::{ConfigEntry, Id, Position};
 use super::local::LocalVoter;
-use super::probes::LEASE_WAIT_MS;
+use super::timers::Timer;
 use super::wire::{PeerState, Reply, Request};
 use crate::api::HostPort;
 use crate::context::Context;
 use repl::Link;
 use repl::mutants::{Mutant, breaks};
 use std::collections::BTreeMap;
-
-/// A candidate that could win waits this long for voters that are alive, since one that is ahead would need a full sync. Milliseconds.
-const STRAGGLERS_MS: i64 = 20;
-/// For the same reason it fetches from them for this long, milliseconds.
-const OPTIONAL_FETCH_MS: i64 = 200;
-/// After a refusal, missing answers are waited for this long, milliseconds.
-const REFUSED_MS: i64 = 100;
-/// How often the candidate makes sure that its source is still there, milliseconds.
-const RECHECK_MS: i64 = 300;
-/// A fetch that brings nothing for this long has failed, milliseconds.
-const FETCH_STILL_MS: i64 = 2500;
 
 /// How an attempt has ended.
 #[derive(Clone, Copy, Debug)]
@@ -51,7 +40,7 @@ impl Fetch {
         if cx.node.offset() != self.moved.0 || cx.node.link().and_then(Link::receiving).is_some() {
             self.moved = (cx.node.offset(), now_ms);
         }
-        now_ms - self.moved.1 > FETCH_STILL_MS
+        now_ms - self.moved.1 > Timer::FetchStall.ms()
     }
 
     pub fn moved_ms(&self) -> i64 {
@@ -84,7 +73,8 @@ fn is_behind(local: Position, other: Position) -> bool {
 impl Ballot {
     /// The server has promised itself this epoch.
     pub fn new(epoch: u64, first: ConfigEntry, alive: Vec<HostPort>, local: &LocalVoter) -> Self {
-        let (asked, promises, not_before_ms) = (BTreeMap::new(), BTreeMap::new(), local.probed_ms + LEASE_WAIT_MS);
+        let (asked, promises, not_before_ms) =
+            (BTreeMap::new(), BTreeMap::new(), local.probed_ms + Timer::LeaseWait.ms());
         Self { epoch, first, asked, promises, alive, not_before_ms, refused_ms: None, able_ms: None, fetch: None }
     }
 
@@ -92,7 +82,7 @@ impl Ballot {
         let is_ours = matches!(request, Request::Elect { epoch, .. } if *epoch == self.epoch);
         match reply {
             Reply::Promise(PeerState { id, position: Some(position), silent_ms, .. }) if is_ours => {
-                let left_ms = LEASE_WAIT_MS - silent_ms.min(LEASE_WAIT_MS as u64) as i64;
+                let left_ms = Timer::LeaseWait.ms() - silent_ms.min(Timer::LeaseWait.ms() as u64) as i64;
                 self.not_before_ms = self.not_before_ms.max(now_ms + left_ms);
                 self.promises.insert(address, (id, position));
             }
@@ -135,7 +125,8 @@ impl Ballot {
         let request = Request::Elect { group: config.group, epoch, candidate: local.id() };
         for address in local.voter_addresses() {
             let is_source = self.fetch.as_ref().is_some_and(|fetch| fetch.source == address);
-            let is_due = self.asked.get(&address).is_none_or(|at_ms| is_source && now_ms - at_ms >= RECHECK_MS);
+            let is_due =
+                self.asked.get(&address).is_none_or(|at_ms| is_source && now_ms - at_ms >= Timer::SourceCheck.ms());
             if is_due && !is_open(local, &address) {
                 local.peers.ask(now_ms, cx, &address, request.clone());
                 self.asked.insert(address, now_ms);
@@ -154,15 +145,15 @@ impl Ballot {
         let furthest = ahead.max_by_key(|(_, (_, at))| *at).map(|(address, _)| address.clone());
         if list.has_majority(|id| promised(id, &is_covered)) {
             let waited_ms = now_ms - *self.able_ms.get_or_insert(now_ms);
-            let awaits = self.alive.iter().any(|address| is_open(local, address)) && waited_ms < STRAGGLERS_MS;
-            if !awaits && (furthest.is_none() || waited_ms >= OPTIONAL_FETCH_MS) {
+            let awaits = self.alive.iter().any(|address| is_open(local, address)) && waited_ms < Timer::Stragglers.ms();
+            if !awaits && (furthest.is_none() || waited_ms >= Timer::OptionalFetch.ms()) {
                 return Some(Outcome::Won { not_before_ms: self.not_before_ms });
             }
         } else if is_stuck {
             return Some(Outcome::Lost("the furthest voter sends no data"));
         } else if !list.has_majority(|id| promised(id, &|_| true)) {
             let awaits = self.asked.keys().any(|address| is_open(local, address))
-                && self.refused_ms.is_none_or(|at_ms| now_ms - at_ms < REFUSED_MS);
+                && self.refused_ms.is_none_or(|at_ms| now_ms - at_ms < Timer::AfterRefusal.ms());
             return (!awaits).then_some(Outcome::Lost("no majority has promised"));
         }
         if let Some(source) = furthest.filter(|source| self.fetch.as_ref().is_none_or(|fetch| fetch.source != *source))

@@ -8,18 +8,13 @@
 
 use super::config_entry::{ConfigEntry, Id, VOTERS_MAX, Voter};
 use super::peers::{Contact, Peers};
+use super::timers::Timer;
 use super::wire::Request;
 use crate::api::HostPort;
 use crate::context::Context;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// How often an address is asked, milliseconds.
-const SURVEY_MS: i64 = 1000;
-/// The same for an address that has not answered with the id that is looked for, milliseconds.
-const SEARCH_MS: i64 = 300;
-/// What another member has told is forgotten after this long, milliseconds.
-const TOLD_MS: i64 = 3500;
 /// The most hints about servers outside the list. Those about voters always have room.
 const OTHER_HINTS_MAX: usize = 2 * VOTERS_MAX;
 
@@ -106,8 +101,8 @@ impl Directory {
 
     /// Asks the addresses that are due. Call it with each tick.
     pub fn survey(&mut self, now_ms: i64, survey: Survey, peers: &mut Peers, cx: &mut Context) {
-        self.hints.retain(|id, told| now_ms - told.at_ms < TOLD_MS && *id != survey.own_id);
-        self.reaches.retain(|_, told| now_ms - told.at_ms < TOLD_MS);
+        self.hints.retain(|id, told| now_ms - told.at_ms < Timer::Hint.ms() && *id != survey.own_id);
+        self.reaches.retain(|_, told| now_ms - told.at_ms < Timer::Hint.ms());
         let addresses = self.addresses_to_ask(&survey, peers, cx);
         self.asked_ms.retain(|address, _| addresses.contains(address));
         for address in addresses {
@@ -115,10 +110,10 @@ impl Directory {
             let is_wrong = listed.zip(peers.id_at(&address)).is_some_and(|(voter, id)| voter.id != id);
             if is_wrong && address.0.parse::<IpAddr>().is_err() {
                 // The name may lead to the right server by now, but an open link keeps the address that it had.
-                peers.close_if_older(now_ms - SURVEY_MS, &address, cx);
+                peers.close_if_older(now_ms - Timer::Survey.ms(), &address, cx);
             }
             let has_answered = matches!(peers.contact(&address), Contact::Answers(_));
-            let period_ms = if has_answered { SURVEY_MS } else { SEARCH_MS };
+            let period_ms = if has_answered { Timer::Survey.ms() } else { Timer::VoterSearch.ms() };
             let is_due = self.asked_ms.get(&address).is_none_or(|at_ms| now_ms - at_ms >= period_ms);
             let request = if peers.knows_peers(&address) { survey.request.clone() } else { Request::Status };
             if is_due && !peers.awaits(&address, |open| *open == request) && peers.ask(now_ms, cx, &address, request) {

@@ -12,7 +12,7 @@ use super::force::{self, Finding, Force};
 use super::identity::FORCE_EPOCHS;
 use super::local::LocalVoter;
 use super::peers::Exchange;
-use super::probes::PROBE_MS;
+use super::timers::Timer;
 use super::wire::{PeerRole, PeerState, Reply, Request};
 use crate::api::HostPort;
 use crate::context::Context;
@@ -20,20 +20,8 @@ use repl::mutants::{Mutant, breaks};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// How long a poll that has a majority waits for the other answers, milliseconds.
-const STRAGGLERS_MS: i64 = 20;
-/// How long a poll waits at most, milliseconds.
-const POLL_MS: i64 = 700;
-/// The pause between polls is between this and twice this, milliseconds.
-const PAUSE_MS: i64 = 60;
-/// The period of the polls of a server that cannot stand, and only looks for the primary. Milliseconds.
-const LOOK_MS: i64 = 500;
 /// After so many polls in a row that show a later epoch and not its primary, a server takes its data from another member.
 const SEARCHES_MAX: usize = 4;
-/// Servers that start together do not find each other at once, so the log blames them only after this long. Milliseconds.
-const EXPLAIN_MS: i64 = 2000;
-/// A voter that has had a probe this recently has a primary, milliseconds. A server that steps down gives its successor as long.
-pub const LIVE_MS: i64 = 1000;
 
 /// Why a server stands although the primary may be well.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -177,7 +165,7 @@ impl Election {
     /// Another candidate has this server's promise, and gets time to use it.
     pub fn yield_to_candidate(&mut self, now_ms: i64, steady_ms: i64, cx: &mut Context) {
         self.abort_candidacy(steady_ms, cx);
-        self.next_ms = now_ms + LOOK_MS;
+        self.next_ms = now_ms + Timer::PrimarySearch.ms();
         self.deferrals = 0;
     }
 
@@ -193,7 +181,7 @@ impl Election {
     pub fn next_ms(&self, now_ms: i64, local: &LocalVoter, cx: &Context) -> Option<i64> {
         match self.phase {
             Phase::Idle => self.due_ms(local, cx),
-            Phase::Polling(_) | Phase::Candidate(..) | Phase::Forcing(..) => Some(now_ms + STRAGGLERS_MS / 2),
+            Phase::Polling(_) | Phase::Candidate(..) | Phase::Forcing(..) => Some(now_ms + Timer::Stragglers.ms() / 2),
         }
     }
 
@@ -249,11 +237,11 @@ impl Election {
                 }
                 let patience_ms = match self.order.map(|ordered| ordered.order) {
                     Some(Order::Command | Order::Verdict | Order::Handover(_)) => 0,
-                    Some(Order::Force(_)) => POLL_MS,
-                    None => STRAGGLERS_MS,
+                    Some(Order::Force(_)) => Timer::Poll.ms(),
+                    None => Timer::Stragglers.ms(),
                 };
                 let is_over = poll.majority_ms.is_some_and(|since_ms| now_ms - since_ms >= patience_ms)
-                    || now_ms - poll.began_ms >= POLL_MS
+                    || now_ms - poll.began_ms >= Timer::Poll.ms()
                     || !poll
                         .asked
                         .iter()
@@ -278,7 +266,7 @@ impl Election {
                     Outcome::Lost(why) => {
                         cx.notice(format!("Commit quorum: epoch {epoch} is not won, since {why}"));
                         self.abort_candidacy(steady_ms, cx);
-                        self.next_ms = now_ms + PAUSE_MS + local.random_ms(4 * PAUSE_MS);
+                        self.next_ms = now_ms + Timer::PollPause.ms() + local.random_ms(4 * Timer::PollPause.ms());
                         None
                     }
                 }
@@ -312,7 +300,7 @@ impl Election {
             Phase::Candidate(_, Some((host, port))) | Phase::Forcing(_, _, Some((host, port))) => {
                 cx.node.follow(steady_ms, host, port);
                 // The old primary has most likely stepped down, and the next candidacy would close the link again.
-                cx.node.drop_link(steady_ms, Some(LOOK_MS));
+                cx.node.drop_link(steady_ms, Some(Timer::PrimarySearch.ms()));
             }
             Phase::Candidate(_, None) | Phase::Forcing(_, _, None) => cx.node.resign(steady_ms, None),
             Phase::Idle | Phase::Polling(_) => {}
@@ -328,7 +316,12 @@ impl Election {
     ) -> Option<Decision> {
         let (now_ms, promised, former_primary) = (at.now_ms, local.identity.promised(), cx.node.primary().cloned());
         let looks = self.order.is_none() && !(local.has_data(cx) && (local.is_listed() || former_primary.is_none()));
-        self.next_ms = now_ms + if looks { LOOK_MS } else { PAUSE_MS + local.random_ms(PAUSE_MS) };
+        self.next_ms = now_ms
+            + if looks {
+                Timer::PrimarySearch.ms()
+            } else {
+                Timer::PollPause.ms() + local.random_ms(Timer::PollPause.ms())
+            };
         self.has_seen_all = local.affiliation.config().is_some_and(|config| {
             config.voters.len() >= config.size.into() && config.voters.iter().all(|voter| poll.of(voter.id).is_some())
         });
@@ -420,7 +413,7 @@ impl Election {
             () => None,
         };
         let (since_ms, is_logged) = self.blocked.filter(|_| obstacle.is_some()).unwrap_or((now_ms, false));
-        let is_due = now_ms - since_ms >= EXPLAIN_MS;
+        let is_due = now_ms - since_ms >= Timer::Explain.ms();
         self.blocked = obstacle.map(|_| (since_ms, is_due));
         if let Some(why) = obstacle.filter(|_| is_due && !is_logged) {
             cx.warn(format!("Commit quorum: no primary can be elected, since {why}"));
@@ -431,7 +424,8 @@ impl Election {
     fn search(&mut self, poll: &Poll, is_lost: bool, local: &LocalVoter, cx: &Context) -> Option<HostPort> {
         let has_source = cx.node.link().is_some_and(|link| link.is_up() || link.receiving().is_some());
         let has_primary = |state: &PeerState| {
-            state.position.is_some_and(|at| at.epoch == local.identity.promised()) && state.silent_ms < LIVE_MS as u64
+            state.position.is_some_and(|at| at.epoch == local.identity.promised())
+                && state.silent_ms < Timer::PrimaryAlive.ms() as u64
         };
         let is_behind = local.affiliation.config().is_none_or(|config| config.epoch < local.identity.promised());
         let relay = poll.answers.iter().find(|(_, state)| is_lost && is_behind && !has_source && has_primary(state));
@@ -462,14 +456,14 @@ impl Election {
         let settings = cx.settings.quorum;
         if cx.node.primary().is_none() {
             let has_later_primary =
-                |state: &PeerState| state.promised > config.epoch && state.silent_ms < LIVE_MS as u64;
+                |state: &PeerState| state.promised > config.epoch && state.silent_ms < Timer::PrimaryAlive.ms() as u64;
             return (!poll.answers.values().any(has_later_primary))
                 .then(|| "it was the primary, and finds no other".into());
         }
         // The last probes reach the voters at different times.
         let is_silent = |state: &PeerState| {
             state.role != PeerRole::Primary
-                && state.silent_ms.saturating_add(PROBE_MS as u64) >= settings.failover_after_ms as u64
+                && state.silent_ms.saturating_add(Timer::Probe.ms() as u64) >= settings.failover_after_ms as u64
         };
         let own_state =
             PeerState { priority: settings.priority, ..local.peer_state(at.now_ms, cx, PeerRole::Follower) };

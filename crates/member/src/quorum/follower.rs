@@ -2,16 +2,12 @@
 
 use super::config_entry::Id;
 use super::local::LocalVoter;
+use super::timers::Timer;
 use super::wire::{PeerRole, PeerState};
 use crate::api::{Action, HostPort};
 use crate::context::Context;
 use repl::LinkState;
 use repl::mutants::{Mutant, breaks};
-
-/// A handshake this young may be with the sender of a probe, under another name. Milliseconds.
-const HANDSHAKE_MS: i64 = 200;
-/// A voter that follows a replica for this long while a primary sends it probes follows that primary instead. Milliseconds.
-const CHAINED_MS: i64 = 2000;
 
 /// What was said in the handshake of one attempt.
 #[derive(Clone, Copy, Debug)]
@@ -96,7 +92,7 @@ impl Follower {
             // The old data is gone, and the new data needs no link to be built.
             (Some((LinkState::Receiving { .. }, _)), _) if cx.node.lineage().is_missing() => u64::MAX,
             (Some((LinkState::Connecting | LinkState::Handshake { .. }, at_ms)), _)
-                if steady_ms - at_ms < HANDSHAKE_MS && self.followed_epoch == 0 =>
+                if steady_ms - at_ms < Timer::YoungHandshake.ms() && self.followed_epoch == 0 =>
             {
                 u64::MAX
             }
@@ -132,7 +128,8 @@ impl Follower {
         let has_source = cx.node.is_linked() || cx.node.link().and_then(repl::Link::receiving).is_some();
         let has_old_address =
             self.followed_address.as_ref().is_some_and(|old| cx.node.primary() == Some(old) && old != primary);
-        has_old_address && !has_source || self.chained_ms.is_some_and(|since_ms| now_ms - since_ms >= CHAINED_MS)
+        has_old_address && !has_source
+            || self.chained_ms.is_some_and(|since_ms| now_ms - since_ms >= Timer::Chained.ms())
     }
 
     pub fn note_followed(&mut self, epoch: u64) {

@@ -6,7 +6,7 @@ use super::affiliation::Affiliation;
 use super::api::{Action, Event, Introduction, PeerAnswer, PeerError, PeerRequest, Start};
 use super::complaints::Complaints;
 use super::config_entry::{CONFIG_FORM, ConfigEntry, Id, Position, Voter, is_address};
-use super::election::{Election, ElectionInputs, LIVE_MS, Order};
+use super::election::{Election, ElectionInputs, Order};
 use super::follower::Follower;
 use super::force::{self, Sighting};
 use super::identity::Found;
@@ -14,6 +14,7 @@ use super::leader::Origin;
 use super::local::{LocalVoter, fresh_ms};
 use super::role::{Intent, Role, RoleState};
 use super::shard;
+use super::timers::Timer;
 use super::voter_file::Durability;
 use super::voters::Voters;
 use super::wire::{PeerRole, PeerState, Reply, Request, SEEN_HOST, STATE_FORM};
@@ -24,13 +25,8 @@ use aof::Aof;
 use repl::mutants::{Mutant, breaks};
 use repl::{ReplicaId, Stage};
 
-/// While more replies than this wait, and one has waited for [`HELD_MS`], data commands are refused. Bytes.
+/// While more replies than this wait, and one has waited for [`Timer::Congestion`], data commands are refused. Bytes.
 const HELD_BYTES_MAX: usize = 256 << 20;
-const HELD_MS: i64 = 100;
-/// After a gap this long between two rounds, answers may be waiting unread. Timeouts then wait as long. Milliseconds.
-const STALL_MS: i64 = 250;
-/// How long `FAILOVER` counts as under way after the step-down, milliseconds.
-const HANDOVER_MS: i64 = 2 * LIVE_MS;
 
 /// What a round's last step needs to know about the rest of the server.
 #[derive(Clone, Copy, Debug)]
@@ -298,8 +294,9 @@ impl Quorum {
         }
         if let Role::Follower(follower, election) = &mut self.role_state.role {
             follower.answered(source);
-            let is_relayed =
-                source.is_some_and(|source| source.role == PeerRole::Follower && source.silent_ms < LIVE_MS as u64);
+            let is_relayed = source.is_some_and(|source| {
+                source.role == PeerRole::Follower && source.silent_ms < Timer::PrimaryAlive.ms() as u64
+            });
             if is_relayed && self.role_state.local.is_listed() && !election.is_candidate() {
                 cx.warn(
                     "Commit quorum: this voter does not count, since it follows a replica. Point it at the primary",
@@ -590,7 +587,7 @@ impl Quorum {
         }
         let (local, now_ms) = (&mut self.role_state.local, fresh_ms(now));
         self.role_state.has_news = false;
-        if now_ms - std::mem::replace(&mut self.round_ms, now_ms) > STALL_MS {
+        if now_ms - std::mem::replace(&mut self.round_ms, now_ms) > Timer::Stall.ms() {
             self.awake_ms = now_ms;
         }
         local.affiliation.raise_floor(&cx.node);
@@ -618,10 +615,10 @@ impl Quorum {
             Role::Leader(leader) => {
                 let held = process.held;
                 leader.probe(now_ms, self.boot_ms, held, local, cx);
-                self.role_state.is_congested =
-                    held.bytes > HELD_BYTES_MAX && held.since_ms.is_some_and(|at_ms| now_ms - at_ms >= HELD_MS);
+                self.role_state.is_congested = held.bytes > HELD_BYTES_MAX
+                    && held.since_ms.is_some_and(|at_ms| now_ms - at_ms >= Timer::Congestion.ms());
                 self.role_state.gives_up =
-                    now_ms - self.awake_ms >= STALL_MS && leader.time_out(now_ms, held, local, cx);
+                    now_ms - self.awake_ms >= Timer::Stall.ms() && leader.time_out(now_ms, held, local, cx);
                 let is_handing_over = cx.node.failover_stage() == Stage::WaitForSync;
                 let has_answered = leader.has_answered_for_handover(now_ms, is_handing_over, held);
                 let (is_settled, has_all) = (leader.is_settled(), leader.commit() == Some(cx.node.offset()));
@@ -668,7 +665,7 @@ impl Quorum {
             return;
         }
         let (now_ms, state) = (fresh_ms(now), self.role_state.peer_state(fresh_ms(now), cx));
-        let is_awake = now_ms - self.awake_ms >= STALL_MS && now_ms - self.round_ms <= STALL_MS;
+        let is_awake = now_ms - self.awake_ms >= Timer::Stall.ms() && now_ms - self.round_ms <= Timer::Stall.ms();
         // A damaged voter file is all that keeps the next start from serving outside its group, so it stays.
         if self.role_state.is_bound() || self.role_state.intent != Intent::AwaitGroup {
             store_changes(now_ms, aof, &mut self.role_state.local, cx);
@@ -694,7 +691,7 @@ impl Quorum {
                 }
                 if !is_outside
                     && cx.node.failover_stage() == Stage::InProgress
-                    && now_ms - self.role_state.stepped_down_ms > HANDOVER_MS
+                    && now_ms - self.role_state.stepped_down_ms > Timer::Handover.ms()
                 {
                     cx.node.abort_failover(now.ms, "the target has not won in time");
                 }

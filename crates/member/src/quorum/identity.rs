@@ -5,6 +5,7 @@
 
 use super::api::Start;
 use super::config_entry::{Id, Position};
+use super::timers::Timer;
 use super::voter_file::{self, Durability, VoterFile};
 use crate::api::HostPort;
 use aof::{Aof, Fsync};
@@ -15,8 +16,6 @@ use repl::mutants::{Mutant, breaks};
 pub const FORCE_EPOCHS: u64 = 1 << 20;
 /// Any epoch up to here is believed. Beyond it only small steps are, so that no message can use the numbers up.
 const FREE_EPOCHS: u64 = 1 << 61;
-/// The pause after the voter file could not be changed, milliseconds.
-const RETRY_MS: i64 = 1000;
 
 /// What the files of the start hold.
 #[derive(Clone, Copy, Debug)]
@@ -309,7 +308,7 @@ impl Identity {
         let Some(file) = self.disk.storing.take() else { return false };
         if !is_stored {
             self.disk.known = None;
-            self.disk.retry_ms = now_ms + RETRY_MS;
+            self.disk.retry_ms = now_ms + Timer::StoreRetry.ms();
             return file.is_some() && self.disk.durability != Durability::Nothing;
         }
         let own_file = file.as_ref().filter(|file| file.id == self.id);

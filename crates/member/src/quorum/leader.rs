@@ -4,14 +4,12 @@ use super::affiliation::Affiliation;
 use super::config_entry::{ConfigEntry, Id};
 use super::local::LocalVoter;
 use super::probes::{Probe, Probes};
+use super::timers::Timer;
 use crate::api::HostPort;
 use crate::commit::{CommitPoint, Held};
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
 use std::collections::BTreeMap;
-
-/// A voter that has neither acknowledged nor answered for this long is not up, milliseconds. It acknowledges at least each second.
-const UP_MS: i64 = 2500;
 
 /// How a server has become the primary.
 #[derive(Clone, Debug)]
@@ -160,7 +158,7 @@ impl Leader {
     /// Whether another server acknowledges and answers probes.
     pub fn is_up(&self, now_ms: i64, id: Id) -> bool {
         let times = [self.acknowledged(id).map(|last| last.at_ms), self.probes.answered_ms(id)];
-        times.iter().all(|at_ms| at_ms.is_some_and(|at_ms| now_ms - at_ms < UP_MS))
+        times.iter().all(|at_ms| at_ms.is_some_and(|at_ms| now_ms - at_ms < Timer::VoterUp.ms()))
     }
 
     /// A server has acknowledged an offset in this epoch.

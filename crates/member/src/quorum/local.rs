@@ -6,6 +6,7 @@ use super::config_entry::{Id, Position, Voter, is_address};
 use super::directory::{Directory, Survey};
 use super::identity::Identity;
 use super::peers::Peers;
+use super::timers::Timer;
 use super::voter_file::{Durability, VoterFile};
 use super::wire::{PeerRole, PeerState, Request, SEEN_HOST};
 use crate::api::{self, HostPort, Now};
@@ -115,10 +116,8 @@ impl LocalVoter {
 
     /// Whether another voter could stand for election by itself, although this server's append-only file has failed at this time.
     pub fn has_fit_successor(&self, failed_ms: i64) -> bool {
-        /// The write that has failed here reaches the other disks within this time, milliseconds. An earlier answer shows nothing.
-        const SPREAD_MS: i64 = 200;
         let is_fit = |state: PeerState| state.priority > 0 && state.position.is_some();
-        let state = |voter: &Voter| self.peers.state_since(failed_ms + SPREAD_MS, &voter.address);
+        let state = |voter: &Voter| self.peers.state_since(failed_ms + Timer::WriteSpread.ms(), &voter.address);
         self.found_voters().iter().filter_map(state).any(is_fit)
     }
 

@@ -33,6 +33,7 @@ mod peers;
 mod probes;
 mod role;
 pub(crate) mod shard;
+mod timers;
 mod voter_file;
 mod voters;
 mod wire;

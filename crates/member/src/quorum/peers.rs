@@ -2,18 +2,13 @@
 
 use super::api::Action;
 use super::config_entry::{Id, Voter};
+use super::timers::Timer;
 use super::wire::{PeerState, Reply, Request};
 use crate::api::{self, HostPort};
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
 use std::collections::{BTreeMap, VecDeque};
 
-/// A link without an answer for this long is opened anew: after a partition TCP would wait far longer. Milliseconds.
-pub const ANSWER_MS: i64 = 2000;
-/// A link is not opened more often than this, milliseconds.
-const REOPEN_MS: i64 = 40;
-/// A link without a request for this long is closed, milliseconds.
-const UNUSED_MS: i64 = 10_000;
 const OPEN_REQUESTS_MAX: usize = 16;
 
 /// What has last come from an address.
@@ -88,7 +83,7 @@ impl Peers {
             self.all.insert(address.clone(), Peer::default());
         }
         let peer = self.all.get_mut(address).expect("it was just added");
-        let rests = peer.link.is_none() && peer.opened_ms.is_some_and(|at_ms| now_ms - at_ms < REOPEN_MS);
+        let rests = peer.link.is_none() && peer.opened_ms.is_some_and(|at_ms| now_ms - at_ms < Timer::Reopen.ms());
         if rests || peer.open.len() >= OPEN_REQUESTS_MAX {
             return false;
         }
@@ -223,9 +218,9 @@ impl Peers {
     /// Closes the links that are silent or unused.
     pub fn tick(&mut self, now_ms: i64, cx: &mut Context) {
         self.all.retain(|address, peer| {
-            let is_unused = now_ms - peer.used_ms > UNUSED_MS;
-            if peer.open.front().is_some_and(|(_, sent_ms)| now_ms - sent_ms > ANSWER_MS) {
-                peer.report(cx, address, &format!("has not answered for {ANSWER_MS} ms"));
+            let is_unused = now_ms - peer.used_ms > Timer::UnusedLink.ms();
+            if peer.open.front().is_some_and(|(_, sent_ms)| now_ms - sent_ms > Timer::Answer.ms()) {
+                peer.report(cx, address, &format!("has not answered for {Timer::Answer.ms()} ms"));
                 peer.close(cx);
             } else if is_unused {
                 peer.close(cx);

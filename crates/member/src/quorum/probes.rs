@@ -1,22 +1,16 @@
 //! The probes by which a primary makes sure that no later one has answered a client (rule 16).
 //!
 //! Probes have numbers. A reply waits for a number: under `confirm` the next one, under `lease` the first that left at most
-//! [`LEASE_MS`] before the reply's command ended. A voter has one probe in flight, and its answer stands for all earlier ones.
+//! [`Timer::Lease`] before the reply's command ended. A voter has one probe in flight, and its answer stands for all earlier ones.
 
 use super::api::Reads;
 use super::config_entry::{ConfigEntry, Id};
 use super::local::LocalVoter;
+use super::timers::Timer;
 use super::wire::{Request, SEEN_HOST};
 use crate::api::HostPort;
 use crate::context::Context;
 use std::collections::{BTreeMap, VecDeque};
-
-/// How long a probe confirms replies after it has left, milliseconds.
-const LEASE_MS: i64 = 500;
-/// How long a winner waits for that lease to end, milliseconds: a tenth more for the clocks' rates, and their rounding.
-pub const LEASE_WAIT_MS: i64 = LEASE_MS + LEASE_MS / 10 + 2;
-/// A probe leaves at least this often, milliseconds.
-pub const PROBE_MS: i64 = 90;
 
 /// A primary's numbered heartbeats, and the voters' answers to them.
 #[derive(Debug, Default)]
@@ -41,7 +35,7 @@ impl Probes {
     /// The number that the replies of a batch wait for. `boot_ms` was read after the batch.
     #[inline]
     pub fn needed(&mut self, reads: Reads, boot_ms: i64) -> u64 {
-        while self.recent.front().is_some_and(|(_, sent_ms)| boot_ms - sent_ms >= LEASE_MS) {
+        while self.recent.front().is_some_and(|(_, sent_ms)| boot_ms - sent_ms >= Timer::Lease.ms()) {
             self.recent.pop_front();
         }
         self.recent.front().filter(|_| reads == Reads::Lease).map_or(self.number + 1, |(number, _)| *number)
@@ -99,7 +93,7 @@ impl Probes {
     ) {
         if now_ms >= self.next_ms || wanted > self.number && self.confirmed == self.number {
             self.number = self.number + 1;
-            self.next_ms = now_ms + PROBE_MS;
+            self.next_ms = now_ms + Timer::Probe.ms();
             self.is_sent = false;
             self.overdue.get_or_insert((self.number, now_ms));
             if cx.settings.quorum.reads == Reads::Lease {

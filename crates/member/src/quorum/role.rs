@@ -9,20 +9,18 @@
 use super::affiliation::Affiliation;
 use super::api::{Action, CommandError, PeerAnswer, Report, State};
 use super::config_entry::{ConfigEntry, Id, Voter, is_address};
-use super::election::{Decision, Election, LIVE_MS, Order};
+use super::election::{Decision, Election, Order};
 use super::follower::Follower;
 use super::force::{self, Force};
 use super::identity::FORCE_EPOCHS;
 use super::leader::{Leader, Origin};
 use super::local::{LocalVoter, fresh_ms};
+use super::timers::Timer;
 use super::wire::{PeerRole, PeerState, Reply, Request};
 use crate::api::{self, HostPort, Now};
 use crate::commit::CommitPoint;
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
-
-/// How long a server still acknowledges as a voter after the closing record, milliseconds.
-const FAREWELL_MS: i64 = 10_000;
 
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "a server has one")]
@@ -300,7 +298,7 @@ impl RoleState {
         cx.warn(format!("Commit quorum: no longer leading epoch {}, since {why}", config.epoch));
         self.stepped_down_ms = fresh_ms(now);
         let mut election = Election::default();
-        election.cancel(self.stepped_down_ms + LIVE_MS.max(cx.settings.quorum.failover_after_ms));
+        election.cancel(self.stepped_down_ms + Timer::PrimaryAlive.ms().max(cx.settings.quorum.failover_after_ms));
         self.role = Role::Follower(Follower::deposed(), election);
         self.size = config.size;
         self.gives_up = true;
@@ -320,7 +318,7 @@ impl RoleState {
         cx.notice(format!("Commit quorum: following {host}:{port}, since it leads epoch {epoch}"));
         follower.note_followed(epoch);
         follower.note_followed_address((host.clone(), port));
-        election.cancel(fresh_ms(now) + LIVE_MS / 2);
+        election.cancel(fresh_ms(now) + Timer::PrimaryAlive.ms() / 2);
         self.local.identity.observe_primary(epoch);
         self.local.affiliation.add_peer((host.clone(), port));
         cx.node.follow(now.ms, host, port);
@@ -380,7 +378,7 @@ impl RoleState {
         local.identity.observe_primary(config.epoch);
         self.has_news = true;
         if config.is_closing() {
-            self.farewell_until_ms = Some(fresh_ms(now) + FAREWELL_MS);
+            self.farewell_until_ms = Some(fresh_ms(now) + Timer::Farewell.ms());
             return self.close(config, cx);
         }
         if local.affiliation.config().is_none() {
@@ -418,7 +416,7 @@ impl RoleState {
             cx.notice(format!("Commit quorum: epoch {epoch} is promised to {candidate}"));
             election.yield_to_candidate(fresh_ms(now), now.ms, cx);
             if !breaks(Mutant::QuorumAcksOldEpoch) {
-                cx.node.drop_link(now.ms, Some(LIVE_MS));
+                cx.node.drop_link(now.ms, Some(Timer::PrimaryAlive.ms()));
             }
         }
         if self.local.identity.is_vote_safe() {
@@ -593,7 +591,7 @@ impl RoleState {
             Decision::Relay { source: (host, port), why } => {
                 cx.notice(format!("Commit quorum: following {host}:{port}, since {why}"));
                 if let Role::Follower(_, election) = &mut self.role {
-                    election.cancel(now_ms + LIVE_MS);
+                    election.cancel(now_ms + Timer::PrimaryAlive.ms());
                 }
                 cx.node.follow(now.ms, host, port);
                 return cx.push(api::Action::Replication(repl::Action::SaveRole));

@@ -3,15 +3,13 @@
 use super::config_entry::{ConfigEntry, Id, Voter, is_address};
 use super::leader::Leader;
 use super::local::LocalVoter;
+use super::timers::Timer;
 use super::wire::PeerState;
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
 use repl::{Node, Progress, ReplicaId, ReplicaState};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-
-/// A replica whose data is at most this old has caught up for a founding, milliseconds.
-const CAUGHT_UP_MS: i64 = 500;
 
 /// A rule for removing a voter: whether it is due, to whom it applies, and its words.
 type Removal<'a> = (bool, &'a dyn Fn(&Voter) -> bool, &'a str);
@@ -91,7 +89,7 @@ impl Voters {
     /// The first list of a group with `size` voters, or how many replicas are ready so far.
     pub fn first_list(&self, now_ms: i64, size: u8, local: &LocalVoter, node: &Node) -> Result<Vec<Voter>, usize> {
         let offers =
-            self.offers(local, node, |_, replica| replica.has_all(0) && replica.lag_ms(now_ms) <= CAUGHT_UP_MS);
+            self.offers(local, node, |_, replica| replica.has_all(0) && replica.lag_ms(now_ms) <= Timer::CaughtUp.ms());
         let (ready, size) = (offers.len(), usize::from(size));
         let list: Vec<Voter> = self.own_entry(local).into_iter().chain(offers).take(size).collect();
         if list.len() == size && list[0].id == local.id() { Ok(list) } else { Err(ready) }

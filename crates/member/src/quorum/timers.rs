@@ -1,0 +1,134 @@
+//! Every timer of the commit quorum, in one table. The assertions at the end say which must outlast which.
+
+/// A period or a limit. The options `quorum-timeout`, `quorum-failover-after` and `repl-timeout` are the only other durations.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Timer {
+    // Probes and leases.
+    /// The longest gap between two probes of a primary.
+    Probe,
+    /// A probe confirms replies for this long after it has left.
+    Lease,
+    /// A winner waits for the old primary's lease to end: a tenth more for the clocks' rates, and their rounding.
+    LeaseWait,
+    /// A voter counts as up after an acknowledgement and an answer. It acknowledges at least each second.
+    VoterUp,
+    /// A voter believes in a primary after a probe. A primary that steps down gives its successor as long.
+    PrimaryAlive,
+
+    // Elections.
+    /// The longest wait of a poll.
+    Poll,
+    /// A poll or a candidacy that has a majority waits for the other voters, since one that is ahead would need a full sync.
+    Stragglers,
+    /// The shortest pause between two polls. A random time is added.
+    PollPause,
+    /// The period of the polls of a server that cannot campaign, and only looks for the primary.
+    PrimarySearch,
+    /// The log reports why no election succeeds only after this, since servers that start together do not find each other at once.
+    Explain,
+    /// A candidate waits for missing votes after a refusal.
+    AfterRefusal,
+    /// A candidate that could win fetches from a voter that is further ahead.
+    OptionalFetch,
+    /// The period with which a candidate makes sure that its source is still there.
+    SourceCheck,
+    /// A fetch that brings nothing for this long has failed.
+    FetchStall,
+    /// `FAILOVER` counts as under way after the step-down.
+    Handover,
+
+    // Links and addresses.
+    /// A link without an answer is opened anew after this. After a partition TCP would wait far longer.
+    Answer,
+    /// The shortest gap between two attempts to open a link.
+    Reopen,
+    /// A link without a request is closed after this.
+    UnusedLink,
+    /// The period with which a member is asked where the voters are.
+    Survey,
+    /// The same period for an address that has not answered with the expected id.
+    VoterSearch,
+    /// What another member has reported is forgotten after this.
+    Hint,
+    /// A handshake this young may be with the sender of a probe, under another name.
+    YoungHandshake,
+    /// A voter that follows a replica while a primary sends it probes follows that primary after this.
+    Chained,
+
+    // The server.
+    /// After a gap this long between two rounds, answers may be waiting unread. Timeouts then wait as long.
+    Stall,
+    /// Too many held replies stop data commands once one of them has waited this long.
+    Congestion,
+    /// The pause after the voter file could not be changed.
+    StoreRetry,
+    /// A write that has failed on this disk reaches the other disks within this time.
+    WriteSpread,
+    /// A replica whose data is at most this old has caught up for a founding.
+    CaughtUp,
+    /// A server still acknowledges as a voter after the closing entry.
+    Farewell,
+}
+
+impl Timer {
+    /// The duration in milliseconds.
+    pub const fn ms(self) -> i64 {
+        match self {
+            Self::Probe => 90,
+            Self::Lease => 500,
+            Self::LeaseWait => Self::Lease.ms() + Self::Lease.ms() / 10 + 2,
+            Self::VoterUp => 2500,
+            Self::PrimaryAlive => 1000,
+            Self::Poll => 700,
+            Self::Stragglers => 20,
+            Self::PollPause => 60,
+            Self::PrimarySearch => 500,
+            Self::Explain => 2000,
+            Self::AfterRefusal => 100,
+            Self::OptionalFetch => 200,
+            Self::SourceCheck => 300,
+            Self::FetchStall => 2500,
+            Self::Handover => 2 * Self::PrimaryAlive.ms(),
+            Self::Answer => 2000,
+            Self::Reopen => 40,
+            Self::UnusedLink => 10_000,
+            Self::Survey => 1000,
+            Self::VoterSearch => 300,
+            Self::Hint => 3500,
+            Self::YoungHandshake => 200,
+            Self::Chained => 2000,
+            Self::Stall => 250,
+            Self::Congestion => 100,
+            Self::StoreRetry => 1000,
+            Self::WriteSpread => 200,
+            Self::CaughtUp => 500,
+            Self::Farewell => 10_000,
+        }
+    }
+
+    const fn outlasts(self, other: Self, times: i64) -> bool {
+        self.ms() > times * other.ms()
+    }
+}
+
+const _: () = {
+    // Safety: the old primary's lease has ended before the winner commits (rule 17).
+    assert!(Timer::LeaseWait.outlasts(Timer::Lease, 1));
+
+    // A few lost probes neither end a lease nor make a voter doubt its primary.
+    assert!(Timer::Lease.outlasts(Timer::Probe, 4));
+    assert!(Timer::PrimaryAlive.outlasts(Timer::Probe, 4));
+    // A link is opened anew before its voter counts as down.
+    assert!(Timer::VoterUp.outlasts(Timer::Answer, 1));
+    // A poll ends before the links of its unanswered requests are closed, and the next poll may open them again.
+    assert!(Timer::Answer.outlasts(Timer::Poll, 1));
+    assert!(Timer::PollPause.outlasts(Timer::Reopen, 1));
+    assert!(Timer::Poll.outlasts(Timer::Stragglers, 1));
+    // A candidate notices a dead source by its link before the fetch stalls.
+    assert!(Timer::FetchStall.ms() > Timer::SourceCheck.ms() + Timer::Answer.ms());
+    // The successor of a handover has time for a whole poll.
+    assert!(Timer::Handover.outlasts(Timer::Poll, 1));
+    // A report of a healthy member is renewed before it is forgotten, and its link is never unused.
+    assert!(Timer::Hint.outlasts(Timer::Survey, 3));
+    assert!(Timer::UnusedLink.outlasts(Timer::Survey, 1));
+};
