@@ -136,7 +136,7 @@ mod tests {
             now_ns = now_ns.max(began_ns + sync_ns);
             group_commit.synced(now_ns, sync_ns, arrived(&arrivals, now_ns));
             arrivals.drain(..group);
-            writes = writes + group;
+            writes += group;
             unanswered = group;
         }
         (writes + SYNCS / 2) / SYNCS

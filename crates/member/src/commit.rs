@@ -223,7 +223,10 @@ impl CommitGate {
                 if pending[0].barrier.probe > 0 {
                     self.longest_wait_ns = self.longest_wait_ns.max(Some(now_ns.saturating_sub(pending[0].since_ns)));
                 }
-                pending.drain(..if breaks(Mutant::GateReleasesLaterReplies) { pending.len() } else { committed });
+                pending.drain(..committed);
+                if breaks(Mutant::GateReleasesLaterReplies) {
+                    pending.clear();
+                }
                 cx.push(Action::Release(client));
             }
             let (Some(&first), Some(&last)) = (pending.front(), pending.back()) else { return false };
@@ -250,11 +253,7 @@ impl CommitGate {
             let pending = &mut self.pending[client as usize];
             let Some(&for_quorum) = pending.iter().find(|at| at.barrier.probe > 0) else { return true };
             let refused = Refused { client, output: pending[0].output, closes: closes(for_quorum) };
-            cx.push(if breaks(Mutant::QuorumReleasesAtStepDown) {
-                Action::Release(client)
-            } else {
-                Action::Refuse(refused)
-            });
+            cx.push(giving_up(refused));
             pending.clear();
             false
         });
@@ -269,8 +268,20 @@ impl CommitGate {
     }
 }
 
+/// Rule 17: a reply that is given up never leaves.
+fn giving_up(refused: Refused) -> Action {
+    if breaks(Mutant::QuorumReleasesAtStepDown) {
+        return Action::Release(refused.client);
+    }
+    Action::Refuse(refused)
+}
+
+/// Rule 17: a write may still commit after its reply was given up, so the client gets no error that it could take for a refusal.
 fn closes(pending: Pending) -> bool {
-    pending.barrier.probe > 0 && !breaks(Mutant::QuorumErrorInsteadOfClose)
+    if breaks(Mutant::QuorumErrorInsteadOfClose) {
+        return false;
+    }
+    pending.barrier.probe > 0
 }
 
 /// The gate during one round whose changes are not committed yet. Report removals first, then the requests in their order.
@@ -287,16 +298,20 @@ pub struct Gate<'a> {
 impl Gate<'_> {
     /// A key or some of its fields expired, or it was evicted. `None` stands for any key.
     pub fn removed(&mut self, key: Option<u64>) {
-        if !breaks(Mutant::GateIgnoresRemovals) {
-            self.request(Access::Write(key));
+        if breaks(Mutant::GateIgnoresRemovals) {
+            return;
         }
+        self.request(Access::Write(key));
     }
 
     /// There is output that answers no request of the batch: a message, or the reply to a command that had to wait. Nothing shows what
     /// it has changed or depends on. Returns what it waits for.
     pub fn unprompted(&mut self) -> ReplyBarrier {
         let barrier = self.request(Access::Write(None));
-        if breaks(Mutant::QuorumMessageNotHeld) { ReplyBarrier::default() } else { barrier }
+        if breaks(Mutant::QuorumMessageNotHeld) {
+            return ReplyBarrier::default();
+        }
+        barrier
     }
 
     /// Takes note of a request, and returns what its reply waits for.
@@ -317,7 +332,7 @@ impl Gate<'_> {
         ReplyBarrier { change, probe: self.latest.probe }
     }
 
-    /// The client in this slot has new output, which waits for `ticket`.
+    /// The client in this slot has new output, which waits for `barrier`.
     pub fn hold(&mut self, client: u32, mut barrier: ReplyBarrier, output: Output) {
         let mut verdict = barrier.verdict(self.aof, self.commit_point);
         if verdict == Verdict::Refuse {

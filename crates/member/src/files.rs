@@ -41,11 +41,15 @@ pub fn choose<T, E>(
     rdb_modified: Option<SystemTime>,
     load_rdb: impl FnOnce() -> Result<Option<(T, SnapshotHeader)>, E>,
 ) -> Result<Source<T>, E> {
-    let Some(aof) = aof.filter(|_| !breaks(Mutant::SnapshotBeatsAof) || rdb_modified.is_none()) else {
+    let aof = if breaks(Mutant::SnapshotBeatsAof) && rdb_modified.is_some() { None } else { aof };
+    let Some(aof) = aof else {
         return Ok(load_rdb()?.map_or(Source::Nothing, |(data, _)| Source::Snapshot(data)));
     };
+    if breaks(Mutant::OutdatedAofBeatsSnapshot) {
+        return Ok(Source::Aof);
+    }
     let is_saved_later = rdb_modified.is_some() && rdb_modified >= aof.last_write;
-    if !aof.is_outdated || !is_saved_later || breaks(Mutant::OutdatedAofBeatsSnapshot) {
+    if !aof.is_outdated || !is_saved_later {
         return Ok(Source::Aof);
     }
     Ok(match load_rdb()? {
@@ -58,9 +62,11 @@ pub fn choose<T, E>(
 impl SnapshotHeader {
     /// A save that ended after the last append may still have taken its snapshot before.
     fn predates(self, last_append: SystemTime) -> bool {
+        if breaks(Mutant::LateSaveBeatsAof) {
+            return false;
+        }
         let appended_s = last_append.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
-        let is_older = self.was_appended || self.created_s.is_some_and(|created_s| created_s < appended_s);
-        is_older && !breaks(Mutant::LateSaveBeatsAof)
+        self.was_appended || self.created_s.is_some_and(|created_s| created_s < appended_s)
     }
 }
 
@@ -72,7 +78,10 @@ pub(crate) fn is_clean_stop(appendonly: bool, aof_has_all: bool, has_final_snaps
 /// Whether the loaded data is that of a clean stop at `stopped_at`. An operator, or another server of the folder, may have replaced the
 /// data file since.
 pub(crate) fn is_whole(stopped_at: Option<u64>, offset: u64) -> bool {
-    stopped_at.is_some_and(|stopped_at| offset >= stopped_at || breaks(Mutant::CleanStopExcusesOldFile))
+    if breaks(Mutant::CleanStopExcusesOldFile) {
+        return stopped_at.is_some();
+    }
+    stopped_at.is_some_and(|stopped_at| offset >= stopped_at)
 }
 
 /// The name under which a full sync keeps the data file that a primary started from.

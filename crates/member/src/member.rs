@@ -287,7 +287,7 @@ impl Member {
 
     /// The state of the commit quorum.
     pub fn quorum_report(&self, now: Now) -> quorum::Report {
-        self.quorum.role_state.report(now, self.committer.gate.held().bytes, &self.cx)
+        self.quorum.report(now, self.committer.gate.held().bytes, &self.cx)
     }
 
     /// The name of the server's commit quorum, if it is in one.

@@ -158,8 +158,10 @@ impl Restart {
         step: impl FnOnce(&mut Discovery, &mut Context) -> Option<Verdict>,
     ) -> Option<Box<Loaded>> {
         let State::AskingSentinels(discovery, loaded) = &mut self.state else { return None };
-        let verdict =
-            step(discovery, cx).map(|found| if breaks(Mutant::IgnoresVerdict) { Verdict::Primary } else { found })?;
+        let mut verdict = step(discovery, cx)?;
+        if breaks(Mutant::IgnoresVerdict) {
+            verdict = Verdict::Primary;
+        }
         if let Verdict::Follow((host, port)) = &verdict {
             cx.node.follow(now_ms, host.clone(), *port);
         }
@@ -198,7 +200,8 @@ impl Restart {
         self.empty_start = is_empty.then_some(EmptyStart { since_ms: now_ms, is_behind: false });
         let fence = |timer| Some(WriteFence::new(now_ms, timer, last.replicas.max(1)));
         self.set_fence(match verdict {
-            _ if cx.node.is_replica() || breaks(Mutant::NoFenceAfterRestart) => None,
+            _ if breaks(Mutant::NoFenceAfterRestart) => None,
+_ if cx.node.is_replica() => None,
             Some(Verdict::Unconfirmed) => {
                 cx.warn(format!(
                     "Writes are refused until the replicas are back or a sentinel demotes this server, for {} s at most",
@@ -340,7 +343,10 @@ impl Restart {
     #[inline]
     pub fn wake(&mut self, now_ms: i64, is_in_quorum: bool, cx: &mut Context) {
         let gap_ms = now_ms - std::mem::replace(&mut self.awake_ms, now_ms);
-        if gap_ms >= Timer::Stall.ms() && !is_in_quorum && !breaks(Mutant::NoLeadershipCheck) {
+        if breaks(Mutant::NoLeadershipCheck) {
+            return;
+        }
+        if gap_ms >= Timer::Stall.ms() && !is_in_quorum {
             self.begin_check(now_ms, cx, gap_ms);
         }
     }

@@ -85,8 +85,7 @@ impl Affiliation {
         match (self, new) {
             (Self::Outside | Self::Joining { .. }, _) => true,
             (Self::Member { config, floor, .. }, Some(new)) => {
-                new.group == config.group
-                    && (Position { epoch: new.epoch, offset } >= *floor || breaks(Mutant::QuorumCopiesOlderData))
+                new.group == config.group && reaches_floor(Position { epoch: new.epoch, offset }, *floor)
             }
             (Self::Member { .. }, None) | (Self::Closed(_), _) => false,
         }
@@ -118,30 +117,27 @@ impl Affiliation {
     /// `FORCE` does not, and an epoch shows only that it was used, not when.
     pub fn is_covered_by(&self, source: &PeerState) -> bool {
         let (Self::Member { floor, .. }, Some(position)) = (self, source.position) else { return false };
-        let was_forced = position.epoch >= FORCE_EPOCHS && !breaks(Mutant::QuorumVouchesAfterForce);
-        source.open_group() == self.group() && position >= *floor && !was_forced
+        source.open_group() == self.group() && position >= *floor && !may_follow_force(position)
     }
 
     /// Whether the server takes data from one with this state. `None` stands for another product.
     pub fn judge(&self, source: Option<&PeerState>) -> SourceVerdict {
         let (group, position) = source.map_or((None, None), |source| (source.group, source.position));
-        let Some(local) = self.group() else {
+        let Some(own) = self.group() else {
             // A partial resync might begin behind the record, and the server would never learn that it is a member.
             let lacks_record = source.and_then(PeerState::open_group).is_some();
             return if lacks_record { SourceVerdict::Copy } else { SourceVerdict::Resume };
         };
         match (group, position, self) {
             (None, ..) => SourceVerdict::Refuse(format!(
-                "This server belongs to the commit quorum {local}, and its primary to none: it takes no data from there. \
+                "This server belongs to the commit quorum {own}, and its primary to none: it takes no data from there. \
                  If the other voters have lost their data, REPLICAOF NO ONE FORCE founds the group again with this server's. {LEAVE}"
             )),
-            (Some(other), ..) if other != local => SourceVerdict::Refuse(format!(
-                "This server belongs to the commit quorum {local}, and its primary to {other}: it takes no data from there. {LEAVE}"
+            (Some(other), ..) if other != own => SourceVerdict::Refuse(format!(
+                "This server belongs to the commit quorum {own}, and its primary to {other}: it takes no data from there. {LEAVE}"
             )),
             (_, None, _) => SourceVerdict::NotYet("The primary does not have the data of the commit quorum".into()),
-            (_, Some(position), Self::Member { floor, .. })
-                if position < *floor && !breaks(Mutant::QuorumCopiesOlderData) =>
-            {
+            (_, Some(position), Self::Member { floor, .. }) if !reaches_floor(position, *floor) => {
                 SourceVerdict::NotYet(format!(
                     "The primary's data ({position}) is earlier than this server's ({floor})"
                 ))
@@ -150,4 +146,20 @@ impl Affiliation {
             (_, Some(_), Self::Joining { .. } | Self::Outside | Self::Closed(_)) => SourceVerdict::Copy,
         }
     }
+}
+
+/// Rule 2: data replaces a member's only if it is at least as far as that has ever been.
+fn reaches_floor(position: Position, floor: Position) -> bool {
+    if breaks(Mutant::QuorumCopiesOlderData) {
+        return true;
+    }
+    position >= floor
+}
+
+/// Whether `FORCE` may have founded the group again before this position.
+fn may_follow_force(position: Position) -> bool {
+    if breaks(Mutant::QuorumVouchesAfterForce) {
+        return false;
+    }
+    position.epoch >= FORCE_EPOCHS
 }

@@ -66,16 +66,41 @@ pub struct Ballot {
     pub fetch: Option<Fetch>,
 }
 
-fn is_behind(local: Position, other: Position) -> bool {
-    if breaks(Mutant::QuorumOffsetOnly) { local.offset < other.offset } else { local < other }
+/// What the votes so far allow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Tally {
+    /// A majority has voted, and none of it is ahead of the candidate.
+    Covered,
+    /// A majority has voted, and the candidate must first fetch what some of it has.
+    Behind,
+    NoMajority,
+}
+
+/// Rule 9: whether the candidate's data has all of a voter's.
+fn covers(own: Position, voter: Position) -> bool {
+    if breaks(Mutant::QuorumWinsWithoutCatchUp) {
+        return true;
+    }
+    if breaks(Mutant::QuorumOffsetOnly) {
+        return own.offset >= voter.offset;
+    }
+    own >= voter
 }
 
 impl Ballot {
     /// The server has promised itself this epoch.
     pub fn new(epoch: u64, first: ConfigEntry, alive: Vec<HostPort>, local: &LocalVoter) -> Self {
-        let (asked, promises, not_before_ms) =
-            (BTreeMap::new(), BTreeMap::new(), local.probed_ms + Timer::LeaseWait.ms());
-        Self { epoch, first, asked, promises, alive, not_before_ms, refused_ms: None, able_ms: None, fetch: None }
+        Self {
+            epoch,
+            first,
+            asked: BTreeMap::new(),
+            promises: BTreeMap::new(),
+            alive,
+            not_before_ms: local.probed_ms + Timer::LeaseWait.ms(),
+            refused_ms: None,
+            able_ms: None,
+            fetch: None,
+        }
     }
 
     pub fn hear(&mut self, now_ms: i64, address: HostPort, request: &Request, reply: Reply) {
@@ -95,7 +120,7 @@ impl Ballot {
         }
     }
 
-    /// Asks, fetches, and decides.
+    /// Asks for votes, fetches, and decides. Returns nothing while the candidacy continues.
     pub fn advance(
         &mut self,
         now_ms: i64,
@@ -106,61 +131,116 @@ impl Ballot {
         let Some(config) = local.affiliation.config().cloned() else {
             return Some(Outcome::Lost("the group has ended"));
         };
-        if config.epoch >= self.epoch && !(breaks(Mutant::QuorumWinsTakenEpoch) && config.epoch == self.epoch) {
-            return Some(Outcome::Lost("its data has a record of that epoch or a later one"));
+        if let Some(why) = self.why_epoch_is_taken(&config, local) {
+            return Some(Outcome::Lost(why));
         }
-        let has_epoch = local.identity.candidate() == Some(local.id()) || breaks(Mutant::QuorumWinsTakenEpoch);
-        if local.identity.promised() != self.epoch || !has_epoch {
-            return Some(Outcome::Lost("another server has that epoch or a later one"));
-        }
+        // Rule 8: the candidate's own vote must be on its disk before it asks for others.
         if !local.identity.is_vote_safe() {
             return (!local.identity.is_storing()).then_some(Outcome::Lost("its voter file cannot be written"));
         }
-        let epoch = self.epoch;
-        let is_open = |local: &LocalVoter, address: &HostPort| {
-            local
-                .peers
-                .awaits(address, |request| matches!(request, Request::Elect { epoch: asked, .. } if *asked == epoch))
-        };
-        let request = Request::Elect { group: config.group, epoch, candidate: local.id() };
-        for address in local.voter_addresses() {
-            let is_source = self.fetch.as_ref().is_some_and(|fetch| fetch.source == address);
-            let is_due =
-                self.asked.get(&address).is_none_or(|at_ms| is_source && now_ms - at_ms >= Timer::SourceCheck.ms());
-            if is_due && !is_open(local, &address) {
-                local.peers.ask(now_ms, cx, &address, request.clone());
-                self.asked.insert(address, now_ms);
-            }
-        }
-        let is_stuck = self.fetch.as_mut().is_some_and(|fetch| fetch.is_stalled(now_ms, cx));
+        self.request_votes(now_ms, config.group, local, cx);
+
+        let is_stalled = self.fetch.as_mut().is_some_and(|fetch| fetch.is_stalled(now_ms, cx));
         let Some(position) = local.position(cx).filter(|_| !cx.engine.script_suspended) else {
-            return (is_stuck || self.fetch.is_none()).then_some(Outcome::Lost("its data has no position"));
+            return (is_stalled || self.fetch.is_none()).then_some(Outcome::Lost("its data has no position"));
         };
-        let list = if breaks(Mutant::QuorumCountsOldList) { &self.first } else { &config };
-        let promised = |id: Id, holds: &dyn Fn(Position) -> bool| {
-            id == local.id() || self.promises.values().any(|(voter, at)| *voter == id && holds(*at))
-        };
-        let is_covered = |at| !is_behind(position, at) || breaks(Mutant::QuorumWinsWithoutCatchUp);
-        let ahead = self.promises.iter().filter(|(_, (_, at))| !is_covered(*at));
-        let furthest = ahead.max_by_key(|(_, (_, at))| *at).map(|(address, _)| address.clone());
-        if list.has_majority(|id| promised(id, &is_covered)) {
-            let waited_ms = now_ms - *self.able_ms.get_or_insert(now_ms);
-            let awaits = self.alive.iter().any(|address| is_open(local, address)) && waited_ms < Timer::Stragglers.ms();
-            if !awaits && (furthest.is_none() || waited_ms >= Timer::OptionalFetch.ms()) {
-                return Some(Outcome::Won { not_before_ms: self.not_before_ms });
+        let furthest = self.furthest_ahead_of(position);
+        match self.tally(&config, local.id(), position) {
+            Tally::Covered => {
+                if !self.waits_before_winning(now_ms, furthest.is_some(), local) {
+                    return Some(Outcome::Won { not_before_ms: self.not_before_ms });
+                }
             }
-        } else if is_stuck {
-            return Some(Outcome::Lost("the furthest voter sends no data"));
-        } else if !list.has_majority(|id| promised(id, &|_| true)) {
-            let awaits = self.asked.keys().any(|address| is_open(local, address))
-                && self.refused_ms.is_none_or(|at_ms| now_ms - at_ms < Timer::AfterRefusal.ms());
-            return (!awaits).then_some(Outcome::Lost("no majority has promised"));
+            Tally::Behind | Tally::NoMajority if is_stalled => {
+                return Some(Outcome::Lost("the furthest voter sends no data"));
+            }
+            Tally::Behind => {}
+            Tally::NoMajority if self.expects_votes(now_ms, local) => return None,
+            Tally::NoMajority => return Some(Outcome::Lost("no majority has promised")),
         }
-        if let Some(source) = furthest.filter(|source| self.fetch.as_ref().is_none_or(|fetch| fetch.source != *source))
+        if let Some(source) = furthest
+            && !self.fetches_from(&source)
         {
             self.fetch = Some(Fetch::begin(now_ms, steady_ms, source, cx));
         }
         None
+    }
+
+    /// Rules 5 and 8: an epoch has one primary, and none after a later epoch has been promised.
+    fn why_epoch_is_taken(&self, config: &ConfigEntry, local: &LocalVoter) -> Option<&'static str> {
+        if breaks(Mutant::QuorumWinsTakenEpoch) && config.epoch.max(local.identity.promised()) == self.epoch {
+            return None;
+        }
+        if config.epoch >= self.epoch {
+            return Some("its data has a record of that epoch or a later one");
+        }
+        if local.identity.promised() != self.epoch || local.identity.candidate() != Some(local.id()) {
+            return Some("another server has that epoch or a later one");
+        }
+        None
+    }
+
+    /// Rule 7: asks each voter once. The source of a fetch is asked again and again, which shows that it is still there.
+    fn request_votes(&mut self, now_ms: i64, group: Id, local: &mut LocalVoter, cx: &mut Context) {
+        let request = Request::Elect { group, epoch: self.epoch, candidate: local.id() };
+        for address in local.voter_addresses() {
+            let is_due = match self.asked.get(&address) {
+                Some(&asked_ms) => self.fetches_from(&address) && now_ms - asked_ms >= Timer::SourceCheck.ms(),
+                None => true,
+            };
+            if is_due && !self.awaits_vote(&address, local) {
+                local.peers.ask(now_ms, cx, &address, request.clone());
+                self.asked.insert(address, now_ms);
+            }
+        }
+    }
+
+    fn awaits_vote(&self, address: &HostPort, local: &LocalVoter) -> bool {
+        local.peers.awaits(address, |request| matches!(request, Request::Elect { epoch, .. } if *epoch == self.epoch))
+    }
+
+    fn fetches_from(&self, address: &HostPort) -> bool {
+        self.fetch.as_ref().is_some_and(|fetch| fetch.source == *address)
+    }
+
+    /// The voter with the most data, if it has more than the candidate.
+    fn furthest_ahead_of(&self, position: Position) -> Option<HostPort> {
+        let ahead = self.promises.iter().filter(|(_, (_, at))| !covers(position, *at));
+        ahead.max_by_key(|(_, (_, at))| *at).map(|(address, _)| address.clone())
+    }
+
+    /// Rule 9: a fetch may bring a later list, and the latest one counts.
+    fn counted_list<'a>(&'a self, latest: &'a ConfigEntry) -> &'a ConfigEntry {
+        if breaks(Mutant::QuorumCountsOldList) {
+            return &self.first;
+        }
+        latest
+    }
+
+    /// Rule 9.
+    fn tally(&self, config: &ConfigEntry, own_id: Id, position: Position) -> Tally {
+        let list = self.counted_list(config);
+        let votes_of = |id: Id| self.promises.values().filter(move |(voter, _)| *voter == id);
+        if list.has_majority(|id| id == own_id || votes_of(id).any(|(_, at)| covers(position, *at))) {
+            Tally::Covered
+        } else if list.has_majority(|id| id == own_id || votes_of(id).next().is_some()) {
+            Tally::Behind
+        } else {
+            Tally::NoMajority
+        }
+    }
+
+    /// A candidate that could win waits briefly for the other voters, and for the data of one that is ahead. Safety needs neither, but
+    /// a voter that is ahead of the winner needs a full sync.
+    fn waits_before_winning(&mut self, now_ms: i64, is_any_ahead: bool, local: &LocalVoter) -> bool {
+        let waited_ms = now_ms - *self.able_ms.get_or_insert(now_ms);
+        let has_stragglers = self.alive.iter().any(|address| self.awaits_vote(address, local));
+        has_stragglers && waited_ms < Timer::Stragglers.ms() || is_any_ahead && waited_ms < Timer::OptionalFetch.ms()
+    }
+
+    fn expects_votes(&self, now_ms: i64, local: &LocalVoter) -> bool {
+        self.asked.keys().any(|address| self.awaits_vote(address, local))
+            && self.refused_ms.is_none_or(|at_ms| now_ms - at_ms < Timer::AfterRefusal.ms())
     }
 
     /// The link to this peer has ended. A full sync from it would notice that only after `repl-timeout`.

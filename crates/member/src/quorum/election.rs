@@ -2,28 +2,28 @@
 //!
 //! ```text
 //!   Idle ── a reason ─► Polling ─┬─ a later primary ─► follow it
-//!    ▲                           ├─ a majority ──────► Standing ─► won
+//!    ▲                           ├─ a majority ──────► Candidate ► won
 //!    └──── a random pause ───────┴─ FORCE ───────────► Forcing ──► founded again
 //! ```
 
 use super::ballot::{Ballot, Fetch, Outcome};
-use super::config_entry::{ConfigEntry, Id, Position};
+use super::config_entry::{ConfigEntry, Position};
 use super::force::{self, Finding, Force};
 use super::identity::FORCE_EPOCHS;
 use super::local::LocalVoter;
 use super::peers::Exchange;
+use super::poll::Poll;
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState, Reply, Request};
 use crate::api::HostPort;
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 /// After so many polls in a row that show a later epoch and not its primary, a server takes its data from another member.
 const SEARCHES_MAX: usize = 4;
 
-/// Why a server stands although the primary may be well.
+/// Why a server campaigns although the primary may be well.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
     /// `REPLICAOF NO ONE`.
@@ -40,6 +40,15 @@ impl Order {
     fn is_force(self) -> bool {
         matches!(self, Self::Force(_))
     }
+
+    fn reason(self, cx: &Context) -> &'static str {
+        match self {
+            Self::Command if cx.node.is_clustered() => "it was told CLUSTER FAILOVER",
+            Self::Command | Self::Force(_) => "it was told REPLICAOF NO ONE",
+            Self::Verdict => "the cluster has marked the primary as failed",
+            Self::Handover(_) => "the primary has handed its role over",
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -48,14 +57,6 @@ struct Ordered {
     /// The latest epoch that had a primary when the order came. A later primary ends the order.
     epoch: u64,
     progress_ms: i64,
-}
-
-#[derive(Debug)]
-struct Poll {
-    began_ms: i64,
-    asked: Vec<HostPort>,
-    answers: BTreeMap<HostPort, PeerState>,
-    majority_ms: Option<i64>,
 }
 
 #[derive(Debug, Default)]
@@ -124,7 +125,7 @@ impl Election {
         self.order.is_some()
     }
 
-    /// Whether the server has left its primary to stand.
+    /// Whether the server has left its primary to campaign.
     pub fn is_candidate(&self) -> bool {
         matches!(self.phase, Phase::Candidate(..) | Phase::Forcing(..))
     }
@@ -200,9 +201,7 @@ impl Election {
             reply.state().is_some_and(|state| state.group != local.affiliation.group() || state.id == local.id());
         match (&mut self.phase, reply) {
             _ if is_foreign => {}
-            (Phase::Polling(poll), Reply::State(state)) if sent_ms >= poll.began_ms => {
-                poll.answers.insert(address, state);
-            }
+            (Phase::Polling(poll), Reply::State(state)) => poll.hear(sent_ms, address, state),
             (Phase::Candidate(ballot, _), reply) => ballot.hear(now_ms, address, &request, reply),
             (Phase::Idle | Phase::Polling(_) | Phase::Forcing(..), _) => {}
         }
@@ -214,39 +213,16 @@ impl Election {
         !matches!(self.phase, Phase::Idle) || self.due_ms(local, cx).is_some_and(|due_ms| now_ms >= due_ms)
     }
 
+    /// Does what is due in the present phase.
     pub fn step(&mut self, at: ElectionInputs, local: &mut LocalVoter, cx: &mut Context) -> Option<Decision> {
-        let ElectionInputs { now_ms, steady_ms, .. } = at;
+        let patience_ms = self.patience_ms();
         match &mut self.phase {
             Phase::Idle => {
-                let timeout_ms = cx.settings.replication.timeout_ms;
-                if self.order.take_if(|ordered| now_ms - ordered.progress_ms > timeout_ms).is_some() {
-                    cx.warn("Commit quorum: no longer a candidate, since it has made no progress for repl-timeout");
-                }
-                let mut asked = match self.is_forced() {
-                    true => force::sightings(local).into_iter().map(|sighting| sighting.address).collect(),
-                    false => local.voter_addresses(),
-                };
-                asked.retain(|address| local.peers.ask(now_ms, cx, address, Request::Status));
-                self.phase =
-                    Phase::Polling(Poll { began_ms: now_ms, asked, answers: BTreeMap::new(), majority_ms: None });
+                self.begin_poll(at.now_ms, local, cx);
                 None
             }
             Phase::Polling(poll) => {
-                if poll.has_majority(local, |_| true) {
-                    poll.majority_ms.get_or_insert(now_ms);
-                }
-                let patience_ms = match self.order.map(|ordered| ordered.order) {
-                    Some(Order::Command | Order::Verdict | Order::Handover(_)) => 0,
-                    Some(Order::Force(_)) => Timer::Poll.ms(),
-                    None => Timer::Stragglers.ms(),
-                };
-                let is_over = poll.majority_ms.is_some_and(|since_ms| now_ms - since_ms >= patience_ms)
-                    || now_ms - poll.began_ms >= Timer::Poll.ms()
-                    || !poll
-                        .asked
-                        .iter()
-                        .any(|address| local.peers.awaits(address, |request| *request == Request::Status));
-                if !is_over {
+                if !poll.is_over(at.now_ms, patience_ms, local) {
                     return None;
                 }
                 let Phase::Polling(poll) = std::mem::take(&mut self.phase) else { unreachable!("it was polling") };
@@ -257,38 +233,62 @@ impl Election {
                     ordered.progress_ms = fetch.moved_ms();
                 }
                 let lost_source = ballot.has_lost_source(local).then_some(Outcome::Lost("the furthest voter is gone"));
-                let (outcome, epoch) = (ballot.advance(now_ms, steady_ms, local, cx).or(lost_source)?, ballot.epoch);
-                match outcome {
-                    Outcome::Won { not_before_ms } => {
-                        let is_waived = self.order.is_some_and(|ordered| ordered.order == Order::Handover(epoch - 1));
-                        Some(Decision::Lead { epoch, not_before_ms: if is_waived { now_ms } else { not_before_ms } })
-                    }
-                    Outcome::Lost(why) => {
-                        cx.notice(format!("Commit quorum: epoch {epoch} is not won, since {why}"));
-                        self.abort_candidacy(steady_ms, cx);
-                        self.next_ms = now_ms + Timer::PollPause.ms() + local.random_ms(4 * Timer::PollPause.ms());
-                        None
-                    }
-                }
+                let outcome = ballot.advance(at.now_ms, at.steady_ms, local, cx).or(lost_source)?;
+                let epoch = ballot.epoch;
+                self.end_candidacy(at, epoch, outcome, local, cx)
             }
             Phase::Forcing(fetch, target, _) => {
                 if local.position(cx) >= Some(*target) && !cx.engine.script_suspended {
-                    if let Some(Ordered { order: Order::Force(force), .. }) = self.order
-                        && force::must_look_again(force, local, local.position(cx))
-                        && !breaks(Mutant::QuorumForcesPastLoading)
-                    {
-                        cx.warn(
-                            "Commit quorum: FORCE waits until the members that the fetched data names have answered. \
-                             REPLICAOF NO ONE FORCE PREVIEW shows who answers",
-                        );
-                        self.abort_candidacy(steady_ms, cx);
-                        return None;
-                    }
-                    return Some(Decision::Found { epoch: local.identity.promised() + FORCE_EPOCHS });
+                    return self.finish_force(at, local, cx);
                 }
-                if fetch.is_stalled(now_ms, cx) {
-                    self.abort_candidacy(steady_ms, cx);
+                if fetch.is_stalled(at.now_ms, cx) {
+                    self.abort_candidacy(at.steady_ms, cx);
                 }
+                None
+            }
+        }
+    }
+
+    /// How long a poll that has a majority waits for the other answers.
+    fn patience_ms(&self) -> i64 {
+        match self.order.map(|ordered| ordered.order) {
+            Some(Order::Command | Order::Verdict | Order::Handover(_)) => 0,
+            Some(Order::Force(_)) => Timer::Poll.ms(),
+            None => Timer::Stragglers.ms(),
+        }
+    }
+
+    fn begin_poll(&mut self, now_ms: i64, local: &mut LocalVoter, cx: &mut Context) {
+        let timeout_ms = cx.settings.replication.timeout_ms;
+        if self.order.take_if(|ordered| now_ms - ordered.progress_ms > timeout_ms).is_some() {
+            cx.warn("Commit quorum: no longer a candidate, since it has made no progress for repl-timeout");
+        }
+        let addresses = if self.is_forced() {
+            force::sightings(local).into_iter().map(|sighting| sighting.address).collect()
+        } else {
+            local.voter_addresses()
+        };
+        self.phase = Phase::Polling(Poll::begin(now_ms, addresses, local, cx));
+    }
+
+    fn end_candidacy(
+        &mut self,
+        at: ElectionInputs,
+        epoch: u64,
+        outcome: Outcome,
+        local: &mut LocalVoter,
+        cx: &mut Context,
+    ) -> Option<Decision> {
+        match outcome {
+            Outcome::Won { not_before_ms } => {
+                // Rule 11: a primary that hands over has given up its lease, but only for the next epoch.
+                let is_waived = self.order.is_some_and(|ordered| ordered.order == Order::Handover(epoch - 1));
+                Some(Decision::Lead { epoch, not_before_ms: if is_waived { at.now_ms } else { not_before_ms } })
+            }
+            Outcome::Lost(why) => {
+                cx.notice(format!("Commit quorum: epoch {epoch} is not won, since {why}"));
+                self.abort_candidacy(at.steady_ms, cx);
+                self.next_ms = at.now_ms + Timer::PollPause.ms() + local.random_ms(4 * Timer::PollPause.ms());
                 None
             }
         }
@@ -307,6 +307,7 @@ impl Election {
         }
     }
 
+    /// Acts on the answers of a poll: forces, follows, campaigns, or waits for the next poll.
     fn conclude(
         &mut self,
         at: ElectionInputs,
@@ -314,67 +315,132 @@ impl Election {
         local: &mut LocalVoter,
         cx: &mut Context,
     ) -> Option<Decision> {
-        let (now_ms, promised, former_primary) = (at.now_ms, local.identity.promised(), cx.node.primary().cloned());
-        let looks = self.order.is_none() && !(local.has_data(cx) && (local.is_listed() || former_primary.is_none()));
-        self.next_ms = now_ms
-            + if looks {
-                Timer::PrimarySearch.ms()
-            } else {
-                Timer::PollPause.ms() + local.random_ms(Timer::PollPause.ms())
-            };
-        self.has_seen_all = local.affiliation.config().is_some_and(|config| {
-            config.voters.len() >= config.size.into() && config.voters.iter().all(|voter| poll.of(voter.id).is_some())
-        });
-        self.lacks_voter_ms = (!self.has_seen_all).then(|| self.lacks_voter_ms.unwrap_or(now_ms));
+        self.schedule_poll(at.now_ms, local, cx);
+        self.has_seen_all = poll.has_seen_all(local);
+        self.lacks_voter_ms = if self.has_seen_all { None } else { self.lacks_voter_ms.or(Some(at.now_ms)) };
         if self.is_forced() {
-            if self.must_wait_to_force(now_ms, poll, local) {
-                return None;
-            }
-            let known = poll.answers.iter().filter_map(|(address, state)| Some((state.position?, address)));
-            let Some((target, source)) = known.max().filter(|(position, _)| Some(*position) > local.position(cx))
-            else {
-                return Some(Decision::Found { epoch: promised + FORCE_EPOCHS });
-            };
-            // The promise makes the source serve this server, although it has no primary.
-            let (group, epoch) = (local.affiliation.group()?, promised + 1);
-            local.peers.ask(now_ms, cx, source, Request::Elect { group, epoch, candidate: local.id() });
-            self.phase = Phase::Forcing(Fetch::begin(now_ms, at.steady_ms, source.clone(), cx), target, former_primary);
+            return self.begin_force(at, poll, local, cx);
+        }
+        if let Some(decision) = self.find_source(at, poll, local, cx) {
+            return Some(decision);
+        }
+        self.explain(at.now_ms, poll, local, cx);
+
+        // Rule 7: a candidacy needs a majority that answers, and does not disturb another one.
+        let promised = local.identity.promised();
+        let has_rival = poll.states().any(|state| state.role == PeerRole::Candidate && state.promised == promised);
+        if !local.has_data(cx) || !poll.has_majority(local, |_| true) || has_rival {
             return None;
         }
-        let known_epoch =
-            self.order.map_or(if former_primary.is_some() { at.followed_epoch } else { 0 }, |ordered| ordered.epoch);
-        let leads =
-            |state: &PeerState| state.role == PeerRole::Primary && state.promised == promised && promised > known_epoch;
-        if let Some((primary, _)) = poll.answers.iter().find(|(_, state)| leads(state)) {
-            return Some(Decision::Follow { primary: primary.clone(), epoch: promised });
+        let config = local.affiliation.config().expect("a server with data has an entry").clone();
+        let why = self.reason(at, poll, &config, local, cx)?;
+        self.campaign(at, poll, config, &why, local, cx);
+        self.step(at, local, cx)
+    }
+
+    fn schedule_poll(&mut self, now_ms: i64, local: &mut LocalVoter, cx: &Context) {
+        let can_campaign = local.has_data(cx) && (local.is_listed() || cx.node.primary().is_none());
+        let pause_ms = if self.order.is_some() || can_campaign {
+            Timer::PollPause.ms() + local.random_ms(Timer::PollPause.ms())
+        } else {
+            Timer::PrimarySearch.ms()
+        };
+        self.next_ms = now_ms + pause_ms;
+    }
+
+    /// Rule 7: the server to follow instead of campaigning, if the poll shows one.
+    fn find_source(&mut self, at: ElectionInputs, poll: &Poll, local: &LocalVoter, cx: &Context) -> Option<Decision> {
+        let promised = local.identity.promised();
+        let has_link = cx.node.primary().is_some();
+        let known_epoch = match self.order {
+            Some(ordered) => ordered.epoch,
+            None if has_link => at.followed_epoch,
+            None => 0,
+        };
+        let has_later_epoch = promised > known_epoch;
+        if has_later_epoch
+            && let Some(primary) = poll.find(|state| state.role == PeerRole::Primary && state.promised == promised)
+        {
+            return Some(Decision::Follow { primary, epoch: promised });
         }
-        let is_lost =
-            self.order.is_none() && promised > known_epoch && (former_primary.is_none() || !local.is_listed());
+        let is_lost = self.order.is_none() && has_later_epoch && (!has_link || !local.is_listed());
         if let Some(source) = self.search(poll, is_lost, local, cx) {
             return Some(Decision::Relay { source, why: "it has a primary that is not in this server's list" });
         }
-        if let Some(source) = poll.ended_at(local, cx).filter(|_| former_primary.is_none()) {
+        if !has_link && let Some(source) = poll.ended_at(local, cx) {
             return Some(Decision::Relay { source, why: "a majority has ended the group" });
         }
-        self.explain(now_ms, poll, local, cx);
-        let config =
-            local.affiliation.config().filter(|_| local.has_data(cx) && poll.has_majority(local, |_| true))?.clone();
-        if poll.answers.values().any(|state| state.role == PeerRole::Candidate && state.promised == promised) {
-            return None;
-        }
-        let why = self.reason(at, poll, &config, local, cx)?;
-        let epoch = promised + 1;
-        assert!(local.identity.grant_vote(epoch, local.id()), "nobody has an epoch after the last promise");
+        None
+    }
+
+    /// Rules 7 and 8: the server votes for itself in the next epoch, and leaves its primary.
+    fn campaign(
+        &mut self,
+        at: ElectionInputs,
+        poll: &Poll,
+        config: ConfigEntry,
+        why: &str,
+        local: &mut LocalVoter,
+        cx: &mut Context,
+    ) {
+        let former_primary = cx.node.primary().cloned();
+        let epoch = local.identity.promised() + 1;
+        let has_own_vote = local.identity.grant_vote(epoch, local.id());
+        assert!(has_own_vote, "nobody has an epoch after the last promise");
         local.counts.elections += 1;
         cx.notice(format!("Commit quorum: standing for epoch {epoch}, since {why}"));
         cx.node.drop_link(at.steady_ms, None);
         if !local.identity.is_vote_safe() {
             local.store(cx, local.file(local.identity.durability()));
         }
-        let ballot = Ballot::new(epoch, config, poll.answers.keys().cloned().collect(), local);
-        self.phase = Phase::Candidate(Box::new(ballot), former_primary);
+        self.phase = Phase::Candidate(Box::new(Ballot::new(epoch, config, poll.addresses(), local)), former_primary);
         self.deferrals = 0;
-        self.step(at, local, cx)
+    }
+
+    /// Rule 14: founds the group again, after a fetch if another member has more data.
+    fn begin_force(
+        &mut self,
+        at: ElectionInputs,
+        poll: &Poll,
+        local: &mut LocalVoter,
+        cx: &mut Context,
+    ) -> Option<Decision> {
+        if self.must_wait_to_force(at.now_ms, poll, local) {
+            return None;
+        }
+        let promised = local.identity.promised();
+        let Some((target, source)) = poll.furthest().filter(|(position, _)| Some(*position) > local.position(cx))
+        else {
+            return Some(Decision::Found { epoch: promised + FORCE_EPOCHS });
+        };
+        // The promise makes the source serve this server, although it has no primary.
+        let request = Request::Elect { group: local.affiliation.group()?, epoch: promised + 1, candidate: local.id() };
+        local.peers.ask(at.now_ms, cx, source, request);
+        let former_primary = cx.node.primary().cloned();
+        self.phase = Phase::Forcing(Fetch::begin(at.now_ms, at.steady_ms, source.clone(), cx), target, former_primary);
+        None
+    }
+
+    /// Rule 14: the fetch has ended.
+    fn finish_force(&mut self, at: ElectionInputs, local: &LocalVoter, cx: &mut Context) -> Option<Decision> {
+        if self.must_poll_again(local, cx) {
+            cx.warn(
+                "Commit quorum: FORCE waits until the members that the fetched data names have answered. \
+                 REPLICAOF NO ONE FORCE PREVIEW shows who answers",
+            );
+            self.abort_candidacy(at.steady_ms, cx);
+            return None;
+        }
+        Some(Decision::Found { epoch: local.identity.promised() + FORCE_EPOCHS })
+    }
+
+    /// Rule 14: whether the fetched data names members that may have more.
+    fn must_poll_again(&self, local: &LocalVoter, cx: &Context) -> bool {
+        if breaks(Mutant::QuorumForcesPastLoading) {
+            return false;
+        }
+        let Some(Ordered { order: Order::Force(force), .. }) = self.order else { return false };
+        force::must_look_again(force, local, local.position(cx))
     }
 
     /// Whether a known member may have more data than the answers of this poll show (rule 14).
@@ -390,50 +456,38 @@ impl Election {
             return true;
         }
         let missed_poll = sightings.iter().any(|sighting| {
-            matches!(sighting.finding, Finding::Data { .. }) && !poll.answers.contains_key(&sighting.address)
+            matches!(sighting.finding, Finding::Data { .. }) && !poll.has_answer_from(&sighting.address)
         });
         missed_poll || ordered.order == Order::Force(Force::IfAllAnswer) && force::may_overlook_data(local, &sightings)
     }
 
     /// Logs once why polls lead to no primary, if that lasts.
     fn explain(&mut self, now_ms: i64, poll: &Poll, local: &LocalVoter, cx: &mut Context) {
-        let has_primary = |state: &PeerState| matches!(state.role, PeerRole::Primary | PeerRole::Closed);
-        let may_stand = |state: &PeerState| state.priority > 0 && state.position.is_some();
-        let obstacle = match () {
-            () if cx.node.is_linked() || poll.answers.values().any(has_primary) => None,
-            () if !local.has_data(cx) && poll.answers.values().any(|state| state.position.is_some()) => None,
-            () if !local.has_data(cx) || !poll.has_majority(local, |_| true) => Some(
-                "no majority of the voters answers with its id and its data. If those are lost for good, REPLICAOF NO ONE FORCE founds the group again",
-            ),
-            () if self.order.is_none() && cx.settings.quorum.priority == 0 && !poll.answers.values().any(may_stand) => {
-                Some(
-                    "all voters that answer have replica-priority 0 or a failing append-only file. REPLICAOF NO ONE makes one stand all the same",
-                )
-            }
-            () => None,
+        let Some(why) = obstacle(poll, self.is_ordered(), local, cx) else {
+            self.blocked = None;
+            return;
         };
-        let (since_ms, is_logged) = self.blocked.filter(|_| obstacle.is_some()).unwrap_or((now_ms, false));
+        let (since_ms, is_logged) = self.blocked.unwrap_or((now_ms, false));
         let is_due = now_ms - since_ms >= Timer::Explain.ms();
-        self.blocked = obstacle.map(|_| (since_ms, is_due));
-        if let Some(why) = obstacle.filter(|_| is_due && !is_logged) {
+        self.blocked = Some((since_ms, is_due));
+        if is_due && !is_logged {
             cx.warn(format!("Commit quorum: no primary can be elected, since {why}"));
         }
     }
 
     /// The member to follow, if the server `is_lost` and the primary has joined the list after its last record.
     fn search(&mut self, poll: &Poll, is_lost: bool, local: &LocalVoter, cx: &Context) -> Option<HostPort> {
+        let promised = local.identity.promised();
         let has_source = cx.node.link().is_some_and(|link| link.is_up() || link.receiving().is_some());
-        let has_primary = |state: &PeerState| {
-            state.position.is_some_and(|at| at.epoch == local.identity.promised())
-                && state.silent_ms < Timer::PrimaryAlive.ms() as u64
-        };
-        let is_behind = local.affiliation.config().is_none_or(|config| config.epoch < local.identity.promised());
-        let relay = poll.answers.iter().find(|(_, state)| is_lost && is_behind && !has_source && has_primary(state));
-        self.searches = relay.map_or(0, |_| self.searches + 1);
-        relay.filter(|_| self.searches >= SEARCHES_MAX).map(|(address, _)| address.clone())
+        let is_behind = local.affiliation.config().is_none_or(|config| config.epoch < promised);
+        let follows_primary =
+            |state: &PeerState| state.position.is_some_and(|at| at.epoch == promised) && has_live_primary(state);
+        let source = if is_lost && is_behind && !has_source { poll.find(follows_primary) } else { None };
+        self.searches = if source.is_some() { self.searches + 1 } else { 0 };
+        source.filter(|_| self.searches >= SEARCHES_MAX)
     }
 
-    /// Why the server stands, if it does. A majority has answered, and no later primary or candidate is among it.
+    /// Why the server campaigns, if it does. A majority has answered, and no later primary or candidate is among it.
     fn reason(
         &mut self,
         at: ElectionInputs,
@@ -442,58 +496,79 @@ impl Election {
         local: &LocalVoter,
         cx: &Context,
     ) -> Option<String> {
-        let is_fit = |state: &PeerState| state.priority > 0 && state.position.is_some() && config.lists(state.id);
-        match self.order.map(|ordered| ordered.order) {
-            Some(Order::Command) if cx.node.is_clustered() => return Some("it was told CLUSTER FAILOVER".into()),
-            Some(Order::Command | Order::Force(_)) => return Some("it was told REPLICAOF NO ONE".into()),
-            Some(Order::Verdict) => return Some("the cluster has marked the primary as failed".into()),
-            Some(Order::Handover(_)) => return Some("the primary has handed its role over".into()),
-            None if at.is_stopping => return None,
-            // Without its append-only file a primary still serves reads, which is better than none.
-            None if local.aof_failed_ms.is_some() && poll.answers.values().any(is_fit) => return None,
-            None => {}
+        if let Some(ordered) = self.order {
+            return Some(ordered.order.reason(cx).into());
         }
+        if at.is_stopping {
+            return None;
+        }
+        // Without its append-only file a primary still serves reads, which is better than none.
+        if local.aof_failed_ms.is_some() && poll.states().any(|state| may_campaign(state) && config.lists(state.id)) {
+            return None;
+        }
+        if cx.node.primary().is_some() {
+            return self.reason_from_silence(at.now_ms, poll, config, local, cx);
+        }
+        let has_later_primary = poll.states().any(|state| state.promised > config.epoch && has_live_primary(state));
+        (!has_later_primary).then(|| "it was the primary, and finds no other".into())
+    }
+
+    /// Rule 18: a majority has lost the primary, and each better voter has had two polls' time to campaign first.
+    fn reason_from_silence(
+        &mut self,
+        now_ms: i64,
+        poll: &Poll,
+        config: &ConfigEntry,
+        local: &LocalVoter,
+        cx: &Context,
+    ) -> Option<String> {
         let settings = cx.settings.quorum;
-        if cx.node.primary().is_none() {
-            let has_later_primary =
-                |state: &PeerState| state.promised > config.epoch && state.silent_ms < Timer::PrimaryAlive.ms() as u64;
-            return (!poll.answers.values().any(has_later_primary))
-                .then(|| "it was the primary, and finds no other".into());
-        }
         // The last probes reach the voters at different times.
         let is_silent = |state: &PeerState| {
             state.role != PeerRole::Primary
                 && state.silent_ms.saturating_add(Timer::Probe.ms() as u64) >= settings.failover_after_ms as u64
         };
-        let own_state =
-            PeerState { priority: settings.priority, ..local.peer_state(at.now_ms, cx, PeerRole::Follower) };
-        let may_stand = |state: &PeerState| is_fit(state) && is_silent(state);
-        if settings.failover_after_ms == 0 || !may_stand(&own_state) || !poll.has_majority(local, is_silent) {
+        let is_contender = |state: &PeerState| may_campaign(state) && config.lists(state.id) && is_silent(state);
+        let own_state = PeerState { priority: settings.priority, ..local.peer_state(now_ms, cx, PeerRole::Follower) };
+        if settings.failover_after_ms == 0 || !is_contender(&own_state) || !poll.has_majority(local, is_silent) {
             return None;
         }
         let rank = |state: &PeerState| (state.priority, Reverse(state.position), state.id);
-        let better = poll.answers.values().filter(|state| may_stand(state) && rank(state) < rank(&own_state)).count();
+        let better = poll.states().filter(|state| is_contender(state) && rank(state) < rank(&own_state)).count();
         self.deferrals += 1;
         (self.deferrals > 2 * better).then(|| format!("a majority has had no probe for {} ms", own_state.silent_ms))
     }
 }
 
-impl Poll {
-    fn of(&self, id: Id) -> Option<&PeerState> {
-        self.answers.values().find(|state| state.id == id)
+/// Why no election can be won, if the poll shows that.
+fn obstacle(poll: &Poll, is_ordered: bool, local: &LocalVoter, cx: &Context) -> Option<&'static str> {
+    let has_primary = |state: &PeerState| matches!(state.role, PeerRole::Primary | PeerRole::Closed);
+    if cx.node.is_linked() || poll.states().any(has_primary) {
+        return None;
     }
+    if !local.has_data(cx) && poll.states().any(|state| state.position.is_some()) {
+        // Those that have data will report it.
+        return None;
+    }
+    if !local.has_data(cx) || !poll.has_majority(local, |_| true) {
+        return Some(
+            "no majority of the voters answers with its id and its data. If those are lost for good, REPLICAOF NO ONE FORCE founds the group again",
+        );
+    }
+    if !is_ordered && cx.settings.quorum.priority == 0 && !poll.states().any(may_campaign) {
+        return Some(
+            "all voters that answer have replica-priority 0 or a failing append-only file. REPLICAOF NO ONE makes one stand all the same",
+        );
+    }
+    None
+}
 
-    /// The furthest server, if as many as a majority have the closing record after this server's position.
-    fn ended_at(&self, local: &LocalVoter, cx: &Context) -> Option<HostPort> {
-        let has_ended = |state: &PeerState| state.role == PeerRole::Closed && state.position > local.position(cx);
-        let ended = self.answers.iter().filter(|(_, state)| has_ended(state));
-        let is_majority = ended.clone().count() >= local.affiliation.config()?.majority();
-        ended.filter(|_| is_majority).max_by_key(|(_, state)| state.position).map(|(address, _)| address.clone())
-    }
+/// Whether a server with this state would campaign without an order.
+fn may_campaign(state: &PeerState) -> bool {
+    state.priority > 0 && state.position.is_some()
+}
 
-    /// Whether a majority of the list, this server included, has its data and a state for which this holds.
-    fn has_majority(&self, local: &LocalVoter, holds: impl Fn(&PeerState) -> bool) -> bool {
-        let counts = |id| id == local.id() || self.of(id).is_some_and(|state| state.position.is_some() && holds(state));
-        local.affiliation.config().is_some_and(|config| config.has_majority(counts))
-    }
+/// Whether a server with this state has had a probe so recently that it has a primary.
+fn has_live_primary(state: &PeerState) -> bool {
+    state.silent_ms < Timer::PrimaryAlive.ms() as u64
 }

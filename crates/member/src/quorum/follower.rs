@@ -165,6 +165,9 @@ impl Follower {
     pub fn acknowledgement(&self, local: &LocalVoter, cx: &Context) -> Option<(u64, u64)> {
         let (_, offset) = self.acknowledged.filter(|(attempt, _)| *attempt == cx.node.attempt())?;
         let data_epoch = local.affiliation.last_config().map(|config| config.epoch)?;
-        Some((offset, if breaks(Mutant::QuorumAcksOldEpoch) { data_epoch } else { local.identity.promised() }))
+        if breaks(Mutant::QuorumAcksOldEpoch) {
+            return Some((offset, data_epoch));
+        }
+        Some((offset, local.identity.promised()))
     }
 }

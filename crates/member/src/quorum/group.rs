@@ -3,21 +3,23 @@
 //! Outside a group the node decides its role as it does without the option, and nothing here runs in a round.
 
 use super::affiliation::Affiliation;
-use super::api::{Action, Event, Introduction, PeerAnswer, PeerError, PeerRequest, Start};
+use super::api::{Action, Event, Introduction, PeerAnswer, PeerError, PeerRequest, Report, Start};
 use super::complaints::Complaints;
-use super::config_entry::{CONFIG_FORM, ConfigEntry, Id, Position, Voter, is_address};
-use super::election::{Election, ElectionInputs, Order};
+use super::config_entry::{ConfigEntry, Id, Position, Voter, is_address};
+use super::election::{Election, ElectionInputs};
 use super::follower::Follower;
 use super::force::{self, Sighting};
 use super::identity::Found;
 use super::leader::Origin;
-use super::local::{LocalVoter, fresh_ms};
+use super::local::fresh_ms;
+use super::peers::Exchange;
 use super::role::{Intent, Role, RoleState};
-use super::shard;
 use super::timers::Timer;
+use super::upstream::{self, Upstream};
 use super::voter_file::Durability;
 use super::voters::Voters;
-use super::wire::{PeerRole, PeerState, Reply, Request, SEEN_HOST, STATE_FORM};
+use super::wire::{PeerState, Reply, Request, STATE_FORM};
+use super::{report, requests, shard};
 use crate::api::{self, Now};
 use crate::commit::{CommitPoint, Held};
 use crate::context::Context;
@@ -52,8 +54,7 @@ pub(crate) struct Quorum {
     voters: Voters,
     complaints: Complaints,
     life: Life,
-    /// Since the last full sync, an option has allowed this replica's data to differ from the stream.
-    may_differ: bool,
+    upstream: Upstream,
     /// The last round, and the end of the last stall.
     round_ms: i64,
     awake_ms: i64,
@@ -68,7 +69,7 @@ impl Quorum {
             voters: Voters::default(),
             complaints: Complaints::default(),
             life: Life::Loading,
-            may_differ: false,
+            upstream: Upstream::default(),
             round_ms: 0,
             awake_ms: 0,
             boot_ms: 0,
@@ -92,12 +93,10 @@ impl Quorum {
         let at_ms = match &self.role_state.role {
             _ if self.life != Life::Running => None,
             _ if self.role_state.has_news || self.role_state.gives_up && !cx.engine.script_suspended => Some(now_ms),
-            Role::Leader(leader) => leader
-                .not_before_ms()
-                .filter(|at_ms| *at_ms > self.round_ms)
-                .into_iter()
-                .chain([leader.probes.next_ms()])
-                .min(),
+            Role::Leader(leader) => match leader.not_before_ms() {
+                Some(at_ms) if at_ms > self.round_ms => Some(at_ms.min(leader.probes.next_ms())),
+                Some(_) | None => Some(leader.probes.next_ms()),
+            },
             Role::Follower(_, election) if self.role_state.is_bound() && cx.node.is_replica() => {
                 election.next_ms(now_ms, &self.role_state.local, cx)
             }
@@ -109,6 +108,10 @@ impl Quorum {
     /// The other members that `FORCE` would ask, and what they have answered last.
     pub fn sightings(&self) -> Vec<Sighting> {
         force::sightings(&self.role_state.local)
+    }
+
+    pub fn report(&self, now: Now, held_bytes: usize, cx: &Context) -> Report {
+        report::report(&self.role_state, now, held_bytes, cx)
     }
 
     pub fn reset_stats(&mut self) {
@@ -137,55 +140,71 @@ impl Quorum {
 
     /// The files are read, and the node is about to restore their position, which ends at `offset`.
     pub fn loaded(&mut self, now: Now, text: Option<&str>, offset: Option<u64>, is_replayed: bool, cx: &mut Context) {
-        let config = text.and_then(|text| self.read_config(text, "the data file", cx)).zip(offset);
-        let data =
-            config.as_ref().map(|(config, offset)| (config.group, Position { epoch: config.epoch, offset: *offset }));
-        if config.as_ref().is_some_and(|(config, _)| Some(config.group) != self.role_state.local.affiliation.group()) {
-            self.role_state.local.identity.forget_epochs();
-        }
-        match config {
-            Some((config, _)) if config.is_closing() => self.role_state.local.affiliation = Affiliation::Closed(config),
-            Some((config, offset)) if cx.settings.quorum.is_exact => {
-                self.role_state.local.identity.observe_primary(config.epoch);
-                self.role_state.size = config.size;
-                self.role_state.local.affiliation = Affiliation::member(config, offset);
-            }
-            Some((config, _)) => {
-                self.role_state.local.affiliation = Affiliation::Joining { group: config.group, peers: Vec::new() }
-            }
-            None => {}
+        let local = &self.role_state.local;
+        let config =
+            text.and_then(|text| upstream::read_config(text, "the data file", local, &mut self.complaints, cx));
+        let mut data = None;
+        if let (Some(config), Some(offset)) = (config, offset) {
+            data = Some((config.group, Position { epoch: config.epoch, offset }));
+            self.restore_config(config, offset, cx);
         }
         if !cx.settings.quorum.is_exact && cx.node.is_replica() {
             self.role_state.local.affiliation = Affiliation::Outside;
         }
-        let Some(group) = self.role_state.local.affiliation.group() else {
-            if self.role_state.intent == Intent::AwaitGroup && !cx.node.is_replica() {
-                cx.notice(if self.role_state.size > 0 && !cx.settings.quorum.bootstraps {
-                    "Commit quorum: this server serves no data until it has joined a group, or QUORUM FOUND has made it found one"
-                } else if self.role_state.size > 0 {
-                    "Commit quorum: this server serves no data until it has founded a group or has joined one"
-                } else {
-                    "Commit quorum: the voter file is damaged or another server's, so this server serves no data until it has joined a group. CONFIG SET quorum-voters 0 removes the file"
-                });
-            }
-            return;
+        match self.role_state.local.affiliation.group() {
+            Some(group) => self.rejoin(now, group, Found { data, is_replayed }, cx),
+            None => self.explain_wait(cx),
+        }
+    }
+
+    /// Rule 1: the loaded data has this entry, and ends at `offset`.
+    fn restore_config(&mut self, config: ConfigEntry, offset: u64, cx: &Context) {
+        let local = &mut self.role_state.local;
+        if local.affiliation.group() != Some(config.group) {
+            local.identity.forget_epochs();
+        }
+        local.affiliation = if config.is_closing() {
+            Affiliation::Closed(config)
+        } else if cx.settings.quorum.is_exact {
+            local.identity.observe_primary(config.epoch);
+            self.role_state.size = config.size;
+            Affiliation::member(config, offset)
+        } else {
+            Affiliation::Joining { group: config.group, peers: Vec::new() }
         };
-        match self.role_state.local.identity.resume(Found { data, is_replayed }) {
-            Ok(()) => {
-                cx.notice(format!("Commit quorum: resuming in the group {group} as {}", self.role_state.local.id()))
+    }
+
+    /// Rule 3: a member starts as a follower, under its old id if it has lost nothing.
+    fn rejoin(&mut self, now: Now, group: Id, found: Found, cx: &mut Context) {
+        let resumed = self.role_state.local.identity.resume(found);
+        let id = self.role_state.local.id();
+        match resumed {
+            Ok(()) => cx.notice(format!("Commit quorum: resuming in the group {group} as {id}")),
+            Err(why) => {
+                cx.warn(format!("Commit quorum: rejoining the group {group} with the new id {id}, since {why}"))
             }
-            Err(why) => cx.warn(format!(
-                "Commit quorum: rejoining the group {group} with the new id {}, since {why}",
-                self.role_state.local.id()
-            )),
         }
         cx.node.set_elective(true);
         if !cx.node.is_replica() {
             cx.node.resign(now.ms, None);
             self.role_state.role = Role::Follower(Follower::deposed(), Election::default());
-            // While it was loading, it has told them that it is the primary.
+            // While it was loading, the server has told its clients that it is the primary.
             cx.push(api::Action::Quorum(Action::CloseClients));
         }
+    }
+
+    /// Logs why a primary outside any group serves no data.
+    fn explain_wait(&self, cx: &mut Context) {
+        if self.role_state.intent != Intent::AwaitGroup || cx.node.is_replica() {
+            return;
+        }
+        cx.notice(if self.role_state.size > 0 && !cx.settings.quorum.bootstraps {
+            "Commit quorum: this server serves no data until it has joined a group, or QUORUM FOUND has made it found one"
+        } else if self.role_state.size > 0 {
+            "Commit quorum: this server serves no data until it has founded a group or has joined one"
+        } else {
+            "Commit quorum: the voter file is damaged or another server's, so this server serves no data until it has joined a group. CONFIG SET quorum-voters 0 removes the file"
+        });
     }
 
     pub fn serve(&mut self, now: Now, is_empty: bool) {
@@ -198,10 +217,13 @@ impl Quorum {
     /// The process is about to end. If it `is_clean`, its files hold all data.
     pub fn stop(&mut self, is_clean: bool, cx: &mut Context) {
         let was_running = std::mem::replace(&mut self.life, Life::Stopped) == Life::Running;
-        if let Some(position) =
-            self.role_state.local.position(cx).filter(|_| is_clean && was_running && self.role_state.is_bound())
+        let local = &mut self.role_state.local;
+        if is_clean
+            && was_running
+            && local.affiliation.is_bound()
+            && let Some(position) = local.position(cx)
         {
-            self.role_state.local.store(cx, self.role_state.local.file(Durability::Stopped(position)));
+            local.store(cx, local.file(Durability::Stopped(position)));
         }
     }
 
@@ -211,41 +233,19 @@ impl Quorum {
         let now_ms = fresh_ms(now);
         match event {
             Event::Address { host, port } => self.role_state.local.announced = (host, port),
-            Event::ConfigEntry(text) => self.config_arrived(now, &text, cx),
+            Event::ConfigEntry(text) => {
+                if let Some(config) = upstream::accept_config(&text, &self.role_state, &mut self.complaints, cx) {
+                    self.upstream.config_arrived(now, config, &mut self.role_state, cx);
+                }
+            }
             Event::Acknowledged { replica, offset, epoch } => {
-                let counts = matches!(&self.role_state.role, Role::Leader(leader) if !leader.predates_group(offset));
-                let Some(id) = self.voters.id_of(replica).filter(|_| counts) else { return };
-                self.role_state.observe_epoch(now, epoch, "a replica", cx);
-                let (Role::Leader(leader), Some(config)) =
-                    (&mut self.role_state.role, self.role_state.local.affiliation.config())
-                else {
+                if !self.hear_acknowledgement(now, replica, offset, epoch, cx) {
                     return;
-                };
-                if epoch == config.epoch && offset <= cx.node.offset() && cx.node.replicas().get(replica).is_some() {
-                    cx.node.contact_mut(replica, "").is_member = true;
-                    leader.acknowledge(now_ms, id, offset, config.lists(id));
                 }
             }
             Event::Answered { link, line } => {
                 let Some(exchange) = self.role_state.local.peers.answered(cx, link, &line) else { return };
-                if let Some(state) = exchange.reply.state() {
-                    self.role_state.observe_peer(now, state, cx);
-                }
-                match (&mut self.role_state.role, &exchange.request, &exchange.reply) {
-                    (_, _, Reply::Peers(state, found)) => {
-                        let LocalVoter { directory, affiliation, .. } = &mut self.role_state.local;
-                        directory.hear(now_ms, state.id, found.clone(), affiliation.config());
-                    }
-                    (Role::Leader(leader), &Request::Probe { group, epoch, .. }, &Reply::Alive(number, id)) => {
-                        let config = self.role_state.local.affiliation.config().expect("a primary has its record");
-                        if (group, epoch) == (config.group, config.epoch) {
-                            leader.probes.answered(now_ms, config, self.role_state.local.id(), id, number);
-                        }
-                        leader.probes.retry();
-                    }
-                    (Role::Leader(leader), ..) => leader.probes.retry(),
-                    (Role::Follower(_, election), ..) => election.hear(now_ms, exchange, &self.role_state.local),
-                }
+                self.hear_answer(now, exchange, cx);
             }
             Event::Closed { link, why } => self.role_state.local.peers.closed(cx, link, &why),
             Event::Shard(order) => shard::carry_out(&mut self.role_state, now, order, cx),
@@ -256,6 +256,53 @@ impl Quorum {
             }
         }
         self.role_state.has_news = self.is_active();
+    }
+
+    /// Rules 5 and 6. Returns whether the server is a primary that has looked at the acknowledgement.
+    #[inline]
+    fn hear_acknowledgement(
+        &mut self,
+        now: Now,
+        replica: ReplicaId,
+        offset: u64,
+        epoch: u64,
+        cx: &mut Context,
+    ) -> bool {
+        if !matches!(&self.role_state.role, Role::Leader(leader) if !leader.predates_group(offset)) {
+            return false;
+        }
+        let Some(id) = self.voters.id_of(replica) else { return false };
+        self.role_state.observe_epoch(now, epoch, "a replica", cx);
+        let RoleState { role: Role::Leader(leader), local, .. } = &mut self.role_state else { return false };
+        let config = local.affiliation.config().expect("a primary has its entry");
+        if epoch == config.epoch && offset <= cx.node.offset() && cx.node.replicas().get(replica).is_some() {
+            cx.node.contact_mut(replica, "").is_member = true;
+            leader.acknowledge(fresh_ms(now), id, offset, config.lists(id));
+        }
+        true
+    }
+
+    /// Another member has answered a request of this one.
+    fn hear_answer(&mut self, now: Now, exchange: Exchange, cx: &mut Context) {
+        if let Some(state) = exchange.reply.state() {
+            self.role_state.observe_peer(now, state, cx);
+        }
+        let now_ms = fresh_ms(now);
+        let RoleState { role, local, .. } = &mut self.role_state;
+        match (role, &exchange.request, &exchange.reply) {
+            (_, _, Reply::Peers(state, found)) => {
+                local.directory.hear(now_ms, state.id, found.clone(), local.affiliation.config());
+            }
+            (Role::Leader(leader), &Request::Probe { group, epoch, .. }, &Reply::Alive(number, id)) => {
+                let config = local.affiliation.config().expect("a primary has its entry");
+                if group == config.group && epoch == config.epoch {
+                    leader.probes.answered(now_ms, config, local.id(), id, number);
+                }
+                leader.probes.retry();
+            }
+            (Role::Leader(leader), ..) => leader.probes.retry(),
+            (Role::Follower(_, election), ..) => election.hear(now_ms, exchange, local),
+        }
     }
 
     pub fn forget_client(&mut self, client: ReplicaId) {
@@ -273,126 +320,20 @@ impl Quorum {
         state.to_string()
     }
 
-    /// Judges the primary's answer to the introduction, if it has come (rule 2).
+    /// Judges the primary's answer to the introduction, if it has come.
     pub fn judge_source(&mut self, now: Now, cx: &mut Context) {
-        let Some(line) = cx.node.source() else { return };
-        let error = || base::private::reply_of_peer(line);
-        if line.starts_with(b"-LOADING") || line.starts_with(b"-BUSY") && self.role_state.is_bound() {
-            return cx.node.judge_source(now.ms, repl::SourceVerdict::NotYet(error()));
-        }
-        if line.starts_with(b"-NO") && self.role_state.is_bound() {
-            // Any product may answer so.
-            let why = format!("The primary refuses REPLCONF: {} (check masterauth and masteruser)", error());
-            return cx.node.judge_source(now.ms, repl::SourceVerdict::Refuse(why));
-        }
-        let source = line.strip_prefix(b"+").and_then(PeerState::parse);
-        if source.is_none()
-            && !self.role_state.local.is_listed()
-            && self.role_state.local.affiliation.last_config().is_some() | self.role_state.is_bound()
-        {
-            self.role_state.leave("its primary is a server that knows no commit quorum", cx);
-        }
-        if let Role::Follower(follower, election) = &mut self.role_state.role {
-            follower.answered(source);
-            let is_relayed = source.is_some_and(|source| {
-                source.role == PeerRole::Follower && source.silent_ms < Timer::PrimaryAlive.ms() as u64
-            });
-            if is_relayed && self.role_state.local.is_listed() && !election.is_candidate() {
-                cx.warn(
-                    "Commit quorum: this voter does not count, since it follows a replica. Point it at the primary",
-                );
-            }
-        }
-        let mut verdict = repl::SourceVerdict::Resume;
-        if cx.settings.quorum.is_exact || self.role_state.is_bound() {
-            let group = source.filter(|source| source.position.is_some()).and_then(|source| source.open_group());
-            if let Some(group) = group.filter(|_| !self.role_state.is_bound()) {
-                if matches!(self.role_state.local.affiliation, Affiliation::Closed(_)) {
-                    self.role_state.leave("", cx);
-                }
-                self.role_state.join_group(now, group, cx);
-                cx.node
-                    .primary()
-                    .cloned()
-                    .filter(is_address)
-                    .into_iter()
-                    .for_each(|at| self.role_state.local.affiliation.add_peer(at));
-            }
-            source.iter().for_each(|source| self.role_state.observe_peer(now, source, cx));
-            if breaks(Mutant::QuorumEpochFromHandshake) {
-                source
-                    .and_then(|source| source.position)
-                    .into_iter()
-                    .for_each(|at| self.role_state.local.identity.observe_primary(at.epoch));
-            }
-            self.role_state.local.affiliation.raise_floor(&cx.node);
-            verdict = self.role_state.local.affiliation.judge(source.as_ref());
-            if source.is_some_and(|source| self.role_state.local.affiliation.is_covered_by(&source)) {
-                cx.node.vouch_for_source();
-            }
-        }
-        cx.node.judge_source(now.ms, verdict);
-    }
-
-    fn read_config(&mut self, text: &str, from: &str, cx: &mut Context) -> Option<ConfigEntry> {
-        let config =
-            ConfigEntry::parse(text).filter(|config| config.epoch <= self.role_state.local.identity.epoch_max());
-        if config.is_none() {
-            self.complaints.log(cx, from, format!("expected {CONFIG_FORM}"), &[text.as_bytes()]);
-        }
-        config
-    }
-
-    /// The record of the primary's stream or data, unless this server only follows.
-    fn accept_config(&mut self, text: &str, cx: &mut Context) -> Option<ConfigEntry> {
-        let Role::Follower(follower, _) = &self.role_state.role else { return None };
-        if follower.follows_stranger(cx) {
-            return None;
-        }
-        if !cx.settings.quorum.is_exact {
-            let why = "an option lets this replica's data differ from the stream, so it only follows";
-            self.complaints.log(cx, "the primary", why.into(), &[text.as_bytes()]);
-            return None;
-        }
-        self.read_config(text, "the primary", cx)
-    }
-
-    fn config_arrived(&mut self, now: Now, text: &str, cx: &mut Context) {
-        let Some(config) = self.accept_config(text, cx) else { return };
-        let is_foreign = self.role_state.local.affiliation.group().is_some_and(|group| group != config.group);
-        if is_foreign {
-            // The group has ended and another one was founded, both within one batch.
-            self.role_state.leave("the primary's stream has the record of another group", cx);
-        }
-        self.role_state.adopt(now, config, cx);
-        if self.may_differ && self.role_state.is_bound() && cx.node.is_linked() {
-            cx.notice("Commit quorum: a full sync follows, since an option has allowed this replica's data to differ");
-            cx.node.drop_link(now.ms, Some(0));
-            cx.node.data_differs(now.ms);
-        }
+        upstream::judge_source(now, &mut self.role_state, cx);
     }
 
     /// Takes note of the options that are in force, before they change.
     pub fn note_settings(&mut self, cx: &Context) {
-        self.may_differ |= !cx.settings.quorum.is_exact && cx.node.is_replica();
+        self.upstream.note_settings(cx);
     }
 
     /// A full sync has replaced the data.
     pub fn data_replaced(&mut self, now: Now, text: Option<&str>, cx: &mut Context) {
-        let config = text.and_then(|text| self.accept_config(text, cx));
-        let is_expected = self
-            .role_state
-            .local
-            .affiliation
-            .group()
-            .is_none_or(|group| config.as_ref().is_some_and(|new| new.group == group));
-        if !is_expected || !self.role_state.local.affiliation.is_continued_by(config.as_ref(), cx.node.offset()) {
-            self.role_state.leave("the data of the full sync does not continue its own", cx);
-        }
-        self.role_state.local.identity.data_replaced();
-        self.role_state.has_keys = true;
-        self.may_differ = false;
-        config.into_iter().for_each(|config| self.role_state.adopt(now, config, cx));
+        let config = text.and_then(|text| upstream::accept_config(text, &self.role_state, &mut self.complaints, cx));
+        self.upstream.data_replaced(now, config, &mut self.role_state, cx);
     }
 
     // Peers.
@@ -410,41 +351,41 @@ impl Quorum {
             self.complaints.log(cx, from.seen_ip, error.to_string(), &[b"REPLCONF quorum", from.state]);
             return Err(error);
         };
-        let (ours, theirs) = (self.role_state.local.affiliation.group(), state.open_group());
-        let founds = ours.is_none()
-            && self.role_state.size > 0
-            && !cx.node.is_replica()
-            && !breaks(Mutant::QuorumFoundsBesideGroup);
         if self.life != Life::Running {
             return Err(PeerError::Loading);
-        } else if !from.has_right || ours.is_some() && theirs.is_some() && ours != theirs {
-            let error = if from.has_right { PeerError::OtherGroup } else { PeerError::NoRight };
+        }
+        if let Some(error) = self.why_no_member(&state, from.has_right) {
+            // The replica still gets the answer, since it may follow without a vote.
             if self.role_state.size > 0 {
                 self.complaints.log(cx, from.seen_ip, error.to_string(), &[b"REPLCONF quorum", from.state]);
             }
             self.voters.forget(client);
-            return Ok(self.role_state.peer_state(fresh_ms(now), cx).to_string());
-        } else if let Some(group) = theirs
-            && ours.is_none()
-            && !cx.node.is_replica()
-            && !breaks(Mutant::QuorumFoundsBesideGroup)
-            && self.role_state.accept_claim(group, cx)
-        {
-            self.role_state.join_group(now, group, cx);
-        } else if let Some(group) = theirs.filter(|_| founds && self.role_state.intent == Intent::Serve) {
-            cx.warn(format!(
-                "Commit quorum: no group is founded, since a replica at {} belongs to the group {group}",
-                from.seen_ip
-            ));
-            self.role_state.intent = Intent::Refrain;
+        } else {
+            if let Some(group) = state.open_group() {
+                requests::observe_replica_of(now, group, from.seen_ip, &mut self.role_state, cx);
+                self.remember_address(client, cx);
+            }
+            self.role_state.observe_peer(now, &state, cx);
+            self.voters.introduce(client, state, from.own_ip);
         }
-        if let Some(contact) = cx.node.replicas().contact(client).filter(|_| theirs.is_some()) {
-            let address = Some((contact.ip().to_owned(), contact.port)).filter(is_address);
-            address.into_iter().for_each(|address| self.role_state.local.affiliation.add_peer(address));
-        }
-        self.role_state.observe_peer(now, &state, cx);
-        self.voters.introduce(client, state, from.own_ip);
         Ok(self.role_state.peer_state(fresh_ms(now), cx).to_string())
+    }
+
+    fn why_no_member(&self, state: &PeerState, has_right: bool) -> Option<PeerError> {
+        if !has_right {
+            return Some(PeerError::NoRight);
+        }
+        let ours = self.role_state.local.affiliation.group()?;
+        (state.open_group()? != ours).then_some(PeerError::OtherGroup)
+    }
+
+    /// A server without the group's data finds the group through its replicas.
+    fn remember_address(&mut self, client: ReplicaId, cx: &Context) {
+        let Some(contact) = cx.node.replicas().contact(client) else { return };
+        let address = (contact.ip().to_owned(), contact.port);
+        if is_address(&address) {
+            self.role_state.local.affiliation.add_peer(address);
+        }
     }
 
     /// Whether this client is the candidate that has our promise (rule 9).
@@ -455,111 +396,31 @@ impl Quorum {
 
     /// `QUORUM`.
     pub fn answer(&mut self, now: Now, request: PeerRequest, cx: &mut Context) -> PeerAnswer {
-        let parsed = match () {
-            () if !request.has_right => Err(PeerError::NoRight),
-            () if self.life != Life::Running => return PeerAnswer::Error(PeerError::Loading),
-            () => Request::parse(request.words),
-        };
-        let complain = |this: &mut Self, error: PeerError, cx: &mut Context| {
-            let words: Vec<&[u8]> = [&b"QUORUM"[..]].into_iter().chain(request.words.iter().copied().take(8)).collect();
-            this.complaints.log(cx, request.seen_ip, error.to_string(), &words);
-        };
-        let is_stand = matches!(parsed, Ok(Request::Stand { .. }));
-        match parsed.and_then(|parsed| self.serve_peer(now, parsed, request.seen_ip, cx)) {
-            Ok(Some(answer)) => answer,
-            Err(PeerError::OtherGroup) if !is_stand => {
-                // A first probe may overtake the first record, and a last one the closing record.
+        if request.has_right && self.life != Life::Running {
+            return PeerAnswer::Error(PeerError::Loading);
+        }
+        let parsed = if request.has_right { Request::parse(request.words) } else { Err(PeerError::NoRight) };
+        let is_handover = matches!(parsed, Ok(Request::Stand { .. }));
+        match parsed.and_then(|parsed| requests::serve(now, parsed, request.seen_ip, &mut self.role_state, cx)) {
+            Ok(answer) => answer,
+            Err(PeerError::OtherGroup) if !is_handover => {
+                // A first probe may overtake the first entry, and a last one the closing entry.
                 if self.role_state.is_bound() || !cx.node.is_linked() {
-                    complain(self, PeerError::OtherGroup, cx);
+                    self.complain(&request, PeerError::OtherGroup, cx);
                 }
-                PeerAnswer::Line(Reply::Refused(self.role_state.peer_state(fresh_ms(now), cx)).to_string())
+                requests::refusal(now, &self.role_state, cx)
             }
-            Ok(None) => PeerAnswer::Line(Reply::Refused(self.role_state.peer_state(fresh_ms(now), cx)).to_string()),
             Err(error) => {
-                complain(self, error, cx);
+                self.complain(&request, error, cx);
                 PeerAnswer::Error(error)
             }
         }
     }
 
-    /// Returns no answer for a refusal.
-    fn serve_peer(
-        &mut self,
-        now: Now,
-        request: Request,
-        seen_ip: &str,
-        cx: &mut Context,
-    ) -> Result<Option<PeerAnswer>, PeerError> {
-        let (now_ms, line) = (fresh_ms(now), |reply: Reply| Ok(Some(PeerAnswer::Line(reply.to_string()))));
-        let (group, epoch) = match request {
-            Request::Status => return line(Reply::State(self.role_state.peer_state(now_ms, cx))),
-            Request::Peers { group, sender } => return line(self.answer_peers(now_ms, group, sender, seen_ip, cx)),
-            Request::Elect { group, epoch, .. }
-            | Request::Probe { group, epoch, .. }
-            | Request::Stand { group, epoch } => (group, epoch),
-        };
-        if epoch > self.role_state.local.identity.epoch_max() {
-            return Err(PeerError::Epoch);
-        }
-        if matches!(request, Request::Probe { .. })
-            && !self.role_state.is_bound()
-            && !cx.node.is_linked()
-            && cx.settings.quorum.is_exact
-        {
-            // The closing record of a deposed primary may never have committed.
-            let was_reopened = self
-                .role_state
-                .local
-                .affiliation
-                .last_config()
-                .is_some_and(|last| last.group == group && last.epoch < epoch);
-            if was_reopened && cx.node.is_replica()
-                || cx.node.link().and_then(repl::Link::receiving).is_none() && self.role_state.accept_claim(group, cx)
-            {
-                self.role_state.leave("", cx);
-                self.role_state.join_group(now, group, cx);
-            }
-        }
-        if self.role_state.local.affiliation.group() != Some(group) {
-            return Err(PeerError::OtherGroup);
-        }
-        match request {
-            Request::Status | Request::Peers { .. } => unreachable!("it was answered"),
-            Request::Elect { candidate, .. } => Ok(self.role_state.promise(now, epoch, candidate, cx)),
-            Request::Probe { number, primary: (host, port), commit, .. } => {
-                let primary = (if host == SEEN_HOST { seen_ip.to_owned() } else { host }, port);
-                if self.role_state.hear_probe(now, epoch, primary, commit, cx) {
-                    line(Reply::Alive(number, self.role_state.local.id()))
-                } else {
-                    Ok(None)
-                }
-            }
-            Request::Stand { .. } => {
-                let Role::Follower(_, election) = &mut self.role_state.role else { return Err(PeerError::Epoch) };
-                if epoch != self.role_state.local.identity.promised() || !self.role_state.local.has_data(cx) {
-                    return Err(PeerError::Epoch);
-                }
-                self.role_state.local.identity.observe_primary(epoch);
-                election.order(now_ms, now.ms, Order::Handover(epoch), &self.role_state.local, cx);
-                line(Reply::Ok)
-            }
-        }
-    }
-
-    /// Rule 25.
-    fn answer_peers(&mut self, now_ms: i64, group: Id, mut sender: Voter, seen_ip: &str, cx: &Context) -> Reply {
-        let state = self.role_state.peer_state(now_ms, cx);
-        let local = &mut self.role_state.local;
-        if local.affiliation.group() != Some(group) {
-            return Reply::Refused(state);
-        }
-        if sender.address.0 == SEEN_HOST {
-            sender.address.0 = seen_ip.to_owned();
-        }
-        if is_address(&sender.address) {
-            local.directory.add_hint(now_ms, sender, local.affiliation.config());
-        }
-        Reply::Peers(state, local.found_voters())
+    fn complain(&mut self, request: &PeerRequest, error: PeerError, cx: &mut Context) {
+        let mut words: Vec<&[u8]> = vec![b"QUORUM"];
+        words.extend(request.words.iter().take(8));
+        self.complaints.log(cx, request.seen_ip, error.to_string(), &words);
     }
 
     // A round.
@@ -567,8 +428,7 @@ impl Quorum {
     /// The offset and the probe that this round's replies wait for, if any. `boot_ms` was read after the batch.
     #[inline]
     pub fn barrier(&mut self, boot_ms: i64, cx: &Context) -> Option<CommitPoint> {
-        let before_ms = std::mem::replace(&mut self.boot_ms, boot_ms);
-        let boot_ms = if breaks(Mutant::QuorumClockBeforeBatch) { before_ms } else { boot_ms };
+        let boot_ms = self.advance_lease_clock(boot_ms);
         match &mut self.role_state.role {
             _ if self.role_state.gives_up => Some(CommitPoint::ALL),
             Role::Leader(leader) => Some(CommitPoint {
@@ -577,6 +437,16 @@ impl Quorum {
             }),
             Role::Follower(..) => None,
         }
+    }
+
+    /// Rule 16: a lease is checked after the commands have run, since a stall during the batch may have outlasted it.
+    #[inline]
+    fn advance_lease_clock(&mut self, boot_ms: i64) -> i64 {
+        if breaks(Mutant::QuorumClockBeforeBatch) {
+            return std::mem::replace(&mut self.boot_ms, boot_ms);
+        }
+        self.boot_ms = boot_ms;
+        boot_ms
     }
 
     /// Acknowledges or commits what the files allow.
@@ -594,7 +464,7 @@ impl Quorum {
         let has_position = local.position(cx).is_some();
         let is_stale = has_position && local.identity.is_durability_stale(aof, &cx.settings.aof);
         if local.affiliation.is_bound() && (is_stale || local.identity.lacks_file(now_ms)) {
-            store_changes(now_ms, aof, local, cx);
+            local.store_changes(now_ms, aof, cx);
         }
         let is_counted = has_position && (cx.node.is_linked() || matches!(self.role_state.role, Role::Leader(_)));
         let offset = is_counted.then(|| local.identity.acknowledge(aof, &cx.settings.aof, &cx.node)).flatten();
@@ -610,52 +480,68 @@ impl Quorum {
         if self.life != Life::Running {
             return;
         }
-        let (local, now_ms) = (&mut self.role_state.local, fresh_ms(now));
-        match &mut self.role_state.role {
-            Role::Leader(leader) => {
-                let held = process.held;
-                leader.probe(now_ms, self.boot_ms, held, local, cx);
-                self.role_state.is_congested = held.bytes > HELD_BYTES_MAX
-                    && held.since_ms.is_some_and(|at_ms| now_ms - at_ms >= Timer::Congestion.ms());
-                self.role_state.gives_up =
-                    now_ms - self.awake_ms >= Timer::Stall.ms() && leader.time_out(now_ms, held, local, cx);
-                let is_handing_over = cx.node.failover_stage() == Stage::WaitForSync;
-                let has_answered = leader.has_answered_for_handover(now_ms, is_handing_over, held);
-                let (is_settled, has_all) = (leader.is_settled(), leader.commit() == Some(cx.node.offset()));
-                if let Some(config) =
-                    local.affiliation.config().filter(|config| config.is_closing() && is_settled).cloned()
-                {
-                    self.role_state.close(config, cx);
-                } else if is_handing_over {
-                    self.role_state.hand_over(now, has_all && has_answered, cx);
-                }
+        if self.role_state.leads() {
+            self.advance_leader(now, process.held, cx);
+        } else if self.role_state.is_bound() {
+            self.advance_follower(now, process, cx);
+        }
+    }
+
+    /// A primary probes (rule 16), times out (rule 17), ends its group (rule 12) or hands over (rule 11).
+    #[inline]
+    fn advance_leader(&mut self, now: Now, held: Held, cx: &mut Context) {
+        let now_ms = fresh_ms(now);
+        let RoleState { role: Role::Leader(leader), local, is_congested, gives_up, .. } = &mut self.role_state else {
+            unreachable!("the server leads")
+        };
+        leader.probe(now_ms, self.boot_ms, held, local, cx);
+        let has_waited = held.since_ms.is_some_and(|at_ms| now_ms - at_ms >= Timer::Congestion.ms());
+        *is_congested = held.bytes > HELD_BYTES_MAX && has_waited;
+        *gives_up = now_ms - self.awake_ms >= Timer::Stall.ms() && leader.time_out(now_ms, held, local, cx);
+
+        let is_handing_over = cx.node.failover_stage() == Stage::WaitForSync;
+        let has_answered = leader.has_answered_for_handover(now_ms, is_handing_over, held);
+        let has_committed_all = leader.commit() == Some(cx.node.offset());
+        let config = local.affiliation.config().expect("a primary has its entry");
+        if config.is_closing() && leader.is_settled() {
+            let closing = config.clone();
+            self.role_state.close(closing, cx);
+        } else if is_handing_over {
+            self.role_state.hand_over(now, has_committed_all && has_answered, cx);
+        }
+    }
+
+    /// A follower finishes its step-down (rule 10), or takes the next step of an election (rule 7).
+    #[inline]
+    fn advance_follower(&mut self, now: Now, process: Process, cx: &mut Context) {
+        if !cx.node.is_replica() {
+            if !cx.engine.script_suspended {
+                cx.node.resign(now.ms, None);
+                // The script's reply may have come after the others were given up.
+                cx.push(api::Action::Quorum(Action::CloseClients));
             }
-            Role::Follower(..) if !local.affiliation.is_bound() => {}
-            Role::Follower(..) if !cx.node.is_replica() => {
-                if !cx.engine.script_suspended {
-                    cx.node.resign(now.ms, None);
-                    // The script's reply may have come after the others were given up.
-                    cx.push(api::Action::Quorum(Action::CloseClients));
-                }
-            }
+            return;
+        }
+        if process.aof.awaits_snapshot() {
             // A win changes the data's position, so it waits for the next round.
-            Role::Follower(..) if process.aof.awaits_snapshot() => self.role_state.has_news = true,
-            Role::Follower(follower, election) => {
-                if cx.node.is_linked() && !election.is_candidate() {
-                    follower.note_link();
-                }
-                if election.is_due(now_ms, local, cx) {
-                    local.aof_failed_ms = process.aof.failure().map(|_| local.aof_failed_ms.unwrap_or(now_ms));
-                    let followed_epoch =
-                        follower.followed_epoch(now.ms, election.has_seen_vacancy(now_ms, cx), local, cx);
-                    let at =
-                        ElectionInputs { now_ms, steady_ms: now.ms, followed_epoch, is_stopping: process.is_stopping };
-                    election
-                        .step(at, local, cx)
-                        .into_iter()
-                        .for_each(|decision| self.role_state.decide(now, decision, cx));
-                }
-            }
+            self.role_state.has_news = true;
+            return;
+        }
+        let now_ms = fresh_ms(now);
+        let RoleState { role: Role::Follower(follower, election), local, .. } = &mut self.role_state else {
+            unreachable!("the server follows")
+        };
+        if cx.node.is_linked() && !election.is_candidate() {
+            follower.note_link();
+        }
+        if !election.is_due(now_ms, local, cx) {
+            return;
+        }
+        local.observe_aof(now_ms, process.aof);
+        let followed_epoch = follower.followed_epoch(now.ms, election.has_seen_vacancy(now_ms, cx), local, cx);
+        let inputs = ElectionInputs { now_ms, steady_ms: now.ms, followed_epoch, is_stopping: process.is_stopping };
+        if let Some(decision) = election.step(inputs, local, cx) {
+            self.role_state.decide(now, decision, cx);
         }
     }
 
@@ -664,43 +550,50 @@ impl Quorum {
         if self.life != Life::Running {
             return;
         }
-        let (now_ms, state) = (fresh_ms(now), self.role_state.peer_state(fresh_ms(now), cx));
+        let now_ms = fresh_ms(now);
+        let state = self.role_state.peer_state(now_ms, cx);
         let is_awake = now_ms - self.awake_ms >= Timer::Stall.ms() && now_ms - self.round_ms <= Timer::Stall.ms();
+        let local = &mut self.role_state.local;
         // A damaged voter file is all that keeps the next start from serving outside its group, so it stays.
-        if self.role_state.is_bound() || self.role_state.intent != Intent::AwaitGroup {
-            store_changes(now_ms, aof, &mut self.role_state.local, cx);
+        if local.affiliation.is_bound() || self.role_state.intent != Intent::AwaitGroup {
+            local.store_changes(now_ms, aof, cx);
         }
         if is_awake {
-            self.role_state.local.peers.tick(now_ms, cx);
+            local.peers.tick(now_ms, cx);
         }
-        let local = &mut self.role_state.local;
-        local.aof_failed_ms = aof.failure().map(|_| local.aof_failed_ms.unwrap_or(now_ms));
+        local.observe_aof(now_ms, aof);
         local.survey(now_ms, cx);
-        match &mut self.role_state.role {
-            Role::Leader(_) => self.review(now, is_awake, cx),
-            Role::Follower(follower, _) => {
-                if self.role_state.farewell_until_ms.take_if(|until_ms| now_ms >= *until_ms).is_some() {
-                    follower.acknowledge(None, &self.role_state.local, cx);
-                }
-                let is_outside = !self.role_state.local.affiliation.is_bound();
-                if is_outside && (cx.node.is_linked() || !cx.node.is_replica()) {
-                    follower.note_link();
-                }
-                if follower.is_misknown(&state, cx) {
-                    cx.node.drop_link(now.ms, Some(0));
-                }
-                if !is_outside
-                    && cx.node.failover_stage() == Stage::InProgress
-                    && now_ms - self.role_state.stepped_down_ms > Timer::Handover.ms()
-                {
-                    cx.node.abort_failover(now.ms, "the target has not won in time");
-                }
-                let is_settled =
-                    !cx.node.is_replica() && cx.node.failover_stage() == Stage::None && !self.role_state.gives_up;
-                if is_outside && self.role_state.may_found(cx) && is_settled {
-                    self.found(now_ms, cx);
-                }
+        if self.role_state.leads() {
+            self.tick_leader(now, is_awake, cx);
+        } else {
+            self.tick_follower(now, &state, cx);
+        }
+    }
+
+    fn tick_follower(&mut self, now: Now, state: &PeerState, cx: &mut Context) {
+        let now_ms = fresh_ms(now);
+        let is_bound = self.role_state.is_bound();
+        let Role::Follower(follower, _) = &mut self.role_state.role else { unreachable!("the server follows") };
+        if self.role_state.farewell_until_ms.take_if(|until_ms| now_ms >= *until_ms).is_some() {
+            follower.acknowledge(None, &self.role_state.local, cx);
+        }
+        if !is_bound && (cx.node.is_linked() || !cx.node.is_replica()) {
+            follower.note_link();
+        }
+        if follower.is_misknown(state, cx) {
+            cx.node.drop_link(now.ms, Some(0));
+        }
+        let stage = cx.node.failover_stage();
+        if is_bound {
+            if stage == Stage::InProgress && now_ms - self.role_state.stepped_down_ms > Timer::Handover.ms() {
+                cx.node.abort_failover(now.ms, "the target has not won in time");
             }
+        } else if !cx.node.is_replica()
+            && stage == Stage::None
+            && !self.role_state.gives_up
+            && self.role_state.may_found(cx)
+        {
+            self.found(now_ms, cx);
         }
     }
 
@@ -740,7 +633,7 @@ impl Quorum {
     }
 
     /// A primary changes the list (rule 12), or makes way if it cannot commit (rule 18).
-    fn review(&mut self, now: Now, is_awake: bool, cx: &mut Context) {
+    fn tick_leader(&mut self, now: Now, is_awake: bool, cx: &mut Context) {
         let (Role::Leader(leader), Some(config)) =
             (&mut self.role_state.role, self.role_state.local.affiliation.config())
         else {
@@ -752,9 +645,8 @@ impl Quorum {
             leader.note_progress(now_ms);
         }
         // Stepping down for the disk's sake would only end the reads too, unless another voter can do better.
-        let failed_ms = self.role_state.local.aof_failed_ms;
-        let failed_ms = failed_ms
-            .filter(|at_ms| self.role_state.local.has_fit_successor(*at_ms) || breaks(Mutant::QuorumLeavesForNobody));
+        let local = &self.role_state.local;
+        let failed_ms = local.aof_failed_ms.filter(|at_ms| local.has_fit_successor(*at_ms));
         let failed = failed_ms.map(|since_ms| (since_ms, "its append-only file fails"));
         let stuck =
             leader.stuck().into_iter().chain(failed).min().filter(|(since_ms, _)| now_ms - since_ms >= after_ms);
@@ -768,20 +660,5 @@ impl Quorum {
             cx.notice(format!("Commit quorum: {why}: {}", config.without_ownership()));
             leader.append(now_ms, config, &mut self.role_state.local, cx);
         }
-    }
-}
-
-/// Brings the voter file up to date.
-fn store_changes(now_ms: i64, aof: &Aof, local: &mut LocalVoter, cx: &mut Context) {
-    let durability = if local.identity.keeps_durability(aof, &cx.settings.aof, &cx.node) {
-        local.identity.durability()
-    } else if local.has_data(cx) {
-        local.identity.due_durability(aof, &cx.settings.aof, &cx.node)
-    } else {
-        Durability::Nothing
-    };
-    let file = local.file(durability);
-    if local.identity.must_store(now_ms, &file) {
-        local.store(cx, file);
     }
 }

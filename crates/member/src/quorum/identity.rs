@@ -26,6 +26,13 @@ pub struct Found {
     pub is_replayed: bool,
 }
 
+/// The latest epoch in which the server can no longer vote, and the candidate that got its vote, if that is known.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Vote {
+    epoch: u64,
+    candidate: Option<Id>,
+}
+
 /// What a restart could find.
 #[derive(Debug)]
 struct OnDisk {
@@ -48,8 +55,7 @@ pub struct Identity {
     boot_id: Option<Id>,
     /// The latest epoch that the server has met. It acknowledges nothing for an earlier one.
     promised: u64,
-    /// The latest epoch that it can no longer give to a candidate, and the candidate that got it.
-    vote: (u64, Option<Id>),
+    vote: Vote,
     /// The latest epoch that it knows to have had a primary.
     with_primary: u64,
     /// The most that it has acknowledged of its present data.
@@ -73,7 +79,7 @@ impl Identity {
             owner: String::new(),
             boot_id: None,
             promised: 0,
-            vote: (0, None),
+            vote: Vote::default(),
             with_primary: 0,
             acknowledged: 0,
             awaits_base: false,
@@ -89,7 +95,7 @@ impl Identity {
         let file = self.disk.known.as_ref()?.as_ref()?;
         if !breaks(Mutant::QuorumForgetsPromise) {
             self.promised = file.promised;
-            self.vote = (file.promised, None);
+            self.vote = Vote { epoch: file.promised, candidate: None };
         }
         Some(file)
     }
@@ -99,29 +105,45 @@ impl Identity {
         let file = self.disk.known.as_ref().ok_or("the voter file is damaged or another server's")?;
         let file = file.as_ref().ok_or("there is no voter file")?;
         let position = data.filter(|(group, _)| *group == file.group).map(|(_, position)| position);
-        let doubt = match &file.durability {
+        if let Some(doubt) = self.doubt(file.durability, position, is_replayed) {
+            return Err(doubt);
+        }
+        self.id = file.id;
+        self.acknowledged = position.map_or(0, |at| at.offset);
+        self.disk.durability = file.durability;
+        self.disk.promised = file.promised;
+        Ok(())
+    }
+
+    /// Rule 3: why the loaded data may lack something that the last run has acknowledged.
+    fn doubt(&self, durability: Durability, position: Option<Position>, is_replayed: bool) -> Option<&'static str> {
+        if breaks(Mutant::QuorumAmnesiacKeepsId) {
+            return None;
+        }
+        match durability {
             Durability::Nothing => {
                 Some("the last run had no complete append-only file, and did not save when it stopped")
             }
             Durability::Boot(_) | Durability::Synced | Durability::Stopped(_) if position.is_none() => {
                 Some("the data files do not hold the group's data")
             }
-            Durability::Stopped(at) => {
-                (position != Some(*at)).then_some("the data files are not those of the last stop")
-            }
+            Durability::Stopped(at) if position != Some(at) => Some("the data files are not those of the last stop"),
             Durability::Boot(_) | Durability::Synced if !is_replayed => {
                 Some("the data is not from the append-only file")
             }
-            Durability::Boot(id) => (self.boot_id != Some(*id) && !breaks(Mutant::QuorumBootBelieved))
-                .then_some("the machine has restarted, and appendfsync was not always"),
-            Durability::Synced => None,
-        };
-        doubt.filter(|_| !breaks(Mutant::QuorumAmnesiacKeepsId)).map_or(Ok(()), Err)?;
-        self.id = file.id;
-        self.acknowledged = position.map_or(0, |at| at.offset);
-        self.disk.durability = file.durability;
-        self.disk.promised = file.promised;
-        Ok(())
+            Durability::Boot(id) if !self.is_same_boot(id) => {
+                Some("the machine has restarted, and appendfsync was not always")
+            }
+            Durability::Stopped(_) | Durability::Boot(_) | Durability::Synced => None,
+        }
+    }
+
+    /// Whether the page cache has survived since the voter file named this boot.
+    fn is_same_boot(&self, boot_id: Id) -> bool {
+        if breaks(Mutant::QuorumBootBelieved) {
+            return true;
+        }
+        self.boot_id == Some(boot_id)
     }
 
     /// The server no longer has what it has acknowledged, so it is somebody else. In another group, epochs begin again.
@@ -136,7 +158,7 @@ impl Identity {
 
     pub fn forget_epochs(&mut self) {
         self.promised = 0;
-        self.vote = (0, None);
+        self.vote = Vote::default();
         self.with_primary = 0;
     }
 
@@ -163,8 +185,8 @@ impl Identity {
     /// This epoch has a primary.
     pub fn observe_primary(&mut self, epoch: u64) {
         self.observe_epoch(epoch);
-        if epoch >= self.vote.0 && epoch <= self.promised {
-            self.vote = (epoch, None);
+        if epoch >= self.vote.epoch && epoch <= self.promised {
+            self.vote = Vote { epoch, candidate: None };
         }
         self.with_primary = self.with_primary.max(epoch.min(self.promised));
     }
@@ -175,24 +197,32 @@ impl Identity {
 
     /// Promises an epoch to a candidate, unless another one has it. Asking twice is harmless.
     pub fn grant_vote(&mut self, epoch: u64, candidate: Id) -> bool {
-        let is_again = self.vote == (epoch, Some(candidate))
-            || breaks(Mutant::QuorumPromisesTwice) && self.vote.1.is_some_and(|other| other != self.id);
-        let gives = epoch >= self.promised && (epoch > self.vote.0 || is_again);
-        if gives {
-            self.promised = epoch;
-            self.vote = (epoch, Some(candidate));
+        if epoch < self.promised || !self.is_vote_free(epoch, candidate) {
+            return false;
         }
-        gives
+        self.promised = epoch;
+        self.vote = Vote { epoch, candidate: Some(candidate) };
+        true
+    }
+
+    /// Rule 8: one vote in each epoch.
+    fn is_vote_free(&self, epoch: u64, candidate: Id) -> bool {
+        if breaks(Mutant::QuorumPromisesTwice) && self.vote.candidate.is_some_and(|other| other != self.id) {
+            return true;
+        }
+        epoch > self.vote.epoch || self.vote == Vote { epoch, candidate: Some(candidate) }
     }
 
     /// The candidate that has the latest epoch from this server.
     pub fn candidate(&self) -> Option<Id> {
-        self.vote.1.filter(|_| self.vote.0 == self.promised)
+        self.vote.candidate.filter(|_| self.vote.epoch == self.promised)
     }
 
     /// Whether the server would come back with its last promise, or as somebody else.
     pub fn is_vote_safe(&self) -> bool {
-        self.disk.durability == Durability::Nothing || self.vote.1.is_none() || self.disk.promised >= self.vote.0
+        self.disk.durability == Durability::Nothing
+            || self.vote.candidate.is_none()
+            || self.disk.promised >= self.vote.epoch
     }
 
     // Claims.
@@ -210,16 +240,38 @@ impl Identity {
     /// How much of the data the server may acknowledge now, which it takes as done.
     pub fn acknowledge(&mut self, aof: &Aof, settings: &aof::Settings, node: &Node) -> Option<u64> {
         self.awaits_base = self.is_writing_base(aof, settings, node);
-        if self.awaits_base && !breaks(Mutant::QuorumAcksBeforeBase) {
+        if self.withholds_acknowledgements() {
             return None;
         }
-        // Keeping within the possible claim lets the files catch up with it.
-        let possible = covered(self.possible_durability(aof, settings), aof, node);
-        let claimed = if breaks(Mutant::QuorumClaimWeakenedLate) { Durability::Nothing } else { self.disk.durability };
-        let offset = possible.unwrap_or(node.offset()).min(covered(claimed, aof, node)?);
-        let offset = if breaks(Mutant::QuorumAcksBeforeAppend) { node.offset() } else { offset };
+        let offset = self.durable_offset(aof, settings, node)?;
         self.acknowledged = self.acknowledged.max(offset);
         Some(offset)
+    }
+
+    /// Rule 4: the data of a full sync does not count before the append-only file has it.
+    fn withholds_acknowledgements(&self) -> bool {
+        if breaks(Mutant::QuorumAcksBeforeBase) {
+            return false;
+        }
+        self.awaits_base
+    }
+
+    /// Rule 4: how much of the data a restart under this id would find.
+    fn durable_offset(&self, aof: &Aof, settings: &aof::Settings, node: &Node) -> Option<u64> {
+        if breaks(Mutant::QuorumAcksBeforeAppend) {
+            return self.claimed_offset(aof, node).and(Some(node.offset()));
+        }
+        // Keeping within the possible durability lets the voter file catch up with it.
+        let possible = covered(self.possible_durability(aof, settings), aof, node).unwrap_or(node.offset());
+        Some(possible.min(self.claimed_offset(aof, node)?))
+    }
+
+    /// How much of the data is as durable as the voter file on the disk says.
+    fn claimed_offset(&self, aof: &Aof, node: &Node) -> Option<u64> {
+        if breaks(Mutant::QuorumClaimWeakenedLate) {
+            return Some(node.offset());
+        }
+        covered(self.disk.durability, aof, node)
     }
 
     /// A full sync has replaced the data with later data of the same group.
@@ -242,9 +294,10 @@ impl Identity {
     /// Whether the claim stays during a full sync. The synced files of the old data remain until the new base replaces them, and they hold
     /// all that the server has acknowledged.
     pub fn keeps_durability(&self, aof: &Aof, settings: &aof::Settings, node: &Node) -> bool {
-        self.disk.durability == Durability::Synced
-            && self.is_writing_base(aof, settings, node)
-            && !breaks(Mutant::QuorumAcksBeforeBase)
+        if breaks(Mutant::QuorumAcksBeforeBase) {
+            return false;
+        }
+        self.disk.durability == Durability::Synced && self.is_writing_base(aof, settings, node)
     }
 
     /// The claim that the file is to make while the server runs. It grows only when it covers all that was acknowledged.

@@ -52,8 +52,9 @@ pub struct Leader {
     is_overdue: bool,
     /// What [`Leader::count`] has last seen, unless an acknowledgement has come since.
     counted: Option<(u64, Option<u64>)>,
-    /// The numbers of the last deed that was appended, and of the last one that is committed.
-    ownerships: (u64, u64),
+    /// The numbers of the last slot ownership that was appended, and of the last one that is committed.
+    appended_ownership: u64,
+    committed_ownership: u64,
     /// Since when a `FAILOVER` waits.
     handover_ms: Option<i64>,
 }
@@ -74,7 +75,8 @@ impl Leader {
             stall: None,
             is_overdue: false,
             counted: None,
-            ownerships: (0, 0),
+            appended_ownership: 0,
+            committed_ownership: 0,
             handover_ms: None,
         };
         local.identity.observe_primary(config.epoch);
@@ -93,13 +95,13 @@ impl Leader {
         local.affiliation = Affiliation::member(config, self.config_end);
     }
 
-    /// The last record has the deed with this number.
+    /// The last record has the slot ownership with this number.
     pub fn note_ownership(&mut self, number: u64) {
-        self.ownerships.0 = number;
+        self.appended_ownership = number;
     }
 
     pub fn committed_ownership(&self) -> u64 {
-        self.ownerships.1
+        self.committed_ownership
     }
 
     pub fn commit(&self) -> Option<u64> {
@@ -114,6 +116,12 @@ impl Leader {
     /// Whether a majority has the last record, so that no election can count an earlier list. That holds for a founding too: its voters
     /// may have elected another primary already.
     pub fn may_change_list(&self) -> bool {
+        if breaks(Mutant::QuorumChangesOverlap) && self.commit.is_some() {
+            return true;
+        }
+        if breaks(Mutant::QuorumChangesBeforeOwnRecord) && self.commit.is_none() {
+            return true;
+        }
         self.majority_has >= self.config_end
     }
 
@@ -143,8 +151,16 @@ impl Leader {
     /// The replies that may leave.
     #[inline]
     pub fn commit_point(&self) -> CommitPoint {
-        let probe = if breaks(Mutant::QuorumReadsWithoutProbe) { u64::MAX - 1 } else { self.probes.confirmed() };
-        self.commit.map_or(CommitPoint::NOTHING, |offset| CommitPoint { offset, probe })
+        self.commit.map_or(CommitPoint::NOTHING, |offset| CommitPoint { offset, probe: self.confirmed_probe() })
+    }
+
+    /// Rule 16.
+    #[inline]
+    fn confirmed_probe(&self) -> u64 {
+        if breaks(Mutant::QuorumReadsWithoutProbe) {
+            return u64::MAX - 1;
+        }
+        self.probes.confirmed()
     }
 
     pub fn since_ms(&self) -> i64 {
@@ -188,43 +204,68 @@ impl Leader {
 
     /// Until when a lease of an earlier primary holds the first commit back.
     pub fn not_before_ms(&self) -> Option<i64> {
+        if breaks(Mutant::QuorumLeaseNotWaitedOut) {
+            return None;
+        }
         let Origin::Elected { not_before_ms } = self.origin else { return None };
-        (self.commit.is_none() && !breaks(Mutant::QuorumLeaseNotWaitedOut)).then_some(not_before_ms)
+        self.commit.is_none().then_some(not_before_ms)
     }
 
     /// Commits what a majority has. This server has the data up to `own_offset`.
     #[inline]
     pub fn count(&mut self, now_ms: i64, own_offset: Option<u64>, local: &LocalVoter, cx: &mut Context) {
-        let (end, is_unchanged) = (cx.node.offset(), self.counted == Some((cx.node.offset(), own_offset)));
-        if is_unchanged && self.stall.is_none() || self.not_before_ms().is_some_and(|at_ms| now_ms < at_ms) {
+        let end = cx.node.offset();
+        let is_unchanged = self.counted == Some((end, own_offset)) && self.stall.is_none();
+        let awaits_lease = self.not_before_ms().is_some_and(|at_ms| now_ms < at_ms);
+        if is_unchanged || awaits_lease {
             return;
         }
         self.counted = Some((end, own_offset));
-        let config = local.affiliation.config().expect("a primary has its record");
-        let needed = match () {
-            () if breaks(Mutant::QuorumReplyBeforeMajority) && !self.is_founding() => 1,
-            () if self.is_founding() && !breaks(Mutant::QuorumFoundsByMajority) => config.voters.len(),
-            () => config.majority(),
-        };
+        let config = local.affiliation.config().expect("a primary has its entry");
+        let needed = self.needed_voters(config);
         let offset_of = |id| if id == local.id() { own_offset } else { self.acknowledged(id).map(|last| last.offset) };
         let reached_by = |count| config.reached_by(count, |id| offset_of(id).unwrap_or(0));
         let reached = reached_by(needed);
         self.majority_has = if needed > config.majority() { reached_by(config.majority()) } else { reached };
+        self.commit_up_to(reached, config.epoch, cx);
+        self.watch_progress(now_ms, end, cx);
+    }
+
+    /// How many voters a commit needs: a majority (rule 6), and all for a group's first entry (rule 13).
+    #[inline]
+    fn needed_voters(&self, config: &ConfigEntry) -> usize {
+        if breaks(Mutant::QuorumReplyBeforeMajority) && !self.is_founding() {
+            return 1;
+        }
+        if breaks(Mutant::QuorumFoundsByMajority) {
+            return config.majority();
+        }
+        if self.is_founding() { config.voters.len() } else { config.majority() }
+    }
+
+    /// Rule 6: enough voters have `reached`. As in Raft, inherited writes commit only together with an entry of this epoch.
+    #[inline]
+    fn commit_up_to(&mut self, reached: u64, epoch: u64, cx: &mut Context) {
         if breaks(Mutant::QuorumCommitsInheritedTail) && self.commit.is_none() && !self.is_founding() && reached > 0 {
             self.commit = Some(reached);
         }
-        if reached >= self.config_end {
-            if self.commit.is_none() {
-                cx.notice(format!(
-                    "Commit quorum: leading epoch {}, since its first record is committed",
-                    config.epoch
-                ));
-            }
-            self.commit = self.commit.max(Some(reached));
-            self.ownerships.1 = self.ownerships.0;
+        if reached < self.config_end {
+            return;
         }
+        if self.commit.is_none() {
+            cx.notice(format!("Commit quorum: leading epoch {epoch}, since its first record is committed"));
+        }
+        self.commit = self.commit.max(Some(reached));
+        self.committed_ownership = self.appended_ownership;
+    }
+
+    /// Rules 17 and 18: times how long the commit lags behind `end`, and ends a stall that it has overcome.
+    #[inline]
+    fn watch_progress(&mut self, now_ms: i64, end: u64, cx: &mut Context) {
         let commit = self.commit.unwrap_or(0);
-        self.behind = self.behind.filter(|(target, _)| commit < *target).or((commit < end).then_some((end, now_ms)));
+        if self.behind.is_none_or(|(target, _)| commit >= target) {
+            self.behind = (commit < end).then_some((end, now_ms));
+        }
         let commit_point = self.commit_point();
         if self.stall.take_if(|needed| commit_point.covers(*needed)).is_some() {
             cx.notice("Commit quorum: leading again, since a majority has caught up");

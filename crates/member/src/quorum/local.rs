@@ -11,6 +11,7 @@ use super::voter_file::{Durability, VoterFile};
 use super::wire::{PeerRole, PeerState, Request, SEEN_HOST};
 use crate::api::{self, HostPort, Now};
 use crate::context::Context;
+use aof::Aof;
 use base::rng::Rng;
 use repl::mutants::{Mutant, breaks};
 
@@ -41,9 +42,17 @@ impl LocalVoter {
     pub fn new(entropy: [u8; 20]) -> Self {
         let seed = entropy.iter().fold(0u64, |seed, byte| (seed ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01B3));
         let mut rng = Rng::new(seed);
-        let (identity, announced) = (Identity::new(Id(rng.next_u64())), (String::new(), 0));
-        let (affiliation, peers, directory, counts) = Default::default();
-        Self { identity, affiliation, peers, directory, counts, announced, probed_ms: 0, aof_failed_ms: None, rng }
+        Self {
+            identity: Identity::new(Id(rng.next_u64())),
+            affiliation: Affiliation::default(),
+            peers: Peers::default(),
+            directory: Directory::default(),
+            counts: Counts::default(),
+            announced: (String::new(), 0),
+            probed_ms: 0,
+            aof_failed_ms: None,
+            rng,
+        }
     }
 
     pub fn id(&self) -> Id {
@@ -67,7 +76,7 @@ impl LocalVoter {
         self.affiliation.config().is_some_and(|config| config.lists(self.id()))
     }
 
-    /// Whether the server is a member that knows its position, and so may promise and stand.
+    /// Whether the server is a member that knows its position, and so may vote and campaign.
     pub fn has_data(&self, cx: &Context) -> bool {
         self.affiliation.config().is_some() && self.position(cx).is_some()
     }
@@ -99,8 +108,8 @@ impl LocalVoter {
             None => self.affiliation.addresses(),
         };
         // An earlier id of this server may be listed at its address.
-        if let Some(local) = self.address().filter(|local| self.peers.id_at(local).is_none_or(|id| id == self.id())) {
-            addresses.retain(|address| *address != local);
+        if let Some(own) = self.address().filter(|own| self.peers.id_at(own).is_none_or(|id| id == self.id())) {
+            addresses.retain(|address| *address != own);
         }
         addresses.sort();
         addresses.dedup();
@@ -114,11 +123,19 @@ impl LocalVoter {
         located.filter(|voter| self.peers.is_at(voter.id, &voter.address)).collect()
     }
 
-    /// Whether another voter could stand for election by itself, although this server's append-only file has failed at this time.
+    /// Whether another voter could campaign by itself, although this server's append-only file has failed at this time.
     pub fn has_fit_successor(&self, failed_ms: i64) -> bool {
+        if breaks(Mutant::QuorumLeavesForNobody) {
+            return true;
+        }
         let is_fit = |state: PeerState| state.priority > 0 && state.position.is_some();
         let state = |voter: &Voter| self.peers.state_since(failed_ms + Timer::WriteSpread.ms(), &voter.address);
         self.found_voters().iter().filter_map(state).any(is_fit)
+    }
+
+    /// Keeps the time since which the append-only file fails.
+    pub fn observe_aof(&mut self, now_ms: i64, aof: &Aof) {
+        self.aof_failed_ms = if aof.failure().is_some() { self.aof_failed_ms.or(Some(now_ms)) } else { None };
     }
 
     /// Tells the other members where this one is, and asks them where the voters are (rule 25).
@@ -159,6 +176,21 @@ impl LocalVoter {
     /// The voter file with this claim. A server outside a group has none.
     pub fn file(&self, durability: Durability) -> Option<VoterFile> {
         Some(self.identity.file(durability, self.affiliation.group()?, self.affiliation.addresses()))
+    }
+
+    /// Brings the voter file up to date.
+    pub fn store_changes(&mut self, now_ms: i64, aof: &Aof, cx: &mut Context) {
+        let durability = if self.identity.keeps_durability(aof, &cx.settings.aof, &cx.node) {
+            self.identity.durability()
+        } else if self.has_data(cx) {
+            self.identity.due_durability(aof, &cx.settings.aof, &cx.node)
+        } else {
+            Durability::Nothing
+        };
+        let file = self.file(durability);
+        if self.identity.must_store(now_ms, &file) {
+            self.store(cx, file);
+        }
     }
 
     pub fn store(&mut self, cx: &mut Context, file: Option<VoterFile>) {

@@ -5,15 +5,18 @@
 //!
 //! | file | has |
 //! |---|---|
-//! | `record.rs`, `wire.rs`, `voter_file.rs` | the formats |
-//! | `affiliation.rs`, `identity.rs` | the group and whose data is taken; the id, its promises and its claim |
+//! | `config_entry.rs`, `wire.rs`, `voter_file.rs` | the formats |
+//! | `timers.rs` | all durations, and their relations |
+//! | `affiliation.rs`, `identity.rs`, `local.rs` | the group and whose data is taken; the id, its vote and their durability; both together |
 //! | `leader.rs`, `probes.rs`, `voters.rs` | a primary: the commit offset, leases, the list |
-//! | `follower.rs`, `election.rs`, `ballot.rs` | a replica: its link and acknowledgements; when it stands; one candidacy |
-//! | `seat.rs` | the changes between these roles |
+//! | `follower.rs`, `upstream.rs` | a replica: its acknowledgements; what it accepts from its primary |
+//! | `election.rs`, `poll.rs`, `ballot.rs` | when a replica campaigns; the pre-vote; one candidacy |
+//! | `role.rs` | the changes between these roles |
 //! | `directory.rs` | where the other members are now, and which of them reach each other |
 //! | `force.rs` | what `FORCE` knows of the other members |
 //! | `shard.rs` | what a cluster asks of the group of one of its shards |
-//! | `group.rs`, `peers.rs` | what comes in, and the steps of a round; the connections to other members |
+//! | `peers.rs`, `requests.rs` | the links to other members; what they ask of this one |
+//! | `group.rs`, `report.rs` | the start, events and the steps of a round; what `INFO` shows |
 
 mod affiliation;
 mod api;
@@ -30,10 +33,14 @@ mod identity;
 mod leader;
 mod local;
 mod peers;
+mod poll;
 mod probes;
+mod report;
+mod requests;
 mod role;
 pub(crate) mod shard;
 mod timers;
+mod upstream;
 mod voter_file;
 mod voters;
 mod wire;

@@ -142,7 +142,10 @@ impl Peers {
 
     /// Where to reach a voter (rule 25): at its address in the record, unless it answers elsewhere and not there.
     pub fn locate<'a>(&'a self, voter: &'a Voter) -> &'a HostPort {
-        if breaks(Mutant::QuorumTrustsAddress) || self.is_at(voter.id, &voter.address) {
+        if breaks(Mutant::QuorumTrustsAddress) {
+            return &voter.address;
+        }
+        if self.is_at(voter.id, &voter.address) {
             return &voter.address;
         }
         self.address_of(voter.id).unwrap_or(&voter.address)
@@ -156,10 +159,12 @@ impl Peers {
 
     /// Closes a link that was opened before this time, unless a request waits on it.
     pub fn close_if_older(&mut self, time_ms: i64, address: &HostPort, cx: &mut Context) {
+        if breaks(Mutant::QuorumKeepsWrongLink) {
+            return;
+        }
         if let Some(peer) = self.all.get_mut(address)
             && peer.open.is_empty()
             && peer.opened_ms.is_some_and(|opened_ms| opened_ms < time_ms)
-            && !breaks(Mutant::QuorumKeepsWrongLink)
         {
             if let Some(link) = peer.link {
                 push(cx, Action::Avoid { link });
@@ -220,7 +225,7 @@ impl Peers {
         self.all.retain(|address, peer| {
             let is_unused = now_ms - peer.used_ms > Timer::UnusedLink.ms();
             if peer.open.front().is_some_and(|(_, sent_ms)| now_ms - sent_ms > Timer::Answer.ms()) {
-                peer.report(cx, address, &format!("has not answered for {Timer::Answer.ms()} ms"));
+                peer.report(cx, address, &format!("has not answered for {} ms", Timer::Answer.ms()));
                 peer.close(cx);
             } else if is_unused {
                 peer.close(cx);

@@ -62,18 +62,18 @@ impl Probes {
         self.answers.get(&id).map(|(_, at_ms)| *at_ms)
     }
 
-    pub fn answered(&mut self, now_ms: i64, config: &ConfigEntry, local: Id, id: Id, number: u64) {
+    pub fn answered(&mut self, now_ms: i64, config: &ConfigEntry, own_id: Id, id: Id, number: u64) {
         if config.lists(id) {
             let answer = self.answers.entry(id).or_default();
             *answer = (answer.0.max(number), now_ms);
-            self.count(now_ms, config, local);
+            self.count(now_ms, config, own_id);
         }
     }
 
     /// Counts the answers of the present list.
-    pub fn count(&mut self, now_ms: i64, config: &ConfigEntry, local: Id) {
+    pub fn count(&mut self, now_ms: i64, config: &ConfigEntry, own_id: Id) {
         self.answers.retain(|id, _| config.lists(*id));
-        let answer = |id| if id == local { self.number } else { self.answers.get(&id).map_or(0, |answer| answer.0) };
+        let answer = |id| if id == own_id { self.number } else { self.answers.get(&id).map_or(0, |answer| answer.0) };
         self.confirmed = config.reached_by(config.majority(), answer);
         if self.overdue.is_some_and(|(number, _)| number <= self.confirmed) {
             self.overdue = (self.confirmed < self.number).then_some((self.number, now_ms));

@@ -7,8 +7,8 @@
 //! ```
 
 use super::affiliation::Affiliation;
-use super::api::{Action, CommandError, PeerAnswer, Report, State};
-use super::config_entry::{ConfigEntry, Id, Voter, is_address};
+use super::api::{Action, CommandError, PeerAnswer};
+use super::config_entry::{ConfigEntry, Id, is_address};
 use super::election::{Decision, Election, Order};
 use super::follower::Follower;
 use super::force::{self, Force};
@@ -149,71 +149,6 @@ impl RoleState {
         self.local.peer_state(now_ms, cx, role)
     }
 
-    pub fn report(&self, now: Now, held_bytes: usize, cx: &Context) -> Report {
-        let (local, now_ms, config) = (&self.local, fresh_ms(now), self.local.affiliation.config());
-        let (epoch, voters) = config.map_or((0, &[][..]), |config| (config.epoch, &config.voters));
-        let is_covered = |config| self.leads() && local.directory.survives_loss_of(local.id(), config, &local.peers);
-        let (mut voters_up, offers) = (0, cx.settings.quorum.votes);
-        let (state, commit_offset, is_settled) = match &self.role {
-            Role::Leader(leader) => {
-                let is_up = |voter: &Voter| {
-                    leader.is_up(now_ms, voter.id) && !local.peers.is_failing(local.peers.locate(voter))
-                };
-                voters_up = voters.iter().filter(|voter| voter.id == local.id() || is_up(voter)).count();
-                let state = match () {
-                    () if config.is_some_and(ConfigEntry::is_closing) => State::Closing,
-                    () if leader.is_founding() => State::Founding,
-                    () if leader.serves() => State::Leading,
-                    () => State::NoQuorum,
-                };
-                let is_settled = leader.serves() && leader.is_settled() && (local.is_listed() || !offers);
-                (state, leader.commit().unwrap_or(0), is_settled)
-            }
-            Role::Follower(follower, election) => {
-                let commit = follower.commit_in(epoch);
-                match local.affiliation {
-                    Affiliation::Member { config_end, .. } => {
-                        let state = match cx.node.primary() {
-                            _ if election.is_ordered() || election.is_candidate() => State::Candidate,
-                            Some(_) => State::Following,
-                            None => State::NoQuorum,
-                        };
-                        let is_settled =
-                            if local.is_listed() { commit >= config_end } else { !offers || election.has_seen_all() };
-                        (state, commit, is_settled)
-                    }
-                    Affiliation::Joining { .. } => (State::Joining, 0, false),
-                    Affiliation::Outside | Affiliation::Closed(_)
-                        if self.size == 0 && self.intent != Intent::AwaitGroup =>
-                    {
-                        (State::Off, 0, true)
-                    }
-                    Affiliation::Outside | Affiliation::Closed(_) => (
-                        if cx.node.is_replica() || self.size == 0 { State::Joining } else { State::Founding },
-                        0,
-                        false,
-                    ),
-                }
-            }
-        };
-        Report {
-            state,
-            group: local.affiliation.group().map_or("-".into(), |group| group.to_string()),
-            id: local.id().to_string(),
-            epoch,
-            promised_epoch: local.identity.promised(),
-            commit_offset,
-            voters: voters.iter().map(|voter| (voter.id.to_string(), voter.address.clone())).collect(),
-            voters_up,
-            survives_primary_loss: config.is_some_and(is_covered),
-            is_voter: local.is_listed(),
-            can_stand: local.has_data(cx),
-            is_settled,
-            held_bytes,
-            counts: local.counts,
-        }
-    }
-
     /// Somebody of this server's group has promised this epoch (rule 5).
     pub fn observe_epoch(&mut self, now: Now, epoch: u64, who: &str, cx: &mut Context) {
         if epoch > self.local.identity.promised() {
@@ -234,7 +169,10 @@ impl RoleState {
         if self.intent != Intent::AwaitGroup || cx.node.is_clustered() {
             return false;
         }
-        if !self.has_keys || breaks(Mutant::QuorumClaimsStranger) {
+        if breaks(Mutant::QuorumClaimsStranger) {
+            return true;
+        }
+        if !self.has_keys {
             return true;
         }
         if self.founding == Founding::ByOption {
@@ -252,9 +190,7 @@ impl RoleState {
         match (self.founding, self.intent) {
             _ if self.size == 0 => false,
             (Founding::Ordered, _) | (_, Intent::Serve) => true,
-            (Founding::ByOption, Intent::AwaitGroup) => {
-                cx.settings.quorum.bootstraps || breaks(Mutant::QuorumFoundsUnasked)
-            }
+            (Founding::ByOption, Intent::AwaitGroup) => bootstraps(cx),
             (Founding::Barred, _) | (_, Intent::Refrain) => false,
         }
     }
@@ -370,7 +306,8 @@ impl RoleState {
     pub fn adopt(&mut self, now: Now, config: ConfigEntry, cx: &mut Context) {
         let (was_bound, local) = (self.is_bound(), &mut self.local);
         if config.is_closing() && !was_bound {
-            return local.affiliation = Affiliation::Closed(config);
+            local.affiliation = Affiliation::Closed(config);
+            return;
         }
         if !was_bound {
             local.identity.forget_epochs();
@@ -430,7 +367,10 @@ impl RoleState {
     /// Rules 5 and 9. Returns whether the probe is answered.
     pub fn hear_probe(&mut self, now: Now, epoch: u64, primary: HostPort, commit: u64, cx: &mut Context) -> bool {
         if epoch < self.local.identity.promised() {
-            return breaks(Mutant::QuorumAcksOldEpoch) && !self.leads();
+            if breaks(Mutant::QuorumAcksOldEpoch) {
+                return !self.leads();
+            }
+            return false;
         }
         self.observe_epoch(now, epoch, &format!("the primary {}:{}", primary.0, primary.1), cx);
         let Role::Follower(follower, election) = &mut self.role else { return false };
@@ -483,11 +423,7 @@ impl RoleState {
             return Err(CommandError::NoGroup);
         }
         let (is_forced, serves) = (force.is_some(), matches!(&self.role, Role::Leader(leader) if leader.serves()));
-        if force == Some(Force::IfAllAnswer)
-            && !serves
-            && force::may_overlook_data(&self.local, &force::sightings(&self.local))
-            && !breaks(Mutant::QuorumForcesPastLoading)
-        {
+        if force == Some(Force::IfAllAnswer) && !serves && has_silent_member(&self.local) {
             return Err(CommandError::SilentMember);
         }
         if is_forced && !serves {
@@ -597,6 +533,11 @@ impl RoleState {
                 return cx.push(api::Action::Replication(repl::Action::SaveRole));
             }
             Decision::Lead { epoch, not_before_ms } => {
+                assert_eq!(
+                    local.identity.promised(),
+                    epoch,
+                    "a candidate wins only the epoch that it has promised last"
+                );
                 local.counts.elections_won += 1;
                 cx.notice(format!(
                     "Commit quorum: epoch {epoch} is won, since a majority has promised it and none of it is ahead"
@@ -632,4 +573,20 @@ impl RoleState {
         self.has_news = true;
         self.farewell_until_ms = None;
     }
+}
+
+/// Rule 13: whether a server that has started empty founds a group without a command.
+fn bootstraps(cx: &Context) -> bool {
+    if breaks(Mutant::QuorumFoundsUnasked) {
+        return true;
+    }
+    cx.settings.quorum.bootstraps
+}
+
+/// Rule 14: whether a known member that does not answer may have more data.
+fn has_silent_member(local: &LocalVoter) -> bool {
+    if breaks(Mutant::QuorumForcesPastLoading) {
+        return false;
+    }
+    force::may_overlook_data(local, &force::sightings(local))
 }

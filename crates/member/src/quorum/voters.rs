@@ -11,8 +11,30 @@ use repl::{Node, Progress, ReplicaId, ReplicaState};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// A rule for removing a voter: whether it is due, to whom it applies, and its words.
-type Removal<'a> = (bool, &'a dyn Fn(&Voter) -> bool, &'a str);
+/// A reason to remove a voter (rule 12).
+#[derive(Clone, Copy, Debug)]
+enum Removal {
+    Replaced,
+    Silent,
+    Resigned,
+    SurplusAndDown,
+    Surplus,
+}
+
+impl Removal {
+    /// The most urgent first.
+    const ALL: [Self; 5] = [Self::Replaced, Self::Silent, Self::Resigned, Self::SurplusAndDown, Self::Surplus];
+
+    fn words(self) -> &'static str {
+        match self {
+            Self::Replaced => "its address has a new id",
+            Self::Silent => "it has been silent for repl-timeout",
+            Self::Resigned => "it no longer offers to vote",
+            Self::SurplusAndDown => "the list is too long, and it is down",
+            Self::Surplus => "the list is too long",
+        }
+    }
+}
 
 #[derive(Debug)]
 struct Introduced {
@@ -105,70 +127,125 @@ impl Voters {
         cx: &Context,
     ) -> Option<(ConfigEntry, String)> {
         let config = local.affiliation.config()?;
-        let mark = std::mem::replace(&mut self.mark, leader.commit().unwrap_or(0)).min(self.mark);
-        let with = |voters: Vec<Voter>, why: String| Some((ConfigEntry { voters, ..config.clone() }, why));
-        let has_mark = |id, _: &Progress| leader.acknowledged(id).is_some_and(|last| last.offset >= mark);
-        let mut offers = self.offers(local, &cx.node, has_mark);
-        let own_entry = self.own_entry(local).filter(|_| cx.settings.quorum.votes);
-        offers.splice(0..0, own_entry);
-        let spare = offers.iter().find(|offer| !config.lists(offer.id));
-        let is_gone = |voter: &Voter| {
-            let successor = offers.iter().find(|offer| offer.address == voter.address).map(|offer| offer.id);
-            // Another voter at its address shows only that the addresses have changed.
-            let is_newcomer = |id: Id| !config.lists(id);
-            let is_found = local.peers.is_at(voter.id, local.peers.locate(voter));
-            let newcomer = successor.or(local.peers.id_at(&voter.address)).filter(|id| is_newcomer(*id));
-            voter.id != local.id() && newcomer.is_some() && (!is_found || local.peers.locate(voter) == &voter.address)
-        };
+        let commit = leader.commit().unwrap_or(0);
+        let mark = std::mem::replace(&mut self.mark, commit).min(commit);
         if config.voters.is_empty() {
+            // `FORCE` founds a group without a list.
             let voters = self.first_list(now_ms, size.max(config.size), local, &cx.node).ok()?;
-            return with(voters, "enough replicas have caught up".into());
+            return Some((ConfigEntry { voters, ..config.clone() }, "enough replicas have caught up".into()));
         }
-        let may_change = leader.may_change_list()
-            || breaks(Mutant::QuorumChangesOverlap) && leader.commit().is_some()
-            || breaks(Mutant::QuorumChangesBeforeOwnRecord) && leader.commit().is_none();
-        if !may_change || config.is_closing() {
+        if !leader.may_change_list() || config.is_closing() {
             return None;
         }
         if size != config.size {
             return Some((ConfigEntry { size, ..config.clone() }, format!("quorum-voters is now {size}")));
         }
-        let has_moved =
-            |offer: &&Voter| config.voters.iter().any(|old| old.id == offer.id && old.address != offer.address);
-        if let Some(moved) = offers.iter().find(has_moved) {
-            let voters = config.voters.iter().map(|old| if old.id == moved.id { moved } else { old });
-            return with(voters.cloned().collect(), format!("{moved} has a new address"));
-        }
-        let is_up = |id| id == local.id() || leader.is_up(now_ms, id);
-        let without = |gone: &Voter| {
-            let voters = config.voters.iter().filter(|voter| voter.id != gone.id).cloned().collect();
-            Some(ConfigEntry { voters, ..config.clone() })
-                .filter(|rest| rest.voters.len() >= 2 && rest.has_majority(is_up))
-        };
-        let heard_ms = |id| leader.acknowledged(id).map_or(leader.since_ms(), |last| last.at_ms);
-        let is_silent = |voter: &Voter| now_ms - heard_ms(voter.id) > cx.settings.replication.timeout_ms;
-        let has_resigned = |voter: &Voter| {
-            self.replicas(&cx.node).find(|(state, ..)| state.id == voter.id).is_some_and(|(state, ..)| !state.votes)
-        };
-        let (is_long, is_full) = (config.voters.len() > size.into(), config.voters.len() >= size.into());
-        let reasons: [Removal; 5] = [
-            (is_long || spare.is_some(), &is_gone, "its address has a new id"),
-            (is_long || is_full && spare.is_some(), &is_silent, "it has been silent for repl-timeout"),
-            (is_long || is_full && spare.is_some(), &has_resigned, "it no longer offers to vote"),
-            (is_long, &|voter| !is_up(voter.id), "the list is too long, and it is down"),
-            (is_long, &|_| true, "the list is too long"),
-        ];
-        for (_, applies, why) in reasons.into_iter().filter(|(is_due, ..)| *is_due) {
-            let mut others = config.voters.iter().rev().filter(|voter| voter.id != local.id() && applies(voter));
-            if let Some((mut rest, gone)) = others.find_map(|voter| Some((without(voter)?, voter))) {
-                rest.voters.extend(spare.filter(|_| breaks(Mutant::QuorumSwapsVoter) && !is_long).cloned());
-                return Some((rest, format!("{gone} is removed, since {why}")));
+        let has_mark = |id, _: &Progress| leader.acknowledged(id).is_some_and(|last| last.offset >= mark);
+        let own_offer = self.own_entry(local).filter(|_| cx.settings.quorum.votes);
+        let offers = own_offer.into_iter().chain(self.offers(local, &cx.node, has_mark)).collect();
+        let review = Review { now_ms, config, offers, voters: self, leader, local, cx };
+        review.change_address().or_else(|| review.remove_voter()).or_else(|| review.add_voter())
+    }
+}
+
+/// A primary's look at its list. Each change that it proposes touches one voter, so that any two successive majorities overlap (rule 12).
+struct Review<'a> {
+    now_ms: i64,
+    config: &'a ConfigEntry,
+    /// The servers that offer to vote and have caught up, the best first.
+    offers: Vec<Voter>,
+    voters: &'a Voters,
+    leader: &'a Leader,
+    local: &'a LocalVoter,
+    cx: &'a Context,
+}
+
+impl Review<'_> {
+    fn with(&self, voters: Vec<Voter>) -> ConfigEntry {
+        ConfigEntry { voters, ..self.config.clone() }
+    }
+
+    fn spare(&self) -> Option<&Voter> {
+        self.offers.iter().find(|offer| !self.config.lists(offer.id))
+    }
+
+    fn is_full(&self) -> bool {
+        self.config.voters.len() >= self.config.size.into()
+    }
+
+    fn is_too_long(&self) -> bool {
+        self.config.voters.len() > self.config.size.into()
+    }
+
+    fn is_up(&self, id: Id) -> bool {
+        id == self.local.id() || self.leader.is_up(self.now_ms, id)
+    }
+
+    fn change_address(&self) -> Option<(ConfigEntry, String)> {
+        let listed = &self.config.voters;
+        let has_moved = |offer: &&Voter| listed.iter().any(|old| old.id == offer.id && old.address != offer.address);
+        let moved = self.offers.iter().find(has_moved)?;
+        let voters = listed.iter().map(|old| if old.id == moved.id { moved } else { old });
+        Some((self.with(voters.cloned().collect()), format!("{moved} has a new address")))
+    }
+
+    fn remove_voter(&self) -> Option<(ConfigEntry, String)> {
+        for removal in Removal::ALL {
+            for voter in self.config.voters.iter().rev() {
+                if voter.id == self.local.id() || !self.applies(removal, voter) {
+                    continue;
+                }
+                let mut rest =
+                    self.with(self.config.voters.iter().filter(|other| other.id != voter.id).cloned().collect());
+                if rest.voters.len() < 2 || !rest.has_majority(|id| self.is_up(id)) {
+                    continue;
+                }
+                if breaks(Mutant::QuorumSwapsVoter) && !self.is_too_long() {
+                    rest.voters.extend(self.spare().cloned());
+                }
+                return Some((rest, format!("{voter} is removed, since {}", removal.words())));
             }
         }
-        let spare = spare.filter(|_| !is_full)?;
-        with(
-            config.voters.iter().chain([spare]).cloned().collect(),
-            format!("{spare} is added, since it has caught up"),
-        )
+        None
+    }
+
+    /// A voter leaves only a list that is too long, or for a spare that is ready.
+    fn applies(&self, removal: Removal, voter: &Voter) -> bool {
+        let has_spare = self.spare().is_some();
+        let makes_room = self.is_too_long() || self.is_full() && has_spare;
+        match removal {
+            Removal::Replaced => (self.is_too_long() || has_spare) && self.is_replaced(voter),
+            Removal::Silent => makes_room && self.is_silent(voter),
+            Removal::Resigned => makes_room && self.has_resigned(voter),
+            Removal::SurplusAndDown => self.is_too_long() && !self.is_up(voter.id),
+            Removal::Surplus => self.is_too_long(),
+        }
+    }
+
+    /// Whether a new server has the voter's address, and the voter answers nowhere else.
+    fn is_replaced(&self, voter: &Voter) -> bool {
+        let peers = &self.local.peers;
+        let offering = self.offers.iter().find(|offer| offer.address == voter.address).map(|offer| offer.id);
+        // Another voter at its address shows only that the addresses have changed.
+        let has_newcomer = offering.or(peers.id_at(&voter.address)).is_some_and(|id| !self.config.lists(id));
+        let located = peers.locate(voter);
+        let has_moved = located != &voter.address && peers.is_at(voter.id, located);
+        has_newcomer && !has_moved
+    }
+
+    fn is_silent(&self, voter: &Voter) -> bool {
+        let heard_ms = self.leader.acknowledged(voter.id).map_or(self.leader.since_ms(), |last| last.at_ms);
+        self.now_ms - heard_ms > self.cx.settings.replication.timeout_ms
+    }
+
+    fn has_resigned(&self, voter: &Voter) -> bool {
+        let newest = self.voters.replicas(&self.cx.node).find(|(state, ..)| state.id == voter.id);
+        newest.is_some_and(|(state, ..)| !state.votes)
+    }
+
+    fn add_voter(&self) -> Option<(ConfigEntry, String)> {
+        let spare = self.spare().filter(|_| !self.is_full())?;
+        let voters = self.config.voters.iter().chain([spare]).cloned().collect();
+        Some((self.with(voters), format!("{spare} is added, since it has caught up")))
     }
 }

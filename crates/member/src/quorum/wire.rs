@@ -114,13 +114,18 @@ impl Request {
             let sender = Voter { id: id(2)?, address: parse_host_port(text(3)?, text(4)?)? };
             has(&[5]).and(Some(Self::Peers { group: id(1)?, sender }))
         };
-        let (request, form) = match () {
-            () if is("status") => (has(&[1]).map(|()| Self::Status), "QUORUM STATUS"),
-            () if is("elect") => (elect(), "QUORUM ELECT <group> <epoch> <id>"),
-            () if is("probe") => (probe(), "QUORUM PROBE <group> <epoch> <number> <host> <port> [<commit offset>]"),
-            () if is("stand") => (campaign(), "QUORUM STAND <group> <epoch>"),
-            () if is("peers") => (peers(), "QUORUM PEERS <group> <id> <host> <port>"),
-            () => (None, "QUORUM STATUS, ELECT, PROBE, STAND, PEERS or FOUND"),
+        let (request, form) = if is("status") {
+            (has(&[1]).map(|()| Self::Status), "QUORUM STATUS")
+        } else if is("elect") {
+            (elect(), "QUORUM ELECT <group> <epoch> <id>")
+        } else if is("probe") {
+            (probe(), "QUORUM PROBE <group> <epoch> <number> <host> <port> [<commit offset>]")
+        } else if is("stand") {
+            (campaign(), "QUORUM STAND <group> <epoch>")
+        } else if is("peers") {
+            (peers(), "QUORUM PEERS <group> <id> <host> <port>")
+        } else {
+            (None, "QUORUM STATUS, ELECT, PROBE, STAND, PEERS or FOUND")
         };
         request.ok_or(PeerError::Malformed(form))
     }

@@ -1,0 +1,93 @@
+//! A poll asks the voters for their states and changes nothing on them. It is Raft's pre-vote, and also finds the primary (rule 7).
+
+use super::config_entry::{Id, Position};
+use super::local::LocalVoter;
+use super::timers::Timer;
+use super::wire::{PeerRole, PeerState, Request};
+use crate::api::HostPort;
+use crate::context::Context;
+use std::collections::BTreeMap;
+
+/// One round of `QUORUM STATUS`, and its answers.
+#[derive(Debug)]
+pub struct Poll {
+    began_ms: i64,
+    asked: Vec<HostPort>,
+    answers: BTreeMap<HostPort, PeerState>,
+    /// When a majority had answered.
+    majority_ms: Option<i64>,
+}
+
+impl Poll {
+    pub fn begin(now_ms: i64, mut asked: Vec<HostPort>, local: &mut LocalVoter, cx: &mut Context) -> Self {
+        asked.retain(|address| local.peers.ask(now_ms, cx, address, Request::Status));
+        Self { began_ms: now_ms, asked, answers: BTreeMap::new(), majority_ms: None }
+    }
+
+    /// An answer to a request from before the poll does not count.
+    pub fn hear(&mut self, sent_ms: i64, address: HostPort, state: PeerState) {
+        if sent_ms >= self.began_ms {
+            self.answers.insert(address, state);
+        }
+    }
+
+    /// Whether the poll has ended. Once a majority has answered, it waits `patience_ms` for the rest.
+    pub fn is_over(&mut self, now_ms: i64, patience_ms: i64, local: &LocalVoter) -> bool {
+        if self.has_majority(local, |_| true) {
+            self.majority_ms.get_or_insert(now_ms);
+        }
+        let is_open = |address: &HostPort| local.peers.awaits(address, |request| *request == Request::Status);
+        self.majority_ms.is_some_and(|since_ms| now_ms - since_ms >= patience_ms)
+            || now_ms - self.began_ms >= Timer::Poll.ms()
+            || !self.asked.iter().any(is_open)
+    }
+
+    pub fn addresses(&self) -> Vec<HostPort> {
+        self.answers.keys().cloned().collect()
+    }
+
+    pub fn has_answer_from(&self, address: &HostPort) -> bool {
+        self.answers.contains_key(address)
+    }
+
+    pub fn states(&self) -> impl Iterator<Item = &PeerState> {
+        self.answers.values()
+    }
+
+    /// The address of the first server for whose state this holds.
+    pub fn find(&self, holds: impl Fn(&PeerState) -> bool) -> Option<HostPort> {
+        self.answers.iter().find(|(_, state)| holds(state)).map(|(address, _)| address.clone())
+    }
+
+    /// The server with the most data.
+    pub fn furthest(&self) -> Option<(Position, &HostPort)> {
+        self.answers.iter().filter_map(|(address, state)| Some((state.position?, address))).max()
+    }
+
+    fn state_of(&self, id: Id) -> Option<&PeerState> {
+        self.states().find(|state| state.id == id)
+    }
+
+    /// Whether the list is full, and each of its voters has answered.
+    pub fn has_seen_all(&self, local: &LocalVoter) -> bool {
+        let Some(config) = local.affiliation.config() else { return false };
+        config.voters.len() >= config.size.into() && config.voters.iter().all(|voter| self.state_of(voter.id).is_some())
+    }
+
+    /// The furthest server, if as many as a majority have the closing entry after this server's position.
+    pub fn ended_at(&self, local: &LocalVoter, cx: &Context) -> Option<HostPort> {
+        let has_ended = |state: &PeerState| state.role == PeerRole::Closed && state.position > local.position(cx);
+        let ended = self.answers.iter().filter(|(_, state)| has_ended(state));
+        if ended.clone().count() < local.affiliation.config()?.majority() {
+            return None;
+        }
+        ended.max_by_key(|(_, state)| state.position).map(|(address, _)| address.clone())
+    }
+
+    /// Whether a majority of the list, this server included, has its data and a state for which this holds.
+    pub fn has_majority(&self, local: &LocalVoter, holds: impl Fn(&PeerState) -> bool) -> bool {
+        let counts =
+            |id| id == local.id() || self.state_of(id).is_some_and(|state| state.position.is_some() && holds(state));
+        local.affiliation.config().is_some_and(|config| config.has_majority(counts))
+    }
+}

@@ -1,0 +1,99 @@
+//! What `INFO` and the metrics show of a server's commit quorum.
+
+use super::affiliation::Affiliation;
+use super::api::{Report, State};
+use super::config_entry::{ConfigEntry, Voter};
+use super::election::Election;
+use super::follower::Follower;
+use super::leader::Leader;
+use super::local::{LocalVoter, fresh_ms};
+use super::role::{Intent, Role, RoleState};
+use crate::api::Now;
+use crate::context::Context;
+
+/// The part of a report that depends on the role.
+struct Progress {
+    state: State,
+    commit_offset: u64,
+    /// The server has the place in the group that its options ask for.
+    is_settled: bool,
+}
+
+pub fn report(role_state: &RoleState, now: Now, held_bytes: usize, cx: &Context) -> Report {
+    let local = &role_state.local;
+    let config = local.affiliation.config();
+    let voters = config.map_or(&[][..], |config| &config.voters);
+    let (progress, voters_up) = match &role_state.role {
+        Role::Leader(leader) => {
+            let is_up = |voter: &&Voter| {
+                voter.id == local.id()
+                    || leader.is_up(fresh_ms(now), voter.id) && !local.peers.is_failing(local.peers.locate(voter))
+            };
+            (of_leader(leader, local, cx), voters.iter().filter(is_up).count())
+        }
+        Role::Follower(follower, election) => (of_follower(role_state, follower, election, cx), 0),
+    };
+    let survives = |config| local.directory.survives_loss_of(local.id(), config, &local.peers);
+    Report {
+        state: progress.state,
+        group: local.affiliation.group().map_or("-".into(), |group| group.to_string()),
+        id: local.id().to_string(),
+        epoch: config.map_or(0, |config| config.epoch),
+        promised_epoch: local.identity.promised(),
+        commit_offset: progress.commit_offset,
+        voters: voters.iter().map(|voter| (voter.id.to_string(), voter.address.clone())).collect(),
+        voters_up,
+        survives_primary_loss: role_state.leads() && config.is_some_and(survives),
+        is_voter: local.is_listed(),
+        can_stand: local.has_data(cx),
+        is_settled: progress.is_settled,
+        held_bytes,
+        counts: local.counts,
+    }
+}
+
+fn of_leader(leader: &Leader, local: &LocalVoter, cx: &Context) -> Progress {
+    let state = if local.affiliation.config().is_some_and(ConfigEntry::is_closing) {
+        State::Closing
+    } else if leader.is_founding() {
+        State::Founding
+    } else if leader.serves() {
+        State::Leading
+    } else {
+        State::NoQuorum
+    };
+    let is_settled = leader.serves() && leader.is_settled() && (local.is_listed() || !cx.settings.quorum.votes);
+    Progress { state, commit_offset: leader.commit().unwrap_or(0), is_settled }
+}
+
+fn of_follower(role_state: &RoleState, follower: &Follower, election: &Election, cx: &Context) -> Progress {
+    let without_entry = |state| Progress { state, commit_offset: 0, is_settled: state == State::Off };
+    match &role_state.local.affiliation {
+        Affiliation::Member { config, config_end, .. } => {
+            let state = if election.is_ordered() || election.is_candidate() {
+                State::Candidate
+            } else if cx.node.primary().is_some() {
+                State::Following
+            } else {
+                State::NoQuorum
+            };
+            let commit_offset = follower.commit_in(config.epoch);
+            let is_settled = if role_state.local.is_listed() {
+                commit_offset >= *config_end
+            } else {
+                !cx.settings.quorum.votes || election.has_seen_all()
+            };
+            Progress { state, commit_offset, is_settled }
+        }
+        Affiliation::Joining { .. } => without_entry(State::Joining),
+        Affiliation::Outside | Affiliation::Closed(_) => {
+            if role_state.size == 0 && role_state.intent != Intent::AwaitGroup {
+                without_entry(State::Off)
+            } else if role_state.size == 0 || cx.node.is_replica() {
+                without_entry(State::Joining)
+            } else {
+                without_entry(State::Founding)
+            }
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! What other members ask of this one: the introduction of a replica, and the subcommands of `QUORUM`.
+
+use super::api::{PeerAnswer, PeerError};
+use super::config_entry::{Id, Voter, is_address};
+use super::election::Order;
+use super::local::fresh_ms;
+use super::role::{Intent, Role, RoleState};
+use super::wire::{Reply, Request, SEEN_HOST};
+use crate::api::Now;
+use crate::context::Context;
+use repl::mutants::{Mutant, breaks};
+
+fn line(reply: Reply) -> PeerAnswer {
+    PeerAnswer::Line(reply.to_string())
+}
+
+/// A refusal carries the server's state, from which the sender learns why.
+pub fn refusal(now: Now, role_state: &RoleState, cx: &Context) -> PeerAnswer {
+    line(Reply::Refused(role_state.peer_state(fresh_ms(now), cx)))
+}
+
+/// Answers a request that came from `seen_ip`.
+pub fn serve(
+    now: Now,
+    request: Request,
+    seen_ip: &str,
+    role_state: &mut RoleState,
+    cx: &mut Context,
+) -> Result<PeerAnswer, PeerError> {
+    match request {
+        Request::Status => Ok(line(Reply::State(role_state.peer_state(fresh_ms(now), cx)))),
+        Request::Peers { group, sender } => Ok(line(answer_peers(now, group, sender, seen_ip, role_state, cx))),
+        Request::Elect { group, epoch, candidate } => {
+            check_epoch(epoch, role_state)?;
+            check_group(group, role_state)?;
+            Ok(role_state.promise(now, epoch, candidate, cx).unwrap_or_else(|| refusal(now, role_state, cx)))
+        }
+        Request::Probe { group, epoch, number, primary: (host, port), commit } => {
+            check_epoch(epoch, role_state)?;
+            join_if_claimed(now, group, epoch, role_state, cx);
+            check_group(group, role_state)?;
+            let host = if host == SEEN_HOST { seen_ip.to_owned() } else { host };
+            if !role_state.hear_probe(now, epoch, (host, port), commit, cx) {
+                return Ok(refusal(now, role_state, cx));
+            }
+            Ok(line(Reply::Alive(number, role_state.local.id())))
+        }
+        Request::Stand { group, epoch } => {
+            check_epoch(epoch, role_state)?;
+            check_group(group, role_state)?;
+            accept_handover(now, epoch, role_state, cx)?;
+            Ok(line(Reply::Ok))
+        }
+    }
+}
+
+/// No message may use the epochs up.
+fn check_epoch(epoch: u64, role_state: &RoleState) -> Result<(), PeerError> {
+    if epoch > role_state.local.identity.epoch_max() { Err(PeerError::Epoch) } else { Ok(()) }
+}
+
+fn check_group(group: Id, role_state: &RoleState) -> Result<(), PeerError> {
+    if role_state.local.affiliation.group() == Some(group) { Ok(()) } else { Err(PeerError::OtherGroup) }
+}
+
+/// Rule 27: a probe has reached a server that is in no group.
+fn join_if_claimed(now: Now, group: Id, epoch: u64, role_state: &mut RoleState, cx: &mut Context) {
+    if role_state.is_bound() || cx.node.is_linked() || !cx.settings.quorum.is_exact {
+        return;
+    }
+    // The closing entry of a deposed primary may never have committed.
+    let last = role_state.local.affiliation.last_config();
+    let was_reopened = cx.node.is_replica() && last.is_some_and(|last| last.group == group && last.epoch < epoch);
+    let is_receiving = cx.node.link().and_then(repl::Link::receiving).is_some();
+    if was_reopened || !is_receiving && role_state.accept_claim(group, cx) {
+        role_state.leave("", cx);
+        role_state.join_group(now, group, cx);
+    }
+}
+
+/// Rule 11: the primary of this epoch has stepped down for this server.
+fn accept_handover(now: Now, epoch: u64, role_state: &mut RoleState, cx: &mut Context) -> Result<(), PeerError> {
+    let RoleState { role: Role::Follower(_, election), local, .. } = role_state else { return Err(PeerError::Epoch) };
+    if epoch != local.identity.promised() || !local.has_data(cx) {
+        return Err(PeerError::Epoch);
+    }
+    local.identity.observe_primary(epoch);
+    election.order(fresh_ms(now), now.ms, Order::Handover(epoch), local, cx);
+    Ok(())
+}
+
+/// Rule 25.
+fn answer_peers(
+    now: Now,
+    group: Id,
+    mut sender: Voter,
+    seen_ip: &str,
+    role_state: &mut RoleState,
+    cx: &Context,
+) -> Reply {
+    let state = role_state.peer_state(fresh_ms(now), cx);
+    let local = &mut role_state.local;
+    if local.affiliation.group() != Some(group) {
+        return Reply::Refused(state);
+    }
+    if sender.address.0 == SEEN_HOST {
+        sender.address.0 = seen_ip.to_owned();
+    }
+    if is_address(&sender.address) {
+        local.directory.add_hint(fresh_ms(now), sender, local.affiliation.config());
+    }
+    Reply::Peers(state, local.found_voters())
+}
+
+/// Rules 13 and 27: a replica of `group` has introduced itself. A primary outside any group joins that one, or at least founds no other.
+pub fn observe_replica_of(now: Now, group: Id, seen_ip: &str, role_state: &mut RoleState, cx: &mut Context) {
+    if breaks(Mutant::QuorumFoundsBesideGroup) {
+        return;
+    }
+    if role_state.is_bound() || cx.node.is_replica() {
+        return;
+    }
+    if role_state.accept_claim(group, cx) {
+        role_state.join_group(now, group, cx);
+    } else if role_state.size > 0 && role_state.intent == Intent::Serve {
+        cx.warn(format!(
+            "Commit quorum: no group is founded, since a replica at {seen_ip} belongs to the group {group}"
+        ));
+        role_state.intent = Intent::Refrain;
+    }
+}
