@@ -85,40 +85,4 @@ pub enum Mutant {
     TakesLateKeys,
 }
 
-/// Whether this rule is broken now.
-#[cfg(not(feature = "mutants"))]
-#[inline(always)]
-pub const fn breaks(_rule: Mutant) -> bool {
-    false
-}
-
-#[cfg(feature = "mutants")]
-pub use chosen::breaks;
-#[cfg(feature = "mutants")]
-pub use chosen::with;
-
-#[cfg(feature = "mutants")]
-mod chosen {
-    extern crate std;
-
-    use super::Mutant;
-    use core::cell::Cell;
-
-    std::thread_local! {
-        static CHOSEN: Cell<Option<Mutant>> = const { Cell::new(None) };
-    }
-
-    /// Whether this rule is broken now.
-    #[inline]
-    pub fn breaks(rule: Mutant) -> bool {
-        CHOSEN.get() == Some(rule)
-    }
-
-    /// Runs something on this thread with a rule broken.
-    pub fn with<T>(rule: Mutant, run: impl FnOnce() -> T) -> T {
-        CHOSEN.set(Some(rule));
-        let result = run();
-        CHOSEN.set(None);
-        result
-    }
-}
+base::mutant_switch!(Mutant);
