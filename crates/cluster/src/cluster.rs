@@ -11,6 +11,7 @@ use crate::election::Election;
 use crate::failure::{self, Detector};
 use crate::file::{Endpoint, NodesFile};
 use crate::group::{self, CommitStatus, Group, ProposalId};
+use crate::invariants::LastCheck;
 use crate::links::{Direction, Link};
 use crate::migration::Migration;
 use crate::moves::{JobId, Moves, Refusal};
@@ -54,11 +55,11 @@ struct HeldReply {
 /// One node of a cluster. The crate's description says how to drive it.
 #[derive(Debug)]
 pub struct Cluster {
-    cx: Context,
+    pub(crate) cx: Context,
     detector: Detector,
     election: Election,
     voter: Voter,
-    pause: Pause,
+    pub(crate) pause: Pause,
     collision: Collision,
     migration: Migration,
     moves: Moves,
@@ -73,6 +74,7 @@ pub struct Cluster {
     has_seen_own_ip: bool,
     dropped_kind: i64,
     closes_on_drop: bool,
+    pub(crate) last_check: LastCheck,
 }
 
 impl Cluster {
@@ -136,6 +138,7 @@ impl Cluster {
             has_seen_own_ip: false,
             dropped_kind: DROP_NONE,
             closes_on_drop: false,
+            last_check: LastCheck::default(),
         };
         cluster.apply_settings();
         cluster.advance();
@@ -441,6 +444,9 @@ impl Cluster {
             cx.actions.push_back(Action::Reply { client: held.client, reply });
         }
         self.save_if_due();
+        if cfg!(debug_assertions) {
+            self.check_invariants_after_event();
+        }
     }
 
     /// A winner is saved as primary before it acts as one.

@@ -46,6 +46,7 @@ pub mod file;
 mod gossip;
 mod group;
 mod imported;
+mod invariants;
 mod joining;
 mod links;
 mod lookup;

@@ -82,6 +82,10 @@ impl Links {
         self.links.get_mut(&id)
     }
 
+    pub fn iter(&self) -> impl Iterator<Item = (LinkId, &Link)> {
+        self.links.iter().map(|(id, link)| (*id, link))
+    }
+
     pub fn remove(&mut self, id: LinkId) -> Option<Link> {
         self.links.remove(&id)
     }

@@ -21,7 +21,7 @@ enum Topic {
 }
 
 /// What the index knows of a node.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Traits {
     slots: u16,
     is_reachable: bool,
@@ -154,6 +154,18 @@ impl Roster {
             self.census.replace(old, entry.traits);
             self.topics.take_if(|_| old.topic != entry.traits.topic);
         }
+    }
+
+    /// Whether the index says what a visit to all nodes would, apart from the changes of the node that is lent.
+    pub fn is_index_current(&self) -> bool {
+        let mut census = Census::default();
+        for (place, entry) in self.entries.iter().enumerate() {
+            if self.lent != Some(place) && entry.traits != Traits::of(&entry.node) {
+                return false;
+            }
+            census.replace(Traits::default(), entry.traits);
+        }
+        census == self.census && self.alarms.len() == self.entries.len() && self.prefixes.len() == self.entries.len()
     }
 
     /// Adds a node, or replaces the one with its id.

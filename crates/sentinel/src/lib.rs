@@ -56,6 +56,7 @@ mod handover;
 mod hello;
 mod info;
 mod instance;
+mod invariants;
 pub mod limits;
 mod links;
 mod monitor;

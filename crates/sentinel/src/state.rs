@@ -159,7 +159,9 @@ pub struct Sentinel {
     pub(crate) executables: BTreeMap<String, bool>,
     /// When a refused message was last logged.
     pub(crate) refusal_logged_at: Option<u64>,
-    timers: BTreeSet<(u64, InstanceId)>,
+    /// The events since the invariants were last checked.
+    pub(crate) unchecked_events: usize,
+    pub(crate) timers: BTreeSet<(u64, InstanceId)>,
     touched: VecDeque<InstanceId>,
     /// Primaries among them come last: what is decided for them depends on how the others are.
     touched_primaries: VecDeque<InstanceId>,
@@ -214,6 +216,7 @@ impl Sentinel {
             simulated: Simulated::default(),
             executables: BTreeMap::new(),
             refusal_logged_at: None,
+            unchecked_events: 0,
             timers: BTreeSet::new(),
             touched: VecDeque::new(),
             touched_primaries: VecDeque::new(),
@@ -256,6 +259,9 @@ impl Sentinel {
             Event::Executable { path, executable } => self.handle_executable(&path, executable),
         }
         self.run_due();
+        if cfg!(debug_assertions) {
+            self.check_invariants_after_event();
+        }
     }
 
     /// The next thing to be done, if any.
