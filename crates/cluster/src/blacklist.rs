@@ -34,8 +34,11 @@ fn unix_seconds(now: Millis) -> u64 {
 impl Blacklist {
     /// Takes the ids of a file, each with the end of its ban in Unix seconds.
     pub fn from_file(forgotten: &[(NodeId, u64)], now: Millis) -> Self {
+        if breaks(Mutant::ForgetsBans) {
+            return Self::default();
+        }
         let mut list = Self::default();
-        for &(id, until_s) in forgotten.iter().take(if breaks(Mutant::ForgetsBans) { 0 } else { ENTRIES_MAX }) {
+        for &(id, until_s) in forgotten.iter().take(ENTRIES_MAX) {
             let until = now.monotonic + until_s.saturating_sub(unix_seconds(now)).min(TTL_MAX_S) * 1000;
             list.0.insert(id, Entry { until, until_s, is_lifted: false });
         }
@@ -80,6 +83,9 @@ impl Blacklist {
 
     /// Whether gossip may add this node. After its ban, a forgotten node must have answered the sender's last PING.
     pub fn admits(&self, gossip: &Gossip, now: u64) -> bool {
+        if breaks(Mutant::IgnoresBlacklist) {
+            return true;
+        }
         let is_alive =
             gossip.ping_sent_s == 0 && gossip.pong_received_s != 0 && !gossip.flags.has(Flags::PFAIL.with(Flags::FAIL));
         self.0.get(&gossip.id).is_none_or(|entry| entry.is_lifted || (entry.until <= now && is_alive))

@@ -120,10 +120,13 @@ pub fn read_update(cx: &mut Context, id: NodeId, epoch: u64, slots: &SlotSet) {
 /// A node has taken a new epoch, which must not count for the slots that it has given up. Neither `nodes.conf` nor a replica's header can
 /// say that it does not, so a restart or an election would make the new owner delete their keys.
 fn unbind_disowned(cx: &mut Context, id: NodeId) {
+    if breaks(Mutant::KeepsDisownedSlots) {
+        return;
+    }
     let node = cx.view.node(id);
     let awaited = cx.view.importing().map(|(slot, _)| slot).collect();
     let disowned = difference(node.slots(), &union(&node.owned.claimed(), &awaited));
-    if disowned.is_empty() || breaks(Mutant::KeepsDisownedSlots) {
+    if disowned.is_empty() {
         return;
     }
     if cx.view.myself().primary() == Some(id) {
@@ -147,8 +150,11 @@ fn claim_of(cx: &Context, node: &Node) -> (u64, SlotSet) {
 
 /// The slots that `owner` keeps against a claim with this epoch.
 fn defended(cx: &Context, owner: &Node, epoch: u64) -> SlotSet {
+    if breaks(Mutant::IgnoresEpochOfOwner) {
+        return SlotSet::default();
+    }
     let (shown_epoch, shown) = claim_of(cx, owner);
-    if breaks(Mutant::IgnoresEpochOfOwner) || owner.epoch < epoch {
+    if owner.epoch < epoch {
         SlotSet::default()
     } else if owner.id != cx.view.me() {
         shown
@@ -242,13 +248,18 @@ pub fn newer_owner(cx: &Context, slots: &SlotSet, epoch: u64, except: NodeId) ->
 
 /// Tells a primary with an old claim who has its slots now.
 fn correct(cx: &mut Context, link: LinkId, header: &Header) {
-    // The source of an import deletes the keys when it hears the claim, so the target decides when that is.
-    let hides_moving_slots =
-        cx.view.myself().is_replica() && !cx.view.moving().is_empty() && !breaks(Mutant::PassesOnWithheldClaim);
-    let slots = if hides_moving_slots { &difference(&header.slots, cx.view.moving()) } else { &header.slots };
+    let slots = if hides_moving_slots(cx) { &difference(&header.slots, cx.view.moving()) } else { &header.slots };
     if let Some(owner) = newer_owner(cx, slots, header.config_epoch, header.sender) {
         send_update(cx, link, owner);
     }
+}
+
+/// The source of an import deletes the keys when it hears the claim, so the target decides when that is, and not its replica.
+fn hides_moving_slots(cx: &Context) -> bool {
+    if breaks(Mutant::PassesOnWithheldClaim) {
+        return false;
+    }
+    cx.view.myself().is_replica() && !cx.view.moving().is_empty()
 }
 
 pub fn send_update(cx: &mut Context, link: LinkId, id: NodeId) {

@@ -21,8 +21,11 @@ pub struct Collision {
 
 impl Collision {
     pub fn read_header(&mut self, cx: &Context, header: &Header) {
+        if breaks(Mutant::IgnoresCollision) {
+            return;
+        }
         let collides = header.primary.is_none() && header.config_epoch == cx.view.myself().epoch;
-        if collides && cx.view.me() < header.sender && self.open.is_none() && !breaks(Mutant::IgnoresCollision) {
+        if collides && cx.view.me() < header.sender && self.open.is_none() {
             self.open = Some((header.sender, cx.view.current_epoch()));
             self.is_contested = cx.view.myself().owned.overlaps(&header.slots);
         }
@@ -33,12 +36,7 @@ impl Collision {
         let Some((rival, floor)) = self.open.take() else { return };
         let myself = cx.view.myself();
         let collides = cx.view.get(rival).is_some_and(|rival| rival.is_primary() && rival.epoch == myself.epoch);
-        let misses_replica = || {
-            myself.is_voter()
-                && cx.view.replicas_of(myself.id).any(Node::is_failed)
-                && !breaks(Mutant::CollidesPastFailedReplica)
-        };
-        if !collides || !myself.is_primary() || may_be_replaced || (!self.is_contested && misses_replica()) {
+        if !collides || !myself.is_primary() || may_be_replaced || (!self.is_contested && misses_replica(cx)) {
             return;
         }
         if epoch::rise_above(cx, floor, false) {
@@ -48,4 +46,13 @@ impl Collision {
             self.open = Some((rival, floor));
         }
     }
+}
+
+/// Whether this node has slots and a failed replica, which may have been elected unheard.
+fn misses_replica(cx: &Context) -> bool {
+    if breaks(Mutant::CollidesPastFailedReplica) {
+        return false;
+    }
+    let myself = cx.view.myself();
+    myself.is_voter() && cx.view.replicas_of(myself.id).any(Node::is_failed)
 }

@@ -176,9 +176,11 @@ impl Context {
 
     /// The epoch and the slots that this primary has both in memory and on the disk.
     fn saved_claim(&self) -> (u64, SlotSet) {
+        if breaks(Mutant::ClaimsBeforeSave) {
+            return (self.view.myself().epoch, self.view.myself().slots().clone());
+        }
         let myself = self.view.myself();
         match self.saving.saved_state(myself.id) {
-            _ if breaks(Mutant::ClaimsBeforeSave) => (myself.epoch, myself.slots().clone()),
             Some(saved) => (saved.config_epoch.min(myself.epoch), intersection(&saved.slots, myself.slots())),
             None => (0, SlotSet::default()),
         }

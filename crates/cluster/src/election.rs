@@ -159,12 +159,15 @@ impl Election {
     /// Repeats the request ahead of the answer to a PING. The primary then takes no epoch that would undo the election. And the target
     /// of a move learns that a winner's file may have slots that its header lacks.
     pub fn repeat_request(&self, cx: &mut Context, link: LinkId, ping: &Header) {
+        if breaks(Mutant::HidesCandidacy) {
+            return;
+        }
         let is_from_primary = Some(ping.sender) == self.primary;
         let asked_in = if let Phase::Asking(candidacy) = &self.phase { Some(candidacy.epoch) } else { None };
         // `TAKEOVER` wins without an attempt.
         let epoch = asked_in.filter(|_| is_from_primary).or(self.won_epoch().filter(|_| self.attempts > 0));
         let is_current = self.primary == cx.view.myself().primary();
-        if let Some(epoch) = epoch.filter(|_| is_current && !breaks(Mutant::HidesCandidacy)) {
+        if let Some(epoch) = epoch.filter(|_| is_current) {
             self.ask(cx, &[link], epoch);
         }
     }
@@ -212,10 +215,7 @@ impl Election {
 
     fn advance_manual(&mut self, cx: &mut Context) {
         let Some(manual) = &mut self.manual else { return };
-        // A replica in its first full sync reports offset 0, and so may a primary that has data.
-        let is_linked = cx.primary_link == PrimaryLink::Up;
-        let is_in_step = |offset| (is_linked && offset == cx.view.myself().offset) || breaks(Mutant::FailsOverBehind);
-        if !manual.may_start && manual.final_offset.is_some_and(is_in_step) {
+        if !manual.may_start && manual.final_offset.is_some_and(|offset| is_in_step(cx, offset)) {
             cx.notice("All primary replication stream processed, manual failover can start.");
             manual.may_start = true;
             if !matches!(self.phase, Phase::Won { .. }) {
@@ -249,15 +249,13 @@ impl Election {
             &Phase::Saving { epoch, revision } if cx.saving.has(revision) && self.is_taken(cx, epoch) => {
                 Some(take_epoch(cx))
             }
-            &Phase::Saving { epoch, revision } => {
-                (cx.saving.has(revision) || breaks(Mutant::AsksBeforeSave)).then(|| {
-                    cx.notice(format!("Starting a failover election for epoch {epoch}."));
-                    self.ask(cx, &cx.links_to(|_| true), epoch);
-                    let (claim_epoch, jitter) = (cx.view.node(primary).epoch, cx.random.below(2 * short_delay(cx)));
-                    let votes = BTreeSet::new();
-                    Phase::Asking(Candidacy { epoch, asked_at: cx.now(), claim_epoch, votes, jitter })
-                })
-            }
+            &Phase::Saving { epoch, revision } => may_ask(cx, revision).then(|| {
+                cx.notice(format!("Starting a failover election for epoch {epoch}."));
+                self.ask(cx, &cx.links_to(|_| true), epoch);
+                let (claim_epoch, jitter) = (cx.view.node(primary).epoch, cx.random.below(2 * short_delay(cx)));
+                let votes = BTreeSet::new();
+                Phase::Asking(Candidacy { epoch, asked_at: cx.now(), claim_epoch, votes, jitter })
+            }),
             Phase::Asking(candidacy) => self.count(cx, primary, candidacy),
             &Phase::Won { epoch, revision } => {
                 if cx.view.node(primary).epoch > epoch {
@@ -271,8 +269,7 @@ impl Election {
                     ));
                     cx.view.promote_myself(epoch);
                     cx.elected_epoch = Some(epoch);
-                    let is_late = self.asked_at.is_some_and(|at| cx.now() > at + cx.node_timeout() / 2);
-                    cx.late_victory = (is_late && !breaks(Mutant::ServesAfterLateVictory)).then(Default::default);
+                    cx.late_victory = self.is_victory_late(cx).then(Default::default);
                     *self = Self::default();
                 }
                 None
@@ -285,6 +282,14 @@ impl Election {
         }
         self.phase = next;
         true
+    }
+
+    /// Whether the election has taken so long that the others may have gone on without this node.
+    fn is_victory_late(&self, cx: &Context) -> bool {
+        if breaks(Mutant::ServesAfterLateVictory) {
+            return false;
+        }
+        self.asked_at.is_some_and(|at| cx.now() > at + cx.node_timeout() / 2)
     }
 
     fn may_campaign(&mut self, cx: &mut Context, primary: NodeId) -> bool {
@@ -323,12 +328,9 @@ impl Election {
 
     fn count(&self, cx: &mut Context, primary: NodeId, candidacy: &Candidacy) -> Option<Phase> {
         let votes = candidacy.votes.iter().filter(|&&id| cx.view.get(id).is_some_and(Node::is_voter)).count();
-        let needed = cx.view.majority() - usize::from(breaks(Mutant::WinsWithoutMajority));
-        let final_offset =
-            self.manual.and_then(|manual| manual.final_offset).filter(|_| !breaks(Mutant::FailsOverBehind));
-        let is_in_step = final_offset.is_none_or(|offset| offset <= cx.view.myself().offset);
+        let needed = votes_needed(cx);
         let claim_epoch = cx.view.node(primary).epoch;
-        if votes >= needed.max(1) && is_in_step && claim_epoch < candidacy.epoch {
+        if votes >= needed.max(1) && !self.lacks_final_writes(cx) && claim_epoch < candidacy.epoch {
             cx.notice("Failover election won: I'm the new primary.");
             cx.saving.hurry();
             return Some(Phase::Won { epoch: candidacy.epoch, revision: cx.view.touch() });
@@ -352,11 +354,44 @@ impl Election {
         let patience = (short_delay(cx) + candidacy.jitter) << self.attempts.min(10);
         (is_overtaken && cx.is_due(candidacy.asked_at + patience)).then(|| self.begin(cx, primary, 0))
     }
+
+    /// Whether the primary has paused for a manual failover at an offset that this replica has not reached.
+    fn lacks_final_writes(&self, cx: &Context) -> bool {
+        if breaks(Mutant::FailsOverBehind) {
+            return false;
+        }
+        self.manual.and_then(|manual| manual.final_offset).is_some_and(|offset| offset > cx.view.myself().offset)
+    }
 }
 
 fn take_epoch(cx: &mut Context) -> Phase {
     cx.saving.hurry();
     Phase::Saving { epoch: cx.view.next_epoch(), revision: cx.view.touch() }
+}
+
+/// Whether this replica has exactly what its primary had when it paused.
+fn is_in_step(cx: &Context, final_offset: u64) -> bool {
+    if breaks(Mutant::FailsOverBehind) {
+        return true;
+    }
+    // A replica in its first full sync reports offset 0, and so may a primary that has data.
+    cx.primary_link == PrimaryLink::Up && final_offset == cx.view.myself().offset
+}
+
+/// A candidate asks only when the revision with its epoch is saved, so that a restart cannot use the epoch again.
+fn may_ask(cx: &Context, revision: u64) -> bool {
+    if breaks(Mutant::AsksBeforeSave) {
+        return true;
+    }
+    cx.saving.has(revision)
+}
+
+/// A winner needs the votes of a majority of the primaries with slots.
+fn votes_needed(cx: &Context) -> usize {
+    if breaks(Mutant::WinsWithoutMajority) {
+        return cx.view.majority() - 1;
+    }
+    cx.view.majority()
 }
 
 /// How long a candidate waits for votes.

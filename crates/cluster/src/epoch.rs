@@ -92,11 +92,19 @@ pub fn rise_above(cx: &mut Context, floor: u64, is_disputed: bool) -> bool {
         cx.view.next_epoch();
         EpochBarrier::new(cx)
     });
-    let can_be_replaced = cx.view.myself().is_voter() && cx.view.replicas_of(me).next().is_some();
-    if (is_disputed || can_be_replaced) && !breaks(Mutant::TakesEpochAtOnce) && !barrier.poll(cx, true) {
+    if needs_confirmation(cx, is_disputed) && !barrier.poll(cx, true) {
         cx.epochs.reserved = Some(barrier);
         return false;
     }
     cx.view.raise_epoch(me, barrier.epoch);
     true
+}
+
+/// Whether another node may have some slots of this primary by now, so that it has to ask before it takes an epoch.
+fn needs_confirmation(cx: &Context, is_disputed: bool) -> bool {
+    if breaks(Mutant::TakesEpochAtOnce) {
+        return false;
+    }
+    let can_be_replaced = cx.view.myself().is_voter() && cx.view.replicas_of(cx.view.me()).next().is_some();
+    is_disputed || can_be_replaced
 }

@@ -3,7 +3,6 @@
 use crate::api::LinkId;
 use crate::context::Context;
 use crate::file::Endpoint;
-use crate::mutants::{Mutant, breaks};
 use crate::node::{Node, Role, order_ports};
 use crate::roster::Topics;
 use crate::wire::{Body, Extension, Flags, Gossip, Header, NodeId, Rumors};
@@ -150,7 +149,7 @@ pub fn read_gossip(cx: &mut Context, sender: NodeId, entries: &[Gossip]) {
             continue;
         }
         let Some(mut node) = cx.view.get(entry.id) else {
-            let is_banned = !cx.blacklist.admits(entry, cx.now()) && !breaks(Mutant::IgnoresBlacklist);
+            let is_banned = !cx.blacklist.admits(entry, cx.now());
             if let Some(address) = address.filter(|_| !is_banned && cx.view.all().len() < NODES_MAX) {
                 let role = if entry.flags.has(Flags::REPLICA) { Role::Replica(None) } else { Role::Primary };
                 let node = Node::new(entry.id, cx.random.id(), address.put_in(Endpoint::default()), role, cx.now());

@@ -29,7 +29,10 @@ pub struct Imported(BTreeMap<NodeId, Source>);
 
 /// `SETSLOT … NODE` has given this shard a slot that it was importing from `source`. A commit quorum goes by its ownership record.
 pub fn add(cx: &mut Context, slot: u16, source: NodeId) {
-    if cx.view.myself().is_primary() && !cx.group.is_member() && !breaks(Mutant::ReturnsImportedSlot) {
+    if breaks(Mutant::ReturnsImportedSlot) {
+        return;
+    }
+    if cx.view.myself().is_primary() && !cx.group.is_member() {
         let source = cx.imported.0.entry(cx.view.node(source).shard).or_default();
         source.slots.insert(slot);
         source.defences = 0;

@@ -78,7 +78,8 @@ impl Pause {
             let has_left = |id| cx.view.get(id).is_none_or(|node| node.is_failed() || node.primary() != Some(me));
             let is_gone = !attempt.has_asked_for_votes && (attempt.is_replica_gone || has_left(attempt.replica));
             let ends_at = attempt.ends_at + if attempt.has_asked_for_votes { CLAIM_WAIT_MS } else { 0 };
-            if !(is_gone || cx.is_due(ends_at)) || breaks(Mutant::StaysPaused) {
+            let is_overdue = !is_gone && cx.is_due(ends_at);
+            if !has_failed(is_gone, is_overdue) {
                 if cx.paused.is_some() && cx.is_due(attempt.tell_at) {
                     gossip::announce(cx, |node| node.primary() == Some(me));
                     attempt.tell_at = cx.now() + REPEAT_MS;
@@ -95,4 +96,12 @@ impl Pause {
         (self.0, cx.paused) = (None, None);
         true
     }
+}
+
+/// An attempt has failed, and the writers go on, when its replica is gone or its time is over.
+fn has_failed(is_gone: bool, is_overdue: bool) -> bool {
+    if breaks(Mutant::StaysPaused) {
+        return false;
+    }
+    is_gone || is_overdue
 }

@@ -52,18 +52,22 @@ impl Restart {
         let myself = cx.view.myself();
         let is_empty = slots_with_keys.is_empty() && myself.offset == 0;
         self.loaded_offset = (!is_empty).then_some(myself.offset);
-        self.phase = if breaks(Mutant::ServesEmpty) {
-            Phase::Done
-        } else if is_empty {
-            Phase::Listening
-        } else {
-            // A former primary that the file does not know as a replica may have a greater offset, but of a history that has lost.
-            Phase::Watching(cx.view.replicas_of(myself.id).map(Node::id).collect())
-        };
+        self.phase = Self::phase_after_loading(cx, is_empty);
         // In a commit quorum the ownership record says which keys stay.
         if myself.is_primary() && !cx.group.is_member() {
             reconcile(cx, slots_with_keys);
         }
+    }
+
+    fn phase_after_loading(cx: &Context, is_empty: bool) -> Phase {
+        if breaks(Mutant::ServesEmpty) {
+            return Phase::Done;
+        }
+        if is_empty {
+            return Phase::Listening;
+        }
+        // A former primary that the file does not know as a replica may have a greater offset, but of a history that has lost.
+        Phase::Watching(cx.view.replicas_of(cx.view.me()).map(Node::id).collect())
     }
 
     /// This node may have less data than its replicas, as after a restart.
@@ -130,7 +134,7 @@ impl Restart {
     /// Only a replica's first packet counts, because its offset grows once it follows this run.
     fn watch(&mut self, cx: &mut Context) {
         let Phase::Watching(unheard) = &mut self.phase else { return };
-        if !cx.data.may_be_old || cx.group.is_member() || breaks(Mutant::ServesOldData) {
+        if !Self::may_lag_behind_replica(cx) {
             self.phase = Phase::Done;
             return;
         }
@@ -142,6 +146,14 @@ impl Restart {
         if let Some(successor) = self.successor(cx, |id| heard.contains(&id)) {
             self.resign_for(cx, successor);
         }
+    }
+
+    /// Whether a replica may have more data than this node has loaded. A commit quorum settles that by itself.
+    fn may_lag_behind_replica(cx: &Context) -> bool {
+        if breaks(Mutant::ServesOldData) {
+            return false;
+        }
+        cx.data.may_be_old && !cx.group.is_member()
     }
 
     fn resign_for(&mut self, cx: &mut Context, successor: NodeId) {

@@ -79,9 +79,17 @@ impl View {
         let importing = mine.importing.iter().map(|&(slot, id)| (slot, Open::ImportingFrom(id)));
         view.open = importing.chain(migrating).filter(|(_, open)| view.get(open.peer()).is_some()).collect();
         view.moving = file.moving.clone();
-        view.last_vote_epoch = if breaks(Mutant::ForgetsVote) { 0 } else { file.last_vote_epoch };
+        view.last_vote_epoch = Self::last_vote_in(file);
         view.raise_current_epoch(file.current_epoch.max(view.last_vote_epoch));
         Some(view)
+    }
+
+    /// A vote outlives a restart, or a node could vote twice in one epoch.
+    fn last_vote_in(file: &NodesFile) -> u64 {
+        if breaks(Mutant::ForgetsVote) {
+            return 0;
+        }
+        file.last_vote_epoch
     }
 
     pub fn to_file(&self, forgotten: Vec<(NodeId, u64)>) -> NodesFile {

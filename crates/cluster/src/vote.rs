@@ -42,6 +42,16 @@ struct PendingVote {
     revision: u64,
 }
 
+impl PendingVote {
+    /// A vote leaves only when it is saved, so that a restart cannot forget it.
+    fn may_leave(&self, cx: &Context) -> bool {
+        if breaks(Mutant::VotesBeforeSave) {
+            return true;
+        }
+        cx.saving.has(self.revision)
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct Voter {
     unsaved: Vec<PendingVote>,
@@ -83,8 +93,7 @@ impl Voter {
     }
 
     pub fn send_saved_votes(&mut self, cx: &mut Context) {
-        let is_saved = |vote: &mut PendingVote| cx.saving.has(vote.revision) || breaks(Mutant::VotesBeforeSave);
-        for vote in self.unsaved.extract_if(.., is_saved).collect::<Vec<_>>() {
+        for vote in self.unsaved.extract_if(.., |vote| vote.may_leave(cx)).collect::<Vec<_>>() {
             let Some(candidate) = cx.view.get(vote.candidate) else { continue };
             let link = cx.links.get(vote.link).map(|_| vote.link).or(cx.link_to(candidate));
             cx.notice(format!("Failover auth granted to {} for epoch {}", candidate.name(), vote.epoch));
@@ -101,11 +110,10 @@ fn check_request(cx: &Context, request: &Header, has_resigned: bool) -> Result<N
     if request.current_epoch < current {
         return Err(Denial::OldEpoch(current));
     }
-    if cx.view.last_vote_epoch() >= current && !breaks(Mutant::VotesTwice) {
+    if has_voted(cx) {
         return Err(Denial::HasVoted);
     }
-    let newer_owner = claims::newer_owner(cx, &request.slots, request.config_epoch, request.sender);
-    if let Some(owner) = newer_owner.filter(|_| !breaks(Mutant::VotesForStaleClaim)) {
+    if let Some(owner) = newer_owner(cx, request) {
         return Err(Denial::NewerOwner(owner));
     }
     let primary = cx.view.node(request.sender).primary().filter(|&id| request.primary == Some(id));
@@ -121,6 +129,22 @@ fn check_request(cx: &Context, request: &Header, has_resigned: bool) -> Result<N
         return Err(Denial::VotedForSibling);
     }
     Ok(primary.id)
+}
+
+/// Whether this node has given its one vote of the current epoch.
+fn has_voted(cx: &Context) -> bool {
+    if breaks(Mutant::VotesTwice) {
+        return false;
+    }
+    cx.view.last_vote_epoch() >= cx.view.current_epoch()
+}
+
+/// A primary that has some of the slots in the request with a greater epoch.
+fn newer_owner(cx: &Context, request: &Header) -> Option<NodeId> {
+    if breaks(Mutant::VotesForStaleClaim) {
+        return None;
+    }
+    claims::newer_owner(cx, &request.slots, request.config_epoch, request.sender)
 }
 
 /// The replica of this primary that has recently got this node's vote.

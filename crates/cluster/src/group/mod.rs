@@ -224,7 +224,10 @@ pub fn leave(cx: &mut Context) {
 
 /// The part of a claim that this node does not accept because its group owns the slots.
 pub fn refused(cx: &mut Context, claimant: NodeId, epoch: u64, slots: &SlotSet) -> SlotSet {
-    if !cx.group.is_serving() || breaks(Mutant::YieldsOwnedSlots) {
+    if breaks(Mutant::YieldsOwnedSlots) {
+        return SlotSet::default();
+    }
+    if !cx.group.is_serving() {
         return SlotSet::default();
     }
     let (view, myself) = (&cx.view, cx.view.myself());

@@ -61,8 +61,8 @@ pub struct Term {
 impl Term {
     /// This node has won `epoch`. `inherited` is the last ownership record in its data; a group that was just founded has none.
     pub fn new(cx: &mut Context, epoch: u64, inherited: Option<&SlotOwnership>) -> Self {
-        let (own, inherited) =
-            (SlotOwnership::of(&cx.view, epoch), inherited.filter(|_| !breaks(Mutant::TrustsViewOverOwnership)));
+        let own = SlotOwnership::of(&cx.view, epoch);
+        let inherited = Self::binding_record(inherited);
         let stage = match inherited {
             Some(_) => Stage::Elected,
             // The founder keeps serving, with the claim that it has shown so far.
@@ -85,6 +85,14 @@ impl Term {
         };
         term.write(cx);
         term
+    }
+
+    /// The ownership record that overrules the view of a winner: any that it has inherited.
+    fn binding_record(inherited: Option<&SlotOwnership>) -> Option<&SlotOwnership> {
+        if breaks(Mutant::TrustsViewOverOwnership) {
+            return None;
+        }
+        inherited
     }
 
     pub fn epoch(&self) -> u64 {

@@ -131,7 +131,7 @@ impl Export {
     pub fn abort(&mut self, cx: &mut Context, job: &mut Job, outcome: Outcome) {
         job.close(cx);
         self.stage = match self.stage {
-            Stage::Granted { until } if !breaks(Mutant::ResumesWithoutFence) => {
+            Stage::Granted { until } if Self::fences_after_grant() => {
                 Stage::Fencing { fence: Fence::default(), until, outcome }
             }
             Stage::Fencing { .. } | Stage::Releasing(..) | Stage::Ended(_) => return,
@@ -142,6 +142,11 @@ impl Export {
             | Stage::Paused { .. }
             | Stage::Granted { .. } => Stage::Ended(outcome),
         };
+    }
+
+    /// The target may have claimed slots that were granted, so only a fence lets their writers go on.
+    fn fences_after_grant() -> bool {
+        !breaks(Mutant::ResumesWithoutFence)
     }
 
     pub fn take(&mut self, cx: &mut Context, job: &mut Job, event: JobEvent) {
@@ -233,7 +238,10 @@ impl Export {
 
     /// Whether any replica that replaces this node will beat the target's claim. One with a lower epoch would take writes and lose them.
     fn poll_barrier(&mut self, cx: &mut Context) -> bool {
-        if cx.view.replicas_of(cx.view.me()).next().is_none() || breaks(Mutant::GrantsDuringElection) {
+        if breaks(Mutant::GrantsDuringElection) {
+            return true;
+        }
+        if cx.view.replicas_of(cx.view.me()).next().is_none() {
             return true;
         }
         let claimed_in = cx.view.get(self.target).map_or(0, |target| target.epoch);

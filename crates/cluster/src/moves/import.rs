@@ -66,10 +66,10 @@ impl Preparation {
     }
 
     fn lags(&self, me: NodeId, node: &Node) -> bool {
-        node.primary() == Some(me)
-            && !node.is_failed()
-            && node.offset < self.offset
-            && !breaks(Mutant::ClaimsBeforeReplicasHaveData)
+        if breaks(Mutant::ClaimsBeforeReplicasHaveData) {
+            return false;
+        }
+        node.primary() == Some(me) && !node.is_failed() && node.offset < self.offset
     }
 
     fn poll(&mut self, cx: &mut Context, source: NodeId, permissions: Permissions) -> bool {
@@ -176,7 +176,10 @@ impl Import {
     }
 
     pub fn withholds_claim(&self) -> bool {
-        matches!(self.stage, Stage::Claiming(_)) && !breaks(Mutant::ShowsClaimBeforeReplicasKnow)
+        if breaks(Mutant::ShowsClaimBeforeReplicasKnow) {
+            return false;
+        }
+        matches!(self.stage, Stage::Claiming(_))
     }
 
     /// Whether the source counts on this node's present epoch. A greater one could beat the source's fence.
@@ -360,11 +363,10 @@ impl Import {
                 if !round.has_majority(cx, is_peer) || cx.view.peers().any(|node| is_peer(node) && !has_yielded(node)) {
                     return None;
                 }
-                // A source that is not heard may have saved a fence, and a replica of it a victory with these slots.
-                let has_heard_shard = yielded.contains(&source)
-                    && (breaks(Mutant::IgnoresSilentWinner)
-                        || (!self.has_seen_election
-                            && cx.view.peers().all(|node| !is_in_source_shard(node) || has_yielded(node))));
+                // A source that is not heard may have saved a fence.
+                let is_silent = |node: &Node| is_in_source_shard(node) && !has_yielded(node);
+                let has_heard_shard =
+                    yielded.contains(&source) && !may_have_silent_winner(cx, self.has_seen_election, is_silent);
                 Some(if has_heard_shard { Stage::Ended(Outcome::Success) } else { Stage::Fencing(Fence::default()) })
             }
             Stage::Fencing(fence) => {
@@ -384,4 +386,12 @@ impl Import {
             | Stage::Ended(_) => None,
         }
     }
+}
+
+/// Whether a replica of the source may have saved a victory with the slots that this node has claimed.
+fn may_have_silent_winner(cx: &Context, has_seen_election: bool, is_silent: impl Fn(&Node) -> bool) -> bool {
+    if breaks(Mutant::IgnoresSilentWinner) {
+        return false;
+    }
+    has_seen_election || cx.view.peers().any(is_silent)
 }

@@ -173,9 +173,15 @@ impl Moves {
         if cx.view.replicas_of(cx.view.me()).next().is_some() {
             epoch::see_election(cx);
         }
-        if !breaks(Mutant::ForgetsMoveAtRestart) {
-            self.doubt(ranges.slots());
+        self.doubt_after_restart(ranges.slots());
+    }
+
+    /// The slots of a move that a restart has interrupted may have another owner, so their writers wait for a fence.
+    fn doubt_after_restart(&mut self, slots: &SlotSet) {
+        if breaks(Mutant::ForgetsMoveAtRestart) {
+            return;
         }
+        self.doubt(slots);
     }
 
     fn doubt(&mut self, slots: &SlotSet) {
@@ -614,7 +620,7 @@ impl Moves {
             });
         let held = union(&self.slots_of(Running::holds_writers), &doubted);
         let hidden = difference(&self.slots_of(Running::has_imported_keys), cx.view.head_of(cx.view.myself()).slots());
-        let sealed = self.slots_of(|running| running.is_sealed() && !breaks(Mutant::ReadsAfterGrant));
+        let sealed = self.sealed_slots();
         let hidden = union(&hidden, &sealed);
         if (&held, &hidden, &sealed) != (&cx.held, &*self.hidden, &*self.sealed) {
             (cx.held, *self.hidden, *self.sealed) = (held.clone(), hidden, sealed);
@@ -622,5 +628,13 @@ impl Moves {
             // The actions of this event may count on the restrictions.
             cx.move_actions.insert(0, MoveAction::Restrict { held, sealed, hidden });
         }
+    }
+
+    /// The slots that a source in a commit quorum has granted. It serves no read of them.
+    fn sealed_slots(&self) -> SlotSet {
+        if breaks(Mutant::ReadsAfterGrant) {
+            return SlotSet::default();
+        }
+        self.slots_of(Running::is_sealed)
     }
 }

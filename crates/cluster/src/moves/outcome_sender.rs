@@ -56,10 +56,20 @@ impl OutcomeSender {
 
     /// This node has won, and has committed its predecessor's intent.
     pub fn inherit(intent: &MigrationIntent) -> Self {
-        let is_granted = intent.step == Step::Granted && !breaks(Mutant::WinnerWithdrawsGrant);
-        let outcome =
-            if is_granted { Outcome::Success } else { Outcome::failed("A failover occurred during slot export") };
+        let outcome = if Self::inherits_grant(intent) {
+            Outcome::Success
+        } else {
+            Outcome::failed("A failover occurred during slot export")
+        };
         Self { shard: intent.shard, outcome, stage: Stage::Committing(None), failures: 0 }
+    }
+
+    /// A grant binds the next primary, because the target may have been told of it.
+    fn inherits_grant(intent: &MigrationIntent) -> bool {
+        if breaks(Mutant::WinnerWithdrawsGrant) {
+            return false;
+        }
+        intent.step == Step::Granted
     }
 
     pub fn is_granted(&self) -> bool {
@@ -111,7 +121,7 @@ impl OutcomeSender {
         }
         loop {
             match self.stage {
-                Stage::Committing(proposal) if cx.group.awaits(proposal) && !breaks(Mutant::TellsBeforeCommit) => {
+                Stage::Committing(proposal) if !Self::may_tell(cx, proposal) => {
                     return None;
                 }
                 Stage::Resting { until } if !cx.is_due(until) => return None,
@@ -133,6 +143,14 @@ impl OutcomeSender {
         }
         group::propose_intent(cx, job.record.name, None);
         Some(self.outcome.clone())
+    }
+
+    /// The target is told of a grant only when that is committed, so that no failover takes it back.
+    fn may_tell(cx: &Context, proposal: Option<ProposalId>) -> bool {
+        if breaks(Mutant::TellsBeforeCommit) {
+            return true;
+        }
+        !cx.group.awaits(proposal)
     }
 
     fn call(&mut self, cx: &mut Context, job: &mut Job, spare: JobId) {

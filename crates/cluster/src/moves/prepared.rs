@@ -73,7 +73,7 @@ impl Prepared {
     /// Returns the outcome once the job has ended. This node leads.
     pub fn advance(&mut self, cx: &mut Context, job: &Job) -> Option<Outcome> {
         match *self {
-            Self::Committing(proposal) if !cx.group.awaits(proposal) || breaks(Mutant::AsksBeforeCommit) => {
+            Self::Committing(proposal) if Self::may_ask(cx, proposal) => {
                 job.send(cx, Message::RequestFailover);
                 *self = Self::Waiting;
                 None
@@ -82,6 +82,14 @@ impl Prepared {
             Self::Emptied => Some(Outcome::failed("The source has withdrawn the slots")),
             Self::Committing(_) | Self::Waiting | Self::Taking(_) | Self::Emptying => None,
         }
+    }
+
+    /// The target asks for the slots only when their keys are committed, so that no failover loses them.
+    fn may_ask(cx: &Context, proposal: Option<ProposalId>) -> bool {
+        if breaks(Mutant::AsksBeforeCommit) {
+            return true;
+        }
+        !cx.group.awaits(proposal)
     }
 }
 
@@ -96,12 +104,20 @@ impl SettleReply {
     /// Returns whether the stream is closed.
     pub fn send_if_committed(&self, cx: &mut Context) -> bool {
         if cx.leads() {
-            if cx.group.awaits(self.proposal) && !breaks(Mutant::AnswersBeforeCommit) {
+            if !self.may_leave(cx) {
                 return false;
             }
             cx.move_actions.push(MoveAction::Accept(self.stream, Box::default()));
         }
         cx.move_actions.push(MoveAction::Close(self.stream));
         true
+    }
+
+    /// The answer leaves only when the outcome is committed, because the source then stops repeating it.
+    fn may_leave(&self, cx: &Context) -> bool {
+        if breaks(Mutant::AnswersBeforeCommit) {
+            return true;
+        }
+        !cx.group.awaits(self.proposal)
     }
 }
