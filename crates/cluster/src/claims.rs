@@ -303,7 +303,9 @@ fn take_imports(cx: &mut Context, slots: &SlotSet) {
         return;
     }
     cx.notice(format!("Taking {} imported slots that their source no longer claims.", slots.len()));
-    slots.iter().for_each(|slot| cx.view.set_open(slot, None));
+    for slot in slots.iter() {
+        cx.view.set_open(slot, None);
+    }
     cx.view.assign(slots, Some(cx.view.me()));
     cx.view.bump_epoch();
 }

@@ -209,7 +209,9 @@ fn reset(cx: &mut Context, mode: Option<&[u8]>, facts: &dyn Facts) -> Outcome {
     cx.view.assign(&cx.view.myself().slots().clone(), None);
     cx.view.close_all_slots();
     let others: Vec<_> = cx.view.all().map(Node::id).filter(|&id| id != me).collect();
-    others.into_iter().for_each(|id| cx.remove_node(id));
+    for id in others {
+        cx.remove_node(id);
+    }
     cx.blacklist = Default::default();
     cx.view.touch();
     let was_member = cx.group.is_member();
@@ -243,7 +245,9 @@ fn change_slots(cx: &mut Context, adds: bool, ranges: impl Iterator<Item = Outco
         return Err("A replica can't be assigned slots.".into());
     }
     let imported: Vec<_> = cx.view.importing().filter(|(slot, _)| slots.contains(*slot)).collect();
-    imported.into_iter().for_each(|(slot, _)| cx.view.set_open(slot, None));
+    for (slot, _) in imported {
+        cx.view.set_open(slot, None);
+    }
     cx.view.assign(&slots, adds.then_some(cx.view.me()));
     ok()
 }
@@ -397,6 +401,11 @@ pub fn kill_links(cx: &mut Context, direction: &[u8], id: &[u8]) -> Reply {
         "all" => Ok([node.contact.outbound, node.contact.inbound]),
         _ => Err(format!("Unknown direction {}", shown(direction))),
     });
-    let closed = links.map(|links| links.into_iter().flatten().for_each(|link| cx.close(link)));
-    closed.and_then(|()| ok()).unwrap_or_else(|text| error(&text))
+    let outcome = links.and_then(|links| {
+        for link in links.into_iter().flatten() {
+            cx.close(link);
+        }
+        ok()
+    });
+    outcome.unwrap_or_else(|text| error(&text))
 }

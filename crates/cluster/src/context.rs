@@ -288,7 +288,9 @@ impl Context {
 
     pub fn close_links_of(&mut self, id: NodeId) {
         let contact = &self.view.node(id).contact;
-        [contact.outbound, contact.inbound].into_iter().flatten().for_each(|link| self.close(link));
+        for link in [contact.outbound, contact.inbound].into_iter().flatten() {
+            self.close(link);
+        }
     }
 
     /// Forgets a link that is closed. The first attempt to replace an outbound link that has worked follows at once.

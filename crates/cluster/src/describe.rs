@@ -60,8 +60,10 @@ pub fn node_line(cx: &Context, node: &Node, caller: Caller) -> String {
     let wall = |moment: Option<u64>| moment.map_or(0, |moment| cx.clock.wall_at(moment));
     let mut line = cx.view.line(node);
     line.endpoint.host = host_for(node, caller);
-    (line.endpoint.tcp_port, line.endpoint.tls_port) = (client_port(node, false), client_port(node, true));
-    (line.ping_sent_ms, line.pong_received_ms) = (wall(node.contact.ping_sent), wall(node.contact.pong_received));
+    line.endpoint.tcp_port = client_port(node, false);
+    line.endpoint.tls_port = client_port(node, true);
+    line.ping_sent_ms = wall(node.contact.ping_sent);
+    line.pong_received_ms = wall(node.contact.pong_received);
     line.is_connected |= cx.link_to(node).is_some();
     let mut text = String::new();
     line.write(&mut text, Form::Reply, caller.is_tls);
@@ -124,7 +126,9 @@ pub fn shards(cx: &Context, caller: Caller) -> Reply {
         Reply::Map(map)
     };
     let mut shards = BTreeMap::<NodeId, Vec<&Node>>::new();
-    cx.view.members().for_each(|node| shards.entry(node.shard).or_default().push(node));
+    for node in cx.view.members() {
+        shards.entry(node.shard).or_default().push(node);
+    }
     let shard = |mut nodes: Vec<&Node>| {
         // Some clients take a shard's first node for its primary.
         nodes.sort_by_key(|node| (!node.is_voter(), node.is_replica()));

@@ -297,7 +297,8 @@ impl Election {
             return true;
         }
         if !cx.view.node(primary).is_failed() || cx.settings.replica_no_failover {
-            (self.phase, self.attempts) = (Phase::Idle, 0);
+            self.phase = Phase::Idle;
+            self.attempts = 0;
             return false;
         }
         // A primary resigns for the replicas that have data, however old it is.
@@ -320,7 +321,8 @@ impl Election {
                 cx.send(&cx.links_to(Node::is_voter), &Body::Fail(primary));
             }
             gossip::ping_all(cx, |node| node.primary() == Some(primary));
-            (rank, wait) = (self::rank(cx, primary), delay.max(start_time(cx, primary, now) - now));
+            rank = self::rank(cx, primary);
+            wait = delay.max(start_time(cx, primary, now) - now);
         }
         cx.notice(format!("Start of election delayed for {wait} milliseconds (rank #{rank}, offset {offset})."));
         Phase::Waiting { since: now, not_before: now + delay }

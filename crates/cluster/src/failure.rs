@@ -62,12 +62,16 @@ impl Detector {
                 break;
             }
             suspects.extend(due.iter().filter(|(_, duty)| *duty == Duty::Suspect).map(|(id, _)| *id));
-            due.into_iter().for_each(|(id, duty)| carry_out(cx, id, duty));
+            for (id, duty) in due {
+                carry_out(cx, id, duty);
+            }
         }
         if !suspects.is_empty() && cx.view.myself().is_voter() {
             gossip::announce(cx, |node| node.is_voter() || node.primary().is_some_and(|id| suspects.contains(&id)));
         }
-        suspects.into_iter().for_each(|id| fail_if_agreed(cx, id));
+        for id in suspects {
+            fail_if_agreed(cx, id);
+        }
         if cx.view.all().len() > 1 && cx.is_due(self.random_ping_at) {
             self.random_ping_at = cx.now() + RANDOM_PING_MS;
             cx.is_due(self.random_ping_at);
@@ -187,7 +191,8 @@ pub fn take_pong(cx: &mut Context, id: NodeId) {
     let now = cx.now();
     let contact = cx.view.contact(id);
     contact.ping_sent = None;
-    (contact.pong_received, contact.failed_connects) = (Some(now), 0);
+    contact.pong_received = Some(now);
+    contact.failed_connects = 0;
     lookup::end(cx, id);
     let node = cx.view.node(id);
     match node.health {

@@ -313,11 +313,13 @@ impl<'a> Word<'a> {
                 _ => value.put_for_clients(name, &mut endpoint)?,
             }
         }
-        (endpoint.tcp_port, endpoint.tls_port) = match (tcp_port, tls_port) {
+        let (tcp_port, tls_port) = match (tcp_port, tls_port) {
             (None, None) if tls => (0, port),
             (None, None) => (port, 0),
             (tcp_port, tls_port) => (tcp_port.unwrap_or(port), tls_port.unwrap_or(port)),
         };
+        endpoint.tcp_port = tcp_port;
+        endpoint.tls_port = tls_port;
         Ok((endpoint, shard))
     }
 }

@@ -29,7 +29,9 @@ pub fn ping(cx: &mut Context, id: NodeId) {
 /// Pings the peers that `is_wanted` chooses.
 pub fn ping_all(cx: &mut Context, is_wanted: impl Fn(&Node) -> bool) {
     let ids: Vec<_> = cx.view.peers().filter(|node| is_wanted(node)).map(Node::id).collect();
-    ids.into_iter().for_each(|id| ping(cx, id));
+    for id in ids {
+        ping(cx, id);
+    }
 }
 
 pub fn pong(cx: &mut Context, link: LinkId) {
@@ -40,7 +42,9 @@ pub fn pong(cx: &mut Context, link: LinkId) {
 
 /// Sends an unasked PONG, which carries this node's state and suspicions, to the peers that `is_wanted` chooses.
 pub fn announce(cx: &mut Context, is_wanted: impl Fn(&Node) -> bool) {
-    cx.links_to(is_wanted).into_iter().for_each(|link| pong(cx, link));
+    for link in cx.links_to(is_wanted) {
+        pong(cx, link);
+    }
 }
 
 fn rumors(cx: &mut Context, receiver: Option<NodeId>) -> Rumors {
@@ -167,7 +171,9 @@ pub fn read_gossip(cx: &mut Context, sender: NodeId, entries: &[Gossip]) {
             continue;
         }
         if !node.is_reachable() || node.endpoint.host.is_none() {
-            address.into_iter().for_each(|address| joining::move_node(cx, entry.id, address));
+            if let Some(address) = address {
+                joining::move_node(cx, entry.id, address);
+            }
         } else if node.contact.ping_sent.is_none() && failure::count_reports(cx, node) == 0 {
             // Another node's recent PONG saves this node a PING.
             let age = cx.clock.wall.saturating_sub(i64::from(entry.pong_received_s) * 1000);

@@ -61,7 +61,9 @@ pub fn move_node(cx: &mut Context, id: NodeId, address: Address) {
         return;
     }
     if node.bus_address() != Some((address.host, address.bus_port)) {
-        node.contact.outbound.into_iter().for_each(|link| cx.close(link));
+        if let Some(link) = node.contact.outbound {
+            cx.close(link);
+        }
         let contact = cx.view.contact(id);
         contact.connect_at = 0;
         contact.lookup.restart();
@@ -154,7 +156,9 @@ fn bind_inbound(cx: &mut Context, id: LinkId, sender: NodeId) -> bool {
     link.node = Some(sender);
     let contact = cx.view.contact(sender);
     // The node is up and knows this one.
-    (contact.inbound, contact.needs_meet, contact.connect_at) = (Some(id), false, 0);
+    contact.inbound = Some(id);
+    contact.needs_meet = false;
+    contact.connect_at = 0;
     contact.lookup.hurry();
     true
 }
@@ -180,11 +184,14 @@ fn finish_handshake(cx: &mut Context, id: LinkId, link: &Link, placeholder: Node
     // The address that has worked stays, but only the header has both client ports.
     let host = node.endpoint.host.expect("a handshake begins with an address");
     node.endpoint = Address::new(cx, host, ports, node.endpoint.bus_port).put_in(node.endpoint);
-    (node.id, node.role) = (sender, if header.primary.is_some() { Role::Replica(None) } else { Role::Primary });
+    node.id = sender;
+    node.role = if header.primary.is_some() { Role::Replica(None) } else { Role::Primary };
     node.contact.lookup.abandon_question();
     cx.view.insert(node);
     cx.blacklist.lift(sender);
-    cx.links.get_mut(id).into_iter().for_each(|link| link.node = Some(sender));
+    if let Some(link) = cx.links.get_mut(id) {
+        link.node = Some(sender);
+    }
     cx.notice(format!("Successfully completed handshake with {}", cx.name(sender)));
     true
 }
@@ -203,7 +210,9 @@ fn handle_wrong_sender(cx: &mut Context, id: LinkId, link: &Link, expected: Node
     let mut endpoint = Endpoint { host: None, ..cx.view.node(expected).endpoint.clone() };
     // The ports are still of use with a name.
     if endpoint.hostname.is_empty() {
-        (endpoint.tcp_port, endpoint.tls_port, endpoint.bus_port) = (0, 0, 0);
+        endpoint.tcp_port = 0;
+        endpoint.tls_port = 0;
+        endpoint.bus_port = 0;
     }
     cx.view.set_endpoint(expected, endpoint);
     cx.view.contact(expected).needs_meet = false;

@@ -120,12 +120,16 @@ pub fn take_answer(cx: &mut Context, id: NodeId, addresses: &[IpAddr]) {
     let is_new = !is_linked && !found.is_empty() && found != node.contact.lookup.found;
     if is_new {
         // An attempt at an address that nobody has would last for the node timeout.
-        node.contact.outbound.into_iter().for_each(|link| cx.close(link));
+        if let Some(link) = node.contact.outbound {
+            cx.close(link);
+        }
     }
     let ask_at = cx.now() + period(cx);
     let contact = cx.view.contact(id);
     if is_new {
-        (contact.connect_at, contact.lookup.attempts) = (0, 0);
+        contact.connect_at = 0;
+        contact.lookup.attempts = 0;
     }
-    (contact.lookup.ask_at, contact.lookup.found) = (ask_at, found);
+    contact.lookup.ask_at = ask_at;
+    contact.lookup.found = found;
 }

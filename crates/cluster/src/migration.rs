@@ -43,7 +43,8 @@ impl Migration {
             |node: &&Node| node.contact.deserves_replica && !node.is_failed() && !shards.contains_key(&node.id);
         let Some(orphan) = cx.view.voters().find(is_orphan).map(Node::id) else { return };
         let since = before.filter(|(id, _)| *id == orphan).map_or(cx.now(), |(_, since)| since);
-        (self.orphan, self.idle_in) = (Some((orphan, since)), None);
+        self.orphan = Some((orphan, since));
+        self.idle_in = None;
         let mover = shards.values().min_by_key(|(count, id)| (core::cmp::Reverse(*count), *id));
         if mover.is_some_and(|(_, id)| *id == cx.view.me()) && cx.is_due(since + ORPHANED_MS) {
             cx.notice(format!("Migrating to orphaned primary {}", cx.name(orphan)));

@@ -60,7 +60,9 @@ impl Pause {
 
     /// One of this node's replicas has asked for votes.
     pub fn see_election(&mut self) {
-        self.0.iter_mut().for_each(|attempt| attempt.has_asked_for_votes = true);
+        if let Some(attempt) = &mut self.0 {
+            attempt.has_asked_for_votes = true;
+        }
     }
 
     /// An attempt to connect to a node has failed. Without an inbound link either, its process has ended.
@@ -93,7 +95,8 @@ impl Pause {
                 "Manual failover timed out."
             });
         }
-        (self.0, cx.paused) = (None, None);
+        self.0 = None;
+        cx.paused = None;
         true
     }
 }

@@ -73,7 +73,8 @@ impl Restart {
     /// This node may have less data than its replicas, as after a restart.
     pub fn resign_if_primary(&mut self, cx: &Context) {
         if self.serves() && cx.view.myself().is_primary() {
-            (self.phase, self.loaded_offset) = (Phase::Listening, None);
+            self.phase = Phase::Listening;
+            self.loaded_offset = None;
         }
     }
 

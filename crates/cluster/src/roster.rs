@@ -177,7 +177,9 @@ impl Roster {
                 self.prefixes.insert(place, node.id.prefix());
                 self.entries.insert(place, Entry { node: Box::new(node), traits: Traits::default() });
                 self.alarms.insert(place, 0);
-                (self.earliest, self.topics, self.lent) = (None, None, Some(place));
+                self.earliest = None;
+                self.topics = None;
+                self.lent = Some(place);
             }
         }
     }
@@ -187,7 +189,8 @@ impl Roster {
         self.census.replace(self.entries.remove(place).traits, Traits::default());
         self.prefixes.remove(place);
         self.alarms.remove(place);
-        (self.earliest, self.topics) = (None, None);
+        self.earliest = None;
+        self.topics = None;
     }
 
     pub fn census(&mut self) -> Census {
@@ -203,7 +206,8 @@ impl Roster {
 
     /// Notes when the node needs a look, unless it changes before then. `u64::MAX` means never.
     pub fn set_alarm(&mut self, place: Place, moment: u64) {
-        (self.alarms[place], self.earliest) = (moment, None);
+        self.alarms[place] = moment;
+        self.earliest = None;
     }
 
     pub fn set_off_alarms(&mut self) {
@@ -265,7 +269,9 @@ mod tests {
     #[test]
     fn a_change_sets_off_the_alarm_of_that_node() {
         let mut roster = roster_of(&[1, 2, 3]);
-        [30, 10, 20].into_iter().enumerate().for_each(|(place, moment)| roster.set_alarm(place, moment));
+        for (place, moment) in [30, 10, 20].into_iter().enumerate() {
+            roster.set_alarm(place, moment);
+        }
         assert_eq!((roster.next_ringing(0, 9), roster.earliest_alarm()), (None, 10));
         roster.at_mut(2).offset = 1;
         assert_eq!([9, 10].map(|now| roster.next_ringing(0, now)), [Some(2), Some(1)]);

@@ -80,7 +80,8 @@ impl Saving {
         self.finished += 1;
         self.is_failing = !has_succeeded;
         if has_succeeded {
-            (self.revision, self.saved_state) = (revision, Some(saved_state));
+            self.revision = revision;
+            self.saved_state = Some(saved_state);
         } else {
             self.retry_at = now + RETRY_MS;
         }

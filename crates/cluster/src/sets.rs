@@ -5,7 +5,9 @@ use core::ops::RangeInclusive;
 
 fn combine(a: &SlotSet, b: &SlotSet, bits: impl Fn(u8, u8) -> u8) -> SlotSet {
     let mut bytes = *a.as_bytes();
-    bytes.iter_mut().zip(b.as_bytes()).for_each(|(a, b)| *a = bits(*a, *b));
+    for (a, b) in bytes.iter_mut().zip(b.as_bytes()) {
+        *a = bits(*a, *b);
+    }
     SlotSet::from_bytes(&bytes)
 }
 

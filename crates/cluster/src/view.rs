@@ -62,7 +62,9 @@ impl View {
         };
         let mut view = Self::new(node(mine));
         let lines = || file.nodes.iter().filter(|line| line.id == mine.id || !line.flags.has(Flags::HANDSHAKE));
-        lines().filter(|line| line.id != mine.id).for_each(|line| view.insert(node(line)));
+        for line in lines().filter(|line| line.id != mine.id) {
+            view.insert(node(line));
+        }
         // Gossip brings the address of a primary that has no line.
         if let Some(id) = mine.primary.filter(|&id| view.get(id).is_none()) {
             view.insert(Node::new(id, view.myself().shard, Endpoint::default(), Role::Primary, now));
@@ -338,7 +340,8 @@ impl View {
         }
         self.leave_primary(id);
         let node = self.edit(id);
-        (node.role, node.owned) = (Role::Replica(primary), Default::default());
+        node.role = Role::Replica(primary);
+        node.owned = Default::default();
         node.contact.deserves_replica = false;
         if let Some(primary) = primary {
             self.contact(primary).deserves_replica = true;

@@ -7,7 +7,7 @@
 use crate::view::{Open, View};
 use alloc::collections::BTreeSet;
 
-/// See the module's description.
+/// The migrating slots of which the target may have a copy of a key that is still here.
 #[derive(Debug)]
 pub struct Copies {
     under_way: BTreeSet<u16>,

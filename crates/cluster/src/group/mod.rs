@@ -52,7 +52,7 @@ pub enum CommitStatus {
     InDoubt,
 }
 
-/// See the module's description.
+/// This node's part in its shard's commit quorum, if the shard is one.
 #[derive(Debug, Default)]
 pub struct Group {
     state: RoleState,

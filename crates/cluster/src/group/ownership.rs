@@ -16,7 +16,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use base::slots::SlotSet;
 use core::fmt;
 
-/// See the module's description.
+/// The slots of a shard and their moves, as its commit quorum records them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlotOwnership {
     pub epoch: u64,

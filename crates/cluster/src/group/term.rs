@@ -214,9 +214,12 @@ impl Term {
                 "Failover completed: this node leads the commit quorum of its shard, with configEpoch {config_epoch}."
             ));
             self.ownership.install(&mut cx.view, config_epoch);
-            (self.stage, cx.elected_epoch) = (Stage::Serving, Some(config_epoch));
+            self.stage = Stage::Serving;
+            cx.elected_epoch = Some(config_epoch);
             self.copies.follow(&cx.view);
-            self.slots_in_doubt().for_each(|slot| warn_of_doubt(cx, slot));
+            for slot in self.slots_in_doubt() {
+                warn_of_doubt(cx, slot);
+            }
             // An earlier primary may have stopped before it had deleted the keys of slots that it gave away.
             let others = cx.view.voters().filter(|node| node.id != cx.view.me() && node.shard != self.ownership.shard);
             cx.departed = Some(others.fold(SlotSet::default(), |all, node| crate::sets::union(&all, node.slots())));
@@ -251,7 +254,8 @@ impl Term {
                     "Another node claims what this shard's commit quorum owns: configEpoch set to {epoch}. If this repeats, two \
                      shards have one slot: run CLUSTER DELSLOTS on the primary that is to lose it."
                 ));
-                (self.challenge, self.defends_at) = (None, cx.now() + DEFENCE_MS);
+                self.challenge = None;
+                self.defends_at = cx.now() + DEFENCE_MS;
             }
             Some(Challenge::Heard | Challenge::Proving(_)) | None => {}
         }

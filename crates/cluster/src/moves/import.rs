@@ -76,7 +76,8 @@ impl Preparation {
         let (me, epoch) = (cx.view.me(), cx.view.myself().epoch);
         let is_spread = cx.my_claim().0 == epoch && {
             if self.epoch.is_some_and(|spread| spread != epoch) {
-                (self.round, self.epoch) = (Round::default(), Some(epoch));
+                self.round = Round::default();
+                self.epoch = Some(epoch);
             }
             self.round.has_majority(cx, |node| node.id == source)
         };
@@ -92,7 +93,9 @@ impl Preparation {
             if epoch::rise_above(cx, floor, false) {
                 let taken = cx.view.myself().epoch;
                 cx.notice(format!("configEpoch set to {taken} for an import of slots"));
-                (self.round, self.epoch, self.floor) = (Round::default(), Some(taken), None);
+                self.round = Round::default();
+                self.epoch = Some(taken);
+                self.floor = None;
                 return self.poll(cx, source, permissions);
             }
             return false;

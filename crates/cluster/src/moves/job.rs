@@ -102,7 +102,8 @@ impl Job {
 
     /// The job resumes on another stream.
     pub fn reopen(&mut self, id: JobId) {
-        (self.id, self.is_open) = (id, true);
+        self.id = id;
+        self.is_open = true;
     }
 
     /// Has the keys deleted, but for those of slots that this node has got in another way, or has a prepared intent for.

@@ -168,7 +168,8 @@ impl Moves {
             let name = cx.random.id();
             return self.track(cx, name, ranges, false);
         }
-        (self.listed, self.owes_list) = (Some(String::new()), true);
+        self.listed = Some(String::new());
+        self.owes_list = true;
         // A replica may have asked for votes just before the restart.
         if cx.view.replicas_of(cx.view.me()).next().is_some() {
             epoch::see_election(cx);
@@ -401,12 +402,15 @@ impl Moves {
                 }
             }
             MoveEvent::ReplicasChanged { has_valkey } => {
-                (self.owes_list, self.has_valkey_replica) = (self.listed.is_some(), has_valkey);
+                self.owes_list = self.listed.is_some();
+                self.has_valkey_replica = has_valkey;
             }
             MoveEvent::ImportsListed(text) if !cx.leads() => match tracking::read_list(&text) {
                 Some(list) => {
                     self.end_tracking(cx, |job| list.iter().all(|(name, _)| *name != job.record.name));
-                    list.into_iter().for_each(|(name, ranges)| self.track(cx, name, ranges, false));
+                    for (name, ranges) in list {
+                        self.track(cx, name, ranges, false);
+                    }
                 }
                 None => cx.warn("The primary's list of slot imports is damaged, and is ignored."),
             },
@@ -528,7 +532,8 @@ impl Moves {
             if matches!(side, Side::Import(_) | Side::Prepared(_)) && !cx.leads() {
                 // The successor has the keys too, and decides what becomes of them.
                 job.close(cx);
-                (job.record.operation, *side) = (Operation::Tracking, Side::Tracking(Tracking::Following));
+                job.record.operation = Operation::Tracking;
+                *side = Side::Tracking(Tracking::Following);
             }
             let (outcome, state) = match side {
                 Side::Export(_) | Side::OutcomeSender(_) if cx.group.is_passive() => {
@@ -623,7 +628,9 @@ impl Moves {
         let sealed = self.sealed_slots();
         let hidden = union(&hidden, &sealed);
         if (&held, &hidden, &sealed) != (&cx.held, &*self.hidden, &*self.sealed) {
-            (cx.held, *self.hidden, *self.sealed) = (held.clone(), hidden, sealed);
+            cx.held = held.clone();
+            *self.hidden = hidden;
+            *self.sealed = sealed;
             let (held, hidden, sealed) = (Box::new(held), self.hidden.clone(), self.sealed.clone());
             // The actions of this event may count on the restrictions.
             cx.move_actions.insert(0, MoveAction::Restrict { held, sealed, hidden });

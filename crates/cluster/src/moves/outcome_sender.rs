@@ -85,7 +85,8 @@ impl OutcomeSender {
     pub fn cancel(&mut self, cx: &Context) -> bool {
         let is_gone = cx.view.peers().all(|node| node.shard != self.shard);
         if is_gone {
-            (self.outcome, self.stage) = (Outcome::Cancelled, Stage::Abandoned);
+            self.outcome = Outcome::Cancelled;
+            self.stage = Stage::Abandoned;
         }
         is_gone
     }

@@ -93,12 +93,15 @@ impl Record {
 
     pub fn finish(&mut self, cx: &mut Context, outcome: Outcome) {
         let level = if matches!(outcome, Outcome::Failed(_)) { LogLevel::Warning } else { LogLevel::Notice };
-        (self.state, self.message) = match outcome {
+        let (state, message) = match outcome {
             Outcome::Success => ("success", String::new()),
             Outcome::Cancelled => ("cancelled", String::new()),
             Outcome::Failed(why) => ("failed", why),
         };
-        (self.updated, self.unsent_bytes) = (cx.clock.wall, 0);
+        self.state = state;
+        self.message = message;
+        self.updated = cx.clock.wall;
+        self.unsent_bytes = 0;
         let message = if self.message.is_empty() { "none".into() } else { self.message.replace(char::is_control, " ") };
         cx.log(level, format!("Slot migration {} finished. State: {}, Message: {message}", self.title(), self.state));
     }

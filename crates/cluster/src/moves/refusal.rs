@@ -4,7 +4,7 @@ use super::message::MessageError;
 use alloc::string::String;
 use core::fmt;
 
-/// See the module's description. Its text follows `ERR`.
+/// Why a command about moves of slots is refused. Its text follows `ERR`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// The words cannot be read.

@@ -96,7 +96,9 @@ impl Release {
             self.told = self.round.began().or(Some(cx.now()));
             let owners: Vec<_> = cx.view.voters().filter(|node| node.owned.overlaps(slots)).map(Node::id).collect();
             for link in cx.links_to(|node| node.primary() == Some(me)) {
-                owners.iter().for_each(|owner| claims::send_update(cx, link, *owner));
+                for &owner in &owners {
+                    claims::send_update(cx, link, owner);
+                }
             }
         }
         self.round.has_reached(cx, |_| false)

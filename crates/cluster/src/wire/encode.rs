@@ -32,8 +32,12 @@ pub fn encode(header: Option<&Header>, body: &Body<'_>) -> Vec<u8> {
     }
     match body {
         Body::Ping(_) | Body::Pong(_) | Body::Meet(_) => {
-            gossip.iter().for_each(|entry| put_gossip(&mut out, entry));
-            extensions.iter().for_each(|entry| put_extension(&mut out, entry));
+            for entry in gossip.iter() {
+                put_gossip(&mut out, entry);
+            }
+            for entry in extensions.iter() {
+                put_extension(&mut out, entry);
+            }
         }
         Body::Fail(id) => out.extend(id.as_bytes()),
         Body::Publish { channel, message, .. } => {
@@ -84,7 +88,9 @@ fn host_field(host: Option<Host>) -> [u8; IP_LEN] {
         }
         Some(Host::Name(name)) => field[..name.as_str().len()].copy_from_slice(name.as_str().as_bytes()),
         Some(Host::Ip(IpAddr::V6(ip))) => {
-            field.iter_mut().zip(ip.to_string().bytes()).for_each(|(place, byte)| *place = byte)
+            for (place, byte) in field.iter_mut().zip(ip.to_string().bytes()) {
+                *place = byte;
+            }
         }
         None => {}
     }
