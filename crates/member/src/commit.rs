@@ -84,7 +84,7 @@ struct Change {
     offset: u64,
 }
 
-/// What a reply waits for. Of two tickets of one round, the greater covers both.
+/// What a reply waits for. Of two barriers of one round, the greater covers both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReplyBarrier {
     change: Change,
@@ -244,6 +244,17 @@ impl CommitGate {
             }
             true
         });
+    }
+
+    /// Held output leaves in order.
+    pub fn check_invariants(&self) {
+        for &client in &self.waiting {
+            let pending = &self.pending[client as usize];
+            if let (Some(first), Some(last)) = (pending.front(), pending.back()) {
+                assert!(first.output.start < last.output.end, "held output is in order, and not empty");
+                assert!(first.since_ns <= last.since_ns, "the first held output is the oldest");
+            }
+        }
     }
 
     /// Refuses all output that waits for a commit quorum.

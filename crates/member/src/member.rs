@@ -85,7 +85,30 @@ impl Member {
     }
 
     /// Something happened outside.
+    #[inline]
     pub fn handle(&mut self, now: Now, event: Event) {
+        self.dispatch(now, event);
+        self.check_after_event();
+    }
+
+    /// Checks the rules that hold between any two calls, whatever peers, files and clients have said.
+    ///
+    /// # Panics
+    /// With the rule that is broken.
+    pub fn check_invariants(&self) {
+        self.quorum.role_state.check_invariants(&self.cx);
+        self.committer.gate.check_invariants();
+    }
+
+    #[inline]
+    fn check_after_event(&self) {
+        // A planted fault is for the simulator's checkers to find.
+        if cfg!(debug_assertions) && !repl::mutants::is_any_broken() {
+            self.check_invariants();
+        }
+    }
+
+    fn dispatch(&mut self, now: Now, event: Event) {
         let Self { cx, committer, quorum, restart, sentinels, .. } = self;
         match event {
             Event::Start(start) => self.start(now, *start),
@@ -469,12 +492,16 @@ impl Member {
     /// # Errors
     /// If the client's state is malformed.
     pub fn introduce(&mut self, now: Now, client: ReplicaId, from: Introduction) -> Result<String, PeerError> {
-        self.quorum.introduce(now, client, from, &mut self.cx)
+        let answer = self.quorum.introduce(now, client, from, &mut self.cx);
+        self.check_after_event();
+        answer
     }
 
     /// `QUORUM`.
     pub fn answer_peer(&mut self, now: Now, request: PeerRequest) -> PeerAnswer {
-        self.quorum.answer(now, request, &mut self.cx)
+        let answer = self.quorum.answer(now, request, &mut self.cx);
+        self.check_after_event();
+        answer
     }
 
     /// `FAILOVER`, or without a request `FAILOVER ABORT`.

@@ -121,6 +121,16 @@ impl ConfigEntry {
         (config.voters.len() != 1).then_some(config)
     }
 
+    /// The same limits as those of [`ConfigEntry::parse`], so that every other member accepts the entry.
+    pub fn check_invariants(&self) {
+        assert!(self.epoch > 0, "epochs count from 1");
+        assert!(self.voters.len() <= VOTERS_MAX, "a list has at most {VOTERS_MAX} voters");
+        assert!(self.voters.len() != 1, "no voter is its own majority");
+        for (at, voter) in self.voters.iter().enumerate() {
+            assert!(self.voters[..at].iter().all(|earlier| earlier.id != voter.id), "a list names each voter once");
+        }
+    }
+
     /// As the stream has it: a plain `PING` to other products.
     pub fn encode(&self) -> Vec<u8> {
         let text = self.to_string();

@@ -168,6 +168,16 @@ impl Identity {
 
     // Epochs.
 
+    pub fn check_invariants(&self) {
+        assert!(self.vote.epoch <= self.promised, "a vote implies the promise of its epoch");
+        assert!(self.with_primary <= self.promised, "the epoch of a known primary has been promised");
+    }
+
+    /// Whether the server has promised this epoch, or as much of it as one message can make it believe.
+    pub fn has_observed(&self, epoch: u64) -> bool {
+        epoch.min(FREE_EPOCHS) <= self.promised
+    }
+
     pub fn promised(&self) -> u64 {
         self.promised
     }

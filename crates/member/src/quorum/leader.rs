@@ -87,12 +87,25 @@ impl Leader {
 
     /// Appends a record, which applies at once.
     pub fn append(&mut self, now_ms: i64, config: ConfigEntry, local: &mut LocalVoter, cx: &mut Context) {
+        // This stays on in release builds: other members would ignore a malformed entry, and keep counting the old list.
+        config.check_invariants();
         cx.node.record(&config.encode());
         self.config_end = cx.node.offset();
         self.counted = None;
         self.probes.count(now_ms, &config, local.id());
         self.probes.retry();
         local.affiliation = Affiliation::member(config, self.config_end);
+    }
+
+    /// The stream ends at `end`.
+    pub fn check_invariants(&self, end: u64) {
+        assert!(self.first_end <= self.config_end && self.config_end <= end, "the entries are in the stream, in order");
+        assert!(self.majority_has <= end, "no majority has more than the primary");
+        if let Some(commit) = self.commit {
+            assert!(self.first_end <= commit, "nothing commits before the first entry of the epoch");
+            assert!(commit <= end, "only what was written commits");
+        }
+        assert!(self.probes.confirmed() < self.probes.next_number(), "only a probe that has left is confirmed");
     }
 
     /// The last record has the slot ownership with this number.
@@ -227,6 +240,7 @@ impl Leader {
         let reached_by = |count| config.reached_by(count, |id| offset_of(id).unwrap_or(0));
         let reached = reached_by(needed);
         self.majority_has = if needed > config.majority() { reached_by(config.majority()) } else { reached };
+        assert!(reached <= end, "only what was written commits");
         self.commit_up_to(reached, config.epoch, cx);
         self.watch_progress(now_ms, end, cx);
     }

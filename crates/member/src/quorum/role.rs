@@ -149,6 +149,29 @@ impl RoleState {
         self.local.peer_state(now_ms, cx, role)
     }
 
+    /// See [`Member::check_invariants`](crate::Member::check_invariants).
+    pub fn check_invariants(&self, cx: &Context) {
+        let identity = &self.local.identity;
+        identity.check_invariants();
+        if let Affiliation::Member { config, floor, config_end } = &self.local.affiliation {
+            config.check_invariants();
+            assert!(floor.epoch == config.epoch && floor.offset >= *config_end, "the floor includes the last entry");
+            assert!(identity.has_observed(config.epoch), "the epoch of the data has been observed");
+        }
+        match &self.role {
+            Role::Leader(leader) => {
+                let config = self.local.affiliation.config().expect("a primary has its entry");
+                assert_eq!(config.epoch, identity.promised(), "a primary has promised no later epoch");
+                assert!(!cx.node.is_replica(), "a primary follows nobody");
+                leader.check_invariants(cx.node.offset());
+            }
+            Role::Follower(_, election) => {
+                assert!(self.is_bound() || !election.is_candidate(), "only a member of a group is a candidate");
+                assert!(!self.is_congested, "only a primary is congested");
+            }
+        }
+    }
+
     /// Somebody of this server's group has promised this epoch (rule 5).
     pub fn observe_epoch(&mut self, now: Now, epoch: u64, who: &str, cx: &mut Context) {
         if epoch > self.local.identity.promised() {
