@@ -1,5 +1,6 @@
 //! Everything that goes into a [`Member`](crate::Member) and comes out of it.
 
+use crate::clocks::FreshTime;
 use crate::commit::Refused;
 use crate::discovery::Answer;
 use crate::quorum;
@@ -20,6 +21,14 @@ pub struct Now {
     pub ns: u64,
     /// The time of day, Unix seconds.
     pub unix_s: i64,
+}
+
+impl Now {
+    /// [`Now::ns`] as the time of the commit quorum's timers.
+    #[inline]
+    pub(crate) fn fresh(self) -> FreshTime {
+        FreshTime::from_ns(self.ns)
+    }
 }
 
 /// The options that a member acts on.

@@ -17,6 +17,7 @@
 //! quorum what a majority has. In a quorum each reply in the first three rows also waits for a probe, and is never replaced by an error.
 
 use crate::api::Action;
+use crate::clocks::FreshTime;
 use crate::context::Context;
 use ahash::AHasher;
 use aof::{Aof, CommitSeq, Verdict};
@@ -121,7 +122,7 @@ struct Pending {
 pub(crate) struct Held {
     pub bytes: usize,
     /// Since when the oldest waits, by [`Now::ns`](crate::Now::ns) in milliseconds.
-    pub since_ms: Option<i64>,
+    pub since_ms: Option<FreshTime>,
     /// The latest probe that any of it waits for.
     pub probe: u64,
 }
@@ -236,7 +237,7 @@ impl CommitGate {
                 return false;
             }
             if last.barrier.probe > 0 {
-                let since_ms = (first.since_ns / 1_000_000) as i64;
+                let since_ms = FreshTime::from_ns(first.since_ns);
                 self.held.since_ms = Some(self.held.since_ms.map_or(since_ms, |oldest_ms| oldest_ms.min(since_ms)));
                 let shared = last.shared_before + last.output.shared_bytes - first.shared_before;
                 self.held.bytes += last.output.end - first.output.start + shared;

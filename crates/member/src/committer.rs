@@ -1,6 +1,7 @@
 //! Joins the append-only file and the commit quorum to the commit gate: each step of either may release or refuse replies.
 
 use crate::api::{Action, Now};
+use crate::clocks::BootTime;
 use crate::commit::{CommitGate, CommitPoint, Gate, ReplyBarrier};
 use crate::context::Context;
 use crate::quorum::{Process, Quorum};
@@ -55,7 +56,7 @@ impl Committer {
     pub fn commit(
         &mut self,
         now: Now,
-        boot_ms: i64,
+        boot_ms: BootTime,
         quorum: &mut Quorum,
         cx: &mut Context,
         local: &mut Vec<(u64, Vec<u8>)>,

@@ -17,6 +17,7 @@
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
 mod api;
+mod clocks;
 mod commit;
 mod committer;
 mod context;
@@ -35,6 +36,7 @@ mod stop;
 mod tests;
 
 pub use api::{Action, EngineState, Event, HostPort, Loaded, Now, PromoteError, SaveState, Settings, Start, SyncError};
+pub use clocks::{BootTime, FreshTime};
 pub use commit::{Access, Gate, Output, Refused, ReplyBarrier};
 pub use discovery::Answer;
 pub use feeder::Feeder;

@@ -1,6 +1,7 @@
 //! The state machine itself: it routes each event to the part that decides it.
 
 use crate::api::{Action, EngineState, Event, HostPort, Loaded, Now, PromoteError, Settings, Start, SyncError};
+use crate::clocks::BootTime;
 use crate::commit::Gate;
 use crate::committer::{Committer, aof_context};
 use crate::context::Context;
@@ -391,7 +392,7 @@ impl Member {
 
     /// Takes note of this round's changes: those in the log, and the `local` ones, which it drains. If they are not committed yet, the
     /// driver must show the gate all new replies. `boot_ms` is a clock that also counts a suspension, read after the batch.
-    pub fn commit(&mut self, now: Now, boot_ms: i64, local: &mut Vec<(u64, Vec<u8>)>) -> Option<Gate<'_>> {
+    pub fn commit(&mut self, now: Now, boot_ms: BootTime, local: &mut Vec<(u64, Vec<u8>)>) -> Option<Gate<'_>> {
         self.committer.commit(now, boot_ms, &mut self.quorum, &mut self.cx, local)
     }
 

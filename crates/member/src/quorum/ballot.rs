@@ -5,6 +5,7 @@ use super::local::LocalVoter;
 use super::timers::Timer;
 use super::wire::{PeerState, Reply, Request};
 use crate::api::HostPort;
+use crate::clocks::FreshTime;
 use crate::context::Context;
 use repl::Link;
 use repl::mutants::{Mutant, breaks};
@@ -15,7 +16,7 @@ use std::collections::BTreeMap;
 pub enum Outcome {
     /// An earlier primary may hold a lease until this time.
     Won {
-        not_before_ms: i64,
+        not_before_ms: FreshTime,
     },
     Lost(&'static str),
 }
@@ -25,25 +26,25 @@ pub enum Outcome {
 pub struct Fetch {
     pub source: HostPort,
     /// The offset when it last changed, and that time.
-    moved: (u64, i64),
+    moved: (u64, FreshTime),
 }
 
 impl Fetch {
-    pub fn begin(now_ms: i64, steady_ms: i64, source: HostPort, cx: &mut Context) -> Self {
+    pub fn begin(now_ms: FreshTime, steady_ms: i64, source: HostPort, cx: &mut Context) -> Self {
         cx.notice(format!("Commit quorum: fetching from {}:{}, whose data is the furthest", source.0, source.1));
         cx.node.follow(steady_ms, source.0.clone(), source.1);
         Self { source, moved: (cx.node.offset(), now_ms) }
     }
 
     /// Whether data has stopped coming. A full sync watches the time itself.
-    pub fn is_stalled(&mut self, now_ms: i64, cx: &Context) -> bool {
+    pub fn is_stalled(&mut self, now_ms: FreshTime, cx: &Context) -> bool {
         if cx.node.offset() != self.moved.0 || cx.node.link().and_then(Link::receiving).is_some() {
             self.moved = (cx.node.offset(), now_ms);
         }
         now_ms - self.moved.1 > Timer::FetchStall.ms()
     }
 
-    pub fn moved_ms(&self) -> i64 {
+    pub fn moved_ms(&self) -> FreshTime {
         self.moved.1
     }
 }
@@ -55,14 +56,14 @@ pub struct Ballot {
     /// The record at the beginning.
     first: ConfigEntry,
     /// The addresses that have been asked, and when.
-    asked: BTreeMap<HostPort, i64>,
+    asked: BTreeMap<HostPort, FreshTime>,
     promises: BTreeMap<HostPort, (Id, Position)>,
     /// The addresses that have shown a sign of life during this candidacy.
     alive: Vec<HostPort>,
-    not_before_ms: i64,
-    refused_ms: Option<i64>,
+    not_before_ms: FreshTime,
+    refused_ms: Option<FreshTime>,
     /// Since when the candidate could win.
-    able_ms: Option<i64>,
+    able_ms: Option<FreshTime>,
     pub fetch: Option<Fetch>,
 }
 
@@ -103,7 +104,7 @@ impl Ballot {
         }
     }
 
-    pub fn hear(&mut self, now_ms: i64, address: HostPort, request: &Request, reply: Reply) {
+    pub fn hear(&mut self, now_ms: FreshTime, address: HostPort, request: &Request, reply: Reply) {
         let is_ours = matches!(request, Request::Elect { epoch, .. } if *epoch == self.epoch);
         match reply {
             Reply::Promise(PeerState { id, position: Some(position), silent_ms, .. }) if is_ours => {
@@ -123,7 +124,7 @@ impl Ballot {
     /// Asks for votes, fetches, and decides. Returns nothing while the candidacy continues.
     pub fn advance(
         &mut self,
-        now_ms: i64,
+        now_ms: FreshTime,
         steady_ms: i64,
         local: &mut LocalVoter,
         cx: &mut Context,
@@ -181,7 +182,7 @@ impl Ballot {
     }
 
     /// Rule 7: asks each voter once. The source of a fetch is asked again and again, which shows that it is still there.
-    fn request_votes(&mut self, now_ms: i64, group: Id, local: &mut LocalVoter, cx: &mut Context) {
+    fn request_votes(&mut self, now_ms: FreshTime, group: Id, local: &mut LocalVoter, cx: &mut Context) {
         let request = Request::Elect { group, epoch: self.epoch, candidate: local.id() };
         for address in local.voter_addresses() {
             let is_due = match self.asked.get(&address) {
@@ -232,13 +233,13 @@ impl Ballot {
 
     /// A candidate that could win waits briefly for the other voters, and for the data of one that is ahead. Safety needs neither, but
     /// a voter that is ahead of the winner needs a full sync.
-    fn waits_before_winning(&mut self, now_ms: i64, is_any_ahead: bool, local: &LocalVoter) -> bool {
+    fn waits_before_winning(&mut self, now_ms: FreshTime, is_any_ahead: bool, local: &LocalVoter) -> bool {
         let waited_ms = now_ms - *self.able_ms.get_or_insert(now_ms);
         let has_stragglers = self.alive.iter().any(|address| self.awaits_vote(address, local));
         has_stragglers && waited_ms < Timer::Stragglers.ms() || is_any_ahead && waited_ms < Timer::OptionalFetch.ms()
     }
 
-    fn expects_votes(&self, now_ms: i64, local: &LocalVoter) -> bool {
+    fn expects_votes(&self, now_ms: FreshTime, local: &LocalVoter) -> bool {
         self.asked.keys().any(|address| self.awaits_vote(address, local))
             && self.refused_ms.is_none_or(|at_ms| now_ms - at_ms < Timer::AfterRefusal.ms())
     }

@@ -11,6 +11,7 @@ use super::peers::{Contact, Peers};
 use super::timers::Timer;
 use super::wire::Request;
 use crate::api::HostPort;
+use crate::clocks::FreshTime;
 use crate::context::Context;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -22,7 +23,7 @@ const OTHER_HINTS_MAX: usize = 2 * VOTERS_MAX;
 #[derive(Debug)]
 struct Told<T> {
     what: T,
-    at_ms: i64,
+    at_ms: FreshTime,
 }
 
 /// What a survey needs to know about this server.
@@ -46,12 +47,12 @@ pub struct Directory {
     /// The voters that each member reaches, and where.
     reaches: BTreeMap<Id, Told<Vec<Voter>>>,
     /// When each address was last asked.
-    asked_ms: BTreeMap<HostPort, i64>,
+    asked_ms: BTreeMap<HostPort, FreshTime>,
 }
 
 impl Directory {
     /// A member of this group is said to be at this address.
-    pub fn add_hint(&mut self, now_ms: i64, Voter { id, address }: Voter, config: Option<&ConfigEntry>) {
+    pub fn add_hint(&mut self, now_ms: FreshTime, Voter { id, address }: Voter, config: Option<&ConfigEntry>) {
         let is_voter = config.is_some_and(|config| config.lists(id));
         if is_voter || self.hints.contains_key(&id) || self.hints.len() < OTHER_HINTS_MAX {
             self.hints.insert(id, Told { what: address, at_ms: now_ms });
@@ -59,7 +60,7 @@ impl Directory {
     }
 
     /// A member of this group has answered `PEERS`.
-    pub fn hear(&mut self, now_ms: i64, from: Id, found: Vec<Voter>, config: Option<&ConfigEntry>) {
+    pub fn hear(&mut self, now_ms: FreshTime, from: Id, found: Vec<Voter>, config: Option<&ConfigEntry>) {
         for voter in &found {
             self.add_hint(now_ms, voter.clone(), config);
         }
@@ -100,7 +101,7 @@ impl Directory {
     }
 
     /// Asks the addresses that are due. Call it with each tick.
-    pub fn survey(&mut self, now_ms: i64, survey: Survey, peers: &mut Peers, cx: &mut Context) {
+    pub fn survey(&mut self, now_ms: FreshTime, survey: Survey, peers: &mut Peers, cx: &mut Context) {
         self.hints.retain(|id, told| now_ms - told.at_ms < Timer::Hint.ms() && *id != survey.own_id);
         self.reaches.retain(|_, told| now_ms - told.at_ms < Timer::Hint.ms());
         let addresses = self.addresses_to_ask(&survey, peers, cx);
@@ -110,11 +111,11 @@ impl Directory {
             let is_wrong = listed.zip(peers.id_at(&address)).is_some_and(|(voter, id)| voter.id != id);
             if is_wrong && address.0.parse::<IpAddr>().is_err() {
                 // The name may lead to the right server by now, but an open link keeps the address that it had.
-                peers.close_if_older(now_ms - Timer::Survey.ms(), &address, cx);
+                peers.close_if_older(now_ms, Timer::Survey.ms(), &address, cx);
             }
             let has_answered = matches!(peers.contact(&address), Contact::Answers(_));
             let period_ms = if has_answered { Timer::Survey.ms() } else { Timer::VoterSearch.ms() };
-            let is_due = self.asked_ms.get(&address).is_none_or(|at_ms| now_ms - at_ms >= period_ms);
+            let is_due = self.asked_ms.get(&address).is_none_or(|&at_ms| now_ms - at_ms >= period_ms);
             let request = if peers.knows_peers(&address) { survey.request.clone() } else { Request::Status };
             if is_due && !peers.awaits(&address, |open| *open == request) && peers.ask(now_ms, cx, &address, request) {
                 self.asked_ms.insert(address, now_ms);

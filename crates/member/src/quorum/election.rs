@@ -16,6 +16,7 @@ use super::poll::Poll;
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState, Reply, Request};
 use crate::api::HostPort;
+use crate::clocks::FreshTime;
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
 use std::cmp::Reverse;
@@ -56,7 +57,7 @@ struct Ordered {
     order: Order,
     /// The latest epoch that had a primary when the order came. A later primary ends the order.
     epoch: u64,
-    progress_ms: i64,
+    progress_ms: FreshTime,
 }
 
 #[derive(Debug, Default)]
@@ -84,7 +85,7 @@ pub enum Decision {
     },
     Lead {
         epoch: u64,
-        not_before_ms: i64,
+        not_before_ms: FreshTime,
     },
     Found {
         epoch: u64,
@@ -94,7 +95,7 @@ pub enum Decision {
 /// What an election needs to know about the server.
 #[derive(Clone, Copy, Debug)]
 pub struct ElectionInputs {
-    pub now_ms: i64,
+    pub now_ms: FreshTime,
     /// [`Now::ms`](crate::Now::ms), for the node.
     pub steady_ms: i64,
     /// A primary of this epoch or an earlier one is no reason to change the link.
@@ -107,7 +108,7 @@ pub struct ElectionInputs {
 pub struct Election {
     phase: Phase,
     order: Option<Ordered>,
-    next_ms: i64,
+    next_ms: FreshTime,
     /// How often in a row the server has left the candidacy to a better one.
     deferrals: usize,
     /// How many polls in a row have shown a later epoch and not its primary.
@@ -115,9 +116,9 @@ pub struct Election {
     /// The last poll had an answer from every voter of a full list.
     has_seen_all: bool,
     /// Since when no poll has had that.
-    lacks_voter_ms: Option<i64>,
+    lacks_voter_ms: Option<FreshTime>,
     /// Since when all polls show that no election can be won, and whether the log says so.
-    blocked: Option<(i64, bool)>,
+    blocked: Option<(FreshTime, bool)>,
 }
 
 impl Election {
@@ -135,7 +136,7 @@ impl Election {
     }
 
     /// Whether a voter has been missing for so long that the primary would replace it.
-    pub fn has_seen_vacancy(&self, now_ms: i64, cx: &Context) -> bool {
+    pub fn has_seen_vacancy(&self, now_ms: FreshTime, cx: &Context) -> bool {
         self.lacks_voter_ms.is_some_and(|since_ms| now_ms - since_ms > cx.settings.replication.timeout_ms)
     }
 
@@ -144,7 +145,7 @@ impl Election {
         self.order.is_some_and(|ordered| ordered.order.is_force())
     }
 
-    pub fn order(&mut self, now_ms: i64, steady_ms: i64, order: Order, local: &LocalVoter, cx: &mut Context) {
+    pub fn order(&mut self, now_ms: FreshTime, steady_ms: i64, order: Order, local: &LocalVoter, cx: &mut Context) {
         if order.is_force() {
             self.abort_candidacy(steady_ms, cx);
         } else if self.is_forced() {
@@ -159,12 +160,12 @@ impl Election {
     }
 
     /// The server has another link now, or none: whatever was under way is over. It does not poll before `next_ms`.
-    pub fn cancel(&mut self, next_ms: i64) {
+    pub fn cancel(&mut self, next_ms: FreshTime) {
         *self = Self { next_ms, ..Self::default() };
     }
 
     /// Another candidate has this server's promise, and gets time to use it.
-    pub fn yield_to_candidate(&mut self, now_ms: i64, steady_ms: i64, cx: &mut Context) {
+    pub fn yield_to_candidate(&mut self, now_ms: FreshTime, steady_ms: i64, cx: &mut Context) {
         self.abort_candidacy(steady_ms, cx);
         self.next_ms = now_ms + Timer::PrimarySearch.ms();
         self.deferrals = 0;
@@ -179,7 +180,7 @@ impl Election {
     }
 
     /// When the next step is due, if no answer comes before.
-    pub fn next_ms(&self, now_ms: i64, local: &LocalVoter, cx: &Context) -> Option<i64> {
+    pub fn next_ms(&self, now_ms: FreshTime, local: &LocalVoter, cx: &Context) -> Option<FreshTime> {
         match self.phase {
             Phase::Idle => self.due_ms(local, cx),
             Phase::Polling(_) | Phase::Candidate(..) | Phase::Forcing(..) => Some(now_ms + Timer::Stragglers.ms() / 2),
@@ -187,7 +188,7 @@ impl Election {
     }
 
     /// When the next poll begins.
-    fn due_ms(&self, local: &LocalVoter, cx: &Context) -> Option<i64> {
+    fn due_ms(&self, local: &LocalVoter, cx: &Context) -> Option<FreshTime> {
         let after_ms = cx.settings.quorum.failover_after_ms;
         if self.order.is_some() || cx.node.primary().is_none() || !local.is_listed() {
             Some(self.next_ms)
@@ -196,7 +197,12 @@ impl Election {
         }
     }
 
-    pub fn hear(&mut self, now_ms: i64, Exchange { address, request, sent_ms, reply }: Exchange, local: &LocalVoter) {
+    pub fn hear(
+        &mut self,
+        now_ms: FreshTime,
+        Exchange { address, request, sent_ms, reply }: Exchange,
+        local: &LocalVoter,
+    ) {
         let is_foreign =
             reply.state().is_some_and(|state| state.group != local.affiliation.group() || state.id == local.id());
         match (&mut self.phase, reply) {
@@ -209,7 +215,7 @@ impl Election {
 
     /// Whether [`Election::step`] has anything to do.
     #[inline]
-    pub fn is_due(&self, now_ms: i64, local: &LocalVoter, cx: &Context) -> bool {
+    pub fn is_due(&self, now_ms: FreshTime, local: &LocalVoter, cx: &Context) -> bool {
         !matches!(self.phase, Phase::Idle) || self.due_ms(local, cx).is_some_and(|due_ms| now_ms >= due_ms)
     }
 
@@ -258,7 +264,7 @@ impl Election {
         }
     }
 
-    fn begin_poll(&mut self, now_ms: i64, local: &mut LocalVoter, cx: &mut Context) {
+    fn begin_poll(&mut self, now_ms: FreshTime, local: &mut LocalVoter, cx: &mut Context) {
         let timeout_ms = cx.settings.replication.timeout_ms;
         if self.order.take_if(|ordered| now_ms - ordered.progress_ms > timeout_ms).is_some() {
             cx.warn("Commit quorum: no longer a candidate, since it has made no progress for repl-timeout");
@@ -338,7 +344,7 @@ impl Election {
         self.step(at, local, cx)
     }
 
-    fn schedule_poll(&mut self, now_ms: i64, local: &mut LocalVoter, cx: &Context) {
+    fn schedule_poll(&mut self, now_ms: FreshTime, local: &mut LocalVoter, cx: &Context) {
         let can_campaign = local.has_data(cx) && (local.is_listed() || cx.node.primary().is_none());
         let pause_ms = if self.order.is_some() || can_campaign {
             Timer::PollPause.ms() + local.random_ms(Timer::PollPause.ms())
@@ -444,7 +450,7 @@ impl Election {
     }
 
     /// Whether a known member may have more data than the answers of this poll show (rule 14).
-    fn must_wait_to_force(&mut self, now_ms: i64, poll: &Poll, local: &LocalVoter) -> bool {
+    fn must_wait_to_force(&mut self, now_ms: FreshTime, poll: &Poll, local: &LocalVoter) -> bool {
         if breaks(Mutant::QuorumForcesPastLoading) {
             return false;
         }
@@ -462,7 +468,7 @@ impl Election {
     }
 
     /// Logs once why polls lead to no primary, if that lasts.
-    fn explain(&mut self, now_ms: i64, poll: &Poll, local: &LocalVoter, cx: &mut Context) {
+    fn explain(&mut self, now_ms: FreshTime, poll: &Poll, local: &LocalVoter, cx: &mut Context) {
         let Some(why) = obstacle(poll, self.is_ordered(), local, cx) else {
             self.blocked = None;
             return;
@@ -516,7 +522,7 @@ impl Election {
     /// Rule 18: a majority has lost the primary, and each better voter has had two polls' time to campaign first.
     fn reason_from_silence(
         &mut self,
-        now_ms: i64,
+        now_ms: FreshTime,
         poll: &Poll,
         config: &ConfigEntry,
         local: &LocalVoter,

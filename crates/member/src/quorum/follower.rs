@@ -5,6 +5,7 @@ use super::local::LocalVoter;
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState};
 use crate::api::{Action, HostPort};
+use crate::clocks::FreshTime;
 use crate::context::Context;
 use repl::LinkState;
 use repl::mutants::{Mutant, breaks};
@@ -34,7 +35,7 @@ pub struct Follower {
     /// The address that the protocol, and no operator, has last made it follow.
     followed_address: Option<HostPort>,
     /// Since when each probe has found this voter linked to a replica.
-    chained_ms: Option<i64>,
+    chained_ms: Option<FreshTime>,
 }
 
 fn offer(state: &PeerState) -> (Id, bool) {
@@ -120,7 +121,7 @@ impl Follower {
 
     /// A probe has come from the primary of the epoch that the server follows already. Returns whether its link does not lead there: the
     /// primary has learned of another address of its own, or a name or an operator has led this voter to a replica (rule 25).
-    pub fn is_misled(&mut self, now_ms: i64, primary: &HostPort, local: &LocalVoter, cx: &Context) -> bool {
+    pub fn is_misled(&mut self, now_ms: FreshTime, primary: &HostPort, local: &LocalVoter, cx: &Context) -> bool {
         let source = self.present(cx).and_then(|handshake| handshake.source.flatten());
         let is_chained =
             local.is_listed() && cx.node.is_linked() && source.is_some_and(|at| at.role != PeerRole::Primary);

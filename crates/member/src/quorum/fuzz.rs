@@ -81,7 +81,7 @@ impl Server {
     fn pass(&mut self, ms: i64) {
         self.ms += ms;
         self.handle(crate::Event::Tick { has_sentinel_subscriber: false });
-        self.member.commit(self.now(), self.ms, &mut Vec::new());
+        self.member.commit(self.now(), crate::BootTime::from_ms(self.ms), &mut Vec::new());
         self.handle(crate::Event::Append);
         while let Some(action) = self.member.poll() {
             let crate::Action::Quorum(action) = action else { continue };

@@ -11,7 +11,6 @@ use super::follower::Follower;
 use super::force::{self, Sighting};
 use super::identity::Found;
 use super::leader::Origin;
-use super::local::fresh_ms;
 use super::peers::Exchange;
 use super::role::{Intent, Role, RoleState};
 use super::timers::Timer;
@@ -21,6 +20,7 @@ use super::voters::Voters;
 use super::wire::{PeerState, Reply, Request, STATE_FORM};
 use super::{report, requests, shard};
 use crate::api::{self, Now};
+use crate::clocks::{BootTime, FreshTime};
 use crate::commit::{CommitPoint, Held};
 use crate::context::Context;
 use aof::Aof;
@@ -56,10 +56,10 @@ pub(crate) struct Quorum {
     life: Life,
     upstream: Upstream,
     /// The last round, and the end of the last stall.
-    round_ms: i64,
-    awake_ms: i64,
+    round_ms: FreshTime,
+    awake_ms: FreshTime,
     /// The clock of leases after the last batch.
-    boot_ms: i64,
+    boot_ms: BootTime,
 }
 
 impl Quorum {
@@ -70,9 +70,9 @@ impl Quorum {
             complaints: Complaints::default(),
             life: Life::Loading,
             upstream: Upstream::default(),
-            round_ms: 0,
-            awake_ms: 0,
-            boot_ms: 0,
+            round_ms: FreshTime::default(),
+            awake_ms: FreshTime::default(),
+            boot_ms: BootTime::default(),
         }
     }
 
@@ -89,7 +89,7 @@ impl Quorum {
 
     /// How long the driver may wait, milliseconds.
     pub fn waits_ms(&self, now: Now, cx: &Context) -> Option<i64> {
-        let now_ms = fresh_ms(now);
+        let now_ms = now.fresh();
         let at_ms = match &self.role_state.role {
             _ if self.life != Life::Running => None,
             _ if self.role_state.has_news || self.role_state.gives_up && !cx.engine.script_suspended => Some(now_ms),
@@ -123,7 +123,7 @@ impl Quorum {
     /// Returns whether the last run was in a group.
     pub fn start(&mut self, now: Now, start: Start) -> bool {
         self.role_state.size = start.voters;
-        self.role_state.local.probed_ms = fresh_ms(now);
+        self.role_state.local.probed_ms = now.fresh();
         self.role_state.intent = if start.voters > 0 { Intent::AwaitGroup } else { Intent::Serve };
         let has_file = start.voter_file.is_some();
         let remembered = Id::parse(&start.group).filter(|_| start.voters > 0);
@@ -210,7 +210,7 @@ impl Quorum {
     pub fn serve(&mut self, now: Now, is_empty: bool) {
         self.role_state.has_keys = !is_empty;
         self.life = Life::Running;
-        self.round_ms = fresh_ms(now);
+        self.round_ms = now.fresh();
         self.role_state.has_news = self.is_active();
     }
 
@@ -230,7 +230,7 @@ impl Quorum {
     // Events.
 
     pub fn handle(&mut self, now: Now, event: Event, cx: &mut Context) {
-        let now_ms = fresh_ms(now);
+        let now_ms = now.fresh();
         match event {
             Event::Address { host, port } => self.role_state.local.announced = (host, port),
             Event::ConfigEntry(text) => {
@@ -277,7 +277,7 @@ impl Quorum {
         let config = local.affiliation.config().expect("a primary has its entry");
         if epoch == config.epoch && offset <= cx.node.offset() && cx.node.replicas().get(replica).is_some() {
             cx.node.contact_mut(replica, "").is_member = true;
-            leader.acknowledge(fresh_ms(now), id, offset, config.lists(id));
+            leader.acknowledge(now.fresh(), id, offset, config.lists(id));
         }
         true
     }
@@ -287,7 +287,7 @@ impl Quorum {
         if let Some(state) = exchange.reply.state() {
             self.role_state.observe_peer(now, state, cx);
         }
-        let now_ms = fresh_ms(now);
+        let now_ms = now.fresh();
         let RoleState { role, local, .. } = &mut self.role_state;
         match (role, &exchange.request, &exchange.reply) {
             (_, _, Reply::Peers(state, found)) => {
@@ -313,7 +313,7 @@ impl Quorum {
 
     /// What the handshake says about this server.
     pub fn introduction(&mut self, now: Now, cx: &Context) -> String {
-        let state = self.role_state.peer_state(fresh_ms(now), cx);
+        let state = self.role_state.peer_state(now.fresh(), cx);
         if let Role::Follower(follower, _) = &mut self.role_state.role {
             follower.introduced(&state, cx);
         }
@@ -368,7 +368,7 @@ impl Quorum {
             self.role_state.observe_peer(now, &state, cx);
             self.voters.introduce(client, state, from.own_ip);
         }
-        Ok(self.role_state.peer_state(fresh_ms(now), cx).to_string())
+        Ok(self.role_state.peer_state(now.fresh(), cx).to_string())
     }
 
     fn why_no_member(&self, state: &PeerState, has_right: bool) -> Option<PeerError> {
@@ -427,7 +427,7 @@ impl Quorum {
 
     /// The offset and the probe that this round's replies wait for, if any. `boot_ms` was read after the batch.
     #[inline]
-    pub fn barrier(&mut self, boot_ms: i64, cx: &Context) -> Option<CommitPoint> {
+    pub fn barrier(&mut self, boot_ms: BootTime, cx: &Context) -> Option<CommitPoint> {
         let boot_ms = self.advance_lease_clock(boot_ms);
         match &mut self.role_state.role {
             _ if self.role_state.gives_up => Some(CommitPoint::ALL),
@@ -441,7 +441,7 @@ impl Quorum {
 
     /// Rule 16: a lease is checked after the commands have run, since a stall during the batch may have outlasted it.
     #[inline]
-    fn advance_lease_clock(&mut self, boot_ms: i64) -> i64 {
+    fn advance_lease_clock(&mut self, boot_ms: BootTime) -> BootTime {
         if breaks(Mutant::QuorumClockBeforeBatch) {
             return std::mem::replace(&mut self.boot_ms, boot_ms);
         }
@@ -455,7 +455,7 @@ impl Quorum {
         if self.life != Life::Running {
             return;
         }
-        let (local, now_ms) = (&mut self.role_state.local, fresh_ms(now));
+        let (local, now_ms) = (&mut self.role_state.local, now.fresh());
         self.role_state.has_news = false;
         if now_ms - std::mem::replace(&mut self.round_ms, now_ms) > Timer::Stall.ms() {
             self.awake_ms = now_ms;
@@ -490,7 +490,7 @@ impl Quorum {
     /// A primary probes (rule 16), times out (rule 17), ends its group (rule 12) or hands over (rule 11).
     #[inline]
     fn advance_leader(&mut self, now: Now, held: Held, cx: &mut Context) {
-        let now_ms = fresh_ms(now);
+        let now_ms = now.fresh();
         let RoleState { role: Role::Leader(leader), local, is_congested, gives_up, .. } = &mut self.role_state else {
             unreachable!("the server leads")
         };
@@ -527,7 +527,7 @@ impl Quorum {
             self.role_state.has_news = true;
             return;
         }
-        let now_ms = fresh_ms(now);
+        let now_ms = now.fresh();
         let RoleState { role: Role::Follower(follower, election), local, .. } = &mut self.role_state else {
             unreachable!("the server follows")
         };
@@ -550,7 +550,7 @@ impl Quorum {
         if self.life != Life::Running {
             return;
         }
-        let now_ms = fresh_ms(now);
+        let now_ms = now.fresh();
         let state = self.role_state.peer_state(now_ms, cx);
         let is_awake = now_ms - self.awake_ms >= Timer::Stall.ms() && now_ms - self.round_ms <= Timer::Stall.ms();
         let local = &mut self.role_state.local;
@@ -571,7 +571,7 @@ impl Quorum {
     }
 
     fn tick_follower(&mut self, now: Now, state: &PeerState, cx: &mut Context) {
-        let now_ms = fresh_ms(now);
+        let now_ms = now.fresh();
         let is_bound = self.role_state.is_bound();
         let Role::Follower(follower, _) = &mut self.role_state.role else { unreachable!("the server follows") };
         if self.role_state.farewell_until_ms.take_if(|until_ms| now_ms >= *until_ms).is_some() {
@@ -593,13 +593,14 @@ impl Quorum {
             && !self.role_state.gives_up
             && self.role_state.may_found(cx)
         {
-            self.found(now_ms, cx);
+            self.found(now, cx);
         }
     }
 
     /// Rule 13.
-    fn found(&mut self, now_ms: i64, cx: &mut Context) {
-        let Ok(voters) = self.voters.first_list(now_ms, self.role_state.size, &self.role_state.local, &cx.node) else {
+    fn found(&mut self, now: Now, cx: &mut Context) {
+        let now_ms = now.fresh();
+        let Ok(voters) = self.voters.first_list(now, self.role_state.size, &self.role_state.local, &cx.node) else {
             return;
         };
         // Without answers to its probes, a primary that has founded a group would stop serving.
@@ -639,7 +640,7 @@ impl Quorum {
         else {
             return;
         };
-        let (now_ms, after_ms) = (fresh_ms(now), cx.settings.quorum.failover_after_ms);
+        let (now_ms, after_ms) = (now.fresh(), cx.settings.quorum.failover_after_ms);
         leader.retain(|id| config.lists(id) || self.voters.is_connected(id));
         if self.voters.is_copying(config, &cx.node) {
             leader.note_progress(now_ms);
@@ -649,13 +650,13 @@ impl Quorum {
         let failed_ms = local.aof_failed_ms.filter(|at_ms| local.has_fit_successor(*at_ms));
         let failed = failed_ms.map(|since_ms| (since_ms, "its append-only file fails"));
         let stuck =
-            leader.stuck().into_iter().chain(failed).min().filter(|(since_ms, _)| now_ms - since_ms >= after_ms);
+            leader.stuck().into_iter().chain(failed).min().filter(|&(since_ms, _)| now_ms - since_ms >= after_ms);
         if let Some((_, why)) = stuck.filter(|_| after_ms > 0 && is_awake && !leader.is_founding()) {
             return self.role_state.step_down(now, &format!("for quorum-failover-after {why}"), None, cx);
         }
         if cx.node.failover_stage() == Stage::None
             && let Some((config, why)) =
-                self.voters.next_config(now_ms, self.role_state.size, leader, &self.role_state.local, cx)
+                self.voters.next_config(now, self.role_state.size, leader, &self.role_state.local, cx)
         {
             cx.notice(format!("Commit quorum: {why}: {}", config.without_ownership()));
             leader.append(now_ms, config, &mut self.role_state.local, cx);

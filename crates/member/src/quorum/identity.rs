@@ -8,6 +8,7 @@ use super::config_entry::{Id, Position};
 use super::timers::Timer;
 use super::voter_file::{self, Durability, VoterFile};
 use crate::api::HostPort;
+use crate::clocks::FreshTime;
 use aof::{Aof, Fsync};
 use repl::Node;
 use repl::mutants::{Mutant, breaks};
@@ -44,7 +45,7 @@ struct OnDisk {
     promised: u64,
     /// The change that the driver is making.
     storing: Option<Option<VoterFile>>,
-    retry_ms: i64,
+    retry_ms: FreshTime,
 }
 
 /// A voter's persistent state: its id, its epoch and vote, and what the voter file guarantees of them.
@@ -72,7 +73,7 @@ impl Identity {
             durability: Durability::Nothing,
             promised: 0,
             storing: None,
-            retry_ms: i64::MIN,
+            retry_ms: FreshTime::EARLIEST,
         };
         Self {
             id,
@@ -333,7 +334,7 @@ impl Identity {
     }
 
     /// Whether there is no file, and it is time to write one. Without it a restart would know nothing of the group.
-    pub fn lacks_file(&self, now_ms: i64) -> bool {
+    pub fn lacks_file(&self, now_ms: FreshTime) -> bool {
         matches!(self.disk.known, Some(None)) && now_ms >= self.disk.retry_ms
     }
 
@@ -346,7 +347,7 @@ impl Identity {
     }
 
     /// Whether the disk is to be changed to this. Epochs that were only met need no write: the data holds those that matter.
-    pub fn must_store(&self, now_ms: i64, wanted: &Option<VoterFile>) -> bool {
+    pub fn must_store(&self, now_ms: FreshTime, wanted: &Option<VoterFile>) -> bool {
         let is_same = |known: &Option<VoterFile>| match (known, wanted) {
             (Some(known), Some(wanted)) => *known == VoterFile { promised: known.promised, ..wanted.clone() },
             (known, wanted) => known.is_none() && wanted.is_none(),
@@ -367,7 +368,7 @@ impl Identity {
     }
 
     /// The store has ended. Returns whether the file is now to be removed: a full disk allows that, and no file claims nothing.
-    pub fn end_store(&mut self, now_ms: i64, is_stored: bool) -> bool {
+    pub fn end_store(&mut self, now_ms: FreshTime, is_stored: bool) -> bool {
         let Some(file) = self.disk.storing.take() else { return false };
         if !is_stored {
             self.disk.known = None;

@@ -6,6 +6,7 @@ use super::local::LocalVoter;
 use super::probes::{Probe, Probes};
 use super::timers::Timer;
 use crate::api::HostPort;
+use crate::clocks::{BootTime, FreshTime};
 use crate::commit::{CommitPoint, Held};
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
@@ -15,7 +16,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug)]
 pub enum Origin {
     /// It has won an election. An earlier primary may hold a lease until this time.
-    Elected { not_before_ms: i64 },
+    Elected { not_before_ms: FreshTime },
     /// It has founded the group. If it was serving clients, their replies wait for the first record.
     Founded { was_serving: bool },
     /// `FORCE`. The servers at these addresses are to follow it.
@@ -26,14 +27,14 @@ pub enum Origin {
 #[derive(Clone, Copy, Debug)]
 pub struct Acknowledged {
     pub offset: u64,
-    pub at_ms: i64,
+    pub at_ms: FreshTime,
 }
 
 /// The state of one epoch's primary: each voter's progress, and the commit offset.
 #[derive(Debug)]
 pub struct Leader {
     origin: Origin,
-    since_ms: i64,
+    since_ms: FreshTime,
     /// The end of the last record. Nothing before it is committed without it: only a voter that has the record knows that it counts.
     config_end: u64,
     /// The end of its first record.
@@ -45,7 +46,7 @@ pub struct Leader {
     acknowledged: BTreeMap<Id, Acknowledged>,
     pub probes: Probes,
     /// An offset that is not committed yet, and when a voter last came closer to it.
-    behind: Option<(u64, i64)>,
+    behind: Option<(u64, FreshTime)>,
     /// The primary has timed out, and serves again when this offset and this probe are through.
     stall: Option<CommitPoint>,
     /// It has made no progress for `quorum-timeout`, and has not committed yet.
@@ -56,12 +57,18 @@ pub struct Leader {
     appended_ownership: u64,
     committed_ownership: u64,
     /// Since when a `FAILOVER` waits.
-    handover_ms: Option<i64>,
+    handover_ms: Option<FreshTime>,
 }
 
 impl Leader {
     /// Appends the first record of an epoch. The node is a primary.
-    pub fn new(now_ms: i64, origin: Origin, config: ConfigEntry, local: &mut LocalVoter, cx: &mut Context) -> Self {
+    pub fn new(
+        now_ms: FreshTime,
+        origin: Origin,
+        config: ConfigEntry,
+        local: &mut LocalVoter,
+        cx: &mut Context,
+    ) -> Self {
         let mut leader = Self {
             origin,
             since_ms: now_ms,
@@ -86,7 +93,7 @@ impl Leader {
     }
 
     /// Appends a record, which applies at once.
-    pub fn append(&mut self, now_ms: i64, config: ConfigEntry, local: &mut LocalVoter, cx: &mut Context) {
+    pub fn append(&mut self, now_ms: FreshTime, config: ConfigEntry, local: &mut LocalVoter, cx: &mut Context) {
         // This stays on in release builds: other members would ignore a malformed entry, and keep counting the old list.
         config.check_invariants();
         cx.node.record(&config.encode());
@@ -176,7 +183,7 @@ impl Leader {
         self.probes.confirmed()
     }
 
-    pub fn since_ms(&self) -> i64 {
+    pub fn since_ms(&self) -> FreshTime {
         self.since_ms
     }
 
@@ -185,13 +192,13 @@ impl Leader {
     }
 
     /// Whether another server acknowledges and answers probes.
-    pub fn is_up(&self, now_ms: i64, id: Id) -> bool {
+    pub fn is_up(&self, now_ms: FreshTime, id: Id) -> bool {
         let times = [self.acknowledged(id).map(|last| last.at_ms), self.probes.answered_ms(id)];
         times.iter().all(|at_ms| at_ms.is_some_and(|at_ms| now_ms - at_ms < Timer::VoterUp.ms()))
     }
 
     /// A server has acknowledged an offset in this epoch.
-    pub fn acknowledge(&mut self, now_ms: i64, id: Id, offset: u64, is_listed: bool) {
+    pub fn acknowledge(&mut self, now_ms: FreshTime, id: Id, offset: u64, is_listed: bool) {
         let last = self.acknowledged.entry(id).or_insert(Acknowledged { offset: 0, at_ms: now_ms });
         if let Some((target, since_ms)) = &mut self.behind
             && is_listed
@@ -204,7 +211,7 @@ impl Leader {
     }
 
     /// A voter is getting a full sync, which the commit may have to wait for.
-    pub fn note_progress(&mut self, now_ms: i64) {
+    pub fn note_progress(&mut self, now_ms: FreshTime) {
         if let Some((_, since_ms)) = &mut self.behind {
             *since_ms = now_ms.max(*since_ms);
         }
@@ -216,7 +223,7 @@ impl Leader {
     }
 
     /// Until when a lease of an earlier primary holds the first commit back.
-    pub fn not_before_ms(&self) -> Option<i64> {
+    pub fn not_before_ms(&self) -> Option<FreshTime> {
         if breaks(Mutant::QuorumLeaseNotWaitedOut) {
             return None;
         }
@@ -226,7 +233,7 @@ impl Leader {
 
     /// Commits what a majority has. This server has the data up to `own_offset`.
     #[inline]
-    pub fn count(&mut self, now_ms: i64, own_offset: Option<u64>, local: &LocalVoter, cx: &mut Context) {
+    pub fn count(&mut self, now_ms: FreshTime, own_offset: Option<u64>, local: &LocalVoter, cx: &mut Context) {
         let end = cx.node.offset();
         let is_unchanged = self.counted == Some((end, own_offset)) && self.stall.is_none();
         let awaits_lease = self.not_before_ms().is_some_and(|at_ms| now_ms < at_ms);
@@ -275,7 +282,7 @@ impl Leader {
 
     /// Rules 17 and 18: times how long the commit lags behind `end`, and ends a stall that it has overcome.
     #[inline]
-    fn watch_progress(&mut self, now_ms: i64, end: u64, cx: &mut Context) {
+    fn watch_progress(&mut self, now_ms: FreshTime, end: u64, cx: &mut Context) {
         let commit = self.commit.unwrap_or(0);
         if self.behind.is_none_or(|(target, _)| commit >= target) {
             self.behind = (commit < end).then_some((end, now_ms));
@@ -288,7 +295,14 @@ impl Leader {
 
     /// Sends probes.
     #[inline]
-    pub fn probe(&mut self, now_ms: i64, boot_ms: i64, held: Held, local: &mut LocalVoter, cx: &mut Context) {
+    pub fn probe(
+        &mut self,
+        now_ms: FreshTime,
+        boot_ms: BootTime,
+        held: Held,
+        local: &mut LocalVoter,
+        cx: &mut Context,
+    ) {
         let also = match &self.origin {
             Origin::Forced { peers } if self.commit.is_none() => &peers[..],
             Origin::Forced { .. } | Origin::Elected { .. } | Origin::Founded { .. } => &[],
@@ -299,13 +313,13 @@ impl Leader {
     /// Whether a `FAILOVER` waits, and the replies from before it have left. Stepping down would close their clients. Later replies do not
     /// count, because reads continue and might never end.
     #[inline]
-    pub fn has_answered_for_handover(&mut self, now_ms: i64, is_handing_over: bool, held: Held) -> bool {
+    pub fn has_answered_for_handover(&mut self, now_ms: FreshTime, is_handing_over: bool, held: Held) -> bool {
         self.handover_ms = is_handing_over.then(|| self.handover_ms.unwrap_or(now_ms));
         self.handover_ms.is_some_and(|began_ms| held.since_ms.is_none_or(|oldest_ms| oldest_ms > began_ms))
     }
 
     /// Since when the primary has made no progress, and why.
-    pub fn stuck(&self) -> Option<(i64, &'static str)> {
+    pub fn stuck(&self) -> Option<(FreshTime, &'static str)> {
         let probes = self.probes.overdue_since_ms().map(|since_ms| (since_ms, "no majority answers its probes"));
         probes
             .into_iter()
@@ -314,13 +328,13 @@ impl Leader {
     }
 
     /// Stops serving if the primary or a reply has waited for `quorum-timeout`. Returns whether the held replies are to be given up.
-    pub fn time_out(&mut self, now_ms: i64, held: Held, local: &mut LocalVoter, cx: &mut Context) -> bool {
+    pub fn time_out(&mut self, now_ms: FreshTime, held: Held, local: &mut LocalVoter, cx: &mut Context) -> bool {
         let timeout_ms = cx.settings.quorum.timeout_ms;
         self.is_overdue =
             self.commit.is_none() && self.stuck().is_some_and(|(since_ms, _)| now_ms - since_ms >= timeout_ms);
         let reply = held.since_ms.map(|since_ms| (since_ms, "a reply has waited for its commit"));
         let late = self.stuck().filter(|_| self.serves()).into_iter().chain(reply);
-        let Some((_, why)) = late.filter(|(since_ms, _)| now_ms - since_ms >= timeout_ms).min() else { return false };
+        let Some((_, why)) = late.filter(|&(since_ms, _)| now_ms - since_ms >= timeout_ms).min() else { return false };
         if self.serves() {
             local.counts.timeouts += 1;
             self.stall = Some(CommitPoint { offset: cx.node.offset(), probe: self.probes.next_number() });

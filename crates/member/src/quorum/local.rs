@@ -9,17 +9,12 @@ use super::peers::Peers;
 use super::timers::Timer;
 use super::voter_file::{Durability, VoterFile};
 use super::wire::{PeerRole, PeerState, Request, SEEN_HOST};
-use crate::api::{self, HostPort, Now};
+use crate::api::{self, HostPort};
+use crate::clocks::FreshTime;
 use crate::context::Context;
 use aof::Aof;
 use base::rng::Rng;
 use repl::mutants::{Mutant, breaks};
-
-/// The time of all timers here. [`Now::ms`] may be as old as the round, and a promise about the last probe needs a fresh reading.
-#[inline]
-pub fn fresh_ms(now: Now) -> i64 {
-    (now.ns / 1_000_000) as i64
-}
 
 /// The state that a server keeps in every role.
 #[derive(Debug)]
@@ -32,9 +27,9 @@ pub struct LocalVoter {
     /// The announced address. Its host may be empty.
     pub announced: HostPort,
     /// When the server last answered a probe, or started.
-    pub probed_ms: i64,
+    pub probed_ms: FreshTime,
     /// Since when its append-only file fails.
-    pub aof_failed_ms: Option<i64>,
+    pub aof_failed_ms: Option<FreshTime>,
     rng: Rng,
 }
 
@@ -49,7 +44,7 @@ impl LocalVoter {
             directory: Directory::default(),
             counts: Counts::default(),
             announced: (String::new(), 0),
-            probed_ms: 0,
+            probed_ms: FreshTime::default(),
             aof_failed_ms: None,
             rng,
         }
@@ -124,7 +119,7 @@ impl LocalVoter {
     }
 
     /// Whether another voter could campaign by itself, although this server's append-only file has failed at this time.
-    pub fn has_fit_successor(&self, failed_ms: i64) -> bool {
+    pub fn has_fit_successor(&self, failed_ms: FreshTime) -> bool {
         if breaks(Mutant::QuorumLeavesForNobody) {
             return true;
         }
@@ -134,12 +129,12 @@ impl LocalVoter {
     }
 
     /// Keeps the time since which the append-only file fails.
-    pub fn observe_aof(&mut self, now_ms: i64, aof: &Aof) {
+    pub fn observe_aof(&mut self, now_ms: FreshTime, aof: &Aof) {
         self.aof_failed_ms = if aof.failure().is_some() { self.aof_failed_ms.or(Some(now_ms)) } else { None };
     }
 
     /// Tells the other members where this one is, and asks them where the voters are (rule 25).
-    pub fn survey(&mut self, now_ms: i64, cx: &mut Context) {
+    pub fn survey(&mut self, now_ms: FreshTime, cx: &mut Context) {
         let Some(group) = self.affiliation.group() else { return };
         let host = if is_address(&self.announced) { self.announced.0.clone() } else { SEEN_HOST.into() };
         let sender = Voter { id: self.id(), address: (host, self.announced.1) };
@@ -154,7 +149,7 @@ impl LocalVoter {
     }
 
     /// What the server tells its peers.
-    pub fn peer_state(&self, now_ms: i64, cx: &Context, role: PeerRole) -> PeerState {
+    pub fn peer_state(&self, now_ms: FreshTime, cx: &Context, role: PeerRole) -> PeerState {
         let (settings, promised, mut position) = (cx.settings.quorum, self.identity.promised(), self.position(cx));
         if breaks(Mutant::QuorumEpochFromHandshake) {
             position = position.map(|at| Position { epoch: at.epoch.max(self.identity.epoch_with_primary()), ..at });
@@ -179,7 +174,7 @@ impl LocalVoter {
     }
 
     /// Brings the voter file up to date.
-    pub fn store_changes(&mut self, now_ms: i64, aof: &Aof, cx: &mut Context) {
+    pub fn store_changes(&mut self, now_ms: FreshTime, aof: &Aof, cx: &mut Context) {
         let durability = if self.identity.keeps_durability(aof, &cx.settings.aof, &cx.node) {
             self.identity.durability()
         } else if self.has_data(cx) {

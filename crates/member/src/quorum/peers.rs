@@ -5,6 +5,7 @@ use super::config_entry::{Id, Voter};
 use super::timers::Timer;
 use super::wire::{PeerState, Reply, Request};
 use crate::api::{self, HostPort};
+use crate::clocks::FreshTime;
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
 use std::collections::{BTreeMap, VecDeque};
@@ -26,14 +27,14 @@ pub enum Contact {
 struct Peer {
     link: Option<u64>,
     /// The unanswered requests, each with the time at which it was sent.
-    open: VecDeque<(Request, i64)>,
-    opened_ms: Option<i64>,
-    used_ms: i64,
+    open: VecDeque<(Request, FreshTime)>,
+    opened_ms: Option<FreshTime>,
+    used_ms: FreshTime,
     /// Who has answered here last.
     id: Option<Id>,
     contact: Contact,
     /// When the request for its last state left.
-    asked_ms: i64,
+    asked_ms: FreshTime,
     /// The server on the present link is of a release that does not know `PEERS`.
     is_earlier_release: bool,
     /// Its trouble is in the log, and it has not answered since.
@@ -45,7 +46,7 @@ struct Peer {
 pub struct Exchange {
     pub address: HostPort,
     pub request: Request,
-    pub sent_ms: i64,
+    pub sent_ms: FreshTime,
     pub reply: Reply,
 }
 
@@ -78,7 +79,7 @@ impl Peer {
 
 impl Peers {
     /// Sends a request, and returns whether it could.
-    pub fn ask(&mut self, now_ms: i64, cx: &mut Context, address: &HostPort, request: Request) -> bool {
+    pub fn ask(&mut self, now_ms: FreshTime, cx: &mut Context, address: &HostPort, request: Request) -> bool {
         if !self.all.contains_key(address) {
             self.all.insert(address.clone(), Peer::default());
         }
@@ -120,7 +121,7 @@ impl Peers {
     }
 
     /// The state at this address, if it was asked for at this time or later.
-    pub fn state_since(&self, time_ms: i64, address: &HostPort) -> Option<PeerState> {
+    pub fn state_since(&self, time_ms: FreshTime, address: &HostPort) -> Option<PeerState> {
         let peer = self.all.get(address).filter(|peer| peer.asked_ms >= time_ms)?;
         if let Contact::Answers(state) = peer.contact { Some(state) } else { None }
     }
@@ -157,14 +158,14 @@ impl Peers {
         self.is_failing(address) || self.id_at(address).is_some_and(|id| id != voter.id)
     }
 
-    /// Closes a link that was opened before this time, unless a request waits on it.
-    pub fn close_if_older(&mut self, time_ms: i64, address: &HostPort, cx: &mut Context) {
+    /// Closes a link that was opened more than `age_ms` ago, unless a request waits on it.
+    pub fn close_if_older(&mut self, now_ms: FreshTime, age_ms: i64, address: &HostPort, cx: &mut Context) {
         if breaks(Mutant::QuorumKeepsWrongLink) {
             return;
         }
         if let Some(peer) = self.all.get_mut(address)
             && peer.open.is_empty()
-            && peer.opened_ms.is_some_and(|opened_ms| opened_ms < time_ms)
+            && peer.opened_ms.is_some_and(|opened_ms| now_ms - opened_ms > age_ms)
         {
             if let Some(link) = peer.link {
                 push(cx, Action::Avoid { link });
@@ -221,10 +222,10 @@ impl Peers {
     }
 
     /// Closes the links that are silent or unused.
-    pub fn tick(&mut self, now_ms: i64, cx: &mut Context) {
+    pub fn tick(&mut self, now_ms: FreshTime, cx: &mut Context) {
         self.all.retain(|address, peer| {
             let is_unused = now_ms - peer.used_ms > Timer::UnusedLink.ms();
-            if peer.open.front().is_some_and(|(_, sent_ms)| now_ms - sent_ms > Timer::Answer.ms()) {
+            if peer.open.front().is_some_and(|&(_, sent_ms)| now_ms - sent_ms > Timer::Answer.ms()) {
                 peer.report(cx, address, &format!("has not answered for {} ms", Timer::Answer.ms()));
                 peer.close(cx);
             } else if is_unused {

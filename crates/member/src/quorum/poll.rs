@@ -5,34 +5,35 @@ use super::local::LocalVoter;
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState, Request};
 use crate::api::HostPort;
+use crate::clocks::FreshTime;
 use crate::context::Context;
 use std::collections::BTreeMap;
 
 /// One round of `QUORUM STATUS`, and its answers.
 #[derive(Debug)]
 pub struct Poll {
-    began_ms: i64,
+    began_ms: FreshTime,
     asked: Vec<HostPort>,
     answers: BTreeMap<HostPort, PeerState>,
     /// When a majority had answered.
-    majority_ms: Option<i64>,
+    majority_ms: Option<FreshTime>,
 }
 
 impl Poll {
-    pub fn begin(now_ms: i64, mut asked: Vec<HostPort>, local: &mut LocalVoter, cx: &mut Context) -> Self {
+    pub fn begin(now_ms: FreshTime, mut asked: Vec<HostPort>, local: &mut LocalVoter, cx: &mut Context) -> Self {
         asked.retain(|address| local.peers.ask(now_ms, cx, address, Request::Status));
         Self { began_ms: now_ms, asked, answers: BTreeMap::new(), majority_ms: None }
     }
 
     /// An answer to a request from before the poll does not count.
-    pub fn hear(&mut self, sent_ms: i64, address: HostPort, state: PeerState) {
+    pub fn hear(&mut self, sent_ms: FreshTime, address: HostPort, state: PeerState) {
         if sent_ms >= self.began_ms {
             self.answers.insert(address, state);
         }
     }
 
     /// Whether the poll has ended. Once a majority has answered, it waits `patience_ms` for the rest.
-    pub fn is_over(&mut self, now_ms: i64, patience_ms: i64, local: &LocalVoter) -> bool {
+    pub fn is_over(&mut self, now_ms: FreshTime, patience_ms: i64, local: &LocalVoter) -> bool {
         if self.has_majority(local, |_| true) {
             self.majority_ms.get_or_insert(now_ms);
         }

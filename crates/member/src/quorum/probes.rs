@@ -9,6 +9,7 @@ use super::local::LocalVoter;
 use super::timers::Timer;
 use super::wire::{Request, SEEN_HOST};
 use crate::api::HostPort;
+use crate::clocks::{BootTime, FreshTime};
 use crate::context::Context;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,16 +18,16 @@ use std::collections::{BTreeMap, VecDeque};
 pub struct Probes {
     number: u64,
     /// The probes that may still hold a lease, each with the time before it left, by the clock that counts a suspension.
-    recent: VecDeque<(u64, i64)>,
-    next_ms: i64,
+    recent: VecDeque<(u64, BootTime)>,
+    next_ms: FreshTime,
     /// The last number that each address was sent.
     sent: BTreeMap<HostPort, u64>,
     /// The last number that each voter has answered, and when.
-    answers: BTreeMap<Id, (u64, i64)>,
+    answers: BTreeMap<Id, (u64, FreshTime)>,
     /// The last number that a majority has answered.
     confirmed: u64,
     /// A probe that no majority has answered, and when it left.
-    overdue: Option<(u64, i64)>,
+    overdue: Option<(u64, FreshTime)>,
     /// Every address has been sent the last number.
     is_sent: bool,
 }
@@ -34,8 +35,8 @@ pub struct Probes {
 impl Probes {
     /// The number that the replies of a batch wait for. `boot_ms` was read after the batch.
     #[inline]
-    pub fn needed(&mut self, reads: Reads, boot_ms: i64) -> u64 {
-        while self.recent.front().is_some_and(|(_, sent_ms)| boot_ms - sent_ms >= Timer::Lease.ms()) {
+    pub fn needed(&mut self, reads: Reads, boot_ms: BootTime) -> u64 {
+        while self.recent.front().is_some_and(|(_, sent_ms)| boot_ms - *sent_ms >= Timer::Lease.ms()) {
             self.recent.pop_front();
         }
         self.recent.front().filter(|_| reads == Reads::Lease).map_or(self.number + 1, |(number, _)| *number)
@@ -49,20 +50,20 @@ impl Probes {
         self.number + 1
     }
 
-    pub fn next_ms(&self) -> i64 {
+    pub fn next_ms(&self) -> FreshTime {
         self.next_ms
     }
 
     /// Since when no majority answers.
-    pub fn overdue_since_ms(&self) -> Option<i64> {
+    pub fn overdue_since_ms(&self) -> Option<FreshTime> {
         self.overdue.map(|(_, since_ms)| since_ms)
     }
 
-    pub fn answered_ms(&self, id: Id) -> Option<i64> {
+    pub fn answered_ms(&self, id: Id) -> Option<FreshTime> {
         self.answers.get(&id).map(|(_, at_ms)| *at_ms)
     }
 
-    pub fn answered(&mut self, now_ms: i64, config: &ConfigEntry, own_id: Id, id: Id, number: u64) {
+    pub fn answered(&mut self, now_ms: FreshTime, config: &ConfigEntry, own_id: Id, id: Id, number: u64) {
         if config.lists(id) {
             let answer = self.answers.entry(id).or_default();
             *answer = (answer.0.max(number), now_ms);
@@ -71,7 +72,7 @@ impl Probes {
     }
 
     /// Counts the answers of the present list.
-    pub fn count(&mut self, now_ms: i64, config: &ConfigEntry, own_id: Id) {
+    pub fn count(&mut self, now_ms: FreshTime, config: &ConfigEntry, own_id: Id) {
         self.answers.retain(|id, _| config.lists(*id));
         let answer = |id| if id == own_id { self.number } else { self.answers.get(&id).map_or(0, |answer| answer.0) };
         self.confirmed = config.reached_by(config.majority(), answer);
@@ -84,8 +85,8 @@ impl Probes {
     #[inline]
     pub fn advance(
         &mut self,
-        now_ms: i64,
-        boot_ms: i64,
+        now_ms: FreshTime,
+        boot_ms: BootTime,
         wanted: u64,
         probe: Probe,
         local: &mut LocalVoter,
@@ -110,7 +111,7 @@ impl Probes {
         self.is_sent = false;
     }
 
-    fn send(&mut self, now_ms: i64, probe: Probe, local: &mut LocalVoter, cx: &mut Context) {
+    fn send(&mut self, now_ms: FreshTime, probe: Probe, local: &mut LocalVoter, cx: &mut Context) {
         self.is_sent = true;
         let Some(&ConfigEntry { group, epoch, .. }) = local.affiliation.config() else { return };
         let (own_address, mut addresses) = (local.address(), local.voter_addresses());

@@ -6,7 +6,7 @@ use super::config_entry::{ConfigEntry, Voter};
 use super::election::Election;
 use super::follower::Follower;
 use super::leader::Leader;
-use super::local::{LocalVoter, fresh_ms};
+use super::local::LocalVoter;
 use super::role::{Intent, Role, RoleState};
 use crate::api::Now;
 use crate::context::Context;
@@ -27,7 +27,7 @@ pub fn report(role_state: &RoleState, now: Now, held_bytes: usize, cx: &Context)
         Role::Leader(leader) => {
             let is_up = |voter: &&Voter| {
                 voter.id == local.id()
-                    || leader.is_up(fresh_ms(now), voter.id) && !local.peers.is_failing(local.peers.locate(voter))
+                    || leader.is_up(now.fresh(), voter.id) && !local.peers.is_failing(local.peers.locate(voter))
             };
             (of_leader(leader, local, cx), voters.iter().filter(is_up).count())
         }

@@ -3,7 +3,6 @@
 use super::api::{PeerAnswer, PeerError};
 use super::config_entry::{Id, Voter, is_address};
 use super::election::Order;
-use super::local::fresh_ms;
 use super::role::{Intent, Role, RoleState};
 use super::wire::{Reply, Request, SEEN_HOST};
 use crate::api::Now;
@@ -16,7 +15,7 @@ fn line(reply: Reply) -> PeerAnswer {
 
 /// A refusal carries the server's state, from which the sender learns why.
 pub fn refusal(now: Now, role_state: &RoleState, cx: &Context) -> PeerAnswer {
-    line(Reply::Refused(role_state.peer_state(fresh_ms(now), cx)))
+    line(Reply::Refused(role_state.peer_state(now.fresh(), cx)))
 }
 
 /// Answers a request that came from `seen_ip`.
@@ -28,7 +27,7 @@ pub fn serve(
     cx: &mut Context,
 ) -> Result<PeerAnswer, PeerError> {
     match request {
-        Request::Status => Ok(line(Reply::State(role_state.peer_state(fresh_ms(now), cx)))),
+        Request::Status => Ok(line(Reply::State(role_state.peer_state(now.fresh(), cx)))),
         Request::Peers { group, sender } => Ok(line(answer_peers(now, group, sender, seen_ip, role_state, cx))),
         Request::Elect { group, epoch, candidate } => {
             check_epoch(epoch, role_state)?;
@@ -85,7 +84,7 @@ fn accept_handover(now: Now, epoch: u64, role_state: &mut RoleState, cx: &mut Co
         return Err(PeerError::Epoch);
     }
     local.identity.observe_primary(epoch);
-    election.order(fresh_ms(now), now.ms, Order::Handover(epoch), local, cx);
+    election.order(now.fresh(), now.ms, Order::Handover(epoch), local, cx);
     Ok(())
 }
 
@@ -98,7 +97,7 @@ fn answer_peers(
     role_state: &mut RoleState,
     cx: &Context,
 ) -> Reply {
-    let state = role_state.peer_state(fresh_ms(now), cx);
+    let state = role_state.peer_state(now.fresh(), cx);
     let local = &mut role_state.local;
     if local.affiliation.group() != Some(group) {
         return Reply::Refused(state);
@@ -107,7 +106,7 @@ fn answer_peers(
         sender.address.0 = seen_ip.to_owned();
     }
     if is_address(&sender.address) {
-        local.directory.add_hint(fresh_ms(now), sender, local.affiliation.config());
+        local.directory.add_hint(now.fresh(), sender, local.affiliation.config());
     }
     Reply::Peers(state, local.found_voters())
 }

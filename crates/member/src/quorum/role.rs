@@ -14,10 +14,11 @@ use super::follower::Follower;
 use super::force::{self, Force};
 use super::identity::FORCE_EPOCHS;
 use super::leader::{Leader, Origin};
-use super::local::{LocalVoter, fresh_ms};
+use super::local::LocalVoter;
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState, Reply, Request};
 use crate::api::{self, HostPort, Now};
+use crate::clocks::FreshTime;
 use crate::commit::CommitPoint;
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
@@ -68,9 +69,9 @@ pub struct RoleState {
     /// Too many replies are held.
     pub is_congested: bool,
     /// Until when a server that has the closing record acknowledges it.
-    pub farewell_until_ms: Option<i64>,
+    pub farewell_until_ms: Option<FreshTime>,
     /// When it last stepped down.
-    pub stepped_down_ms: i64,
+    pub stepped_down_ms: FreshTime,
     /// Something has happened since the last round's end.
     pub has_news: bool,
 }
@@ -87,7 +88,7 @@ impl RoleState {
             gives_up: false,
             is_congested: false,
             farewell_until_ms: None,
-            stepped_down_ms: 0,
+            stepped_down_ms: FreshTime::default(),
             has_news: false,
         }
     }
@@ -139,7 +140,7 @@ impl RoleState {
         if let Role::Follower(follower, _) = &self.role { follower.acknowledgement(&self.local, cx) } else { None }
     }
 
-    pub fn peer_state(&self, now_ms: i64, cx: &Context) -> PeerState {
+    pub fn peer_state(&self, now_ms: FreshTime, cx: &Context) -> PeerState {
         let role = match &self.role {
             Role::Leader(_) => PeerRole::Primary,
             Role::Follower(_, election) if election.is_candidate() => PeerRole::Candidate,
@@ -255,7 +256,7 @@ impl RoleState {
     pub fn step_down(&mut self, now: Now, why: &str, successor: Option<HostPort>, cx: &mut Context) {
         let Some(config) = self.local.affiliation.config().filter(|_| self.leads()).cloned() else { return };
         cx.warn(format!("Commit quorum: no longer leading epoch {}, since {why}", config.epoch));
-        self.stepped_down_ms = fresh_ms(now);
+        self.stepped_down_ms = now.fresh();
         let mut election = Election::default();
         election.cancel(self.stepped_down_ms + Timer::PrimaryAlive.ms().max(cx.settings.quorum.failover_after_ms));
         self.role = Role::Follower(Follower::deposed(), election);
@@ -277,7 +278,7 @@ impl RoleState {
         cx.notice(format!("Commit quorum: following {host}:{port}, since it leads epoch {epoch}"));
         follower.note_followed(epoch);
         follower.note_followed_address((host.clone(), port));
-        election.cancel(fresh_ms(now) + Timer::PrimaryAlive.ms() / 2);
+        election.cancel(now.fresh() + Timer::PrimaryAlive.ms() / 2);
         self.local.identity.observe_primary(epoch);
         self.local.affiliation.add_peer((host.clone(), port));
         cx.node.follow(now.ms, host, port);
@@ -312,7 +313,7 @@ impl RoleState {
             Role::Leader(_) => self.role = Role::Follower(Follower::default(), Election::default()),
             Role::Follower(follower, election) => {
                 follower.forget_epochs();
-                election.cancel(0);
+                election.cancel(FreshTime::default());
             }
         }
         // One more round releases the replies that were held.
@@ -338,12 +339,12 @@ impl RoleState {
         local.identity.observe_primary(config.epoch);
         self.has_news = true;
         if config.is_closing() {
-            self.farewell_until_ms = Some(fresh_ms(now) + Timer::Farewell.ms());
+            self.farewell_until_ms = Some(now.fresh() + Timer::Farewell.ms());
             return self.close(config, cx);
         }
         if local.affiliation.config().is_none() {
             // The first probe is still to come, and silence counts from here.
-            local.probed_ms = fresh_ms(now);
+            local.probed_ms = now.fresh();
         }
         if local.affiliation.config().is_none() || local.is_listed() != config.lists(local.id()) {
             let role = if config.lists(local.id()) { "a voter" } else { "a member that does not vote" };
@@ -374,16 +375,16 @@ impl RoleState {
         }
         if is_new {
             cx.notice(format!("Commit quorum: epoch {epoch} is promised to {candidate}"));
-            election.yield_to_candidate(fresh_ms(now), now.ms, cx);
+            election.yield_to_candidate(now.fresh(), now.ms, cx);
             if !breaks(Mutant::QuorumAcksOldEpoch) {
                 cx.node.drop_link(now.ms, Some(Timer::PrimaryAlive.ms()));
             }
         }
         if self.local.identity.is_vote_safe() {
-            return Some(PeerAnswer::Line(Reply::Promise(self.peer_state(fresh_ms(now), cx)).to_string()));
+            return Some(PeerAnswer::Line(Reply::Promise(self.peer_state(now.fresh(), cx)).to_string()));
         }
         let file = self.local.file(self.local.identity.durability());
-        let may_store = self.local.identity.must_store(fresh_ms(now), &file);
+        let may_store = self.local.identity.must_store(now.fresh(), &file);
         may_store.then(|| self.local.identity.begin_store(file)).flatten().map(PeerAnswer::AfterStore)
     }
 
@@ -398,13 +399,13 @@ impl RoleState {
         self.observe_epoch(now, epoch, &format!("the primary {}:{}", primary.0, primary.1), cx);
         let Role::Follower(follower, election) = &mut self.role else { return false };
         self.local.identity.observe_primary(epoch);
-        self.local.probed_ms = fresh_ms(now);
+        self.local.probed_ms = now.fresh();
         follower.note_commit(epoch, commit);
         election.observe_primary(epoch, cx);
         let is_free = cx.node.is_replica() && !election.is_ordered() && is_address(&primary);
         // Probes go to the addresses of voters, so this server is one or is to take the place of one.
         let followed_epoch = follower.followed_epoch(now.ms, true, &self.local, cx);
-        let is_misled = follower.is_misled(fresh_ms(now), &primary, &self.local, cx);
+        let is_misled = follower.is_misled(now.fresh(), &primary, &self.local, cx);
         if is_free && (epoch > followed_epoch || election.is_candidate() || is_misled) {
             self.follow(now, primary, epoch, cx);
         } else if followed_epoch == epoch {
@@ -430,7 +431,7 @@ impl RoleState {
         self.step_down(now, "it was told to follow another server", None, cx);
         if let Role::Follower(follower, election) = &mut self.role {
             follower.note_followed(self.local.affiliation.config().map_or(0, |config| config.epoch));
-            election.cancel(0);
+            election.cancel(FreshTime::default());
         }
     }
 
@@ -456,7 +457,7 @@ impl RoleState {
         if cx.node.lineage().is_missing() || !is_forced && !self.local.has_data(cx) || !cx.settings.quorum.is_exact {
             return Err(CommandError::NoData);
         }
-        election.order(fresh_ms(now), now.ms, force.map_or(Order::Command, Order::Force), &self.local, cx);
+        election.order(now.fresh(), now.ms, force.map_or(Order::Command, Order::Force), &self.local, cx);
         Ok(())
     }
 
@@ -487,7 +488,7 @@ impl RoleState {
             && leader.is_founding()
         {
             let config = ConfigEntry { size, ..config.clone() };
-            leader.append(fresh_ms(now), config.clone(), &mut self.local, cx);
+            leader.append(now.fresh(), config.clone(), &mut self.local, cx);
             self.close(config, cx);
         }
     }
@@ -540,11 +541,11 @@ impl RoleState {
             return cx.node.abort_failover(now.ms, "this primary has not committed yet, or a script is running");
         }
         self.step_down(now, &format!("it hands over to {}:{}", successor.0, successor.1), Some(successor.clone()), cx);
-        self.local.peers.ask(fresh_ms(now), cx, &located, Request::Stand { group, epoch });
+        self.local.peers.ask(now.fresh(), cx, &located, Request::Stand { group, epoch });
     }
 
     pub fn decide(&mut self, now: Now, decision: Decision, cx: &mut Context) {
-        let (local, now_ms) = (&mut self.local, fresh_ms(now));
+        let (local, now_ms) = (&mut self.local, now.fresh());
         let (origin, config) = match decision {
             Decision::Follow { primary, epoch } => return self.follow(now, primary, epoch, cx),
             Decision::Relay { source: (host, port), why } => {
@@ -590,7 +591,7 @@ impl RoleState {
         self.lead(now_ms, origin, config, cx);
     }
 
-    pub fn lead(&mut self, now_ms: i64, origin: Origin, config: ConfigEntry, cx: &mut Context) {
+    pub fn lead(&mut self, now_ms: FreshTime, origin: Origin, config: ConfigEntry, cx: &mut Context) {
         cx.node.set_elective(true);
         self.role = Role::Leader(Box::new(Leader::new(now_ms, origin, config, &mut self.local, cx)));
         self.has_news = true;

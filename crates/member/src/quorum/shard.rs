@@ -2,7 +2,6 @@
 
 use super::config_entry::ConfigEntry;
 use super::election::Order;
-use super::local::fresh_ms;
 use super::role::{Intent, Role, RoleState};
 use crate::api::Now;
 use crate::context::Context;
@@ -79,7 +78,7 @@ pub(crate) fn carry_out(role_state: &mut RoleState, now: Now, order: ShardOrder,
                 role_state.local.affiliation.config().filter(|config| config.epoch == epoch && !config.is_closing());
             if let (Role::Leader(leader), Some(config)) = (&mut role_state.role, config) {
                 leader.append(
-                    fresh_ms(now),
+                    now.fresh(),
                     ConfigEntry { ownership: Some(deed.into()), ..config.clone() },
                     &mut role_state.local,
                     cx,
@@ -99,7 +98,7 @@ pub(crate) fn carry_out(role_state: &mut RoleState, now: Now, order: ShardOrder,
                 && is_fit
                 && local.identity.promised() == epoch
             {
-                election.order(fresh_ms(now), now.ms, Order::Verdict, local, cx);
+                election.order(now.fresh(), now.ms, Order::Verdict, local, cx);
             }
         }
         ShardOrder::HandOver { to, timeout_ms } => {

@@ -5,6 +5,8 @@ use super::leader::Leader;
 use super::local::LocalVoter;
 use super::timers::Timer;
 use super::wire::PeerState;
+use crate::api::Now;
+use crate::clocks::FreshTime;
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
 use repl::{Node, Progress, ReplicaId, ReplicaState};
@@ -109,9 +111,9 @@ impl Voters {
     }
 
     /// The first list of a group with `size` voters, or how many replicas are ready so far.
-    pub fn first_list(&self, now_ms: i64, size: u8, local: &LocalVoter, node: &Node) -> Result<Vec<Voter>, usize> {
+    pub fn first_list(&self, now: Now, size: u8, local: &LocalVoter, node: &Node) -> Result<Vec<Voter>, usize> {
         let offers =
-            self.offers(local, node, |_, replica| replica.has_all(0) && replica.lag_ms(now_ms) <= Timer::CaughtUp.ms());
+            self.offers(local, node, |_, replica| replica.has_all(0) && replica.lag_ms(now.ms) <= Timer::CaughtUp.ms());
         let (ready, size) = (offers.len(), usize::from(size));
         let list: Vec<Voter> = self.own_entry(local).into_iter().chain(offers).take(size).collect();
         if list.len() == size && list[0].id == local.id() { Ok(list) } else { Err(ready) }
@@ -120,7 +122,7 @@ impl Voters {
     /// The next record of a primary that is to have `size` voters, and the reason for it. Call it with each tick.
     pub fn next_config(
         &mut self,
-        now_ms: i64,
+        now: Now,
         size: u8,
         leader: &Leader,
         local: &LocalVoter,
@@ -131,7 +133,7 @@ impl Voters {
         let mark = std::mem::replace(&mut self.mark, commit).min(commit);
         if config.voters.is_empty() {
             // `FORCE` founds a group without a list.
-            let voters = self.first_list(now_ms, size.max(config.size), local, &cx.node).ok()?;
+            let voters = self.first_list(now, size.max(config.size), local, &cx.node).ok()?;
             return Some((ConfigEntry { voters, ..config.clone() }, "enough replicas have caught up".into()));
         }
         if !leader.may_change_list() || config.is_closing() {
@@ -143,14 +145,14 @@ impl Voters {
         let has_mark = |id, _: &Progress| leader.acknowledged(id).is_some_and(|last| last.offset >= mark);
         let own_offer = self.own_entry(local).filter(|_| cx.settings.quorum.votes);
         let offers = own_offer.into_iter().chain(self.offers(local, &cx.node, has_mark)).collect();
-        let review = Review { now_ms, config, offers, voters: self, leader, local, cx };
+        let review = Review { now_ms: now.fresh(), config, offers, voters: self, leader, local, cx };
         review.change_address().or_else(|| review.remove_voter()).or_else(|| review.add_voter())
     }
 }
 
 /// A primary's look at its list. Each change that it proposes touches one voter, so that any two successive majorities overlap (rule 12).
 struct Review<'a> {
-    now_ms: i64,
+    now_ms: FreshTime,
     config: &'a ConfigEntry,
     /// The servers that offer to vote and have caught up, the best first.
     offers: Vec<Voter>,

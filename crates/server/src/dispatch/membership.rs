@@ -271,7 +271,7 @@ impl Membership {
     pub fn commit(&mut self, engine: &mut Engine) -> Option<Gate<'_>> {
         let now = self.update_member(engine);
         let boot_ms = if self.member.needs_boot_clock() { clock::boot_ms() } else { 0 };
-        self.member.commit(now, boot_ms, &mut engine.propagation.local)
+        self.member.commit(now, member::BootTime::from_ms(boot_ms), &mut engine.propagation.local)
     }
 
     /// See [`Member::take_commit_wait_ns`].

@@ -368,7 +368,7 @@ impl World<'_> {
             // A write that ran before the file was complete promises nothing, so neither does a read of it.
             process.changed = [0; 2];
         }
-        if let Some(mut gate) = process.member().commit(self.now, 0, &mut local) {
+        if let Some(mut gate) = process.member().commit(self.now, member::BootTime::default(), &mut local) {
             match batch {
                 Batch::Empty => {}
                 Batch::Eviction(key) => gate.removed(Some(key)),

@@ -327,7 +327,7 @@ impl World {
         let (now, Server { member, replies, replies_seen, .. }) = (self.clock(), &mut self.servers[s]);
         let Some(member) = member.as_mut().filter(|member| !member.aof().is_idle()) else { return };
         let start = std::mem::replace(replies_seen, replies.len());
-        if let Some(mut gate) = member.commit(now, 0, &mut Vec::new()) {
+        if let Some(mut gate) = member.commit(now, member::BootTime::default(), &mut Vec::new()) {
             let seq = gate.request(Access::Write(None));
             gate.hold(WRITER, seq, Output { start, end: replies.len(), shared_bytes: 0, is_one_reply: false });
         }

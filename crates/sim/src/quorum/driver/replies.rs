@@ -240,7 +240,7 @@ impl Driver<'_> {
     pub(super) fn hold_replies(&mut self) {
         let (now, boot_ms) = (self.now(), self.machine.boot_ms(self.wire.now));
         let super::Process { member, changes, sessions, .. } = self.p;
-        if let Some(mut gate) = member.commit(now, boot_ms, &mut Vec::new()) {
+        if let Some(mut gate) = member.commit(now, member::BootTime::from_ms(boot_ms), &mut Vec::new()) {
             let mut has_unprompted = false;
             for change in changes.iter() {
                 match change {
