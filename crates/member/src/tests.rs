@@ -202,3 +202,28 @@ fn writes_are_refused_for_a_second_when_a_replica_has_left_during_a_stall() {
     assert_eq!((member.status(5000).writes(), member.status(5000).hold()), (FENCED, None));
     assert_eq!([5999, 6000].map(|ms| writes_at(&mut member, ms, true)), [FENCED, Writes::Accept]);
 }
+
+#[test]
+fn a_founding_waits_for_a_replica_that_has_fallen_silent() {
+    for (silent_ms, is_asked) in [(100, true), (5000, false)] {
+        // As in the server, the two steady clocks have different origins.
+        let at = |ms: i64| Now { ms: 1_700_000_000_000 + ms, ns: ms as u64 * 1_000_000, unix_s: 0 };
+        let mut member = started(Start::default(), Some(500), &[]);
+        member.handle(at(0), Event::Quorum(quorum::Event::Address { host: "10.0.0.1".into(), port: 6379 }));
+        member.set_voters(at(0), 3);
+        for (client, seen_ip) in [(A, "10.0.0.2"), (B, "10.0.0.3")] {
+            let state = format!("- {:016} 0 0 0 follower 1 100 0", client.number);
+            let from = quorum::Introduction { state: state.as_bytes(), seen_ip, own_ip: "10.0.0.1", has_right: true };
+            member.contact_mut(client, seen_ip).port = 6379;
+            member.introduce(at(0), client, from).unwrap();
+            member
+                .psync(at(0), SyncRequest { client, seen_ip, id: HISTORY, offset: 501, newest_feature: None })
+                .unwrap();
+            member.handle(at(0), Event::ReplicaAcknowledged(client, 500));
+        }
+        member.handle(at(silent_ms), Event::Tick { has_sentinel_subscriber: false });
+        let mut actions = std::iter::from_fn(|| member.poll());
+        let opens_link = actions.any(|action| matches!(action, Action::Quorum(quorum::Action::Open { .. })));
+        assert_eq!(opens_link, is_asked, "after {silent_ms} ms");
+    }
+}

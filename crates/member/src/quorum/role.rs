@@ -614,3 +614,20 @@ fn has_silent_member(local: &LocalVoter) -> bool {
     }
     force::may_overlook_data(local, &force::sightings(local))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "a primary has promised no later epoch")]
+    fn a_primary_that_has_not_stepped_down_for_a_later_epoch_is_noticed() {
+        let mut cx = Context::new([7; 20], api::Settings::default());
+        let mut role_state = RoleState::new([7; 20]);
+        let config = ConfigEntry { group: Id(1), epoch: 1, size: 3, voters: Vec::new(), ownership: None };
+        role_state.lead(FreshTime::default(), Origin::Forced { peers: Vec::new() }, config, &mut cx);
+        role_state.check_invariants(&cx);
+        role_state.local.identity.observe_epoch(2);
+        role_state.check_invariants(&cx);
+    }
+}
