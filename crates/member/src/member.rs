@@ -337,6 +337,11 @@ impl Member {
         self.quorum.role_state.is_campaigning()
     }
 
+    /// Whether the list of the commit quorum names this server.
+    pub fn is_voter(&self) -> bool {
+        self.quorum.role_state.local.is_listed()
+    }
+
     /// The offset that [`repl::Action::Acknowledge`] reports, and the epoch if it counts for a commit quorum.
     pub fn acknowledgement(&self) -> (u64, Option<u64>) {
         self.quorum

@@ -253,6 +253,24 @@ fn a_stopping_primary_hands_over_to_the_voter_whose_name_it_can_resolve() {
 }
 
 #[test]
+fn the_successor_of_a_stopping_primary_commits_although_its_name_has_just_begun_to_lead_nowhere() {
+    let mut named = Named::start();
+    let primary = named.group.settle(3);
+    let (successor, other) = ((primary + 1) % 3, (primary + 2) % 3);
+    named.group.0[successor].ok(&["CONFIG", "SET", "replica-priority", "1"]);
+    named.group.0[primary].ok(&["CONFIG", "SET", "shutdown-on-sigterm", "failover"]);
+    named.group.0[primary].ok(&["SET", "k", "v"]);
+    assert_eq!(named.group.0[primary].int(&["WAIT", "2", "0"]), 2);
+    // The open links still work, so the primary cannot know. Nobody listens there.
+    named.point(0..3, successor, "127.0.0.9");
+    named.group.0[primary].signal("TERM");
+    named.group.0[primary].wait_for_end();
+    let writes =
+        |server: &Server| server.client().try_call(&["APPEND", "k", ""]).is_ok_and(|len| len.as_int() == Some(1));
+    named.group.wait(|| writes(&named.group.0[successor]) || writes(&named.group.0[other]));
+}
+
+#[test]
 fn the_copy_of_a_running_voter_does_not_start_until_its_voter_file_is_removed() {
     let group = Voters::start(&[]);
     group.0[0].ok(&["SET", "k", "v"]);

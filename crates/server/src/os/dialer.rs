@@ -29,7 +29,9 @@ pub enum Age {
 struct Name {
     /// The last good answer.
     addresses: Vec<SocketAddr>,
-    /// Those of them that have failed, the latest failure last.
+    /// The addresses that the name lost at its latest change.
+    former: Vec<SocketAddr>,
+    /// The present addresses that have failed, the latest failure last.
     avoided: Vec<SocketAddr>,
     /// A thread is waiting for the resolver.
     is_asked: bool,
@@ -59,6 +61,11 @@ fn resolve(target: &HostPort) -> io::Result<Vec<SocketAddr>> {
     }
     let name = names.entry(target.clone()).or_default();
     name.avoided.retain(|address| addresses.contains(address));
+    let lost: Vec<SocketAddr> = name.addresses.iter().filter(|old| !addresses.contains(old)).copied().collect();
+    if !lost.is_empty() {
+        name.former = lost;
+    }
+    name.former.retain(|address| !addresses.contains(address));
     name.addresses.clone_from(&addresses);
     Ok(addresses)
 }
@@ -116,6 +123,12 @@ pub fn start<E: Send + 'static>(
     let fail = report.clone();
     let work = move |handle: &LoopHandle<E>| handle.send(report(look_up(&target, age)));
     worker::start("rk-resolve", threads.clone(), work, move |why| vec![fail(Err(io::Error::other(why)))]);
+}
+
+/// The addresses that a name had before its latest change. The process may still be there if the name's record is wrong, and so may a
+/// stranger: the caller must prove whom it has reached.
+pub fn former(target: &HostPort) -> Vec<SocketAddr> {
+    names().get(target).map_or(Vec::new(), |name| name.former.clone())
 }
 
 /// Puts the addresses of a target that have failed last.

@@ -15,6 +15,8 @@ const PATIENCE_MS: i64 = 1000;
 pub struct Candidates {
     untried: VecDeque<SocketAddr>,
     silent: VecDeque<SocketAddr>,
+    /// Addresses that the name no longer has. A silent one is not waited for.
+    former: Vec<SocketAddr>,
     /// The address that is being tried, and since when.
     current: Option<(SocketAddr, i64)>,
 }
@@ -23,6 +25,11 @@ impl Candidates {
     /// Starts with all addresses untried.
     pub fn new(addresses: Vec<SocketAddr>) -> Self {
         Self { untried: addresses.into(), ..Self::default() }
+    }
+
+    /// Tries the name's former addresses first, each once.
+    pub fn with_former(former: Vec<SocketAddr>, addresses: Vec<SocketAddr>) -> Self {
+        Self { untried: former.iter().copied().chain(addresses).collect(), former, ..Self::default() }
     }
 
     /// Gives the current address up and returns the next one.
@@ -41,7 +48,9 @@ impl Candidates {
     pub fn take_overdue(&mut self, now_ms: i64) -> Option<SocketAddr> {
         let has_untried = !self.untried.is_empty();
         let (address, _) = self.current.take_if(|(_, since_ms)| has_untried && now_ms - *since_ms >= PATIENCE_MS)?;
-        self.silent.push_back(address);
+        if !self.former.contains(&address) {
+            self.silent.push_back(address);
+        }
         Some(address)
     }
 }
@@ -58,5 +67,13 @@ mod tests {
         assert_eq!([999, 1000].map(|now_ms| candidates.take_overdue(now_ms)), [None, Some(a)]);
         assert_eq!([(); 3].map(|()| candidates.advance(1000)), [Some(b), Some(c), Some(a)]);
         assert_eq!((candidates.take_overdue(60_000), candidates.has_more()), (None, false));
+    }
+
+    #[test]
+    fn a_silent_former_address_is_not_tried_again() {
+        let [former, present] = [1, 2].map(|last| SocketAddr::from(([127, 0, 0, last], 1)));
+        let mut candidates = Candidates::with_former(vec![former], vec![present]);
+        assert_eq!((candidates.advance(0), candidates.take_overdue(1000)), (Some(former), Some(former)));
+        assert_eq!([(); 2].map(|()| candidates.advance(1000)), [Some(present), None]);
     }
 }

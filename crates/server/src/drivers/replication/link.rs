@@ -142,8 +142,8 @@ impl PrimaryLink {
     pub(super) fn find_primary(&mut self, cx: &mut Context, attempt: u64) {
         let Some(primary) = cx.membership.node().primary().cloned() else { return };
         self.attempt = attempt;
-        if let Some((name, address)) = self.unproven.take() {
-            dialer::avoid(&name, address);
+        if let Some((name, address)) = &self.unproven {
+            dialer::avoid(name, *address);
         }
         if let Some(address) = dialer::literal(&primary) {
             return self.resolved(cx, attempt, Ok(vec![address]));
@@ -159,11 +159,22 @@ impl PrimaryLink {
         }
         match result {
             Ok(addresses) => {
-                self.candidates = Candidates::new(addresses);
+                self.candidates = self.choose_candidates(cx, addresses);
                 self.connect(cx);
             }
             Err(error) => self.unreachable(cx, &error),
         }
+    }
+
+    /// After the primary's name has led nowhere, a voter also tries where it led before. Otherwise a wrong record would stop the group:
+    /// the primary's own links still work, so it would win each election and never commit. A voter takes no data from a stranger.
+    fn choose_candidates(&mut self, cx: &Context, addresses: Vec<SocketAddr>) -> Candidates {
+        let Some((name, failed)) = self.unproven.take() else { return Candidates::new(addresses) };
+        let has_name_failed = cx.membership.node().primary() == Some(&name) && addresses.contains(&failed);
+        if has_name_failed && cx.membership.is_voter() {
+            return Candidates::with_former(dialer::former(&name), addresses);
+        }
+        Candidates::new(addresses)
     }
 
     /// Connects to the next address of the primary, in place of the one that was being tried.
