@@ -26,8 +26,7 @@ pub fn report(role_state: &RoleState, now: Now, held_bytes: usize, cx: &Context)
     let (progress, voters_up) = match &role_state.role {
         Role::Leader(leader) => {
             let is_up = |voter: &&Voter| {
-                voter.id == local.id()
-                    || leader.is_up(now.fresh(), voter.id) && !local.peers.is_failing(local.peers.locate(voter))
+                voter.id == local.id() || leader.is_up(now.fresh(), voter.id) && !local.peers.has_lost(voter)
             };
             (of_leader(leader, local, cx), voters.iter().filter(is_up).count())
         }
