@@ -25,7 +25,7 @@ pub fn keep(path: &Path, keep: Keep) -> io::Result<()> {
     RealDisk.sync_dir(parent(&copy))?;
     log!(
         Warning,
-        "A full sync replaces the data that this server started with as a primary. To restore a group, stop its sentinels first. The file is kept as {}",
+        "A full sync replaces the data that this server started with as a primary. To restore a group, stop its sentinels first; to restore a cluster, stop its replicas. The file is kept as {}",
         copy.display()
     );
     Ok(())
