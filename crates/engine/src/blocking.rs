@@ -481,7 +481,7 @@ impl Engine {
             && self.refuse_without_right(request).is_none()
         {
             // `MIGRATE` may have taken its keys, which is what wakes a reader of a group.
-            match self.is_cluster().then(|| self.detour_of(request, request.command.flags)).flatten() {
+            match self.is_cluster().then(|| self.redirect_for(request, request.command.flags)).flatten() {
                 Some(error) => _ = self.refuse(Some(request.command), error),
                 None => self.call(host, request),
             }

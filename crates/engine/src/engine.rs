@@ -477,7 +477,7 @@ impl Engine {
         };
         if self.is_cluster()
             && !obeyed
-            && let Some(error) = self.detour_of(request, request_flags.any)
+            && let Some(error) = self.redirect_for(request, request_flags.any)
         {
             return Some(self.redirect(command, error));
         }

@@ -8,7 +8,7 @@ use crate::client::{Class, Client, ClientFlags, ClientKey};
 use crate::commands::connection::check_name;
 use crate::engine::{Action, Engine};
 use crate::error::Error;
-use relay::{Framer, Login, Origin, REPLAY_BYTES_MAX, STATE_BYTES_MAX, State, Ticket};
+use relay::{Framer, Login, Origin, REPLAY_BYTES_MAX, STATE_BYTES_MAX, SessionToken, State};
 use resp::Protocol;
 use std::fmt;
 
@@ -64,7 +64,7 @@ pub struct Session {
 #[derive(Debug)]
 pub struct Leaving {
     /// What the next primary needs.
-    pub ticket: Ticket,
+    pub token: SessionToken,
     /// Whether it has run here.
     pub origin: Origin,
     /// A request to run again before the unread input.
@@ -301,7 +301,7 @@ impl Engine {
             return None;
         };
         let Session { origin, replay, framer, .. } = *session;
-        Some(Leaving { ticket: Ticket { state, written: client.write_offset }, origin, replay, framer })
+        Some(Leaving { token: SessionToken { state, written: client.write_offset }, origin, replay, framer })
     }
 
     /// `close-clients-on-demotion`: clients of the ordinary ports are to find the new primary. The one whose command has changed the role

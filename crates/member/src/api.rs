@@ -279,7 +279,7 @@ pub enum PromoteError {
     Loading,
     /// It has dropped its data for a full sync that failed.
     DataMissing,
-    /// It is in a commit quorum, and cannot stand.
+    /// It is in a commit quorum, and cannot campaign.
     Quorum(quorum::CommandError),
 }
 

@@ -64,7 +64,7 @@ pub struct Refused {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CommitPoint {
     pub offset: u64,
-    /// Probes count from 1, so a ticket with 0 does not wait for the quorum.
+    /// Probes count from 1, so a barrier with 0 does not wait for the quorum.
     pub probe: u64,
 }
 

@@ -13,7 +13,7 @@ pub struct Feeder<'a> {
 }
 
 impl Feeder<'_> {
-    /// Begins a round of feeding, and returns `lets_go` for the other calls. Poll the member before feeding: it may cut a replica off.
+    /// Begins a round of feeding, and returns `may_flush` for the other calls. Poll the member before feeding: it may cut a replica off.
     #[inline]
     pub fn begin(&mut self, now: Now) -> bool {
         self.node.begin_feeding(now.ms, now.ns)
@@ -21,14 +21,14 @@ impl Feeder<'_> {
 
     /// The replica after `last` that is to be sent something.
     #[inline]
-    pub fn next_due(&self, last: Option<ReplicaId>, lets_go: bool) -> Option<ReplicaId> {
-        self.node.next_due(last, lets_go)
+    pub fn next_due(&self, last: Option<ReplicaId>, may_flush: bool) -> Option<ReplicaId> {
+        self.node.next_due(last, may_flush)
     }
 
     /// Puts what a replica is sent next into `buf`.
     #[inline]
-    pub fn feed(&mut self, id: ReplicaId, lets_go: bool, bytes_max: usize, buf: &mut Vec<u8>) -> Feed {
-        self.node.feed(id, lets_go, bytes_max, buf)
+    pub fn feed(&mut self, id: ReplicaId, may_flush: bool, bytes_max: usize, buf: &mut Vec<u8>) -> Feed {
+        self.node.feed(id, may_flush, bytes_max, buf)
     }
 
     /// Appends the stream from `position` on to `buf`, for a [`Feed::Stored`] that lies before the log.

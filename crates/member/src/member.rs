@@ -8,7 +8,7 @@ use crate::context::Context;
 use crate::discovery::{Discovery, Verdict};
 use crate::feeder::Feeder;
 use crate::files::{self, Keep, StartFile};
-use crate::quorum::{self, CommandError, Introduction, PeerAnswer, PeerError, PeerRequest, Quorum, ShardSeat, shard};
+use crate::quorum::{self, CommandError, Introduction, PeerAnswer, PeerError, PeerRequest, Quorum, ShardRole, shard};
 use crate::restart::{LastRun, Restart};
 use crate::sentinels::{Recalled, Sentinels};
 use crate::status::{Loading, Status};
@@ -325,14 +325,14 @@ impl Member {
         self.quorum.role_state.config_entry_text()
     }
 
-    /// The server's place in the commit quorum of its shard, and the deed in its data.
+    /// The server's place in the commit quorum of its shard, and the slot ownership in its data.
     #[inline]
-    pub fn shard(&self) -> (Option<ShardSeat>, Option<&Arc<str>>) {
+    pub fn shard(&self) -> (Option<ShardRole>, Option<&Arc<str>>) {
         let role_state = &self.quorum.role_state;
         (shard::seat_of(role_state), role_state.local.affiliation.config().and_then(|config| config.ownership.as_ref()))
     }
 
-    /// Whether the server is to stand for election, or does. It may have left the primary that it names.
+    /// Whether the server is to campaign, or does. It may have left the primary that it names.
     pub fn is_candidate(&self) -> bool {
         self.quorum.role_state.is_campaigning()
     }

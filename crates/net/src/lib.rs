@@ -216,7 +216,7 @@ impl Event {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct How {
     /// Nobody waits for [`Event::Sent`]: it comes with whatever happens next, and a poll need not return for it alone.
-    /// With io_uring that saves a round of the caller's loop. [`Net::hasten`] takes it back.
+    /// With io_uring that saves a round of the caller's loop. [`Net::want_completions`] takes it back.
     pub quiet: bool,
     /// More will be sent soon: what does not fill a segment stays with the kernel until then, or until [`Net::push`].
     /// The kernel sends it in any case when the process ends, or after a fifth of a second.
@@ -427,12 +427,12 @@ impl Net {
     }
 
     /// Somebody has come to wait for a buffer that is being sent quietly: the next poll returns as soon as it is sent.
-    pub fn hasten(&mut self) {
+    pub fn want_completions(&mut self) {
         if let Some(threads) = &mut self.threads {
-            threads.hasten();
+            threads.want_completions();
         }
         match &mut self.backend {
-            Backend::Uring(b) => b.hasten(),
+            Backend::Uring(b) => b.want_completions(),
             Backend::Epoll(_) => {}
         }
     }

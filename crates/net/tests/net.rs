@@ -636,7 +636,7 @@ fn a_quiet_send_is_told_with_what_comes_next() {
         let _peers = writer.join().unwrap();
         if told_later {
             assert!(net.send_with(conn, b"x".to_vec(), how).is_none());
-            net.hasten();
+            net.want_completions();
             net.poll(Some(PATIENCE), &mut events).unwrap();
             assert!(matches!(events[..], [Event::Sent { .. }]), "{events:?}");
         }

@@ -5,7 +5,7 @@
 //!          ◄─ take_empty ─ empty ◄── give_back ──
 //! ```
 //!
-//! A fixed number of batches circulates, so nothing is allocated, and a sender that is ahead runs out of them. Each thread has one [`Bell`]
+//! A fixed number of batches circulates, so nothing is allocated, and a sender that is ahead runs out of them. Each thread has one [`Parker`]
 //! for all its queues. The other side wakes it only while it sleeps, so busy threads make no system call.
 
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
@@ -33,31 +33,31 @@ pub enum Awaited {
 const AWAKE: u8 = 0;
 
 /// Knows whether a thread sleeps, and how to wake it.
-pub struct Bell {
+pub struct Parker {
     awaited: AtomicU8,
     wake: Box<dyn Fn() + Send + Sync>,
 }
 
-impl Bell {
+impl Parker {
     /// `wake` must end the thread's current sleep, or else its next one.
     pub fn new(wake: impl Fn() + Send + Sync + 'static) -> Arc<Self> {
         Arc::new(Self { awaited: AtomicU8::new(AWAKE), wake: Box::new(wake) })
     }
 
-    /// Announces a sleep, and returns whether it may begin. `has_come` looks into the queues for what is awaited. [`Bell::get_up`] must follow.
-    pub fn lie_down(&self, awaited: Awaited, has_come: impl FnOnce() -> bool) -> bool {
+    /// Announces a sleep, and returns whether it may begin. `has_come` looks into the queues for what is awaited. [`Parker::cancel_park`] must follow.
+    pub fn prepare_park(&self, awaited: Awaited, has_come: impl FnOnce() -> bool) -> bool {
         self.awaited.swap(awaited as u8, Ordering::Relaxed);
-        // With the fence in `ring`: either this thread sees the batch, or the other one sees the announcement.
+        // With the fence in `notify`: either this thread sees the batch, or the other one sees the announcement.
         fence(Ordering::SeqCst);
         !has_come()
     }
 
     /// The thread no longer needs to be woken.
-    pub fn get_up(&self) {
+    pub fn cancel_park(&self) {
         self.awaited.swap(AWAKE, Ordering::Relaxed);
     }
 
-    fn ring(&self, come: Awaited) {
+    fn notify(&self, come: Awaited) {
         fence(Ordering::SeqCst);
         if self.awaited.load(Ordering::Relaxed) & come as u8 != 0
             && self.awaited.swap(AWAKE, Ordering::Relaxed) != AWAKE
@@ -70,8 +70,8 @@ impl Bell {
 struct Shared<T> {
     full: ConcurrentQueue<T>,
     empty: ConcurrentQueue<T>,
-    sender: Arc<Bell>,
-    receiver: Arc<Bell>,
+    sender: Arc<Parker>,
+    receiver: Arc<Parker>,
 }
 
 /// The end that fills batches.
@@ -80,11 +80,11 @@ pub struct Sender<T>(Arc<Shared<T>>);
 /// The end that empties them.
 pub struct Receiver<T>(Arc<Shared<T>>);
 
-/// A queue in which these empty batches circulate between the threads of the two bells.
+/// A queue in which these empty batches circulate between the threads of the two parkers.
 ///
 /// # Panics
 /// Without a batch.
-pub fn queue<T>(batches: Vec<T>, sender: &Arc<Bell>, receiver: &Arc<Bell>) -> (Sender<T>, Receiver<T>) {
+pub fn queue<T>(batches: Vec<T>, sender: &Arc<Parker>, receiver: &Arc<Parker>) -> (Sender<T>, Receiver<T>) {
     let (full, empty) = (ConcurrentQueue::bounded(batches.len()), ConcurrentQueue::bounded(batches.len()));
     batches.into_iter().for_each(|batch| push(&empty, batch));
     let shared = Arc::new(Shared { full, empty, sender: sender.clone(), receiver: receiver.clone() });
@@ -109,7 +109,7 @@ impl<T> Sender<T> {
     /// Sends a batch of [`Sender::take_empty`].
     pub fn send(&self, batch: T) {
         push(&self.0.full, batch);
-        self.0.receiver.ring(Awaited::Full);
+        self.0.receiver.notify(Awaited::Full);
     }
 }
 
@@ -127,6 +127,6 @@ impl<T> Receiver<T> {
     /// Returns a batch of [`Receiver::take_full`], which the caller has emptied.
     pub fn give_back(&self, batch: T) {
         push(&self.0.empty, batch);
-        self.0.sender.ring(Awaited::Empty);
+        self.0.sender.notify(Awaited::Empty);
     }
 }

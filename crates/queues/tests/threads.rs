@@ -6,7 +6,7 @@ use loom::{sync, thread};
 #[cfg(not(loom))]
 use std::{sync, thread};
 
-use queues::{Awaited, Bell, Receiver, Sender, queue};
+use queues::{Awaited, Parker, Receiver, Sender, queue};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ fn check(test: impl Fn() + Send + Sync + 'static) {
 /// A thread's bell, with a wake-up that is remembered as an eventfd's is.
 #[derive(Clone)]
 struct Sleeper {
-    bell: Arc<Bell>,
+    bell: Arc<Parker>,
     woken: Arc<(sync::Mutex<bool>, sync::Condvar)>,
 }
 
@@ -34,7 +34,7 @@ impl Sleeper {
     fn new() -> Self {
         let woken = Arc::new((sync::Mutex::new(false), sync::Condvar::new()));
         let flag = woken.clone();
-        let bell = Bell::new(move || {
+        let bell = Parker::new(move || {
             *flag.0.lock().unwrap() = true;
             flag.1.notify_one();
         });
@@ -42,7 +42,7 @@ impl Sleeper {
     }
 
     fn sleep(&self, awaited: Awaited, has_come: impl FnOnce() -> bool) {
-        if self.bell.lie_down(awaited, has_come) {
+        if self.bell.prepare_park(awaited, has_come) {
             let mut woken = self.woken.0.lock().unwrap();
             while !std::mem::take(&mut *woken) {
                 // Loom ignores the limit, and reports a deadlock.
@@ -54,7 +54,7 @@ impl Sleeper {
             // Loom needs to be told that the other thread is about to finish its push.
             thread::yield_now();
         }
-        self.bell.get_up();
+        self.bell.cancel_park();
     }
 
     fn send(&self, sender: &Sender<Vec<usize>>, number: usize) {

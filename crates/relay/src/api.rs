@@ -51,7 +51,7 @@ pub struct Settings {
 
 /// What a primary needs to continue a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ticket {
+pub struct SessionToken {
     /// An encoded [`State`](crate::State). The relay does not read it, so it can carry that of a later release.
     pub state: Vec<u8>,
     /// The replication offset after the session's last write, or 0.
@@ -79,7 +79,7 @@ pub struct Arrival {
     /// How it came.
     pub origin: Origin,
     /// Its state.
-    pub ticket: Ticket,
+    pub token: SessionToken,
     /// What it has sent and has not run.
     pub requests: Vec<u8>,
     /// What it is still to be sent.
@@ -124,7 +124,7 @@ pub enum Action {
         /// The client's `ip:port`.
         address: String,
         /// Its state.
-        ticket: Ticket,
+        token: SessionToken,
         /// What it has sent and has not run.
         requests: Vec<u8>,
         /// What it is still to be sent.

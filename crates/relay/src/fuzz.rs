@@ -1,6 +1,6 @@
 //! The fuzz target: any bytes as what a primary answers to a relay, and as what a relay tells a primary.
 
-use crate::{Action, Arrival, Event, Introduction, Origin, Place, Relay, Settings, State, Ticket, View};
+use crate::{Action, Arrival, Event, Introduction, Origin, Place, Relay, SessionToken, Settings, State, View};
 use alloc::vec::Vec;
 
 /// The first byte gives the size of the pieces in which the others arrive. If it is even, the relay has a `group-name`.
@@ -22,9 +22,9 @@ pub fn fuzz_relay(data: &[u8]) {
         ..Settings::default()
     });
     relay.see(0, View { place: Place::Via(("primary".into(), 1)), ..View::default() });
-    let ticket = Ticket { state: State::default().encode(), written: 0 };
+    let token = SessionToken { state: State::default().encode(), written: 0 };
     let (address, requests) = ("192.0.2.1:1".into(), b"PING\r\nPING\r\n".to_vec());
-    relay.add(0, 0, Arrival { address, is_local: false, origin: Origin::New, ticket, requests, replies: Vec::new() });
+    relay.add(0, 0, Arrival { address, is_local: false, origin: Origin::New, token, requests, replies: Vec::new() });
     let (mut has_link, mut replies_len) = (false, 0);
     for (now_ms, bytes) in (0..).zip(data.chunks(usize::from(*piece) + 1)) {
         relay.tick(now_ms);

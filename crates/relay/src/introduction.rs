@@ -4,7 +4,7 @@
 //!   REPLCONF relay ADDRESS state STATE written OFFSET [lost RUN-ID] [group GROUP] [group-name NAME]
 //! ```
 
-use crate::api::{HostPort, Ticket};
+use crate::api::{HostPort, SessionToken};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -17,7 +17,7 @@ pub struct Introduction {
     /// The client's `ip:port`.
     pub address: String,
     /// The session's state.
-    pub ticket: Ticket,
+    pub token: SessionToken,
     /// The run ID of the process whose link ended without a report. If that process is still there, it has closed the session on purpose.
     pub lost: Option<String>,
     /// The commit quorum that the primary must belong to.
@@ -28,8 +28,8 @@ pub struct Introduction {
 
 impl Introduction {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let (address, written) = (self.address.as_bytes(), self.ticket.written.to_string());
-        let words = [b"REPLCONF", &b"relay"[..], address, b"state", &self.ticket.state, b"written", written.as_bytes()];
+        let (address, written) = (self.address.as_bytes(), self.token.written.to_string());
+        let words = [b"REPLCONF", &b"relay"[..], address, b"state", &self.token.state, b"written", written.as_bytes()];
         let lost = self.lost.iter().flat_map(|run_id| [b"lost", run_id.as_bytes()]);
         let group = self.group.iter().flat_map(|group| [&b"group"[..], group.as_bytes()]);
         let name = self.group_name.iter().flat_map(|name| [&b"group-name"[..], name.as_bytes()]);
@@ -46,12 +46,12 @@ impl Introduction {
         };
         let address = core::str::from_utf8(value("relay")?).ok()?;
         address.parse::<SocketAddr>().ok()?;
-        let ticket =
-            Ticket { state: value("state")?.to_vec(), written: parse_i64(value("written")?)?.try_into().ok()? };
+        let token =
+            SessionToken { state: value("state")?.to_vec(), written: parse_i64(value("written")?)?.try_into().ok()? };
         let text = |name: &str| value(name).map(|word| String::from_utf8_lossy(word).into());
         Some(Self {
             address: address.into(),
-            ticket,
+            token,
             lost: text("lost"),
             group: text("group"),
             group_name: text("group-name"),

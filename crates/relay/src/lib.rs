@@ -28,7 +28,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub use api::{Action, Arrival, Counts, Event, HostPort, Origin, Place, SessionId, Settings, Ticket, View};
+pub use api::{Action, Arrival, Counts, Event, HostPort, Origin, Place, SessionId, SessionToken, Settings, View};
 pub use frames::{Framer, Progress, REPLAY_BYTES_MAX};
 pub use introduction::{Answer, Introduction};
 pub use relay::{OTHER_NAME, Relay, STRANGER};

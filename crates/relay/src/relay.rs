@@ -311,12 +311,12 @@ impl Relay {
             // The server would never hear of the client's end.
             (Phase::Waiting(_), Place::Here, _) if session.has_ended => self.close(now_ms, id, None),
             (Phase::Waiting(_), Place::Here, _) => {
-                let Session { address, ticket, requests, replies, origin, .. } = *self.remove(now_ms, id);
+                let Session { address, token, requests, replies, origin, .. } = *self.remove(now_ms, id);
                 self.counts.moved += u64::from(origin == Origin::Moved);
                 self.actions.push_back(Action::RunHere {
                     id,
                     address,
-                    ticket,
+                    token,
                     requests: requests.into_bytes(),
                     replies,
                 });

@@ -6,7 +6,7 @@
 //!                                └─► Plain                          any phase ─► Closing
 //! ```
 
-use crate::api::{Arrival, HostPort, Origin, Settings, Ticket};
+use crate::api::{Arrival, HostPort, Origin, SessionToken, Settings};
 use crate::frames::{Frame, NoFrame, Progress, Reader};
 use crate::handshake::{GREETING, Handshake};
 use crate::introduction::Introduction;
@@ -70,15 +70,15 @@ pub struct Session {
     pub has_ended: bool,
     pub requests: Requests,
     pub replies: Vec<u8>,
-    pub ticket: Ticket,
+    pub token: SessionToken,
     /// See [`Introduction::lost`].
     lost: Option<String>,
 }
 
 impl Session {
-    pub fn new(Arrival { address, is_local, origin, ticket, requests, replies }: Arrival) -> Self {
+    pub fn new(Arrival { address, is_local, origin, token, requests, replies }: Arrival) -> Self {
         let requests = Requests::new(requests);
-        Self { phase: Phase::Fresh, address, is_local, origin, has_ended: false, requests, replies, ticket, lost: None }
+        Self { phase: Phase::Fresh, address, is_local, origin, has_ended: false, requests, replies, token, lost: None }
     }
 
     /// Whether the client is a relay, if its bytes tell already.
@@ -110,7 +110,7 @@ impl Session {
         let Phase::Waiting(deadline_ms) = self.phase else { unreachable!("only a waiting session gets a link") };
         let introduction = Introduction {
             address: self.address.clone(),
-            ticket: self.ticket.clone(),
+            token: self.token.clone(),
             lost: self.lost.clone(),
             group,
             group_name: settings.group_name.clone(),
@@ -120,7 +120,7 @@ impl Session {
     }
 
     pub fn accept(&mut self, target: HostPort, run_id: String, history: String) {
-        let progress = Progress { executed: 0, written: self.ticket.written, is_at_rest: true };
+        let progress = Progress { executed: 0, written: self.token.written, is_at_rest: true };
         self.phase =
             Phase::Framed(Link { target, run_id, history, leave_ms: None, reader: Reader::default(), progress });
         (self.origin, self.lost) = (Origin::Moved, None);
@@ -156,7 +156,7 @@ impl Session {
             let (progress, replay) = match link.reader.read(&mut bytes, &mut self.replies) {
                 Ok(None) => break,
                 Ok(Some(Frame::State(state))) => {
-                    self.ticket.state = state;
+                    self.token.state = state;
                     continue;
                 }
                 Ok(Some(Frame::Replies(progress))) => (progress, None),
@@ -166,7 +166,7 @@ impl Session {
             if !(link.progress.executed..=self.requests.forwarded()).contains(&progress.executed) {
                 return News::Cut("the primary has miscounted its requests");
             }
-            (link.progress, self.ticket.written) = (progress, progress.written);
+            (link.progress, self.token.written) = (progress, progress.written);
             match replay.map(|replay| self.requests.rewind(progress.executed, replay)) {
                 Some(true) => return News::Moves,
                 Some(false) => return News::Cut("more of its requests were waiting than a relay keeps"),

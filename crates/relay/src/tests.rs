@@ -34,12 +34,12 @@ fn settings() -> Settings {
 }
 
 fn arrival(origin: Origin, requests: &[u8]) -> Arrival {
-    let ticket = Ticket { state: State::default().encode(), written: 0 };
+    let token = SessionToken { state: State::default().encode(), written: 0 };
     Arrival {
         address: "192.0.2.1:1".into(),
         is_local: false,
         origin,
-        ticket,
+        token,
         requests: requests.into(),
         replies: vec![],
     }
@@ -188,7 +188,7 @@ impl World {
         {
             link.input.drain(..len);
             let words: Vec<&[u8]> = request.elements().iter().filter_map(Value::as_bytes).collect();
-            let Some(Introduction { ticket, lost, .. }) = Introduction::parse(&words[1..]) else {
+            let Some(Introduction { token, lost, .. }) = Introduction::parse(&words[1..]) else {
                 out.ok();
                 continue;
             };
@@ -199,7 +199,7 @@ impl World {
                 _ if is_primary => {
                     Answer::Relaying { run_id, history: self.epoch.to_string(), group: None }.encode(&mut out);
                     link.session =
-                        Some((Framer::new(link.received, out.buf.len()), State::decode(&ticket.state).unwrap()));
+                        Some((Framer::new(link.received, out.buf.len()), State::decode(&token.state).unwrap()));
                 }
                 own if own == link.server => Answer::Later("electing".into()).encode(&mut out),
                 other => Answer::Follows(address(other)).encode(&mut out),

@@ -254,9 +254,9 @@ impl EventLoop {
             self.commit(false);
             self.settle();
         }
-        let lets_go = self.services.membership.feeder().begin(dispatch::membership::now(&self.engine));
+        let may_flush = self.services.membership.feeder().begin(dispatch::membership::now(&self.engine));
         self.run_actions();
-        self.services.replication.feed(context!(self), lets_go);
+        self.services.replication.feed(context!(self), may_flush);
         self.services.relay.end_round(context!(self));
         self.dispatcher.send_replies(context!(self));
         dispatch::evict_clients(context!(self));

@@ -4,7 +4,7 @@
 
 use base::rng::Rng;
 use relay::mutants::{self, Mutant};
-use relay::{Action, Arrival, Event, Origin, Place, Relay, SessionId, Settings, State, Ticket, View};
+use relay::{Action, Arrival, Event, Origin, Place, Relay, SessionId, SessionToken, Settings, State, View};
 use std::collections::BTreeMap;
 
 const SEEDS: u64 = 500;
@@ -84,7 +84,7 @@ impl World {
             address: "192.0.2.9:1".into(),
             is_local: true,
             origin: Origin::New,
-            ticket: Ticket { state: State::default().encode(), written: 0 },
+            token: SessionToken { state: State::default().encode(), written: 0 },
             requests: WRITE.into(),
             replies: Vec::new(),
         };

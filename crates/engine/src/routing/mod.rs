@@ -228,7 +228,7 @@ impl Engine {
     }
 
     /// The error for a request of the running client that this node does not serve. `wanted` are the flags of all that it will run.
-    pub(crate) fn detour_of(&self, request: &Request, wanted: Flags) -> Option<Error> {
+    pub(crate) fn redirect_for(&self, request: &Request, wanted: Flags) -> Option<Error> {
         let &Request { command, args, .. } = request;
         if self.clients[self.current].flags.any(ClientFlags::IMPORT) {
             return self.refusal_of_import(command, args);

@@ -267,7 +267,7 @@ pub enum State {
     Joining,
     /// It is a member and a replica.
     Following,
-    /// It stands for election.
+    /// It campaigns.
     Candidate,
     /// It is a primary that cannot commit, or a former one that follows nobody yet.
     NoQuorum,

@@ -51,5 +51,5 @@ pub use api::{
 };
 pub use force::{Finding, Force, Sighting};
 pub(crate) use group::{Process, Quorum};
-pub use shard::{ShardOrder, ShardSeat};
+pub use shard::{ShardOrder, ShardRole};
 pub use voter_file::StoredVoter;

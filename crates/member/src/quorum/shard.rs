@@ -9,14 +9,14 @@ use repl::{ClusterOrder, FailoverRequest};
 
 /// A server's place in the group of its shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ShardSeat {
+pub enum ShardRole {
     /// It does not lead.
     Follows,
     /// It has won or founded this epoch.
     Leads {
         /// The group's epoch.
         epoch: u64,
-        /// The number of its last deed that is committed, or 0.
+        /// The number of its last slot ownership that is committed, or 0.
         committed: u64,
     },
 }
@@ -24,17 +24,17 @@ pub enum ShardSeat {
 /// What the cluster asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShardOrder {
-    /// Append a record with this deed, if the server still leads that epoch.
+    /// Append a record with this slot ownership, if the server still leads that epoch.
     Record {
         /// The group's epoch.
         epoch: u64,
-        /// The deed's number within the epoch.
+        /// The slot ownership's number within the epoch.
         number: u64,
         /// One word, which the group keeps unread.
-        deed: String,
+        ownership: String,
     },
-    /// Stand for election. With an epoch, the order holds only while that is the latest, and only for a voter with a priority.
-    Stand(Option<u64>),
+    /// Campaign. With an epoch, the order holds only while that is the latest, and only for a voter with a priority.
+    Campaign(Option<u64>),
     /// Hand the role over, as `FAILOVER` does.
     HandOver {
         /// The names and the port of the successor; otherwise the priorities decide.
@@ -49,13 +49,13 @@ pub enum ShardOrder {
     },
 }
 
-pub(crate) fn seat_of(role_state: &RoleState) -> Option<ShardSeat> {
+pub(crate) fn seat_of(role_state: &RoleState) -> Option<ShardRole> {
     Some(match (&role_state.role, role_state.local.affiliation.config()) {
         _ if !role_state.is_bound() => return None,
         (Role::Leader(leader), Some(config)) => {
-            ShardSeat::Leads { epoch: config.epoch, committed: leader.committed_ownership() }
+            ShardRole::Leads { epoch: config.epoch, committed: leader.committed_ownership() }
         }
-        (Role::Leader(_) | Role::Follower(..), _) => ShardSeat::Follows,
+        (Role::Leader(_) | Role::Follower(..), _) => ShardRole::Follows,
     })
 }
 
@@ -73,25 +73,25 @@ pub(crate) fn obeys(role_state: &RoleState, order: &ClusterOrder) -> bool {
 
 pub(crate) fn carry_out(role_state: &mut RoleState, now: Now, order: ShardOrder, cx: &mut Context) {
     match order {
-        ShardOrder::Record { epoch, number, deed } => {
+        ShardOrder::Record { epoch, number, ownership } => {
             let config =
                 role_state.local.affiliation.config().filter(|config| config.epoch == epoch && !config.is_closing());
             if let (Role::Leader(leader), Some(config)) = (&mut role_state.role, config) {
                 leader.append(
                     now.fresh(),
-                    ConfigEntry { ownership: Some(deed.into()), ..config.clone() },
+                    ConfigEntry { ownership: Some(ownership.into()), ..config.clone() },
                     &mut role_state.local,
                     cx,
                 );
                 leader.note_ownership(number);
             }
         }
-        ShardOrder::Stand(None) => {
+        ShardOrder::Campaign(None) => {
             if let Err(error) = role_state.campaign(now, None, cx) {
                 cx.warn(format!("Commit quorum: no candidate, since {error}"));
             }
         }
-        ShardOrder::Stand(Some(epoch)) => {
+        ShardOrder::Campaign(Some(epoch)) => {
             let local = &role_state.local;
             let is_fit = local.is_listed() && local.has_data(cx) && cx.settings.quorum.priority > 0;
             if let Role::Follower(_, election) = &mut role_state.role

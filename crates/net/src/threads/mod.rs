@@ -17,8 +17,8 @@ pub use parcel::{Noted, Notes};
 pub use worker::{Plan, Worker};
 
 use crate::{Backend, Choice, ConnId, DataSlot, Event, How, Lent, Net, Outgoing, backend};
-use parcel::{Order, Parcel, Piece, Report};
-use queues::{Awaited, Bell, Receiver, Sender};
+use parcel::{InputBatch, Order, Piece, Report};
+use queues::{Awaited, Parker, Receiver, Sender};
 use std::io;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
@@ -32,19 +32,19 @@ const STOP_WAIT: Duration = Duration::from_secs(2);
 /// The first thread's end of an I/O thread.
 pub struct Link {
     orders: Sender<Vec<Order>>,
-    parcels: Receiver<Parcel>,
+    parcels: Receiver<InputBatch>,
     ended: mpsc::Receiver<()>,
     /// Orders that have not left.
     pending: Vec<Order>,
     /// The parcel that the events of the last poll refer to.
-    open: Option<Parcel>,
+    open: Option<InputBatch>,
     conns: usize,
     /// Buffers that have not come back.
     sends: usize,
 }
 
 impl Link {
-    fn new(orders: Sender<Vec<Order>>, parcels: Receiver<Parcel>, ended: mpsc::Receiver<()>) -> Self {
+    fn new(orders: Sender<Vec<Order>>, parcels: Receiver<InputBatch>, ended: mpsc::Receiver<()>) -> Self {
         Self { orders, parcels, ended, pending: Vec::new(), open: None, conns: 0, sends: 0 }
     }
 
@@ -113,7 +113,7 @@ pub struct ThreadCounts {
 
 /// All I/O threads of a [`Net`], and their connections.
 pub(crate) struct Threads {
-    bell: Arc<Bell>,
+    bell: Arc<Parker>,
     links: Vec<Link>,
     /// By [`ConnId::index`].
     conns: Vec<Option<Delegated>>,
@@ -188,7 +188,7 @@ impl Threads {
         }
     }
 
-    pub(crate) fn hasten(&mut self) {
+    pub(crate) fn want_completions(&mut self) {
         self.is_hurried = true;
     }
 
@@ -220,7 +220,7 @@ impl Threads {
         }
     }
 
-    fn piece(&self, slot: DataSlot) -> (&Parcel, usize, Piece) {
+    fn piece(&self, slot: DataSlot) -> (&InputBatch, usize, Piece) {
         assert_eq!(slot.poll, self.polls, "data is used before the next poll");
         let (thread, number) = ((slot.index & !IN_PARCEL) >> THREAD_SHIFT, slot.index as usize % (1 << THREAD_SHIFT));
         let parcel = self.links[thread as usize].open.as_ref().expect("the parcel stays until the next poll");
@@ -304,7 +304,7 @@ impl Net {
         let waker = self.waker();
         let threads = self.threads.get_or_insert_with(|| {
             Box::new(Threads {
-                bell: Bell::new(move || waker.wake()),
+                bell: Parker::new(move || waker.wake()),
                 links: Vec::new(),
                 conns: Vec::new(),
                 leaving: Vec::new(),
@@ -404,7 +404,7 @@ impl Net {
             } else if backend!(self, b => b.has_ended(id.0)) || self.secure.has_ended(id) {
                 self.keep_here(id);
             } else if backend!(self, b => b.is_sending(id.0)) || self.secure.is_busy(id) {
-                self.hasten();
+                self.want_completions();
                 self.threads().leaving.push(id);
             } else if let Some((fd, received)) = backend!(self, b => b.release(id.0)) {
                 let detached = Box::new(self.secure.detach(id, fd, received));
@@ -455,10 +455,10 @@ impl Net {
         let awaited = if has_orders { Awaited::Any } else { Awaited::Full };
         let may_sleep = events.is_empty()
             && timeout != Some(Duration::ZERO)
-            && threads.bell.lie_down(awaited, || threads.links.iter().any(Link::has_work));
+            && threads.bell.prepare_park(awaited, || threads.links.iter().any(Link::has_work));
         let outcome = self.poll_here(if may_sleep { timeout } else { Some(Duration::ZERO) }, events);
         let (threads, mut returned) = (self.threads(), Vec::new());
-        threads.bell.get_up();
+        threads.bell.cancel_park();
         for thread in 0..threads.links.len() {
             threads.open_parcel(thread, events, &mut returned);
         }

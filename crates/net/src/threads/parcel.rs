@@ -69,19 +69,19 @@ pub(super) enum Report {
 }
 
 /// The reports of one or more polls of an I/O thread, in their order.
-pub(super) struct Parcel {
+pub(super) struct InputBatch {
     pub(super) reports: Vec<(ConnId, Report)>,
     pub(super) bytes: Vec<u8>,
     pub(super) pieces: Vec<Piece>,
     pub(super) notes: Box<dyn Notes>,
 }
 
-impl Parcel {
+impl InputBatch {
     pub(super) fn new(notes: Box<dyn Notes>) -> Self {
         Self { reports: Vec::new(), bytes: Vec::new(), pieces: Vec::new(), notes }
     }
 
-    /// Adds bytes. The capacity stays a power of two, to which the allocator adds nothing that [`Parcel::capacity`] would miss.
+    /// Adds bytes. The capacity stays a power of two, to which the allocator adds nothing that [`InputBatch::capacity`] would miss.
     pub(super) fn append(&mut self, bytes: &[u8]) {
         let len = self.bytes.len();
         self.bytes.reserve_exact((len + bytes.len()).next_power_of_two() - len);

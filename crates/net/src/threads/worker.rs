@@ -1,9 +1,9 @@
 //! An I/O thread: it carries out orders on a [`Net`] of its own, and packs what happens into parcels.
 
 use super::Link;
-use super::parcel::{Notes, Order, Parcel, Piece, Report};
+use super::parcel::{InputBatch, Notes, Order, Piece, Report};
 use crate::{Choice, ConnId, Detached, Error, Event, How, Limits, Net, Outgoing};
-use queues::{Awaited, Bell, Receiver, Sender};
+use queues::{Awaited, Parker, Receiver, Sender};
 use std::io;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -21,7 +21,7 @@ const QUIET_WAIT: Duration = Duration::from_millis(5);
 pub struct Plan {
     pub(super) choice: Choice,
     pub(super) limits: Limits,
-    pub(super) bell: Arc<Bell>,
+    pub(super) bell: Arc<Parker>,
 }
 
 /// Whether a buffer is being sent.
@@ -54,9 +54,9 @@ struct Conn {
 /// See the module's description. It stays on the thread that made it.
 pub struct Worker {
     net: Net,
-    bell: Arc<Bell>,
+    bell: Arc<Parker>,
     orders: Receiver<Vec<Order>>,
-    parcels: Sender<Parcel>,
+    parcels: Sender<InputBatch>,
     /// By the index of this thread's id.
     conns: Vec<Option<Conn>>,
     /// This thread's ids, by the index of the first thread's.
@@ -82,9 +82,9 @@ impl Worker {
     pub fn new(plan: Plan, notes: &dyn Fn() -> Box<dyn Notes>) -> Result<(Self, Link), Error> {
         let (net, _) = Net::new(plan.choice, plan.limits)?;
         let waker = net.waker();
-        let bell = Bell::new(move || waker.wake());
-        let empty: Vec<Parcel> = (0..BATCHES).map(|_| Parcel::new(notes())).collect();
-        let other_parcels_bytes = empty.iter().map(Parcel::capacity).sum();
+        let bell = Parker::new(move || waker.wake());
+        let empty: Vec<InputBatch> = (0..BATCHES).map(|_| InputBatch::new(notes())).collect();
+        let other_parcels_bytes = empty.iter().map(InputBatch::capacity).sum();
         let (parcels, arriving) = queues::queue(empty, &bell, &plan.bell);
         let (ordering, orders) = queues::queue((0..BATCHES).map(|_| Vec::new()).collect(), &plan.bell, &bell);
         let (_alive, ended) = mpsc::channel();
@@ -137,27 +137,27 @@ impl Worker {
     }
 
     /// Waits for a parcel. No socket is read meanwhile, which slows the peers down to the pace of the first thread.
-    fn empty_parcel(&mut self) -> Parcel {
+    fn empty_parcel(&mut self) -> InputBatch {
         loop {
             if let Some(mut parcel) = self.parcels.take_empty() {
                 self.other_parcels_bytes -= parcel.capacity();
                 parcel.clear();
                 return parcel;
             }
-            if self.bell.lie_down(Awaited::Empty, || self.parcels.has_empty()) {
+            if self.bell.prepare_park(Awaited::Empty, || self.parcels.has_empty()) {
                 self.net.waker().wait();
             }
-            self.bell.get_up();
+            self.bell.cancel_park();
         }
     }
 
-    fn poll(&mut self, parcel: &mut Parcel, events: &mut Vec<Event>) -> io::Result<()> {
+    fn poll(&mut self, parcel: &mut InputBatch, events: &mut Vec<Event>) -> io::Result<()> {
         self.give_back(parcel);
-        let may_sleep = !self.is_urgent && self.bell.lie_down(Awaited::Full, || self.orders.has_full());
+        let may_sleep = !self.is_urgent && self.bell.prepare_park(Awaited::Full, || self.orders.has_full());
         let has_quiet = self.net.has_quiet_sends() || !parcel.reports.is_empty();
         let timeout = if may_sleep { has_quiet.then_some(QUIET_WAIT) } else { Some(Duration::ZERO) };
         let outcome = self.net.poll(timeout, events);
-        self.bell.get_up();
+        self.bell.cancel_park();
         let is_idle = may_sleep && events.iter().all(|event| matches!(event, Event::Sent { .. }));
         for event in events.drain(..) {
             self.pack(event, parcel);
@@ -169,7 +169,7 @@ impl Worker {
     }
 
     /// Returns whether the thread is to continue.
-    fn carry_out(&mut self, order: Order, parcel: &mut Parcel) -> bool {
+    fn carry_out(&mut self, order: Order, parcel: &mut InputBatch) -> bool {
         match order {
             Order::Adopt(id, detached) => self.adopt(id, *detached, parcel),
             Order::Receive(id) => self.own_id(id).into_iter().for_each(|own| self.net.recv(own)),
@@ -192,13 +192,13 @@ impl Worker {
                 {
                     conn.stay = Stay::Recalled;
                     self.returning.push(own);
-                    self.net.hasten();
+                    self.net.want_completions();
                 }
             }
             Order::Hasten => {
                 self.hastened += 1;
                 self.is_urgent |= !parcel.reports.is_empty();
-                self.net.hasten();
+                self.net.want_completions();
             }
             Order::Stop => return false,
         }
@@ -210,7 +210,7 @@ impl Worker {
         self.conns[own.index()].as_ref().filter(|conn| conn.id == id).map(|_| own)
     }
 
-    fn adopt(&mut self, id: ConnId, Detached { connection, received }: Detached, parcel: &mut Parcel) {
+    fn adopt(&mut self, id: ConnId, Detached { connection, received }: Detached, parcel: &mut InputBatch) {
         let own = self.net.adopt(connection);
         *super::place(&mut self.own_ids, id) = Some(own);
         *super::place(&mut self.conns, own) =
@@ -225,7 +225,7 @@ impl Worker {
         }
     }
 
-    fn send(&mut self, id: ConnId, buf: Outgoing, how: How, parcel: &mut Parcel) {
+    fn send(&mut self, id: ConnId, buf: Outgoing, how: How, parcel: &mut InputBatch) {
         let Some(own) = self.own_id(id) else { return };
         let Some(conn) = &mut self.conns[own.index()] else { return };
         conn.sending = if how.quiet { Sending::Quietly(self.hastened) } else { Sending::Awaited };
@@ -234,7 +234,7 @@ impl Worker {
         }
     }
 
-    fn pack(&mut self, event: Event, parcel: &mut Parcel) {
+    fn pack(&mut self, event: Event, parcel: &mut InputBatch) {
         let Some(own) = event.conn() else { return };
         if self.open_piece.is_some_and(|open| open != own || !matches!(event, Event::Data { .. })) {
             self.close_piece(parcel);
@@ -267,7 +267,7 @@ impl Worker {
     }
 
     /// Makes the parcel's last piece one of this connection, with room for so many more bytes.
-    fn open_piece(&mut self, own: ConnId, more: usize, parcel: &mut Parcel) {
+    fn open_piece(&mut self, own: ConnId, more: usize, parcel: &mut InputBatch) {
         let has_room = |piece: &Piece| parcel.bytes.len() - piece.start + more <= PIECE_BYTES_MAX;
         if self.open_piece == Some(own) && parcel.pieces.last().is_some_and(has_room) {
             return;
@@ -281,7 +281,7 @@ impl Worker {
         (self.open_piece, self.is_urgent) = (Some(own), true);
     }
 
-    fn close_piece(&mut self, parcel: &mut Parcel) {
+    fn close_piece(&mut self, parcel: &mut InputBatch) {
         let (Some(own), Some(piece)) = (self.open_piece.take(), parcel.pieces.last_mut()) else { return };
         piece.end = parcel.bytes.len();
         let unfinished = parcel.notes.take(&parcel.bytes[piece.start..]);
@@ -290,7 +290,7 @@ impl Worker {
         }
     }
 
-    fn add_whole_piece(&mut self, own: ConnId, bytes: &[u8], parcel: &mut Parcel) {
+    fn add_whole_piece(&mut self, own: ConnId, bytes: &[u8], parcel: &mut InputBatch) {
         if !bytes.is_empty() {
             self.open_piece(own, bytes.len(), parcel);
             parcel.append(bytes);
@@ -299,7 +299,7 @@ impl Worker {
     }
 
     /// Gives back the recalled connections that send nothing.
-    fn give_back(&mut self, parcel: &mut Parcel) {
+    fn give_back(&mut self, parcel: &mut InputBatch) {
         for own in std::mem::take(&mut self.returning) {
             let conn = self.conns[own.index()].as_ref().expect("a closed connection leaves the list");
             let id = conn.id;

@@ -74,7 +74,7 @@ impl Uring {
         !self.silent.is_empty()
     }
 
-    pub(crate) fn hasten(&mut self) {
+    pub(crate) fn want_completions(&mut self) {
         self.hurried |= !self.silent.is_empty();
     }
 

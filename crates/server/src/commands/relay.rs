@@ -27,7 +27,7 @@ pub fn introduce(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
 }
 
 fn admit(services: &Services, e: &mut Engine, introduction: Introduction) -> Answer {
-    let Introduction { address, ticket, lost, group, group_name } = introduction;
+    let Introduction { address, token, lost, group, group_name } = introduction;
     if e.config.group_name.excludes(group_name.unwrap_or_default().as_bytes()) {
         return Answer::Later(format!("{} '{}'", relay::OTHER_NAME, e.config.group_name));
     }
@@ -47,7 +47,7 @@ fn admit(services: &Services, e: &mut Engine, introduction: Introduction) -> Ans
     }
     // Whoever may change users can become any of them anyway.
     let may_vouch = e.may_run(&["acl", "setuser", "default"]);
-    match sessions::resume(e, membership, &ticket, may_vouch) {
+    match sessions::resume(e, membership, &token, may_vouch) {
         Ok(()) => {
             e.client().addr = address;
             Answer::Relaying { run_id, history: history.into(), group }

@@ -97,7 +97,7 @@ impl Context<'_> {
             }
             if conn.is_sending() {
                 client.traffic.backed_up_bytes = len;
-                self.connections.net_mut().hasten();
+                self.connections.net_mut().want_completions();
                 return limits::check_output(self, id);
             }
             if len == 0 {

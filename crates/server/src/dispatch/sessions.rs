@@ -3,19 +3,24 @@
 use super::Membership;
 use engine::engine::Engine;
 use engine::sessions::Unfit;
-use relay::{State, Ticket};
+use relay::{SessionToken, State};
 
-/// Makes the running client the session of this ticket. See [`Engine::restore_session`].
+/// Makes the running client the session of this token. See [`Engine::restore_session`].
 ///
 /// # Errors
 /// If the session does not fit this server.
-pub fn resume(engine: &mut Engine, membership: &Membership, ticket: &Ticket, may_vouch: bool) -> Result<(), Unfit> {
-    let state = State::decode(&ticket.state).ok_or(Unfit::Malformed)?;
+pub fn resume(
+    engine: &mut Engine,
+    membership: &Membership,
+    token: &SessionToken,
+    may_vouch: bool,
+) -> Result<(), Unfit> {
+    let state = State::decode(&token.state).ok_or(Unfit::Malformed)?;
     let lineage = membership.node().lineage();
     // Otherwise the client would miss its own write, and `WAIT` would confirm it.
-    if ticket.written > 0 && !lineage.holds(&state.history, ticket.written) {
+    if token.written > 0 && !lineage.holds(&state.history, token.written) {
         return Err(Unfit::LostWrite);
     }
     let state = State { history: lineage.history().id.as_str().into(), ..state };
-    engine.restore_session(state, ticket.written, may_vouch)
+    engine.restore_session(state, token.written, may_vouch)
 }

@@ -233,18 +233,19 @@ impl World {
     pub(super) fn feed(&mut self, s: usize) {
         let now = self.clock();
         let Some(member) = &mut self.servers[s].member else { return };
-        let lets_go = member.feeder().begin(now);
+        let may_flush = member.feeder().begin(now);
         self.run_actions(s);
         let mut last = None;
-        while let Some(id) = self.servers[s].member.as_mut().and_then(|member| member.feeder().next_due(last, lets_go))
+        while let Some(id) =
+            self.servers[s].member.as_mut().and_then(|member| member.feeder().next_due(last, may_flush))
         {
             last = Some(id);
-            self.feed_replica(s, id, lets_go);
+            self.feed_replica(s, id, may_flush);
         }
         self.move_log_out(s);
     }
 
-    fn feed_replica(&mut self, s: usize, id: ReplicaId, lets_go: bool) {
+    fn feed_replica(&mut self, s: usize, id: ReplicaId, may_flush: bool) {
         let (conn, feed_bytes) = (id.number as ConnId, self.plan.feed_bytes);
         let mut buf = std::mem::take(&mut self.spare);
         loop {
@@ -255,7 +256,7 @@ impl World {
             if end.is_blocked {
                 break;
             }
-            match feeder.feed(id, lets_go, feed_bytes, &mut buf) {
+            match feeder.feed(id, may_flush, feed_bytes, &mut buf) {
                 Feed::Nothing => break,
                 Feed::LetGo => {
                     self.let_go(conn);

@@ -3,13 +3,13 @@
 use super::moment;
 use cluster::{Contents, Data, GroupOrder, GroupRole, PrimaryLink};
 use member::Member;
-use member::quorum::{self, ShardOrder, ShardSeat};
+use member::quorum::{self, ShardOrder, ShardRole};
 
 /// The node's place in a commit quorum.
 pub fn group_role(member: &Member) -> Option<GroupRole> {
-    member.shard().0.map(|seat| match seat {
-        ShardSeat::Follows => GroupRole::Follower,
-        ShardSeat::Leads { epoch, committed } => GroupRole::Leader { epoch, committed },
+    member.shard().0.map(|role| match role {
+        ShardRole::Follows => GroupRole::Follower,
+        ShardRole::Leads { epoch, committed } => GroupRole::Leader { epoch, committed },
     })
 }
 
@@ -28,8 +28,8 @@ pub fn of(member: &Member, has_data: impl FnOnce() -> bool) -> Data {
 /// The order as the member takes it.
 pub fn event_for(order: GroupOrder) -> member::Event {
     member::Event::Quorum(quorum::Event::Shard(match order {
-        GroupOrder::Record { epoch, number, ownership } => ShardOrder::Record { epoch, number, deed: ownership },
-        GroupOrder::Campaign { against } => ShardOrder::Stand(against),
+        GroupOrder::Record { epoch, number, ownership } => ShardOrder::Record { epoch, number, ownership },
+        GroupOrder::Campaign { against } => ShardOrder::Campaign(against),
         GroupOrder::HandOver { to, timeout_ms } => {
             ShardOrder::HandOver { to: to.map(|successor| (successor.hosts, successor.port)), timeout_ms }
         }

@@ -19,7 +19,7 @@ use engine::client::{ClientFlags, ClientKey};
 use engine::sessions::Leaving;
 use names::Names;
 use net::{ConnId, DataSlot, How};
-use relay::{Action, Arrival, Event, HostPort, Place, SessionId, Settings, Ticket, View};
+use relay::{Action, Arrival, Event, HostPort, Place, SessionId, SessionToken, Settings, View};
 use repl::ReplicationId;
 use std::collections::VecDeque;
 use std::io;
@@ -153,12 +153,12 @@ impl Relay {
     // Between the engine and the relay.
 
     fn take_over(&mut self, cx: &mut Context, key: ClientKey, conn: ConnId, leaving: Leaving) {
-        let Leaving { ticket, origin, mut replay, framer } = leaving;
+        let Leaving { token, origin, mut replay, framer } = leaving;
         let (now_ms, client) = (cx.engine.steady_ms, &mut cx.engine.clients[key]);
         if let Some(mut framer) = framer {
             let Some(socket) = cx.connections.get_mut(conn) else { return };
             framer.note_executed(client.traffic.received_bytes - socket.input_len() as u64);
-            framer.finish(&mut client.out.buf, &ticket.state, ticket.written, &replay);
+            framer.finish(&mut client.out.buf, &token.state, token.written, &replay);
             socket.old_output = client.out.buf.len();
             client.flags.set(ClientFlags::CLOSE_AFTER_REPLY, true);
             self.reported.push_back((conn, now_ms + LINGER_MS));
@@ -173,13 +173,13 @@ impl Relay {
         }
         self.sessions[id] = Some(Sockets { client: conn, is_encrypted, link: Link::None });
         self.configure(cx);
-        let arrival = Arrival { is_local: is_local(&address), address, origin, ticket, requests: replay, replies };
+        let arrival = Arrival { is_local: is_local(&address), address, origin, token, requests: replay, replies };
         self.core.add(now_ms, id, arrival);
         self.run(cx);
         self.tend(cx, id);
     }
 
-    fn run_here(&mut self, cx: &mut Context, id: SessionId, address: String, ticket: &Ticket, io: [Vec<u8>; 2]) {
+    fn run_here(&mut self, cx: &mut Context, id: SessionId, address: String, token: &SessionToken, io: [Vec<u8>; 2]) {
         let ([requests, replies], Some(sockets)) = (io, self.sessions[id].take()) else { return };
         let (conn, engine) = (sockets.client, &mut *cx.engine);
         let fd = cx.connections.net().fd(conn).map_or(-1, |fd| fd.as_raw_fd());
@@ -195,7 +195,7 @@ impl Relay {
         cx.connections.touch(conn);
         engine.begin(key);
         // This server has checked the certificate itself.
-        let resumed = sessions::resume(engine, cx.membership, ticket, true);
+        let resumed = sessions::resume(engine, cx.membership, token, true);
         engine.end();
         if let Err(unfit) = resumed {
             log!(Verbose, "primary-port closes {}: {unfit}", engine.clients[key].addr);
@@ -300,8 +300,8 @@ impl Relay {
                 }
                 Action::Disconnect(id) => self.disconnect(cx, id),
                 Action::Tend(id) => self.tend(cx, id),
-                Action::RunHere { id, address, ticket, requests, replies } => {
-                    self.run_here(cx, id, address, &ticket, [requests, replies]);
+                Action::RunHere { id, address, token, requests, replies } => {
+                    self.run_here(cx, id, address, &token, [requests, replies]);
                 }
                 Action::Warn(why) => log!(Warning, "primary-port closes clients, since it finds no primary: {why}"),
                 Action::Note(text) => log!(Verbose, "primary-port closes {text}"),
@@ -391,7 +391,7 @@ impl Relay {
         }
         connections.set_reading(client, core.reads(id).0);
         if awaits_send {
-            connections.net_mut().hasten();
+            connections.net_mut().want_completions();
         }
     }
 }

@@ -13,15 +13,15 @@ const FEED_BYTES: usize = 256 << 10;
 
 /// Sends each replica what the log holds for it.
 #[inline]
-pub fn feed_replicas(cx: &mut Context, spill: &Spill, lets_go: bool) {
+pub fn feed_replicas(cx: &mut Context, spill: &Spill, may_flush: bool) {
     let mut last = None;
-    while let Some(replica) = cx.membership.feeder().next_due(last, lets_go) {
-        feed_replica(cx, spill, replica, lets_go);
+    while let Some(replica) = cx.membership.feeder().next_due(last, may_flush) {
+        feed_replica(cx, spill, replica, may_flush);
         last = Some(replica);
     }
 }
 
-fn feed_replica(cx: &mut Context, spill: &Spill, replica: ReplicaId, lets_go: bool) {
+fn feed_replica(cx: &mut Context, spill: &Spill, replica: ReplicaId, may_flush: bool) {
     let Some(key) = client_of(cx.engine, replica) else { return };
     let Some(id) = cx.conn_of(key) else { return };
     if !cx.engine.clients[key].out.buf.is_empty() {
@@ -34,7 +34,7 @@ fn feed_replica(cx: &mut Context, spill: &Spill, replica: ReplicaId, lets_go: bo
             return;
         }
         let (mut buf, mut feeder) = (conn.take_spare(), cx.membership.feeder());
-        let mut feed = feeder.feed(replica, lets_go, FEED_BYTES, &mut buf);
+        let mut feed = feeder.feed(replica, may_flush, FEED_BYTES, &mut buf);
         if let Feed::Stored { position, len } = feed {
             let read = if position < feeder.log().first() {
                 feeder.read_archive(&RealDisk, position, len, &mut buf).map(drop)
@@ -49,7 +49,7 @@ fn feed_replica(cx: &mut Context, spill: &Spill, replica: ReplicaId, lets_go: bo
                 return cx.close(id);
             }
             feeder.fed(replica, buf.len());
-            feed = feeder.feed(replica, lets_go, buf.len(), &mut buf);
+            feed = feeder.feed(replica, may_flush, buf.len(), &mut buf);
         }
         let Feed::Bytes { more, keep_back } = feed else {
             conn.return_spare(buf);

@@ -166,8 +166,8 @@ impl Replication {
 
     /// Sends each replica what the log holds for it.
     #[inline]
-    pub fn feed(&mut self, cx: &mut Context, lets_go: bool) {
-        feeding::feed_replicas(cx, &self.spill, lets_go);
+    pub fn feed(&mut self, cx: &mut Context, may_flush: bool) {
+        feeding::feed_replicas(cx, &self.spill, may_flush);
     }
 
     /// Drops what nobody needs from the log, and moves what only slow replicas need to the disk.

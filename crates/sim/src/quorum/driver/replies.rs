@@ -252,21 +252,21 @@ impl Driver<'_> {
             let everything = has_unprompted.then(|| gate.unprompted());
             for change in changes.iter().filter(|_| !has_unprompted) {
                 let Change::Request(slot, access) = *change else { continue };
-                let ticket = gate.request(access);
+                let barrier = gate.request(access);
                 if let Some(session) = sessions[slot].as_mut().filter(|session| session.seen < session.output.len()) {
                     session.seen += 1;
                     gate.hold(
                         slot as u32,
-                        ticket,
+                        barrier,
                         Output { start: session.seen - 1, end: session.seen, shared_bytes: 0, is_one_reply: true },
                     );
                 }
             }
             for (slot, session) in (0..).zip(sessions.iter()) {
-                if let (Some(ticket), Some(session)) = (everything, session) {
+                if let (Some(barrier), Some(session)) = (everything, session) {
                     gate.hold(
                         slot,
-                        ticket,
+                        barrier,
                         Output { start: session.seen, end: session.output.len(), shared_bytes: 0, is_one_reply: false },
                     );
                 }

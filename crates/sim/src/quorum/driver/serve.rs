@@ -223,16 +223,16 @@ impl Driver<'_> {
 
     pub(super) fn feed_replicas(&mut self) {
         let now = self.now();
-        let lets_go = self.p.member.feeder().begin(now);
+        let may_flush = self.p.member.feeder().begin(now);
         self.run_actions();
         let mut last = None;
-        while let Some(replica) = self.p.member.feeder().next_due(last, lets_go) {
+        while let Some(replica) = self.p.member.feeder().next_due(last, may_flush) {
             last = Some(replica);
             let Some(socket) = self.socket_of(replica) else { continue };
             loop {
                 // Small pieces let a replica get a part of what one round has appended.
                 let (mut bytes, most) = (Vec::new(), if self.wire.rng.below(8) == 0 { 50 } else { usize::MAX });
-                match self.p.member.feeder().feed(replica, lets_go, most, &mut bytes) {
+                match self.p.member.feeder().feed(replica, may_flush, most, &mut bytes) {
                     Feed::Nothing | Feed::LetGo => break,
                     Feed::Stored { .. } => unreachable!("this world keeps the log in memory"),
                     Feed::Bytes { more, .. } => {
