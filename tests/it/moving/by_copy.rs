@@ -205,6 +205,17 @@ fn a_source_whose_info_lists_no_database_is_copied_whole() {
 }
 
 #[test]
+fn diff_finds_a_key_in_a_database_that_info_does_not_list() {
+    let (a, b) = (ours(&[]), ours(&[]));
+    for line in ["SELECT 9", "SET elsewhere 1"] {
+        run(&a, line);
+    }
+    let output = Command::new(program()).args(["diff", &hiding_databases(&a), &address(&b)]).output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("db9 \"elsewhere\""), "{output:?}");
+}
+
+#[test]
 fn a_target_whose_info_lists_no_database_keeps_its_own_keys() {
     let (from, to) = (ours(&[]), ours(&[]));
     from.ok(&["SET", "a", "1"]);

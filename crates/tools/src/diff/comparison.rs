@@ -140,8 +140,9 @@ impl Comparison {
 
     /// Compares as [`Self::run`] does, but leaves the second look to `judge`. Returns the count of keys, which `progress` gets meanwhile.
     pub fn run_with(&mut self, judge: Judge, progress: &dyn Fn(u64)) -> Result<u64, ComparisonError> {
-        let listed = [&self.a, &self.b].into_iter().flat_map(|side| side.report.info.numbered("db"));
-        let databases: BTreeSet<u32> = listed.map(|(db, _)| db).chain([0]).collect();
+        let mut databases = BTreeSet::from([0]);
+        databases.extend(self.a.used_databases(&self.key).map_err(failed(Which::A))?);
+        databases.extend(self.b.used_databases(&self.key).map_err(failed(Which::B))?);
         for db in databases {
             self.a.select(db, &self.key).map_err(failed(Which::A))?;
             self.b.select(db, &self.key).map_err(failed(Which::B))?;

@@ -13,6 +13,7 @@ pub use side::Side;
 
 use crate::access::{self, Access};
 use base::text::{as_word, quoted};
+pub(crate) use side::UNLISTED_DATABASES_MAX;
 use std::io::{self, Write};
 use std::ops::ControlFlow;
 use std::process::ExitCode;

@@ -11,6 +11,9 @@ use std::hash::RandomState;
 use std::io::{self, BufReader, Read};
 use std::time::{Duration, Instant};
 
+/// How many databases are tried on a server whose `INFO` lists none.
+pub(crate) const UNLISTED_DATABASES_MAX: u32 = 256;
+
 /// How many keys are listed and read together.
 const BATCH: u64 = 512;
 /// The server holds the replies of a round until they are read, so the number of pages in a round is steered towards this size.
@@ -108,6 +111,33 @@ impl Side {
             };
         }
         Ok(())
+    }
+
+    /// The databases that may have keys. A service whose `INFO` lists none must not pass for empty, so there each one is scanned.
+    pub(crate) fn used_databases(&mut self, key: &RandomState) -> Result<Vec<u32>, Failure> {
+        let mut used: Vec<u32> = self.report.info.numbered("db").map(|(db, _)| db).collect();
+        if !used.is_empty() {
+            return Ok(used);
+        }
+        for db in 1..UNLISTED_DATABASES_MAX {
+            if !self.try_select(db, key)? {
+                break;
+            }
+            let (keys, cursor) = self.scan(b"0", key)?;
+            if !keys.is_empty() || cursor.is_some() {
+                used.push(db);
+            }
+        }
+        Ok(used)
+    }
+
+    /// Returns whether the server has this database. A node of a cluster may refuse `SELECT` as such.
+    pub(crate) fn try_select(&mut self, db: u32, key: &RandomState) -> Result<bool, Failure> {
+        match self.select(db, key) {
+            Ok(()) => Ok(self.has_database()),
+            Err(Failure::Refused(_)) => Ok(false),
+            Err(failure) => Err(failure),
+        }
     }
 
     pub(crate) fn scan(&mut self, cursor: &[u8], key: &RandomState) -> Result<Page, Failure> {

@@ -1,6 +1,7 @@
 //! One side of a copy: a server, or the primaries of a cluster. Each request goes to the owner of its key.
 
 use super::marker;
+use crate::diff::UNLISTED_DATABASES_MAX;
 use crate::diff::{Depth, Fingerprint, Side};
 use crate::migrate::Halt;
 use crate::migrate::node::{Node, text};
@@ -14,9 +15,6 @@ use std::hash::RandomState;
 use std::time::Duration;
 
 pub type Keys = Vec<Vec<u8>>;
-
-/// How many databases are tried on a server whose `INFO` lists none.
-const UNLISTED_DATABASES_MAX: u32 = 256;
 
 pub struct Shard {
     pub node: Node,
@@ -35,11 +33,8 @@ impl Shard {
             return Ok(());
         }
         for db in 0..UNLISTED_DATABASES_MAX {
-            match self.side.select(db, key) {
-                Ok(()) if self.side.has_database() => {}
-                // A node of a cluster may refuse `SELECT` as such.
-                Ok(()) | Err(Failure::Refused(_)) => break,
-                Err(failure) => return Err(Halt::Failed(self.node.blame(&failure))),
+            if !self.with(|side| side.try_select(db, key))? {
+                break;
             }
             if let Some(keys @ 1..) = self.call("dbsize", &[])?.as_int() {
                 self.side.report.info.insert(format!("db{db}"), format!("keys={keys}"));
