@@ -89,7 +89,7 @@ impl Peers {
             return false;
         }
         let link = *peer.link.get_or_insert_with(|| {
-            self.links = self.links + 1;
+            self.links += 1;
             peer.opened_ms = Some(now_ms);
             peer.is_earlier_release = false;
             push(cx, Action::Open { link: self.links, address: address.clone() });

@@ -93,7 +93,7 @@ impl Probes {
         cx: &mut Context,
     ) {
         if now_ms >= self.next_ms || wanted > self.number && self.confirmed == self.number {
-            self.number = self.number + 1;
+            self.number += 1;
             self.next_ms = now_ms + Timer::Probe.ms();
             self.is_sent = false;
             self.overdue.get_or_insert((self.number, now_ms));
