@@ -84,6 +84,7 @@ impl Archive {
         *self = Self::default();
     }
 
+    #[cfg(any(test, feature = "fuzz"))]
     pub(crate) fn stretches(&self) -> impl Iterator<Item = &Stretch> {
         self.stretches.iter()
     }

@@ -18,6 +18,7 @@ mod api;
 mod archive;
 mod directory;
 mod error;
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod group_commit;
 mod manifest;

@@ -7,6 +7,7 @@ extern crate alloc;
 pub mod config_file;
 pub mod elem;
 pub mod fields;
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 pub mod glob;
 pub mod group_name;

@@ -72,6 +72,8 @@ pub use api::{Action, Answer, Caller, Class, ClientId, Counters, Data, DropReaso
 pub use api::{Contents, Successor, Summary};
 pub use api::{GroupOrder, GroupRole, LinkId, LogLevel, Millis, PrimaryLink, Reply, SaveError, SaveId, Settings};
 pub use cluster::Cluster;
-pub use group::{CommitStatus, ProposalId, fuzz as fuzz_deed};
+#[cfg(any(test, feature = "fuzz"))]
+pub use group::fuzz as fuzz_deed;
+pub use group::{CommitStatus, ProposalId};
 pub use node::Node;
 pub use replicated_setslot::{PendingSetSlots, ReplicatedSetSlot, SetSlotOutcome};

@@ -24,6 +24,7 @@ pub mod engine;
 pub mod error;
 pub mod eviction;
 pub mod frame;
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod gates;
 pub mod host;

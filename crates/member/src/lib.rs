@@ -24,6 +24,7 @@ mod context;
 mod discovery;
 mod feeder;
 pub mod files;
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 pub mod kept;
 mod member;

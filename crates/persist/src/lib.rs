@@ -16,6 +16,7 @@ pub mod check;
 pub mod disk;
 pub mod error;
 pub mod format;
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod legacy;
 pub mod lzf;

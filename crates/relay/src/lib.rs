@@ -16,6 +16,7 @@ extern crate alloc;
 
 mod api;
 mod frames;
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod handshake;
 mod introduction;

@@ -28,7 +28,9 @@ mod durability;
 mod elective;
 mod failover;
 mod formats;
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz_node;
 mod handover;
 mod handshake;

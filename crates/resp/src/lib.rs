@@ -12,6 +12,7 @@
 extern crate alloc;
 
 mod client;
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod inserts;
 mod reply;

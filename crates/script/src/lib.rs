@@ -21,6 +21,7 @@
 mod api;
 mod convert;
 mod debugger;
+#[cfg(any(test, feature = "fuzz"))]
 mod fuzz;
 mod library;
 mod libs;
@@ -32,6 +33,7 @@ mod shared;
 mod vm;
 
 pub use debugger::{Event, Found, Question};
+#[cfg(any(test, feature = "fuzz"))]
 pub use fuzz::fuzz_script;
 pub use library::{FLAGS, LibraryError, Registered, is_name};
 pub use shared::{Destinations, Failure};

@@ -51,6 +51,7 @@ mod data_loss;
 mod elect;
 mod events;
 mod failover;
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod handover;
 mod hello;

@@ -21,5 +21,6 @@ mod os;
 mod services;
 mod start;
 
+#[cfg(any(test, feature = "fuzz"))]
 pub use admin::fuzz_route;
 pub use start::{SENTINEL_USAGE, USAGE, main, sentinel_main};

@@ -20,12 +20,14 @@
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
 mod client;
+#[cfg(any(test, feature = "fuzz"))]
 mod fuzz;
 mod session;
 mod settings;
 pub mod trial;
 
 pub use client::{ClientSettings, Stream};
+#[cfg(any(test, feature = "fuzz"))]
 pub use fuzz::fuzz_session;
 pub use session::{Error, Peer, Read, Session};
 pub use settings::{

@@ -13,6 +13,7 @@
 
 mod crawl;
 mod discovery;
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod report;
 mod survey;

@@ -8,7 +8,9 @@ mod copies;
 mod ownership;
 mod term;
 
-pub use ownership::{MigrationIntent, Step, fuzz};
+#[cfg(any(test, feature = "fuzz"))]
+pub use ownership::fuzz;
+pub use ownership::{MigrationIntent, Step};
 
 use crate::api::{Action, GroupOrder, GroupRole, PrimaryLink, Successor};
 use crate::claims;

@@ -189,6 +189,7 @@ impl fmt::Display for SlotOwnership {
 }
 
 /// The fuzz target: whatever is read is written in a form that reads the same.
+#[cfg(any(test, feature = "fuzz"))]
 pub fn fuzz(input: &[u8]) {
     if let Some(ownership) = str::from_utf8(input).ok().and_then(SlotOwnership::parse) {
         assert_eq!(SlotOwnership::parse(&alloc::format!("{ownership}")), Some(ownership));

@@ -18,6 +18,7 @@
 
 mod api;
 mod export;
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod import;
 mod job;

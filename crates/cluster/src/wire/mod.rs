@@ -6,6 +6,7 @@
 
 mod decode;
 mod encode;
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod names;
 mod origin;

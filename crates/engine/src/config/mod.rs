@@ -222,6 +222,7 @@ impl Config {
 }
 
 /// Values of options, right and wrong ones, and lines that are no options.
+#[cfg(any(test, feature = "fuzz"))]
 const FUZZ_VALUES: &[&str] = &[
     "0",
     "1",
@@ -289,8 +290,9 @@ const FUZZ_VALUES: &[&str] = &[
     "\n",
 ];
 
-/// The entry of the fuzz target `config`: any bytes as a configuration file, or words for one ([`base::fuzz::spelled`]). What is taken over can
+/// The entry of the fuzz target `config`: any bytes as a configuration file, or words for one (`base::fuzz::spelled`). What is taken over can
 /// be written and read back.
+#[cfg(any(test, feature = "fuzz"))]
 pub fn fuzz_config(data: &[u8]) {
     let words: Vec<&str> = OPTIONS.iter().map(|option| option.name).chain(FUZZ_VALUES.iter().copied()).collect();
     let data = base::fuzz::spelled(data, &words);

@@ -33,11 +33,13 @@ impl DataType for &Set {
         false
     }
 
+    #[cfg(any(test, feature = "fuzz"))]
     fn verify(self) {
         assert_eq!(self.iter().count(), self.len());
         assert!(self.iter().all(|member| self.contains(&member.to_vec())));
     }
 
+    #[cfg(any(test, feature = "fuzz"))]
     fn probes(self) -> &'static [&'static str] {
         &[
             "SMEMBERS K",

@@ -1,6 +1,6 @@
 //! Checks of both encodings against plain registers: for `PFSELFTEST` and for the fuzzer.
 
-use super::{DENSE, DENSE_LEN, DenseMut, EMPTY, ENCODING_AT, HEADER_LEN, Hll, REGISTERS, Registers, Sample};
+use super::{DenseMut, EMPTY, Hll, REGISTERS, Registers, Sample};
 use base::rng::Rng;
 
 /// What a self-test found to be broken.
@@ -54,7 +54,10 @@ fn added(hll: Hll<'_>, samples: &[Sample], sparse_max: usize) -> Result<i64, Fai
 ///
 /// # Panics
 /// If any operation panics, or a valid HyperLogLog disagrees with plain registers.
+#[cfg(any(test, feature = "fuzz"))]
 pub fn fuzz(input: &[u8]) {
+    use super::{DENSE, DENSE_LEN, ENCODING_AT, HEADER_LEN};
+
     let &[mode, limit, count, ref rest @ ..] = input else { return };
     let (samples, body) = rest.split_at(rest.len().min(usize::from(count) * 3));
     let sample = |&[high, low, rank]: &[u8; 3]| Sample {

@@ -27,6 +27,7 @@ mod directory;
 mod election;
 mod follower;
 mod force;
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod group;
 mod identity;

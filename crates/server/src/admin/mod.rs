@@ -21,6 +21,7 @@ mod picture;
 mod probes;
 mod route;
 
+#[cfg(any(test, feature = "fuzz"))]
 pub use route::fuzz_route;
 
 use crate::listening::encryption::Encryption;

@@ -1,6 +1,7 @@
 //! Routes a request to the admin port. Routing is pure: hyper has parsed the request, and `pages` answers it.
 
 use super::files::{FILES, File};
+#[cfg(any(test, feature = "fuzz"))]
 use super::hosts::Hosts;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
@@ -124,6 +125,7 @@ fn quality(accept: &str, media_type: &str) -> f32 {
 }
 
 /// The entry of the fuzz target `admin`: method, path with query, `Authorization`, `Accept` and `Host`, one per line.
+#[cfg(any(test, feature = "fuzz"))]
 pub fn fuzz_route(data: &[u8]) -> Route {
     let mut lines = data.split(|byte| *byte == b'\n');
     let [method, path, authorization, accept, host] = [(); 5].map(|()| lines.next().unwrap_or_default());

@@ -7,6 +7,7 @@
 mod cluster;
 mod debugger;
 pub(crate) mod format;
+#[cfg(any(test, feature = "fuzz"))]
 mod fuzz;
 mod hints;
 mod history;
@@ -19,6 +20,7 @@ mod repl;
 mod scan;
 mod session;
 
+#[cfg(any(test, feature = "fuzz"))]
 pub use fuzz::fuzz_cli;
 
 pub use repl::unlock;

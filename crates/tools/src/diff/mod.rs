@@ -7,6 +7,7 @@ mod wire;
 
 pub(crate) use comparison::difference;
 pub use comparison::{Comparison, ComparisonError, Difference, Judge, Mismatch, Receiver, Totals, Which};
+#[cfg(any(test, feature = "fuzz"))]
 pub use reading::fuzz_diff;
 pub(crate) use reading::{Depth, Fingerprint};
 pub use side::Side;

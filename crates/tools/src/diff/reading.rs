@@ -319,6 +319,7 @@ fn is_sign_of_change(error: &[u8]) -> bool {
 }
 
 /// The entry of the fuzz target `diff`: a server's replies while a key is read.
+#[cfg(any(test, feature = "fuzz"))]
 pub fn fuzz_diff(mut data: &[u8]) {
     let key = std::hash::RandomState::new();
     let (mut wire, mut reading, mut has_field_expiry) =

@@ -3,12 +3,14 @@
 //! This file collects the facts (`facts.rs`, `rehearsal.rs`), `rules/` turns them into findings without any I/O, and `output.rs` prints those.
 
 mod facts;
+#[cfg(any(test, feature = "fuzz"))]
 mod fuzz;
 mod output;
 mod rehearsal;
 mod rules;
 pub(crate) mod users;
 
+#[cfg(any(test, feature = "fuzz"))]
 pub use fuzz::fuzz_doctor;
 
 use crate::access::{self, GroupAccess};

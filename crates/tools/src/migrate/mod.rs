@@ -27,6 +27,7 @@ mod survey;
 mod sync;
 mod verify;
 
+#[cfg(any(test, feature = "fuzz"))]
 pub use copy::fuzz_copy;
 
 use crate::access::{self, Access, SentinelAccess};

@@ -7,11 +7,13 @@
 //! Only the last step proves anything. So a key that changes while it is copied, a lost notification and an interruption cost time, but no data.
 
 mod events;
+#[cfg(any(test, feature = "fuzz"))]
 mod fuzz;
 mod keys;
 mod marker;
 mod store;
 
+#[cfg(any(test, feature = "fuzz"))]
 pub use fuzz::fuzz_copy;
 
 use super::checks::{KNOWN_TYPES, release, version};
