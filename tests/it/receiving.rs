@@ -129,17 +129,18 @@ fn swapdb_keeps_the_old_data_and_serves_it_only_with_the_same_history() {
 
 #[test]
 fn a_replica_with_an_append_only_file_keeps_its_data_through_a_broken_flush_before_load() {
-    for (keeps, expected) in [("auto", 1), ("no", 0)] {
+    for (keeps, expected) in [("auto", "data"), ("no", "LOADING")] {
         let (impostor, replica) = (Impostor::new(), replica_with_data("flush-before-load"));
         replica.ok(&["CONFIG", "SET", "save", "", "appendonly", "yes", "repl-keep-replaced", keeps]);
         impostor.be_followed_by(&replica);
         let mut stream = impostor.grant(ID);
         stream.write_all(b"$1000\r\nREDIS0010").unwrap();
+        wait_until(PATIENCE, || temporary_files(&replica) == 1 || replica.log().contains("Flushing old data"));
         drop(stream);
         // The replica calls again only when the first sync has failed.
         let _next = impostor.accept();
-        wait_until(PATIENCE, || replica.number("loading") == 0);
-        assert_eq!(replica.call(&["DBSIZE"]).as_int(), Some(expected), "repl-keep-replaced {keeps}");
+        let reply = replica.text(&["GET", "old"]);
+        assert!(reply.starts_with(expected), "repl-keep-replaced {keeps}: {reply}");
     }
 }
 

@@ -623,6 +623,7 @@ mod tests {
     #[should_panic(expected = "a primary has promised no later epoch")]
     fn a_primary_that_has_not_stepped_down_for_a_later_epoch_is_noticed() {
         let mut cx = Context::new([7; 20], api::Settings::default());
+        cx.node.restore(repl::ReplicationId::from_random([1; 20]), 100);
         let mut role_state = RoleState::new([7; 20]);
         let config = ConfigEntry { group: Id(1), epoch: 1, size: 3, voters: Vec::new(), ownership: None };
         role_state.lead(FreshTime::default(), Origin::Forced { peers: Vec::new() }, config, &mut cx);
