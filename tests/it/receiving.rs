@@ -144,6 +144,21 @@ fn a_replica_with_an_append_only_file_keeps_its_data_through_a_broken_flush_befo
     }
 }
 
+#[test]
+fn a_replica_that_would_refuse_its_promotion_reports_priority_0_until_it_has_data_again() {
+    let (impostor, replica) = (Impostor::new(), replica_with_data("flush-before-load"));
+    impostor.be_followed_by(&replica);
+    let stream = impostor.grant(ID);
+    wait_until(PATIENCE, || replica.log().contains("Flushing old data"));
+    drop(stream);
+    wait_until(PATIENCE, || replica.info("slave_priority") == "0");
+    assert!(replica.text(&["REPLICAOF", "NO", "ONE"]).contains("dropped its data"));
+    let (mut stream, data) = (impostor.grant(ID), data_file());
+    stream.write_all(&[format!("${}\r\n", data.len()).as_bytes(), &data].concat()).unwrap();
+    wait_until(PATIENCE, || replica.info("master_link_status") == "up");
+    assert_eq!(replica.info("slave_priority"), "100");
+}
+
 /// A stop while the old data is gone and the new has not come leaves the file of the old data.
 #[test]
 fn a_replica_that_has_dropped_its_data_saves_no_emptiness() {

@@ -443,6 +443,12 @@ impl Node {
         OldData::choose(policy, self.lineage.is_of(offer.history.id), is_empty && !keeps_position)
     }
 
+    /// Whether the data was dropped for a full sync that has failed. The server then refuses a promotion, so it must not offer itself
+    /// for one: sentinels would choose it again and again.
+    pub fn has_lost_data_to_sync(&self) -> bool {
+        self.lineage.is_missing() && self.link.as_ref().and_then(Link::receiving).is_none()
+    }
+
     /// The data of a full sync lies in a file and is whole: the old data gives way to it. Says whether it is still wanted.
     pub fn data_is_whole(&mut self, attempt: u64) -> bool {
         let link = self.link.as_mut().filter(|_| attempt == self.attempt);

@@ -169,7 +169,8 @@ impl World {
                 let seconds = link.down_s(now_ms, node.is_watched());
                 let _ = write!(text, "master_link_down_since_seconds:{seconds}\r\n");
             }
-            let _ = write!(text, "slave_priority:{}\r\nreplica_announced:1\r\n", process.priority);
+            let priority = if node.has_lost_data_to_sync() { 0 } else { process.priority };
+            let _ = write!(text, "slave_priority:{priority}\r\nreplica_announced:1\r\n");
         }
         let replicas = node.replicas();
         for (n, (id, replica)) in replicas.iter().enumerate() {

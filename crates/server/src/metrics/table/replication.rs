@@ -50,8 +50,9 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
         if !link.is_up() {
             rows!(out, "master_link_down_since_seconds" => link.down_s(now_ms, services.membership.node().is_watched()););
         }
-        // Redis's sentinels know of no other way to pass over a member that cannot stand.
-        let may_lead = group.can_stand || group.state == State::Off;
+        // Redis's sentinels know of no other way to pass over a replica that would refuse its promotion.
+        let is_in_group = group.state != State::Off;
+        let may_lead = if is_in_group { group.can_stand } else { !services.membership.node().has_lost_data_to_sync() };
         rows!(out,
             "slave_priority" => if may_lead { e.config.replica_priority.get() } else { 0 },
                 Gauge "redis_slave_priority": "The priority for promotion: lowest first, 0 never.";
