@@ -61,6 +61,8 @@ impl Sentinel {
             .collect();
         for id in &matching {
             self.reset_primary(*id, false);
+            // Redis connects again at its next timer, so a client that asks at once finds the lists empty. Scripts check that.
+            self.link_mut(*id).reconnect_at = Some(self.now);
             self.emit_for(LogLevel::Warning, "+reset-master", *id, "");
             self.changed();
         }

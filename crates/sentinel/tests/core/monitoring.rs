@@ -31,6 +31,18 @@ fn a_link_introduces_itself_and_asks() {
     assert_eq!(on(1), ["AUTH me pw", &format!("CLIENT SETNAME sentinel-{id}-pubsub"), "SUBSCRIBE __sentinel__:hello"]);
 }
 
+#[test]
+fn after_a_reset_the_primary_is_not_asked_for_its_replicas_at_once() {
+    let mut bench = healthy(MONITOR);
+    bench.run_for(1000);
+    let before = bench.connects().len();
+    bench.ask("SENTINEL RESET mymaster");
+    bench.run_for(90);
+    assert_eq!(bench.connects().len(), before);
+    bench.run_for(20);
+    assert_eq!(bench.connects().len(), before + 2);
+}
+
 fn watched(down_after: u64) -> Bench {
     healthy(&format!("{MONITOR}sentinel down-after-milliseconds mymaster {down_after}\n"))
 }
