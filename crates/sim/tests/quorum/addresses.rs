@@ -10,11 +10,15 @@ fn electing(voters: u8) -> Plan {
     Plan { failover_after_ms: 600, ..Plan::quiet(voters, voters.into(), ALWAYS) }
 }
 
-/// The server that leads with all voters up, each of which could reach the others.
+/// The server that leads with all voters up, each of which follows it and could reach the others.
 fn whole_leader(world: &World, voters: usize) -> Option<usize> {
     (0..voters).find(|s| {
         let report = world.report(*s).filter(|report| report.state == State::Leading);
-        report.is_some_and(|report| report.voters_up == voters && report.survives_primary_loss && report.is_settled)
+        // A voter that the operator has pointed at a replica still counts as up for a moment.
+        let is_followed = (0..voters).all(|other| other == *s || world.follows(other) == Some(*s));
+        is_followed
+            && report
+                .is_some_and(|report| report.voters_up == voters && report.survives_primary_loss && report.is_settled)
     })
 }
 
