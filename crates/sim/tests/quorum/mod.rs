@@ -4,6 +4,7 @@ mod addresses;
 mod disks;
 mod mutants;
 mod operations;
+mod procedures;
 mod scenarios;
 mod stage;
 
