@@ -258,7 +258,7 @@ enum Backend {
     Epoll(Box<epoll::Epoll>),
 }
 
-/// All sockets of one event loop. See the crate's description.
+/// All sockets of one event loop. One thread's sockets: it takes operations, and reports their completions.
 pub struct Net {
     /// They stop first, while the backend still keeps their sockets open: whoever sees his connection end finds nobody listening.
     threads: Option<Box<threads::Threads>>,

@@ -29,7 +29,7 @@ const LOOP: &str = "ERR This is a primary-port. A replica has to follow the ordi
 const PROTECTED: &str = "DENIED The primary has no password, so in protected mode only local clients are relayed to it";
 const CERTIFIED: &str = "DENIED The primary is not Rekindle, and cannot be told the user that a certificate names";
 
-/// See the crate's description.
+/// The state machine of `primary-port`: all relayed sessions, and the route to the primary.
 #[derive(Debug, Default)]
 pub struct Relay {
     sessions: Vec<Option<Box<Session>>>,

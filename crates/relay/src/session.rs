@@ -59,7 +59,7 @@ pub enum News {
     Cut(&'static str),
 }
 
-/// See the module's description.
+/// One relayed client: its phase, and the requests and replies in transit.
 #[derive(Debug)]
 pub struct Session {
     pub phase: Phase,

@@ -14,7 +14,7 @@
 /// Writes wait once in each period, milliseconds.
 const PERIOD_MS: i64 = 10;
 
-/// See the module's description. All times are on the steady clock.
+/// When writers are paused so that a lagging replica can catch up. All times are on the steady clock.
 #[derive(Debug, Default)]
 pub struct Backpressure {
     /// Writes wait until then.

@@ -6,7 +6,7 @@
 use crate::history::ReplicationId;
 use base::rng::Rng;
 
-/// See the module's description.
+/// The generator of replication IDs.
 #[derive(Clone, Debug)]
 pub struct Ids {
     entropy: [u8; 20],

@@ -52,7 +52,7 @@ enum Role {
     Replica(Data),
 }
 
-/// The state. See the module's description.
+/// The state. A server's role, its replication IDs and its replication log, which change only together.
 #[derive(Debug)]
 pub struct Lineage {
     role: Role,

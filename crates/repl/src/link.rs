@@ -115,7 +115,7 @@ impl OldData {
     }
 }
 
-/// See the module's description.
+/// A replica's link to its primary, through all attempts to connect.
 #[derive(Debug)]
 pub struct Link {
     pub(crate) primary: (String, u16),

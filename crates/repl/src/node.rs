@@ -34,7 +34,7 @@ use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
 
-/// See the module's description.
+/// The state machine of one server's replication, as a primary and as a replica.
 #[derive(Debug)]
 pub struct Node {
     pub(crate) settings: Settings,

@@ -22,7 +22,7 @@ const MUCH_BYTES_PER_S: u64 = 6 << 20;
 /// Over how long the rate is measured, nanoseconds.
 const WINDOW_NS: u64 = 10_000_000;
 
-/// See the module's description.
+/// When the stream to replicas is flushed, and when it is held back to fill a packet.
 #[derive(Debug, Default)]
 pub struct Pace {
     /// When the rate began to be measured, and the log's end then.

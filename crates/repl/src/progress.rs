@@ -44,7 +44,7 @@ pub enum ReplicaState {
 /// Who takes nothing for so long is taken for standing still, milliseconds.
 const STALL_MS: i64 = 1000;
 
-/// See the module's description.
+/// A primary's record of one replica: its state, and what it was sent and has acknowledged.
 #[derive(Clone, Debug)]
 pub struct Progress {
     state: ReplicaState,

@@ -55,7 +55,7 @@ pub enum WorkerEvent {
     IoFailed(String),
 }
 
-/// See the module's description.
+/// The owner of the engine, the connections and all drivers.
 pub struct EventLoop {
     connections: Connections,
     dispatcher: Dispatcher,

@@ -1,4 +1,4 @@
-//! An I/O thread: it carries out orders on a [`Net`] of its own, and packs what happens into parcels.
+//! An I/O thread: it carries out orders on a [`Net`] of its own, and packs what happens into batches.
 
 use super::Link;
 use super::parcel::{InputBatch, Notes, Order, Piece, Report};
@@ -51,7 +51,7 @@ struct Conn {
     unfinished: Vec<u8>,
 }
 
-/// See the module's description. It stays on the thread that made it.
+/// An I/O thread's sockets, and its queues to and from the event loop. It stays on the thread that made it.
 pub struct Worker {
     net: Net,
     bell: Arc<Parker>,

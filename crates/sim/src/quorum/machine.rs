@@ -15,7 +15,7 @@ use persist::disk::Cursor;
 use std::convert::Infallible;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// See the module's description.
+/// A simulated host, which keeps a server's configuration, files and clocks across restarts.
 #[derive(Debug)]
 pub struct Machine {
     pub options: ServerPlan,

@@ -63,7 +63,7 @@ pub enum Report {
     Resolved(names::Resolved),
 }
 
-/// See the module's description.
+/// The cluster's state machine, with the sockets and the file that it uses.
 pub struct Driver {
     core: Cluster,
     links: links::Links,

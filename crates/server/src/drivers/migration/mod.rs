@@ -79,7 +79,7 @@ impl Job {
     }
 }
 
-/// See the module's description.
+/// The `MIGRATE` and `RESTORE` commands that wait for a socket or a thread.
 pub struct Migration {
     /// The connections that are kept for the next `MIGRATE`.
     pub targets: Targets,

@@ -59,7 +59,7 @@ struct Sight {
     group: Option<u64>,
 }
 
-/// See the module's description.
+/// The state machine of `primary-port`, with the sockets of its sessions.
 pub struct Relay {
     core: relay::Relay,
     names: Names,

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 /// How long an address may stay silent while others are untried, milliseconds.
 const PATIENCE_MS: i64 = 1000;
 
-/// See the module's description.
+/// The addresses that one attempt to connect has yet to try.
 #[derive(Debug, Default)]
 pub struct Candidates {
     untried: VecDeque<SocketAddr>,

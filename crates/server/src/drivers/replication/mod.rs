@@ -73,7 +73,7 @@ pub enum Received {
     Memory,
 }
 
-/// See the module's description.
+/// The I/O of replication: the link to the primary, and the transfers to replicas.
 pub struct Replication {
     /// The link to our primary.
     pub link: PrimaryLink,
