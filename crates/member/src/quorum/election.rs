@@ -146,12 +146,16 @@ impl Election {
     }
 
     pub fn order(&mut self, now_ms: FreshTime, steady_ms: i64, order: Order, local: &LocalVoter, cx: &mut Context) {
+        let is_repeated = self.order.is_some_and(|ordered| ordered.order == order);
+        if is_repeated && matches!(self.phase, Phase::Forcing(..)) {
+            // Beginning again would discard the fetch, and a script that repeats the command would never let it end.
+            return;
+        }
         if order.is_force() {
             self.abort_candidacy(steady_ms, cx);
         } else if self.is_forced() {
             return;
         }
-        let is_repeated = self.order.is_some_and(|ordered| ordered.order == order);
         self.order = Some(Ordered { order, epoch: local.identity.epoch_with_primary(), progress_ms: now_ms });
         self.next_ms = now_ms;
         if matches!(self.phase, Phase::Polling(_)) && !is_repeated {

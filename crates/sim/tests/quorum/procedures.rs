@@ -1,4 +1,5 @@
-//! The manual's procedures and a stranger's arrival, at random moments. `PROCEDURE_SEEDS=n` runs n seeds of each.
+//! The manual's procedures and a stranger's arrival, at random moments. `PROCEDURE_SEEDS=n` runs n seeds of each, from
+//! `PROCEDURE_FIRST` on.
 
 use super::stage::{ALWAYS, Stage, Verdict};
 use base::rng::Rng;
@@ -9,8 +10,9 @@ use sim::quorum::{Loss, Order, Persistence, Plan};
 const SEEDS: u64 = 50;
 
 fn must_hold(procedure: fn(u64) -> Verdict) {
-    let seeds = std::env::var("PROCEDURE_SEEDS").map_or(SEEDS, |count| count.parse().expect("it is a number"));
-    for seed in 1..=seeds {
+    let number = |name: &str, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());
+    let first = number("PROCEDURE_FIRST", 1);
+    for seed in first..first + number("PROCEDURE_SEEDS", SEEDS) {
         let verdict = std::panic::catch_unwind(|| procedure(seed));
         assert!(matches!(verdict, Ok(Ok(()))), "seed {seed}: {verdict:?}");
     }
@@ -93,6 +95,12 @@ fn a_stranger_takes_an_address(seed: u64) -> Verdict {
 fn force_at_any_moment_keeps_the_last_copy() {
     must_hold(force_after_a_lost_majority);
     must_find(Mutant::QuorumForcesPastLoading, force_after_a_lost_majority, "is erased");
+}
+
+/// In this seed a fetch takes longer than the operator's pauses.
+#[test]
+fn a_repeated_force_lets_the_fetch_continue() -> Verdict {
+    force_after_a_lost_majority(5168)
 }
 
 #[test]
