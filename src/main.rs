@@ -129,7 +129,7 @@ fn run(command: &str, args: &[OsString]) -> ExitCode {
         }
         other => {
             eprint!("rekindle: '{other}' is not a command");
-            match engine::nearest::nearest(other.trim_start_matches('-'), COMMANDS) {
+            match options::nearest::nearest(other.trim_start_matches('-'), COMMANDS) {
                 Some(near) => eprintln!(". Did you mean '{near}'?\nTry: rekindle help"),
                 None => eprintln!("\n\n{USAGE}"),
             }

@@ -1,7 +1,7 @@
 //! `COMPAT.md` tells the truth about which commands there are.
 
-use engine::spec::SPECS;
 use engine::table::CommandTable;
+use spec::SPECS;
 use std::collections::BTreeSet;
 use std::path::Path;
 

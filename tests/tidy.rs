@@ -10,7 +10,10 @@ const LINES_MAX: usize = 800;
 const UNSAFE_ALLOWED: &[&str] = &["crates/keyspace/", "crates/net/", "crates/script/", "crates/sys/", "crates/tls/"];
 
 /// The crates whose imports are checked.
-const CRATES: [&str; 21] = [
+const CRATES: [&str; 24] = [
+    "acl",
+    "options",
+    "spec",
     "aof",
     "queues",
     "base",

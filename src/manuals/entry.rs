@@ -1,8 +1,8 @@
 //! One option as the manuals describe it, whichever table it comes from. The reference page, the man pages and `--help OPTION` only lay
 //! these out.
 
-use engine::config::values::unit_text;
-use engine::config::{Config, Form, Mark, OPTIONS, OptionSpec, Support};
+use options::values::unit_text;
+use options::{Config, Form, Mark, OPTIONS, OptionSpec, Support};
 use sentinel::{Changed, DIRECTIVES, Directive};
 
 /// Whose options are meant.

@@ -1,7 +1,7 @@
 //! `rekindle server --help OPTION` and `rekindle sentinel --help OPTION`.
 
 use super::entry::{Entry, Role};
-use engine::nearest::nearest;
+use options::nearest::nearest;
 use std::process::ExitCode;
 
 /// The width of a paragraph, so that it fits a standard terminal with its indent.

@@ -1,7 +1,7 @@
 //! The generated part of `docs/configuration.md`: every option of the server and of the sentinel, as Markdown.
 
 use super::entry::{Entry, Role};
-use engine::config::{NoEffect, Support, Topic};
+use options::{NoEffect, Support, Topic};
 use sentinel::{Changed, DIRECTIVES};
 use std::path::Path;
 use std::{fs, io};
@@ -53,8 +53,8 @@ fn server() -> String {
 
 fn sentinel() -> String {
     let (state, settings): (Vec<_>, Vec<_>) = DIRECTIVES.iter().partition(|row| row.changed == Changed::BySentinel);
-    let (options, server_defaults) = (Role::Sentinel.options(), engine::config::Config::default());
-    let sentinel_defaults = engine::config::Config::of_sentinel();
+    let (options, server_defaults) = (Role::Sentinel.options(), options::Config::default());
+    let sentinel_defaults = options::Config::of_sentinel();
     let other_defaults =
         options.iter().filter(|option| option.show(&sentinel_defaults) != option.show(&server_defaults));
     let other_defaults: Vec<_> =

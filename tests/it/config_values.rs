@@ -6,7 +6,7 @@ use crate::support::sentinel::Sentinel;
 use crate::support::{Folder, PATIENCE, Product, Server, have, newest, newest_peers, ours, peer_products, wait_until};
 use base::rng::Rng;
 use base::text::quoted;
-use engine::config::{Config, OptionSpec, find};
+use options::{Config, OptionSpec, find};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;

@@ -2,7 +2,7 @@
 
 use crate::support::client::texts;
 use crate::support::{Folder, Server, newest, ours, program};
-use engine::config::{Form, Mark, OPTIONS, OptionSpec, Support};
+use options::{Form, Mark, OPTIONS, OptionSpec, Support};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;

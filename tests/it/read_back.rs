@@ -5,7 +5,7 @@ use crate::support::client::texts;
 use crate::support::sentinel::Sentinel;
 use crate::support::{Folder, Product, Server, ours};
 use base::rng::Rng;
-use engine::config::{Config, OPTIONS, rewrite};
+use options::{Config, OPTIONS, rewrite};
 use std::fs;
 
 const SEEDS: u64 = 8;
@@ -61,7 +61,7 @@ fn every_option_is_read_back_from_a_rewritten_file() {
             // A running server has an absolute `dir`, and a primary that REPLICAOF has accepted.
             config.dir.0 = format!("/{}", random_text(rng));
             let host = random_text(rng);
-            config.replicaof.0 = engine::config::values::ReplicaOf::can_hold(&host).then_some((host, 1));
+            config.replicaof.0 = options::values::ReplicaOf::can_hold(&host).then_some((host, 1));
             for option in OPTIONS.iter().filter(|option| option.mutability.is_live() && option.name != "dir") {
                 let value = if rng.below(3) == 0 { random_text(rng) } else { random_value(rng, option) };
                 // As CONFIG SET splits it.

@@ -2,7 +2,7 @@
 
 use crate::support::client::{text, texts};
 use crate::support::{Folder, PATIENCE, Product, Server, have, ours, redis, wait_until};
-use engine::config::{Config, OPTIONS, OptionSpec};
+use options::{Config, OPTIONS, OptionSpec};
 use std::process::{Command, Output, Stdio};
 
 /// What operators rely on and is not there: an option, a value that asks for it, a value that does not.

@@ -59,7 +59,7 @@ impl Offered {
 
 /// `CONFIG GET *` leaves out the hidden ones, so each name is asked for.
 fn options(server: &Server) -> Vec<String> {
-    let names = engine::config::OPTIONS.iter().flat_map(|option| option.names());
+    let names = options::OPTIONS.iter().flat_map(|option| option.names());
     names.filter(|name| !texts(&server.call(&["CONFIG", "GET", name])).is_empty()).map(String::from).collect()
 }
 

@@ -3,9 +3,9 @@
 use crate::disk::RealDisk;
 use crate::replay::{Base, Rebuild, load_rdb};
 use aof::{Directory, Location, RecoverOptions};
-use engine::config::Config;
 use engine::rdb::{LoadOptions, Position};
 use engine::replay::Replayer;
+use options::Config;
 use persist::disk::{Cursor, Disk, Mode};
 use resp::{Args, Limits, RequestParser};
 use std::fs;

@@ -1,10 +1,10 @@
 //! Joins the `aof` crate, which knows no keyspace, to the engine, which knows no files. The server and the tools load through it.
 
 use aof::{Position, Preamble, Refusal};
-use engine::config::Config;
 use engine::rdb::{self, LoadOptions, Loaded, SaveOptions};
 use engine::replay::{ReplayError, Replayer};
 use keyspace::Snapshot;
+use options::Config;
 use persist::disk::{Appender, Cursor, Handle};
 use persist::reader::Fault;
 use persist::{RdbError, Sink, SinkError, Source, SourceError};

@@ -1,8 +1,8 @@
 //! What commands leave for the server to do after the batch, since they themselves have no sockets, files or threads.
 
 use crate::client::ClientKey;
-use crate::config::Hook;
-use crate::config::values::ShutdownMode;
+use options::Hook;
+use options::values::ShutdownMode;
 
 /// Work that a command leaves for the server, which does it after the batch, in this order: the one queue for what has to wait.
 #[derive(Debug, PartialEq, Eq)]

@@ -15,8 +15,8 @@ use crate::client::ClientFlags;
 use crate::engine::{Engine, Gates};
 use crate::error::{self, Error};
 use crate::pause::{Holder, Pause};
-use crate::spec::Flags;
 use resp::Protocol;
+use spec::Flags;
 
 /// What a request wants to do: the flags of its command, or those of several commands that run as one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,9 +13,9 @@
 
 use crate::effects::Effects;
 use crate::engine::Engine;
-use crate::spec::Flags;
 use crate::table::{Command, Run};
 use keyspace::{EntryRef, Keyspace, StrRef, hash};
+use spec::Flags;
 
 /// Keys and elements up to which data is compared.
 const ELEMENTS_MAX: usize = 256;
@@ -130,12 +130,12 @@ fn mix(numbers: impl IntoIterator<Item = u64>) -> u64 {
 mod tests {
     use super::*;
     use crate::commands::options::int;
-    use crate::config::Config;
     use crate::error::Result;
     use crate::host::{Host, HostCommand};
-    use crate::notify::Classes;
     use crate::request::Request;
     use crate::table::CommandTable;
+    use options::Config;
+    use options::notify::Classes;
     use resp::Args;
 
     struct Nowhere;

@@ -1,10 +1,10 @@
 //! What the server knows of each connection: who it is, what it has asked for, what is to
 //! be sent to it. Sockets are elsewhere; a client is known to them by its [`ClientKey`].
 
-use crate::acl::UserId;
 use crate::pubsub::Subscriptions;
 use crate::tracking::Interest;
 use crate::transaction::Queue;
+use acl::UserId;
 use resp::{Args, Out, Span};
 use slab::Slab;
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! The table of commands in `COMPAT.md`, made from the facts and from what is implemented.
 
-use crate::spec::{Flags, SPECS};
 use crate::table::CommandTable;
+use spec::{Flags, SPECS};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 

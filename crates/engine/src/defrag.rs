@@ -6,10 +6,10 @@
 //! A slice takes `active-defrag-cycle-us`. The pauses keep it between `active-defrag-cycle-min` and `-max` percent of the time, in
 //! proportion to the fragmentation.
 
-use crate::config::Config;
 use keyspace::Keyspace;
 use keyspace::defrag::{Moves, Pass};
 use keyspace::memory::Allocator;
+use options::Config;
 
 #[derive(Debug)]
 struct Running {

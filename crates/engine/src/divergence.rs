@@ -4,12 +4,12 @@
 //! The replica skips a failed command only where that is expected or asked for; [`Outcome::of`] has the list.
 
 use crate::client::{Class, Client, ClientFlags};
-use crate::config::Config;
-use crate::config::values::PropagationError;
 use crate::engine::{Action, Engine};
 use crate::error::{self, Error};
 use crate::frame::Origin;
 use crate::table::Command;
+use options::Config;
+use options::values::PropagationError;
 
 /// Errors after which the rest of a stream must not run, whatever the settings are. The primary has a database, a type, an option or a string
 /// that we lack, and what follows relies on it; or its transactions do not pair up, and our append-only file could not be loaded with them.

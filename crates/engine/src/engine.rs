@@ -18,7 +18,6 @@ use crate::admission::{self, Context, RequestFlags, Verdict};
 use crate::blocking::Blocking;
 use crate::client::{Class, Client, ClientFlags, ClientKey, Clients, Kept, OUTPUT_LIMIT_BYTES_MIN};
 use crate::client_memory::ClientMemory;
-use crate::config::Config;
 use crate::effects::Stream;
 use crate::error::{self, Error};
 use crate::frame::Origin;
@@ -30,13 +29,14 @@ use crate::pubsub::PubSub;
 use crate::request::Request;
 use crate::routing::Routing;
 use crate::scripts::Scripts;
-use crate::spec::Flags;
 use crate::stats::Stats;
 use crate::store::Store;
 use crate::table::{Command, CommandTable, Run};
 use crate::transaction::Queued;
 use base::rng::Rng;
+use options::Config;
 use resp::{Args, Out};
+use spec::Flags;
 use std::collections::{BTreeMap, VecDeque};
 
 /// What became of a request.

@@ -9,11 +9,11 @@
 //! read, the parsed batch, the buffers of saves and full syncs, and those of clients that keep up ([`crate::transit`]). Otherwise the `DEL`
 //! of each evicted key would evict the next one.
 
-use crate::config::values::MaxMemoryPolicy::{self, *};
 use crate::engine::Engine;
-use crate::notify::Classes;
 use crate::transit::Moment;
 use keyspace::EntryRef;
+use options::notify::Classes;
+use options::values::MaxMemoryPolicy::{self, *};
 
 /// Candidates remembered between rounds.
 const POOL_MAX: usize = 16;

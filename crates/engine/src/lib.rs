@@ -5,7 +5,6 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
-pub mod acl;
 pub mod action;
 mod admission;
 #[cfg(debug_assertions)]
@@ -15,13 +14,11 @@ pub mod client;
 pub mod client_memory;
 pub mod commands;
 pub mod compat;
-pub mod config;
 pub mod defrag;
 pub mod digest;
 mod divergence;
 pub mod effects;
 pub mod engine;
-pub mod error;
 pub mod eviction;
 pub mod frame;
 #[cfg(any(test, feature = "fuzz"))]
@@ -30,7 +27,6 @@ mod gates;
 pub mod host;
 pub mod long_values;
 mod monitor;
-pub mod nearest;
 pub mod notify;
 pub mod pause;
 pub mod permissions;
@@ -40,12 +36,10 @@ pub mod quorum;
 pub mod rdb;
 pub mod replay;
 pub mod request;
-mod request_keys;
 pub mod rewrite;
 pub mod routing;
 pub mod scripts;
 pub mod sessions;
-pub mod spec;
 pub mod stats;
 pub mod store;
 pub mod table;
@@ -53,6 +47,8 @@ pub mod tracking;
 pub mod transaction;
 pub mod transit;
 pub mod types;
+
+pub use spec::error;
 
 /// The version of Redis that we report and behave as.
 pub const REDIS_VERSION: &str = "7.4.0";

@@ -4,9 +4,9 @@ use crate::client::ClientFlags;
 use crate::engine::{Engine, Gates};
 use crate::frame::Origin;
 use crate::request::Request;
-use crate::spec::Flags;
 use crate::table::Command;
 use resp::Args;
+use spec::Flags;
 
 impl Engine {
     /// A command has run, and its reply begins at `reply_start`.

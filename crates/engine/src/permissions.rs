@@ -4,17 +4,17 @@
 //! requests off the short way through dispatch. For all others users cost nothing. Scripts ask with [`Engine::check_rights`] and
 //! refuse with [`Engine::refuse_right`].
 
-use crate::acl::log::{Context, Log, Reason, Refusal};
-use crate::acl::rules::{RulesError, Terms};
-use crate::acl::{Denial, User, UserId, Users};
 use crate::client::{Class, ClientFlags, ClientKey, Kept};
-use crate::config::Config;
 use crate::engine::{Engine, Flow};
 use crate::error::{self, Error, up_to_zero};
 use crate::frame::Origin;
 use crate::request::Request;
 use crate::stats::shortened;
 use crate::table::Command;
+use acl::log::{Context, Log, Reason, Refusal};
+use acl::rules::RulesError;
+use acl::{Denial, User, UserId, Users};
+use options::Config;
 use relay::Login;
 use resp::Args;
 use std::collections::BTreeSet;
@@ -46,18 +46,8 @@ impl Acl {
         self.requirepass = password.to_owned();
         let mut user = self.users.default_user().clone();
         user.set_password(password.as_bytes());
-        self.users.set(crate::acl::DEFAULT_NAME, user);
+        self.users.set(acl::DEFAULT_NAME, user);
         true
-    }
-}
-
-impl Config {
-    /// Under which terms rules are read.
-    pub fn terms(&self) -> Terms {
-        Terms {
-            sentinel: self.sentinel,
-            all_channels: self.acl_pubsub_default == crate::config::values::AclPubsubDefault::AllChannels,
-        }
     }
 }
 
@@ -94,13 +84,14 @@ impl Engine {
         if !client.flags.any(ClientFlags::LIMITED) {
             return Ok(());
         }
-        self.acl.users.get(client.user).check(request)
+        self.acl.users.get(client.user).check(&request.for_acl())
     }
 
     /// Whether the running client may also read keys that the request does not name, as SORT does for BY and GET.
     pub fn may_read_all_keys(&self, request: &Request) -> bool {
         self.clients.get(self.current).is_none_or(|client| {
-            !client.flags.any(ClientFlags::LIMITED) || self.acl.users.get(client.user).may_read_all_keys(request)
+            !client.flags.any(ClientFlags::LIMITED)
+                || self.acl.users.get(client.user).may_read_all_keys(&request.for_acl())
         })
     }
 
@@ -316,6 +307,7 @@ impl Engine {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use acl::rules::Terms;
     use std::cell::Cell;
 
     thread_local! {
@@ -367,5 +359,22 @@ mod tests {
         }
         let newest = e.acl.log.entries().next().unwrap();
         assert_eq!((newest.refusal.context, &*newest.refusal.object), (Context::Script, &b"del"[..]));
+    }
+
+    #[test]
+    fn a_new_requirepass_takes_the_place_of_the_line() {
+        let load = |text: &[u8]| {
+            let mut config = Config::default();
+            config.load(text, &mut |_| Err("no files here".into())).unwrap();
+            config
+        };
+        let text = b"user default on >old ~* &* +@all\n";
+        let mut config = load(text);
+        let mut acl = Acl::new(&config);
+        options::find(b"requirepass").unwrap().parse(&mut config, &[b"new"]).unwrap();
+        acl.apply_config(&config);
+        assert!(acl.users.default_user().may_log_in(b"new") && !acl.users.default_user().may_log_in(b"old"));
+        let again = load(&options::rewrite(text, &config, &acl.users, false)).users().unwrap();
+        assert_eq!(again.default_user(), acl.users.default_user());
     }
 }

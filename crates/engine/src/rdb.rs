@@ -12,8 +12,6 @@ pub use cancel::CancelToken;
 pub use dialect::backlen_for;
 pub(crate) use dialect::{VERSION_PLAIN, version_for};
 
-use crate::config::Config;
-use crate::config::values::{MaxMemoryPolicy, RdbDialect};
 use crate::engine::Engine;
 use crate::quorum::{AUX_RECORD, record_of};
 use crate::scripts::LoadedLibraries;
@@ -27,6 +25,8 @@ use keyspace::list::ChunkRef;
 use keyspace::{
     Element, Elements, Entry, EntryRef, Hash, Keyspace, Limits, List, Set, Snapshot, Stream, Value, ValueDrain, ZSet,
 };
+use options::Config;
+use options::values::{MaxMemoryPolicy, RdbDialect};
 use persist::reader::{Options, Reader};
 use persist::visitor::{KeyMeta, Visit, VisitError, Visitor};
 use persist::writer::{Sink, Writer, WriterOptions};
@@ -611,7 +611,7 @@ impl Visitor for Loader {
             _ => Err(VisitError::new(format!(
                 "database {index} is beyond the {} that there are: raise the option `{}`",
                 self.keyspace.databases(),
-                crate::config::databases_option(self.options.order)
+                options::databases_option(self.options.order)
             ))),
         }
     }

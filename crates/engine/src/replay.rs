@@ -4,14 +4,14 @@
 //! A command that fails ends the replay where it would break that stream.
 
 use crate::client::{ClientFlags, ClientKey};
-use crate::config::values::PropagationError;
-use crate::config::{Config, databases_option};
 use crate::engine::{Action, Engine};
 use crate::error::{Error, Result};
 use crate::host::{Host, HostCommand};
 use crate::rdb::Loaded;
 use crate::scripts::LoadedLibraries;
 use keyspace::Keyspace;
+use options::values::PropagationError;
+use options::{Config, databases_option};
 use resp::Args;
 
 /// How many warnings a replay keeps.

@@ -1,9 +1,9 @@
 //! What the server counts: commands, errors, connections, slow commands, latency events.
 
-use crate::config::Config;
 use crate::engine::Engine;
 use crate::frame::Origin;
 use crate::table::Command;
+use options::Config;
 use resp::Args;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -418,11 +418,9 @@ impl Engine {
     #[cold]
     pub(crate) fn command_was_slow(&mut self, command: &Command, args: &Args, took_ns: u64) {
         let at_s = self.store.now_ms / 1000;
-        let event = if command.flags.has(crate::spec::Flags::FAST) { "fast-command" } else { "command" };
+        let event = if command.flags.has(spec::Flags::FAST) { "fast-command" } else { "command" };
         self.stats.latency_event(event, at_s, took_ns / 1_000_000);
-        if took_ns < self.stats.slow_log_ns
-            || command.flags.has(crate::spec::Flags::SKIP_SLOWLOG)
-            || self.stats.slow_max == 0
+        if took_ns < self.stats.slow_log_ns || command.flags.has(spec::Flags::SKIP_SLOWLOG) || self.stats.slow_max == 0
         {
             return;
         }
@@ -476,7 +474,7 @@ pub(crate) fn without_secrets<'a>(command: &Command, args: &Args<'a>) -> Vec<&'a
         // The state of a relayed session has its password.
         "replconf" => (2..words.len()).filter(|i| is(words[i - 1], "state")).collect(),
         "config|set" => {
-            let is_secret = |name: &[u8]| crate::config::find(name).is_some_and(|option| option.mutability.is_secret());
+            let is_secret = |name: &[u8]| options::find(name).is_some_and(|option| option.mutability.is_secret());
             (3..words.len()).step_by(2).filter(|i| is_secret(words[i - 1])).collect()
         }
         _ => Vec::new(),

@@ -7,17 +7,18 @@
 mod expiry;
 
 use crate::client::ClientKey;
-use crate::config::Config;
-use crate::config::values::MaxMemoryPolicy;
 use crate::effects::Effects;
 use crate::error::{Result, WRONG_TYPE};
-use crate::notify::{Classes, Event};
+use crate::notify::Event;
 use crate::tracking::Tracking;
 use base::rng::Rng;
 use keyspace::memory::Meter;
 use keyspace::{
     Db, Entry, EntryMut, EntryRef, Expiry, Keyspace, Limits, List, Order, Set, Stream, Value, ValueMut, ValueRef, ZSet,
 };
+use options::Config;
+use options::notify::Classes;
+use options::values::MaxMemoryPolicy;
 use polonius_the_crab::prelude::*;
 use resp::Args;
 use std::collections::{BTreeMap, BTreeSet};

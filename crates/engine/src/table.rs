@@ -8,9 +8,9 @@ use crate::engine::Engine;
 use crate::error::{Error, Result, up_to_zero};
 use crate::host::Host;
 use crate::routing::RoutedBy;
-use crate::spec::{Flags, KeySpec, SPECS, Spec};
 use keyspace::End;
 use resp::Args;
+use spec::{Flags, KeySpec, SPECS, Spec};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 

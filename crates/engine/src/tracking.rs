@@ -18,10 +18,10 @@ use crate::client::{ClientFlags, ClientKey};
 use crate::engine::Engine;
 use crate::prefixes::Prefixes;
 use crate::request::Request;
-use crate::spec::Flags;
 use crate::table::Command;
 use indexmap::IndexMap;
 use resp::{Out, Protocol};
+use spec::Flags;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The channel of redirected messages.

@@ -6,7 +6,7 @@
 use crate::support::peer::{Connection, Peer};
 use crate::support::{Server, show, sorted, words};
 use engine::client::ClientKey;
-use engine::notify::Classes;
+use options::notify::Classes;
 use resp::Value;
 use std::time::{Duration, Instant};
 

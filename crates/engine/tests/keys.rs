@@ -270,7 +270,7 @@ fn object_tells_of_encodings_and_accesses() {
         ("OBJECT IDLETIME s", "0"),
     ]);
     assert!(show(&server.run("OBJECT FREQ s")).starts_with("-ERR An LFU maxmemory policy is not selected"));
-    server.configure(|c| c.maxmemory_policy = engine::config::values::MaxMemoryPolicy::AllKeysLfu);
+    server.configure(|c| c.maxmemory_policy = options::values::MaxMemoryPolicy::AllKeysLfu);
     server.check(&[("SET f 1", "+OK"), ("OBJECT FREQ f", "5")]);
     assert!(show(&server.run("OBJECT IDLETIME s")).starts_with("-ERR An LFU maxmemory policy is selected"));
 }
@@ -358,7 +358,7 @@ fn dump_and_restore() {
 fn each_command_counts_as_one_use_of_its_key() {
     let mut s = Server::new();
     s.configure(|config| {
-        config.maxmemory_policy = engine::config::values::MaxMemoryPolicy::AllKeysLfu;
+        config.maxmemory_policy = options::values::MaxMemoryPolicy::AllKeysLfu;
         config.lfu_log_factor.0 = 0;
     });
     for (n, line) in

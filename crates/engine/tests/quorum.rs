@@ -2,9 +2,9 @@
 
 use crate::support::{START_MS, Server, show};
 use engine::client::ClientFlags;
-use engine::config::{Config, QuorumConflict, rewrite};
 use engine::engine::Gates;
 use engine::pause::Holder;
+use options::{Config, QuorumConflict, rewrite};
 
 const REFUSED: &str = "-MASTERDOWN This server has no commit quorum: the command did not run";
 /// What the test's server answers for a command that the engine has admitted and handed over.

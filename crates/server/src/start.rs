@@ -20,10 +20,10 @@ use crate::os::{clock, descriptors, fill_random, signals};
 use crate::services::{Facts, Mode, Services};
 use datafiles::{disk, files};
 use engine::REDIS_VERSION;
-use engine::config::Config;
-use engine::config::values::{IoBackend, Supervised};
 use engine::engine::Engine;
 use net::{Choice, Net};
+use options::Config;
+use options::values::{IoBackend, Supervised};
 use std::process::ExitCode;
 use std::sync::mpsc::channel;
 

@@ -1,16 +1,16 @@
-//! ACL: users, their rights and what was refused to them. The rules themselves are in [`crate::acl`].
+//! ACL: users, their rights and what was refused to them. The rules themselves are in [`acl`].
 
 use super::options::{int, is};
-use crate::acl::Selector;
-use crate::acl::log::Entry;
-use crate::acl::rules::is_user_name;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::permissions;
 use crate::request::Request;
-use crate::spec::Categories;
 use crate::table::Run;
+use acl::Selector;
+use acl::log::Entry;
+use acl::rules::is_user_name;
 use resp::{Args, Out};
+use spec::Categories;
 
 /// The handlers of this family. Those that need files or random bytes are in [`super::outside`].
 pub const COMMANDS: super::Family = &[
@@ -59,7 +59,7 @@ fn setuser(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn deluser(e: &mut Engine, a: &Args) -> Result {
-    if a.iter_from(2).any(|name| name == crate::acl::DEFAULT_NAME) {
+    if a.iter_from(2).any(|name| name == acl::DEFAULT_NAME) {
         return Err(Error::fixed("ERR The 'default' user cannot be removed"));
     }
     let deleted = e.delete_users(a.iter_from(2));
@@ -110,7 +110,7 @@ fn list(e: &mut Engine, _: &Args) -> Result {
     let Engine { acl, out, .. } = e;
     out.array(acl.users.iter().len());
     for (name, user) in acl.users.iter() {
-        out.bulk(&crate::acl::file::line(name, user));
+        out.bulk(&acl::file::line(name, user));
     }
     Ok(())
 }
@@ -139,7 +139,7 @@ fn dryrun(e: &mut Engine, a: &Args) -> Result {
     if !command.arity_fits(request.len()) {
         return Err(Error::arity(command.spec.name));
     }
-    match e.acl.users.get(user).check(&Request::new(command, &request)) {
+    match e.acl.users.get(user).check(&Request::new(command, &request).for_acl()) {
         Ok(()) => e.out.ok(),
         Err(denial) => e.out.bulk(&permissions::full_text(denial, &a[2], command, &request)),
     }

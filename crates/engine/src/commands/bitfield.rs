@@ -6,9 +6,9 @@ use super::bitmaps::bit_offset;
 use super::options::{int, is};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
-use crate::notify::Classes;
 use base::num::parse_i64;
 use keyspace::{Entry, StrRef};
+use options::notify::Classes;
 use resp::Args;
 
 const BAD_TYPE: Error =

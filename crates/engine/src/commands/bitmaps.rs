@@ -3,11 +3,11 @@
 use super::options::{int, int_in, is, within};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
-use crate::notify::Classes;
 use crate::table::Run;
 use base::num::parse_i64;
 use keyspace::bitmap::{self, Operation};
 use keyspace::{Entry, StrRef};
+use options::notify::Classes;
 use resp::Args;
 
 /// The handlers of this family.

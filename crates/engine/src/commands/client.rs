@@ -4,7 +4,6 @@
 //! them, because tools split that line.
 
 use super::options::{int, is};
-use crate::acl::UserId;
 use crate::client::{Class, Client, ClientFlags, ClientKey};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result, up_to_zero};
@@ -12,6 +11,7 @@ use crate::pause::Holder;
 use crate::prefixes::{Prefixes, overlapping_pair};
 use crate::table::Run;
 use crate::tracking::{Interest, Mode};
+use acl::UserId;
 use resp::{Args, Protocol};
 use std::collections::BTreeSet;
 use std::fmt::Write;

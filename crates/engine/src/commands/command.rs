@@ -1,15 +1,14 @@
-//! COMMAND: what the server can do, told from the table of facts of [`crate::spec`].
+//! COMMAND: what the server can do, told from the table of facts of [`spec`].
 
 use super::options::is;
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
 use crate::request::Request;
-use crate::spec::{Arg, Begin, Categories, Find, Flags, KeySpec, Spec};
 use crate::table::{Command, Run};
 use base::glob::glob_matches;
 use resp::{Args, Out};
-use std::collections::HashMap;
-use std::sync::OnceLock;
+use spec::docs::{complexity, history, summary};
+use spec::{Arg, Begin, Categories, Find, Flags, KeySpec, Spec};
 
 /// The handlers of this family.
 pub const COMMANDS: super::Family = &[
@@ -22,44 +21,6 @@ pub const COMMANDS: super::Family = &[
     ("command|info", Run::Plain(info)),
     ("command|list", Run::Plain(list)),
 ];
-
-/// What commands do, one sentence each, and what they cost: lines of `name<TAB>sentence<TAB>complexity`.
-static SUMMARIES: &str = include_str!("../../summaries.txt");
-
-/// What later versions of Redis changed: lines of `name<TAB>version<TAB>sentence`.
-static HISTORY: &str = include_str!("../../history.txt");
-
-/// The line of a command in `SUMMARIES`, after its name.
-fn said_of(name: &str) -> &'static str {
-    static BY_NAME: OnceLock<HashMap<&'static str, &'static str>> = OnceLock::new();
-    BY_NAME
-        .get_or_init(|| SUMMARIES.lines().filter_map(|line| line.split_once('\t')).collect())
-        .get(name)
-        .copied()
-        .unwrap_or("")
-}
-
-/// The sentence for a command, empty where there is none.
-pub fn summary(name: &str) -> &'static str {
-    if name.ends_with("|help") {
-        return "Lists the subcommands and what they do.";
-    }
-    said_of(name).split('\t').next().unwrap_or("")
-}
-
-/// What a command costs, empty where nothing is said of it.
-fn complexity(name: &str) -> &'static str {
-    if name.ends_with("|help") {
-        return "O(1)";
-    }
-    said_of(name).split_once('\t').map_or("", |(_, complexity)| complexity)
-}
-
-/// Versions that changed a command, and what they changed.
-fn history(name: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
-    let changes = HISTORY.lines().filter_map(|line| line.split_once('\t'));
-    changes.filter(move |(of, _)| *of == name).filter_map(|(_, change)| change.split_once('\t'))
-}
 
 /// The first key, the last (from the end if negative) and the step, as clients older than key
 /// specifications read them; zeros where there are no keys. The second value tells whether
@@ -472,27 +433,18 @@ mod tests {
     }
 
     #[test]
-    fn costs_and_changes_are_told_of() {
+    fn every_implemented_command_has_a_complexity() {
         // What these cost depends on what others do; Redis says nothing of it either.
         const OPEN: &[&str] = &["lolwut", "monitor", "psync", "sync"];
         let all = || CommandTable::get().iter_all().chain(CommandTable::of_sentinel().iter_all()).map(|c| c.spec);
         let missing: Vec<&str> = all().map(|s| s.name).filter(|name| complexity(name).is_empty()).collect();
         assert!(missing.iter().all(|name| OPEN.contains(name)), "{missing:?}");
-        for line in HISTORY.lines() {
-            let Some((name, (version, change))) =
-                line.split_once('\t').and_then(|(n, c)| Some((n, c.split_once('\t')?)))
-            else {
-                panic!("{line:?} has no three parts")
-            };
-            let spec = all().find(|spec| spec.name == name).unwrap_or_else(|| panic!("there is no {name}"));
-            assert!(spec.changed_in.contains(&version) && change.ends_with('.'), "{line}");
-        }
     }
 
     #[test]
     fn the_old_way_to_tell_keys() {
         let check = |name: &str, expected: (i64, i64, i64), movable: bool| {
-            let spec = crate::spec::SPECS.iter().find(|s| s.name == name).unwrap();
+            let spec = spec::SPECS.iter().find(|s| s.name == name).unwrap();
             assert_eq!(legacy_range(spec), (expected, movable), "{name}");
         };
         check("get", (1, 1, 1), false);

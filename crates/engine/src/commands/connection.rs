@@ -1,12 +1,12 @@
 //! The connection itself: greeting, authentication, the selected database, leaving.
 
 use super::options::{int32, is};
-use crate::acl::DEFAULT_NAME;
 use crate::action::Action;
 use crate::client::{Class, ClientFlags};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
 use crate::table::Run;
+use acl::DEFAULT_NAME;
 use resp::{Args, Protocol};
 
 /// The handlers of this family.

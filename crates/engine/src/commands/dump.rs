@@ -1,11 +1,8 @@
 //! DUMP and RESTORE: one value as bytes, in the format of RDB files with a version and a checksum.
 
 use super::options::{int, is};
-use crate::config::Config;
-use crate::config::values::RdbDialect;
 use crate::engine::{Action, Engine};
 use crate::error::{self, Error, Result};
-use crate::notify::Classes;
 use crate::rdb::{LoadOptions, Loader, VERSION_PLAIN, backlen_for, version_for, write_value};
 use crate::store::Store;
 use crate::table::Run;
@@ -14,6 +11,9 @@ use base::private::Private;
 use base::text::quoted;
 use keyspace::stream::StreamFormat;
 use keyspace::{Entry, EntryRef, Keyspace, ValueRef};
+use options::Config;
+use options::notify::Classes;
+use options::values::RdbDialect;
 use persist::error::Fault;
 use persist::payload::{
     Payload, PayloadError, check_payload, decode_value, dump_payload, encode_value, has_right_checksum, split_payload,

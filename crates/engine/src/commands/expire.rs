@@ -6,9 +6,9 @@
 use super::options::{Unit, int, is};
 use crate::engine::Engine;
 use crate::error::{Error, Result};
-use crate::notify::Classes;
 use crate::table::Run;
 use keyspace::EntryRef;
+use options::notify::Classes;
 use resp::Args;
 
 /// The handlers of this family.

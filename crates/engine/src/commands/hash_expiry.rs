@@ -7,13 +7,13 @@ use super::hashes::reply_value;
 use super::options::{Unit, int, is, within};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
-use crate::notify::Classes;
 use crate::store::KeyKind;
 use crate::table::Run;
 use base::kind::Feature;
 use base::num::format_i64;
 use keyspace::hash::FIELD_EXPIRY_MAX;
 use keyspace::{Expiry, HashMut};
+use options::notify::Classes;
 use resp::Args;
 use std::ops::Range;
 

@@ -4,11 +4,11 @@ use super::options::{int, is, signed_count};
 use super::{bulk_elem, hash_expiry, sampling, scan};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
-use crate::notify::Classes;
 use crate::table::Run;
 use base::listpack::Elem;
 use base::num::{I64_TEXT_MAX, LongDouble, format_i64};
 use keyspace::{Expiry, LiveHash};
+use options::notify::Classes;
 use resp::{Args, Out, Protocol};
 
 /// The handlers of this family.

@@ -5,11 +5,11 @@
 use super::options::is;
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
-use crate::notify::Classes;
 use crate::table::Run;
 use keyspace::hyperloglog::check::{Failure, self_test};
 use keyspace::hyperloglog::{DenseMut, EMPTY, Hll, Invalid, Registers, Sample, count_patch, invalidate_count};
 use keyspace::{Entry, EntryRef, ValueRef};
+use options::notify::Classes;
 use resp::Args;
 
 /// The handlers of this family.
@@ -21,24 +21,22 @@ pub const COMMANDS: super::Family = &[
     ("pfselftest", Run::Plain(pfselftest)),
 ];
 
-impl From<Invalid> for Error {
-    fn from(invalid: Invalid) -> Self {
-        Error::fixed(match invalid {
-            Invalid::Header => "WRONGTYPE Key is not a valid HyperLogLog string value.",
-            Invalid::Body => "INVALIDOBJ Corrupted HLL object detected",
-        })
-    }
+fn error_of(invalid: Invalid) -> Error {
+    Error::fixed(match invalid {
+        Invalid::Header => "WRONGTYPE Key is not a valid HyperLogLog string value.",
+        Invalid::Body => "INVALIDOBJ Corrupted HLL object detected",
+    })
 }
 
 #[inline]
 fn hll_of(entry: EntryRef<'_>) -> Result<Hll<'_>> {
     if let ValueRef::Bytes(bytes) = entry.value() {
-        return Ok(Hll::parse(bytes)?);
+        return Hll::parse(bytes).map_err(error_of);
     }
     // A number has no header, and a chunked string has more runs than there are registers.
     let digits = &mut [0; 20];
-    Hll::parse(entry.string(digits).ok_or(error::WRONG_TYPE)?.all().next().unwrap_or_default())?;
-    Err(Invalid::Body.into())
+    Hll::parse(entry.string(digits).ok_or(error::WRONG_TYPE)?.all().next().unwrap_or_default()).map_err(error_of)?;
+    Err(error_of(Invalid::Body))
 }
 
 fn dense_of(entry: &mut Entry) -> DenseMut<'_> {
@@ -51,7 +49,7 @@ fn make_dense(entry: &mut Entry) -> Result<bool> {
     if hll.is_dense() {
         return Ok(false);
     }
-    entry.set_edited(&hll.to_dense()?);
+    entry.set_edited(&hll.to_dense().map_err(error_of)?);
     Ok(true)
 }
 
@@ -60,7 +58,7 @@ fn pfadd(e: &mut Engine, a: &Args) -> Result {
     let sparse_max = e.config.hll_sparse_max_bytes.get() as usize;
     let changes = match e.store.get_mut(key) {
         None => {
-            let (bytes, raised) = EMPTY.with(samples, sparse_max)?;
+            let (bytes, raised) = EMPTY.with(samples, sparse_max).map_err(error_of)?;
             e.store.entry_or_empty_string(key).set_edited(&bytes);
             raised + 1
         }
@@ -69,7 +67,7 @@ fn pfadd(e: &mut Engine, a: &Args) -> Result {
             samples.map(|sample| u64::from(dense.add(sample))).sum()
         }
         Some(entry) => {
-            let (bytes, raised) = hll_of(entry.view())?.with(samples, sparse_max)?;
+            let (bytes, raised) = hll_of(entry.view())?.with(samples, sparse_max).map_err(error_of)?;
             if raised > 0 {
                 let bytes = bytes.into_owned();
                 entry.set_edited(&bytes);
@@ -90,7 +88,7 @@ fn merge_keys(e: &mut Engine, a: &Args, union: &mut Registers) -> Result<bool> {
     for key in a.iter_from(1) {
         if let Some(hll) = e.store.get(key).map(hll_of).transpose()? {
             any_dense |= hll.is_dense();
-            union.merge(hll)?;
+            union.merge(hll).map_err(error_of)?;
         }
     }
     Ok(any_dense)
@@ -115,7 +113,7 @@ fn count_one(e: &mut Engine, key: &[u8]) -> Result<i64> {
     if let Some(count) = hll.cached_count() {
         return Ok(count);
     }
-    let count = hll.count()?;
+    let count = hll.count().map_err(error_of)?;
     // The cache is part of the string, and a read must not make a replica differ from its primary.
     if !e.store.is_replica || e.store.from_primary {
         let (offset, bytes) = count_patch(count);
@@ -133,11 +131,12 @@ fn pfmerge(e: &mut Engine, a: &Args) -> Result {
     let old = hll_of(entry.view()).unwrap_or(EMPTY);
     if any_dense {
         if !old.is_dense() {
-            entry.set_edited(&old.to_dense()?);
+            entry.set_edited(&old.to_dense().map_err(error_of)?);
         }
         dense_of(entry).set_all(&union);
     } else {
-        let mut bytes = old.with(union.samples(), e.config.hll_sparse_max_bytes.get() as usize)?.0.into_owned();
+        let mut bytes =
+            old.with(union.samples(), e.config.hll_sparse_max_bytes.get() as usize).map_err(error_of)?.0.into_owned();
         invalidate_count(&mut bytes);
         entry.set_edited(&bytes);
     }
@@ -160,7 +159,7 @@ fn pfdebug(e: &mut Engine, a: &Args) -> Result {
             e.out.int(i64::from(converted));
         }
         word if is(word, "GETREG") => {
-            let registers = hll.registers()?;
+            let registers = hll.registers().map_err(error_of)?;
             converted = make_dense(entry)?;
             e.out.array(registers.values().len());
             registers.values().iter().for_each(|&value| e.out.int(value.into()));

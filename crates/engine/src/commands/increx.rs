@@ -3,10 +3,10 @@
 use super::options::{Unit, expiry, is};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
-use crate::notify::Classes;
 use crate::table::Run;
 use base::num::{LongDouble, parse_i64};
 use keyspace::{EntryRef, Expiry};
+use options::notify::Classes;
 use resp::{Args, Out};
 
 /// The handlers of this family.

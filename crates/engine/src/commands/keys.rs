@@ -6,13 +6,13 @@
 use super::options::{int, int32, is};
 use crate::engine::{Action, Engine};
 use crate::error::{self, Error, Result};
-use crate::notify::Classes;
 use crate::routing::slot_of_pattern;
 use crate::store::Store;
 use crate::table::Run;
 use base::glob::glob_matches;
 use base::slots::{SLOTS, Slot};
 use keyspace::{EntryRef, ValueRef};
+use options::notify::Classes;
 use resp::{Args, Out};
 
 /// The handlers of this family.
@@ -339,7 +339,7 @@ fn object_encoding(e: &mut Engine, a: &Args) -> Result {
 const SHARED_INTEGERS: i64 = 10_000;
 
 fn object_refcount(e: &mut Engine, a: &Args) -> Result {
-    use crate::config::values::MaxMemoryPolicy::{AllKeysRandom, NoEviction, VolatileRandom, VolatileTtl};
+    use options::values::MaxMemoryPolicy::{AllKeysRandom, NoEviction, VolatileRandom, VolatileTtl};
     let keeps_accesses =
         !matches!(e.config.maxmemory_policy, NoEviction | VolatileRandom | VolatileTtl | AllKeysRandom);
     let shares = !(e.config.maxmemory.get() > 0 && keeps_accesses);

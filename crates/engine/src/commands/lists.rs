@@ -4,10 +4,10 @@ use super::bulk_elem;
 use super::options::{count, index_range, int, is, numbered_keys, signed_count, within};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
-use crate::notify::Classes;
 use crate::store::{KeyKind, Store};
 use crate::table::Run;
 use keyspace::{Limits, List, Value};
+use options::notify::Classes;
 use resp::{Args, Out};
 
 /// The handlers of this family.

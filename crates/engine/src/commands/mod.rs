@@ -1,5 +1,5 @@
 //! The commands, by family. Each family's module lists its handlers by name; the facts of the
-//! commands (arity, flags, keys) are in the table of [`crate::spec`].
+//! commands (arity, flags, keys) are in the table of [`spec`].
 //!
 //! A handler gets the engine and the request. It reads its arguments with the helpers of
 //! [`options`], looks and changes through [`crate::store::Store`], writes its reply to
@@ -44,7 +44,6 @@ pub(crate) mod string_conditions;
 pub mod strings;
 mod transactions;
 
-pub use command::summary;
 pub use outside::SENTINEL;
 
 /// Handlers by command name; subcommands as `container|name`.

@@ -14,12 +14,12 @@ use super::bulk_elem;
 use super::options::{is, numbered_keys, within};
 use crate::engine::Engine;
 use crate::error::{self, Result};
-use crate::notify::Classes;
 use crate::store::Store;
 use crate::table::Run;
 use base::listpack::Elem;
 use base::num::I64_TEXT_MAX;
 use keyspace::{Limits, Set, Value};
+use options::notify::Classes;
 use resp::Args;
 use std::ops::ControlFlow;
 

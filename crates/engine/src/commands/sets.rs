@@ -4,11 +4,11 @@ use super::options::{count, signed_count};
 use super::{bulk_elem, sampling, scan};
 use crate::engine::Engine;
 use crate::error::{self, Result};
-use crate::notify::Classes;
 use crate::store::KeyKind;
 use crate::table::Run;
 use base::num::I64_TEXT_MAX;
 use keyspace::{Set, Value};
+use options::notify::Classes;
 use resp::Args;
 
 /// The handlers of this family.

@@ -5,7 +5,6 @@ use super::options::{c_double, int, is};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
 use crate::frame::Origin;
-use crate::notify::Classes;
 use crate::request::Request;
 use crate::routing::slot_of_pattern;
 use crate::store::Store;
@@ -14,6 +13,7 @@ use base::listpack::Elem;
 use base::num::parse_f64;
 use base::slots::slot_of;
 use keyspace::{EntryRef, List, Value, ValueRef};
+use options::notify::Classes;
 use resp::Args;
 use std::cmp::Ordering;
 

@@ -5,9 +5,9 @@
 use super::options::is;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
-use crate::notify::Classes;
 use crate::table::Run;
 use keyspace::StrRef;
+use options::notify::Classes;
 use resp::Args;
 use xxhash_rust::xxh3::Xxh3Default;
 

@@ -5,11 +5,11 @@ use super::string_conditions::Comparison;
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
 use crate::long_values::SHARED_BYTES_MIN;
-use crate::notify::Classes;
 use crate::table::Run;
 use base::listpack::Elem;
 use base::num::{LongDouble, format_i64};
 use keyspace::{EntryRef, Expiry, LongString, StrRef, ValueRef};
+use options::notify::Classes;
 use resp::Args;
 
 /// The handlers of this family.

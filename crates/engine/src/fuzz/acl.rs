@@ -1,12 +1,12 @@
 //! Any bytes as an ACL file, and as a user: its name, then rules, a line each. What is said of the user must make the same user again, wherever it is
 //! written, and rights must agree with each other.
 
-use crate::acl::rules::{Terms, is_user_name};
-use crate::acl::{User, Users, file};
 use crate::client::Kept;
-use crate::config::{Config, rewrite_users};
 use crate::request::Request;
 use crate::table::CommandTable;
+use acl::rules::{Terms, is_user_name};
+use acl::{User, Users, file};
+use options::{Config, rewrite_users};
 
 /// Requests that are tried with each user.
 const REQUESTS: &[&str] =
@@ -36,9 +36,9 @@ pub fn fuzz_acl(data: &[u8]) {
         let command = CommandTable::get().resolve(&request.args()).expect("these are requests");
         let args = request.args();
         let request = Request::new(command, &args);
-        let result = user.check(&request);
+        let result = user.check(&request.for_acl());
         assert!(result.is_ok() || !user.is_unlimited(), "{line} is refused to a user who may do everything");
-        assert!(result.is_ok() || !user.may_read_all_keys(&request), "{line}");
+        assert!(result.is_ok() || !user.may_read_all_keys(&request.for_acl()), "{line}");
     }
     let mut users = Users::new(User::all_powerful());
     users.set(name, user);

@@ -1,11 +1,11 @@
 //! What databases hold, in a form that depends neither on encodings nor on the order of tables: to be compared.
 
-use crate::config::Config;
 use crate::engine::Engine;
 use crate::rdb::{LoadOptions, SaveOptions, load, write_snapshot};
 use crate::types::{DataType, describe, with_type};
 use base::kind::KeyKind;
 use keyspace::{EntryRef, Keyspace, Snapshot};
+use options::Config;
 use std::collections::BTreeMap;
 
 /// A value: its type, and the words of each line of its description.

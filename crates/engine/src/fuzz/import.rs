@@ -2,9 +2,9 @@
 
 use super::{STRING_BYTES_MAX, Side};
 use crate::client::ClientFlags;
-use crate::config::Config;
 use crate::routing::{Node, NodeIndex, Routes};
 use base::slots::{SlotSet, slot_of};
+use options::Config;
 
 const MAXMEMORY: u64 = 1_000_000;
 const OWN_KEYS: [&str; 2] = ["{own}a", "{own}b"];

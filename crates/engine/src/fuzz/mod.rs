@@ -10,12 +10,11 @@ mod mutate;
 mod program;
 mod sync;
 
-pub use acl::fuzz_acl;
+pub use self::acl::fuzz_acl;
 pub use import::fuzz_import;
 pub use mutate::mutate_commands;
 
 use crate::client::{ClientFlags, ClientKey};
-use crate::config::Config;
 use crate::engine::{Action, Engine, Flow};
 use crate::error::{Error, Result};
 use crate::host::{Host, HostCommand};
@@ -24,6 +23,7 @@ use crate::types::{DataType, with_type};
 use contents::{contents, survives_a_save};
 use keyspace::Keyspace;
 use keyspace::defrag::{Moves, Pass};
+use options::Config;
 use program::{Step, program};
 use resp::{Args, Limits, RequestParser, Status, encode_command};
 use sync::{FullSync, Start};
@@ -135,7 +135,7 @@ impl Side {
                 Step::Pass(ms) => self.pass(ms.into()),
                 Step::Skip(ms) => self.engine.set_time(self.engine.store.now_ms + i64::from(ms)),
                 Step::Set(name, value) => {
-                    let option = crate::config::find(name.as_bytes()).expect("these are options");
+                    let option = options::find(name.as_bytes()).expect("these are options");
                     if option.parse(&mut self.engine.config, &[&value]).is_ok() {
                         self.engine.apply_config();
                         self.actions();

@@ -4,9 +4,9 @@
 //! used already. A new command is covered as soon as it has a handler. Malformed requests come from mutating well-formed ones.
 
 use super::program::{SAMPLES, SETTINGS, SMALL};
-use crate::spec::{Arg, Flags, SPECS, Spec};
 use crate::table::CommandTable;
 use base::rng::Rng;
+use spec::{Arg, Flags, SPECS, Spec};
 use std::sync::LazyLock;
 
 // Each vocabulary is a list of words with spaces between them.

@@ -4,10 +4,10 @@
 //! the snapshot, and a replica then applies it twice.
 
 use super::contents::{Contents, contents, reloaded};
-use crate::config::Config;
 use crate::engine::Engine;
 use crate::rdb::SaveOptions;
 use keyspace::{Keyspace, Snapshot};
+use options::Config;
 
 /// Where a replica begins.
 pub(super) struct Start {

@@ -1,8 +1,8 @@
 //! Which of the formats that servers read is written for some data.
 
-use crate::config::values::RdbDialect;
 use base::listpack::Backlen;
 use base::stream::StreamFormat;
+use options::values::RdbDialect;
 
 /// The RDB version that every Redis since 7.0 and every Valkey reads.
 pub(crate) const VERSION_PLAIN: u32 = 10;

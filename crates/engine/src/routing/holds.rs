@@ -10,10 +10,10 @@ use crate::client::{ClientFlags, ClientKey};
 use crate::commands::dump::{Decoded, Decoder, Refusal};
 use crate::engine::{Action, Engine, Gates};
 use crate::request::Request;
-use crate::spec::Flags;
 use crate::table::Command;
 use base::slots::{Slot, SlotSet, slot_of};
 use resp::Args;
+use spec::Flags;
 use std::collections::BTreeSet;
 
 /// The most threads at a time. Further commands run on the event loop.

@@ -6,15 +6,15 @@
 
 use crate::client::ClientFlags;
 use crate::commands::options::is;
-use crate::config::values::MaxMemoryPolicy::{self, *};
 use crate::engine::Engine;
 use crate::error::Error;
 use crate::request::Request;
-use crate::spec::Flags;
 use base::slots::SlotSet;
 use keyspace::Snapshot;
+use options::values::MaxMemoryPolicy::{self, *};
 use persist::{Sink, SinkError};
 use resp::Args;
+use spec::Flags;
 use std::collections::BTreeMap;
 
 /// The share of the evictable data that an announced size may displace. A full cache that shrinks from three shards to two needs half.

@@ -28,7 +28,6 @@ use crate::commands::options::is;
 use crate::engine::{Engine, Gates};
 use crate::error::{Error, Result};
 use crate::request::Request;
-use crate::spec::Flags;
 use crate::table::Command;
 use base::slots::{Slot, SlotSet, slot_of};
 use base::turns::Turns;
@@ -36,6 +35,7 @@ use decision::{Detour, Presence, WhenDown, Wish, decide};
 use keyspace::{Order, slot_in};
 use names::each_name;
 use resp::Args;
+use spec::Flags;
 use std::sync::Arc;
 
 /// What the engine keeps of cluster mode.

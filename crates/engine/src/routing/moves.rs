@@ -8,10 +8,10 @@ use crate::engine::{Action, Engine, Flow, Gates};
 use crate::error::{Error, Result};
 use crate::host::{Host, HostCommand};
 use crate::request::Request;
-use crate::spec::Flags;
 use crate::table::Command;
 use base::slots::{Slot, SlotSet, slot_of};
 use resp::{Args, RequestParser, Status};
+use spec::Flags;
 use std::collections::BTreeMap;
 
 /// How the argument of a `PING` begins by which a primary lists its imports. Other products ignore it.

@@ -1,9 +1,9 @@
 //! The arguments of a request that decide its slot: keys, shard channels, and the cursor of `CLUSTERSCAN`.
 
-use crate::request_keys::{has_hidden_keys, keys_of};
-use crate::spec::{Flags, Spec};
 use crate::table::Command;
 use resp::Args;
+use spec::request_keys::{has_hidden_keys, keys_of};
+use spec::{Flags, Spec};
 
 /// How a command's requests are routed. The table works it out once for each command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! Who serves which slot, as the cluster's driver tells it: plain data.
 
-use crate::config::values::EndpointType;
 use base::host::Host;
 use base::slots::{SLOTS, Slot, SlotSet};
+use options::values::EndpointType;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

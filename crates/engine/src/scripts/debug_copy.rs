@@ -14,11 +14,11 @@
 //! others change meanwhile is kept for it as it was, and does count, as with any snapshot.
 
 use crate::client::{ClientFlags, ClientKey};
-use crate::config::values::MaxMemoryPolicy;
 use crate::engine::{Action, Engine, Gates};
 use crate::error::{Error, Result};
 use crate::host::Host;
 use keyspace::Keyspace;
+use options::values::MaxMemoryPolicy;
 use resp::Args;
 use script::Answer;
 

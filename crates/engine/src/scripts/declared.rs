@@ -1,8 +1,8 @@
 //! What scripts and functions declare of themselves: `#!lua flags=no-writes`.
 
 use crate::error::{Error, Result};
-use crate::spec::Flags;
 use script::FLAGS;
+use spec::Flags;
 
 /// The flags of one script or function: a bit for each of [`FLAGS`], in their order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -354,7 +354,7 @@ pub enum RestorePolicy {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Config;
+    use options::Config;
     use std::sync::atomic::AtomicU64;
 
     fn library(name: &str, functions: &str) -> Vec<u8> {
@@ -428,7 +428,7 @@ mod tests {
         static LOOKS: AtomicU64 = AtomicU64::new(0);
         let mut e = Engine::new(Config::default(), 1, || LOOKS.fetch_add(1_000_000, Ordering::Relaxed));
         e.load_library(&library("old", "f"), false).unwrap();
-        e.config.maxmemory = crate::config::values::Bytes(8 << 20);
+        e.config.maxmemory = options::values::Bytes(8 << 20);
         e.replace_functions(loaded);
         assert_eq!(names(&e), ["large: f"]);
         // What cannot be restored changes nothing.

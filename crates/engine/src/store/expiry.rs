@@ -4,8 +4,8 @@
 //! hides them, unless its own clients write: then it removes what a write stands on, and what they gave a time.
 
 use super::Store;
-use crate::notify::Classes;
 use keyspace::{Entry, EntryRef, Expiry};
+use options::notify::Classes;
 
 impl Store {
     /// Removes `key` if its time is up, for a command that may write it. A replica that takes writes does so too:

@@ -6,8 +6,8 @@
 
 use super::Store;
 use crate::error::{Result, WRONG_TYPE};
-use crate::notify::Classes;
 use keyspace::{Entry, EntryRef, Hash, HashMut, HashRef, LiveHash, Value, ValueRef};
+use options::notify::Classes;
 
 /// The most expired fields that a command removes in passing.
 const LAZY_MAX: usize = 128;

@@ -8,8 +8,8 @@ mod usage;
 
 use crate::support::Server;
 use base::slots::{Slot, SlotSet};
-use engine::config::Config;
 use engine::routing::{Node, NodeIndex, Routes};
+use options::Config;
 use std::net::Ipv4Addr;
 
 // The slots of the tags that the tests use, as `CLUSTER KEYSLOT` of Redis tells them.

@@ -3,8 +3,8 @@
 use super::*;
 use crate::support::show;
 use engine::client::ClientFlags;
-use engine::config::values::EndpointType;
 use engine::engine::{Action, Flow};
+use options::values::EndpointType;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 const MOVED: &str = "-MOVED 3300 127.0.0.1:7001";

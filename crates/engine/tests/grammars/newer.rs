@@ -42,7 +42,7 @@ fn every_command_of_the_newest_peers_is_known_or_named_with_a_reason() {
     for mut peer in [Oracle::Redis8, Oracle::Valkey9].into_iter().filter_map(|oracle| oracle.start("list")) {
         let Value::Array(names) = values(&peer.run(&["COMMAND", "LIST"])).remove(0) else { panic!("not a list") };
         for name in names.iter().map(|name| String::from_utf8_lossy(name.as_bytes().unwrap())) {
-            let known = engine::spec::SPECS.iter().any(|spec| spec.name == name);
+            let known = spec::SPECS.iter().any(|spec| spec.name == name);
             assert!(known || compat.contains(&format!("`{}`", name.to_uppercase().replace('|', " "))), "{name}");
         }
     }
@@ -55,7 +55,7 @@ fn commands_are_refused_without_memory_where_both_newest_peers_refuse_them() {
     };
     let denies = |reply: Vec<u8>| String::from_utf8_lossy(&reply).contains("+denyoom");
     let mut ours = Server::new();
-    for spec in engine::spec::SPECS.iter().filter(|spec| spec.flags.has(engine::spec::Flags::WRITE)) {
+    for spec in spec::SPECS.iter().filter(|spec| spec.flags.has(spec::Flags::WRITE)) {
         let request = ["COMMAND", "INFO", spec.name].map(Vec::from);
         let theirs = [denies(redis.run(&request)), denies(valkey.run(&request))];
         assert!(theirs.contains(&denies(crate::grammars::compare::ask(&mut ours, &request))), "{}", spec.name);

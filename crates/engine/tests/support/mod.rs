@@ -15,12 +15,12 @@
 pub mod peer;
 
 use engine::client::ClientKey;
-use engine::config::Config;
 use engine::engine::{Engine, Flow};
 use engine::error::{Error, Result};
 use engine::host::{Host, HostCommand};
-use engine::notify::Classes;
 use keyspace::ValueRef;
+use options::Config;
+use options::notify::Classes;
 use resp::{Args, Limits, Protocol, RequestParser, Status, Value, encode_command, parse_value};
 
 /// When each server begins: Unix milliseconds.

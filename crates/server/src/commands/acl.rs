@@ -2,9 +2,9 @@
 
 use crate::os::fill_random;
 use crate::os::log::log;
+use acl::Users;
+use acl::file::{self, FileErrors};
 use datafiles::disk::RealDisk;
-use engine::acl::Users;
-use engine::acl::file::{self, FileErrors};
 use engine::engine::Engine;
 use engine::error::{Error, Result};
 use persist::Disk;

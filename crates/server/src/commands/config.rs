@@ -3,9 +3,9 @@
 use crate::os::log::{self, log};
 use crate::services::Services;
 use base::glob::glob_matches;
-use engine::config::{self, Hook, Mark, OPTIONS, OptionSpec};
 use engine::engine::{Action, Engine};
 use engine::error::{self, Error, Result};
+use options::{Hook, Mark, OPTIONS, OptionSpec};
 use resp::Args;
 use std::collections::BTreeMap;
 
@@ -49,7 +49,7 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let mut chosen: Vec<(&'static OptionSpec, &[u8])> = Vec::new();
     for i in (2..a.len()).step_by(2) {
         let name = &a[i];
-        let Some(option) = config::find(name) else {
+        let Some(option) = options::find(name) else {
             return Err(Error::quoting("ERR Unknown option or number of arguments for CONFIG SET - '", name, "'"));
         };
         if !option.mutability.is_live() {
@@ -130,7 +130,7 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
 }
 
 fn protected_allowed(e: &mut Engine) -> bool {
-    use engine::config::values::Protected;
+    use options::values::Protected;
     match e.config.enable_protected_configs {
         Protected::Yes => true,
         Protected::No => false,
@@ -139,7 +139,7 @@ fn protected_allowed(e: &mut Engine) -> bool {
 }
 
 /// Applies the immediate side effects of a change, which may fail.
-fn apply_outside(services: &mut Services, hook: Hook, next: &mut config::Config) -> std::result::Result<(), String> {
+fn apply_outside(services: &mut Services, hook: Hook, next: &mut options::Config) -> std::result::Result<(), String> {
     match hook {
         Hook::LogLevel => log::set_level(next.loglevel),
         Hook::UserData => base::private::hide(next.hide_user_data_from_log),

@@ -4,13 +4,13 @@ use crate::dispatch::dataset;
 use crate::os::worker::{self, Fault};
 use crate::services::Services;
 use engine::commands::options::{float, int, is};
-use engine::config::values::Protected;
 use engine::digest::Digest;
 use engine::engine::{Action, Engine};
 use engine::error::{self, Error, Result};
 use engine::rdb::LoadOptions;
 use engine::scripts::RestorePolicy;
 use engine::types::encoding_of;
+use options::values::Protected;
 use resp::Args;
 
 /// DEBUG subcommand ….
@@ -129,7 +129,7 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             e.out.verbatim("txt", text.as_bytes());
         }
         () if is(word, "quicklist-packed-threshold") && a.len() == 3 => {
-            let bytes = engine::config::values::parse_bytes(&a[2]).and_then(|n| usize::try_from(n).ok());
+            let bytes = options::values::parse_bytes(&a[2]).and_then(|n| usize::try_from(n).ok());
             e.store.limits.list_plain_bytes =
                 bytes.ok_or(Error::fixed("ERR argument must be a memory value bigger than 1 and smaller than 4gb"))?;
             e.out.ok();

@@ -4,10 +4,10 @@ use crate::os::log::log;
 use crate::os::worker::Reserved;
 use crate::services::Services;
 use engine::commands::options::is;
-use engine::config::values::ShutdownMode;
 use engine::engine::{Action, Engine};
 use engine::error::{self, Error, Result};
 use member::{Event, StopEvent};
+use options::values::ShutdownMode;
 use resp::Args;
 
 /// SAVE: blocks the event loop, as the command requires.

@@ -53,7 +53,7 @@ pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         Some(_) | None => return Err(Error::fixed("ERR Invalid master port")),
     };
     let host = String::from_utf8_lossy(&a[1]).into_owned();
-    if !engine::config::values::ReplicaOf::can_hold(&host) {
+    if !options::values::ReplicaOf::can_hold(&host) {
         return Err(Error::fixed("ERR Invalid master host: it is empty, or begins or ends with a space"));
     }
     if services.membership.node().primary() == Some(&(host.clone(), port))

@@ -3,7 +3,7 @@
 use cluster::file::{BUS_PORT_OFFSET, Endpoint};
 use cluster::moves::MoveSettings;
 use cluster::{EndpointType, Settings};
-use engine::config::{Config, values};
+use options::{Config, values};
 use std::fmt;
 
 /// Why the options give a node no ports.

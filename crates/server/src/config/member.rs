@@ -1,9 +1,9 @@
 //! The options as the member knows them. A sentinel has no data, so its member never saves or appends.
 
 use aof::Fsync;
-use engine::config::Config;
-use engine::config::values::{AppendFsync, DisklessLoad, KeepReplaced, QuorumReads, ShutdownMode};
 use member::{Settings, StopMode, quorum};
+use options::Config;
+use options::values::{AppendFsync, DisklessLoad, KeepReplaced, QuorumReads, ShutdownMode};
 use repl::{DataPolicy, LagLimit};
 
 /// The options that the member acts on.

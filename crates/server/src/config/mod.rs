@@ -27,7 +27,7 @@ pub fn rewrite_file(engine: &Engine, all: bool) -> Result {
         // A node's primary is in nodes.conf, and the line would stop its next start.
         config.replicaof.0 = None;
     }
-    let new = engine::config::rewrite(&old, &config, &engine.acl.users, all);
+    let new = options::rewrite(&old, &config, &engine.acl.users, all);
     datafiles::files::replace(path.as_ref(), &new).map_err(failed)?;
     log!(Notice, "CONFIG REWRITE executed with success.");
     Ok(())

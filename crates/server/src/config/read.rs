@@ -6,7 +6,7 @@
 use crate::os::log::log;
 use datafiles::disk::RealDisk;
 use datafiles::files;
-use engine::config::{Config, RelativeDir, Source};
+use options::{Config, RelativeDir, Source};
 use persist::Disk;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};

@@ -5,9 +5,9 @@ use super::context::{Context, key_of};
 use crate::io::{Batch, Connections, Part, Peer};
 use engine::client::{ClientFlags, ClientKey};
 use engine::engine::Engine;
-use engine::spec::Flags;
 use member::{Access, Gate, Output, Refused, ReplyBarrier};
 use net::ConnId;
+use spec::Flags;
 
 /// In place of the key's hash of a request that the engine has to resolve: it uses no data.
 const NO_DATA: u64 = 1;

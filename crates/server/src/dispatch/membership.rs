@@ -11,12 +11,12 @@ use crate::os::clock;
 use crate::os::log::{self, log};
 use crate::os::process::OomScore;
 use engine::client::{ClientFlags, ClientKey};
-use engine::config::Config;
 use engine::engine::{Action as EngineAction, Engine, Gates};
 use engine::error::{self, Error};
 use engine::pause::Holder;
 use engine::rdb::Position;
 use member::{Action, EngineState, Event, Feeder, Gate, Loading, Member, Now, Reason, Role, Status, quorum};
+use options::Config;
 use repl::{OldData, ReplicaId};
 
 /// The member. It can be read through `Deref`.

@@ -22,7 +22,7 @@ pub use scrape::Scrape;
 pub use table::{Listed, Section, sections};
 
 use crate::services::Services;
-use engine::acl::UserId;
+use acl::UserId;
 use engine::engine::Engine;
 use std::cell::OnceCell;
 

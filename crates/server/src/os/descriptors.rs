@@ -6,7 +6,7 @@
 //! Work whose amount depends on peers, such as full syncs, takes a [`Lease`] for each descriptor and waits if none is
 //! available.
 
-use engine::config::Config;
+use options::Config;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 /// Descriptors that the server needs beside those of its clients: files, listening sockets, links to other servers.

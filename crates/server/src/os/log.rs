@@ -5,7 +5,7 @@
 //! server runs. Line breaks and other control characters are escaped, so no client can forge a line. User data goes
 //! into a line only as [`base::private::Private`].
 
-use engine::config::values::LogLevel;
+use options::values::LogLevel;
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, Ordering};
 use std::sync::{Mutex, OnceLock};

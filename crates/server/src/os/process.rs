@@ -3,8 +3,8 @@
 //! A failure in any of them does not stop the server.
 
 use crate::os::log::log;
-use engine::config::Config;
-use engine::config::values::{OomScoreAdj, Supervised, SyslogFacility};
+use options::Config;
+use options::values::{OomScoreAdj, Supervised, SyslogFacility};
 use rustix::process::WaitOptions;
 use rustix::thread::{CpuSet, sched_setaffinity};
 use std::ffi::OsStr;

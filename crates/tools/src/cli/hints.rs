@@ -10,8 +10,8 @@
 //!
 //! Adjacent optional arguments may come in any order. A word that matches nothing ends the hints.
 
-use engine::spec::{Arg, SPECS, Spec};
 use resp::Value;
+use spec::{Arg, SPECS, Spec};
 use std::collections::BTreeMap;
 
 /// An argument, or a group of them.
@@ -55,7 +55,7 @@ fn own(arg: &Arg) -> Argument {
 
 fn own_command(spec: &Spec) -> Command {
     Command {
-        summary: engine::commands::summary(spec.name).to_owned(),
+        summary: spec::docs::summary(spec.name).to_owned(),
         since: spec.since.to_owned(),
         group: spec.group.to_owned(),
         arguments: spec.args.iter().map(own).collect(),

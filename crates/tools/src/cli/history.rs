@@ -115,7 +115,7 @@ pub fn is_secret(words: &[Vec<u8>]) -> bool {
 /// Whether an option, in lower case, takes a password or a user name as its value.
 fn is_secret_option(name: &[u8]) -> bool {
     let of_sentinels = [&b"auth-pass"[..], b"auth-user", b"sentinel-pass", b"sentinel-user"];
-    of_sentinels.contains(&name) || engine::config::find(name).is_some_and(|option| option.mutability.is_secret())
+    of_sentinels.contains(&name) || options::find(name).is_some_and(|option| option.mutability.is_secret())
 }
 
 #[cfg(test)]

@@ -58,7 +58,7 @@ pub struct Options {
 }
 
 fn parse_rate(text: &str) -> Result<u64, &'static str> {
-    let bytes = engine::config::values::parse_bytes(text.as_bytes()).and_then(|bytes| u64::try_from(bytes).ok());
+    let bytes = options::values::parse_bytes(text.as_bytes()).and_then(|bytes| u64::try_from(bytes).ok());
     bytes.filter(|bytes| *bytes > 0).ok_or("expected a positive size, such as 20mb")
 }
 

@@ -9,8 +9,8 @@ mod stats;
 
 use aof::{AofError, Location};
 use datafiles::disk::{self, RealDisk};
-use engine::config::Config;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use options::Config;
 use persist::RdbError;
 use persist::disk::{Disk, Handle, Mode, parent};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
@@ -107,7 +107,7 @@ impl ServerOptions {
         let mut config = Config::default();
         config.databases.0 = self.databases;
         if self.skip_failures {
-            config.propagation_error_behavior = engine::config::values::PropagationError::Ignore;
+            config.propagation_error_behavior = options::values::PropagationError::Ignore;
         }
         config
     }

@@ -7,8 +7,8 @@ use super::nodes::Service;
 use super::words::{self, Importance};
 use crate::table::push;
 use client::Info;
-use engine::spec::{Flags, SPECS};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use spec::{Flags, SPECS};
 use std::collections::VecDeque;
 use std::time::Duration;
 

@@ -4,10 +4,10 @@ use super::super::options::{float, is};
 use super::{pass_on_in_digits, reply_score};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
-use crate::notify::Classes;
 use base::num::{is_hexadecimal, parse_f64};
 use keyspace::zset::Change;
 use keyspace::{Limits, Value, ZSet};
+use options::notify::Classes;
 use resp::Args;
 
 const NOT_A_NUMBER: Error = Error::fixed("ERR resulting score is not a number (NaN)");

@@ -5,11 +5,11 @@
 
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
-use crate::notify::Classes;
 use crate::table::Run;
 use base::listpack::Elem;
 use base::num::{F64_TEXT_MAX, format_f64, is_hexadecimal, parse_f64};
 use keyspace::{Value, ZSet};
+use options::notify::Classes;
 use resp::{Args, Out, Protocol};
 
 mod add;

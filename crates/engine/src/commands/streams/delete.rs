@@ -6,11 +6,11 @@ use super::ids;
 use crate::commands::options::{is, within};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
-use crate::notify::Classes;
 use crate::store::Store;
 use crate::types::stream::restore_counters;
 use keyspace::Stream;
 use keyspace::stream::{Counters, Precision, StreamId, Threshold};
+use options::notify::Classes;
 use resp::Args;
 use std::collections::BTreeMap;
 

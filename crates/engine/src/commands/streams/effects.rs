@@ -3,8 +3,8 @@
 //! They are collected while the group is borrowed from the store, and only if anybody reads the replication stream.
 
 use crate::engine::Engine;
-use crate::notify::Classes;
 use keyspace::stream::{Delivery, Progress, StreamId};
+use options::notify::Classes;
 
 /// The changes that one command makes to one group.
 pub(super) struct GroupEffects {

@@ -4,10 +4,10 @@ use super::{ids, no_group};
 use crate::commands::options::{int_in, is};
 use crate::engine::Engine;
 use crate::error::{Error, Result};
-use crate::notify::Classes;
 use crate::store::Store;
 use keyspace::Value;
 use keyspace::stream::{Group, Log, Progress, StreamId};
+use options::notify::Classes;
 use resp::Args;
 
 const NO_KEY: Error = Error::fixed(

@@ -6,11 +6,11 @@ use super::ids::{self, NewId};
 use crate::commands::options::{int_in, is};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
-use crate::notify::Classes;
 use crate::store::Store;
 use crate::types::stream::RESET_MAX_DELETED;
 use keyspace::stream::{Counters, NewEntry, Precision, SetIdError, StreamId, Threshold, Trimmed};
 use keyspace::{Stream, Value};
+use options::notify::Classes;
 use resp::Args;
 
 /// The options that `XADD` and `XTRIM` share.

@@ -8,7 +8,7 @@ use cluster::file::NodesFile;
 use cluster::{SaveError, SaveId};
 use datafiles::disk::RealDisk;
 use datafiles::files;
-use engine::config::Config;
+use options::Config;
 use persist::disk::{Disk, Handle, found, parent};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

@@ -35,11 +35,11 @@ use cluster::{Action, Answer, Caller, ClientId, Cluster, Data, DropReason, Event
 use cluster::{CommitStatus, ProposalId, Reply, SetSlotOutcome, Settings};
 use engine::client::{ClientFlags, ClientKey};
 use engine::commands::options::is;
-use engine::config::Config;
 use engine::engine::Engine;
 use engine::error::{self, Error, Result};
 use member::HostPort;
 use net::{ConnId, DataSlot};
+use options::Config;
 use repl::ClusterOrder;
 use resp::Args;
 use std::collections::BTreeMap;

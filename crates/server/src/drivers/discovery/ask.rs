@@ -3,8 +3,8 @@
 use crate::os::dialer::{self, Age};
 use base::group_name::{self, GroupName};
 use client::Connection;
-use engine::config::Config;
 use member::{Answer, HostPort};
+use options::Config;
 use resp::Value;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};

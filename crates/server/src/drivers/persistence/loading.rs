@@ -17,12 +17,12 @@ use aof::{AofError, Archive, Cut, Damage, End, Manifest, Opened, RecoverOptions}
 use datafiles::disk::RealDisk;
 use datafiles::files;
 use datafiles::replay::{self, Base, Rebuild};
-use engine::config::Config;
 use engine::engine::Engine;
 use engine::error::Error;
 use engine::rdb::{LoadOptions, Loaded, Position, Threads};
 use member::Event;
 use member::files::{SnapshotHeader, Source};
+use options::Config;
 use persist::RdbError;
 use persist::disk::{Cursor, Disk, Mode, found};
 use std::path::{Path, PathBuf};

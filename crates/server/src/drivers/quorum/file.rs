@@ -5,8 +5,8 @@
 
 use crate::os::log::log;
 use datafiles::disk::{self, RealDisk};
-use engine::config::Config;
 use member::quorum::{Start, StoredVoter};
+use options::Config;
 use persist::disk::{Disk, Handle, found, parent};
 use std::io;
 use std::path::{Path, PathBuf};

@@ -7,10 +7,10 @@ use crate::dispatch::Context;
 use crate::io::Peer;
 use crate::os::worker::LoopHandle;
 use engine::client::{ClientFlags, ClientKey};
-use engine::config::Config;
 pub use file::VoterFile;
 pub use links::{Links, Resolved};
 use member::quorum::{Action, Event};
+use options::Config;
 
 /// See the module's description.
 pub struct Quorum {

@@ -24,10 +24,10 @@ use crate::os::log::{self, Level, log};
 use crate::os::worker::{self, LoopHandle};
 use ::sentinel::{Action, ClientId, Event, LogLevel, Millis, Reply, SaveId, ScriptId, Sentinel};
 use engine::client::ClientKey;
-use engine::config::values;
 use engine::engine::Engine;
 use engine::error::Result;
 use net::{ConnId, DataSlot};
+use options::values;
 use resp::{Args, Out};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -188,7 +188,7 @@ impl Driver {
             Action::Save { save, text } => {
                 let file = self.file.clone();
                 // The state machine preserves other lines as they are, but the user lines come from the engine.
-                let text = engine::config::rewrite_users(&text, &cx.engine.config, &cx.engine.acl.users);
+                let text = options::rewrite_users(&text, &cx.engine.config, &cx.engine.acl.users);
                 in_background(threads, move |_| saved(save, &file, Path::new("."), &text));
             }
             Action::Answer { client, reply } => {

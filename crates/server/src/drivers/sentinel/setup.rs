@@ -6,7 +6,7 @@ use ::sentinel::{IncludedLine, LogLevel, Sentinel, Setup};
 use base::config_file::{Comment, Line, Text};
 use datafiles::disk::RealDisk;
 use datafiles::files;
-use engine::config::{Config, SentinelLine, Source, values};
+use options::{Config, SentinelLine, Source, values};
 use persist::Disk;
 use std::path::Path;
 

@@ -2,8 +2,8 @@
 
 use super::{Labels, RECORD_NAME, Snapshot, Source, Value, rows};
 use crate::metrics::figures::{Figures, more, ratio};
-use engine::config::values::OptionValue;
 use engine::scripts::Kind;
+use options::values::OptionValue;
 
 const DB: Labels = &[("db", RECORD_NAME)];
 /// Prometheus gets zeros for the empty databases whose index is below this.

@@ -3,7 +3,7 @@
 use super::{Labels, RECORD_ID, Snapshot, Source, Value, rows};
 use crate::os::clock;
 use engine::REDIS_VERSION;
-use engine::config::values::{OptionValue, OutputLimits};
+use options::values::{OptionValue, OutputLimits};
 
 const INSTANCE: Labels = &[
     ("role", "role"),

@@ -1,7 +1,7 @@
 //! The server's counters, and the times of its event loop.
 
 use super::{Snapshot, Source, Value, rows};
-use engine::acl::log::Reason;
+use acl::log::Reason;
 
 pub(super) fn stats(Source { services, e, .. }: Source, out: &mut Snapshot) {
     let (s, moves) = (&e.stats, services.defragmenter.moves());

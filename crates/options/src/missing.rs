@@ -5,7 +5,7 @@
 //! and `CONFIG SET` refuses it. `unsupported-options warn` starts all the same: the settings are then as if nobody had asked, so that
 //! `CONFIG GET` tells the truth, and `CONFIG REWRITE` leaves the lines alone.
 //!
-//! The options carry a mark (`Lacks` in [`super::options`]); a feature that arrives takes its marks and its variant here along.
+//! The options carry a mark (`Lacks` in [`super::table`]); a feature that arrives takes its marks and its variant here along.
 
 use super::values::Unsupported;
 use super::{Config, OPTIONS, Place};

@@ -4,7 +4,7 @@
 //! Redis and are not there yet can be renamed and taken away as well, so that files which guard against them start.
 
 use super::Config;
-use crate::spec::SPECS;
+use spec::SPECS;
 use std::collections::BTreeMap;
 
 /// For each name in lower case that a line has changed: the original name of its command; none where it has lost it.

@@ -6,9 +6,9 @@
 
 use super::foreign::is_foreign;
 use super::rules::{RuleError, Terms, has_spaces};
-use crate::error::up_to_zero;
-use crate::spec::{Categories, SPECS, Spec};
 use resp::Args;
+use spec::error::up_to_zero;
+use spec::{Categories, SPECS, Spec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::LazyLock;

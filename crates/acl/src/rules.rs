@@ -1,7 +1,7 @@
 //! What rules have in common: under which terms they are read, how they are put together, and what is wrong with those that
 //! cannot be taken.
 
-use crate::error::up_to_zero;
+use spec::error::up_to_zero;
 use std::fmt;
 
 /// Under which terms rules are read.

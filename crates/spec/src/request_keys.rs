@@ -3,9 +3,9 @@
 //! The facts say it for nearly all commands. A few have keys that follow from a walk through their options, or do with a key what their
 //! options say: these are in [`PARTICULAR`].
 
-use crate::commands::string_conditions::Comparison;
-use crate::spec::{Begin, Spec};
+use crate::{Begin, Spec};
 use resp::Args;
+use std::cell::OnceCell;
 
 /// One key of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,13 +18,32 @@ pub struct KeyUse {
 
 impl KeyUse {
     /// Whether something of the value can be seen in the reply, or is copied.
+    #[inline]
     pub fn reads(&self) -> bool {
         self.flags.contains(&"ACCESS")
     }
 
     /// Whether something is added, changed or deleted.
+    #[inline]
     pub fn writes(&self) -> bool {
         self.flags.iter().any(|flag| matches!(*flag, "INSERT" | "UPDATE" | "DELETE"))
+    }
+}
+
+/// The keys of one request, extracted on first use. Most requests are never asked for them.
+#[derive(Debug, Default)]
+pub struct KeyCache(OnceCell<Vec<KeyUse>>);
+
+impl KeyCache {
+    /// The keys of the request, or none if its arguments are malformed. Every call must pass the same request.
+    #[inline]
+    pub fn get(&self, spec: &'static Spec, args: &Args) -> &[KeyUse] {
+        self.0.get_or_init(|| {
+            let mut keys = keys_of(spec, args);
+            // Scripts ask for the rights to commands without their arguments.
+            keys.retain(|key| key.at < args.len());
+            keys
+        })
     }
 }
 
@@ -49,7 +68,7 @@ const PARTICULAR: &[(&str, Keys)] = &[
 ];
 
 /// Whether the facts may not tell all keys of a command.
-pub(crate) fn has_hidden_keys(spec: &Spec) -> bool {
+pub fn has_hidden_keys(spec: &Spec) -> bool {
     PARTICULAR.iter().any(|(name, _)| *name == spec.name)
 }
 
@@ -71,7 +90,8 @@ fn is(word: &[u8], name: &str) -> bool {
 
 /// SET sees the old value only if it returns or compares it.
 fn set(args: &Args) -> Vec<KeyUse> {
-    let gets = args.len() > 3 && args.iter_from(3).any(|word| is(word, "GET") || Comparison::of_word(word).is_some());
+    let reads = |word: &[u8]| ["GET", "IFEQ", "IFNE", "IFDEQ", "IFDNE"].iter().any(|option| is(word, option));
+    let gets = args.len() > 3 && args.iter_from(3).any(reads);
     vec![KeyUse { at: 1, flags: if gets { READ_AND_WRITTEN } else { OVERWRITTEN } }]
 }
 
@@ -154,13 +174,15 @@ fn xreadgroup(args: &Args) -> Vec<KeyUse> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::Kept;
-    use crate::spec::SPECS;
+    use crate::SPECS;
 
     fn check(line: &str, expected: &[(&str, &str)]) {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let kept = Kept::of_words(words.into_iter());
-        let args = kept.args();
+        let (mut bytes, mut spans) = (Vec::new(), Vec::new());
+        resp::encode_command(&mut bytes, words.into_iter());
+        let limits = resp::Limits { bulk_bytes_max: 1 << 20, authenticated: true };
+        resp::RequestParser::default().parse(&bytes, limits, &mut spans).unwrap();
+        let args = Args::new(&bytes, &spans);
         let spec = SPECS.iter().find(|spec| spec.name.as_bytes().eq_ignore_ascii_case(&args[0])).unwrap();
         let shown = |key: KeyUse| {
             let access = match (key.reads(), key.writes()) {

@@ -43,6 +43,7 @@ impl Users {
     }
 
     /// A user. Panics where it has been deleted.
+    #[inline]
     pub fn get(&self, id: UserId) -> &User {
         &self.slots[id.0 as usize].1
     }
@@ -55,6 +56,7 @@ impl Users {
     }
 
     /// The default user.
+    #[inline]
     pub fn default_user(&self) -> &User {
         self.get(UserId::DEFAULT)
     }

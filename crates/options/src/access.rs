@@ -5,8 +5,8 @@
 
 use super::Config;
 use super::file::{FileError, Place, Source};
-use crate::acl::rules::{RulesError, is_user_name};
-use crate::acl::{DEFAULT_NAME, User, Users};
+use acl::rules::{RulesError, Terms, is_user_name};
+use acl::{DEFAULT_NAME, User, Users};
 use base::config_file::{Line, Words, with_comment};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -63,6 +63,14 @@ fn read(rules: &[Vec<u8>], config: &Config) -> Result<User, RulesError> {
 }
 
 impl Config {
+    /// Under which terms rules are read.
+    pub fn terms(&self) -> Terms {
+        Terms {
+            sentinel: self.sentinel,
+            all_channels: self.acl_pubsub_default == crate::values::AclPubsubDefault::AllChannels,
+        }
+    }
+
     /// Takes over a line. Its rules are tried at once, so that the error names the line.
     pub(super) fn user_line(&mut self, name: &[u8], rules: &[&[u8]], place: &Place) -> Result<(), UserLineError> {
         let shown = String::from_utf8_lossy(name);
@@ -187,8 +195,7 @@ fn word(rule: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::file::rewritten;
-    use crate::config::find;
+    use crate::file::rewritten;
 
     // `printf old | sha256sum`
     const OLD: &str = "#cba06b5736faf67e54b07b561eae94395e774c517a7d910a54369e1263ccfbd4";
@@ -248,7 +255,7 @@ mod tests {
         }
         assert!(load("user a on\naclfile x\n").unwrap_err().contains("but not both"));
         let mut config = load("user a on >secret &b\n").unwrap();
-        config.options.acl_pubsub_default = crate::config::values::AclPubsubDefault::AllChannels;
+        config.options.acl_pubsub_default = crate::values::AclPubsubDefault::AllChannels;
         let error = config.users().unwrap_err();
         assert!(error.to_string().contains(">>> 'user a …'") && !error.to_string().contains("secret"), "{error}");
     }
@@ -277,18 +284,6 @@ mod tests {
         assert_eq!(written, expected);
         let again = load(&written).unwrap().users().unwrap();
         assert!(again.iter().eq(users.iter()), "{again:?}");
-    }
-
-    #[test]
-    fn a_new_requirepass_takes_the_place_of_the_line() {
-        let text = format!("user default on {OLD} ~* &* +@all\n");
-        let mut config = load(&text).unwrap();
-        let mut acl = crate::permissions::Acl::new(&config);
-        find(b"requirepass").unwrap().parse(&mut config, &[b"new"]).unwrap();
-        acl.apply_config(&config);
-        assert!(acl.users.default_user().may_log_in(b"new") && !acl.users.default_user().may_log_in(b"old"));
-        let again = load(&rewritten(&text, &config, &acl.users)).unwrap().users().unwrap();
-        assert_eq!(again.default_user(), acl.users.default_user());
     }
 
     #[test]

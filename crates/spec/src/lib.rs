@@ -3,6 +3,12 @@
 //! The facts are data (`commands.jsonl`); the build script turns them into [`SPECS`].
 //! `COMMAND` and its subcommands, the arity check, key extraction, ACL, later cluster
 //! routing, and the table in `COMPAT.md` all read this one table.
+#![forbid(unsafe_code)]
+#![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
+
+pub mod docs;
+pub mod error;
+pub mod request_keys;
 
 use resp::Args;
 use std::iter::StepBy;
@@ -36,6 +42,7 @@ macro_rules! bits {
         }
         impl core::ops::BitOr for $type {
             type Output = Self;
+            #[inline]
             fn bitor(self, other: Self) -> Self {
                 Self(self.0 | other.0)
             }
@@ -96,6 +103,7 @@ impl Flags {
     pub const USES_DATA: Self = Self(1 << 32);
 
     /// All but these.
+    #[inline]
     pub fn without(self, others: Self) -> Self {
         Self(self.0 & !others.0)
     }
@@ -232,6 +240,7 @@ include!(concat!(env!("OUT_DIR"), "/specs.rs"));
 
 impl Spec {
     /// Whether every request of this command names exactly one key, in a fixed place.
+    #[inline]
     pub fn has_single_key(&self) -> bool {
         matches!(self.keys, [KeySpec { begin: Begin::Index(_), find: Find::Range { last: 0, .. }, .. }])
     }
@@ -302,7 +311,7 @@ impl KeySpec {
 
     /// Which arguments they are.
     #[inline]
-    pub(crate) fn positions(&self, args: &Args) -> Result<StepBy<Range<usize>>, NoKeys> {
+    pub fn positions(&self, args: &Args) -> Result<StepBy<Range<usize>>, NoKeys> {
         let none = || Ok((0..0).step_by(1));
         let n = args.len();
         let first = match self.begin {

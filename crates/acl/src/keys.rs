@@ -1,10 +1,10 @@
 //! The keys that a selector allows: patterns, each for reading, for writing or for both.
 
 use super::rules::{RuleError, has_spaces};
-use crate::request_keys::KeyUse;
 use base::glob::glob_matches;
 use indexmap::IndexMap;
 use indexmap::map::Entry;
+use spec::request_keys::KeyUse;
 
 /// Which keys are allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]

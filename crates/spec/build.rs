@@ -1,4 +1,4 @@
-//! Turns `commands.jsonl`, the facts of all commands, into the static table of `spec.rs`.
+//! Turns `commands.jsonl`, the facts of all commands, into the static table `SPECS`.
 use serde_json::Value;
 use std::fmt::Write as _;
 

@@ -1,12 +1,12 @@
 //! One user: whether and how it may log in, and its selectors.
 
 use super::Denial;
+use super::Request;
 use super::channels::Channels;
 use super::passwords::Passwords;
 use super::rules::{RuleError, RulesError, Terms, merge_selectors};
 use super::selector::Selector;
-use crate::error::up_to_zero;
-use crate::request::Request;
+use spec::error::up_to_zero;
 
 /// One user.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,6 +108,7 @@ impl User {
     }
 
     /// Whether clients are this user without a password.
+    #[inline]
     pub fn is_open(&self) -> bool {
         self.enabled && self.open
     }

@@ -1,4 +1,4 @@
-//! The macro that turns the rows of [`super::options`] into the fields of `Options` and the entries of `OPTIONS`.
+//! The macro that turns the rows of [`super::table`] into the fields of `Options` and the entries of `OPTIONS`.
 
 macro_rules! options {
     (@support Works($topic:ident)) => { Support::Works(Topic::$topic) };

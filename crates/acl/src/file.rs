@@ -139,7 +139,7 @@ pub fn rewrite(old: &[u8], users: &Users) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::acl::DEFAULT_NAME;
+    use crate::DEFAULT_NAME;
 
     fn load(text: &str) -> Result<Users, String> {
         parse("users.acl", text.as_bytes(), User::all_powerful(), Terms::default()).map_err(|e| e.to_string())

@@ -35,6 +35,7 @@ fn is_label(text: &str) -> bool {
 
 impl Config {
     /// Whether the server is a node of a cluster. A sentinel is none, even if it shares a file with one.
+    #[inline]
     pub fn is_cluster(&self) -> bool {
         self.cluster_enabled && !self.sentinel
     }
@@ -90,7 +91,7 @@ impl Config {
 }
 
 /// The option that says how many databases there are, for errors that ask the operator to raise it.
-pub(crate) fn databases_option(order: Order) -> &'static str {
+pub fn databases_option(order: Order) -> &'static str {
     match order {
         Order::Plain => "databases",
         Order::BySlot => "cluster-databases",

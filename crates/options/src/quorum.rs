@@ -74,6 +74,7 @@ pub struct FailoverAfter(pub i64);
 
 impl FailoverAfter {
     /// The number.
+    #[inline]
     pub const fn get(self) -> i64 {
         self.0
     }
@@ -153,6 +154,7 @@ impl Config {
     }
 
     /// Whether this server's data, as a replica, is exactly what its primary's stream says. A voter's must be.
+    #[inline]
     pub fn applies_stream_exactly(&self) -> bool {
         self.inexact_settings().next().is_none()
     }

@@ -25,6 +25,7 @@ pub type Result<T = ()> = std::result::Result<T, Error>;
 
 impl Error {
     /// An error whose text never varies.
+    #[inline]
     pub const fn fixed(text: &'static str) -> Self {
         Self { text: Cow::Borrowed(text.as_bytes()), counted: false, public_len: u16::MAX }
     }
@@ -35,7 +36,7 @@ impl Error {
     }
 
     /// Says that the first `len` bytes of the text hold no user data, so that the log may show them.
-    pub(crate) fn public_up_to(self, len: usize) -> Self {
+    pub fn public_up_to(self, len: usize) -> Self {
         Self { public_len: len.try_into().unwrap_or(u16::MAX), ..self }
     }
 
@@ -52,17 +53,19 @@ impl Error {
     }
 
     /// The bytes after the `-`.
+    #[inline]
     pub fn text(&self) -> &[u8] {
         &self.text
     }
 
     /// Says whether the error has been counted when it first came up.
-    pub(crate) fn counted_already(self, counted: bool) -> Self {
+    pub fn counted_already(self, counted: bool) -> Self {
         Self { counted, ..self }
     }
 
     /// Whether it has been counted when it first came up.
-    pub(crate) fn is_counted(&self) -> bool {
+    #[inline]
+    pub fn is_counted(&self) -> bool {
         self.counted
     }
 

@@ -119,6 +119,7 @@ impl Hertz {
     const MAX: i64 = 500;
 
     /// The number.
+    #[inline]
     pub const fn get(self) -> i64 {
         self.0
     }
@@ -259,6 +260,7 @@ pub struct Text(pub String);
 
 impl Text {
     /// The text.
+    #[inline]
     pub fn get(&self) -> &str {
         &self.0
     }

@@ -3,6 +3,8 @@
 //! Names, defaults, units and error texts are those of `redis.conf` and `CONFIG` of Redis
 //! 7.2, so that files written for it work unchanged; options only other products have are
 //! in the table where suites or operators need them.
+#![forbid(unsafe_code)]
+#![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
 mod access;
 mod addresses;
@@ -12,20 +14,21 @@ mod file;
 pub mod file_stem;
 mod flags;
 pub mod missing;
-mod options;
+pub mod nearest;
+pub mod notify;
 mod primary_port;
 mod quorum;
 mod renames;
 mod row;
+mod table;
 pub mod values;
 
-pub use cluster::ClusterConflict;
-pub(crate) use cluster::databases_option;
+pub use cluster::{ClusterConflict, databases_option};
 pub use facts::{Form, Hook, Mark, NoEffect, Support, Topic};
 pub use file::{FileError, Include, Place, RelativeDir, SentinelLine, Source, rewrite, rewrite_users};
-pub use options::{OPTIONS, Options};
 pub use quorum::QuorumConflict;
 pub use renames::Renames;
+pub use table::{OPTIONS, Options};
 
 use indexmap::IndexMap;
 use std::collections::BTreeMap;
@@ -182,12 +185,14 @@ pub struct Config {
 
 impl std::ops::Deref for Config {
     type Target = Options;
+    #[inline]
     fn deref(&self) -> &Options {
         &self.options
     }
 }
 
 impl std::ops::DerefMut for Config {
+    #[inline]
     fn deref_mut(&mut self) -> &mut Options {
         &mut self.options
     }

@@ -1,13 +1,13 @@
 //! A selector: commands, keys and channels that are allowed together.
 
 use super::Denial;
+use super::Request;
 use super::channels::Channels;
 use super::commands::CommandSet;
 use super::keys::Keys;
 use super::rules::{RuleError, Terms};
-use crate::error::up_to_zero;
-use crate::request::Request;
-use crate::spec::Flags;
+use spec::Flags;
+use spec::error::up_to_zero;
 
 /// Commands, keys and channels that are allowed together.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,12 +75,12 @@ impl Selector {
 
     /// Whether it allows a request; if not, what is the first thing that it does not.
     pub fn check(&self, request: &Request) -> Result<(), Denial> {
-        let (spec, args) = (request.command.spec, request.args);
+        let &Request { spec, args, keys } = request;
         if !spec.flags.has(Flags::NO_AUTH) && !self.commands.allow(spec, args) {
             return Err(Denial::Command);
         }
         if self.keys != Keys::All
-            && let Some(key) = request.keys().iter().find(|key| !self.keys.allow(&args[key.at], **key))
+            && let Some(key) = keys.get(spec, args).iter().find(|key| !self.keys.allow(&args[key.at], **key))
         {
             return Err(Denial::Key(key.at));
         }

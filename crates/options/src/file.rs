@@ -7,7 +7,7 @@ use super::access::Rewriting;
 use super::missing::{Ask, Missing};
 use super::values::{begins_with_quote, file_word};
 use super::{Config, OPTIONS, OptionSpec, find};
-use crate::acl::Users;
+use acl::Users;
 use base::config_file::{Comment, Line, Text, Words, with_comment};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -554,7 +554,7 @@ mod tests {
         let config = load("propagation-error-behavior ignore\n").unwrap();
         for old in ["", "propagation-error-behavior ignore\n"] {
             let again = load(&rewritten(old, &config, &config.users().unwrap())).unwrap();
-            assert_eq!(again.propagation_error_behavior, crate::config::values::PropagationError::Ignore);
+            assert_eq!(again.propagation_error_behavior, crate::values::PropagationError::Ignore);
         }
     }
 

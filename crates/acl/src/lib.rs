@@ -10,8 +10,9 @@
 //! A user may run a request if *one* of its selectors allows all of it: the command, each key and each channel. The first selector
 //! is the user's own, the others stand in parentheses in its rules. Words, texts and descriptions are those of Redis 7.2.
 //!
-//! This is the pure part: rules in, answers out. What follows from an answer for clients is in [`crate::permissions`], the commands
-//! are in [`crate::commands`].
+//! This crate only parses rules and answers questions. The engine enforces the answers and implements the `ACL` command.
+#![forbid(unsafe_code)]
+#![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
 mod channels;
 mod commands;
@@ -29,6 +30,21 @@ pub use commands::CommandSet;
 pub use selector::Selector;
 pub use user::User;
 pub use users::{DEFAULT_NAME, UserId, Users};
+
+use resp::Args;
+use spec::Spec;
+use spec::request_keys::KeyCache;
+
+/// A request whose permissions are checked.
+#[derive(Clone, Copy, Debug)]
+pub struct Request<'a> {
+    /// The command or subcommand.
+    pub spec: &'static Spec,
+    /// The arguments, the command's name included.
+    pub args: &'a Args<'a>,
+    /// The request's keys. Only a selector that restricts keys has them extracted.
+    pub keys: &'a KeyCache,
+}
 
 /// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
