@@ -165,6 +165,16 @@ mod tests {
     }
 
     #[test]
+    fn a_stopping_node_that_is_elected_again_holds_writes() {
+        let mut node = primary_with_replica();
+        node.begin_stop(0, PLAN);
+        node.apply_cluster_order(100, follow(true));
+        assert_eq!(node.advance_stop(200), StopAdvice::HandedOver);
+        node.apply_cluster_order(200, ClusterOrder::Promote);
+        assert!(node.stop_holds_writes());
+    }
+
+    #[test]
     fn a_stop_goes_on_after_a_refusal_or_half_of_its_time() {
         let mut node = primary_with_replica();
         node.begin_stop(0, PLAN);

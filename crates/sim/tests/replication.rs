@@ -53,11 +53,6 @@ const MUTANTS: [Mutant; 38] = [
 ];
 
 #[test]
-fn seeds_of_past_bugs_hold() {
-    explore::past_bugs_must_hold::<Plan>(include_str!("past_replication_bugs.txt"));
-}
-
-#[test]
 fn random_worlds_hold() {
     explore::seeds_must_hold::<Plan>(SEEDS);
 }

@@ -7,11 +7,6 @@ use sim::plan::Plan;
 const SEEDS: u64 = 2000;
 
 #[test]
-fn seeds_of_past_bugs_hold() {
-    explore::past_bugs_must_hold::<Plan>(include_str!("past_bugs.txt"));
-}
-
-#[test]
 fn random_worlds_hold() {
     explore::seeds_must_hold::<Plan>(SEEDS);
 }

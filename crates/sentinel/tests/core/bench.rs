@@ -18,6 +18,8 @@ pub struct Bench {
     pub primary_pong: Option<Reply>,
     /// `SLAVEOF NO ONE` makes a member of a commit quorum a candidate.
     pub stands: bool,
+    /// While this is `Some`, the replies of 10.0.0.1 collect here instead of arriving.
+    pub delayed: Option<Vec<Event>>,
     pub actions: Vec<Action>,
     /// The hosts of those who said hello, and their run ids.
     others: Vec<(String, String)>,
@@ -50,11 +52,29 @@ impl Bench {
             pong: Reply::Status(b"PONG".to_vec()),
             primary_pong: None,
             stands: false,
+            delayed: None,
             actions: Vec::new(),
             others: Vec::new(),
             clients: 0,
         };
         bench.drain();
+        bench
+    }
+
+    /// A sentinel that has watched 10.0.0.1 and its two replicas for two seconds. They answer `INFO` with these texts.
+    pub fn watching(quorum: u32, down_after_ms: u64, primary: String, replicas: [String; 2]) -> Self {
+        let mut bench = Self::new(&format!(
+            "sentinel monitor mymaster 10.0.0.1 6379 {quorum}\nsentinel down-after-milliseconds mymaster {down_after_ms}\n\
+             sentinel failover-timeout mymaster 20000\n\
+             sentinel known-replica mymaster 10.0.0.2 6379\nsentinel known-replica mymaster 10.0.0.3 6379\n"
+        ));
+        bench.info = primary;
+        bench.replica_infos = replicas.into();
+        bench.healthy = true;
+        for (link, _) in bench.connects() {
+            bench.give(Event::LinkOpened { link, local: "10.0.0.9".parse().unwrap() });
+        }
+        bench.run_for(2000);
         bench
     }
 
@@ -93,6 +113,11 @@ impl Bench {
                         b"SENTINEL" if args[1] == b"MYID" => Reply::Bulk(self.run_id_on(link)),
                         _ => Reply::Status(b"OK".to_vec()),
                     };
+                    let is_primary = self.replica_on(link).is_none();
+                    if let Some(delayed) = self.delayed.as_mut().filter(|_| is_primary) {
+                        delayed.push(Event::Received { link, reply });
+                        continue;
+                    }
                     Event::Received { link, reply }
                 }
                 _ => continue,

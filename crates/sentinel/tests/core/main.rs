@@ -5,6 +5,7 @@
 mod bench;
 mod commands;
 mod config;
+mod failover;
 mod included;
 mod links;
 mod monitoring;

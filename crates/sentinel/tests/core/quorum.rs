@@ -1,7 +1,7 @@
 //! Servers in a commit quorum: 10.0.0.1 is the primary in epoch 4, and 10.0.0.2 and 10.0.0.3 follow it.
 
 use crate::bench::{Bench, OTHER};
-use sentinel::{Event, Reply};
+use sentinel::Reply;
 
 fn quorum(state: &str, epoch: u64) -> String {
     format!("quorum_state:{state}\r\nquorum_group:g\r\nquorum_epoch:{epoch}\r\nquorum_can_stand:1\r\n")
@@ -18,19 +18,9 @@ fn follower(of: u8, state: &str, epoch: u64) -> String {
 
 /// A lone sentinel, for which 10.0.0.2 is the better replica.
 fn group(down_after_ms: u64) -> Bench {
-    let mut bench = Bench::new(&format!(
-        "sentinel monitor mymaster 10.0.0.1 6379 1\nsentinel down-after-milliseconds mymaster {down_after_ms}\n\
-         sentinel failover-timeout mymaster 20000\n\
-         sentinel known-replica mymaster 10.0.0.2 6379\nsentinel known-replica mymaster 10.0.0.3 6379\n"
-    ));
-    bench.info = primary("leading", 4);
-    bench.replica_infos = vec![follower(1, "following", 4), follower(1, "following", 4).replace(":50", ":40")];
-    bench.healthy = true;
+    let replicas = [follower(1, "following", 4), follower(1, "following", 4).replace(":50", ":40")];
+    let mut bench = Bench::watching(1, down_after_ms, primary("leading", 4), replicas);
     bench.stands = true;
-    for (link, _) in bench.connects() {
-        bench.give(Event::LinkOpened { link, local: "10.0.0.9".parse().unwrap() });
-    }
-    bench.run_for(2000);
     bench
 }
 
@@ -107,6 +97,18 @@ fn a_failover_ends_at_the_member_that_beat_its_candidate() {
     bench.run_for(150);
     assert_eq!(address(&bench), ("10.0.0.3".into(), 1));
     assert_eq!(told(&bench, "SLAVEOF"), ["2 SLAVEOF NO ONE"]);
+}
+
+#[test]
+fn a_stranded_primary_that_alone_can_campaign_is_proposed_although_it_never_had_a_link() {
+    let mut bench = group(1000);
+    bench.stands = false;
+    bench.info = follower(2, "following", 4) + "master_link_status:down\r\nmaster_link_down_since_seconds:-1\r\n";
+    for info in &mut bench.replica_infos {
+        *info += "quorum_can_stand:0\r\n";
+    }
+    bench.run_for(4000);
+    assert_eq!(told(&bench, "SLAVEOF NO").first().map(String::as_str), Some("1 SLAVEOF NO ONE"));
 }
 
 #[test]

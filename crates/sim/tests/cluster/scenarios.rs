@@ -58,6 +58,7 @@ scenarios![
     a_cluster_forms_with_a_node_timeout_of_one_millisecond,
     a_minority_elects_nobody_and_stops_serving,
     a_manual_failover_waits_for_the_last_write,
+    a_manual_failover_waits_for_the_first_sync,
     a_failed_manual_failover_ends_its_pause,
     only_the_first_of_two_replicas_that_ask_for_a_manual_failover_stands,
     a_voter_that_restarts_does_not_vote_again,
@@ -145,6 +146,22 @@ pub fn a_manual_failover_waits_for_the_last_write() -> Verdict {
     require(world, world.machines[3].writes.starts_with(&acknowledged), "no write is lost")?;
     within(world, 10, "the pause ends", |world| !world.machines[0].is_paused())?;
     agree(world)
+}
+
+fn a_manual_failover_waits_for_the_first_sync() -> Verdict {
+    let world = &mut cluster(3)?;
+    world.replicates = false;
+    world.crash(3, false);
+    world.start(3);
+    agree(world)?;
+    ok(world, 3, "FAILOVER")?;
+    within(world, 10, "the primary pauses", |world| world.machines[0].is_paused())?;
+    // The offsets are equal although the link has never been up.
+    world.machines[3].writes = world.machines[0].writes.clone();
+    world.run_for(300)?;
+    require(world, world.core(3).myself().is_replica(), "the replica waits")?;
+    world.replicates = true;
+    takes_over(world, 3, 300)
 }
 
 pub fn a_failed_manual_failover_ends_its_pause() -> Verdict {

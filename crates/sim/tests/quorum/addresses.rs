@@ -108,12 +108,7 @@ pub fn links_that_stale_names_have_misled_are_opened_again() -> Verdict {
 /// Nothing else leads to the voter, so the group finds it only by asking for its name again.
 #[test]
 pub fn a_name_that_has_led_to_a_stranger_is_looked_up_again() -> Verdict {
-    let mut plan = Plan { announces_names: true, ..Plan::quiet(3, 4, ALWAYS) };
-    plan.servers[3].votes = false;
-    let mut stage = Stage::new(plan)?;
-    stage.kill(3, Loss::Disk);
-    stage.configure(3, None, 0);
-    stage.start(3);
+    let mut stage = Stage::with_stranger(Plan { announces_names: true, ..Plan::quiet(3, 4, ALWAYS) })?;
     stage.point_name(2, 3);
     stage.strike(2, FaultKind::Reset, 0);
     stage.wait(|world| world.report(0).is_some_and(|report| report.voters_up == 2))?;
@@ -122,25 +117,27 @@ pub fn a_name_that_has_led_to_a_stranger_is_looked_up_again() -> Verdict {
     stage.expect_soon(|world| whole_leader(world, 3) == Some(0), "the link still leads to the stranger")
 }
 
+/// Server `dead` crashes. After `pause_ms` a stranger starts at its address with `quorum-voters 3`. Returns the stranger's saved value
+/// of key 2.
+pub fn replace_by_stranger(stage: &mut Stage, dead: usize, pause_ms: u64) -> Verdict<u64> {
+    let value = stage.write(3, 2)?;
+    stage.order(3, Order::Save);
+    stage.run_for(100);
+    stage.kill(3, Loss::Process);
+    stage.kill(dead, Loss::Process);
+    stage.run_for(pause_ms);
+    stage.configure(3, None, 3);
+    stage.relocate(3, dead);
+    stage.start(3);
+    Ok(value)
+}
+
 #[test]
 pub fn a_stranger_with_data_at_a_voter_s_address_keeps_its_data() -> Verdict {
     // The probes of the primary reach it, or the handshakes of the replicas.
     for (dead, survivor) in [(2, 0), (0, 1)] {
-        let mut plan = Plan::quiet(3, 4, Persistence::Snapshots);
-        plan.servers[3].votes = false;
-        let mut stage = Stage::new(plan)?;
-        stage.kill(3, Loss::Disk);
-        stage.configure(3, None, 0);
-        stage.start(3);
-        stage.wait(|world| world.is(3, State::Off))?;
-        let own = stage.write(3, 2)?;
-        stage.order(3, Order::Save);
-        stage.run_for(10);
-        [3, dead].into_iter().for_each(|s| stage.kill(s, Loss::Process));
-        stage.run_for(10);
-        stage.configure(3, None, 3);
-        stage.relocate(3, dead);
-        stage.start(3);
+        let mut stage = Stage::with_stranger(Plan::quiet(3, 4, Persistence::Snapshots))?;
+        let own = replace_by_stranger(&mut stage, dead, 10)?;
         stage.run_for(1500);
         stage.elect(survivor)?;
         stage.run_for(5000);

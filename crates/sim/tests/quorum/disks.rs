@@ -1,7 +1,7 @@
 //! What the group promises while an append-only file lacks its base, or cannot be written (rules 4 and 18).
 
 use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
-use member::quorum::State;
+use member::quorum::{Reads, State};
 use sim::disk;
 use sim::quorum::{Command, FaultKind, Loss, Plan, World};
 
@@ -53,5 +53,39 @@ fn a_primary_whose_disk_alone_is_full_makes_way() -> Verdict {
     stage.wait(|world| leader(world).is_some_and(|s| s != 0))?;
     let successor = leader(&stage).expect("it was waited for");
     stage.write(successor, 1)?;
+    stage.end()
+}
+
+/// The candidate's full sync starts a rewrite of its append-only file in the round in which it could win.
+#[test]
+fn a_winner_that_has_fetched_all_data_restarts_from_its_file() -> Verdict {
+    let mut stage = Stage::new(Plan { backlog_bytes: 300, ..Plan::quiet(3, 3, ALWAYS) })?;
+    stage.kill(2, Loss::Process);
+    for _ in 0..1500 {
+        stage.call(0, Command::Set(2));
+    }
+    stage.run_for(1500);
+    stage.kill(0, Loss::Process);
+    stage.start(2);
+    stage.run_for(100);
+    stage.elect(2)?;
+    let value = stage.write(2, 1)?;
+    stage.kill(1, Loss::Process);
+    stage.restart(2, Loss::Process);
+    stage.wait(|world| world.value(2, 1) == value)?;
+    assert_eq!(stage.finish()?.full_syncs, 1);
+    Ok(())
+}
+
+#[test]
+fn under_confirm_a_key_whose_last_sync_has_failed_can_be_read() -> Verdict {
+    let mut stage = Stage::new(Plan { reads: Reads::Confirm, ..Plan::quiet(3, 3, ALWAYS) })?;
+    stage.strike(0, FaultKind::Disk(disk::Fault::ErrorAfter(1)), 50);
+    let write = stage.call(0, Command::Set(1)).expect("its client is still connected");
+    // The message counts as a change of every key, and the gate never forgets the last such change.
+    stage.call(0, Command::Publish);
+    stage.run_for(1500);
+    assert_eq!(stage.answer(write), None);
+    assert_eq!(stage.ask(0, Command::Get(1))?, stage.value(0, 1));
     stage.end()
 }

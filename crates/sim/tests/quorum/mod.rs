@@ -19,11 +19,6 @@ fn random_groups_hold() {
     explore::seeds_must_hold::<Plan>(SEEDS);
 }
 
-#[test]
-fn seeds_of_past_bugs_hold() {
-    explore::past_bugs_must_hold::<Plan>(include_str!("past_bugs.txt"));
-}
-
 /// Prints a world and what happens in it.
 #[test]
 fn one_seed() {

@@ -35,6 +35,28 @@ fn force_fetches_from_the_furthest_server() -> Verdict {
 }
 
 #[test]
+fn a_repeated_force_lets_the_fetch_continue() -> Verdict {
+    let mut stage = Stage::new(Plan { snapshot_ms: 1200, ..Plan::quiet(3, 3, ALWAYS) })?;
+    let value = stage.write(0, 1)?;
+    stage.wait(|world| world.value(2, 1) == value)?;
+    for s in [0, 1] {
+        stage.kill(s, Loss::Process);
+        stage.lose_data_files(s);
+        stage.start(s);
+    }
+    // The fetch takes longer than the operator's pauses.
+    for _ in 0..20 {
+        if !stage.is(0, State::Leading) && stage.value(0, 1) != value {
+            stage.order(0, Order::Force);
+        }
+        stage.run_for(500);
+    }
+    assert_eq!(stage.value(0, 1), value);
+    stage.await_leader(0)?;
+    stage.end()
+}
+
+#[test]
 fn a_primary_that_returns_after_force_gives_way() -> Verdict {
     let mut stage = Stage::new(Plan::quiet(3, 4, ALWAYS))?;
     stage.split(&[0], &[1, 2, 3]);

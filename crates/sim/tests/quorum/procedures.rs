@@ -1,6 +1,7 @@
 //! The manual's procedures and a stranger's arrival, at random moments. `PROCEDURE_SEEDS=n` runs n seeds of each, from
 //! `PROCEDURE_FIRST` on.
 
+use super::addresses::replace_by_stranger;
 use super::stage::{ALWAYS, Stage, Verdict};
 use base::rng::Rng;
 use member::quorum::State;
@@ -65,25 +66,10 @@ fn force_after_a_lost_majority(seed: u64) -> Verdict {
 fn a_stranger_takes_an_address(seed: u64) -> Verdict {
     let mut rng = Rng::new(seed);
     let delay_ms = (1, 1 + rng.below(10));
-    let mut plan = Plan { seed, delay_ms, failover_after_ms: 600, ..Plan::quiet(3, 4, Persistence::Snapshots) };
-    plan.servers[3].votes = false;
-    let mut stage = Stage::new(plan)?;
-    stage.kill(3, Loss::Disk);
-    stage.configure(3, None, 0);
-    stage.start(3);
-    stage.wait(|world| world.is(3, State::Off))?;
-    let foreign = stage.write(3, 2)?;
-    stage.order(3, Order::Save);
-    stage.run_for(100);
-    stage.kill(3, Loss::Process);
-
+    let plan = Plan { seed, delay_ms, failover_after_ms: 600, ..Plan::quiet(3, 4, Persistence::Snapshots) };
+    let mut stage = Stage::with_stranger(plan)?;
     let value = stage.write(0, 1)?;
-    let dead = rng.below(3) as usize;
-    stage.kill(dead, Loss::Process);
-    stage.run_for(10 + rng.below(2000));
-    stage.configure(3, None, 3);
-    stage.relocate(3, dead);
-    stage.start(3);
+    let foreign = replace_by_stranger(&mut stage, rng.below(3) as usize, 10 + rng.below(2000))?;
     stage.run_for(5000);
     stage.finish()?;
     stage.expect(stage.value(3, 2) == foreign, "the stranger's data is erased")?;
@@ -95,12 +81,6 @@ fn a_stranger_takes_an_address(seed: u64) -> Verdict {
 fn force_at_any_moment_keeps_the_last_copy() {
     must_hold(force_after_a_lost_majority);
     must_find(Mutant::QuorumForcesPastLoading, force_after_a_lost_majority, "is erased");
-}
-
-/// In this seed a fetch takes longer than the operator's pauses.
-#[test]
-fn a_repeated_force_lets_the_fetch_continue() -> Verdict {
-    force_after_a_lost_majority(5168)
 }
 
 #[test]

@@ -1,9 +1,9 @@
-//! Orders of events that chance seldom finds. Each must hold, and `mutants.rs` shows that it fails without its rule.
+//! Orders of events that chance seldom finds. Each must hold, and `mutants.rs` shows that the public ones fail without their rule.
 
 use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
-use member::quorum::Reads;
+use member::quorum::{Reads, State};
 use sim::disk;
-use sim::quorum::{Clocks, Command, FaultKind, Loss, Order, Persistence, Plan, Point, World};
+use sim::quorum::{Clocks, Command, FaultKind, Loss, Order, Persistence, Plan, Point, Sentinels, World};
 
 fn list_length(world: &World, s: usize) -> usize {
     world.report(s).map_or(0, |report| report.voters.len())
@@ -194,5 +194,90 @@ fn a_founder_swaps_no_voter_without_a_majority() -> Verdict {
     stage.run_for(4000);
     stage.restart(0, Loss::Process);
     stage.run_for(2000);
+    stage.end()
+}
+
+#[test]
+fn a_spare_leaves_its_chain_to_fill_a_vacancy() -> Verdict {
+    let mut stage = Stage::new(with_spares(3, 4))?;
+    stage.order(3, Order::Follow(2));
+    // The spare cannot hear the winner before its link to server 2 is up again.
+    stage.split(&[3], &[1]);
+    stage.elect(1)?;
+    stage.run_for(1500);
+    stage.heal_network();
+    stage.run_for(3000);
+    assert_eq!(stage.follows(3), Some(2));
+    stage.kill(0, Loss::Process);
+    stage.wait(|world| world.report(3).is_some_and(|report| report.is_voter))?;
+    stage.end()
+}
+
+#[test]
+fn a_deposed_primary_gets_the_data_of_a_winner_that_is_not_in_its_list() -> Verdict {
+    let mut stage = Stage::new(with_spares(3, 4))?;
+    stage.split(&[0], &[1, 2, 3]);
+    stage.elect(1)?;
+    stage.wait(|world| world.report(3).is_some_and(|report| report.is_voter))?;
+    stage.run_for(500);
+    stage.elect(3)?;
+    let value = stage.write(3, 1)?;
+    stage.strike(0, FaultKind::Reset, 0);
+    stage.heal_network();
+    stage.wait(|world| world.value(0, 1) == value)?;
+    stage.end()
+}
+
+/// Two servers are too few for a group, so server 0 calls itself the primary and refuses data commands.
+#[test]
+fn a_primary_that_waits_for_its_group_closes_its_clients_when_it_becomes_a_replica() -> Verdict {
+    for order in [Order::Follow(1), Order::Failover(Some(1))] {
+        let mut stage = Stage(World::new(Plan::quiet(3, 2, Persistence::None), Stage::is_verbose()));
+        stage.run_for(1500);
+        stage.connect(0, 0);
+        stage.run_for(20);
+        assert!(stage.is(0, State::Founding));
+        stage.order(0, order);
+        stage.wait(|world| world.follows(0) == Some(1))?;
+        stage.run_for(20);
+        assert_eq!(stage.call(0, Command::Get(0)), None, "{order:?}");
+    }
+    Ok(())
+}
+
+/// The winner waits for the old lease for longer than `down-after-milliseconds`.
+#[test]
+fn sentinels_replace_no_winner_that_waits_for_the_old_lease() -> Verdict {
+    for sentinels in [Sentinels::Ours, Sentinels::Unaware] {
+        let mut stage = Stage::new(Plan { sentinels, down_after_ms: 300, ..Plan::quiet(3, 3, ALWAYS) })?;
+        stage.run_for(3000);
+        stage.strike(0, FaultKind::SentinelFailover, 0);
+        stage.wait(|world| world.is(1, State::Leading) || world.is(2, State::Leading))?;
+        stage.run_for(3000);
+        assert_eq!(stage.finish()?.elections, 1, "{sentinels:?}");
+    }
+    Ok(())
+}
+
+/// Replicas acknowledge with the closed group's epoch until they get the next group's first record.
+#[test]
+fn the_epochs_of_a_closed_group_do_not_count_in_the_next_one() -> Verdict {
+    let mut stage = Stage::new(Plan { delay_ms: (20, 20), ..with_spares(3, 4) })?;
+    stage.elect(1)?;
+    stage.elect(0)?;
+    stage.order(0, Order::SetVoters(0));
+    stage.wait(|world| (0..4).all(|s| world.is(s, State::Off)))?;
+    stage.send(0, Command::Set(1))?;
+    stage.order(0, Order::SetVoters(3));
+    // The writes keep acknowledgements in flight.
+    stage.wait(|world| {
+        world.call(0, Command::Publish);
+        world.is(0, State::Leading)
+    })?;
+    assert_eq!(stage.report(0).map(|report| report.epoch), Some(1));
+    stage.run_for(500);
+    stage.kill(0, Loss::Process);
+    stage.elect(1)?;
+    stage.wait(|world| world.follows(2) == Some(1) && world.follows(3) == Some(1))?;
     stage.end()
 }

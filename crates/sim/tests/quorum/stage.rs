@@ -41,6 +41,17 @@ impl Stage {
         Ok(stage)
     }
 
+    /// A group of three, beside server 3, which runs empty and without `quorum-voters`.
+    pub fn with_stranger(mut plan: Plan) -> Verdict<Self> {
+        plan.servers[3].votes = false;
+        let mut stage = Self::new(plan)?;
+        stage.kill(3, Loss::Disk);
+        stage.configure(3, None, 0);
+        stage.start(3);
+        stage.wait(|world| world.is(3, State::Off))?;
+        Ok(stage)
+    }
+
     /// Waits for at most ten seconds.
     #[track_caller]
     pub fn wait(&mut self, is_so: impl FnMut(&mut World) -> bool) -> Verdict {

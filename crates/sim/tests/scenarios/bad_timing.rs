@@ -32,6 +32,38 @@ fn sentinels_leave_tilt_to_replace_a_primary_that_has_lost_its_data() {
     keeps(&mut world, 0, number, "in TILT");
 }
 
+/// A lone sentinel stalls for so long that it enters TILT.
+fn tilt(world: &mut World) {
+    world.nodes[0].hung_until = world.now + 3000;
+    world.run_for(3100);
+    assert!(when(world, "+tilt", "").is_some());
+}
+
+#[test]
+fn replicas_that_lost_their_primary_during_tilt_can_be_promoted_after_it() {
+    let mut world = settled(Plan::quiet(1, 3));
+    tilt(&mut world);
+    world.crash_server(0, true);
+    assert!(world.run_until_so(world.plan.tilt_ms + 3000, |w| w.believed_primary() != 0));
+    no_violations(&world);
+}
+
+#[test]
+fn an_election_that_tilt_has_interrupted_counts_the_servers_that_have_returned() {
+    for returning in [0, 1] {
+        let mut world = settled(Plan { priorities: vec![100, 1, 100], tilt_ms: 5000, ..Plan::quiet(1, 3) });
+        // Server 1 is the preferred replica. It wakes during TILT, and in the first case the primary does too.
+        world.group.servers[1].hung_until = world.now + 6000;
+        world.run_for(1500);
+        world.group.servers[0].hung_until = world.now + [4500, 60_000][returning];
+        assert!(world.run_until_so(3000, |w| when(w, "+try-failover", "").is_some()));
+        tilt(&mut world);
+        world.run_for(8000);
+        assert_eq!(world.believed_primary(), returning);
+        no_violations(&world);
+    }
+}
+
 #[test]
 fn a_replica_that_missed_a_failover_is_repointed_when_it_is_back() {
     let mut plan = Plan::quiet(3, 3);

@@ -2,7 +2,7 @@
 
 use repl::mutants::{self, Mutant};
 use sim::Violation;
-use sim::quorum::{Counts, FaultKind, Loss, Moment, Order, Persistence, Way};
+use sim::quorum::{Clocks, Counts, FaultKind, Loss, Moment, Order, Persistence, Point, Way};
 use sim::shards::{Fault, Kind, Plan, Promise, Target, run};
 
 pub type Verdict = Result<(), Violation>;
@@ -50,6 +50,26 @@ fn a_primary_that_is_replaced_while_it_replicates_setslot_keeps_the_open_slot() 
 #[test]
 fn a_member_that_does_not_vote_follows_the_winner() {
     hold(Plan::quiet(&[4], 3), &[fault(0, Target::Any(1), Kind::Failover("FORCE"))]).unwrap();
+}
+
+/// Server 1 wins and is replaced by the old primary before the bus hears of it. Meanwhile server 3 reaches only server 2.
+#[test]
+fn a_member_that_does_not_vote_leaves_a_chain() {
+    let order = |ms, server, order| fault(ms, Target::Any(server), Kind::Strike(FaultKind::Order(order)));
+    let cut = |places| Fault { ms: 1500, ..fault(0, Target::Any(3), Kind::Strike(FaultKind::Cut(places, Way::Both))) };
+    let faults =
+        [cut(1), cut(2), order(0, 3, Order::Follow(2)), order(10, 1, Order::Promote), order(100, 0, Order::Promote)];
+    assert!(count(Plan::quiet(&[4], 3), &faults).unwrap().elections >= 2);
+}
+
+/// The target freezes around `SETSLOT NODE`, and is replaced before its ownership record leaves.
+#[test]
+fn a_deposed_target_claims_no_slot_that_it_has_not_committed() {
+    for ms in 5..10 {
+        let freeze = Kind::Strike(FaultKind::Freeze(Point::BeforeCommit, Clocks::All));
+        let freeze = Fault { waits_for: Some((Moment::Move, ms)), ms: 2500, ..fault(0, Target::Any(3), freeze) };
+        hold(Plan::quiet(&[3, 3], 3), &[freeze, fault(0, Target::Any(3), Kind::MigrateKeys)]).unwrap();
+    }
 }
 
 /// The old primary is cut off with the other shard, and the two raise the epoch beyond the winner's.
