@@ -150,9 +150,9 @@ impl Base {
     pub fn new(engine: &engine::engine::Engine, is_rdb: bool, position: Option<rdb::Position>) -> Self {
         let mut options = SaveOptions::new(engine, keyspace::memory::used_memory(), position);
         options.is_aof_base = true;
-        options.syncs_incrementally = engine.config.aof_rewrite_incremental_fsync;
-        let unix_s = engine.config.aof_timestamp_enabled.then_some(engine.store.now_ms / 1000);
-        Self { snapshot: engine.store.keyspace.snapshot(), options, is_rdb, unix_s }
+        options.syncs_incrementally = engine.config().aof_rewrite_incremental_fsync;
+        let unix_s = engine.config().aof_timestamp_enabled.then_some(engine.store().now_ms / 1000);
+        Self { snapshot: engine.store().keyspace.snapshot(), options, is_rdb, unix_s }
     }
 
     /// Writes the snapshot into an empty file and syncs it.

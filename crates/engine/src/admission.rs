@@ -1,7 +1,7 @@
 //! Whether a request runs now: a pure decision, taken from flags alone.
 //!
-//! The commands that most requests name never come here: nothing is refused unless a gate is closed or the client is special
-//! (see [`Gates`] and [`ClientFlags::SPECIAL`]). `EXEC` is judged by all that it is about to run, which is added up while
+//! The commands that most requests name never come here: nothing is refused unless a condition holds or the client is special
+//! (see [`Conditions`] and [`ClientFlags::SPECIAL`]). `EXEC` is judged by all that it is about to run, which is added up while
 //! commands are queued:
 //!
 //! ```text
@@ -12,7 +12,7 @@
 //! ```
 
 use crate::client::ClientFlags;
-use crate::engine::{Engine, Gates};
+use crate::engine::{Conditions, Engine};
 use crate::error::{self, Error};
 use crate::pause::{Holder, Pause};
 use resp::Protocol;
@@ -49,10 +49,10 @@ impl RequestFlags {
 /// What a decision depends on besides the request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Context<'a> {
-    /// What writers get while [`Gates::MISCONF`] holds.
+    /// What writers get while [`Conditions::MISCONF`] holds.
     pub disk_error: &'a Error,
     /// Conditions of the server.
-    pub gates: Gates,
+    pub conditions: Conditions,
     /// Who asks.
     pub client: ClientFlags,
     /// What the client speaks.
@@ -91,14 +91,14 @@ pub(crate) enum Verdict {
 /// Decides on the request that `name` names, for errors that tell it.
 pub(crate) fn decide(name: &str, own: Flags, request_flags: RequestFlags, now: &Context) -> Verdict {
     use Verdict::*;
-    let Context { gates, client, .. } = *now;
+    let Context { conditions, client, .. } = *now;
     if client.any(ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY) {
         return Drop;
     }
     if client.any(ClientFlags::MOVING) {
         return Postpone;
     }
-    if gates.any(Gates::SCRIPT) && !own.has(Flags::ALLOW_BUSY) {
+    if conditions.any(Conditions::SCRIPT) && !own.has(Flags::ALLOW_BUSY) {
         return Busy;
     }
     let is_replica = client.any(ClientFlags::REPLICA);
@@ -110,7 +110,7 @@ pub(crate) fn decide(name: &str, own: Flags, request_flags: RequestFlags, now: &
     if from_primary && !own.has(Flags::STREAMED) {
         return BreakStream;
     }
-    if gates.any(Gates::NO_QUORUM) && !from_primary && request_flags.any.has(Flags::USES_DATA) {
+    if conditions.any(Conditions::NO_QUORUM) && !from_primary && request_flags.any.has(Flags::USES_DATA) {
         return Refuse(error::NO_QUORUM);
     }
     let writes = request_flags.any.has(Flags::WRITE);
@@ -128,7 +128,7 @@ pub(crate) fn decide(name: &str, own: Flags, request_flags: RequestFlags, now: &
                 "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
             )));
         }
-        if let Some(error) = unable_to_read(own, request_flags, gates) {
+        if let Some(error) = unable_to_read(own, request_flags, conditions) {
             return Refuse(error);
         }
     }
@@ -137,12 +137,12 @@ pub(crate) fn decide(name: &str, own: Flags, request_flags: RequestFlags, now: &
         return Refuse(Error::fixed("ERR Command not allowed inside a transaction"));
     }
     let may_replicate = writes || request_flags.any.has(Flags::MAY_REPLICATE);
-    if gates.any(Gates::PAUSED) && !is_replica && now.pause.holds(now.steady_ms, may_replicate) {
+    if conditions.any(Conditions::PAUSED) && !is_replica && now.pause.holds(now.steady_ms, may_replicate) {
         return Postpone;
     }
     // A session can move only outside a transaction, and with no reply that still waits for a commit quorum.
     if client.any(ClientFlags::SESSION)
-        && gates.any(Gates::PAUSED)
+        && conditions.any(Conditions::PAUSED)
         && !queues
         && (own.has(Flags::USES_DATA) || ["multi", "watch"].contains(&name))
         && [Holder::Failover, Holder::Sentinel].iter().any(|holder| now.pause.is_held_by(*holder, now.steady_ms))
@@ -157,8 +157,8 @@ impl Engine {
     pub fn write_obstacle(&self) -> Option<String> {
         let flags = self.table.find_full(b"set").expect("SET is in the table").flags;
         let now = Context {
-            disk_error: &self.disk_error,
-            gates: self.gates,
+            disk_error: &self.status.disk_error,
+            conditions: self.conditions,
             client: ClientFlags::default(),
             protocol: Protocol::V2,
             memory_fits: !self.lacks_room(),
@@ -187,26 +187,26 @@ fn unable_to_write(writes: bool, own: Flags, request_flags: RequestFlags, now: &
     if !now.memory_fits && (queues || request_flags.any.has(Flags::DENYOOM)) {
         return Some(error::OOM);
     }
-    if (writes || own.has(Flags::HEALTH)) && now.gates.any(Gates::MISCONF) {
+    if (writes || own.has(Flags::HEALTH)) && now.conditions.any(Conditions::MISCONF) {
         return Some(now.disk_error.clone());
     }
-    if writes && now.gates.any(Gates::FEW_REPLICAS) {
+    if writes && now.conditions.any(Conditions::FEW_REPLICAS) {
         return Some(error::NO_REPLICAS);
     }
-    (writes && now.gates.any(Gates::READ_ONLY)).then_some(error::READ_ONLY)
+    (writes && now.conditions.any(Conditions::READ_ONLY)).then_some(error::READ_ONLY)
 }
 
 /// Why the server's data cannot be asked.
-fn unable_to_read(own: Flags, request_flags: RequestFlags, gates: Gates) -> Option<Error> {
-    if gates.any(Gates::STALE) && !request_flags.all.has(Flags::STALE) {
+fn unable_to_read(own: Flags, request_flags: RequestFlags, conditions: Conditions) -> Option<Error> {
+    if conditions.any(Conditions::STALE) && !request_flags.all.has(Flags::STALE) {
         return Some(error::MASTER_DOWN);
     }
-    let allowed = if gates.any(Gates::RECEIVING) { Flags::WHILE_RECEIVING } else { Flags::LOADING };
-    if gates.any(Gates::LOADING) && !request_flags.all.has(allowed) {
-        return Some(if gates.any(Gates::ASKING) { error::ASKING } else { error::LOADING });
+    let allowed = if conditions.any(Conditions::RECEIVING) { Flags::WHILE_RECEIVING } else { Flags::LOADING };
+    if conditions.any(Conditions::LOADING) && !request_flags.all.has(allowed) {
+        return Some(if conditions.any(Conditions::ASKING) { error::ASKING } else { error::LOADING });
     }
     let refused = own.has(Flags::NO_ASYNC_LOADING) && !own.has(Flags::WHILE_RECEIVING);
-    (gates.any(Gates::ASYNC_LOADING) && refused).then_some(error::LOADING)
+    (conditions.any(Conditions::ASYNC_LOADING) && refused).then_some(error::LOADING)
 }
 
 #[cfg(test)]
@@ -214,76 +214,76 @@ mod tests {
     use super::*;
     use crate::table::CommandTable;
 
-    fn check(request: &[&str], client: ClientFlags, gates: Gates, expected: &Verdict) {
+    fn check(request: &[&str], client: ClientFlags, conditions: Conditions, expected: &Verdict) {
         let flags = |name: &str| CommandTable::get().find_full(name.as_bytes()).unwrap().flags;
         let own = flags(request[0]);
         let queued = request[1..].iter().map(|name| RequestFlags::of(flags(name)));
         let request_flags = queued.fold(RequestFlags::of(own), RequestFlags::and);
         let now = Context {
             disk_error: &error::MISCONF,
-            gates,
+            conditions,
             client,
             protocol: Protocol::V2,
-            memory_fits: !gates.any(Gates::MEMORY),
+            memory_fits: !conditions.any(Conditions::MEMORY),
             pause: Pause::default(),
-            follows: gates.any(Gates::READ_ONLY),
+            follows: conditions.any(Conditions::READ_ONLY),
             steady_ms: 1,
         };
         assert_eq!(decide(request[0], own, request_flags, &now), *expected, "{request:?}");
     }
 
-    fn gate(gate: Gates) -> Gates {
+    fn gate(gate: Conditions) -> Conditions {
         gate
     }
 
     #[test]
     fn exec_is_judged_by_what_it_runs() {
         let (nobody, refuse) = (ClientFlags::MULTI, Verdict::Refuse);
-        check(&["exec", "get"], nobody, gate(Gates::READ_ONLY), &Verdict::Run);
-        check(&["exec", "get", "set"], nobody, gate(Gates::READ_ONLY), &refuse(error::READ_ONLY));
-        check(&["exec", "del"], nobody, gate(Gates::MEMORY), &Verdict::Run);
-        check(&["exec", "del", "set"], nobody, gate(Gates::MEMORY), &refuse(error::OOM));
-        check(&["exec", "info"], nobody, gate(Gates::LOADING), &Verdict::Run);
-        check(&["exec", "info", "get"], nobody, gate(Gates::LOADING), &refuse(error::LOADING));
-        check(&["exec", "get"], nobody, gate(Gates::STALE), &refuse(error::MASTER_DOWN));
+        check(&["exec", "get"], nobody, gate(Conditions::READ_ONLY), &Verdict::Run);
+        check(&["exec", "get", "set"], nobody, gate(Conditions::READ_ONLY), &refuse(error::READ_ONLY));
+        check(&["exec", "del"], nobody, gate(Conditions::MEMORY), &Verdict::Run);
+        check(&["exec", "del", "set"], nobody, gate(Conditions::MEMORY), &refuse(error::OOM));
+        check(&["exec", "info"], nobody, gate(Conditions::LOADING), &Verdict::Run);
+        check(&["exec", "info", "get"], nobody, gate(Conditions::LOADING), &refuse(error::LOADING));
+        check(&["exec", "get"], nobody, gate(Conditions::STALE), &refuse(error::MASTER_DOWN));
     }
 
     #[test]
     fn nothing_is_queued_without_memory_for_it() {
-        check(&["get"], ClientFlags::MULTI, gate(Gates::MEMORY), &Verdict::Refuse(error::OOM));
+        check(&["get"], ClientFlags::MULTI, gate(Conditions::MEMORY), &Verdict::Refuse(error::OOM));
         for name in ["exec", "discard", "quit", "reset"] {
-            check(&[name], ClientFlags::MULTI, gate(Gates::MEMORY), &Verdict::Run);
+            check(&[name], ClientFlags::MULTI, gate(Conditions::MEMORY), &Verdict::Run);
         }
     }
 
     #[test]
     fn transactions_queue_all_but_what_ends_them() {
-        check(&["set"], ClientFlags::MULTI, Gates::default(), &Verdict::Queue);
+        check(&["set"], ClientFlags::MULTI, Conditions::default(), &Verdict::Queue);
         for name in ["exec", "discard", "multi", "watch", "quit", "reset"] {
-            check(&[name], ClientFlags::MULTI, Gates::default(), &Verdict::Run);
+            check(&[name], ClientFlags::MULTI, Conditions::default(), &Verdict::Run);
         }
     }
 
     #[test]
     fn a_primary_is_obeyed_in_what_it_streams_and_not_believed_in_the_rest() {
-        let closed = Gates::READ_ONLY | Gates::MISCONF | Gates::FEW_REPLICAS | Gates::MEMORY;
+        let closed = Conditions::READ_ONLY | Conditions::MISCONF | Conditions::FEW_REPLICAS | Conditions::MEMORY;
         check(&["set"], ClientFlags::PRIMARY, closed, &Verdict::Run);
-        check(&["subscribe"], ClientFlags::PRIMARY, Gates::default(), &Verdict::BreakStream);
+        check(&["subscribe"], ClientFlags::PRIMARY, Conditions::default(), &Verdict::BreakStream);
     }
 
     #[test]
     fn a_replica_reaches_no_data_not_even_by_a_script() {
         let refused = Verdict::Refuse(Error::fixed("ERR Replica can't interact with the keyspace"));
         for name in ["get", "set", "eval", "fcall", "publish"] {
-            check(&[name], ClientFlags::REPLICA, Gates::default(), &refused);
+            check(&[name], ClientFlags::REPLICA, Conditions::default(), &refused);
         }
-        check(&["ping"], ClientFlags::REPLICA, Gates::default(), &Verdict::Run);
+        check(&["ping"], ClientFlags::REPLICA, Conditions::default(), &Verdict::Run);
     }
 
     #[test]
     fn who_wants_it_is_sent_to_the_primary() {
-        let (wants, replica) = (ClientFlags::REDIRECTED, gate(Gates::READ_ONLY));
-        check(&["get"], wants, Gates::default(), &Verdict::Run);
+        let (wants, replica) = (ClientFlags::REDIRECTED, gate(Conditions::READ_ONLY));
+        check(&["get"], wants, Conditions::default(), &Verdict::Run);
         check(&["ping"], wants, replica, &Verdict::Run);
         check(&["exec", "get"], wants | ClientFlags::MULTI, replica, &Verdict::Redirect);
         for (name, in_readonly_mode) in [("get", Verdict::Run), ("set", Verdict::Redirect)] {
@@ -294,7 +294,7 @@ mod tests {
 
     #[test]
     fn replicaof_is_heard_while_a_full_sync_comes_in() {
-        check(&["replicaof"], ClientFlags::default(), Gates::LOADING | Gates::RECEIVING, &Verdict::Run);
-        check(&["replicaof"], ClientFlags::default(), Gates::LOADING, &Verdict::Refuse(error::LOADING));
+        check(&["replicaof"], ClientFlags::default(), Conditions::LOADING | Conditions::RECEIVING, &Verdict::Run);
+        check(&["replicaof"], ClientFlags::default(), Conditions::LOADING, &Verdict::Refuse(error::LOADING));
     }
 }

@@ -194,6 +194,17 @@ fn encode_select(db: usize) -> Vec<u8> {
     select
 }
 
+/// Who reads the effects.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Readers {
+    /// The replication log takes the stream.
+    pub log: bool,
+    /// Other servers may read that log.
+    pub other_servers: bool,
+    /// An append-only file takes the local effects.
+    pub local_file: bool,
+}
+
 /// The effects that the server has not yet taken into the replication log.
 #[derive(Debug, Default)]
 pub struct Stream {
@@ -250,9 +261,17 @@ impl Stream {
         self.enabled | self.has_other_reader
     }
 
-    /// Whether there is an append-only file that wants `local`.
-    pub fn set_keeps_local(&mut self, keeps_local: bool) {
-        (self.keeps_local, self.has_other_reader) = (keeps_local, keeps_local || self.tapped.is_some());
+    /// From now on these read the effects.
+    pub(crate) fn set_readers(&mut self, readers: Readers) {
+        if readers.log && !self.enabled {
+            self.forget_selected();
+            self.enabled = true;
+        } else if !readers.log && self.enabled {
+            self.stop();
+        }
+        self.drops_messages = !readers.other_servers;
+        self.keeps_local = readers.local_file;
+        self.has_other_reader = readers.local_file || self.tapped.is_some();
     }
 
     /// The copied effects since the last call. Effects are copied only while `keeps` is set.
@@ -286,14 +305,22 @@ impl Stream {
         (self.selected, self.has_newer_commands) = (None, [false; Feature::COUNT]);
     }
 
-    /// Nobody reads the stream from here on. Says whether commands of a transaction that has not ended go with it, though the data has
-    /// their changes.
-    pub fn stop(&mut self) -> bool {
-        (self.enabled, self.selected) = (false, None);
-        let Some(transaction) = &mut self.transaction else { return false };
-        transaction.bytes.clear();
-        transaction.local.iter_mut().for_each(|(place, _)| *place = 0);
-        std::mem::take(&mut transaction.commands) > 0
+    /// Whether a running transaction has changed the data, and its commands have not reached the stream yet.
+    pub fn has_pending_commands(&self) -> bool {
+        self.transaction.as_ref().is_some_and(|transaction| transaction.commands > 0)
+    }
+
+    /// Nobody reads the stream from here on. The commands of a running transaction are lost, although the data has their changes.
+    fn stop(&mut self) {
+        self.enabled = false;
+        self.selected = None;
+        if let Some(transaction) = &mut self.transaction {
+            transaction.bytes.clear();
+            transaction.commands = 0;
+            for (place, _) in &mut transaction.local {
+                *place = 0;
+            }
+        }
     }
 
     /// The next effects include a command that old replicas do not know. They discard its whole transaction, so from now on a `SELECT`
@@ -522,13 +549,12 @@ mod tests {
     #[test]
     fn a_stream_that_stops_in_a_transaction_forgets_it() {
         let mut stream = Stream { enabled: true, ..Stream::default() };
-        assert!(!stream.stop());
-        stream.enabled = true;
+        assert!(!stream.has_pending_commands());
         stream.begin_transaction();
-        assert!(!stream.stop(), "nothing was written");
-        stream.enabled = true;
+        assert!(!stream.has_pending_commands(), "nothing was written");
         stream.command(0, b"*1\r\n$8\r\nFLUSHALL\r\n");
-        assert!(stream.stop());
+        assert!(stream.has_pending_commands());
+        stream.stop();
         stream.end_transaction();
         assert!(stream.bytes.is_empty() && stream.selected().is_none());
     }

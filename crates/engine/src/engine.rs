@@ -18,10 +18,10 @@ use crate::admission::{self, Context, RequestFlags, Verdict};
 use crate::blocking::Blocking;
 use crate::client::{Class, Client, ClientFlags, ClientKey, Clients, Kept, OUTPUT_LIMIT_BYTES_MIN};
 use crate::client_memory::ClientMemory;
+pub use crate::conditions::Conditions;
 use crate::effects::Stream;
 use crate::error::{self, Error};
 use crate::frame::Origin;
-pub use crate::gates::Gates;
 use crate::host::Host;
 use crate::pause::Pause;
 use crate::permissions::Acl;
@@ -30,6 +30,7 @@ use crate::request::Request;
 use crate::routing::Routing;
 use crate::scripts::Scripts;
 use crate::stats::Stats;
+use crate::status::Status;
 use crate::store::Store;
 use crate::table::{Command, CommandTable, Run};
 use crate::transaction::Queued;
@@ -60,88 +61,82 @@ const BACKLOG_BYTES_MIN: i64 = 16 << 10;
 /// The state of the server as commands see it.
 pub struct Engine {
     /// The data, and what a change to it sets off.
-    pub store: Store,
+    pub(crate) store: Store,
     /// Replies of the running client.
-    pub out: Out,
+    pub(crate) out: Out,
     /// Messages for the running client that follow its command's reply, in the protocol that it speaks.
     pub(crate) deferred: Out,
     /// The client whose command runs.
-    pub current: ClientKey,
+    pub(crate) current: ClientKey,
     /// All connections.
-    pub clients: Clients,
+    pub(crate) clients: Clients,
     /// What they take of the memory.
-    pub client_memory: ClientMemory,
+    pub(crate) client_memory: ClientMemory,
     /// Effects for replicas and disk.
-    pub propagation: Stream,
+    pub(crate) propagation: Stream,
     /// Settings.
-    pub config: Config,
+    pub(crate) config: Config,
     /// Users and their rights.
-    pub acl: Acl,
+    pub(crate) acl: Acl,
     /// The commands.
-    pub table: &'static CommandTable,
+    pub(crate) table: &'static CommandTable,
     /// `rename-command`: the table's name by the name that clients use; nothing where the name is taken away.
-    pub renamed: BTreeMap<Box<[u8]>, Option<Box<[u8]>>>,
+    pub(crate) renamed: BTreeMap<Box<[u8]>, Option<Box<[u8]>>>,
     /// Conditions under which commands are refused.
-    pub gates: Gates,
-    /// What writers get while [`Gates::MISCONF`] holds.
-    pub disk_error: Error,
-    /// Connections named `sentinel-…` get an error for PING, so that sentinels replace a primary that cannot commit.
-    pub fails_sentinel_pings: bool,
-    /// The server is the primary of a commit quorum, even if `quorum-voters` is 0 already.
-    pub leads_quorum: bool,
+    pub(crate) conditions: Conditions,
+    /// The role, and what follows from it.
+    pub(crate) status: Status,
     /// The last record of a commit quorum that the primary's stream has brought, until the server takes it.
-    pub arrived_record: Option<String>,
+    pub(crate) arrived_record: Option<String>,
     /// The owners of the slots, in cluster mode.
     pub(crate) routing: Routing,
     /// Subscriptions.
-    pub pubsub: PubSub,
+    pub(crate) pubsub: PubSub,
     /// Clients that wait.
-    pub blocking: Blocking,
+    pub(crate) blocking: Blocking,
     /// CLIENT PAUSE.
-    pub pause: Pause,
+    pub(crate) pause: Pause,
     /// Scripts and functions.
-    pub scripts: Scripts,
+    pub(crate) scripts: Scripts,
     /// Counters, slow log, latency events.
-    pub stats: Stats,
+    pub(crate) stats: Stats,
     /// Work for the server.
-    pub actions: VecDeque<Action>,
+    pub(crate) actions: VecDeque<Action>,
     /// Clients, other than the running one, whose `out` has got something.
-    pub dirty_clients: Vec<ClientKey>,
+    pub(crate) dirty_clients: Vec<ClientKey>,
     /// What the clients of `primary-port` share.
-    pub sessions: crate::sessions::Sessions,
+    pub(crate) sessions: crate::sessions::Sessions,
     /// Clients in MONITOR mode.
-    pub monitors: Vec<ClientKey>,
+    pub(crate) monitors: Vec<ClientKey>,
     /// A source of chance for commands that pick at random; seeded by the server.
-    pub rng: Rng,
+    pub(crate) rng: Rng,
     /// A monotonic clock in nanoseconds, for durations.
-    pub monotonic_ns: fn() -> u64,
+    pub(crate) monotonic_ns: fn() -> u64,
     /// When the running command began, on that clock.
-    pub tick_ns: u64,
+    pub(crate) tick_ns: u64,
     /// The time for time limits and durations, milliseconds, on a clock that is never set. The time of day is `store.now_ms`: it is for what
     /// has a date, as the expiry of keys.
-    pub steady_ms: i64,
+    pub(crate) steady_ms: i64,
     /// The time that was last set, Unix microseconds.
     time_set_us: i64,
     /// When the time was last set, on that clock.
-    pub time_set_ns: u64,
+    pub(crate) time_set_ns: u64,
     /// The time at which it stands still for the script that runs, Unix microseconds.
     pub(crate) frozen_us: Option<i64>,
     /// Where the running command comes from.
-    pub origin: Origin,
+    pub(crate) origin: Origin,
     /// Candidates for eviction.
-    pub evict_pool: crate::eviction::Pool,
+    pub(crate) evict_pool: crate::eviction::Pool,
     /// The database that random eviction looks at next.
-    pub evict_next_db: usize,
+    pub(crate) evict_next_db: usize,
     /// The server's own memory that `maxmemory` does not count: what slow replicas have not read yet, and the parsed batch.
-    pub uncounted_bytes: usize,
+    pub(crate) uncounted_bytes: usize,
     /// Memory that `maxmemory` counts and no eviction frees: that of the empty server, and the replication backlog.
-    pub overhead_bytes: usize,
-    /// The append-only file holds all data, as of the end of the last round.
-    pub aof_is_complete: bool,
+    pub(crate) overhead_bytes: usize,
     /// What another thread is about to free, in bytes.
-    pub freeing_bytes: usize,
+    pub(crate) freeing_bytes: usize,
     /// The command that runs.
-    pub running: Option<&'static Command>,
+    pub(crate) running: Option<&'static Command>,
     /// The value that is left out of the running request.
     pub(crate) long_value: Option<crate::long_values::LeftOut>,
     /// When the operator was last told of a client that speaks HTTP, Unix milliseconds.
@@ -169,10 +164,8 @@ impl Engine {
             table,
             renamed: BTreeMap::new(),
             acl: Acl::new(&config),
-            gates: Gates::default(),
-            disk_error: error::MISCONF,
-            fails_sentinel_pings: false,
-            leads_quorum: false,
+            conditions: Conditions::default(),
+            status: Status::at_start(&config),
             arrived_record: None,
             routing: Routing::default(),
             pubsub: PubSub::default(),
@@ -196,7 +189,6 @@ impl Engine {
             evict_next_db: 0,
             uncounted_bytes: 0,
             overhead_bytes: 0,
-            aof_is_complete: false,
             freeing_bytes: 0,
             running: None,
             long_value: None,
@@ -205,7 +197,7 @@ impl Engine {
             audited: crate::audit::Said::default(),
             config,
         };
-        engine.gates.set(Gates::CLUSTER, engine.config.is_cluster());
+        engine.conditions.set(Conditions::CLUSTER, engine.config.is_cluster());
         engine.renamed = engine.config.renames();
         engine.apply_config();
         engine
@@ -214,7 +206,7 @@ impl Engine {
     /// Takes over those settings that are kept elsewhere in a faster form; to be called
     /// after each change of `config`.
     pub fn apply_config(&mut self) {
-        self.gates.set(Gates::MEMORY, self.config.maxmemory.get() > 0);
+        self.conditions.set(Conditions::MEMORY, self.config.maxmemory.get() > 0);
         // What is less is not kept less, and shown as what it is.
         self.config.repl_backlog_size.0 = self.config.repl_backlog_size.get().max(BACKLOG_BYTES_MIN);
         self.stats.apply_config(&self.config);
@@ -234,7 +226,7 @@ impl Engine {
     pub fn set_clocks(&mut self, now_us: i64, steady_ms: i64) {
         self.store.set_time(now_us / 1000);
         self.steady_ms = steady_ms;
-        if self.gates.any(Gates::PAUSED) {
+        if self.conditions.any(Conditions::PAUSED) {
             self.freeze_while_paused();
         }
         self.time_set_us = now_us;
@@ -329,8 +321,8 @@ impl Engine {
         }
         let request = Request::new(command, args);
         let is_special = client.flags.any(ClientFlags::SPECIAL);
-        if (self.gates != Gates::default() || is_special)
-            && (self.gates != Gates::CLUSTER || is_special || !self.is_settled_here(command, args))
+        if (self.conditions != Conditions::default() || is_special)
+            && (self.conditions != Conditions::CLUSTER || is_special || !self.is_settled_here(command, args))
             && let Some(flow) = self.admit(&request)
         {
             return flow;
@@ -465,7 +457,7 @@ impl Engine {
         {
             return Some(flow);
         }
-        if self.gates.any(Gates::HELD_KEYS) && !obeyed && self.waits_for_held_key(request) {
+        if self.conditions.any(Conditions::HELD_KEYS) && !obeyed && self.waits_for_held_key(request) {
             return Some(Flow::Postponed);
         }
         let request_flags = if command.flags.has(Flags::RUNS_QUEUED) {
@@ -488,18 +480,19 @@ impl Engine {
             return Some(self.refuse(Some(command), error));
         }
         // Nothing is evicted in the middle of a script.
-        let memory_fits = obeyed || !self.gates.any(Gates::MEMORY) || self.script_suspended() || self.make_room();
-        let mut gates = self.gates;
+        let memory_fits =
+            obeyed || !self.conditions.any(Conditions::MEMORY) || self.script_suspended() || self.make_room();
+        let mut conditions = self.conditions;
         if self.awaits_quorum() {
             // The tools give a new node the cluster's functions before it has the replicas to found its group.
-            gates.set(Gates::NO_QUORUM, !command.spec.name.starts_with("function|"));
+            conditions.set(Conditions::NO_QUORUM, !command.spec.name.starts_with("function|"));
         }
         let now = Context {
-            gates,
+            conditions,
             client,
             protocol: self.out.protocol,
             memory_fits,
-            disk_error: &self.disk_error,
+            disk_error: &self.status.disk_error,
             pause: self.pause,
             follows: self.config.replicaof.0.is_some() && !self.is_cluster(),
             steady_ms: self.steady_ms,
@@ -591,7 +584,7 @@ impl Engine {
                 self.command_was_slow(command, args, took_ns);
             }
         }
-        if self.gates.any(Gates::MONITORED | Gates::SLOT_STATS) {
+        if self.conditions.any(Conditions::MONITORED | Conditions::SLOT_STATS) {
             self.observe(request, took_ns, reply_start);
         }
         self.propagate(db, args.raw());
@@ -759,7 +752,7 @@ impl Engine {
         self.forget_debugger(key);
         self.end_decoding(key);
         self.monitors.retain(|&m| m != key);
-        self.gates.set(Gates::MONITORED, !self.monitors.is_empty());
+        self.conditions.set(Conditions::MONITORED, !self.monitors.is_empty());
         if self.scripts.outlives(key) {
             return;
         }

@@ -74,7 +74,7 @@ pub enum Room {
 impl Engine {
     /// Whether the server may remove keys and hash fields unasked, by eviction or active expiry. Both are writes.
     pub fn may_remove_keys(&self) -> bool {
-        !self.pause.holds_writes(self.steady_ms) && !self.gates.any(crate::gates::Gates::NO_QUORUM)
+        !self.pause.holds_writes(self.steady_ms) && !self.conditions.any(crate::conditions::Conditions::NO_QUORUM)
     }
 
     /// Evicts until memory in use is below `maxmemory`; whether what needs memory may run.

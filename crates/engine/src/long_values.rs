@@ -7,7 +7,7 @@
 //! A request whose value is left out runs as it is only where nothing else reads its bytes. Elsewhere the value is copied into it first.
 
 use crate::client::ClientFlags;
-use crate::engine::{Engine, Flow, Gates};
+use crate::engine::{Conditions, Engine, Flow};
 use crate::frame::Origin;
 use crate::host::Host;
 use crate::table::Command;
@@ -91,7 +91,7 @@ impl Engine {
     fn runs_without_value(&self, plain: Option<&Command>, long: &LeftOut) -> bool {
         let keeps_requests = ClientFlags::MULTI | ClientFlags::IMPORT | ClientFlags::DEBUGS | ClientFlags::DEBUGGING;
         plain.is_some_and(|command| long.is_taken_by(command))
-            && !self.gates.any(Gates::MONITORED | Gates::SLOT_STATS)
+            && !self.conditions.any(Conditions::MONITORED | Conditions::SLOT_STATS)
             && !self.store.is_replica
             && !self.clients[self.current].flags.any(keeps_requests)
     }
@@ -126,7 +126,7 @@ impl Engine {
         // A script reads its replies from the buffer, and the statistics of slots measure them there.
         let is_shared = range.len() >= SHARED_BYTES_MIN
             && self.origin != Origin::Script
-            && !self.gates.any(Gates::SLOT_STATS)
+            && !self.conditions.any(Conditions::SLOT_STATS)
             && self.clients.get(self.current).is_some_and(|client| client.takes_shared);
         if is_shared {
             self.out.bulk_shared(range.len(), string.share(range));

@@ -1,7 +1,7 @@
 //! Observing each command: for clients in `MONITOR` mode, and for the statistics of slots.
 
 use crate::client::ClientFlags;
-use crate::engine::{Engine, Gates};
+use crate::engine::{Conditions, Engine};
 use crate::frame::Origin;
 use crate::request::Request;
 use crate::table::Command;
@@ -12,11 +12,11 @@ impl Engine {
     /// A command has run, and its reply begins at `reply_start`.
     #[cold]
     pub(crate) fn observe(&mut self, request: &Request, took_ns: u64, reply_start: usize) {
-        if self.gates.any(Gates::SLOT_STATS) {
+        if self.conditions.any(Conditions::SLOT_STATS) {
             self.count_for_slot(request, took_ns, reply_start);
         }
         // It is shown when it first comes, and not again when it is tried again.
-        if self.gates.any(Gates::MONITORED)
+        if self.conditions.any(Conditions::MONITORED)
             && !request.command.flags.any(Flags::SKIP_MONITOR | Flags::ADMIN)
             && !self.blocking.retries(self.current)
         {

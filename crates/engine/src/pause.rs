@@ -3,7 +3,7 @@
 //! Five hold commands back, each on its own account: `CLIENT PAUSE`, a shutdown that waits for its
 //! replicas, a failover, a replica that is too slow, and a sentinel that replaces us. One of them ending does not end the others' pause.
 
-use crate::engine::{Action, Engine, Gates};
+use crate::engine::{Action, Conditions, Engine};
 
 /// Who holds commands back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,7 +90,7 @@ impl Engine {
             // What still has to wait is postponed again.
             self.actions.push_back(Action::ResumePostponed);
         }
-        self.gates.set(Gates::PAUSED, self.pause.holds_writes(self.steady_ms));
+        self.conditions.set(Conditions::PAUSED, self.pause.holds_writes(self.steady_ms));
         self.freeze_while_paused();
     }
 

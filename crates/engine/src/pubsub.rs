@@ -236,7 +236,7 @@ impl Engine {
     fn confirm_to_self(&mut self, write: impl FnOnce(&mut Out)) {
         let unwanted = ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP;
         if self.client().flags.any(unwanted) {
-            self.defer(write);
+            self.defer_message(write);
         } else {
             write(&mut self.out);
         }
@@ -245,13 +245,13 @@ impl Engine {
     /// Writes a message to a client. One to the running client itself follows its command's reply.
     pub(crate) fn send_message(&mut self, key: ClientKey, write: impl FnOnce(&mut Out)) {
         if key == self.current {
-            self.defer(write);
+            self.defer_message(write);
         } else {
             write(self.output_of(key));
         }
     }
 
-    fn defer(&mut self, write: impl FnOnce(&mut Out)) {
+    fn defer_message(&mut self, write: impl FnOnce(&mut Out)) {
         self.deferred.protocol = self.client_protocol();
         write(&mut self.deferred);
     }

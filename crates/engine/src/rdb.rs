@@ -120,7 +120,7 @@ impl SaveOptions {
         Self {
             functions: engine.scripts.functions.texts(),
             is_aof_base: false,
-            is_appended: engine.aof_is_complete && config.appendonly,
+            is_appended: engine.status.aof_is_complete && config.appendonly,
             syncs_incrementally: config.rdb_save_incremental_fsync,
             compress: config.rdbcompression,
             checksum: config.rdbchecksum,

@@ -269,7 +269,7 @@ fn random_scripts_do_what_they_do_in_redis() {
         let theirs = ask(&mut peer, &words);
         let replied = ours.run_words(ours.first, &words);
         assert_eq!(respelled(&show(&replied)), respelled(&show(&theirs)), "SEED={seed}\n{script}");
-        let effects = std::mem::take(&mut ours.engine.propagation.bytes);
+        let effects = ours.take_stream();
         for command in values(&effects) {
             let Value::Array(words) = command else { panic!("no command: {command:?}") };
             let words: Vec<&[u8]> = words.iter().filter_map(Value::as_bytes).collect();
@@ -292,7 +292,7 @@ fn random_scripts_do_what_they_do_in_redis() {
                 ours.run_words(ours.first, &words);
                 replica.run_words(replica.first, &words);
             }
-            ours.engine.propagation.bytes.clear();
+            ours.take_stream();
         }
     }
 }

@@ -50,7 +50,7 @@ fn fields_are_set_and_read() {
         ["new h", "hset h", "hset h", "hset h", "hset h", "hincrby h", "hincrbyfloat h", "hdel h", "hdel h", "del h"]
     );
     assert_eq!(s.take_dirty(), 2 + 2 + 1 + 1 + 1 + 1 + 4 + 1);
-    assert!(s.engine.store.current().is_empty(), "no failed command leaves an empty hash");
+    assert!(s.engine.store().current().is_empty(), "no failed command leaves an empty hash");
 }
 
 #[test]

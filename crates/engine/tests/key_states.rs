@@ -333,7 +333,7 @@ impl Sides {
 
     /// `expired_keys`, `keyspace_hits` and `keyspace_misses` of both.
     fn counters(&mut self) -> [[u64; 3]; 2] {
-        let stats = &self.ours.engine.store.stats;
+        let stats = &self.ours.engine.store().stats;
         let ours = [stats.expired, stats.hits, stats.misses];
         let info = String::from_utf8_lossy(&self.theirs.run(&["INFO", "stats"])).into_owned();
         let theirs = ["expired_keys:", "keyspace_hits:", "keyspace_misses:"].map(|name| {

@@ -79,12 +79,12 @@ fn renaming_copying_moving() {
         ("FLUSHDB ASYNC", "+OK"),
         ("DBSIZE", "0"),
     ]);
-    assert_eq!(server.engine.store.keyspace.db(3).len(), 1);
+    assert_eq!(server.engine.store().keyspace.db(3).len(), 1);
     server.check(&[("FLUSHALL SYNC", "+OK")]);
-    assert!(server.engine.store.keyspace.iter().all(|db| db.is_empty()));
-    assert!(server.engine.store.keyspace.has_trash());
+    assert!(server.engine.store().keyspace.iter().all(|db| db.is_empty()));
+    assert!(server.engine.store().keyspace.has_trash());
     // Three databases had been emptied: 0, then 3 and 4.
-    assert_eq!(server.engine.store.keyspace.take_trash().len(), 3);
+    assert_eq!(server.engine.store_mut().keyspace.take_trash().len(), 3);
 }
 
 #[test]

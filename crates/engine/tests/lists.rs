@@ -111,7 +111,7 @@ fn other_types_are_refused_and_nothing_is_left_behind() {
         s.check(&[(line, wrong)]);
     }
     s.check(&[("LRANGE l 0 -1", r#"["a"]"#), ("LPUSHX none a", "0"), ("LPOS none a RANK 0 COUNT", "-ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list")]);
-    assert_eq!(s.engine.store.current().len(), 2);
+    assert_eq!(s.engine.store().current().len(), 2);
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn the_first_to_wait_is_served_first() {
     assert_eq!(s.shown_replies(b), [r#"["l", "4"]"#]);
     assert_eq!(s.shown_replies(c), [r#"["l", ["2", "3"]]"#]);
     assert_eq!(s.effects(), ["RPUSH l 1 2 3 4", "LPOP l", "RPOP l", "LPOP l 2"]);
-    assert!(s.engine.blocking.is_empty());
+    assert!(s.engine.blocking().is_empty());
     s.check(&[("LLEN l", "0")]);
 }
 

@@ -29,12 +29,12 @@ fn replies_that_share_a_value_are_those_that_copy_it() {
     for (len, program) in LENGTHS.into_iter().flat_map(|len| programs.map(|program| (len, program))) {
         let [copied, shared] = [false, true].map(|takes_shared| {
             let mut s = Server::new();
-            s.engine.clients[s.first].takes_shared = takes_shared;
+            s.engine.clients_mut()[s.first].takes_shared = takes_shared;
             s.run_words(s.first, &[&b"SET"[..], b"k", &pattern(len)]);
             for line in program {
                 s.send(s.first, &line.split(' ').collect::<Vec<_>>());
             }
-            let client = &s.engine.clients[s.first];
+            let client = &s.engine.clients()[s.first];
             assert_eq!(client.out.shared_len() > 0, takes_shared, "{program:?}");
             assert!(s.engine.client_memory_bytes(s.first) >= client.output_bytes());
             (client.output_bytes(), s.take_output(s.first))
@@ -91,15 +91,15 @@ fn a_value_that_is_left_out_has_the_replies_and_effects_of_one_that_is_not() {
                 let mut s = Server::new();
                 let listener = s.client();
                 s.configure(|config| config.slowlog_log_slower_than.0 = 0);
-                s.engine.propagation.enabled = true;
+                s.change_status(|status| status.records = true);
                 s.send(listener, if is_monitored { &["MONITOR"][..] } else { &["PSUBSCRIBE", "*"] });
                 let reads = ["GET k", "PTTL k", "MEMORY USAGE k", "OBJECT ENCODING k", "GET other", "SLOWLOG GET"];
                 let flows: Vec<Flow> =
                     program.iter().chain(&reads).map(|line| send(&mut s, line, &pattern(len), apart)).collect();
                 let mut stream = Vec::new();
-                s.engine.propagation.read(|bytes| stream.extend_from_slice(bytes));
-                assert_eq!(s.engine.propagation.end_offset, stream.len() as u64);
-                let written = s.engine.clients[s.first].write_offset;
+                s.engine.propagation().read(|bytes| stream.extend_from_slice(bytes));
+                assert_eq!(s.engine.propagation().end_offset, stream.len() as u64);
+                let written = s.engine.clients()[s.first].write_offset;
                 (flows, written, s.take_output(s.first), s.take_output(listener), stream)
             });
             assert!(whole == apart, "{program:?} with {len} bytes");

@@ -224,7 +224,7 @@ proptest! {
             apply(&mut server, &mut model, step);
         }
         prop_assert_eq!(&read(&mut server), &model);
-        let (snapshot, then) = (server.engine.store.keyspace.snapshot(), model.clone());
+        let (snapshot, then) = (server.engine.store().keyspace.snapshot(), model.clone());
         for step in &after {
             apply(&mut server, &mut model, step);
         }
@@ -232,6 +232,6 @@ proptest! {
         prop_assert_eq!(&frozen(&snapshot), &then);
         let held = [!model.list.is_empty(), !model.hash.is_empty(), !model.set.is_empty()];
         let keys = held.iter().filter(|held| **held).count();
-        prop_assert_eq!(server.engine.store.current().len(), keys, "an emptied key is gone");
+        prop_assert_eq!(server.engine.store().current().len(), keys, "an emptied key is gone");
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::support::{START_MS, Server, show};
 use engine::client::ClientFlags;
-use engine::engine::Gates;
+use engine::engine::Conditions;
 use engine::pause::Holder;
 use options::{Config, QuorumConflict, rewrite};
 
@@ -20,7 +20,7 @@ fn without_quorum() -> Server {
     let mut s = Server::new();
     s.run("SET k v");
     s.effects();
-    s.engine.gates.set(Gates::NO_QUORUM, true);
+    s.change_status(|status| status.conditions.set(Conditions::NO_QUORUM, true));
     s
 }
 
@@ -62,9 +62,9 @@ fn settings_that_let_a_replica_differ_conflict_with_voters() {
 
 #[test]
 fn without_a_quorum_no_request_reaches_the_data_whatever_else_is_closed() {
-    for others in [Gates::default(), Gates::READ_ONLY | Gates::MISCONF | Gates::FEW_REPLICAS] {
+    for others in [Conditions::default(), Conditions::READ_ONLY | Conditions::MISCONF | Conditions::FEW_REPLICAS] {
         let mut s = without_quorum();
-        s.engine.gates.set(others, true);
+        s.change_status(|status| status.conditions.set(others, true));
         s.engine.pause_begin(Holder::Failover, START_MS + 1000, false);
         for line in [
             "SET k w",
@@ -93,7 +93,7 @@ fn without_a_quorum_no_request_reaches_the_data_whatever_else_is_closed() {
 fn a_transaction_is_refused_if_the_quorum_goes_before_its_exec() {
     let mut s = Server::new();
     s.check(&[("MULTI", "+OK"), ("PING", "+QUEUED"), ("GET k", "+QUEUED")]);
-    s.engine.gates.set(Gates::NO_QUORUM, true);
+    s.change_status(|status| status.conditions.set(Conditions::NO_QUORUM, true));
     s.check(&[("EXEC", &format!("-EXECABORT Transaction discarded because of: {}", &REFUSED[1..]))]);
 }
 
@@ -105,9 +105,9 @@ fn without_a_quorum_operators_sentinels_and_the_primary_are_served() {
     s.check(&[("MULTI", "+OK"), ("SLAVEOF NO ONE", "+QUEUED"), ("CLIENT KILL TYPE normal", "+QUEUED")]);
     s.check(&[("EXEC", &format!("[{HANDED_OVER}, 0]"))]);
     let primary = s.client();
-    s.engine.clients[primary].flags.set(ClientFlags::PRIMARY, true);
+    s.engine.clients_mut()[primary].flags.set(ClientFlags::PRIMARY, true);
     s.send(primary, &["SET", "k", "streamed"]);
-    s.engine.gates.set(Gates::NO_QUORUM, false);
+    s.change_status(|status| status.conditions.set(Conditions::NO_QUORUM, false));
     s.check(&[("GET k", "\"streamed\"")]);
 }
 
@@ -115,7 +115,7 @@ fn without_a_quorum_operators_sentinels_and_the_primary_are_served() {
 fn only_a_sentinels_ping_fails() {
     let mut s = Server::new();
     s.check(&[("CLIENT SETNAME sentinel-0123abcd-cmd", "+OK"), ("PING", "+PONG")]);
-    s.engine.fails_sentinel_pings = true;
+    s.change_status(|status| status.fails_sentinel_pings = true);
     s.check(&[("PING", "-NOQUORUM This server cannot commit"), ("CLIENT SETNAME app", "+OK"), ("PING", "+PONG")]);
 }
 
@@ -123,7 +123,7 @@ fn only_a_sentinels_ping_fails() {
 fn a_record_comes_only_from_the_primary_and_has_a_limit() {
     let mut s = Server::new();
     let primary = s.client();
-    s.engine.clients[primary].flags.set(ClientFlags::PRIMARY, true);
+    s.engine.clients_mut()[primary].flags.set(ClientFlags::PRIMARY, true);
     let longest = format!("quorum {}", "x".repeat((1 << 20) - "quorum ".len()));
     for (client, text, arrives) in [
         (primary, "quorum g 1 3", true),
@@ -133,14 +133,16 @@ fn a_record_comes_only_from_the_primary_and_has_a_limit() {
         (primary, &format!("{longest}x"), false),
     ] {
         s.send(client, &["PING", text]);
-        assert_eq!(s.engine.arrived_record.take().as_deref(), arrives.then_some(text));
+        assert_eq!(s.engine.take_config_entry().as_deref(), arrives.then_some(text));
     }
 }
 
 #[test]
 fn peers_are_heard_in_every_state_but_not_from_scripts_or_transactions() {
     let mut s = without_quorum();
-    s.engine.gates.set(Gates::LOADING | Gates::RECEIVING | Gates::STALE, true);
+    s.change_status(|status| {
+        status.conditions.set(Conditions::LOADING | Conditions::RECEIVING | Conditions::STALE, true)
+    });
     s.check(&[("QUORUM STATUS", HANDED_OVER), ("QUORUM", "-ERR wrong number of arguments for 'quorum' command")]);
     let mut s = Server::new();
     assert!(show(&s.run("EVAL \"return redis.call('quorum', 'status')\" 0")).contains("not allowed from script"));

@@ -504,7 +504,7 @@ impl Run {
         const ALL_KEYS: &str = "local all = {} for db = 0, 15 do redis.call('SELECT', db) local keys = redis.call('SCAN', 0, 'COUNT', 9999)[2]
             table.sort(keys) all[db + 1] = keys end return all";
         self.step(&[b"DISCARD".to_vec()], All);
-        self.replica.write(&std::mem::take(&mut self.ours.engine.propagation.bytes));
+        self.replica.write(&self.ours.take_stream());
         self.replica.send(&["ECHO", "replayed"]);
         let mut replies = Vec::new();
         while !replies.ends_with(b"replayed\r\n") {

@@ -159,7 +159,7 @@ impl Pair {
         self.ours.engine.set_time(now.as_millis() as i64);
         self.ours.send(self.ours.first, words);
         self.ours.take_output(self.ours.first);
-        let effects = std::mem::take(&mut self.ours.engine.propagation.bytes);
+        let effects = self.ours.take_stream();
         values(&effects).into_iter().find_map(|effect| {
             let Value::Array(words) = effect else { panic!("the stream holds commands, not {effect:?}") };
             let words: Vec<_> = words.iter().map(|word| word.as_bytes().expect("words are strings").to_vec()).collect();

@@ -49,7 +49,7 @@ fn code_that_compiles_in_quadratic_time_is_refused() {
     let (mut s, code) = (Server::new(), format!("return {}a", "a or ".repeat(1_000_000)));
     let reply = show(&s.run_words(s.first, &["EVAL", &code, "0"]));
     assert!(reply.contains("compiling takes more than a second"), "{reply}");
-    s.engine.monotonic_ns = || std::time::UNIX_EPOCH.elapsed().unwrap().as_nanos() as u64;
+    let mut s = Server::with_clock(|| std::time::UNIX_EPOCH.elapsed().unwrap().as_nanos() as u64);
     let reply = show(&s.run_words(s.first, &["FUNCTION", "LOAD", &format!("#!lua name=slow\n{code}")]));
     assert!(reply.contains("FUNCTION LOAD timeout"), "{reply}");
     assert_eq!(show(&s.run_words(s.first, &["EVAL", "return 1", "0"])), "1");
@@ -63,7 +63,7 @@ fn endless_writes_end_when_their_effects_reach_the_limit_of_a_transaction() {
         let script = format!("local v = ('x'):rep(1e5) for i = 1, 500 do redis.call({call}, v) end");
         let reply = show(&s.run_words(s.first, &["EVAL", &script, "0"]));
         assert!(reply.contains("exceed client-query-buffer-limit"), "{reply}");
-        assert!(std::mem::take(&mut s.engine.propagation.bytes).len() < 5_200_000);
+        assert!(s.take_stream().len() < 5_200_000);
     }
 }
 
@@ -72,5 +72,5 @@ fn invented_error_codes_do_not_hide_those_of_the_server() {
     let mut s = Server::new();
     (0..200).for_each(|n| drop(s.run_words(s.first, &["EVAL", &format!("return {{err='E{n} x'}}"), "0"])));
     s.run("EVALSHA none 0");
-    assert_eq!(["ERRORSTATS_OVERFLOW", "NOSCRIPT"].map(|code| s.engine.stats.errors[code.as_bytes()]), [72, 1]);
+    assert_eq!(["ERRORSTATS_OVERFLOW", "NOSCRIPT"].map(|code| s.engine.stats().errors[code.as_bytes()]), [72, 1]);
 }

@@ -83,7 +83,7 @@ fn a_client_that_wants_no_reply_gets_none() {
 fn commands_of_a_slow_script_are_counted() {
     let calls = |s: &Server, name: &str| {
         let command = engine::table::CommandTable::get().find_full(name.as_bytes()).unwrap();
-        s.engine.stats.commands[usize::from(command.index)].calls
+        s.engine.stats().commands[usize::from(command.index)].calls
     };
     let mut s = server();
     let caller = s.client();
@@ -97,7 +97,7 @@ fn a_primary_is_never_told_that_a_script_runs() {
     let mut s = server();
     let (caller, primary, other) = (s.client(), s.client(), s.client());
     begin(&mut s, caller, "redis.call('get', KEYS[1]) return 1", "1 k");
-    s.engine.clients[primary].flags.set(ClientFlags::PRIMARY, true);
+    s.engine.clients_mut()[primary].flags.set(ClientFlags::PRIMARY, true);
     NOW_NS.set(NOW_NS.get() + 60_000_000_000);
     assert_eq!(s.send(primary, &words("SET k v")), Flow::Postponed);
     assert!(crate::support::show(&s.run_as(other, "GET k")).starts_with("-BUSY"));
@@ -109,15 +109,15 @@ fn a_primary_is_never_told_that_a_script_runs() {
 fn a_replica_cannot_run_scripts() {
     let mut s = Server::new();
     let replica = s.client();
-    s.engine.clients[replica].flags.set(ClientFlags::REPLICA, true);
+    s.engine.clients_mut()[replica].flags.set(ClientFlags::REPLICA, true);
     s.send(replica, &["EVAL", "return redis.call('ping')", "0"]);
-    assert!(s.engine.clients[replica].flags.any(ClientFlags::CLOSING), "an answer would spoil its stream");
+    assert!(s.engine.clients()[replica].flags.any(ClientFlags::CLOSING), "an answer would spoil its stream");
 }
 
 #[test]
 fn scripts_are_kept_from_old_data_unless_they_want_it() {
     let mut s = Server::new();
-    s.engine.gates.set(engine::engine::Gates::STALE, true);
+    s.change_status(|status| status.conditions.set(engine::engine::Conditions::STALE, true));
     for (request, expected) in [
         (["EVAL", "return 1", "0"], "-MASTERDOWN"),
         (["EVAL", "#!lua flags=allow-stale,no-writes\nreturn 1", "0"], "1"),
@@ -134,12 +134,12 @@ fn expired_keys_go_on_replicas_whatever_a_script_keeps_from_them() {
     let mut s = Server::new();
     s.run("SET k old PX 5");
     s.engine.set_time(crate::support::START_MS + 10);
-    s.engine.propagation.bytes.clear();
+    s.take_stream();
     s.run_words(
         s.first,
         &["EVAL", "redis.set_repl(redis.REPL_NONE) redis.call('get', KEYS[1]) redis.call('set', 'x', 1)", "1", "k"],
     );
-    let stream = String::from_utf8(s.engine.propagation.bytes.clone()).unwrap();
+    let stream = String::from_utf8(s.engine.propagation().bytes.clone()).unwrap();
     assert!(stream.ends_with("UNLINK\r\n$1\r\nk\r\n") && !stream.contains("x"), "{stream}");
 }
 
@@ -149,7 +149,7 @@ fn keys_do_not_expire_in_a_script_that_has_become_busy() {
     s.configure(|config| config.lua_time_limit.0 = 1);
     let caller = s.client();
     begin(&mut s, caller, "redis.call('set', 'k', 7, 'px', 5) redis.call('ping') return redis.call('incr', 'k')", "0");
-    s.engine.set_time(s.engine.store.now_ms + 1000);
+    s.engine.set_time(s.engine.store().now_ms + 1000);
     s.finish_scripts();
     assert_eq!(s.shown_replies(caller), ["8"]);
 }

@@ -327,7 +327,7 @@ proptest! {
         let mut kept = None;
         for (i, (kind, member, score)) in steps.iter().enumerate() {
             if i == snapshot_at {
-                kept = Some((server.engine.store.keyspace.snapshot(), model.clone()));
+                kept = Some((server.engine.store().keyspace.snapshot(), model.clone()));
             }
             match kind {
                 0 | 1 => {
@@ -350,7 +350,7 @@ proptest! {
             prop_assert_eq!(show(&server.run("ZCARD z")), model.len().to_string());
         }
         prop_assert_eq!(show(&server.run("ZRANGE z 0 -1 WITHSCORES")), shown_model(&model));
-        prop_assert_eq!(server.engine.store.keyspace.db(0).len(), usize::from(!model.is_empty()));
+        prop_assert_eq!(server.engine.store().keyspace.db(0).len(), usize::from(!model.is_empty()));
         if let Some((snapshot, then)) = kept {
             let mut entries = snapshot.into_entries();
             let mut found = BTreeMap::new();
@@ -365,6 +365,6 @@ proptest! {
             }
             prop_assert_eq!(found, then);
         }
-        prop_assert_eq!(server.engine.store.now_ms, START_MS);
+        prop_assert_eq!(server.engine.store().now_ms, START_MS);
     }
 }

@@ -13,7 +13,7 @@ fn tracking(options: &str) -> (Server, ClientKey, ClientKey) {
 }
 
 fn id_of(server: &Server, client: ClientKey) -> u64 {
-    server.engine.clients[client].id
+    server.engine.clients()[client].id
 }
 
 /// What a client has got, after the messages of the batch have been sent.
@@ -31,10 +31,10 @@ fn a_reader_is_told_once_of_a_change() {
     server.run_as(writer, "SET a 2");
     server.run_as(writer, "SET other 1");
     gets(&mut server, reader, &[">[\"invalidate\", [\"a\"]]"]);
-    assert_eq!((server.engine.store.tracking.keys(), server.engine.store.tracking.items), (1, 1));
+    assert_eq!((server.engine.store().tracking.keys(), server.engine.store().tracking.items), (1, 1));
     server.run_as(writer, "SETRANGE b 2 x");
     gets(&mut server, reader, &[">[\"invalidate\", [\"b\"]]"]);
-    assert_eq!((server.engine.store.tracking.keys(), server.engine.store.tracking.items), (0, 0));
+    assert_eq!((server.engine.store().tracking.keys(), server.engine.store().tracking.items), (0, 0));
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn keys_are_those_that_the_command_reads() {
     // A command that writes reads nothing that is remembered.
     server.run("GETDEL gone");
     server.run("INCR n");
-    assert_eq!(server.engine.store.tracking.keys(), 2);
+    assert_eq!(server.engine.store().tracking.keys(), 2);
     server.run_as(writer, "ZADD z2 1 a");
     server.run_as(writer, "DEL z1 n");
     gets(&mut server, reader, &[">[\"invalidate\", [\"z2\"]]", ">[\"invalidate\", [\"z1\"]]"]);
@@ -57,18 +57,18 @@ fn time_memory_and_flushes_change_keys() {
     server.run_as(writer, "SET k 1 PX 10");
     server.run("GET k");
     server.pass(20);
-    server.engine.store.expire_some(0, 10);
+    server.engine.store_mut().expire_some(0, 10);
     server.engine.propagate(0, b"");
     gets(&mut server, reader, &[">[\"invalidate\", [\"k\"]]"]);
 
     server.run("GET k");
     server.run_as(writer, "FLUSHALL");
     gets(&mut server, reader, &[">[\"invalidate\", nil]"]);
-    assert_eq!(server.engine.store.tracking.keys(), 0);
+    assert_eq!(server.engine.store().tracking.keys(), 0);
 
     server.run_as(writer, "SET big xxxxxxxx");
     server.run("GET big");
-    server.engine.store.touch_evicted(b"big");
+    server.engine.store_mut().touch_evicted(b"big");
     server.engine.propagate(0, b"");
     gets(&mut server, reader, &[">[\"invalidate\", [\"big\"]]"]);
 }
@@ -126,7 +126,7 @@ fn broadcasts_name_a_batchs_keys_by_prefix() {
     server.run("SET user:3 own");
     gets(&mut server, reader, &[">[\"invalidate\", [\"cart:1\"]]", ">[\"invalidate\", [\"user:1\", \"user:2\"]]"]);
     gets(&mut server, reader, &[]);
-    assert_eq!(server.engine.store.tracking.prefixes(), 2);
+    assert_eq!(server.engine.store().tracking.prefixes(), 2);
     server.check(&[
         ("CLIENT TRACKING ON BCAST PREFIX use", "-ERR Prefix 'use' overlaps with an existing prefix 'user:'. Prefixes for a single client must not overlap."),
         ("CLIENT TRACKING ON BCAST PREFIX ab PREFIX abc", "-ERR Prefix 'ab' overlaps with another provided prefix 'abc'. Prefixes for a single client must not overlap."),
@@ -135,7 +135,7 @@ fn broadcasts_name_a_batchs_keys_by_prefix() {
         ("CLIENT TRACKING OFF", "+OK"),
         ("CLIENT TRACKINGINFO", "{\"flags\": ~[\"off\"], \"redirect\": -1, \"prefixes\": []}"),
     ]);
-    assert_eq!(server.engine.store.tracking.prefixes(), 0);
+    assert_eq!(server.engine.store().tracking.prefixes(), 0);
 }
 
 #[test]
@@ -190,21 +190,21 @@ fn the_table_keeps_to_its_limit_and_tells_whom_it_forgets() {
         server.send(reader, &["GET", &format!("k{i}")]);
     }
     let told = server.shown_replies(reader).iter().filter(|line| line.contains("invalidate")).count();
-    assert_eq!((told, server.engine.store.tracking.keys()), (15, 10));
+    assert_eq!((told, server.engine.store().tracking.keys()), (15, 10));
     server.configure(|c| c.tracking_table_max_keys.0 = 1);
     assert_eq!(server.shown_replies(reader).len(), 9);
     // Nobody tracks any more: nothing is kept.
     server.run("CLIENT TRACKING OFF");
-    assert_eq!((server.engine.store.tracking.keys(), server.engine.store.tracking.items), (0, 0));
+    assert_eq!((server.engine.store().tracking.keys(), server.engine.store().tracking.items), (0, 0));
 }
 
 #[test]
 fn leaving_and_resetting_end_tracking() {
     let (mut server, _, writer) = tracking("BCAST");
-    assert_eq!(server.engine.store.tracking.clients, 1);
+    assert_eq!(server.engine.store().tracking.clients, 1);
     server.run("RESET");
-    assert_eq!((server.engine.store.tracking.clients, server.engine.store.tracking.prefixes()), (0, 0));
+    assert_eq!((server.engine.store().tracking.clients, server.engine.store().tracking.prefixes()), (0, 0));
     server.run_as(writer, "CLIENT TRACKING ON BCAST PREFIX x");
     server.engine.remove_client(writer);
-    assert_eq!((server.engine.store.tracking.clients, server.engine.store.tracking.prefixes()), (0, 0));
+    assert_eq!((server.engine.store().tracking.clients, server.engine.store().tracking.prefixes()), (0, 0));
 }

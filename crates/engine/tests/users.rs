@@ -15,7 +15,7 @@ fn user(s: &mut Server, name: &str, rules: &str) -> ClientKey {
 #[test]
 fn only_limited_users_are_looked_at() {
     let mut s = Server::new();
-    let special = |s: &Server, client| s.engine.clients[client].flags.any(ClientFlags::SPECIAL);
+    let special = |s: &Server, client| s.engine.clients()[client].flags.any(ClientFlags::SPECIAL);
     assert!(!special(&s, s.first));
     let all = user(&mut s, "all", "+@all ~* &*");
     let some = user(&mut s, "some", "+@all ~* &* -flushall");
@@ -66,13 +66,13 @@ fn who_waits_is_looked_at_when_served() {
     s.run("LPUSH list x");
     assert_eq!(s.shown_replies(client), ["-NOPERM No permissions to access a key"]);
     assert_eq!(show(&s.run("LLEN list")), "1");
-    assert!(!s.engine.clients[client].flags.any(ClientFlags::BLOCKED));
+    assert!(!s.engine.clients()[client].flags.any(ClientFlags::BLOCKED));
 }
 
 #[test]
 fn who_loses_a_channel_or_its_user_is_cut_off() {
     let mut s = Server::new();
-    let closed = |s: &mut Server| std::mem::take(&mut s.engine.actions);
+    let closed = |s: &mut Server| std::iter::from_fn(|| s.engine.next_action()).collect::<Vec<_>>();
     let news = user(&mut s, "u", "+@all &news &sport");
     let sport = user(&mut s, "u", "+@all");
     let idle = user(&mut s, "u", "+@all");

@@ -18,7 +18,7 @@ use crate::os::log::{self, log};
 use crate::os::{clock, process, signals};
 use crate::services::{Mode, Services};
 use engine::client::ClientKey;
-use engine::engine::{Action as EngineAction, Engine, Gates};
+use engine::engine::{Action as EngineAction, Conditions, Engine};
 use engine::error::Error;
 use member::{Action, Event, Now, StopAction, StopEvent};
 use net::ConnId;
@@ -94,7 +94,7 @@ impl EventLoop {
         admin: Option<AdminPort>,
         workers: Receiver<WorkerEvent>,
     ) -> Self {
-        let (dispatcher, timers) = (Dispatcher::default(), Timers::new(engine.steady_ms));
+        let (dispatcher, timers) = (Dispatcher::default(), Timers::new(engine.steady_ms()));
         Self {
             connections,
             dispatcher,
@@ -135,7 +135,7 @@ impl EventLoop {
 
     fn start(&mut self) {
         self.engine.set_clocks(clock::unix_us(), clock::steady_ms());
-        let quorum = self.services.quorum.file.recall(&self.engine.config);
+        let quorum = self.services.quorum.file.recall(self.engine.config());
         let cuts_to_mark = quorum.may_cut_to_mark();
         let mut start = member::Start { quorum, ..discovery::recall(&self.engine) };
         if let Some(driver) = self.services.mode.cluster() {
@@ -163,7 +163,7 @@ impl EventLoop {
                 Some(now.ms + driver.wakes_in_ms(&self.services.membership, !self.services.cron_paused))
             }
         };
-        let others = self.engine.blocking.next_deadline_ms().into_iter().chain(mode_ms);
+        let others = self.engine.blocking().next_deadline_ms().into_iter().chain(mode_ms);
         let timeout =
             Duration::from_millis((others.fold(self.timers.next_ms(), i64::min) - now.ms).clamp(0, 1000) as u64);
         self.services.membership.next_deadline(now).map_or(timeout, |wait| wait.min(timeout))
@@ -178,8 +178,8 @@ impl EventLoop {
     /// Parses what clients have sent into a batch, and gives everything else to its owner.
     fn read(&mut self, events: &mut Vec<net::Event>) {
         if let Some(counts) = self.connections.net_mut().take_thread_counts() {
-            self.engine.stats.threaded_reads += counts.reads;
-            self.engine.stats.threaded_writes += counts.writes;
+            self.engine.stats_mut().threaded_reads += counts.reads;
+            self.engine.stats_mut().threaded_writes += counts.writes;
         }
         self.dispatcher.begin_batch(context!(self));
         for event in events.drain(..) {
@@ -229,7 +229,7 @@ impl EventLoop {
         }
         // Input is counted before it runs: afterwards it would be gone.
         dispatch::evict_clients(context!(self));
-        let commands_before = self.engine.stats.commands_total;
+        let commands_before = self.engine.stats().commands_total;
         self.dispatcher.run_batch(&mut self.engine, &self.connections, &mut self.services);
         self.dispatcher.end_batch(context!(self));
         self.engine.resume_script(&mut self.services);
@@ -261,15 +261,16 @@ impl EventLoop {
         self.dispatcher.send_replies(context!(self));
         dispatch::evict_clients(context!(self));
         self.services.replication.trim_log(context!(self));
-        self.engine.uncounted_bytes = self.services.membership.uncounted_bytes(&self.engine)
+        let uncounted_bytes = self.services.membership.uncounted_bytes(&self.engine)
             + self.services.replication.spilling_bytes(self.services.membership.node().log())
             + self.engine.debug_copies_bytes()
             + self.engine.held_bytes()
             + self.services.mode.cluster().map_or(0, cluster::Driver::export_bytes)
             + self.dispatcher.exempt_bytes(&self.engine, &self.connections);
-        let backlog_bytes = self.engine.config.repl_backlog_size.get() as usize;
-        self.engine.overhead_bytes = self.services.facts.startup_memory
+        let backlog_bytes = self.engine.config().repl_backlog_size.get() as usize;
+        let overhead_bytes = self.services.facts.startup_memory
             + self.services.membership.node().log().memory_bytes().min(backlog_bytes);
+        self.engine.set_server_memory(uncounted_bytes, overhead_bytes);
         housekeeping::free_trash(&mut self.engine, &self.services.freer);
     }
 
@@ -283,7 +284,7 @@ impl EventLoop {
                 driver.end_migrate(cx.engine, cx.membership, ended.proposal, ended.slot, ended.is_sure)
             });
         }
-        if may_write && self.engine.store.has_ready() {
+        if may_write && self.engine.store().has_ready() {
             self.engine.serve_blocked(&mut self.services);
         }
     }
@@ -312,7 +313,7 @@ impl EventLoop {
     #[inline]
     fn note_commit_wait(&mut self) {
         if let Some(wait_ns) = self.services.membership.take_commit_wait_ns() {
-            self.engine.stats.commit_waits.add(wait_ns);
+            self.engine.stats_mut().commit_waits.add(wait_ns);
         }
     }
 
@@ -327,7 +328,7 @@ impl EventLoop {
 
     fn run_timers(&mut self) {
         self.engine.end_waits();
-        if !self.timers.begin_tick(self.engine.steady_ms) {
+        if !self.timers.begin_tick(self.engine.steady_ms()) {
             if self.has_unsettled_work() {
                 self.end_round();
             }
@@ -342,22 +343,22 @@ impl EventLoop {
             self.tend_data();
         }
         housekeeping::sample(&mut self.engine);
-        if self.engine.gates.any(Gates::PAUSED) {
+        if self.engine.conditions().any(Conditions::PAUSED) {
             self.engine.pause_changed();
         }
         self.handle(Event::Tick {
-            has_sentinel_subscriber: self.engine.pubsub.channels.contains_key(gate::HELLO_CHANNEL),
+            has_sentinel_subscriber: self.engine.pubsub().channels.contains_key(gate::HELLO_CHANNEL),
         });
         self.run_actions();
         self.services.replication.tick(context!(self));
         self.handle(Event::TickDone);
         self.run_actions();
         self.services.note_history(&self.engine);
-        if let Some(seconds) = self.timers.begin_second(self.engine.steady_ms) {
+        if let Some(seconds) = self.timers.begin_second(self.engine.steady_ms()) {
             self.each_second(seconds);
         }
         self.end_round();
-        self.engine.stats.rounds.timer_ns += clock::monotonic_ns().saturating_sub(began_ns);
+        self.engine.stats_mut().rounds.timer_ns += clock::monotonic_ns().saturating_sub(began_ns);
     }
 
     /// The timers that read or change the data, and so wait while a script is suspended.
@@ -368,7 +369,7 @@ impl EventLoop {
         self.timers.defragment(&mut self.engine, defragmenter);
         housekeeping::expire_stream_state(&mut self.engine);
         // A stream that has expired or was evicted wakes its blocked consumers.
-        if self.engine.store.has_ready() {
+        if self.engine.store().has_ready() {
             self.engine.serve_blocked(&mut self.services);
         }
     }
@@ -376,14 +377,15 @@ impl EventLoop {
     fn each_second(&mut self, seconds: u64) {
         self.services.replication.transfers.keep_alive(context!(self));
         housekeeping::each_second(context!(self), &mut self.services.defragmenter);
-        if self.services.encryption.tend_certificates(&self.engine.config, seconds, self.engine.store.now_ms / 1000) {
+        if self.services.encryption.tend_certificates(self.engine.config(), seconds, self.engine.store().now_ms / 1000)
+        {
             self.apply_encryption();
         }
         if let Some(admin) = &mut self.admin {
-            admin.run_thread(&self.engine.config);
+            admin.run_thread(self.engine.config());
         }
         self.services.relay.each_second(context!(self));
-        self.services.migration.targets.close_idle(self.engine.steady_ms);
+        self.services.migration.targets.close_idle(self.engine.steady_ms());
         process::reap_orphans();
     }
 
@@ -485,7 +487,7 @@ impl EventLoop {
     }
 
     fn signalled(&mut self, signal: i32) {
-        let (config, is_interrupt) = (&self.engine.config, signal == signal_hook::consts::SIGINT);
+        let (config, is_interrupt) = (self.engine.config(), signal == signal_hook::consts::SIGINT);
         let mode = if is_interrupt { config.shutdown_on_sigint } else { config.shutdown_on_sigterm };
         let (name, mode) = (signals::name_of_stop(signal), crate::config::member::stop_mode(config, mode));
         self.handle(Event::Stop(StopEvent::Signal {
@@ -500,7 +502,7 @@ impl EventLoop {
 
     #[inline]
     fn has_unsettled_work(&self) -> bool {
-        !self.engine.actions.is_empty() || !self.engine.dirty_clients.is_empty() || self.connections.has_departures()
+        !self.engine.actions().is_empty() || self.engine.has_unprompted_output() || self.connections.has_departures()
     }
 
     /// Does what the engine and the member have asked for, and what follows from that.
@@ -514,10 +516,10 @@ impl EventLoop {
     #[inline(never)]
     fn settle_all(&mut self) {
         while self.has_unsettled_work() || self.services.membership.has_actions() {
-            if !self.engine.dirty_clients.is_empty() {
+            if self.engine.has_unprompted_output() {
                 self.dispatcher.note_unprompted_output(context!(self));
             }
-            while let Some(action) = self.engine.actions.pop_front() {
+            while let Some(action) = self.engine.next_action() {
                 self.run_engine_action(action);
                 // The next action may be `DEBUG SLEEP`, before which a killed link must be gone.
                 if self.connections.has_departures() {
@@ -572,7 +574,7 @@ impl EventLoop {
             Action::StoreSentinels { known, at_once } => self.discovery.store(cx, known, at_once),
             Action::InstallData => self.services.persistence.install_data(cx.engine, cx.membership),
             Action::Ready => {
-                process::notify_systemd(&cx.engine.config, "STATUS=Ready to accept connections\nREADY=1\n");
+                process::notify_systemd(cx.engine.config(), "STATUS=Ready to accept connections\nREADY=1\n");
                 self.in_cluster(|driver, cx| driver.loaded(cx.engine, cx.membership));
                 self.services.sockets.announce();
             }
@@ -613,7 +615,7 @@ impl EventLoop {
             StopAction::Failed => crate::commands::persistence::fail_shutdown(engine),
             StopAction::Exit { is_success } => {
                 self.services.mode.cluster().into_iter().for_each(cluster::Driver::leave);
-                process::leave(&engine.config);
+                process::leave(engine.config());
                 self.exit = Some(if is_success { ExitCode::SUCCESS } else { ExitCode::FAILURE });
             }
         }
@@ -650,9 +652,9 @@ impl EventLoop {
             EngineAction::FeedReplica(key) => replication::replica_attached(cx, key),
             EngineAction::Acknowledge => self.services.replication.link.acknowledge(cx),
             EngineAction::Heartbeat(sent_ms) => {
-                let age_ms = cx.engine.store.now_ms.saturating_sub(sent_ms).max(0);
+                let age_ms = cx.engine.store().now_ms.saturating_sub(sent_ms).max(0);
                 cx.handle(Event::Heartbeat { age_ms });
-                cx.engine.stats.data_was_late(cx.engine.store.now_ms / 1000, age_ms as u64);
+                cx.engine.note_lag(age_ms as u64);
             }
             EngineAction::Publish { sharded, channel, message } => {
                 self.tell_cluster(::cluster::Event::Publish { sharded, channel: &channel, message: &message });
@@ -669,7 +671,7 @@ impl EventLoop {
                 }
             }
             EngineAction::Stop(mode) => {
-                cx.handle(Event::Stop(StopEvent::Command(crate::config::member::stop_mode(&cx.engine.config, mode))));
+                cx.handle(Event::Stop(StopEvent::Command(crate::config::member::stop_mode(cx.engine.config(), mode))));
                 // If this stop fails, a later `SHUTDOWN` of the same batch gets its own try.
                 self.run_actions();
             }
@@ -680,12 +682,12 @@ impl EventLoop {
 
     /// The part of `CONFIG SET` that needs the sockets or must follow the batch.
     fn setting_changed(&mut self, hook: Hook) {
-        let config = &self.engine.config;
+        let config = self.engine.config();
         match hook {
             Hook::Tls => self.apply_encryption(),
             Hook::Port | Hook::TlsPort | Hook::Bind => {
                 self.apply_encryption();
-                process::set_title(&self.engine.config, &self.services.facts.program);
+                process::set_title(self.engine.config(), &self.services.facts.program);
             }
             Hook::AdminToken => {
                 self.admin.iter().for_each(|admin| admin.update_access(config, &self.services.encryption))
@@ -719,7 +721,7 @@ impl EventLoop {
     fn apply_encryption(&mut self) {
         self.services.sockets.apply(&mut self.connections, &self.services.encryption);
         if let Some(admin) = &self.admin {
-            admin.update_access(&self.engine.config, &self.services.encryption);
+            admin.update_access(self.engine.config(), &self.services.encryption);
         }
         self.services.replication.link.drop_if_unencrypted(context!(self));
     }

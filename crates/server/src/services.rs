@@ -163,7 +163,7 @@ impl NotReady {
 impl Services {
     /// Adds to the history what has changed since the last tick.
     pub fn note_history(&mut self, engine: &Engine) {
-        self.history.observe(engine.store.now_ms, engine.steady_ms, &self.membership, &self.replication.link);
+        self.history.observe(engine.store().now_ms, engine.steady_ms(), &self.membership, &self.replication.link);
     }
 
     /// What `/readyz` reports.
@@ -174,7 +174,7 @@ impl Services {
     /// All reasons why the process is not ready, the most telling first.
     pub fn obstacles(&self, engine: &Engine) -> impl Iterator<Item = NotReady> + use<> {
         let (member, node) = (&self.membership, self.membership.node());
-        let status = member.status(engine.steady_ms);
+        let status = member.status(engine.steady_ms());
         let core = self.mode.cluster().map(cluster::Driver::core);
         let reasons = [
             (member.stop_deadline_ms().is_some(), NotReady::Stopping),

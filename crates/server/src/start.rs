@@ -229,20 +229,20 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
     fill_random(&mut entropy);
     let mut engine = Engine::new(config, word(4), clock::stopwatch_ns);
     engine.set_clocks(clock::unix_us(), clock::steady_ms());
-    if !engine.config.aclfile.get().is_empty() {
+    if !engine.config().aclfile.get().is_empty() {
         let users = crate::commands::acl::read(&engine);
         engine.replace_users(users.map_err(|e| format!("Aborting Redis startup because of ACL errors: {e}"))?);
     }
-    let freer = Freer::start(engine.config.bio_cpulist.get()).map_err(|e| format!("Can't start a thread: {e}"))?;
+    let freer = Freer::start(engine.config().bio_cpulist.get()).map_err(|e| format!("Can't start a thread: {e}"))?;
     let (sender, workers) = channel();
     let threads = LoopHandle::new(sender, net.waker());
     dispatch::start_io_threads(&engine, &mut net, &threads.map(WorkerEvent::IoFailed)).map_err(|e| e.to_string())?;
     let mut services = Services {
         stranger_logged_ms: None,
         mode: sentinel.map_or(Mode::Standalone, |driver| Mode::Sentinel(driver, threads.map(WorkerEvent::Sentinel))),
-        membership: Membership::new(entropy, &engine.config),
+        membership: Membership::new(entropy, engine.config()),
         replication: Replication::new(&engine, threads.map(WorkerEvent::Replication), freer.clone()),
-        quorum: Quorum::new(&engine.config, threads.map(WorkerEvent::Quorum)),
+        quorum: Quorum::new(engine.config(), threads.map(WorkerEvent::Quorum)),
         relay: crate::drivers::relay::Relay::new(threads.map(WorkerEvent::Relay)),
         persistence: Persistence::new(&engine, &threads.map(WorkerEvent::Persistence), &freer),
         sockets: Sockets::default(),
@@ -252,7 +252,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
         freer,
         history: Default::default(),
         facts: Facts {
-            started_ms: engine.steady_ms,
+            started_ms: engine.steady_ms(),
             startup_memory: keyspace::memory::used_memory(),
             run_id: repl::ReplicationId::from_random(run_id).to_string(),
             backend: net.backend(),
@@ -261,10 +261,10 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
         },
         cron_paused: false,
     };
-    let (config, mut connections) = (&engine.config, Connections::new(net));
+    let (config, mut connections) = (engine.config(), Connections::new(net));
     banner(config, if config.is_cluster() { "cluster" } else { services.mode.name() });
     services.encryption.change(config).map_err(|error| format!("Failed to configure TLS: {error}"))?;
-    services.encryption.warn_of_expiry(engine.store.now_ms / 1000);
+    services.encryption.warn_of_expiry(engine.store().now_ms / 1000);
     if !config.sentinel {
         let node =
             if config.is_cluster() { cluster::stored_node(config, &threads.map(WorkerEvent::Cluster)) } else { None };

@@ -39,7 +39,9 @@ fn ping(e: &mut Engine, a: &Args) -> Result {
     let flags = e.clients.get(e.current).map_or(ClientFlags::default(), |c| c.flags);
     if flags.any(ClientFlags::PRIMARY) {
         a.get(1).into_iter().for_each(|argument| read_primarys_ping(e, argument));
-    } else if e.fails_sentinel_pings && e.clients.get(e.current).is_some_and(|c| c.name.starts_with(b"sentinel-")) {
+    } else if e.status.fails_sentinel_pings
+        && e.clients.get(e.current).is_some_and(|c| c.name.starts_with(b"sentinel-"))
+    {
         return Err(error::CANNOT_COMMIT);
     }
     let subscribed = flags.any(ClientFlags::PUBSUB);
@@ -198,7 +200,7 @@ fn reset(e: &mut Engine, _: &Args) -> Result {
     e.forget_subscriptions(key);
     e.untrack(key);
     e.monitors.retain(|m| *m != key);
-    e.gates.set(crate::engine::Gates::MONITORED, !e.monitors.is_empty());
+    e.conditions.set(crate::engine::Conditions::MONITORED, !e.monitors.is_empty());
     e.store.db = 0;
     e.store.no_touch = false;
     e.out.protocol = Protocol::V2;

@@ -2,7 +2,7 @@
 
 use super::options::{int, is};
 use crate::client::ClientFlags;
-use crate::engine::{Engine, Gates};
+use crate::engine::{Conditions, Engine};
 use crate::error::{self, Error, Result};
 use crate::stats::{Histogram, LAG_EVENT};
 use crate::table::{Command, Run};
@@ -81,7 +81,7 @@ fn monitor(e: &mut Engine, _: &Args) -> Result {
     if !e.client().flags.any(ClientFlags::MONITOR | ClientFlags::REPLICA) {
         e.client().flags.set(ClientFlags::MONITOR, true);
         e.monitors.push(key);
-        e.gates.set(Gates::MONITORED, true);
+        e.conditions.set(Conditions::MONITORED, true);
     }
     e.out.ok();
     Ok(())

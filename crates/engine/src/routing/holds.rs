@@ -8,7 +8,7 @@
 use super::{RoutedBy, each_name};
 use crate::client::{ClientFlags, ClientKey};
 use crate::commands::dump::{Decoded, Decoder, Refusal};
-use crate::engine::{Action, Engine, Gates};
+use crate::engine::{Action, Conditions, Engine};
 use crate::request::Request;
 use crate::table::Command;
 use base::slots::{Slot, SlotSet, slot_of};
@@ -92,7 +92,7 @@ impl Engine {
         let id = HoldId(holds.next_id);
         holds.next_id += 1;
         holds.all.push(Hold { id, client: self.clients[self.current].id, slot, keys, bytes, stage });
-        self.gates.set(Gates::HELD_KEYS, true);
+        self.conditions.set(Conditions::HELD_KEYS, true);
         Some(id)
     }
 
@@ -115,7 +115,7 @@ impl Engine {
         if let Stage::Decoded(result) = self.routing.holds.all.remove(at).stage {
             self.discard_decoded(result);
         }
-        self.gates.set(Gates::HELD_KEYS, !self.routing.holds.all.is_empty());
+        self.conditions.set(Conditions::HELD_KEYS, !self.routing.holds.all.is_empty());
         self.actions.push_back(Action::ResumePostponed);
     }
 
@@ -192,7 +192,7 @@ impl Engine {
     pub(crate) fn passes_over(&mut self, client: ClientKey) -> bool {
         let is_held =
             |args: Args| self.resolve(&args).is_ok_and(|command| self.may_write_held_key(client, command, &args));
-        let waits = self.gates.any(Gates::HELD_KEYS)
+        let waits = self.conditions.any(Conditions::HELD_KEYS)
             && self.blocking.request_of(client).is_some_and(|request| is_held(request.args()));
         self.routing.holds.has_passed_over |= waits;
         waits

@@ -25,7 +25,7 @@ pub use routes::{Node, NodeIndex, Routes};
 
 use crate::client::{ClientFlags, ClientKey};
 use crate::commands::options::is;
-use crate::engine::{Engine, Gates};
+use crate::engine::{Conditions, Engine};
 use crate::error::{Error, Result};
 use crate::request::Request;
 use crate::table::Command;
@@ -110,30 +110,26 @@ impl Engine {
     /// Whether the server is a node of a cluster.
     #[inline]
     pub fn is_cluster(&self) -> bool {
-        self.gates.any(Gates::CLUSTER)
+        self.conditions.any(Conditions::CLUSTER)
     }
 
     /// Whether it is a primary in a cluster that has yet to found its commit quorum.
     #[inline]
     pub fn awaits_quorum(&self) -> bool {
-        self.gates.any(Gates::NO_QUORUM) && self.is_cluster() && !self.leads_quorum && !self.store.is_replica
-    }
-
-    /// Whether the server leads a commit quorum from now on.
-    pub fn set_leads_quorum(&mut self, leads: bool) {
-        if std::mem::replace(&mut self.leads_quorum, leads) != leads {
-            self.routing.turns.end_all();
-        }
+        self.conditions.any(Conditions::NO_QUORUM)
+            && self.is_cluster()
+            && !self.status.leads_quorum
+            && !self.store.is_replica
     }
 
     /// Whether a `MIGRATE` that moves this key has to take a turn at its target ([`base::turns`]).
     pub fn migrates_in_turns(&self, key: &[u8]) -> bool {
-        self.leads_quorum && self.routing.routes.migrating_to(slot_of(key)).is_some()
+        self.status.leads_quorum && self.routing.routes.migrating_to(slot_of(key)).is_some()
     }
 
     /// Whether the running `RESTORE-ASKING` of this key is out of date. Only a source in a commit quorum sends `ASKING` before it.
     pub(crate) fn has_missed_turn(&mut self, key: &[u8]) -> bool {
-        let turn = self.clients[self.current].turn.filter(|_| self.leads_quorum);
+        let turn = self.clients[self.current].turn.filter(|_| self.status.leads_quorum);
         turn.is_some_and(|turn| !self.routing.turns.admit(slot_of(key), turn))
     }
 
@@ -278,7 +274,7 @@ impl Engine {
     fn presence(&self, command: &Command, args: &Args) -> Presence {
         let mut found = Presence::default();
         // A key that is not loaded yet has not moved. The request gets LOADING.
-        if self.gates.any(Gates::LOADING) {
+        if self.conditions.any(Conditions::LOADING) {
             return found;
         }
         let databases = self.store.keyspace.databases();
@@ -370,7 +366,7 @@ impl Engine {
     pub(crate) fn route_from_script(&self, script: &mut ScriptRoutes, request: &Request) -> Result {
         let &Request { command, args, .. } = request;
         let name = command.spec.name;
-        if self.gates.any(Gates::HELD_KEYS) && self.may_write_held_key(self.current, command, args) {
+        if self.conditions.any(Conditions::HELD_KEYS) && self.may_write_held_key(self.current, command, args) {
             return Err(Error::fixed(
                 "TRYAGAIN Script attempted to write a key of another slot while it is being migrated",
             ));

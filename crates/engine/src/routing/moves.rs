@@ -4,7 +4,7 @@ use super::import_room::ImportRoom;
 use super::names::each_name;
 use crate::admission::RequestFlags;
 use crate::client::{ClientFlags, ClientKey};
-use crate::engine::{Action, Engine, Flow, Gates};
+use crate::engine::{Action, Conditions, Engine, Flow};
 use crate::error::{Error, Result};
 use crate::host::{Host, HostCommand};
 use crate::request::Request;
@@ -104,7 +104,7 @@ impl Engine {
         moves.waiting =
             SlotSet::from_bytes(&std::array::from_fn(|at| moves.held.as_bytes()[at] | moves.slowed.as_bytes()[at]));
         moves.is_active = !moves.waiting.is_empty() || !moves.imports.is_empty();
-        self.gates.set(Gates::HELD_SLOTS, !moves.waiting.is_empty());
+        self.conditions.set(Conditions::HELD_SLOTS, !moves.waiting.is_empty());
     }
 
     /// The last check of a request that is about to run while slots move. `Some` if it does not run in the usual way.

@@ -1,10 +1,10 @@
-//! What the commands on each slot have cost, for `CLUSTER SLOT-STATS`. Nothing here runs unless [`Gates::SLOT_STATS`] is set.
+//! What the commands on each slot have cost, for `CLUSTER SLOT-STATS`. Nothing here runs unless [`Conditions::SLOT_STATS`] is set.
 //!
 //! A transaction or script counts as one command, for the slot that its commands use. One that uses several slots counts for none.
 
 use super::{RoutedBy, Routes};
 use crate::client::{ClientFlags, ClientKey};
-use crate::engine::{Engine, Gates};
+use crate::engine::{Conditions, Engine};
 use crate::frame::Origin;
 use crate::request::Request;
 use base::slots::{SLOTS, Slot, slot_of};
@@ -85,8 +85,8 @@ impl Engine {
     /// Follows `cluster-slot-stats-enabled`.
     pub(crate) fn apply_slot_stats(&mut self) {
         let kinds = self.config.cluster_slot_stats_enabled;
-        self.gates.set(Gates::SLOT_STATS, self.is_cluster() && (kinds.has_cpu() || kinds.has_network()));
-        if !self.gates.any(Gates::SLOT_STATS) {
+        self.conditions.set(Conditions::SLOT_STATS, self.is_cluster() && (kinds.has_cpu() || kinds.has_network()));
+        if !self.conditions.any(Conditions::SLOT_STATS) {
             self.routing.meter.running = Default::default();
         }
     }
@@ -135,7 +135,7 @@ impl Engine {
 
     /// Counts the end of a script or transaction that was suspended.
     pub(crate) fn count_resumed_for_slot(&mut self, began_ns: u64, reply_start: usize) {
-        if self.gates.any(Gates::SLOT_STATS) {
+        if self.conditions.any(Conditions::SLOT_STATS) {
             let cpu_us = (self.monotonic_ns)().saturating_sub(began_ns) / 1000;
             let bytes_out = self.out.buf.len().saturating_sub(reply_start) as u64;
             self.routing.meter.note(None, Usage { cpu_us, bytes_in: 0, bytes_out });
@@ -145,7 +145,7 @@ impl Engine {
 
     /// Counts the request of a blocked client that gets its reply without running it again.
     pub(crate) fn count_unblocked_for_slot(&mut self, client: ClientKey, reply_bytes: usize) {
-        if self.gates.any(Gates::SLOT_STATS)
+        if self.conditions.any(Conditions::SLOT_STATS)
             && let Some(args) = self.blocking.request_of(client).map(|request| request.args())
             && let Some(command) = self.resolve(&args).ok().filter(|command| command.routed_by.names_keys())
             && let Ok(Some(slot)) = self.slot_of_request(command, &args)
@@ -158,7 +158,7 @@ impl Engine {
 
     /// Counts what the subscribers of a shard channel were sent.
     pub(crate) fn count_messages_for_slot(&mut self, channel: &[u8], bytes: usize) {
-        if self.gates.any(Gates::SLOT_STATS) {
+        if self.conditions.any(Conditions::SLOT_STATS) {
             self.routing.meter.add(slot_of(channel), Usage { bytes_out: bytes as u64, ..Usage::default() });
         }
     }

@@ -14,7 +14,7 @@
 //! others change meanwhile is kept for it as it was, and does count, as with any snapshot.
 
 use crate::client::{ClientFlags, ClientKey};
-use crate::engine::{Action, Engine, Gates};
+use crate::engine::{Action, Conditions, Engine};
 use crate::error::{Error, Result};
 use crate::host::Host;
 use keyspace::Keyspace;
@@ -82,7 +82,7 @@ impl Engine {
         let mut config = self.config.clone();
         // The copy's own data is shared with the real one, so evicting from it would free nothing: what the real data allows now holds
         // for the session.
-        let fits = !self.gates.any(Gates::MEMORY) || self.make_room();
+        let fits = !self.conditions.any(Conditions::MEMORY) || self.make_room();
         config.maxmemory_policy = MaxMemoryPolicy::NoEviction;
         let mut engine = Engine::new(config, self.rng.next_u64(), self.monotonic_ns);
         engine.store.keyspace = self.store.keyspace.copy();
@@ -90,9 +90,9 @@ impl Engine {
         engine.store.is_replica = self.store.is_replica;
         engine.acl.users = self.acl.users.clone();
         engine.routing = self.routing.for_copy();
-        engine.gates = self.gates;
-        engine.gates.set(Gates::PAUSED | Gates::MONITORED, false);
-        engine.gates.set(Gates::MEMORY, !fits);
+        engine.conditions = self.conditions;
+        engine.conditions.set(Conditions::PAUSED | Conditions::MONITORED, false);
+        engine.conditions.set(Conditions::MEMORY, !fits);
         let own = &self.clients[self.current];
         let client = engine.clients.add(own.addr.clone(), own.laddr.clone(), -1, self.steady_ms);
         let twin = &mut engine.clients[client];

@@ -8,7 +8,7 @@
 //! ```text
 //! EVAL ─► steps … 5 ms ─► Aside ─► the event loop's round ─► go_on ─► steps … ─► reply
 //!                           │         └ SCRIPT KILL, SHUTDOWN NOSAVE, PING: BUSY …
-//!                           └ Gates::SCRIPT: data may not be touched
+//!                           └ Conditions::SCRIPT: data may not be touched
 //! ```
 
 use super::debugging::Debugged;
@@ -16,7 +16,7 @@ use super::declared::Declared;
 use super::{Scripts, Sha, sha_text};
 use crate::client::{ClientFlags, ClientKey};
 use crate::effects::Route;
-use crate::engine::{Action, Engine, Gates};
+use crate::engine::{Action, Conditions, Engine};
 use crate::error::{self, Error, Result};
 use crate::frame::{Frame, Origin};
 use crate::host::Host;
@@ -188,7 +188,7 @@ impl Engine {
             return Err(Error::fixed("ERR Can not run script on cluster, 'no-cluster' flag is set."));
         }
         let command = self.running.expect("a script runs in a command");
-        let out_of_memory = self.gates.any(Gates::MEMORY) && !self.store.from_primary && !self.make_room();
+        let out_of_memory = self.conditions.any(Conditions::MEMORY) && !self.store.from_primary && !self.make_room();
         let given = args.iter_from(first_key);
         let (mut few, many): ([&[u8]; FEW], Vec<&[u8]>);
         let words = if given.len() <= FEW {
@@ -204,7 +204,7 @@ impl Engine {
 
         let frozen_us = self.time_us();
         let mut vm = self.take_vm(kind);
-        let in_quorum = self.config.quorum_voters.get() > 0 || self.leads_quorum;
+        let in_quorum = self.config.quorum_voters.get() > 0 || self.status.leads_quorum;
         vm.set_must_propagate(in_quorum && !self.store.from_primary);
         let (mut caller, own) = self.begin_script();
         let out = caller.take_out();
@@ -343,7 +343,7 @@ impl Engine {
             return refuse(Error::fixed("ERR This Redis command is not allowed from script"));
         }
         let obeyed = self.store.from_primary;
-        if self.gates.any(Gates::STALE) && !obeyed && !flags.has(Flags::STALE) {
+        if self.conditions.any(Conditions::STALE) && !obeyed && !flags.has(Flags::STALE) {
             return refuse(Error::fixed("ERR Can not execute the command on a stale replica"));
         }
         let request = Request::new(command, args);
@@ -364,13 +364,15 @@ impl Engine {
         if obeyed || run.wrote {
             return Ok(request);
         }
-        if flags.has(Flags::WRITE) && self.gates.any(Gates::READ_ONLY | Gates::MISCONF | Gates::FEW_REPLICAS) {
+        if flags.has(Flags::WRITE)
+            && self.conditions.any(Conditions::READ_ONLY | Conditions::MISCONF | Conditions::FEW_REPLICAS)
+        {
             for (gate, error) in [
-                (Gates::READ_ONLY, error::READ_ONLY),
-                (Gates::MISCONF, self.disk_error.clone()),
-                (Gates::FEW_REPLICAS, error::NO_REPLICAS),
+                (Conditions::READ_ONLY, error::READ_ONLY),
+                (Conditions::MISCONF, self.status.disk_error.clone()),
+                (Conditions::FEW_REPLICAS, error::NO_REPLICAS),
             ] {
-                if self.gates.any(gate) {
+                if self.conditions.any(gate) {
                     return refuse(error);
                 }
             }
@@ -430,7 +432,7 @@ impl Engine {
         let protocol = run.running.out().protocol;
         self.take_up(run.caller.nested(run.caller.origin(), Out::new(protocol)));
         self.block_for_script(args);
-        self.gates.set(Gates::SCRIPT, true);
+        self.conditions.set(Conditions::SCRIPT, true);
         let unwanted =
             self.clients[client].flags.any(ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP | ClientFlags::PRIMARY);
         let reply_start = match run.caller.origin() {
@@ -445,7 +447,7 @@ impl Engine {
     /// Whether a script has been put aside: the data is in the middle of a change.
     #[inline]
     pub fn script_suspended(&self) -> bool {
-        self.gates.any(Gates::SCRIPT)
+        self.conditions.any(Conditions::SCRIPT)
     }
 
     /// Whose script has been put aside.
@@ -479,7 +481,7 @@ impl Engine {
 
     /// Shows MONITOR a command that calls others, before these.
     pub(crate) fn show_monitors(&mut self, args: &Args) {
-        if self.gates.any(Gates::MONITORED)
+        if self.conditions.any(Conditions::MONITORED)
             && let Some(command) = self.running
         {
             self.feed_monitors(command, args);
@@ -527,7 +529,7 @@ impl Engine {
         // A person's time is not the command's.
         let began_ns = if was_debugged { (self.monotonic_ns)() } else { run.began_ns };
         let (command, reply_start) = (run.command, run.reply_start);
-        self.gates.set(Gates::SCRIPT, false);
+        self.conditions.set(Conditions::SCRIPT, false);
         let result = self.end_run(run);
         if let Err(error) = &result {
             self.fail(error);

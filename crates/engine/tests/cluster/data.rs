@@ -35,7 +35,7 @@ fn a_lost_slot_is_deleted_in_steps_that_a_replica_can_repeat() {
     assert_eq!(s.events(), [""; 0]);
 
     let mut replica = Server::new();
-    for command in crate::support::values(&s.engine.propagation.bytes) {
+    for command in crate::support::values(&s.engine.propagation().bytes) {
         let Value::Array(request) = command else { panic!("the stream holds commands") };
         let request: Vec<_> = request.iter().map(|word| word.as_bytes().unwrap()).collect();
         assert!(request[0] == b"MSET" || request.len() < 200);
@@ -104,17 +104,17 @@ fn every_way_to_a_new_database_keeps_the_order_by_slot() {
     s.check(&[("HSET {f} a 1", "1"), ("HPEXPIRE {f} 5 FIELDS 1 a", "[1]")]);
     let mut file = Vec::new();
     let options = rdb::SaveOptions::new(&s.engine, 0, None);
-    rdb::write_snapshot(s.engine.store.keyspace.snapshot(), &mut file, &options).unwrap();
+    rdb::write_snapshot(s.engine.store().keyspace.snapshot(), &mut file, &options).unwrap();
     let spawn = |job| std::thread::Builder::new().spawn(job).map(drop);
     for threads in [None, Some(Threads { count: 2, spawn })] {
-        let mut options = LoadOptions::from_config(&s.engine.config, 0);
+        let mut options = LoadOptions::from_config(s.engine.config(), 0);
         options.threads = threads;
-        let mut replayer = Replayer::new(&s.engine.config, 0);
+        let mut replayer = Replayer::new(s.engine.config(), 0);
         replayer.start_from(rdb::load(&file[..], &options).unwrap().0);
         let requests = ["DEL {b}0", "CLUSTER SETSLOT 1 STABLE", "SET {e} 1"]
             .map(|line| Kept::of_words(words(line).iter().map(Vec::as_slice)));
         replayer.run(0, &requests.each_ref().map(Kept::args)).unwrap();
-        s.engine.store.replace_data(replayer.finish().keyspace);
+        s.engine.store_mut().replace_data(replayer.finish().keyspace);
         s.check(&[
             ("CLUSTER COUNTKEYSINSLOT 3300", "299"),
             ("GET {b}7", r#""v""#),
@@ -122,6 +122,6 @@ fn every_way_to_a_new_database_keeps_the_order_by_slot() {
         ]);
     }
     s.pass(10);
-    assert_eq!(s.engine.store.expire_some(0, 10), 1);
+    assert_eq!(s.engine.store_mut().expire_some(0, 10), 1);
     s.check(&[("CLUSTER COUNTKEYSINSLOT 3168", "0")]);
 }

@@ -164,9 +164,9 @@ fn the_newer_commands_and_several_databases_answer_as_valkey_does() {
 fn check_file_of(pair: &mut Pair) {
     assert_eq!(pair.ask_theirs("SAVE"), "+OK");
     let file = std::fs::read(pair.theirs.folder().join("dump.rdb")).unwrap();
-    let (loaded, ..) = rdb::load(&file[..], &LoadOptions::from_config(&pair.ours.engine.config, 0)).unwrap();
+    let (loaded, ..) = rdb::load(&file[..], &LoadOptions::from_config(pair.ours.engine.config(), 0)).unwrap();
     assert!(loaded.keys > 0);
-    pair.ours.engine.store.replace_data(loaded.keyspace);
+    pair.ours.engine.store_mut().replace_data(loaded.keyspace);
     pair.compare("KEYS *; GET {c}here; CLUSTER GETKEYSINSLOT 7365 9; CLUSTER COUNTKEYSINSLOT 3168");
 }
 

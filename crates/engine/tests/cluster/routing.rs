@@ -63,12 +63,12 @@ fn a_redirection_names_the_endpoint_that_suits_the_client() {
     };
     s.engine.set_routes(two_shards(other).0);
     s.check(&[("GET {e}", "-MOVED 15363 127.0.0.1:7001")]);
-    s.engine.clients[s.first].addr = "[::1]:1".into();
-    s.engine.clients[s.first].flags.set(ClientFlags::TLS, true);
+    s.engine.clients_mut()[s.first].addr = "[::1]:1".into();
+    s.engine.clients_mut()[s.first].flags.set(ClientFlags::TLS, true);
     s.check(&[("GET {e}", "-MOVED 15363 2001:db8::1:7443")]);
     s.configure(|c| c.cluster_preferred_endpoint_type = EndpointType::Hostname);
     s.check(&[("GET {e}", "-MOVED 15363 b.example:7443")]);
-    s.engine.clients[s.first].flags.set(ClientFlags::TLS, false);
+    s.engine.clients_mut()[s.first].flags.set(ClientFlags::TLS, false);
     s.engine.set_routes(two_shards(node(7001)).0);
     s.check(&[("GET {e}", "-MOVED 15363 ?:7001")]);
     s.configure(|c| c.cluster_preferred_endpoint_type = EndpointType::Unknown);
@@ -116,11 +116,11 @@ fn blocked_clients_are_told_when_their_slot_leaves_or_the_cluster_fails() {
     s.engine.set_routes(routes.clone());
     s.run_as(importing, "ASKING");
     s.blocks(importing, "BLPOP {d} 0");
-    assert_eq!(s.engine.blocking.len(), 3);
+    assert_eq!(s.engine.blocking().len(), 3);
 
     routes.assign(&only(OURS), other);
     s.engine.set_routes(routes.clone());
-    assert_eq!((s.shown_replies(leaving), s.engine.blocking.len()), (vec![MOVED.to_owned()], 2));
+    assert_eq!((s.shown_replies(leaving), s.engine.blocking().len()), (vec![MOVED.to_owned()], 2));
     routes.set_down(true);
     s.engine.set_routes(routes.clone());
     for client in [staying, importing] {
@@ -156,7 +156,7 @@ fn messages_go_to_the_bus_and_not_to_replicas() {
         channel: channel.as_bytes().into(),
         message: message.as_bytes().into(),
     };
-    assert_eq!(s.engine.actions, [sent(false, "c", "1"), sent(true, "{b}", "2")]);
+    assert_eq!(*s.engine.actions(), [sent(false, "c", "1"), sent(true, "{b}", "2")]);
     assert_eq!(s.effects(), [""; 0]);
 }
 
@@ -164,11 +164,11 @@ fn messages_go_to_the_bus_and_not_to_replicas() {
 fn the_primary_is_obeyed_in_any_slot() {
     for mut s in [server(""), Server::new()] {
         let primary = s.client();
-        s.engine.clients[primary].flags.set(ClientFlags::PRIMARY, true);
+        s.engine.clients_mut()[primary].flags.set(ClientFlags::PRIMARY, true);
         s.send(primary, &["MSET", "{e}", "1", "{a}", "2", "{b}", "3"]);
         s.send(primary, &["CLUSTER", "FLUSHSLOT", "3300"]);
         s.check_unordered(&[("KEYS *", r#"["{a}", "{e}"]"#)]);
-        assert_eq!(s.engine.actions, []);
+        assert_eq!(*s.engine.actions(), []);
     }
 }
 

@@ -99,7 +99,7 @@ pub fn take_effects(server: &mut Server) -> Vec<Words> {
         let Value::Array(words) = value else { panic!("an effect is {value:?}") };
         words.iter().map(|word| word.as_bytes().expect("a string").to_vec()).collect()
     };
-    values(&std::mem::take(&mut server.engine.propagation.bytes)).into_iter().map(command).collect()
+    values(&server.take_stream()).into_iter().map(command).collect()
 }
 
 /// Compares with `oracle` in both protocols, and replays effects on `follower`.
@@ -143,7 +143,7 @@ pub fn compare(name: &str, rules: &[&'static str], oracle: Oracle, follower: Ora
                 }
                 history += &format!("\n{line}");
             }
-            replica.engine.propagation.bytes.clear();
+            replica.take_stream();
             if let Some(downstream) = &mut downstream {
                 downstream.catch_up(&mut peer);
             }
@@ -165,16 +165,16 @@ pub fn compare(name: &str, rules: &[&'static str], oracle: Oracle, follower: Ora
                 }
             }
             if round % 2 == 0 {
-                *frozen.engine.store.current_mut() = ours.engine.store.current().copy();
+                *frozen.engine.store_mut().current_mut() = ours.engine.store().current().copy();
                 frozen_data = data;
             } else {
                 let unchanged = probes.iter().zip(&frozen_data).all(|(probe, old)| ask(&mut frozen, probe) == *old);
                 assert!(unchanged, "a snapshot has changed{history}");
-                frozen.engine.store.current_mut().clear();
+                frozen.engine.store_mut().current_mut().clear();
             }
             [&mut ours, &mut replica]
                 .into_iter()
-                .for_each(|server| drop(server.engine.store.current_mut().take_trash()));
+                .for_each(|server| drop(server.engine.store_mut().current_mut().take_trash()));
         }
     }
 }

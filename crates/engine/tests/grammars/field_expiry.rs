@@ -73,7 +73,7 @@ fn payloads_of_both_dialects_are_restored_and_propagated_as_commands() {
         assert_eq!(show(&s.run_words(s.first, &[&b"RESTORE"[..], b"h", b"0", payload])), "+OK");
         s.check(&[("HPEXPIRETIME h FIELDS 2 a b", "[9000000000500, -1]")]);
         assert_eq!(s.effects()[4], "HPEXPIREAT h 9000000000500 FIELDS 1 a");
-        let digest = Digest::of_value(s.engine.store.kept(b"h").unwrap());
+        let digest = Digest::of_value(s.engine.store().kept(b"h").unwrap());
         assert_eq!(digest.to_string(), "c07db73128914a41e685572f9d83e5ec946f598d");
     }
 }
@@ -88,7 +88,7 @@ fn expiry_is_announced_propagated_and_seen_by_watchers() {
     s.pass(1501);
     s.check(&[("HGET h a", "nil"), ("MULTI", "+OK"), ("EXEC", "nil")]);
     s.pass(5000);
-    s.engine.store.expire_some(0, 10);
+    s.engine.store_mut().expire_some(0, 10);
     s.engine.propagate_apart();
     assert_eq!(s.effects(), ["HDEL h a", "HDEL h b"]);
     assert_eq!(s.events(), ["hexpired h", "hexpired h", "del h"]);
@@ -111,7 +111,7 @@ fn a_command_removes_few_of_many_expired_fields_and_sees_none() {
         ("HDEL h f4 f5", "0"),
         ("HPERSIST h FIELDS 2 f6 f7", "[-2, -2]"),
     ]);
-    assert!(s.engine.store.stats.expired_fields < 1500);
+    assert!(s.engine.store().stats.expired_fields < 1500);
 }
 
 #[test]
@@ -122,5 +122,5 @@ fn repeated_counting_does_not_walk_over_the_same_expired_fields() {
     s.run("HSET h live 1");
     s.pass(20);
     (0..60).for_each(|_| s.check(&[("HLEN h", "1")]));
-    assert_eq!(s.engine.store.stats.expired_fields, 20_000);
+    assert_eq!(s.engine.store().stats.expired_fields, 20_000);
 }

@@ -13,7 +13,7 @@ type Fields = BTreeMap<u8, (i64, Option<i64>)>;
 const FIELDS: u8 = 4;
 
 fn assert_shows(server: &mut Server, model: &[Fields; 2]) {
-    let now = server.engine.store.now_ms;
+    let now = server.engine.store().now_ms;
     for (key, fields) in model.iter().enumerate() {
         let live = |field| fields.get(&field).filter(|(_, at)| at.is_none_or(|at| at > now));
         let values: Vec<_> = (0..FIELDS).map(|f| live(f).map_or("nil".into(), |(n, _)| format!("\"{n}\""))).collect();
@@ -29,7 +29,7 @@ fn earliest(server: &Server) -> Vec<i64> {
     let of_value = |value: ValueRef<'_>| {
         if let ValueRef::Hash(hash) = value { hash.expiries().map(|(_, at)| at).min() } else { None }
     };
-    server.engine.store.current().trie().iter().filter_map(|entry| of_value(entry.value())).collect()
+    server.engine.store().current().trie().iter().filter_map(|entry| of_value(entry.value())).collect()
 }
 
 proptest! {
@@ -38,8 +38,8 @@ proptest! {
     fn fields_expire_as_in_the_model(steps in prop::collection::vec((0..18, 0..2usize, 0..FIELDS, 1..30i64), 1..80)) {
         let (mut s, mut replica, mut model) = (Server::new(), Server::new(), <[Fields; 2]>::default());
         let (link, reader) = (replica.client(), replica.first);
-        replica.engine.clients[link].flags.set(ClientFlags::PRIMARY, true);
-        replica.engine.store.is_replica = true;
+        replica.engine.clients_mut()[link].flags.set(ClientFlags::PRIMARY, true);
+        replica.change_status(|status| status.is_replica = true);
         let (mut now, mut snapshots) = (START_MS, Vec::new());
         for (step, key, field, ms) in steps {
             let (fields, other) = (&mut model[key], 1 - key);
@@ -82,11 +82,11 @@ proptest! {
                     fields.clear();
                 }
                 13 => {
-                    while s.engine.store.expire_some(0, 2) == 2 {}
+                    while s.engine.store_mut().expire_some(0, 2) == 2 {}
                     s.engine.propagate_apart();
                     prop_assert!(earliest(&s).iter().all(|at| *at > now));
                 }
-                14 => snapshots.push((s.engine.store.keyspace.copy(), model.clone(), now)),
+                14 => snapshots.push((s.engine.store().keyspace.copy(), model.clone(), now)),
                 15 => assert_shows(&mut s, &model),
                 _ => {
                     now += ms;
@@ -99,11 +99,11 @@ proptest! {
             take_effects(&mut s).iter().for_each(|effect| drop(ask(&mut replica, effect)));
             replica.first = reader;
             assert_shows(&mut replica, &model);
-            prop_assert_eq!(s.engine.store.current().expiring_hashes(), earliest(&s).len());
+            prop_assert_eq!(s.engine.store().current().expiring_hashes(), earliest(&s).len());
         }
-        prop_assert_eq!(Digest::of_data(&s.engine.store.keyspace), Digest::of_data(&replica.engine.store.keyspace));
+        prop_assert_eq!(Digest::of_data(&s.engine.store().keyspace), Digest::of_data(&replica.engine.store().keyspace));
         for (keyspace, model, then) in snapshots {
-            s.engine.store.replace_data(keyspace);
+            s.engine.store_mut().replace_data(keyspace);
             s.engine.set_time(then);
             assert_shows(&mut s, &model);
         }

@@ -50,7 +50,7 @@ fn adding_to_a_corrupt_value_changes_nothing() {
 fn counting_on_a_replica_leaves_the_string_alone() {
     let mut s = Server::new();
     s.run("PFADD k a b");
-    s.engine.store.is_replica = true;
+    s.change_status(|status| status.is_replica = true);
     let before = s.run("GET k");
     s.check(&[("PFCOUNT k", "2")]);
     assert_eq!(s.run("GET k"), before);

@@ -29,7 +29,7 @@ impl Follower {
             link.receive(&mut bytes);
         }
         let mut server = Server::new();
-        server.engine.clients[server.first].flags.set(ClientFlags::PRIMARY, true);
+        server.engine.clients_mut()[server.first].flags.set(ClientFlags::PRIMARY, true);
         Follower { link, server }
     }
 
@@ -44,10 +44,10 @@ impl Follower {
             let Value::Array(parts) = command else { panic!("the stream has {command:?}") };
             let command: Vec<_> = parts.iter().map(|part| part.as_bytes().expect("a string").to_vec()).collect();
             ask(&mut self.server, &command);
-            assert_eq!(self.server.engine.stats.errors_total, 0, "{}", command.join(&b' ').escape_ascii());
+            assert_eq!(self.server.engine.stats().errors_total, 0, "{}", command.join(&b' ').escape_ascii());
         }
-        self.server.engine.propagation.bytes.clear();
-        drop(self.server.engine.store.current_mut().take_trash());
+        self.server.take_stream();
+        drop(self.server.engine.store_mut().current_mut().take_trash());
         assert_same_digest(&self.server, primary);
     }
 }

@@ -66,27 +66,27 @@ impl Server {
     pub fn with_config(config: Config, monotonic_ns: fn() -> u64) -> Self {
         crate::watchdog::watch();
         let mut engine = Engine::new(config, 1, monotonic_ns);
-        engine.propagation.enabled = true;
+        engine.apply(engine::status::Status { records: true, ..engine.status().clone() });
         engine.set_time(START_MS);
-        let first = engine.clients.add("127.0.0.1:1".into(), "127.0.0.1:6379".into(), -1, START_MS);
+        let first = engine.clients_mut().add("127.0.0.1:1".into(), "127.0.0.1:6379".into(), -1, START_MS);
         Self { engine, first, listener: None }
     }
 
     /// A further client.
     pub fn client(&mut self) -> ClientKey {
-        let port = self.engine.clients.len() + 1;
-        let now_ms = self.engine.store.now_ms;
-        self.engine.clients.add(format!("127.0.0.1:{port}"), "127.0.0.1:6379".into(), -1, now_ms)
+        let port = self.engine.clients().len() + 1;
+        let now_ms = self.engine.store().now_ms;
+        self.engine.clients_mut().add(format!("127.0.0.1:{port}"), "127.0.0.1:6379".into(), -1, now_ms)
     }
 
     /// Lets a client speak RESP3.
     pub fn speak_v3(&mut self, client: ClientKey) {
-        self.engine.clients[client].out.protocol = Protocol::V3;
+        self.engine.clients_mut()[client].out.protocol = Protocol::V3;
     }
 
     /// Changes settings and makes the engine take them over.
     pub fn configure(&mut self, change: impl FnOnce(&mut Config)) {
-        change(&mut self.engine.config);
+        change(self.engine.config_mut());
         self.engine.apply_config();
     }
 
@@ -115,7 +115,7 @@ impl Server {
 
     /// Takes the bytes that wait for a client.
     pub fn take_output(&mut self, client: ClientKey) -> Vec<u8> {
-        self.engine.clients[client].out.take_flat()
+        self.engine.clients_mut()[client].out.take_flat()
     }
 
     /// Takes the replies that wait for a client.
@@ -178,14 +178,29 @@ impl Server {
 
     /// Lets time pass: milliseconds. Waits whose time is up end.
     pub fn pass(&mut self, ms: i64) {
-        let now_ms = self.engine.store.now_ms + ms;
+        let now_ms = self.engine.store().now_ms + ms;
         self.engine.set_time(now_ms);
         self.engine.end_waits();
     }
 
+    /// Gives the engine a changed status.
+    pub fn change_status(&mut self, change: impl FnOnce(&mut engine::status::Status)) {
+        let mut status = self.engine.status().clone();
+        change(&mut status);
+        self.engine.apply(status);
+    }
+
+    /// The bytes propagated since the last call.
+    pub fn take_stream(&mut self) -> Vec<u8> {
+        let mut stream = Vec::new();
+        self.engine.take_effects(|bytes| stream.extend_from_slice(bytes));
+        self.engine.set_server_memory(0, 0);
+        stream
+    }
+
     /// The commands propagated since the last call, as lines; `SELECT` is left out.
     pub fn effects(&mut self) -> Vec<String> {
-        let bytes = std::mem::take(&mut self.engine.propagation.bytes);
+        let bytes = self.take_stream();
         let lines = values(&bytes).into_iter().map(|command| {
             let Value::Array(words) = command else { panic!("the stream holds commands, not {command:?}") };
             let words: Vec<_> = words.iter().map(|w| w.as_bytes().expect("words are strings")).collect();
@@ -215,12 +230,12 @@ impl Server {
 
     /// How many changes have been counted since the last call.
     pub fn take_dirty(&mut self) -> u64 {
-        std::mem::take(&mut self.engine.stats.dirty)
+        std::mem::take(&mut self.engine.stats_mut().dirty)
     }
 
     /// What `OBJECT ENCODING` says of a container in the first database; nothing for strings and missing keys.
     pub fn encoding(&self, key: &str) -> Option<&'static str> {
-        let entry = self.engine.store.keyspace.db(0).get(key.as_bytes())?;
+        let entry = self.engine.store().keyspace.db(0).get(key.as_bytes())?;
         match entry.value() {
             ValueRef::List(list) => Some(list.encoding()),
             ValueRef::Hash(hash) => Some(hash.encoding()),

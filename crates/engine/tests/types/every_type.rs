@@ -42,7 +42,7 @@ fn filled() -> (Server, Vec<String>) {
 /// The commands that a rewrite of a server's data consists of.
 pub fn rewritten(s: &Server) -> Vec<Vec<Vec<u8>>> {
     let mut file = Vec::new();
-    write_commands(s.engine.store.keyspace.snapshot(), &mut file, &SaveOptions::new(&s.engine, 0, None)).unwrap();
+    write_commands(s.engine.store().keyspace.snapshot(), &mut file, &SaveOptions::new(&s.engine, 0, None)).unwrap();
     let words = |command| match command {
         Value::Array(words) => words.iter().map(|word| word.as_bytes().unwrap().to_vec()).collect(),
         other => panic!("{other:?} is not a command"),
@@ -53,7 +53,7 @@ pub fn rewritten(s: &Server) -> Vec<Vec<Vec<u8>>> {
 #[track_caller]
 pub fn assert_same_digest(s: &Server, peer: &mut Peer) {
     let theirs = String::from_utf8(peer.run(&["DEBUG", "DIGEST"])).unwrap();
-    assert_eq!(format!("+{}\r\n", Digest::of_data(&s.engine.store.keyspace)), theirs);
+    assert_eq!(format!("+{}\r\n", Digest::of_data(&s.engine.store().keyspace)), theirs);
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn exchange_payloads(mut peer: Peer) {
 #[test]
 fn defragmenting_between_writes_changes_neither_the_data_nor_a_snapshot() {
     let ((mut moved, keys), (mut still, _)) = (filled(), filled());
-    let digest = |s: &Server| Digest::of_data(&s.engine.store.keyspace).to_string();
+    let digest = |s: &Server| Digest::of_data(&s.engine.store().keyspace).to_string();
     let (mut pass, mut moves, mut passes, mut frozen) = (Pass::default(), Moves::default(), 0, None);
     for (step, (key, sample)) in keys.iter().zip(SAMPLES.iter().cycle()).cycle().take(8000).enumerate() {
         let request = match step % 97 {
@@ -110,9 +110,9 @@ fn defragmenting_between_writes_changes_neither_the_data_nor_a_snapshot() {
         };
         assert_eq!(moved.run(&request), still.run(&request), "{request}");
         if step == 4000 {
-            frozen = Some((moved.engine.store.keyspace.copy(), digest(&moved)));
+            frozen = Some((moved.engine.store().keyspace.copy(), digest(&moved)));
         }
-        if pass.advance(&mut moved.engine.store.keyspace, &mut moves, || false) {
+        if pass.advance(&mut moved.engine.store_mut().keyspace, &mut moves, || false) {
             (pass, passes) = (Pass::default(), passes + 1);
         }
     }

@@ -14,7 +14,7 @@ fn run_all(s: &mut Server, script: &str) {
 
 fn replica() -> Server {
     let mut s = Server::new();
-    s.engine.clients[s.first].flags.set(ClientFlags::PRIMARY, true);
+    s.engine.clients_mut()[s.first].flags.set(ClientFlags::PRIMARY, true);
     s
 }
 
@@ -54,7 +54,7 @@ fn a_token_expires_after_the_duration_of_its_stream() {
     assert_eq!(s.effects(), ["MULTI", "XADD s 1700000005000-0 f v", "XIDMPRECORD s p a 1700000005000-0", "EXEC"]);
     for (ms, tracked) in [(4999, 1), (1000, 0)] {
         s.pass(ms);
-        s.engine.store.expire_tokens(100);
+        s.engine.store_mut().expire_tokens(100);
         assert!(show(&s.run("XINFO STREAM s")).contains(&format!("\"iids-tracked\", {tracked},")));
     }
 }

@@ -86,13 +86,13 @@ fn a_blocked_consumer_is_told_however_its_group_disappears() {
         let consumer = s.client();
         run(&mut s, "XGROUP CREATE s g $ MKSTREAM");
         s.blocks(consumer, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >");
-        assert_eq!(s.engine.store.keys_awaited_for_changes(), 1);
+        assert_eq!(s.engine.store().keys_awaited_for_changes(), 1);
         run(&mut s, lines);
         s.pass(10);
         run(&mut s, "EXISTS s");
         let expected = if overwrites.contains(&lines) { "-WRONGTYPE" } else { NO_GROUP };
         assert!(s.shown_replies(consumer).concat().starts_with(expected), "{lines}");
-        assert_eq!(s.engine.store.keys_awaited_for_changes(), 0);
+        assert_eq!(s.engine.store().keys_awaited_for_changes(), 0);
     }
 }
 
@@ -119,7 +119,7 @@ fn a_damaged_payload_is_refused_or_is_a_sound_stream() {
     run(&mut s, "XREADGROUP GROUP g b COUNT 1 STREAMS s >; XREADGROUP GROUP g c COUNT 2 STREAMS s >; XDEL s 3");
     let payload = s.run("DUMP s").as_bytes().unwrap().to_vec();
     let (value, footer) = payload.split_at(payload.len() - 10);
-    s.engine.store.skip_checksums = true;
+    s.engine.store_mut().skip_checksums = true;
     let mut restore = |value: &[u8]| {
         show(&s.run_words(s.first, &[&b"RESTORE"[..], b"k", b"0", &[value, footer].concat(), b"REPLACE"]))
     };

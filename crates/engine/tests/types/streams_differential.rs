@@ -156,7 +156,7 @@ impl Run {
                 "{request:?}: the wrong kind of null"
             );
         }
-        for effect in values(&std::mem::take(&mut ours.engine.propagation.bytes)) {
+        for effect in values(&ours.take_stream()) {
             let Value::Array(effect) = effect else { panic!("{effect:?} is not a command") };
             let effect: Vec<_> = effect.iter().map(|word| word.as_bytes().unwrap()).collect();
             assert_ne!(replica.run(&effect)[0], b'-', "an effect of {request:?}");
@@ -178,7 +178,7 @@ impl Run {
 
     fn compare_state(&mut self) {
         let Run { ours, redis, replica } = self;
-        let now_ms = ours.engine.store.now_ms;
+        let now_ms = ours.engine.store().now_ms;
         assert_same_digest(ours, redis);
         assert_same_digest(ours, replica);
         for key in KEYS {

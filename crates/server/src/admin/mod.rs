@@ -149,7 +149,7 @@ impl AdminPort {
                 .filter_map(|query| query.answer(services, engine))
                 .for_each(|rest| self.query_sender.send(rest));
         });
-        engine.store.meter.refresh();
+        engine.store().meter.refresh();
     }
 }
 
@@ -163,12 +163,12 @@ impl Query {
                 let began_ns = monotonic_ns();
                 let is_complete = scrape.advance(services, engine);
                 let took_ns = monotonic_ns().saturating_sub(began_ns);
-                engine.stats.scrape_pauses.add(took_ns);
+                engine.stats_mut().scrape_pauses.add(took_ns);
                 let longest_ns = longest_ns.max(took_ns);
                 if !is_complete {
                     return Some(Self::Scrape { scrape, longest_ns, done });
                 }
-                engine.stats.last_scrape_pause_ns = longest_ns;
+                engine.stats_mut().last_scrape_pause_ns = longest_ns;
                 let _ = done.send(scrape);
             }
         }

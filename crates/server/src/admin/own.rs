@@ -48,10 +48,10 @@ fn login(user: &str, password: &str) -> Option<Login> {
 impl Knowledge {
     /// Copies, on the event loop.
     pub fn of(services: &Services, e: &Engine, process: &Process) -> Self {
-        let config = &e.config;
+        let config = e.config();
         let (user, password) = (config.primaryuser.get(), config.primaryauth.get());
         let name = if user.is_empty() || password.is_empty() { DEFAULT_NAME } else { user.as_bytes() };
-        let reader = e.acl.users.log_in(name, password.as_bytes());
+        let reader = e.acl().users.log_in(name, password.as_bytes());
         // The picture shows no sum over clients, so they are not counted.
         let source = Source { services, e, process, census: &Census::default().into(), reader };
         let mut snapshot = Snapshot::new(Reader::Info, 256);

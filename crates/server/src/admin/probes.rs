@@ -19,7 +19,7 @@ pub struct Probes {
 impl Probes {
     /// Reads the state, on the event loop.
     pub fn of(services: &Services, engine: &Engine) -> Self {
-        let (node, now_ms) = (services.membership.node(), engine.steady_ms);
+        let (node, now_ms) = (services.membership.node(), engine.steady_ms());
         let status = services.membership.status(now_ms);
         // A voter that is not in the list yet serves like any other. Only restarts have to wait for it.
         let obstacles = || services.obstacles(engine).filter(|obstacle| *obstacle != NotReady::NotListed);

@@ -30,7 +30,7 @@ pub fn genpass(e: &mut Engine, a: &Args) -> Result {
     fill_random(&mut bytes);
     let mut digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     digits.truncate((bits as usize).div_ceil(4));
-    e.out.bulk(digits.as_bytes());
+    e.out().bulk(digits.as_bytes());
     Ok(())
 }
 
@@ -58,13 +58,13 @@ impl fmt::Display for AclFileError {
 /// # Errors
 /// The file cannot be read, or some of its lines are invalid.
 pub fn read(e: &Engine) -> std::result::Result<Users, AclFileError> {
-    let name = e.config.aclfile.get();
+    let name = e.config().aclfile.get();
     let text = RealDisk.read(name.as_ref()).map_err(|error| AclFileError::Unreadable(name.into(), error))?;
-    file::parse(name, &text, e.config.plain_default_user(), e.config.terms()).map_err(AclFileError::Lines)
+    file::parse(name, &text, e.config().plain_default_user(), e.config().terms()).map_err(AclFileError::Lines)
 }
 
 fn check_file(e: &Engine) -> Result {
-    if e.config.aclfile.get().is_empty() {
+    if e.config().aclfile.get().is_empty() {
         return Err(Error::fixed(
             "ERR This Redis instance is not configured to use an ACL file. You may want to specify users via the ACL SETUSER command and then issue a CONFIG REWRITE (assuming you have a Redis configuration file set) in order to store users in the Redis configuration.",
         ));
@@ -77,22 +77,22 @@ pub fn load(e: &mut Engine) -> Result {
     check_file(e)?;
     let users = read(e).map_err(|error| Error::new(format!("ERR {error}")))?;
     e.replace_users(users);
-    e.out.ok();
+    e.out().ok();
     Ok(())
 }
 
 /// ACL SAVE.
 pub fn save(e: &mut Engine) -> Result {
     check_file(e)?;
-    let name = e.config.aclfile.get();
+    let name = e.config().aclfile.get();
     // The old file only contributes its comments, so the users are saved even if it cannot be read.
     let old = RealDisk.read(name.as_ref()).unwrap_or_default();
-    if let Err(error) = datafiles::files::replace(Path::new(name), &file::rewrite(&old, &e.acl.users)) {
+    if let Err(error) = datafiles::files::replace(Path::new(name), &file::rewrite(&old, &e.acl().users)) {
         log!(Warning, "Writing the ACL file {name}: {error}");
         return Err(Error::fixed(
             "ERR There was an error trying to save the ACLs. Please check the server logs for more information",
         ));
     }
-    e.out.ok();
+    e.out().ok();
     Ok(())
 }

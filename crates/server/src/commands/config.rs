@@ -24,15 +24,15 @@ pub fn get(e: &mut Engine, a: &Args) -> Result {
                 if matches && (exact || !option.mutability.is_hidden()) {
                     // An option requested by its exact name is returned in the client's spelling.
                     let spelling = if exact { pattern } else { name.as_bytes() };
-                    found.entry(name).or_insert_with(|| (spelling, option.show(&e.config)));
+                    found.entry(name).or_insert_with(|| (spelling, option.show(e.config())));
                 }
             }
         }
     }
-    e.out.map(found.len());
+    e.out().map(found.len());
     for (name, value) in found.into_values() {
-        e.out.bulk(name);
-        e.out.bulk(value.as_bytes());
+        e.out().bulk(name);
+        e.out().bulk(value.as_bytes());
     }
     Ok(())
 }
@@ -67,7 +67,7 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         }
         chosen.push((option, name));
     }
-    let mut next = e.config.clone();
+    let mut next = e.config().clone();
     for (n, (option, name)) in chosen.iter().enumerate() {
         let value = &a[3 + 2 * n];
         let words: Vec<Vec<u8>> = if option.takes_many() {
@@ -97,12 +97,12 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let mut applied: Vec<&OptionSpec> = Vec::new();
     for (option, name) in others.into_iter().chain(sockets) {
         // An unchanged value needs no action.
-        if option.show(&next) == option.show(&e.config) && !option.is(Mark::NamesFile) {
+        if option.show(&next) == option.show(e.config()) && !option.is(Mark::NamesFile) {
             continue;
         }
         if let Err(reason) = apply_outside(services, option.hook, &mut next) {
             // The command is atomic, so the settings applied so far are rolled back.
-            let mut old = e.config.clone();
+            let mut old = e.config().clone();
             for option in applied {
                 if let Err(error) = apply_outside(services, option.hook, &mut old) {
                     log!(Warning, "{} could not be set back: {error}", option.name);
@@ -113,8 +113,8 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         applied.push(option);
     }
     for (option, _) in &chosen {
-        e.config.take(option, &next);
-        e.actions.push_back(Action::SettingChanged(option.hook));
+        e.config_mut().take(option, &next);
+        e.defer(Action::SettingChanged(option.hook));
     }
     e.apply_config();
     if chosen.iter().any(|(option, _)| option.hook == Hook::Voters) {
@@ -125,13 +125,13 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if let Some(driver) = services.mode.cluster_mut() {
         driver.configure(e, &mut services.membership);
     }
-    e.out.ok();
+    e.out().ok();
     Ok(())
 }
 
 fn protected_allowed(e: &mut Engine) -> bool {
     use options::values::Protected;
-    match e.config.enable_protected_configs {
+    match e.config().enable_protected_configs {
         Protected::Yes => true,
         Protected::No => false,
         Protected::Local => crate::listening::is_local(&e.client().addr),
@@ -195,7 +195,7 @@ fn apply_outside(services: &mut Services, hook: Hook, next: &mut options::Config
 /// CONFIG REWRITE. With `all`, options at their default values are written too.
 pub fn rewrite(e: &mut Engine, all: bool) -> Result {
     crate::config::rewrite_file(e, all)?;
-    e.out.ok();
+    e.out().ok();
     Ok(())
 }
 
@@ -215,7 +215,7 @@ pub fn help(e: &mut Engine) -> Result {
 
 /// CONFIG RESETSTAT.
 pub fn reset_stat(services: &mut Services, e: &mut Engine) -> Result {
-    e.stats.reset();
+    e.stats_mut().reset();
     e.reset_slot_stats();
     services.membership.handle(e, member::Event::ResetStats);
     if let Some(driver) = services.mode.cluster_mut() {
@@ -224,8 +224,8 @@ pub fn reset_stat(services: &mut Services, e: &mut Engine) -> Result {
     services.defragmenter.reset_stats();
     (services.persistence.appending.loop_ns, services.persistence.saving.saves) = (0, 0);
     services.freer.counts.reset();
-    e.store.stats = engine::store::StoreStats::default();
-    e.scripts.evicted = 0;
-    e.out.ok();
+    e.store_mut().stats = engine::store::StoreStats::default();
+    e.scripts_mut().evicted = 0;
+    e.out().ok();
     Ok(())
 }

@@ -42,11 +42,11 @@ pub fn stats(services: &mut Services, e: &mut Engine) -> Result {
         ("clients.normal", Bytes(f.clients)),
         ("cluster.links", Bytes(services.mode.cluster().map_or(0, |driver| driver.links().memory_bytes() as u64))),
         ("aof.buffer", Bytes(0)),
-        ("lua.caches", Bytes(e.scripts.cache_memory() as u64)),
-        ("functions.caches", Bytes(e.scripts.functions.memory() as u64)),
+        ("lua.caches", Bytes(e.scripts().cache_memory() as u64)),
+        ("functions.caches", Bytes(e.scripts().functions.memory() as u64)),
     ];
     let databases: Vec<(usize, usize)> = e
-        .store
+        .store()
         .keyspace
         .iter()
         .enumerate()
@@ -72,20 +72,20 @@ pub fn stats(services: &mut Services, e: &mut Engine) -> Result {
         ("fragmentation", Fraction(ratio(f.resident, f.used))),
         ("fragmentation.bytes", Difference(more(f.resident, f.used))),
     ];
-    e.out.map(before.len() + databases.len() + after.len());
-    write_lines(&mut e.out, &before);
+    e.out().map(before.len() + databases.len() + after.len());
+    write_lines(e.out(), &before);
     for (i, bytes) in databases {
-        e.out.bulk(format!("db.{i}").as_bytes());
-        e.out.map(3);
+        e.out().bulk(format!("db.{i}").as_bytes());
+        e.out().map(3);
         // Expiry times are stored in the entries, and there are no slots, so neither has overhead of its own.
         let tables = [
             ("overhead.hashtable.main", Bytes(bytes as u64)),
             ("overhead.hashtable.expires", Bytes(0)),
             ("overhead.hashtable.slot-to-keys", Bytes(0)),
         ];
-        write_lines(&mut e.out, &tables);
+        write_lines(e.out(), &tables);
     }
-    write_lines(&mut e.out, &after);
+    write_lines(e.out(), &after);
     Ok(())
 }
 
@@ -130,13 +130,13 @@ pub fn doctor(services: &mut Services, e: &mut Engine) -> Result {
             text.push_str("Nothing is conspicuous.\n");
         }
     }
-    e.out.verbatim("txt", text.as_bytes());
+    e.out().verbatim("txt", text.as_bytes());
     Ok(())
 }
 
 /// MEMORY MALLOC-STATS.
 pub fn malloc_stats(e: &mut Engine) -> Result {
-    e.out.verbatim("txt", keyspace::memory::report().as_bytes());
+    e.out().verbatim("txt", keyspace::memory::report().as_bytes());
     Ok(())
 }
 
@@ -145,6 +145,6 @@ pub fn purge(e: &mut Engine) -> Result {
     if !keyspace::memory::purge() {
         return Err(Error::fixed("ERR Error purging dirty pages"));
     }
-    e.out.ok();
+    e.out().ok();
     Ok(())
 }

@@ -63,10 +63,10 @@ pub fn migrate(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let timeout = Duration::from_millis(if timeout > 0 { timeout } else { TIMEOUT_MS } as u64);
     let values: Vec<Dump> = keys.into_iter().filter_map(|key| Dump::of(e, key)).collect();
     if values.is_empty() {
-        e.out.simple("NOKEY");
+        e.out().simple("NOKEY");
         return Ok(());
     }
-    let connector = services.encryption.cluster_connector(&e.config);
+    let connector = services.encryption.cluster_connector(e.config());
     let connector = connector.map(|connector| connector.for_host(&String::from_utf8_lossy(&a[1])));
     let destination = Destination {
         host: a[1].into(),

@@ -29,7 +29,7 @@ fn found(services: &mut Services, e: &mut Engine) -> Result {
         return Err(error::LOADING);
     }
     services.membership.change(e, |member, _| member.found()).map_err(|error| Error::new(format!("ERR {error}")))?;
-    e.out.ok();
+    e.out().ok();
     Ok(())
 }
 
@@ -43,7 +43,7 @@ pub fn quorum(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     loop {
         match services.membership.change(e, |member, now| member.answer_peer(now, request)) {
             PeerAnswer::Line(line) => {
-                e.out.simple(&line);
+                e.out().simple(&line);
                 return Ok(());
             }
             PeerAnswer::Error(error) => return Err(Error::new(error.to_string())),
@@ -60,7 +60,7 @@ pub fn introduce(services: &mut Services, e: &mut Engine, state: &[u8]) -> Resul
     let (client, seen_ip, own_ip) = (current(e), seen_ip(e), ip_of(&e.client().laddr));
     let from = Introduction { state, seen_ip: &seen_ip, own_ip: &own_ip, has_right: has_right(e) };
     let answer = services.membership.change(e, |member, now| member.introduce(now, client, from));
-    e.out.simple(&answer.map_err(|error| Error::new(error.to_string()))?);
+    e.out().simple(&answer.map_err(|error| Error::new(error.to_string()))?);
     Ok(())
 }
 
@@ -71,16 +71,16 @@ pub fn force(services: &mut Services, e: &mut Engine, word: Option<&[u8]>) -> Re
         let sightings = services.membership.preview_force().map_err(refused)?;
         let report = services.membership.quorum_report(crate::dispatch::membership::now(e));
         let data = Finding::Data { epoch: report.epoch, offset: services.membership.node().offset() };
-        e.out.array(1 + sightings.len());
-        e.out.bulk(format!("this server {}", if report.can_stand { data } else { Finding::NoData }).as_bytes());
+        e.out().array(1 + sightings.len());
+        e.out().bulk(format!("this server {}", if report.can_stand { data } else { Finding::NoData }).as_bytes());
         for Sighting { address: (host, port), finding } in sightings {
-            e.out.bulk(format!("{host}:{port} {finding}").as_bytes());
+            e.out().bulk(format!("{host}:{port} {finding}").as_bytes());
         }
         return Ok(());
     }
     let (force, suffix) = if word.is_some() { (Force::Anyway, " ANYWAY") } else { (Force::IfAllAnswer, "") };
     services.membership.change(e, |member, now| member.force(now, force)).map_err(refused)?;
     log!(Warning, "REPLICAOF NO ONE FORCE{suffix} (user request from '{}')", e.client().addr);
-    e.out.ok();
+    e.out().ok();
     Ok(())
 }

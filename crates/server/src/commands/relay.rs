@@ -10,7 +10,7 @@ use resp::Args;
 
 /// The connection becomes that client's, unless this server is not the primary or refuses it.
 pub fn introduce(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
-    if e.origin.is_nested() || e.config.is_cluster() {
+    if e.is_nested() || e.config().is_cluster() {
         return Err(Error::fixed("ERR REPLCONF relay is not allowed in a transaction, a script or a cluster"));
     }
     if !e.may_run(&["psync", "?", "-1"]) {
@@ -19,7 +19,7 @@ pub fn introduce(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let introduction = Introduction::parse(&a.iter_from(1).collect::<Vec<_>>()).ok_or(error::SYNTAX)?;
     services.membership.catch_up(e);
     let answer = admit(services, e, introduction);
-    answer.encode(&mut e.out);
+    answer.encode(e.out());
     if matches!(answer, Answer::Relaying { .. }) {
         e.begin_frames();
     }
@@ -28,8 +28,8 @@ pub fn introduce(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
 
 fn admit(services: &Services, e: &mut Engine, introduction: Introduction) -> Answer {
     let Introduction { address, token, lost, group, group_name } = introduction;
-    if e.config.group_name.excludes(group_name.unwrap_or_default().as_bytes()) {
-        return Answer::Later(format!("{} '{}'", relay::OTHER_NAME, e.config.group_name));
+    if e.config().group_name.excludes(group_name.unwrap_or_default().as_bytes()) {
+        return Answer::Later(format!("{} '{}'", relay::OTHER_NAME, e.config().group_name));
     }
     let (membership, run_id) = (&services.membership, services.facts.run_id.clone());
     if group.is_some() && group != membership.group().map(|name| format!("{name:016x}")) {

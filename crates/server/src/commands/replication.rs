@@ -45,7 +45,7 @@ pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         } else if was_replica {
             log!(Notice, "MASTER MODE enabled (user request from '{}')", e.client().addr);
         }
-        e.out.ok();
+        e.out().ok();
         return Ok(());
     }
     let port = match base::num::parse_i64(&a[2]) {
@@ -64,7 +64,7 @@ pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             Notice,
             "REPLICAOF would result into synchronization with the master we are already connected with. No operation performed."
         );
-        e.out.simple("OK Already connected to specified master");
+        e.out().simple("OK Already connected to specified master");
         return Ok(());
     }
     log!(Notice, "REPLICAOF {host}:{port} enabled (user request from '{}')", e.client().addr);
@@ -77,7 +77,7 @@ pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if !e.client().is_sentinel() {
         services.membership.handle(e, Event::OperatorChosePrimary);
     }
-    e.out.ok();
+    e.out().ok();
     Ok(())
 }
 
@@ -86,7 +86,7 @@ pub fn failover(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let refused = |error: FailoverError| Error::new(format!("ERR {error}"));
     if a.len() == 2 && is(&a[1], "abort") {
         services.membership.change(e, |member, now| member.failover(now, None)).map_err(refused)?;
-        e.out.ok();
+        e.out().ok();
         return Ok(());
     }
     let mut request = FailoverRequest::default();
@@ -110,13 +110,13 @@ pub fn failover(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         }
     }
     services.membership.change(e, |member, now| member.failover(now, Some(request))).map_err(refused)?;
-    e.out.ok();
+    e.out().ok();
     Ok(())
 }
 
 /// The member's ID for the current client.
 pub(super) fn current(e: &Engine) -> ReplicaId {
-    replica_id(e, e.current).expect("the client that runs a command is there")
+    replica_id(e, e.current()).expect("the client that runs a command is there")
 }
 
 fn refused(error: SyncError) -> Error {
@@ -124,8 +124,8 @@ fn refused(error: SyncError) -> Error {
 }
 
 /// Unsent replies would end up in the middle of the replication data.
-fn refuse_pending_output(e: &Engine) -> Result {
-    let is_free = e.out.buf.is_empty();
+fn refuse_pending_output(e: &mut Engine) -> Result {
+    let is_free = e.out().buf.is_empty();
     is_free.then_some(()).ok_or(Error::fixed("ERR SYNC and PSYNC are invalid with pending output"))
 }
 
@@ -151,22 +151,23 @@ pub fn psync(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     refuse_while_standing_back(services)?;
     if a.get(3).is_some_and(|word| is(word, "failover")) {
         services.membership.change(e, |member, now| member.take_over(now, &a[1])).map_err(refused)?;
-        log!(Notice, "MASTER MODE enabled (failover request from '{}')", e.logged_client_line(e.current));
+        log!(Notice, "MASTER MODE enabled (failover request from '{}')", e.logged_client_line(e.current()));
     }
     let (client, seen_ip) = (current(e), &seen_ip(e));
     let Some(offset) = base::num::parse_i64(&a[2]) else {
         log!(Warning, "Replica {seen_ip} asks for synchronization but with a wrong offset");
         return Err(error::NOT_INTEGER);
     };
-    let request = SyncRequest { client, seen_ip, id: &a[1], offset, newest_feature: e.store.keyspace.newest_feature() };
+    let request =
+        SyncRequest { client, seen_ip, id: &a[1], offset, newest_feature: e.store().keyspace.newest_feature() };
     match services.membership.change(e, |member, now| member.psync(now, request)).map_err(refused)? {
         PsyncAnswer::Continue(line) => {
-            e.stats.partial_syncs += 1;
-            e.out.simple(&line);
+            e.stats_mut().partial_syncs += 1;
+            e.out().simple(&line);
         }
         PsyncAnswer::FullSync { refused } => {
-            e.stats.partial_sync_refusals += u64::from(refused);
-            e.stats.full_syncs += 1;
+            e.stats_mut().partial_sync_refusals += u64::from(refused);
+            e.stats_mut().full_syncs += 1;
         }
     }
     attached(e);
@@ -183,7 +184,7 @@ pub fn sync(services: &mut Services, e: &mut Engine) -> Result {
     refuse_while_standing_back(services)?;
     let (client, seen_ip) = (current(e), seen_ip(e));
     services.membership.change(e, |member, now| member.sync(now, client, &seen_ip)).map_err(refused)?;
-    e.stats.full_syncs += 1;
+    e.stats_mut().full_syncs += 1;
     attached(e);
     Ok(())
 }
@@ -191,12 +192,12 @@ pub fn sync(services: &mut Services, e: &mut Engine) -> Result {
 /// Marks the current client as a replica.
 fn attached(e: &mut Engine) {
     e.client().flags.set(ClientFlags::REPLICA, true);
-    e.actions.push_back(Action::FeedReplica(e.current));
+    e.defer(Action::FeedReplica(e.current()));
 }
 
 /// The current client's IP address.
 pub(super) fn seen_ip(e: &Engine) -> String {
-    ip_of(&e.clients[e.current].addr)
+    ip_of(&e.clients()[e.current()].addr)
 }
 
 /// The IP address of `ip:port`.
@@ -296,7 +297,7 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             }
             () if is(option, "getack") => {
                 if services.membership.node().is_replica() && e.client().flags.any(ClientFlags::PRIMARY) {
-                    e.actions.push_back(Action::Acknowledge);
+                    e.defer(Action::Acknowledge);
                 }
                 return Ok(());
             }
@@ -305,28 +306,28 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             }
         }
     }
-    e.out.ok();
+    e.out().ok();
     Ok(())
 }
 
 /// Another server tells its `group-name`. If that is not this server's, the connection runs nothing more.
 fn compare_groups(services: &mut Services, e: &mut Engine, name: &[u8]) -> Result {
-    let own = e.config.group_name;
+    let own = e.config().group_name;
     let theirs = GroupName::parse(name).map_err(|error| Error::new(format!("ERR {error}")))?;
     if !own.excludes(name) {
         return Ok(());
     }
-    if services.stranger_logged_ms.is_none_or(|at_ms| e.steady_ms - at_ms >= STRANGER_LOG_MS) {
-        services.stranger_logged_ms = Some(e.steady_ms);
+    if services.stranger_logged_ms.is_none_or(|at_ms| e.steady_ms() - at_ms >= STRANGER_LOG_MS) {
+        services.stranger_logged_ms = Some(e.steady_ms());
         log!(Warning, "Refusing the server at {}: its group-name is '{theirs}', not '{own}'", seen_ip(e));
     }
-    e.close_after_reply(e.current);
+    e.close_after_reply(e.current());
     Err(Error::new(format!("{} its group-name is '{own}', not '{theirs}'", group_name::REFUSAL)))
 }
 
 /// A sentinel that watches this server introduces itself, with the hello that it also publishes.
 fn watched(services: &mut Services, e: &mut Engine, hello: &[u8]) -> Result {
-    if e.config.is_cluster() {
+    if e.config().is_cluster() {
         return Err(Error::fixed("ERR A node of a cluster takes no orders from sentinels"));
     }
     let Ok(hello) = sentinel::Hello::parse(hello) else {
@@ -347,9 +348,9 @@ fn acknowledged(services: &mut Services, e: &mut Engine, offset: i64) {
     let id = current(e);
     services.membership.handle(e, Event::ReplicaAcknowledged(id, offset));
     if let Some(replica) = services.membership.node().replicas().get(id).filter(|replica| replica.is_online()) {
-        e.stats.data_was_late(e.store.now_ms / 1000, replica.lag_ms(e.steady_ms) as u64);
+        e.note_lag(replica.lag_ms(e.steady_ms()) as u64);
     }
-    if e.blocking.awaiting_acknowledgements() > 0 {
+    if e.blocking().awaiting_acknowledgements() > 0 {
         let offsets: Vec<u64> = services.membership.node().replicas().acknowledged().collect();
         e.replicas_acknowledged(&offsets);
     }
@@ -381,7 +382,7 @@ pub fn waitaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             "ERR WAITAOF cannot be used with replica instances. Please also note that writes to replicas are just local and are not propagated.",
         ));
     }
-    if local == 1 && !e.config.appendonly {
+    if local == 1 && !e.config().appendonly {
         return Err(error::AOF_DISABLED);
     }
     let reported = services.membership.await_fsyncs();
@@ -401,21 +402,19 @@ fn wait_for(
     if timeout_ms < 0 {
         return Err(error::TIMEOUT_NEGATIVE);
     }
-    if timeout_ms.checked_add(e.steady_ms).is_none() {
+    if timeout_ms.checked_add(e.steady_ms()).is_none() {
         return Err(Error::fixed("ERR timeout is out of range"));
     }
     // The client's last write may belong to a longer history that a full sync has replaced.
-    let offset = e.client().write_offset.min(e.propagation.end_offset);
+    let offset = e.client().write_offset.min(e.propagation().end_offset);
     let mut wanted = Acknowledgements { offset, replicas, have: 0, local };
-    if wanted.count(services.membership.aof().synced_offset_in(services.membership.node()), reported)
-        || e.origin.is_nested()
-    {
-        wanted.reply(&mut e.out);
+    if wanted.count(services.membership.aof().synced_offset_in(services.membership.node()), reported) || e.is_nested() {
+        wanted.reply(e.out());
         return Ok(());
     }
     e.block_for_replicas(a, wanted, timeout_ms);
-    if wanted.have < replicas && !e.actions.contains(&Action::AskReplicas) {
-        e.actions.push_back(Action::AskReplicas);
+    if wanted.have < replicas && !e.actions().contains(&Action::AskReplicas) {
+        e.defer(Action::AskReplicas);
     }
     Ok(())
 }
@@ -425,25 +424,25 @@ pub fn role(services: &mut Services, e: &mut Engine) -> Result {
     services.membership.catch_up(e);
     if let Some(link) = services.membership.node().link() {
         let (host, port) = link.primary();
-        e.out.array(5);
-        e.out.bulk(b"slave");
-        e.out.bulk(host.as_bytes());
-        e.out.int(i64::from(*port));
-        e.out.bulk(link.state_name().as_bytes());
-        e.out.int(if link.is_up() { services.membership.node().offset() as i64 } else { -1 });
+        e.out().array(5);
+        e.out().bulk(b"slave");
+        e.out().bulk(host.as_bytes());
+        e.out().int(i64::from(*port));
+        e.out().bulk(link.state_name().as_bytes());
+        e.out().int(if link.is_up() { services.membership.node().offset() as i64 } else { -1 });
         return Ok(());
     }
     let replicas = services.membership.node().replicas();
-    e.out.array(3);
-    e.out.bulk(b"master");
-    e.out.int(services.membership.node().offset() as i64);
-    e.out.array(replicas.iter().filter(|(_, replica)| replica.is_online()).count());
+    e.out().array(3);
+    e.out().bulk(b"master");
+    e.out().int(services.membership.node().offset() as i64);
+    e.out().array(replicas.iter().filter(|(_, replica)| replica.is_online()).count());
     for (id, replica) in replicas.iter().filter(|(_, replica)| replica.is_online()) {
         let (ip, port) = replicas.contact(id).map_or(("", 0), |contact| (contact.ip(), contact.port));
-        e.out.array(3);
-        e.out.bulk(ip.as_bytes());
-        e.out.bulk(port.to_string().as_bytes());
-        e.out.bulk(replica.acknowledged().to_string().as_bytes());
+        e.out().array(3);
+        e.out().bulk(ip.as_bytes());
+        e.out().bulk(port.to_string().as_bytes());
+        e.out().bulk(replica.acknowledged().to_string().as_bytes());
     }
     Ok(())
 }

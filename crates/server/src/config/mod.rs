@@ -12,22 +12,22 @@ use persist::Disk;
 
 /// Writes the current options into the configuration file. With `all`, also those that have their defaults.
 pub fn rewrite_file(engine: &Engine, all: bool) -> Result {
-    let Some(path) = engine.config.file.clone() else {
+    let Some(path) = engine.config().file.clone() else {
         return Err(Error::fixed("ERR The server is running without a config file"));
     };
-    if let Some((user, other)) = engine.config.user_overruled(&engine.acl.users) {
+    if let Some((user, other)) = engine.config().user_overruled(&engine.acl().users) {
         return Err(Error::new(format!(
             "ERR Rewriting config file: the line `user {user}` in {other} no longer says what is so, and would count at the next start. Take it out first"
         )));
     }
     let failed = |error: std::io::Error| Error::new(format!("ERR Rewriting config file: {error}"));
     let old = persist::disk::found(RealDisk.read(path.as_ref())).map_err(failed)?.unwrap_or_default();
-    let mut config = engine.config.clone();
+    let mut config = engine.config().clone();
     if config.is_cluster() {
         // A node's primary is in nodes.conf, and the line would stop its next start.
         config.replicaof.0 = None;
     }
-    let new = options::rewrite(&old, &config, &engine.acl.users, all);
+    let new = options::rewrite(&old, &config, &engine.acl().users, all);
     datafiles::files::replace(path.as_ref(), &new).map_err(failed)?;
     log!(Notice, "CONFIG REWRITE executed with success.");
     Ok(())

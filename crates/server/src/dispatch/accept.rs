@@ -16,22 +16,22 @@ const PROTECTED_MODE: &[u8] = b"-DENIED Redis is running in protected mode becau
 /// A connection has come in.
 pub fn accepted(Context { engine, connections, membership, .. }: &mut Context, id: ConnId, socket: Listening) {
     let is_unix = socket == Listening::Unix;
-    engine.stats.connections += 1;
+    engine.stats_mut().connections += 1;
     let (mut addr, laddr) = connections.addresses(id);
     if is_unix {
-        addr = format!("{}:0", as_word(engine.config.unixsocket.get()));
+        addr = format!("{}:0", as_word(engine.config().unixsocket.get()));
     }
-    if connections.len() as i64 >= engine.config.maxclients.get() {
-        engine.stats.refused_connections += 1;
+    if connections.len() as i64 >= engine.config().maxclients.get() {
+        engine.stats_mut().refused_connections += 1;
         return connections.refuse(id, b"-ERR max number of clients reached\r\n");
     }
     if !is_unix && is_protected_from(engine, &addr) {
-        engine.stats.refused_connections += 1;
+        engine.stats_mut().refused_connections += 1;
         return connections.refuse(id, PROTECTED_MODE);
     }
     let fd = connections.net().fd(id);
     if let Some(fd) = fd.filter(|_| !is_unix) {
-        let keepalive = engine.config.tcp_keepalive.get();
+        let keepalive = engine.config().tcp_keepalive.get();
         let set = net::set_nodelay(fd, true)
             .and_then(|()| if keepalive > 0 { net::set_keepalive(fd, keepalive as u64) } else { Ok(()) });
         if let Err(error) = set {
@@ -39,15 +39,14 @@ pub fn accepted(Context { engine, connections, membership, .. }: &mut Context, i
         }
     }
     log!(Verbose, "Accepted {addr}");
-    let key =
-        engine.clients.add(addr, laddr, fd.map_or(-1, |fd| std::os::fd::AsRawFd::as_raw_fd(&fd)), engine.steady_ms);
-    engine.clients[key].flags.set(ClientFlags::UNIX, is_unix);
-    engine.clients[key].takes_shared = true;
+    let key = engine.add_client(addr, laddr, fd.map_or(-1, |fd| std::os::fd::AsRawFd::as_raw_fd(&fd)));
+    engine.clients_mut()[key].flags.set(ClientFlags::UNIX, is_unix);
+    engine.clients_mut()[key].takes_shared = true;
     engine.become_default_user(key);
     connections.add_client(id, key.0);
     match socket {
         Listening::Primary { is_secure } => {
-            engine.clients[key].flags.set(ClientFlags::SESSION, true);
+            engine.clients_mut()[key].flags.set(ClientFlags::SESSION, true);
             if !is_secure {
                 engine.begin_session(key, membership.serving_history(), None);
             }
@@ -59,13 +58,13 @@ pub fn accepted(Context { engine, connections, membership, .. }: &mut Context, i
 
 /// Whether protected mode refuses a client at this address.
 pub fn is_protected_from(engine: &Engine, addr: &str) -> bool {
-    engine.config.protected_mode && engine.acl.users.default_user().is_open() && !is_local(addr)
+    engine.config().protected_mode && engine.acl().users.default_user().is_open() && !is_local(addr)
 }
 
 /// An encrypted connection is ready. Its certificate may name the user.
 pub fn secured(cx: &mut Context, id: ConnId) {
     let Some(key) = cx.key(id) else { return };
-    let Some(client) = cx.engine.clients.get_mut(key) else { return };
+    let Some(client) = cx.engine.clients_mut().get_mut(key) else { return };
     client.flags.set(ClientFlags::TLS, true);
     let is_session = client.flags.any(ClientFlags::SESSION);
     let user = become_certified_user(cx, id, key);
@@ -77,7 +76,7 @@ pub fn secured(cx: &mut Context, id: ConnId) {
 }
 
 fn become_certified_user(cx: &mut Context, id: ConnId, key: ClientKey) -> Option<String> {
-    let names: Option<Vec<String>> = match cx.engine.config.tls_auth_clients_user {
+    let names: Option<Vec<String>> = match cx.engine.config().tls_auth_clients_user {
         TlsAuthClientsUser::Off => None,
         TlsAuthClientsUser::Cn => cx.connections.net_mut().peer(id).map(|peer| peer.common_name.into_iter().collect()),
         TlsAuthClientsUser::Uri => cx.connections.net_mut().peer(id).map(|peer| peer.uris),

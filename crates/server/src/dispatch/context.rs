@@ -43,7 +43,7 @@ pub fn wait_of(engine: &Engine, conn: &Conn, client: &Client) -> Option<Wait> {
         Some(if runs_script { Wait::Script } else { other })
     } else if client.flags.any(ClientFlags::POSTPONED | ClientFlags::MOVING) {
         let is_paused =
-            [Holder::Client, Holder::Sentinel].iter().any(|by| engine.pause.is_held_by(*by, engine.steady_ms));
+            [Holder::Client, Holder::Sentinel].iter().any(|by| engine.pause().is_held_by(*by, engine.steady_ms()));
         Some(if is_paused { Wait::Pause } else { Wait::Turn })
     } else if conn.is_output_full() {
         Some(Wait::Output)
@@ -73,12 +73,14 @@ impl Context<'_> {
     /// Why a connection's next request does not run, if it does not.
     pub fn wait(&self, id: ConnId) -> Option<Wait> {
         let conn = self.connections.get(id)?;
-        wait_of(self.engine, conn, self.engine.clients.get(key_of(conn)?)?)
+        wait_of(self.engine, conn, self.engine.clients().get(key_of(conn)?)?)
     }
 
     /// A client as the log shows it.
     pub fn client_text(&self, id: ConnId) -> String {
-        let Some(client) = self.key(id).and_then(|key| self.engine.clients.get(key)) else { return "(unknown)".into() };
+        let Some(client) = self.key(id).and_then(|key| self.engine.clients().get(key)) else {
+            return "(unknown)".into();
+        };
         let name = String::from_utf8_lossy(&client.name);
         let name = if name.is_empty() { String::new() } else { Private(name).to_string() };
         format!("id={} addr={} laddr={} name={name}", client.id, client.addr, client.laddr)
@@ -89,7 +91,7 @@ impl Context<'_> {
         loop {
             let Some(conn) = self.connections.get_mut(id) else { return };
             let Some(key) = key_of(conn) else { return };
-            let Some(client) = self.engine.clients.get_mut(key) else { return };
+            let Some(client) = self.engine.clients_mut().get_mut(key) else { return };
             let len = client.out.buf.len();
             conn.new_replies = 0;
             if len > 0 {
@@ -122,7 +124,7 @@ impl Context<'_> {
     #[inline]
     fn send_output(&mut self, id: ConnId, key: ClientKey) -> bool {
         let sendable = self.membership.sendable(key.0);
-        let (Some(conn), Some(client)) = (self.connections.get_mut(id), self.engine.clients.get_mut(key)) else {
+        let (Some(conn), Some(client)) = (self.connections.get_mut(id), self.engine.clients_mut().get_mut(key)) else {
             return false;
         };
         if sendable == Some(0) {
@@ -140,8 +142,8 @@ impl Context<'_> {
         }
         // The stream follows an answer to a replica, so the end of that send is waited for.
         let quiet = conn.peer == Peer::Client && !conn.awaits_send();
-        self.engine.stats.net_out += (buf.len() + inserts.len()) as u64;
-        self.engine.stats.writes += 1;
+        self.engine.stats_mut().net_out += (buf.len() + inserts.len()) as u64;
+        self.engine.stats_mut().writes += 1;
         let is_sent = self.send_shared(id, key, buf, inserts, How { quiet, more: false });
         if !is_sent {
             limits::check_output(self, id);
@@ -158,7 +160,7 @@ impl Context<'_> {
     /// The same for a buffer with shared strings in it.
     #[inline]
     fn send_shared(&mut self, id: ConnId, key: ClientKey, buf: Vec<u8>, inserts: Inserts, how: How) -> bool {
-        let (traffic, len) = (&mut self.engine.clients[key].traffic, buf.len() + inserts.len());
+        let (traffic, len) = (&mut self.engine.clients_mut()[key].traffic, buf.len() + inserts.len());
         traffic.sent_bytes += len as u64;
         (traffic.sending_bytes, traffic.sending_shared_bytes) = (len, inserts.len());
         (traffic.sending_capacity, traffic.spare_bytes) = (buf.capacity(), 0);
@@ -172,8 +174,11 @@ impl Context<'_> {
 
     #[inline]
     fn note_sent(&mut self, id: ConnId, key: ClientKey) {
-        let (Some(conn), Some(client)) = (self.connections.get(id), self.engine.clients.get_mut(key)) else { return };
-        client.active_ms = self.engine.steady_ms;
+        let now_ms = self.engine.steady_ms();
+        let (Some(conn), Some(client)) = (self.connections.get(id), self.engine.clients_mut().get_mut(key)) else {
+            return;
+        };
+        client.active_ms = now_ms;
         let traffic = &mut client.traffic;
         (traffic.sending_bytes, traffic.sending_shared_bytes) = (0, 0);
         (traffic.sending_capacity, traffic.spare_bytes) = (0, conn.spare_capacity());
@@ -184,7 +189,7 @@ impl Context<'_> {
     pub fn sent(&mut self, id: ConnId, key: ClientKey) {
         self.note_sent(id, key);
         self.count_memory(id);
-        let has_more = self.engine.clients.get(key).is_some_and(|client| !client.out.buf.is_empty());
+        let has_more = self.engine.clients().get(key).is_some_and(|client| !client.out.buf.is_empty());
         if has_more || self.connections.get(id).is_some_and(Conn::awaits_send) {
             self.connections.touch(id);
         }
@@ -193,7 +198,7 @@ impl Context<'_> {
     /// Counts the memory of a connection's client, where that is limited.
     #[inline]
     pub fn count_memory(&mut self, id: ConnId) {
-        if self.engine.client_memory.is_watched()
+        if self.engine.client_memory().is_watched()
             && let Some(key) = self.key(id)
         {
             self.engine.count_client_memory(key);
@@ -239,7 +244,7 @@ impl Context<'_> {
     /// Closes any connection now, and removes its client.
     pub fn discard(&mut self, id: ConnId) {
         // Before `DEBUG SLEEP` the peer is to see the close.
-        let at_once = self.engine.actions.iter().any(|action| matches!(action, Action::Sleep(_)));
+        let at_once = self.engine.actions().iter().any(|action| matches!(action, Action::Sleep(_)));
         self.connections.close(id, at_once).into_iter().for_each(|slot| self.forget(ClientKey(slot)));
     }
 

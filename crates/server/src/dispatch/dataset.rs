@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 /// The data file's path.
 pub fn data_path(engine: &Engine) -> PathBuf {
-    Path::new(engine.config.dir.get()).join(&engine.config.dbfilename.0)
+    Path::new(engine.config().dir.get()).join(&engine.config().dbfilename.0)
 }
 
 /// What a snapshot's file says besides the data. With the replication ID and offset a restarted server can resume.
@@ -21,14 +21,15 @@ pub fn save_options(engine: &Engine, membership: &Membership) -> SaveOptions {
 /// The event loop has spent the time since `begun_ns` on handing a snapshot to a thread.
 pub fn note_snapshot_pause(engine: &mut Engine, begun_ns: u64) {
     let took_ns = clock::monotonic_ns().saturating_sub(begun_ns);
-    engine.stats.last_snapshot_pause_ns = took_ns;
-    engine.stats.snapshot_pauses.add(took_ns);
+    engine.stats_mut().last_snapshot_pause_ns = took_ns;
+    engine.stats_mut().snapshot_pauses.add(took_ns);
 }
 
 /// Empties all databases for a full sync. Another thread frees what was in them.
 pub fn drop_data(engine: &mut Engine) {
     log!(Notice, "MASTER <-> REPLICA sync: Flushing old data");
-    engine.store.replace_data(engine.store.keyspace.empty_like());
+    let empty = engine.store().keyspace.empty_like();
+    engine.store_mut().replace_data(empty);
     engine.flush_functions();
     engine.flush_notifications();
 }
@@ -43,8 +44,8 @@ pub fn replace_data(engine: &mut Engine, loaded: Loaded, source: &str) {
     log!(Notice, "Done loading RDB, keys loaded: {keys}, keys expired: {expired}, empty keys skipped: {empty}.");
     let (seconds, millis, rate) = (took_ms / 1000, took_ms % 1000, keys * 1000 / took_ms);
     log!(Notice, "DB loaded from {source}: {seconds}.{millis:03} seconds, {rate} keys/s");
-    (engine.stats.loaded_keys, engine.stats.load_expired_keys) = (keys, expired);
-    engine.store.replace_data(loaded.keyspace);
+    (engine.stats_mut().loaded_keys, engine.stats_mut().load_expired_keys) = (keys, expired);
+    engine.store_mut().replace_data(loaded.keyspace);
     engine.replace_functions(loaded.functions);
     engine.flush_notifications();
 }

@@ -49,7 +49,7 @@ fn access(command: Command, hash: u64) -> Access {
 
 /// Whether a client can get nothing unasked but the hellos of sentinels. They must flow while nothing commits.
 pub fn hears_only_hellos(engine: &Engine, key: ClientKey) -> bool {
-    engine.clients.get(key).is_some_and(|client| {
+    engine.clients().get(key).is_some_and(|client| {
         let is_plain = client.out.protocol == resp::Protocol::V2 && !client.flags.any(ClientFlags::MONITOR);
         is_plain && client.subscriptions.is_only_channel(HELLO_CHANNEL)
     })
@@ -69,9 +69,9 @@ fn replies(batch: &Batch<Command>, part: &Part) -> usize {
 /// The connections in `unprompted` have output that answers no request of the batch: a served `BLMOVE`, a slow script, a message.
 pub fn hold_replies(cx: &mut Context, batch: Option<&Batch<Command>>, unprompted: &[ConnId], had_script: bool) {
     let Context { engine, membership, connections, .. } = cx;
-    let Some(mut gate) = membership.commit(engine) else { return engine.store.removals.clear() };
+    let Some(mut gate) = membership.commit(engine) else { return engine.store_mut().removals.clear() };
     let mut has_removals = false;
-    engine.store.removals.drain(|key| {
+    engine.store_mut().removals.drain(|key| {
         has_removals = true;
         gate.removed(key);
     });
@@ -111,13 +111,13 @@ fn is_told_of_removals(engine: &Engine, connections: &Connections, id: ConnId) -
     let Some(key) = connections.get(id).and_then(key_of).filter(|key| !hears_only_hellos(engine, *key)) else {
         return false;
     };
-    engine.clients.get(key).is_some_and(|client| client.flags.any(ClientFlags::PUBSUB) || client.tracking.is_some())
+    engine.clients().get(key).is_some_and(|client| client.flags.any(ClientFlags::PUBSUB) || client.tracking.is_some())
 }
 
 fn hold(gate: &mut Gate, engine: &Engine, connections: &mut Connections, id: ConnId, barrier: ReplyBarrier) {
     let Some(conn) = connections.get_mut(id).filter(|conn| conn.peer == Peer::Client) else { return };
     let Some(key) = key_of(conn) else { return };
-    let Some(out) = engine.clients.get(key).map(|client| &client.out) else { return };
+    let Some(out) = engine.clients().get(key).map(|client| &client.out) else { return };
     let end = out.buf.len();
     if end > conn.old_output {
         let start = std::mem::replace(&mut conn.old_output, end);
@@ -130,7 +130,7 @@ fn hold(gate: &mut Gate, engine: &Engine, connections: &mut Connections, id: Con
 /// closed.
 pub fn refuse(cx: &mut Context, Refused { client, output, closes }: Refused) {
     let (key, error) = (ClientKey(client), cx.membership.aof_error());
-    let (Some(id), Some(client)) = (cx.conn_of(key), cx.engine.clients.get_mut(key)) else { return };
+    let (Some(id), Some(client)) = (cx.conn_of(key), cx.engine.clients_mut().get_mut(key)) else { return };
     // An invalidation may stand beside the reply of a tracking client, and must not be dropped silently.
     let may_have_pushes = client.flags.any(ClientFlags::PUBSUB | ClientFlags::MONITOR | ClientFlags::MULTI)
         || client.tracking.is_some() && client.out.protocol == resp::Protocol::V3;
@@ -138,7 +138,6 @@ pub fn refuse(cx: &mut Context, Refused { client, output, closes }: Refused) {
     client.out.truncate(output.start);
     if !closes {
         client.out.error(error.text());
-        cx.engine.stats.count_error(error.code());
     }
     if let Some(conn) = cx.connections.get_mut(id) {
         conn.old_output = client.out.buf.len();
@@ -147,6 +146,7 @@ pub fn refuse(cx: &mut Context, Refused { client, output, closes }: Refused) {
     if closes {
         return close_in_doubt(cx, id, key);
     }
+    cx.engine.stats_mut().count_error(error.code());
     if !stays_in_step {
         cx.engine.close_after_reply(key);
     }

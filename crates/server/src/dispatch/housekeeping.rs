@@ -8,7 +8,7 @@ use crate::os::log::log;
 use base::restart_timers::Timer;
 use engine::client::{ClientFlags, ClientKey};
 use engine::defrag::Defragmenter;
-use engine::engine::{Engine, Gates};
+use engine::engine::{Conditions, Engine};
 use engine::eviction::Room;
 
 /// How soon the timers run again while more keys are due than one round may remove, milliseconds.
@@ -62,13 +62,13 @@ impl Timers {
 
     /// Removes keys whose time is up, whose slot has left, or for which there is no room. If work is left, the next tick comes sooner.
     pub fn expire_and_evict(&mut self, engine: &mut Engine, is_starting: bool) {
-        let now_ms = engine.steady_ms;
+        let now_ms = engine.steady_ms();
         let has_lost_keys = engine.is_cluster() && engine.drop_more_slots();
         if !expire_keys(engine, is_starting) || has_lost_keys {
             self.next_ms = now_ms + BUSY_TICK_MS;
         }
         // This notices a lowered limit, and memory that no command has taken.
-        if engine.gates.any(Gates::MEMORY) && engine.evict() == Room::Later {
+        if engine.conditions().any(Conditions::MEMORY) && engine.evict() == Room::Later {
             self.next_ms = now_ms + EVICTION_TICK_MS;
         }
     }
@@ -76,12 +76,10 @@ impl Timers {
     /// Runs a slice of active defragmentation.
     pub fn defragment(&mut self, engine: &mut Engine, defragmenter: &mut Defragmenter) {
         let began_ns = monotonic_ns();
-        if let Some(next_ms) =
-            defragmenter.run(engine.steady_ms, &engine.config, &mut engine.store.keyspace, monotonic_ns)
-        {
+        if let Some(next_ms) = engine.defragment(defragmenter) {
             self.next_ms = self.next_ms.min(next_ms);
             let took_ms = monotonic_ns().saturating_sub(began_ns) / 1_000_000;
-            engine.stats.latency_event("active-defrag-cycle", engine.store.now_ms / 1000, took_ms);
+            engine.note_latency("active-defrag-cycle", took_ms);
         }
     }
 }
@@ -99,16 +97,17 @@ impl Round {
     #[inline]
     pub fn after_batch(engine: &Engine, commands_before: u64) -> Self {
         // CONFIG RESETSTAT may have reset the counter.
-        let commands = engine.stats.commands_total.saturating_sub(commands_before);
+        let commands = engine.stats().commands_total.saturating_sub(commands_before);
         // The engine reads the clock after each command anyway.
-        let command_ns = if commands > 0 { engine.tick_ns - engine.time_set_ns } else { 0 };
-        Self { began_ns: engine.time_set_ns, commands, command_ns }
+        let batch_ns = engine.batch_ns();
+        let command_ns = if commands > 0 { batch_ns.end - batch_ns.start } else { 0 };
+        Self { began_ns: batch_ns.start, commands, command_ns }
     }
 
     /// The round is over.
     #[inline]
     pub fn finish(self, engine: &mut Engine) {
-        let (rounds, took_ns) = (&mut engine.stats.rounds, stopwatch_ns().saturating_sub(self.began_ns));
+        let (rounds, took_ns) = (&mut engine.stats_mut().rounds, stopwatch_ns().saturating_sub(self.began_ns));
         rounds.count += 1;
         rounds.durations.add(took_ns);
         rounds.longest_ns = rounds.longest_ns.max(took_ns);
@@ -119,84 +118,81 @@ impl Round {
 
 /// After the commands of a round: notes what has been freed, and writes the invalidations that they caused.
 pub fn before_replies(engine: &mut Engine, freer: &Freer) {
-    let freeing_bytes = freer.counts.pending_bytes();
-    if freeing_bytes != engine.freeing_bytes {
-        // In this order nothing counts that has been freed meanwhile.
-        engine.freeing_bytes = freeing_bytes;
-        engine.store.meter.refresh();
-    }
-    engine.store.keyspace.forget_kept();
+    engine.set_freeing(freer.counts.pending_bytes());
+    engine.store().keyspace.forget_kept();
     engine.broadcast_invalidations();
 }
 
 /// Hands what the round has discarded to the thread that frees.
 pub fn free_trash(engine: &mut Engine, freer: &Freer) {
-    let keyspace = &mut engine.store.keyspace;
+    let is_limited = engine.config().maxmemory.get() > 0;
+    let keyspace = &mut engine.store_mut().keyspace;
     if keyspace.has_trash() {
-        let counts = engine.config.maxmemory.get() > 0 || keyspace.snapshots_alive() > 0;
+        let counts = is_limited || keyspace.snapshots_alive() > 0;
         let bytes = if counts { keyspace.weigh_trash() } else { 0 };
         let trash = keyspace.take_trash();
         let objects = trash.keys();
         freer.free(trash, Size { objects, bytes });
-        engine.freeing_bytes += bytes;
+        engine.add_freeing(bytes);
     }
-    for interpreter in engine.scripts.discarded.drain(..) {
+    while let Some(interpreter) = engine.scripts_mut().discarded.pop() {
         let bytes = interpreter.memory_used();
         freer.free(interpreter, Size { objects: 0, bytes });
-        engine.freeing_bytes += bytes;
+        engine.add_freeing(bytes);
     }
-    for readers in engine.store.tracking.discarded.drain(..) {
+    for readers in engine.store_mut().tracking.discarded.drain(..) {
         freer.free(readers, Size::default());
     }
 }
 
 /// Forgets the expired tokens of streams, and marks the keys whose blocked clients are due.
 pub fn expire_stream_state(engine: &mut Engine) {
-    engine.store.expire_tokens(TOKENS_PER_TICK);
-    engine.store.signal_due();
+    engine.store_mut().expire_tokens(TOKENS_PER_TICK);
+    engine.store_mut().signal_due();
 }
 
 /// Removes keys whose time is up, for a bounded time. Returns false if more are due.
 fn expire_keys(engine: &mut Engine, is_starting: bool) -> bool {
     let started = monotonic_ns();
-    if engine.store.is_replica && !engine.store.frozen {
-        while engine.store.expire_own(EXPIRE_PORTION) == EXPIRE_PORTION && monotonic_ns() - started < EXPIRE_NS {}
+    if engine.store().is_replica && !engine.store().frozen {
+        while engine.store_mut().expire_own(EXPIRE_PORTION) == EXPIRE_PORTION && monotonic_ns() - started < EXPIRE_NS {}
         engine.propagate(0, b"");
     }
-    if engine.store.is_replica || !engine.store.active_expire || !engine.may_remove_keys() || is_starting {
+    if engine.store().is_replica || !engine.store().active_expire || !engine.may_remove_keys() || is_starting {
         return true;
     }
-    let effort = engine.config.active_expire_effort.get() as u64;
+    let effort = engine.config().active_expire_effort.get() as u64;
     let mut all_done = true;
-    for db in 0..engine.store.keyspace.databases() {
+    for db in 0..engine.store().keyspace.databases() {
         // There may be tens of thousands of databases.
-        let data = engine.store.keyspace.db(db);
+        let data = engine.store().keyspace.db(db);
         if data.expires_len() == 0 && data.expiring_hashes() == 0 {
             continue;
         }
         loop {
-            let removed = engine.store.expire_some(db, EXPIRE_PORTION);
+            let removed = engine.store_mut().expire_some(db, EXPIRE_PORTION);
             engine.propagate(db, b"");
             if removed < EXPIRE_PORTION {
                 break;
             }
             if monotonic_ns() - started > EXPIRE_NS * effort {
-                engine.store.stats.expire_cap_reached += 1;
+                engine.store_mut().stats.expire_cap_reached += 1;
                 all_done = false;
                 break;
             }
         }
     }
     let took_ns = monotonic_ns() - started;
-    engine.stats.latency_event("expire-cycle", engine.store.now_ms / 1000, took_ns / 1_000_000);
-    engine.store.stats.expire_ns += took_ns;
+    engine.note_latency("expire-cycle", took_ns / 1_000_000);
+    engine.store_mut().stats.expire_ns += took_ns;
     engine.note_stale_keys(all_done);
     all_done
 }
 
 /// Samples the rates and the peak of memory.
 pub fn sample(engine: &mut Engine) {
-    let stats = &mut engine.stats;
+    let (steady_ms, now_s, used) = (engine.steady_ms(), engine.store().now_ms / 1000, engine.store().meter.used());
+    let stats = engine.stats_mut();
     let rounds = &stats.rounds;
     let counters = [
         stats.commands_total,
@@ -207,10 +203,10 @@ pub fn sample(engine: &mut Engine) {
         rounds.count,
         rounds.durations.nanos,
     ];
-    stats.rates.sample(engine.steady_ms, counters);
-    let used = engine.store.meter.used();
+    stats.rates.sample(steady_ms, counters);
     if used > stats.peak_memory {
-        (stats.peak_memory, stats.peak_memory_at_s) = (used, engine.store.now_ms / 1000);
+        stats.peak_memory = used;
+        stats.peak_memory_at_s = now_s;
     }
 }
 
@@ -218,24 +214,24 @@ pub fn sample(engine: &mut Engine) {
 pub fn each_second(cx: &mut Context, defragmenter: &mut Defragmenter) {
     // The process works in the data folder, which may have been renamed, or removed and created again.
     match std::env::current_dir() {
-        Ok(folder) => cx.engine.config.dir.0 = folder.display().to_string(),
-        Err(_) => _ = std::env::set_current_dir(cx.engine.config.dir.get()),
+        Ok(folder) => cx.engine.config_mut().dir.0 = folder.display().to_string(),
+        Err(_) => _ = std::env::set_current_dir(cx.engine.config().dir.get()),
     }
     close_idle_clients(cx);
     // A client above its soft limit may be sent nothing more, so no send would notice how long it has been there.
-    let over = cx.engine.clients.iter().filter(|(_, client)| client.soft_limit_since_ms.is_some());
+    let over = cx.engine.clients().iter().filter(|(_, client)| client.soft_limit_since_ms.is_some());
     for id in over.filter_map(|(key, _)| cx.conn_of(key)).collect::<Vec<_>>() {
         limits::check_output(cx, id);
     }
     cx.engine.count_all_client_memory();
-    cx.engine.store.meter.refresh();
-    if cx.engine.config.activedefrag {
-        defragmenter.review(cx.engine.steady_ms, &cx.engine.config, keyspace::memory::allocator());
+    cx.engine.store().meter.refresh();
+    if cx.engine.config().activedefrag {
+        defragmenter.review(cx.engine.steady_ms(), cx.engine.config(), keyspace::memory::allocator());
     }
 }
 
 fn close_idle_clients(cx: &mut Context) {
-    let (now_ms, limit_ms) = (cx.engine.steady_ms, cx.engine.config.timeout.get() * 1000);
+    let (now_ms, limit_ms) = (cx.engine.steady_ms(), cx.engine.config().timeout.get() * 1000);
     if limit_ms == 0 {
         return;
     }
@@ -248,12 +244,12 @@ fn close_idle_clients(cx: &mut Context) {
         | ClientFlags::DEBUGGING;
     let idle = cx
         .engine
-        .clients
+        .clients()
         .iter()
         .filter(|(_, client)| !client.flags.any(exempt) && now_ms - client.active_ms > limit_ms);
     for key in idle.map(|(key, _)| key).collect::<Vec<ClientKey>>() {
         if cx.conn_of(key).is_some_and(|id| cx.connections.is_reading(id)) {
-            cx.engine.clients[key].active_ms = now_ms;
+            cx.engine.clients_mut()[key].active_ms = now_ms;
         } else {
             log!(Verbose, "Closing idle client");
             cx.engine.close(key);

@@ -16,26 +16,26 @@ const OUTPUT_PAUSE_BYTES_LIMITED: usize = 64 << 20;
 /// Unsent replies above which a client's further requests wait.
 #[inline]
 pub fn output_pause(engine: &Engine) -> usize {
-    if engine.client_memory.is_limited() { OUTPUT_PAUSE_BYTES_LIMITED } else { OUTPUT_PAUSE_BYTES }
+    if engine.client_memory().is_limited() { OUTPUT_PAUSE_BYTES_LIMITED } else { OUTPUT_PAUSE_BYTES }
 }
 
 /// Whether a connection's unrun input is above `client-query-buffer-limit`.
 #[inline]
 pub fn exceeds_input_limit(engine: &Engine, conn: &Conn) -> bool {
-    conn.input_len() as i64 > engine.config.client_query_buffer_limit.get() && conn.peer != Peer::Primary
+    conn.input_len() as i64 > engine.config().client_query_buffer_limit.get() && conn.peer != Peer::Primary
 }
 
 /// Closes a client whose input is above its limit.
 pub fn close_for_input(cx: &mut Context, id: ConnId) {
     log!(Warning, "Closing client that reached max query buffer length: {}", cx.client_text(id));
-    cx.engine.stats.query_limit_closes += 1;
+    cx.engine.stats_mut().query_limit_closes += 1;
     cx.close(id);
 }
 
 /// Closes a client whose output is above its limit.
 pub fn close_for_output(cx: &mut Context, id: ConnId) {
     log!(Warning, "Client {} scheduled to be closed ASAP for overcoming of output buffer limits.", cx.client_text(id));
-    cx.engine.stats.output_limit_closes += 1;
+    cx.engine.stats_mut().output_limit_closes += 1;
     cx.close(id);
 }
 
@@ -43,7 +43,7 @@ pub fn close_for_output(cx: &mut Context, id: ConnId) {
 pub fn evict_clients(cx: &mut Context) {
     while let Some(key) = cx.engine.next_evicted_client() {
         log!(Notice, "Evicting client: {}", cx.engine.logged_client_line(key));
-        cx.engine.stats.evicted_clients += 1;
+        cx.engine.stats_mut().evicted_clients += 1;
         match cx.conn_of(key) {
             Some(id) => cx.discard(id),
             None => cx.engine.remove_client(key),
@@ -60,7 +60,7 @@ fn hears_of_others(client: &Client) -> bool {
 /// Closes a client instead of beginning to send it more than it may leave unread. Returns whether it did.
 #[inline]
 pub fn exceeds_hard_limit(cx: &mut Context, id: ConnId) -> bool {
-    let limits = &cx.engine.config.client_output_buffer_limit.0;
+    let limits = &cx.engine.config().client_output_buffer_limit.0;
     if limits[0].hard_bytes == 0 && limits[2].hard_bytes == 0 {
         return false;
     }
@@ -70,8 +70,8 @@ pub fn exceeds_hard_limit(cx: &mut Context, id: ConnId) -> bool {
 
 /// Closes a client that leaves more unread than its class may.
 pub fn check_output(cx: &mut Context, id: ConnId) {
-    let (now_ms, limits) = (cx.engine.steady_ms, cx.engine.config.client_output_buffer_limit.0);
-    let Some(client) = cx.key(id).and_then(|key| cx.engine.clients.get_mut(key)) else { return };
+    let (now_ms, limits) = (cx.engine.steady_ms(), cx.engine.config().client_output_buffer_limit.0);
+    let Some(client) = cx.key(id).and_then(|key| cx.engine.clients_mut().get_mut(key)) else { return };
     let unlimited = limits[0].hard_bytes == 0 && limits[0].soft_bytes == 0;
     let limit = match client.class() {
         Class::Normal if unlimited && hears_of_others(client) => limits[2],

@@ -11,7 +11,7 @@ use crate::os::clock;
 use crate::os::log::{self, log};
 use crate::os::process::OomScore;
 use engine::client::{ClientFlags, ClientKey};
-use engine::engine::{Action as EngineAction, Engine, Gates};
+use engine::engine::{Action as EngineAction, Conditions, Engine};
 use engine::error::{self, Error};
 use engine::pause::Holder;
 use engine::rdb::Position;
@@ -47,18 +47,18 @@ impl std::ops::Deref for Membership {
 /// The time as the member wants it.
 #[inline]
 pub fn now(engine: &Engine) -> Now {
-    Now { ms: engine.steady_ms, ns: crate::os::clock::monotonic_ns(), unix_s: engine.store.now_ms / 1000 }
+    Now { ms: engine.steady_ms(), ns: crate::os::clock::monotonic_ns(), unix_s: engine.store().now_ms / 1000 }
 }
 
 /// The name by which the member knows a client.
 pub fn replica_id(engine: &Engine, key: ClientKey) -> Option<ReplicaId> {
-    engine.clients.get(key).map(|client| ReplicaId { number: client.id, slot: key.0 })
+    engine.clients().get(key).map(|client| ReplicaId { number: client.id, slot: key.0 })
 }
 
 /// The client that the member knows by this name, if it is still there.
 pub fn client_of(engine: &Engine, id: ReplicaId) -> Option<ClientKey> {
     let key = ClientKey(id.slot);
-    engine.clients.get(key).filter(|client| client.id == id.number).map(|_| key)
+    engine.clients().get(key).filter(|client| client.id == id.number).map(|_| key)
 }
 
 impl Membership {
@@ -92,7 +92,7 @@ impl Membership {
     /// A round of the event loop begins.
     #[inline]
     pub fn begin_round(&mut self, engine: &mut Engine) {
-        if !self.member.begin_round(engine.steady_ms) {
+        if !self.member.begin_round(engine.steady_ms()) {
             self.handle(engine, Event::RoundBegins);
         }
     }
@@ -104,62 +104,51 @@ impl Membership {
 
     /// The options have changed.
     pub fn configure(&mut self, engine: &mut Engine) {
-        self.handle(engine, Event::Configure(Box::new(config::member::settings(&engine.config))));
+        self.handle(engine, Event::Configure(Box::new(config::member::settings(engine.config()))));
         self.announce(engine);
     }
 
     /// Tells the member where other servers reach it.
     pub fn announce(&mut self, engine: &mut Engine) {
         let (host, port) =
-            (engine.config.replica_announce_ip.get().to_owned(), config::member::announced_port(&engine.config));
+            (engine.config().replica_announce_ip.get().to_owned(), config::member::announced_port(engine.config()));
         self.handle(engine, Event::Quorum(quorum::Event::Address { host, port }));
     }
 
     fn update_member(&mut self, engine: &mut Engine) -> Now {
         let now = now(engine);
-        if let Some(changes) = self.changes_at_stop.take_if(|_| !engine.propagation.is_in_transaction())
-            && engine.stats.dirty != changes
+        if let Some(changes) = self.changes_at_stop.take_if(|_| !engine.propagation().is_in_transaction())
+            && engine.stats().dirty != changes
         {
             // What a transaction changed after it had given up the role is in no log.
             self.member.handle(now, Event::DataDiffers);
         }
-        if !engine.propagation.bytes.is_empty() {
-            // The log is trimmed, and measured, at the end of the round.
-            engine.uncounted_bytes += engine.propagation.read(|bytes| self.member.record(bytes));
-            debug_assert_eq!(self.node().offset(), engine.propagation.end_offset);
-            engine.propagation.clear_bytes();
+        if !engine.propagation().bytes.is_empty() {
+            engine.take_effects(|bytes| self.member.record(bytes));
+            debug_assert_eq!(self.node().offset(), engine.propagation().end_offset);
         }
-        if engine.arrived_record.is_some() {
-            self.take_record(engine, now);
+        if let Some(text) = engine.take_config_entry() {
+            self.member.handle(now, Event::Quorum(quorum::Event::ConfigEntry(text)));
         }
-        let is_paused = engine.gates.any(Gates::PAUSED) && engine.pause.holds_writes(now.ms);
+        let is_paused = engine.conditions().any(Conditions::PAUSED) && engine.pause().holds_writes(now.ms);
         self.member.set_engine_state(EngineState {
             script_suspended: engine.script_suspended(),
             is_paused,
-            is_paused_by_sentinel: is_paused && engine.pause.is_held_by(Holder::Sentinel, now.ms),
+            is_paused_by_sentinel: is_paused && engine.pause().is_held_by(Holder::Sentinel, now.ms),
             stream_db: self.stream_db(engine),
-            has_written: engine.stats.has_written,
+            has_written: engine.stats().has_written,
         });
         now
     }
 
-    #[cold]
-    fn take_record(&mut self, engine: &mut Engine, now: Now) {
-        engine
-            .arrived_record
-            .take()
-            .into_iter()
-            .for_each(|text| self.member.handle(now, Event::Quorum(quorum::Event::ConfigEntry(text))));
-    }
-
     fn update_engine(&mut self, engine: &mut Engine, now: Now) {
-        engine.propagation.end_offset = self.node().offset();
+        engine.set_log_end(self.node().offset());
         if self.stream_client.is_some_and(|(_, attempt)| attempt != self.node().attempt()) {
             self.leave_stream(engine, now);
         }
         let status = self.member.status(now.ms);
         // The text of the error may change while the append-only file fails.
-        if (self.applied != Some(status) || status.has(Reason::AofFailed)) && !engine.config.sentinel {
+        if (self.applied != Some(status) || status.has(Reason::AofFailed)) && !engine.config().sentinel {
             self.apply(engine, now, status);
         }
     }
@@ -180,76 +169,64 @@ impl Membership {
     #[cold]
     fn apply(&mut self, engine: &mut Engine, now: Now, mut status: Status) {
         let is_replica = matches!(status.role, Role::Replica { .. });
-        if status.records && !engine.propagation.enabled {
-            engine.propagation.forget_selected();
-            engine.propagation.enabled = true;
-        } else if !status.records && engine.propagation.enabled {
-            let is_cut = engine.propagation.stop();
-            self.changes_at_stop = engine.propagation.is_in_transaction().then_some(engine.stats.dirty);
+        if !status.records && engine.propagation().enabled {
+            self.changes_at_stop = engine.propagation().is_in_transaction().then_some(engine.stats().dirty);
             // A primary whose stream nobody reads has begun another history anyway.
-            if is_cut && is_replica {
+            if is_replica && engine.propagation().has_pending_commands() {
                 self.member.handle(now, Event::DataDiffers);
                 status = self.member.status(now.ms);
             }
         }
-        engine.propagation.drops_messages = !status.is_shared;
-        engine.propagation.set_keeps_local(status.appends);
-        engine.propagation.followed_db = self.stream_db(engine);
-        engine.store.removals.set_recording(status.appends || status.leads_quorum);
-        engine.fails_sentinel_pings = status.fails_sentinel_pings;
-        engine.set_leads_quorum(status.leads_quorum);
-        engine.config.quorum_voters.0 = status.quorum_voters.into();
-        engine.config.quorum_group.0 = status.quorum_group;
-        engine.aof_is_complete = status.aof_is_complete;
-
-        if engine.config.replicaof.0.as_ref() != self.node().primary() || engine.store.is_replica != is_replica {
-            if is_replica && !engine.store.is_replica {
-                engine.move_sessions(self.node().lineage().history().id.as_str());
-                if engine.config.close_clients_on_demotion {
-                    engine.dismiss_clients();
-                }
-            }
-            if is_replica {
-                engine.dismiss_blocked();
-            }
-            if engine.store.is_replica != is_replica {
-                engine.dismiss_sentinels();
-            }
-            engine.config.replicaof.0 = self.node().primary().cloned();
-            self.apply_oom_score(&engine.config);
+        let follows_another = engine.config().replicaof.0.as_ref() != self.node().primary();
+        let role_changes = follows_another || engine.store().is_replica != is_replica;
+        self.applied = Some(status);
+        engine.apply(self.status_for(engine, status));
+        if role_changes {
+            self.apply_oom_score(engine.config());
         }
-        engine.stats.promotions += u64::from(engine.store.is_replica && !is_replica);
-        engine.store.is_replica = is_replica;
         log::set_role(if is_replica { b'S' } else { b'M' });
+    }
 
-        let before = self.applied.replace(status);
-        let holders: [(Holder, &[Reason]); 3] = [
-            (Holder::Failover, &[Reason::Handover, Reason::LeadershipCheck]),
-            (Holder::Shutdown, &[Reason::Shutdown]),
-            (Holder::SlowReplica, &[Reason::Backpressure]),
-        ];
-        for (holder, reasons) in holders {
-            let holds = |status: Status| reasons.iter().any(|reason| status.has(*reason));
-            match (before.is_some_and(holds), holds(status)) {
-                (false, true) => engine.pause_begin(holder, i64::MAX, true),
-                (true, false) => engine.pause_end(holder),
-                (true, true) | (false, false) => {}
-            }
-        }
-
-        engine.disk_error = if status.has(Reason::AofFailed) { self.aof_error() } else { error::MISCONF };
-        for (gate, is_closed) in [
-            (Gates::READ_ONLY, status.has(Reason::ReadOnly)),
-            (Gates::NO_QUORUM, status.has(Reason::NoQuorum)),
-            (Gates::STALE, status.has(Reason::StaleData)),
-            (Gates::MISCONF, status.has(Reason::AofFailed) || status.has(Reason::SaveFailed)),
-            (Gates::FEW_REPLICAS, status.has(Reason::Fenced) || status.has(Reason::TooFewReplicas)),
-            (Gates::LOADING, status.has(Reason::Loading)),
-            (Gates::ASKING, status.loading == Loading::AwaitingSentinels),
-            (Gates::RECEIVING, matches!(status.loading, Loading::FullSync(_) | Loading::Missing)),
-            (Gates::ASYNC_LOADING, status.loading == Loading::FullSync(OldData::Served)),
+    /// The member's status in the engine's terms.
+    fn status_for(&self, engine: &Engine, status: Status) -> engine::status::Status {
+        let mut pauses = Vec::new();
+        for (holder, holds) in [
+            (Holder::Failover, status.has(Reason::Handover) || status.has(Reason::LeadershipCheck)),
+            (Holder::Shutdown, status.has(Reason::Shutdown)),
+            (Holder::SlowReplica, status.has(Reason::Backpressure)),
         ] {
-            engine.gates.set(gate, is_closed);
+            pauses.extend(holds.then_some(holder));
+        }
+        let mut conditions = Conditions::default();
+        for (condition, holds) in [
+            (Conditions::READ_ONLY, status.has(Reason::ReadOnly)),
+            (Conditions::NO_QUORUM, status.has(Reason::NoQuorum)),
+            (Conditions::STALE, status.has(Reason::StaleData)),
+            (Conditions::MISCONF, status.has(Reason::AofFailed) || status.has(Reason::SaveFailed)),
+            (Conditions::FEW_REPLICAS, status.has(Reason::Fenced) || status.has(Reason::TooFewReplicas)),
+            (Conditions::LOADING, status.has(Reason::Loading)),
+            (Conditions::ASKING, status.loading == Loading::AwaitingSentinels),
+            (Conditions::RECEIVING, matches!(status.loading, Loading::FullSync(_) | Loading::Missing)),
+            (Conditions::ASYNC_LOADING, status.loading == Loading::FullSync(OldData::Served)),
+        ] {
+            conditions.set(condition, holds);
+        }
+        engine::status::Status {
+            is_replica: matches!(status.role, Role::Replica { .. }),
+            primary: self.node().primary().cloned(),
+            replication_id: self.node().lineage().history().id.to_string(),
+            records: status.records,
+            is_shared: status.is_shared,
+            appends: status.appends,
+            aof_is_complete: status.aof_is_complete,
+            followed_db: self.stream_db(engine),
+            leads_quorum: status.leads_quorum,
+            quorum_voters: status.quorum_voters,
+            quorum_group: status.quorum_group,
+            fails_sentinel_pings: status.fails_sentinel_pings,
+            conditions,
+            disk_error: if status.has(Reason::AofFailed) { self.aof_error() } else { error::MISCONF },
+            pauses,
         }
     }
 
@@ -271,7 +248,7 @@ impl Membership {
     pub fn commit(&mut self, engine: &mut Engine) -> Option<Gate<'_>> {
         let now = self.update_member(engine);
         let boot_ms = if self.member.needs_boot_clock() { clock::boot_ms() } else { 0 };
-        self.member.commit(now, member::BootTime::from_ms(boot_ms), &mut engine.propagation.local)
+        self.member.commit(now, member::BootTime::from_ms(boot_ms), engine.local_effects())
     }
 
     /// See [`Member::take_commit_wait_ns`].
@@ -293,24 +270,24 @@ impl Membership {
     /// Bytes of the primary's stream have arrived.
     #[inline]
     pub fn heard_primary(&mut self, engine: &Engine) {
-        self.member.heard_primary(engine.steady_ms);
+        self.member.heard_primary(engine.steady_ms());
     }
 
     /// A command of our primary has run: its bytes go into the log as they came. Those of a transaction wait for its end, so that a
     /// snapshot or a new link can always begin at the end of the log.
     #[inline]
     pub fn receive(&mut self, engine: &mut Engine, raw: &[u8]) {
-        let flags = engine.clients.get(engine.current).map(|client| client.flags).unwrap_or_default();
+        let flags = engine.clients().get(engine.current()).map(|client| client.flags).unwrap_or_default();
         if flags.any(ClientFlags::CLOSING) {
             // The command broke the stream. In the append-only file it would stop the next start.
             return;
         }
         let in_transaction = flags.any(ClientFlags::MULTI);
         self.member.receive(raw, in_transaction);
-        engine.uncounted_bytes += raw.len();
+        engine.add_uncounted(raw.len());
         if !in_transaction {
-            engine.propagation.end_offset = self.node().offset();
-            engine.propagation.followed_db = engine.store.db;
+            engine.set_log_end(self.node().offset());
+            engine.set_followed_db(engine.store().db);
         }
     }
 
@@ -319,7 +296,8 @@ impl Membership {
     /// This client runs the stream of an attempt. The stream has selected `db`, or after a partial resync the database that it had before.
     pub fn attach_stream(&mut self, engine: &mut Engine, key: ClientKey, attempt: u64, db: Option<usize>) {
         let db = db.unwrap_or(self.stream_db);
-        (engine.clients[key].db, engine.propagation.followed_db) = (db, db);
+        engine.clients_mut()[key].db = db;
+        engine.set_followed_db(db);
         self.stream_client = Some((key, attempt));
     }
 
@@ -336,7 +314,7 @@ impl Membership {
     /// The database that the stream has selected, as far as it is applied.
     #[inline]
     fn stream_db(&self, engine: &Engine) -> usize {
-        self.stream_client().and_then(|key| engine.clients.get(key)).map_or(self.stream_db, |client| client.db)
+        self.stream_client().and_then(|key| engine.clients().get(key)).map_or(self.stream_db, |client| client.db)
     }
 
     /// This client has sent what no primary sends. It matters only while the client runs the stream.
@@ -349,7 +327,7 @@ impl Membership {
     /// The bytes of the stream that have arrived and are not applied yet.
     pub fn unapplied_bytes(&self, engine: &Engine) -> u64 {
         self.stream_client()
-            .and_then(|key| engine.clients.get(key))
+            .and_then(|key| engine.clients().get(key))
             .map_or(0, |client| client.traffic.query_bytes as u64)
     }
 
@@ -364,12 +342,15 @@ impl Membership {
     /// Where in the replication stream the data stands, if that is known.
     pub fn position(&self, engine: &Engine) -> Option<Position> {
         // The member has not heard yet that the data may hold half of a transaction.
-        if engine.actions.iter().any(|order| matches!(order, EngineAction::StreamBroken(..))) {
+        if engine.actions().iter().any(|order| matches!(order, EngineAction::StreamBroken(..))) {
             return None;
         }
         let (id, offset) = self.node().lineage().position()?;
-        let db =
-            if self.node().is_replica() { self.stream_db(engine) } else { engine.propagation.selected().unwrap_or(0) };
+        let db = if self.node().is_replica() {
+            self.stream_db(engine)
+        } else {
+            engine.propagation().selected().unwrap_or(0)
+        };
         Some(Position { id: id.to_string(), offset, db, quorum: self.config_entry_text() })
     }
 
@@ -396,12 +377,12 @@ impl Membership {
 
     /// The bytes that the log takes beyond the backlog's size: what slow replicas have still to read.
     pub fn log_beyond_backlog(&self, engine: &Engine) -> usize {
-        self.node().log().memory_bytes().saturating_sub(engine.config.repl_backlog_size.get() as usize)
+        self.node().log().memory_bytes().saturating_sub(engine.config().repl_backlog_size.get() as usize)
     }
 
     /// The memory that `maxmemory` does not count: what slow replicas have still to read, here and in their send buffers.
     pub fn uncounted_bytes(&self, engine: &Engine) -> usize {
-        let clients = self.node().replicas().iter().filter_map(|(id, _)| engine.clients.get(ClientKey(id.slot)));
+        let clients = self.node().replicas().iter().filter_map(|(id, _)| engine.clients().get(ClientKey(id.slot)));
         self.log_beyond_backlog(engine) + clients.map(|client| client.send_buffers()).sum::<usize>()
     }
 

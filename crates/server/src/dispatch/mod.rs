@@ -23,7 +23,7 @@ use crate::os::log::log;
 use crate::os::worker::LoopHandle;
 use context::{key_of, wait_of};
 use engine::client::{ClientFlags, ClientKey, Traffic};
-use engine::engine::{Engine, Flow, Gates};
+use engine::engine::{Conditions, Engine, Flow};
 use engine::host::Host;
 use engine::long_values::{LeftOut, may_leave_out};
 use keyspace::{End, Intents, KeyHash};
@@ -52,12 +52,13 @@ fn first_key<'a>(command: Command, args: &Args<'a>) -> Option<&'a [u8]> {
 /// # Errors
 /// If a thread or its backend cannot be had.
 pub fn start_io_threads(engine: &Engine, net: &mut net::Net, failed: &LoopHandle<String>) -> Result<(), StartError> {
-    let (table, has_own_names, order) = (engine.table, engine.renamed.is_empty(), engine.store.keyspace.order());
+    let (table, has_own_names, order) =
+        (engine.table(), !engine.has_renamed_commands(), engine.store().keyspace.order());
     let resolve = move |args: &Args| -> (Command, u64) {
         let command = table.resolve_plain(args).filter(|_| has_own_names);
         (command, first_key(command, args).map_or(0, |key| order.hash(key)))
     };
-    crate::io::threads::start(net, engine.config.io_thread_count(), resolve, failed)
+    crate::io::threads::start(net, engine.config().io_thread_count(), resolve, failed)
 }
 
 /// See the module's description.
@@ -103,14 +104,15 @@ impl Dispatcher {
     #[inline]
     pub fn received(&mut self, cx: &mut Context, id: ConnId, key: ClientKey, slot: DataSlot) {
         let len = cx.connections.net().data(slot).len() as u64;
-        let Some(client) = cx.engine.clients.get_mut(key) else { return };
+        let Some(client) = cx.engine.clients_mut().get_mut(key) else { return };
         client.traffic.received_bytes += len;
-        cx.engine.stats.reads += 1;
-        if client.flags.any(ClientFlags::PRIMARY) {
-            cx.engine.stats.repl_in += len;
+        let is_primary = client.flags.any(ClientFlags::PRIMARY);
+        cx.engine.stats_mut().reads += 1;
+        if is_primary {
+            cx.engine.stats_mut().repl_in += len;
             cx.membership.heard_primary(cx.engine);
         } else {
-            cx.engine.stats.net_in += len;
+            cx.engine.stats_mut().net_in += len;
         }
         if let Some(unparsed) = cx.connections.receive(id, slot) {
             self.parse(cx, id, unparsed, Some(slot));
@@ -122,7 +124,7 @@ impl Dispatcher {
         let Some(conn) = cx.connections.get(id) else { return };
         let (Some(key), peer, engine) = (key_of(conn), conn.peer, &*cx.engine) else { return };
         let is_over_limit = slot.is_none() && limits::exceeds_input_limit(engine, conn);
-        let Some(client) = engine.clients.get(key) else { return };
+        let Some(client) = engine.clients().get(key) else { return };
         if let Some(wait) = wait_of(engine, conn, client) {
             if is_over_limit {
                 return close_for_input(cx, id);
@@ -134,15 +136,15 @@ impl Dispatcher {
         } else {
             // What our primary has accepted we accept too, up to the length of a whole request.
             let bulk_bytes_max =
-                if peer == Peer::Primary { i64::from(u32::MAX) } else { engine.config.proto_max_bulk_len.get() };
+                if peer == Peer::Primary { i64::from(u32::MAX) } else { engine.config().proto_max_bulk_len.get() };
             let limits = Limits { bulk_bytes_max, authenticated: client.authenticated };
             let first_part = self.batch.parts.len();
             let resolve = |args: &Args| {
                 let command = engine.find_plain(args);
-                (command, first_key(command, args).map_or(0, |key| engine.store.keyspace.hash(key)))
+                (command, first_key(command, args).map_or(0, |key| engine.store().keyspace.hash(key)))
             };
             let has_empty_line = cx.connections.parse(id, slot, limits, &mut self.batch, resolve);
-            let input_bytes_max = engine.config.client_query_buffer_limit.get() as usize;
+            let input_bytes_max = engine.config().client_query_buffer_limit.get() as usize;
             // How far we have read ahead is not the client's doing. What is left after the batch is checked then.
             if is_over_limit && self.longest_request(cx.connections) > input_bytes_max {
                 return close_for_input(cx, id);
@@ -166,10 +168,10 @@ impl Dispatcher {
                 cx.handle(Event::ReplicaAlive(repl::ReplicaId { number: client.id, slot: key.0 }));
             }
             if read > 0 {
-                cx.engine.clients[key].traffic.received_bytes += read as u64;
-                cx.engine.stats.net_in += read as u64;
+                cx.engine.clients_mut()[key].traffic.received_bytes += read as u64;
+                cx.engine.stats_mut().net_in += read as u64;
             }
-            if (slot.is_some() && !has_long_value) || !cx.engine.client_memory.is_watched() {
+            if (slot.is_some() && !has_long_value) || !cx.engine.client_memory().is_watched() {
                 return;
             }
         }
@@ -195,10 +197,10 @@ impl Dispatcher {
         connections: &Connections,
         host: &mut H,
     ) {
-        if engine.client_memory.is_watched() {
-            engine.uncounted_bytes += self.measure(connections);
+        if engine.client_memory().is_watched() {
+            engine.add_uncounted(self.measure(connections));
         }
-        self.was_refused = engine.gates.any(Gates::NO_QUORUM);
+        self.was_refused = engine.conditions().any(Conditions::NO_QUORUM);
         let (total, mut next, mut open) = (self.batch.requests.len(), 0, None);
         while next < total {
             let window_end = (next + WINDOW).min(total);
@@ -226,14 +228,14 @@ impl Dispatcher {
         if open.is_some() {
             engine.end();
         }
-        self.was_refused &= engine.gates.any(Gates::NO_QUORUM);
+        self.was_refused &= engine.conditions().any(Conditions::NO_QUORUM);
         self.has_new_replies = true;
     }
 
     /// The client of a part, if it is still there.
     #[inline]
     fn client_of(&self, engine: &Engine, connections: &Connections, part: usize) -> Option<ClientKey> {
-        key_of(connections.get(self.batch.parts[part].conn)?).filter(|key| engine.clients.get(*key).is_some())
+        key_of(connections.get(self.batch.parts[part].conn)?).filter(|key| engine.clients().get(*key).is_some())
     }
 
     /// Brings what some requests will need into the cache.
@@ -241,9 +243,9 @@ impl Dispatcher {
         let client = self.client_of(engine, connections, self.batch.requests[requests.start].part);
         let window = Window { batch: &self.batch, connections, first: requests.start };
         engine
-            .store
+            .store()
             .keyspace
-            .db(client.map_or(0, |key| engine.clients[key].db))
+            .db(client.map_or(0, |key| engine.clients()[key].db))
             .prefetch(&self.batch.hashes[requests], &window);
     }
 
@@ -264,20 +266,20 @@ impl Dispatcher {
         for (offset, (request, hash)) in batch.requests[requests.clone()].iter().zip(hashes).enumerate() {
             let args = batch.args(bytes, request);
             if let Some(name) = first_key(request.command, &args) {
-                engine.store.hint(name, *hash);
+                engine.store_mut().hint(name, *hash);
             }
             let flow = match if has_values { conn.value_of(request) } else { None } {
                 None => engine.execute(host, request.command, &args),
                 Some(value) => execute_long(engine, host, request.command, &args, value),
             };
-            engine.store.clear_hint();
+            engine.store_mut().clear_hint();
             // What did not run is not ours yet: it is asked for again, or runs when the pause is over.
             if from_primary && !matches!(flow, Flow::Dropped | Flow::Postponed) {
                 host.as_mut().receive(engine, args.raw());
             }
             let i = requests.start + offset;
             let (consumed, is_answered) = match flow {
-                Flow::Done if engine.out.len() < output_pause => continue,
+                Flow::Done if engine.out().len() < output_pause => continue,
                 Flow::Done => (request.next, true),
                 Flow::Blocked => (request.next, false),
                 Flow::Postponed => {
@@ -306,7 +308,7 @@ impl Dispatcher {
     /// Gives postponed requests to the engine again. Those that must wait longer keep their order.
     pub fn resume_postponed(&mut self, cx: &mut Context) {
         for id in std::mem::take(&mut self.postponed) {
-            if let Some(client) = cx.key(id).and_then(|key| cx.engine.clients.get_mut(key)) {
+            if let Some(client) = cx.key(id).and_then(|key| cx.engine.clients_mut().get_mut(key)) {
                 client.flags.set(ClientFlags::POSTPONED, false);
                 cx.connections.resume(id);
             }
@@ -317,8 +319,8 @@ impl Dispatcher {
 
     /// Marks the clients that got output outside their own requests.
     pub fn note_unprompted_output(&mut self, cx: &mut Context) {
-        for key in std::mem::take(&mut cx.engine.dirty_clients) {
-            if let Some(client) = cx.engine.clients.get_mut(key) {
+        for key in cx.engine.take_unprompted_output() {
+            if let Some(client) = cx.engine.clients_mut().get_mut(key) {
                 client.in_dirty_list = false;
             }
             let Some(id) = cx.conn_of(key) else { continue };
@@ -401,7 +403,7 @@ impl Dispatcher {
 
     /// The memory of the batch and of the TLS buffers that `maxmemory` does not count.
     pub fn exempt_bytes(&mut self, engine: &Engine, connections: &Connections) -> usize {
-        if engine.client_memory.is_watched() {
+        if engine.client_memory().is_watched() {
             self.measure(connections);
         }
         self.exempt_bytes
@@ -419,31 +421,32 @@ impl Dispatcher {
 /// Whether a client has replies that the kernel has not taken yet.
 fn is_owed_replies(cx: &Context, id: ConnId) -> bool {
     let Some(conn) = cx.connections.get(id).filter(|conn| conn.peer == Peer::Client) else { return false };
-    let client = key_of(conn).and_then(|key| cx.engine.clients.get(key));
+    let client = key_of(conn).and_then(|key| cx.engine.clients().get(key));
     let has_output = client.is_some_and(|client| !client.out.buf.is_empty());
     conn.is_sending() || has_output
 }
 
 #[inline]
 fn end_part(cx: &mut Context, part: &Part) {
+    let now_ms = cx.engine.steady_ms();
     let id = part.conn;
     let is_output_full = part.is_cut()
         && cx.wait(id).is_none()
         && cx
             .key(id)
-            .and_then(|key| cx.engine.clients.get(key))
+            .and_then(|key| cx.engine.clients().get(key))
             .is_some_and(|c| c.out.len() >= limits::output_pause(cx.engine));
     let Some(conn) = cx.connections.retain_unparsed(part, is_output_full) else { return };
     let (Some(key), is_over_limit) = (key_of(conn), limits::exceeds_input_limit(cx.engine, conn)) else { return };
     let has_script = part.is_cut() && cx.engine.client_of_script() == Some(key);
-    let Some(client) = cx.engine.clients.get_mut(key) else { return };
+    let Some(client) = cx.engine.clients_mut().get_mut(key) else { return };
     if has_script || client.out.buf.len() < conn.old_output {
         // A suspended script takes the earlier replies along, and returns them before its own.
         conn.new_replies += part.answered() + usize::from(std::mem::take(&mut conn.old_output) > 0);
         cx.membership.shift_output(key, None);
     }
     // A part of a request is a sign of life as well.
-    client.active_ms = cx.engine.steady_ms;
+    client.active_ms = now_ms;
     note_input(&mut client.traffic, conn);
     if client.out.buf.is_empty() {
         cx.engine.count_client_memory(key);
@@ -465,7 +468,7 @@ fn protocol_error(cx: &mut Context, id: ConnId, key: ClientKey, error: &resp::Pr
         return cx.membership.stream_broken(cx.engine, key, error.to_string());
     }
     log!(Verbose, "{error} from client: {}", cx.client_text(id));
-    cx.engine.stats.count_error(b"ERR");
+    cx.engine.stats_mut().count_error(b"ERR");
     cx.engine.output_of(key).error(&[&b"ERR Protocol error: "[..], &error.0].concat());
     cx.engine.close_after_reply(key);
 }
@@ -473,7 +476,7 @@ fn protocol_error(cx: &mut Context, id: ConnId, key: ClientKey, error: &resp::Pr
 /// Reports to the engine how much a client has sent that has not run.
 fn count_input(engine: &mut Engine, conn: &Conn) {
     let Some(key) = key_of(conn) else { return };
-    let Some(client) = engine.clients.get_mut(key) else { return };
+    let Some(client) = engine.clients_mut().get_mut(key) else { return };
     note_input(&mut client.traffic, conn);
     engine.count_client_memory(key);
 }

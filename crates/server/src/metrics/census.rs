@@ -38,7 +38,7 @@ impl Census {
 
     /// Counts up to `limit` more clients; returns whether any are left.
     pub fn count(&mut self, e: &Engine, limit: usize) -> bool {
-        let mut clients = e.clients.newer_than(self.last_id);
+        let mut clients = e.clients().newer_than(self.last_id);
         for (key, client) in clients.by_ref().take(limit) {
             self.last_id = client.id;
             let class = client.class();

@@ -40,16 +40,16 @@ impl Figures {
         }
         Self {
             used,
-            peak: used.max(e.stats.peak_memory as u64),
+            peak: used.max(e.stats().peak_memory as u64),
             resident: *process.resident,
             startup: services.facts.startup_memory as u64,
             backlog: (services.membership.node().log().memory_bytes() - beyond) as u64,
             replicas: replicas as u64,
             clients: clients as u64,
-            tables: (e.store.keyspace.iter().map(|db| db.trie().rough_part_bytes()).sum::<usize>()
-                + e.scripts.cache_memory()
-                + e.scripts.functions.memory()) as u64,
-            keys: e.store.keyspace.iter().map(|db| db.len() as u64).sum(),
+            tables: (e.store().keyspace.iter().map(|db| db.trie().rough_part_bytes()).sum::<usize>()
+                + e.scripts().cache_memory()
+                + e.scripts().functions.memory()) as u64,
+            keys: e.store().keyspace.iter().map(|db| db.len() as u64).sum(),
             allocator: *process.allocator,
         }
     }

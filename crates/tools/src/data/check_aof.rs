@@ -89,7 +89,7 @@ pub fn main(args: &[String]) -> ExitCode {
             println!("All AOF files and manifest are valid");
         }
         if options.stats {
-            super::stats::print(&rebuild.replayer.engine().store.keyspace);
+            super::stats::print(&rebuild.replayer.engine().store().keyspace);
         }
         Ok(true)
     })

@@ -1,7 +1,7 @@
 //! Geospatial indexes: sorted sets whose scores encode places (see `grid`).
 
 use super::options::{float, is};
-use super::sorted_sets::{Conditions, add_members};
+use super::sorted_sets::{AddOptions, add_members};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
 use crate::table::Run;
@@ -84,7 +84,7 @@ fn reply_point(out: &mut Out, point: Point) {
 
 /// `GEOADD key [NX | XX] [CH] longitude latitude member [longitude latitude member …]`
 fn geoadd(e: &mut Engine, a: &Args) -> Result {
-    let (mut conditions, mut count_updates, mut first) = (Conditions::default(), false, 2);
+    let (mut conditions, mut count_updates, mut first) = (AddOptions::default(), false, 2);
     for word in a.iter_from(2) {
         match word {
             _ if is(word, "NX") => conditions.only_new = true,

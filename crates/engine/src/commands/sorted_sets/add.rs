@@ -14,7 +14,7 @@ const NOT_A_NUMBER: Error = Error::fixed("ERR resulting score is not a number (N
 
 /// Which changes ZADD is to make.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub struct Conditions {
+pub struct AddOptions {
     pub only_new: bool,
     pub only_old: bool,
     only_greater: bool,
@@ -32,7 +32,7 @@ pub struct Outcome {
     last_score: Option<f64>,
 }
 
-impl Conditions {
+impl AddOptions {
     /// Gives one member its score, as far as the conditions allow.
     #[inline]
     fn apply(self, zset: &mut ZSet, member: &[u8], score: f64, limits: &Limits, outcome: &mut Outcome) -> Result {
@@ -67,7 +67,7 @@ impl Conditions {
 }
 
 /// Gives the members that follow at `first` (score, member, score, member …) their scores.
-fn add(e: &mut Engine, a: &Args, first: usize, conditions: Conditions) -> Result<Outcome> {
+fn add(e: &mut Engine, a: &Args, first: usize, conditions: AddOptions) -> Result<Outcome> {
     // All scores are read before anything is changed; one alone needs no memory for that.
     let (one, many);
     let scores: &[f64] = if a.len() - first == 2 {
@@ -94,7 +94,7 @@ pub fn add_members<'a, M: Iterator<Item = &'a [u8]>>(
     key: &[u8],
     scores: &[f64],
     members: impl Fn() -> M,
-    conditions: Conditions,
+    conditions: AddOptions,
 ) -> Result<Outcome> {
     let limits = e.store.limits;
     let mut outcome = Outcome::default();
@@ -127,7 +127,7 @@ pub fn add_members<'a, M: Iterator<Item = &'a [u8]>>(
 
 /// `ZADD key [NX | XX] [GT | LT] [CH] [INCR] score member [score member …]`
 pub fn zadd(e: &mut Engine, a: &Args) -> Result {
-    let mut conditions = Conditions::default();
+    let mut conditions = AddOptions::default();
     let mut count_updates = false;
     let mut first = 2;
     while let Some(word) = a.get(first) {
@@ -175,7 +175,7 @@ pub fn zincrby(e: &mut Engine, a: &Args) -> Result {
     if ["NX", "XX", "GT", "LT", "CH", "INCR"].iter().any(|option| is(&a[2], option)) {
         return Err(error::SYNTAX);
     }
-    let outcome = add(e, a, 2, Conditions { increment: true, ..Conditions::default() })?;
+    let outcome = add(e, a, 2, AddOptions { increment: true, ..AddOptions::default() })?;
     let score = outcome.last_score.expect("without conditions every member gets its score");
     reply_score(&mut e.out, score);
     Ok(())

@@ -19,7 +19,7 @@ mod random;
 mod range;
 mod range_args;
 
-pub(super) use add::{Conditions, add_members};
+pub(super) use add::{AddOptions, add_members};
 
 /// The handlers of this family.
 pub const COMMANDS: super::Family = &[

@@ -23,7 +23,7 @@ impl Deferred {
         if !engine.script_suspended() || !changes_role_or_data(&action) {
             return Some(action);
         }
-        let loses_writes = matches!(action, Action::Follow { .. } | Action::DropSlots(_)) && !engine.store.is_replica;
+        let loses_writes = matches!(action, Action::Follow { .. } | Action::DropSlots(_)) && !engine.store().is_replica;
         if let Some(client) = engine.client_of_script().filter(|_| loses_writes) {
             // Another node may own the script's keys by now, so its client must not be told of a success.
             engine.close(client);

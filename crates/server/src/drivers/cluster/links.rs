@@ -137,7 +137,7 @@ impl Links {
     /// Closes, connects and sends. Returns the events of the links that have ended by that.
     pub fn flush(&mut self, cx: &mut Context) -> Vec<Event<'static>> {
         self.closing.drain(..).for_each(|conn| cx.discard(conn));
-        let (limit, mut ended) = (cx.engine.config.cluster_link_sendbuf_limit.get() as usize, Vec::new());
+        let (limit, mut ended) = (cx.engine.config().cluster_link_sendbuf_limit.get() as usize, Vec::new());
         for id in std::mem::take(&mut self.touched) {
             let Some(link) = self.all.get_mut(&id) else { continue };
             match link.socket {
@@ -200,7 +200,7 @@ impl Link {
 }
 
 fn connect(cx: &mut Context, address: SocketAddr) -> io::Result<ConnId> {
-    let config = &cx.engine.config;
+    let config = cx.engine.config();
     cx.connections.connect(
         Peer::Node,
         address,

@@ -119,7 +119,7 @@ struct Facts<'a>(&'a Engine, &'a links::Links);
 
 impl cluster::Facts for Facts<'_> {
     fn has_keys(&self) -> bool {
-        !self.0.store.keyspace.iter().all(keyspace::Db::is_empty)
+        !self.0.store().keyspace.iter().all(keyspace::Db::is_empty)
     }
 
     fn has_keys_in(&self, slot: u16) -> bool {
@@ -281,7 +281,7 @@ impl Driver {
 
     /// The options may have changed.
     pub fn configure(&mut self, engine: &mut Engine, membership: &mut Membership) {
-        let settings = config::cluster::settings(&engine.config, self.bus_port);
+        let settings = config::cluster::settings(engine.config(), self.bus_port);
         if settings != self.told.0 {
             self.handle(engine, membership, Event::Settings(&settings));
             self.told.0 = settings;
@@ -299,7 +299,7 @@ impl Driver {
         membership.catch_up(engine);
         self.tell_data(engine, membership);
         self.tell_moves(engine, membership);
-        if is(&args[1], "SYNCSLOTS") && !engine.store.from_primary {
+        if is(&args[1], "SYNCSLOTS") && !engine.store().from_primary {
             return self.sync_slots(engine, membership, args);
         }
         let imports = is(&args[1], "SETSLOT") && args.get(3).is_some_and(|action| is(action, "IMPORTING"));
@@ -309,13 +309,13 @@ impl Driver {
                 "ERR This node has no commit quorum yet: add its replicas before it gets slots, and let them finish their sync",
             ));
         }
-        let (is_primary, client) = (engine.store.from_primary, &engine.clients[engine.current]);
+        let (is_primary, client) = (engine.store().from_primary, &engine.clients()[engine.current()]);
         let (id, is_tls, is_ipv6) = (ClientId(client.id), client.flags.any(ClientFlags::TLS), client.is_ipv6());
-        let client = Some(id).filter(|_| !is_primary && !engine.origin.is_nested());
+        let client = Some(id).filter(|_| !is_primary && !engine.is_nested());
         let (caller, words) = (Caller { client, is_primary, is_tls, is_ipv6 }, args.iter_from(1).collect::<Vec<_>>());
-        let form = replies::Form::of(&self.core, &words, caller, engine.out.protocol);
+        let form = replies::Form::of(&self.core, &words, caller, engine.out().protocol);
         if let Some(bytes) = form.and_then(|form| self.cache.get(form)) {
-            engine.out.raw(bytes);
+            engine.out().raw(bytes);
             return Ok(());
         }
         let setslot = self.core.replicated_setslot(&words, &Facts(engine, &self.links));
@@ -328,10 +328,10 @@ impl Driver {
                 self.act(engine, membership);
                 return Err(Error::new(text));
             }
-            (Answer::Now(reply), Some(form)) => engine.out.raw(self.cache.put(form, &reply)),
-            (Answer::Now(reply), None) => replies::write(&mut engine.out, &reply),
+            (Answer::Now(reply), Some(form)) => engine.out().raw(self.cache.put(form, &reply)),
+            (Answer::Now(reply), None) => replies::write(engine.out(), &reply),
             (Answer::Later, _) => {
-                self.waiting.insert(id, engine.current);
+                self.waiting.insert(id, engine.current());
                 engine.block_for_answer(args);
             }
         }
@@ -341,7 +341,7 @@ impl Driver {
 
     /// Runs or refuses each `SETSLOT` whose wait for the replicas is over, also if its client has left.
     fn finish_setslots(&mut self, engine: &mut Engine, membership: &mut Membership) {
-        while let Some((request, end)) = self.setslots.poll(engine, membership, moment(engine.steady_ms)) {
+        while let Some((request, end)) = self.setslots.poll(engine, membership, moment(engine.steady_ms())) {
             let args = request.words.args();
             let answer = match end {
                 SetSlotOutcome::Acknowledged => {
@@ -375,7 +375,7 @@ impl Driver {
             self.handle(engine, membership, Event::Move(MoveEvent::Job(job, event)));
             return Ok(());
         }
-        if engine.origin.is_nested() || engine.client().class() != engine::client::Class::Normal {
+        if engine.is_nested() || engine.client().class() != engine::client::Class::Normal {
             return Err(Error::fixed("ERR CLUSTER SYNCSLOTS needs a connection of its own"));
         }
         let outcome = self.core.establish(now(), &words).map(|job| self.moves.adopt(engine, job));
@@ -431,7 +431,7 @@ impl Driver {
         if let Reply::Error(text) = reply {
             return Err(Error::new(text));
         }
-        replies::write(&mut engine.out, &reply);
+        replies::write(engine.out(), &reply);
         Ok(())
     }
 
@@ -511,7 +511,7 @@ impl Driver {
 
     /// Runs the core's timers. This follows the reading of the sockets, so that after a stall the pongs that waited count first.
     pub fn tick(&mut self, engine: &mut Engine, membership: &mut Membership) {
-        if self.core.next_deadline().is_some_and(|deadline| deadline <= moment(engine.steady_ms)) {
+        if self.core.next_deadline().is_some_and(|deadline| deadline <= moment(engine.steady_ms())) {
             self.handle(engine, membership, Event::Tick);
         }
     }
@@ -550,7 +550,7 @@ impl Driver {
             Action::Connect { link, ip, port } => self.links.open(link, (ip, port).into()),
             Action::Resolve { id, name } => names::resolve(self.resolver.clone(), id, name),
             Action::Send { link, bytes, class } => {
-                self.links.send(link, bytes, class, engine.config.cluster_link_sendbuf_limit.get() as usize);
+                self.links.send(link, bytes, class, engine.config().cluster_link_sendbuf_limit.get() as usize);
             }
             Action::Close(link) => self.links.close(link),
             Action::Save { id, text } => self.file.save(id, text),
@@ -582,7 +582,7 @@ impl Driver {
 
 /// Begins to read a link. The keep-alive ends links from machines that have vanished, which nobody else would close.
 fn prepare_socket(cx: &mut Context, conn: ConnId) {
-    let seconds = (cx.engine.config.cluster_node_timeout.get() / 500).clamp(3, 3600) as u64;
+    let seconds = (cx.engine.config().cluster_node_timeout.get() / 500).clamp(3, 3600) as u64;
     let result = cx.connections.connected(conn);
     let keep_alive = || cx.connections.net().fd(conn).map_or(Ok(()), |fd| net::set_keepalive(fd, seconds));
     if let Err(error) = result.and_then(|()| keep_alive()) {

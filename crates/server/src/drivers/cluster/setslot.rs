@@ -28,8 +28,8 @@ pub struct SetSlotReplication {
 fn is_understood(engine: &Engine, membership: &Membership) -> bool {
     let replicas = membership.node().replicas();
     let mut contacts = replicas.iter().filter_map(|(id, _)| replicas.contact(id));
-    engine.propagation.enabled
-        && !engine.propagation.drops_messages
+    engine.propagation().enabled
+        && !engine.propagation().drops_messages
         && contacts.all(|contact| contact.data_only || contact.field_format != FieldFormat::Unknown)
 }
 
@@ -39,7 +39,7 @@ pub fn stream(engine: &mut Engine, membership: &mut Membership, words: &[String]
         let words: Vec<&[u8]> = [&b"CLUSTER"[..]].into_iter().chain(words.iter().map(String::as_bytes)).collect();
         let mut bytes = Vec::new();
         resp::encode_command(&mut bytes, words.into_iter());
-        engine.propagation.append_raw(&bytes);
+        engine.propagate_raw(&bytes);
         membership.catch_up(engine);
     }
 }
@@ -57,8 +57,8 @@ impl SetSlotReplication {
         if !is_understood(engine, membership) {
             return false;
         }
-        engine.store.fx.always();
-        engine.propagate(engine.store.db, args.raw());
+        engine.store_mut().fx.always();
+        engine.propagate(engine.store().db, args.raw());
         membership.catch_up(engine);
         let node = membership.node();
         let online: Vec<_> =
@@ -72,14 +72,14 @@ impl SetSlotReplication {
                 online,
                 Request { setslot, caller, words: Kept::new(args) },
             );
-            engine.actions.push_back(Action::AskReplicas);
+            engine.defer(Action::AskReplicas);
         }
         waits
     }
 
     /// The next request whose wait is over.
     pub fn poll(&mut self, engine: &Engine, membership: &Membership, now: u64) -> Option<(Request, SetSlotOutcome)> {
-        self.is_paused = engine.script_suspended() || engine.pause.holds_writes(engine.steady_ms);
+        self.is_paused = engine.script_suspended() || engine.pause().holds_writes(engine.steady_ms());
         if self.is_paused {
             return None;
         }

@@ -19,12 +19,12 @@ const TAG_BYTES_MAX: usize = 100;
 /// The host and port by which a server recognizes its own file. A file copied to another machine with the data names
 /// sentinels that never watched the server there, and that server must not join their group.
 fn identity(engine: &Engine) -> String {
-    let announced = engine.config.replica_announce_ip.get();
+    let announced = engine.config().replica_announce_ip.get();
     let host = match announced.is_empty() {
         true => rustix::system::uname().nodename().to_string_lossy().into_owned(),
         false => announced.to_owned(),
     };
-    format!("{host}:{}", engine.config.any_port())
+    format!("{host}:{}", engine.config().any_port())
 }
 
 /// The files of one server.
@@ -43,7 +43,7 @@ impl Files {
     pub fn of(engine: &Engine) -> Self {
         let identity = identity(engine);
         // Servers of one machine may have the same port on different addresses.
-        let bound = engine.config.bind.0.first().map(|word| word.trim_start_matches('-'));
+        let bound = engine.config().bind.0.first().map(|word| word.trim_start_matches('-'));
         let bound = bound.filter(|word| !["*", "::*", "0.0.0.0", "::", "127.0.0.1", "::1"].contains(word));
         let tag = format!("{identity}{}", bound.map_or(String::new(), |word| format!("-{word}")));
         let tag = tag.replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-");

@@ -23,11 +23,11 @@ pub struct Discovery {
 
 /// What the options and the last run say about this server's role.
 pub fn recall(engine: &Engine) -> Start {
-    let config = &engine.config;
+    let config = engine.config();
     if config.sentinel || config.is_cluster() {
         return Start::default();
     }
-    let recalled = Files::of(engine).recall(engine.steady_ms);
+    let recalled = Files::of(engine).recall(engine.steady_ms());
     Start { follows: config.replicaof.0.clone(), hint: config.sentinel_hint.0.clone(), recalled, ..Start::default() }
 }
 
@@ -39,7 +39,7 @@ impl Discovery {
 
     /// Asks all sentinels at once, each on a thread of its own.
     pub fn ask(&self, cx: &Context, name: &str, sentinels: Vec<HostPort>, limit_ms: i64) {
-        let (config, limit) = (&cx.engine.config, Duration::from_millis(limit_ms as u64));
+        let (config, limit) = (cx.engine.config(), Duration::from_millis(limit_ms as u64));
         let question = Arc::new(Question::new(config, cx.encryption.connector(config), name, limit));
         for sentinel in sentinels {
             let (question, unasked) = (question.clone(), sentinel.clone());

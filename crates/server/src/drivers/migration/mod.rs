@@ -66,7 +66,7 @@ struct Job {
 impl Job {
     /// Notes what has happened to the node's role and to the slot.
     fn review(&mut self, engine: &Engine) {
-        let (is_replica, has_slot) = (engine.store.is_replica, engine.has_slot(self.slot));
+        let (is_replica, has_slot) = (engine.store().is_replica, engine.has_slot(self.slot));
         let had_lost_slot = self.changes.has_lost_slot.fetch_or(!has_slot, Ordering::Relaxed);
         self.changes.is_replaced.fetch_or(is_replica && has_slot && !had_lost_slot, Ordering::Relaxed);
         self.is_overtaken |= is_replica || (had_lost_slot && has_slot);
@@ -100,15 +100,15 @@ impl Migration {
             if exchange.destination.takes_turns {
                 return Err(CANNOT_WAIT);
             }
-            let now_ms = engine.store.now_ms;
+            let now_ms = engine.store().now_ms;
             let outcome = exchange.run(cached, || now_ms);
-            return self.conclude(engine, outcome, !copy).map(|()| engine.out.ok());
+            return self.conclude(engine, outcome, !copy).map(|()| engine.out().ok());
         };
         let (turn, waiter) = exchange.destination.takes_turns.then(|| Turn::new(exchange.timeout)).unzip();
         self.jobs.push(Job {
             hold,
-            client: replica_id(engine, engine.current),
-            db: engine.store.db,
+            client: replica_id(engine, engine.current()),
+            db: engine.store().db,
             slot: slot_of(exchange.values[0].key()),
             copy,
             changes: exchange.changes.clone(),
@@ -142,7 +142,7 @@ impl Migration {
         work: impl FnOnce() -> WorkerEvent + Send + 'static,
         failed: impl FnOnce(&str) -> WorkerEvent + Send + 'static,
     ) {
-        let nice = engine.config.background_nice.get();
+        let nice = engine.config().background_nice.get();
         let work = move |handle: &LoopHandle<_>| {
             let _registered = keyspace::memory::register_thread();
             process::lower_priority(nice);
@@ -200,15 +200,18 @@ impl Migration {
 
     fn finish(&mut self, engine: &mut Engine, job: Job) {
         let Some(outcome) = job.outcome else { return };
-        let outer_db = std::mem::replace(&mut engine.store.db, job.db);
+        let outer_db = std::mem::replace(&mut engine.store_mut().db, job.db);
         // The client may be gone, so no reply makes the commit gate hold the readers of these keys.
-        outcome.moved.iter().for_each(|key| engine.store.removals.note(&engine.store.keyspace, key));
+        let store = engine.store_mut();
+        for key in &outcome.moved {
+            store.removals.note(&store.keyspace, key);
+        }
         let result = self.conclude(engine, *outcome, !job.copy && !job.is_overtaken);
         engine.propagate_apart();
-        engine.store.db = outer_db;
+        engine.store_mut().db = outer_db;
         engine.release(job.hold);
         let Some(client) = job.client.and_then(|id| client_of(engine, id)) else { return };
-        engine.clients[client].write_offset = engine.propagation.end_offset;
+        engine.clients_mut()[client].write_offset = engine.propagation().end_offset;
         match if job.is_overtaken && !job.copy { Err(OVERTAKEN) } else { result } {
             Ok(()) => engine.answer(client, resp::Out::ok),
             Err(error) => _ = engine.unblock_with(client, Some(&error)),
@@ -217,11 +220,11 @@ impl Migration {
 
     fn conclude(&mut self, engine: &mut Engine, outcome: Outcome, deletes: bool) -> Result {
         if let Some((destination, connection)) = outcome.connection
-            && let Some(lease) = Lease::take(&engine.config)
+            && let Some(lease) = Lease::take(engine.config())
             // Idle connections must leave room for one full sync.
-            && let [Some(_), Some(_)] = [Lease::take(&engine.config), Lease::take(&engine.config)]
+            && let [Some(_), Some(_)] = [Lease::take(engine.config()), Lease::take(engine.config())]
         {
-            self.targets.keep(destination, connection, lease, engine.steady_ms);
+            self.targets.keep(destination, connection, lease, engine.steady_ms());
         }
         if deletes {
             delete(engine, &outcome.moved);
@@ -232,13 +235,13 @@ impl Migration {
 
 /// Holds the keys of these values, if a thread is to send them.
 fn hold(engine: &mut Engine, Exchange { values, destination, .. }: &Exchange) -> Option<(HoldId, Lease)> {
-    let socket = engine.is_cluster().then(|| Lease::take(&engine.config))??;
+    let socket = engine.is_cluster().then(|| Lease::take(engine.config()))??;
     let bytes = values.iter().map(Dump::bytes).sum();
     Some((engine.hold_for_migration(values.iter().map(Dump::key), bytes, destination.takes_turns)?, socket))
 }
 
 fn delete(engine: &mut Engine, keys: &[Box<[u8]>]) {
-    let (store, mut words) = (&mut engine.store, vec![&b"DEL"[..]]);
+    let (store, mut words) = (engine.store_mut(), vec![&b"DEL"[..]]);
     for key in keys {
         if store.delete(key) {
             store.changed(Classes::GENERIC, "del", key, 1);

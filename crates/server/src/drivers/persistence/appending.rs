@@ -80,9 +80,9 @@ pub fn location(config: &Config) -> Location {
 
 /// The file has begun to fail.
 pub fn failed(engine: &mut Engine, membership: &Membership) {
-    engine.stats.latency_fault("aof-error", engine.store.now_ms / 1000);
+    engine.note_fault("aof-error");
     // A script that has begun to write runs to its end, but its reply must not pass for a promise.
-    let promises = engine.config.appendfsync == AppendFsync::Always && !membership.node().is_replica();
+    let promises = engine.config().appendfsync == AppendFsync::Always && !membership.node().is_replica();
     if let Some(key) = engine.client_of_script().filter(|_| promises) {
         engine.close(key);
     }
@@ -115,20 +115,20 @@ impl Appending {
 
     /// Reports a job that has ended, and has the member append what is due.
     pub fn append(&mut self, engine: &mut Engine, membership: &mut Membership) {
-        let now_s = engine.store.now_ms / 1000;
+        let now_s = engine.store().now_ms / 1000;
         if let Some(Finished { outcome, sync_ns }) = self.finished.take() {
             membership.handle(engine, Event::JobDone { outcome, sync_ns });
             if let Some(sync_ns) = sync_ns {
                 self.last_sync_ns = Some(sync_ns);
-                engine.stats.fsyncs.add(sync_ns);
+                engine.stats_mut().fsyncs.add(sync_ns);
                 let event =
-                    if engine.config.appendfsync == AppendFsync::Always { "aof-fsync-always" } else { "aof-fsync" };
-                engine.stats.latency_event(event, now_s, sync_ns / 1_000_000);
+                    if engine.config().appendfsync == AppendFsync::Always { "aof-fsync-always" } else { "aof-fsync" };
+                engine.stats_mut().latency_event(event, now_s, sync_ns / 1_000_000);
             }
         }
         let began_ns = monotonic_ns();
         membership.handle(engine, Event::Append);
-        engine.stats.latency_event("aof-write", now_s, monotonic_ns().saturating_sub(began_ns) / 1_000_000);
+        engine.stats_mut().latency_event("aof-write", now_s, monotonic_ns().saturating_sub(began_ns) / 1_000_000);
     }
 
     /// Whether a job has ended on this thread since the last append. With `waits`, or on the other one.
@@ -160,9 +160,9 @@ impl Appending {
             Action::Run(job) if job.is_sync() && self.syncs_inline(membership, connections) => {
                 self.finished = Some(self.directory.run(job));
             }
-            Action::Run(job) => self.send_job(&engine.config, job),
+            Action::Run(job) => self.send_job(engine.config(), job),
             Action::Snapshot { position, rdb } => {
-                engine.propagation.forget_selected();
+                engine.begin_log_reader();
                 let mut base = Base::new(engine, rdb, position.and(membership.position(engine)));
                 self.cancel = Arc::default();
                 base.options.cancel = Some(self.cancel.clone());
@@ -209,7 +209,7 @@ impl Appending {
         let begun_ns = monotonic_ns();
         let base = self.base.take().expect("the snapshot comes before its file");
         let (processors, nice) =
-            (engine.config.aof_rewrite_cpulist.get().to_owned(), engine.config.background_nice.get());
+            (engine.config().aof_rewrite_cpulist.get().to_owned(), engine.config().background_nice.get());
         let work = move |handle: &LoopHandle<_>| {
             process::bind_to_processors(&processors);
             let _registered = keyspace::memory::register_snapshot_reader();

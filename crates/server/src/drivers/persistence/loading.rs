@@ -235,7 +235,7 @@ pub struct Loading {
 
 impl Loading {
     pub(super) fn new(engine: &Engine, threads: LoopHandle<WorkerEvent>) -> Self {
-        Self { threads, data: None, since_ms: engine.store.now_ms, progress: Arc::default(), lacks_position: false }
+        Self { threads, data: None, since_ms: engine.store().now_ms, progress: Arc::default(), lacks_position: false }
     }
 
     pub(super) fn begin(
@@ -245,17 +245,17 @@ impl Loading {
         directory: &SharedDirectory,
         cuts_to_mark: bool,
     ) {
-        let (path, appends) = (data_path(engine), engine.config.appendonly);
-        if engine.config.sentinel || !appends && is_missing(&path) {
+        let (path, appends) = (data_path(engine), engine.config().appendonly);
+        if engine.config().sentinel || !appends && is_missing(&path) {
             return membership.handle(engine, Event::Loaded(Box::default()));
         }
-        let mut options = LoadOptions::from_config(&engine.config, engine.store.now_ms);
+        let mut options = LoadOptions::from_config(engine.config(), engine.store().now_ms);
         options.name_expired = true;
         options.threads = builder_threads();
         // A primary's stream may still extend the life of an expired key. A primary removes such keys, and propagates that.
         options.keep_expired = appends || membership.node().is_replica() || membership.is_asking_sentinels();
         log!(Notice, "Loading DB in memory...");
-        let (config, directory, progress) = (engine.config.clone(), directory.clone(), self.progress.clone());
+        let (config, directory, progress) = (engine.config().clone(), directory.clone(), self.progress.clone());
         let (running, ended) = std::sync::mpsc::channel::<()>();
         let work = move |handle: &LoopHandle<_>| {
             let (_registered, _running) = (keyspace::memory::register_thread(), running);
@@ -307,10 +307,10 @@ impl Loading {
         let expired = std::mem::take(&mut loaded.expired_names);
         dataset::replace_data(engine, loaded, "disk");
         // Replicas that resume from the file's position still have the keys that expired before it was loaded.
-        if engine.propagation.enabled {
+        if engine.propagation().enabled {
             for (db, key) in &expired {
-                let word = engine.store.expire_word;
-                engine.store.fx.rewrite(*db, &[word, key]);
+                let word = engine.store().expire_word;
+                engine.store_mut().fx.rewrite(*db, &[word, key]);
                 engine.propagate(*db, b"");
             }
         }
@@ -326,7 +326,7 @@ pub(super) fn explain(engine: &Engine, error: LoadError) {
             log!(
                 Warning,
                 "The data files in {} are unchanged and may well be intact. Open them with the server that wrote them",
-                engine.config.dir.get()
+                engine.config().dir.get()
             );
         }
         LoadError::Aof(error) => {
@@ -338,9 +338,9 @@ pub(super) fn explain(engine: &Engine, error: LoadError) {
                 );
             }
             if matches!(error, AofError::Damaged { .. }) {
-                let location = appending::location(&engine.config);
+                let location = appending::location(engine.config());
                 let listed = Some(location.manifest()).filter(|path| !is_missing(path));
-                let file = Path::new(engine.config.dir.get()).join(listed.unwrap_or(location.single_file()));
+                let file = Path::new(engine.config().dir.get()).join(listed.unwrap_or(location.single_file()));
                 log!(
                     Warning,
                     "The files are unchanged. To drop everything from the damage on, keeping a copy: rekindle check-aof --fix {}",
@@ -389,9 +389,9 @@ pub fn reload_aof(engine: &mut Engine) -> Result<(), Error> {
 }
 
 fn replay_files(engine: &mut Engine) -> Result<(), AofError> {
-    let location = appending::location(&engine.config);
+    let location = appending::location(engine.config());
     let manifest = Manifest::read(&RealDisk, &location.manifest())?;
-    let mut rebuild = Rebuild::new(&engine.config, engine.store.now_ms, &|_| {});
+    let mut rebuild = Rebuild::new(engine.config(), engine.store().now_ms, &|_| {});
     for (path, file) in aof::open_listed(&RealDisk, &location.dir, &manifest)? {
         let scan = aof::read_file(&file, &path, &mut rebuild, &mut Archive::default())?;
         if scan.end != End::Whole {
@@ -404,7 +404,7 @@ fn replay_files(engine: &mut Engine) -> Result<(), AofError> {
         }
     }
     dataset::replace_data(engine, rebuild.replayer.finish(), "disk");
-    engine.stats.dirty = 0;
+    engine.stats_mut().dirty = 0;
     log!(Notice, "Append Only File loaded by DEBUG LOADAOF");
     Ok(())
 }

@@ -38,7 +38,7 @@ pub enum WorkerEvent {
 
 /// A file that the start would load data from, if there is one.
 pub fn find_data(engine: &Engine) -> Option<PathBuf> {
-    let aof = appending::location(&engine.config);
+    let aof = appending::location(engine.config());
     [data_path(engine), aof.manifest(), aof.single_file()].into_iter().find(|path| RealDisk.stat(path).is_ok())
 }
 
@@ -58,7 +58,7 @@ impl Persistence {
         Self {
             loading: Loading::new(engine, threads.clone()),
             saving: Saving::new(engine, threads.clone(), freer.clone()),
-            appending: Appending::new(&engine.config, threads.clone(), freer.clone()),
+            appending: Appending::new(engine.config(), threads.clone(), freer.clone()),
         }
     }
 

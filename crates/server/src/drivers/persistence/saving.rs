@@ -66,9 +66,9 @@ impl Saving {
             number: 0,
             is_scheduled: false,
             last_failed: false,
-            last_save_ms: engine.steady_ms,
+            last_save_ms: engine.steady_ms(),
             last_try_ms: 0,
-            last_save_s: engine.store.now_ms / 1000,
+            last_save_s: engine.store().now_ms / 1000,
             last_took_s: -1,
             saves: 0,
             _claim: claim_data_file(engine),
@@ -93,7 +93,7 @@ impl Saving {
 
     /// The data is on the disk, or has just come from there.
     pub(super) fn note_saved(&mut self, engine: &Engine) {
-        (self.last_save_s, self.last_save_ms) = (engine.store.now_ms / 1000, engine.steady_ms);
+        (self.last_save_s, self.last_save_ms) = (engine.store().now_ms / 1000, engine.steady_ms());
     }
 
     // On this thread.
@@ -108,11 +108,11 @@ impl Saving {
         }
         membership.catch_up(engine);
         let (options, path) = (dataset::save_options(engine, membership), data_path(engine));
-        let result = save_snapshot(engine.store.keyspace.snapshot(), &options, &path, &temporary_path(&path, None));
-        self.last_try_ms = engine.steady_ms;
+        let result = save_snapshot(engine.store().keyspace.snapshot(), &options, &path, &temporary_path(&path, None));
+        self.last_try_ms = engine.steady_ms();
         match &result {
             Ok(()) => {
-                engine.stats.dirty = 0;
+                engine.stats_mut().dirty = 0;
                 self.saved(engine, membership);
             }
             // The caller gets the error. As in Redis, only a failed background save makes the server refuse writes.
@@ -150,17 +150,18 @@ impl Saving {
     /// halfway through.
     pub fn start(&mut self, engine: &mut Engine, membership: &mut Membership, thread: Option<worker::Reserved>) {
         let cancel = Arc::<CancelToken>::default();
-        let running = Running { since_ms: engine.steady_ms, cancel: cancel.clone(), dirty: engine.stats.dirty };
+        let running = Running { since_ms: engine.steady_ms(), cancel: cancel.clone(), dirty: engine.stats().dirty };
         self.set(engine, membership, Some(running), self.last_failed);
-        (self.last_try_ms, self.is_scheduled, self.number) = (engine.steady_ms, false, self.number + 1);
+        (self.last_try_ms, self.is_scheduled, self.number) = (engine.steady_ms(), false, self.number + 1);
         // A FLUSHALL of this batch is in the snapshot already.
-        engine.actions.retain(|order| !matches!(order, Action::Flushed));
+        engine.withdraw(&Action::Flushed);
         let (number, path, mut options) = (self.number, data_path(engine), dataset::save_options(engine, membership));
         options.cancel = Some(cancel);
         let begun_ns = clock::monotonic_ns();
-        let snapshot = engine.store.keyspace.snapshot();
+        let snapshot = engine.store().keyspace.snapshot();
         log!(Notice, "Background saving started by thread rk-save");
-        let (processors, nice) = (engine.config.bgsave_cpulist.get().to_owned(), engine.config.background_nice.get());
+        let (processors, nice) =
+            (engine.config().bgsave_cpulist.get().to_owned(), engine.config().background_nice.get());
         let temporary = temporary_path(&path, Some(number));
         let left_over = temporary.clone();
         let work = move |handle: &LoopHandle<_>| {
@@ -184,7 +185,7 @@ impl Saving {
 
     /// No thread could be started for a background save.
     pub fn could_not_start(&mut self, engine: &mut Engine, membership: &mut Membership) {
-        self.last_try_ms = engine.steady_ms;
+        self.last_try_ms = engine.steady_ms();
         self.set(engine, membership, None, true);
     }
 
@@ -200,10 +201,10 @@ impl Saving {
         self.last_took_s = (took_ms / 1000) as i64;
         if let Some(error) = error {
             self.set(engine, membership, None, true);
-            engine.stats.latency_fault("rdb-error", engine.store.now_ms / 1000);
+            engine.note_fault("rdb-error");
             log!(Warning, "Background saving error: {error}");
         } else {
-            engine.stats.dirty = engine.stats.dirty.saturating_sub(*dirty);
+            engine.stats_mut().dirty = engine.stats().dirty.saturating_sub(*dirty);
             self.saved(engine, membership);
             log!(Notice, "Background saving terminated with success");
         }
@@ -238,11 +239,11 @@ impl Saving {
         if self.is_scheduled {
             return self.begin(engine, membership);
         }
-        let (now_ms, dirty) = (engine.steady_ms, engine.stats.dirty);
+        let (now_ms, dirty) = (engine.steady_ms(), engine.stats().dirty);
         let may_retry = !self.last_failed || now_ms - self.last_try_ms > RETRY_MS;
         let since_s = (now_ms - self.last_save_ms) / 1000;
         let due =
-            engine.config.save.0.iter().find(|(seconds, changes)| dirty >= (*changes).max(1) && since_s > *seconds);
+            engine.config().save.0.iter().find(|(seconds, changes)| dirty >= (*changes).max(1) && since_s > *seconds);
         if let Some((seconds, changes)) = due.filter(|_| may_retry) {
             log!(Notice, "{changes} changes in {seconds} seconds. Saving...");
             self.begin(engine, membership);
@@ -254,7 +255,7 @@ impl Saving {
     /// After FLUSHALL a save of the old data is useless. With save points the file is replaced at once, so that a restart does not bring
     /// the old data back.
     pub fn flushed(&mut self, engine: &mut Engine, membership: &mut Membership) {
-        let (has_points, is_cancelled) = (!engine.config.save.0.is_empty(), self.cancel_and_log(engine, membership));
+        let (has_points, is_cancelled) = (!engine.config().save.0.is_empty(), self.cancel_and_log(engine, membership));
         // Half of a script must not be in a file, and a save that cannot be cancelled is followed by another.
         if engine.script_suspended() || !is_cancelled {
             self.is_scheduled |= has_points;
@@ -275,7 +276,7 @@ impl Saving {
 
     /// A full sync has put its data straight into memory, so it is in no file yet.
     pub fn data_replaced(&mut self, engine: &mut Engine, membership: &mut Membership) {
-        if !engine.config.save.0.is_empty() {
+        if !engine.config().save.0.is_empty() {
             self.cancel_and_log(engine, membership);
             self.is_scheduled = true;
         }
@@ -283,7 +284,7 @@ impl Saving {
 
     /// The file of a full sync becomes the data file, or is removed if none is wanted.
     pub fn adopt_file(&mut self, engine: &mut Engine, membership: &mut Membership, path: &Path) {
-        let (config, data_path) = (&engine.config, data_path(engine));
+        let (config, data_path) = (engine.config(), data_path(engine));
         // `--dir /dev --dbfilename null` keeps nothing, and a device is never replaced.
         let is_unwanted = config.rdb_del_sync_files && !config.appendonly && config.save.0.is_empty()
             || RealDisk.stat(&data_path).is_ok_and(|old| !old.is_file);
@@ -344,12 +345,12 @@ fn save_snapshot(snapshot: Snapshot, options: &SaveOptions, path: &Path, tempora
 /// Claims the data file for as long as the result lives, and warns if another server on this machine has claimed it. The claim is a
 /// socket in the abstract namespace, so it leaves nothing in the directory.
 fn claim_data_file(engine: &Engine) -> Option<UnixDatagram> {
-    if engine.config.sentinel || engine.config.save.0.is_empty() {
+    if engine.config().sentinel || engine.config().save.0.is_empty() {
         return None;
     }
     let (device, inode) = RealDisk.stat(".".as_ref()).ok()?.identity;
     let name =
-        SocketAddr::from_abstract_name(format!("rekindle/{device}/{inode}/{}", engine.config.dbfilename.0)).ok()?;
+        SocketAddr::from_abstract_name(format!("rekindle/{device}/{inode}/{}", engine.config().dbfilename.0)).ok()?;
     let claim = UnixDatagram::bind_addr(&name);
     if claim.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse) {
         log!(

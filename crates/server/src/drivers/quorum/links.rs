@@ -50,14 +50,14 @@ impl Links {
     }
 
     pub(super) fn open(&mut self, cx: &mut Context, link: u64, address: HostPort) {
-        let (user, password) = (cx.engine.config.primaryuser.get(), cx.engine.config.primaryauth.get());
+        let (user, password) = (cx.engine.config().primaryuser.get(), cx.engine.config().primaryauth.get());
         let (logs_in, mut output) = (!password.is_empty(), Vec::new());
         if logs_in {
             let words: Vec<&str> = ["AUTH", user, password].into_iter().filter(|word| !word.is_empty()).collect();
             resp::encode_command(&mut output, words.into_iter().map(str::as_bytes));
         }
-        let tells_name = cx.engine.config.group_name.is_set();
-        if let Some(words) = cx.engine.config.group_name.request() {
+        let tells_name = cx.engine.config().group_name.is_set();
+        if let Some(words) = cx.engine.config().group_name.request() {
             resp::encode_command(&mut output, words.into_iter());
         }
         let (input, literal) = (Vec::new(), dialer::literal(&address));
@@ -81,7 +81,7 @@ impl Links {
     /// Connects to one of the addresses that a name has.
     pub fn resolved(&mut self, cx: &mut Context, Resolved(number, addresses): Resolved) {
         let Some(link) = self.all.get_mut(&number) else { return };
-        let (host, config) = (&link.address.0, &cx.engine.config);
+        let (host, config) = (&link.address.0, cx.engine.config());
         let connector = cx.encryption.connector(config).map(|all| all.for_host(host));
         let connected = addresses.and_then(|addresses| {
             link.dialed = Some(addresses[0]);

@@ -48,7 +48,7 @@ fn close_clients(cx: &mut Context) {
         let conn = cx.conn_of(key).and_then(|id| cx.connections.get(id));
         conn.is_some_and(|conn| conn.peer == Peer::Client) && !in_shutdown.contains(&key)
     };
-    let clients = cx.engine.clients.iter().filter(|(key, _)| is_client(*key));
+    let clients = cx.engine.clients().iter().filter(|(key, _)| is_client(*key));
     for (key, flags) in clients.map(|(key, client)| (key, client.flags)).collect::<Vec<_>>() {
         if flags.any(ClientFlags::MOVING) && !flags.any(ClientFlags::BLOCKED) {
             // It runs nothing more here. The commit gate closes it if it has a reply in doubt.

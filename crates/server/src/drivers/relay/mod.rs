@@ -89,14 +89,14 @@ impl Relay {
     /// Moves sessions and follows the member. The commit gate must have seen all output, because what it does not hold leaves with them.
     #[inline]
     pub fn end_round(&mut self, cx: &mut Context) {
-        if !self.core.is_empty() || !cx.engine.sessions.moving.is_empty() {
+        if !self.core.is_empty() || !cx.engine.sessions().moving.is_empty() {
             self.advance(cx);
         }
     }
 
     #[inline(never)]
     fn advance(&mut self, cx: &mut Context) {
-        let (now_ms, node) = (cx.engine.steady_ms, cx.membership.node());
+        let (now_ms, node) = (cx.engine.steady_ms(), cx.membership.node());
         let serves = cx.membership.serving_history().is_some();
         let (is_linked, history, group) = (node.is_linked(), node.lineage().history().id, cx.membership.group());
         let sight = Sight { serves, attempt: node.attempt(), is_linked, history, group };
@@ -114,14 +114,14 @@ impl Relay {
             self.core.tick(now_ms);
         }
         self.run(cx);
-        for key in std::mem::take(&mut cx.engine.sessions.moving) {
-            let flags = cx.engine.clients.get(key).map(|client| client.flags).unwrap_or_default();
+        for key in std::mem::take(&mut cx.engine.sessions_mut().moving) {
+            let flags = cx.engine.clients().get(key).map(|client| client.flags).unwrap_or_default();
             let stays = |conn: &ConnId| cx.connections.get(*conn).is_some_and(|conn| !conn.closes_when_sent());
             let Some(conn) = cx.conn_of(key).filter(|conn| flags.any(ClientFlags::MOVING) && stays(conn)) else {
                 continue;
             };
             if flags.any(ClientFlags::BLOCKED) || cx.membership.sendable(key.0).is_some() {
-                cx.engine.sessions.moving.push(key);
+                cx.engine.sessions_mut().moving.push(key);
             } else if let Some(leaving) = cx.engine.take_session(key) {
                 self.take_over(cx, key, conn, leaving);
             }
@@ -133,14 +133,15 @@ impl Relay {
         if !self.core.is_empty() {
             self.configure(cx);
         }
-        while let Some((conn, _)) = self.reported.front().copied().filter(|(_, at_ms)| cx.engine.steady_ms >= *at_ms) {
+        while let Some((conn, _)) = self.reported.front().copied().filter(|(_, at_ms)| cx.engine.steady_ms() >= *at_ms)
+        {
             self.reported.pop_front();
             cx.discard(conn);
         }
     }
 
     fn configure(&mut self, cx: &Context) {
-        let config = &cx.engine.config;
+        let config = cx.engine.config();
         self.core.configure(Settings {
             group_name: config.group_name.is_set().then(|| config.group_name.to_string()),
             timeout_ms: config.primary_port_timeout.get(),
@@ -154,7 +155,7 @@ impl Relay {
 
     fn take_over(&mut self, cx: &mut Context, key: ClientKey, conn: ConnId, leaving: Leaving) {
         let Leaving { token, origin, mut replay, framer } = leaving;
-        let (now_ms, client) = (cx.engine.steady_ms, &mut cx.engine.clients[key]);
+        let (now_ms, client) = (cx.engine.steady_ms(), &mut cx.engine.clients_mut()[key]);
         if let Some(mut framer) = framer {
             let Some(socket) = cx.connections.get_mut(conn) else { return };
             framer.note_executed(client.traffic.received_bytes - socket.input_len() as u64);
@@ -183,13 +184,13 @@ impl Relay {
         let ([requests, replies], Some(sockets)) = (io, self.sessions[id].take()) else { return };
         let (conn, engine) = (sockets.client, &mut *cx.engine);
         let fd = cx.connections.net().fd(conn).map_or(-1, |fd| fd.as_raw_fd());
-        let key = engine.clients.add(address, cx.connections.addresses(conn).1, fd, engine.steady_ms);
-        engine.clients[key].flags.set(ClientFlags::TLS, sockets.is_encrypted);
+        let key = engine.add_client(address, cx.connections.addresses(conn).1, fd);
+        engine.clients_mut()[key].flags.set(ClientFlags::TLS, sockets.is_encrypted);
         if let Some(socket) = cx.connections.get_mut(conn) {
             (socket.peer, socket.old_output) = (Peer::Client, replies.len());
         }
-        engine.clients[key].out.buf = replies;
-        engine.clients[key].takes_shared = true;
+        engine.clients_mut()[key].out.buf = replies;
+        engine.clients_mut()[key].takes_shared = true;
         cx.connections.attach_client(conn, key.0, requests);
         cx.connections.set_reading(conn, true);
         cx.connections.touch(conn);
@@ -198,9 +199,9 @@ impl Relay {
         let resumed = sessions::resume(engine, cx.membership, token, true);
         engine.end();
         if let Err(unfit) = resumed {
-            log!(Verbose, "primary-port closes {}: {unfit}", engine.clients[key].addr);
+            log!(Verbose, "primary-port closes {}: {unfit}", engine.clients()[key].addr);
             engine.close_after_reply(key);
-        } else if engine.store.is_replica {
+        } else if engine.store().is_replica {
             // The relay's view is that of the last round's end.
             engine.move_sessions(cx.membership.node().lineage().history().id.as_str());
         }
@@ -226,7 +227,7 @@ impl Relay {
         let Some((id, is_client)) = self.session_of(cx, conn) else { return };
         let bytes = cx.connections.net().data(slot);
         let event = if is_client { Event::FromClient(bytes) } else { Event::FromPrimary(bytes) };
-        self.core.handle(cx.engine.steady_ms, id, event);
+        self.core.handle(cx.engine.steady_ms(), id, event);
         self.run(cx);
         self.tend(cx, id);
     }
@@ -242,7 +243,7 @@ impl Relay {
         if let Err(error) = result {
             return self.lost(cx, conn, Some(error));
         }
-        let keepalive = cx.engine.config.tcp_keepalive.get();
+        let keepalive = cx.engine.config().tcp_keepalive.get();
         let set = cx.connections.connected(conn).and_then(|()| match cx.connections.net().fd(conn) {
             Some(fd) if keepalive > 0 => net::set_keepalive(fd, keepalive as u64),
             Some(_) | None => Ok(()),
@@ -271,7 +272,7 @@ impl Relay {
 
     /// A name has been resolved.
     pub fn resolved(&mut self, cx: &mut Context, resolved: Resolved) {
-        let target = self.names.resolved(cx.engine.steady_ms, resolved);
+        let target = self.names.resolved(cx.engine.steady_ms(), resolved);
         for id in 0..self.sessions.len() {
             if matches!(&self.sessions[id], Some(Sockets { link: Link::Resolving(name), .. }) if *name == target) {
                 self.connect(cx, id, target.clone());
@@ -281,7 +282,7 @@ impl Relay {
     }
 
     fn report(&mut self, cx: &mut Context, id: SessionId, event: Event) {
-        self.core.handle(cx.engine.steady_ms, id, event);
+        self.core.handle(cx.engine.steady_ms(), id, event);
         self.run(cx);
         self.tend(cx, id);
     }
@@ -310,12 +311,12 @@ impl Relay {
     }
 
     fn connect(&mut self, cx: &mut Context, id: SessionId, target: HostPort) {
-        let config = &cx.engine.config;
+        let config = cx.engine.config();
         if cx.connections.len() as i64 >= config.maxclients.get() {
             self.sockets(id).link = Link::None;
-            return self.core.handle(cx.engine.steady_ms, id, Event::NoRoom);
+            return self.core.handle(cx.engine.steady_ms(), id, Event::NoRoom);
         }
-        let Some(address) = self.names.find(cx.engine.steady_ms, &target, cx.membership.group().is_some()) else {
+        let Some(address) = self.names.find(cx.engine.steady_ms(), &target, cx.membership.group().is_some()) else {
             self.sockets(id).link = Link::Resolving(target);
             return;
         };
@@ -332,7 +333,7 @@ impl Relay {
             }
             Err(why) => {
                 self.sockets(id).link = Link::None;
-                self.core.handle(cx.engine.steady_ms, id, Event::LinkLost(&why));
+                self.core.handle(cx.engine.steady_ms(), id, Event::LinkLost(&why));
             }
         }
     }
@@ -352,7 +353,7 @@ impl Relay {
     fn close(&mut self, cx: &mut Context, id: SessionId) {
         self.disconnect(cx, id);
         self.sessions[id].take().into_iter().for_each(|sockets| cx.discard(sockets.client));
-        self.core.handle(cx.engine.steady_ms, id, Event::ClientGone);
+        self.core.handle(cx.engine.steady_ms(), id, Event::ClientGone);
         self.run(cx);
     }
 

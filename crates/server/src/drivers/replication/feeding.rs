@@ -24,13 +24,13 @@ pub fn feed_replicas(cx: &mut Context, spill: &Spill, may_flush: bool) {
 fn feed_replica(cx: &mut Context, spill: &Spill, replica: ReplicaId, may_flush: bool) {
     let Some(key) = client_of(cx.engine, replica) else { return };
     let Some(id) = cx.conn_of(key) else { return };
-    if !cx.engine.clients[key].out.buf.is_empty() {
+    if !cx.engine.clients()[key].out.buf.is_empty() {
         // Its replies come before the stream.
         cx.flush(id);
     }
     loop {
         let Some(conn) = cx.connections.get_mut(id) else { return };
-        if conn.is_sending() || !cx.engine.clients[key].out.buf.is_empty() {
+        if conn.is_sending() || !cx.engine.clients()[key].out.buf.is_empty() {
             return;
         }
         let (mut buf, mut feeder) = (conn.take_spare(), cx.membership.feeder());
@@ -58,7 +58,7 @@ fn feed_replica(cx: &mut Context, spill: &Spill, replica: ReplicaId, may_flush: 
             }
             return;
         };
-        cx.engine.stats.repl_out += buf.len() as u64;
+        cx.engine.stats_mut().repl_out += buf.len() as u64;
         if !cx.send(id, key, buf, How { quiet: !more, more: keep_back }) {
             return;
         }

@@ -46,12 +46,12 @@ impl Keeping {
     /// Holds on to the data as it is now.
     pub fn prepare(engine: &mut Engine, at_risk: AtRisk, threads: LoopHandle<WorkerEvent>) -> Self {
         let snapshot = match at_risk {
-            AtRisk::Memory => Some(engine.store.keyspace.snapshot()),
+            AtRisk::Memory => Some(engine.store().keyspace.snapshot()),
             AtRisk::DataFile => None,
         };
         // Without a position, a server that opens the copy belongs to no group.
         let options = SaveOptions::new(engine, keyspace::memory::used_memory(), None);
-        let files_max = engine.config.repl_keep_replaced_files.get() as usize;
+        let files_max = engine.config().repl_keep_replaced_files.get() as usize;
         Self { snapshot, options, place: Place::of(engine), files_max, threads }
     }
 

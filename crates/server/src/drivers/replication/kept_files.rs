@@ -23,9 +23,9 @@ pub struct Place {
 
 impl Place {
     pub fn of(engine: &Engine) -> Self {
-        let name = &engine.config.dbfilename.0;
+        let name = &engine.config().dbfilename.0;
         let stem = if name.is_empty() { "dump.rdb" } else { name };
-        Self { folder: engine.config.dir.get().into(), stem: stem.to_owned() }
+        Self { folder: engine.config().dir.get().into(), stem: stem.to_owned() }
     }
 
     pub fn folder(&self) -> &Path {
@@ -81,8 +81,8 @@ impl KeptFiles {
     /// Reads the folder at the start.
     pub(super) fn find(engine: &Engine) -> Self {
         let mut files = Self { summary: Summary::default(), look_at_ms: None };
-        if !engine.config.sentinel {
-            files.seen(engine.steady_ms, Place::of(engine).summarize().ok());
+        if !engine.config().sentinel {
+            files.seen(engine.steady_ms(), Place::of(engine).summarize().ok());
         }
         if let Some(newest) = &files.summary.newest {
             log!(Notice, "Data that a full sync has replaced is still kept: the newest copy is {newest}");
@@ -106,7 +106,7 @@ impl KeptFiles {
     }
 
     pub(super) fn tick(&mut self, engine: &Engine, threads: &LoopHandle<WorkerEvent>) {
-        if self.look_at_ms.take_if(|at_ms| *at_ms <= engine.steady_ms).is_some() {
+        if self.look_at_ms.take_if(|at_ms| *at_ms <= engine.steady_ms()).is_some() {
             let place = Place::of(engine);
             let work = move |handle: &LoopHandle<_>| handle.send(WorkerEvent::CopiesSeen(place.summarize().ok()));
             worker::start("rk-kept", threads.clone(), work, |_| vec![WorkerEvent::CopiesSeen(None)]);

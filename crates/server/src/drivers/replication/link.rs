@@ -183,10 +183,11 @@ impl PrimaryLink {
             cx.discard(id);
         }
         let host = cx.membership.node().primary().map_or("", |(host, _)| host);
-        let connector = cx.encryption.connector(&cx.engine.config).map(|all| all.for_host(host));
+        let connector = cx.encryption.connector(cx.engine.config()).map(|all| all.for_host(host));
         let mut failure = io::Error::other("the name has no address");
-        while let Some(addr) = self.candidates.advance(cx.engine.steady_ms) {
-            match cx.connections.connect(Peer::Primary, addr, cx.engine.config.bind_source_addr.0, connector.as_ref()) {
+        while let Some(addr) = self.candidates.advance(cx.engine.steady_ms()) {
+            match cx.connections.connect(Peer::Primary, addr, cx.engine.config().bind_source_addr.0, connector.as_ref())
+            {
                 Ok(id) => {
                     (self.conn, self.is_encrypted) = (Some(id), connector.is_some());
                     self.unproven = cx.membership.node().primary().map(|primary| (primary.clone(), addr));
@@ -206,7 +207,7 @@ impl PrimaryLink {
 
     /// Tries the primary's next address if the current one stays silent.
     pub(super) fn skip_silent_address(&mut self, cx: &mut Context) {
-        if let Some(addr) = self.candidates.take_overdue(cx.engine.steady_ms) {
+        if let Some(addr) = self.candidates.take_overdue(cx.engine.steady_ms()) {
             log!(Notice, "The address {addr} of the MASTER does not answer, trying the next");
             self.connect(cx);
         }
@@ -227,7 +228,7 @@ impl PrimaryLink {
         }
         self.candidates = Candidates::default();
         log!(Notice, "Non blocking connect for SYNC fired the event.");
-        let config = &cx.engine.config;
+        let config = cx.engine.config();
         let identity = Identity {
             port: crate::config::member::announced_port(config),
             announce_ip: config.replica_announce_ip.get().to_owned(),
@@ -281,8 +282,8 @@ impl PrimaryLink {
     fn run_stream(&mut self, cx: &mut Context, id: ConnId, rest: Vec<u8>, db: Option<usize>) {
         self.unproven = None;
         let (addr, laddr) = cx.connections.addresses(id);
-        let key = cx.engine.clients.add(addr, laddr, -1, cx.engine.steady_ms);
-        let client = &mut cx.engine.clients[key];
+        let key = cx.engine.add_client(addr, laddr, -1);
+        let client = &mut cx.engine.clients_mut()[key];
         client.flags.set(ClientFlags::PRIMARY, true);
         (client.logged_in, client.authenticated) = (true, true);
         cx.membership.attach_stream(cx.engine, key, self.attempt, db);
@@ -295,7 +296,7 @@ impl PrimaryLink {
             return;
         };
         let ((offset, epoch), priority) =
-            (cx.membership.acknowledgement(), crate::config::member::priority(&cx.engine.config));
+            (cx.membership.acknowledgement(), crate::config::member::priority(cx.engine.config()));
         // Primaries of other products read no further than FACK.
         let options = [
             ("ACK", Some(offset as i64)),
@@ -311,7 +312,7 @@ impl PrimaryLink {
                 len += 2;
             }
         }
-        if let Some(client) = cx.engine.clients.get_mut(key) {
+        if let Some(client) = cx.engine.clients_mut().get_mut(key) {
             resp::encode_command(&mut client.out.buf, words[..len].iter().copied());
         }
         cx.connections.touch(id);
@@ -337,7 +338,7 @@ impl PrimaryLink {
     /// Drops a link in plain text once `tls-replication` is on, so that the option holds from now on. The next attempt is encrypted.
     pub fn drop_if_unencrypted(&self, cx: &mut Context) {
         let is_open = self.conn.is_some() || self.reception.is_some();
-        if cx.engine.config.tls_replication && is_open && !self.is_encrypted {
+        if cx.engine.config().tls_replication && is_open && !self.is_encrypted {
             let error = Some("it is not encrypted, and tls-replication is on now".to_owned());
             report(cx, Event::LinkClosed { attempt: self.attempt, error });
         }
@@ -383,11 +384,11 @@ impl PrimaryLink {
         self.is_announced = false;
         let (Some(id), attempt) = (self.conn.take(), self.attempt) else { return };
         let Some(detached) = cx.connections.detach(id) else { return report(cx, Event::LinkFailed { attempt }) };
-        let (is_empty, now_ms) = (!cx.engine.has_data(), cx.engine.steady_ms);
+        let (is_empty, now_ms) = (!cx.engine.has_data(), cx.engine.steady_ms());
         let begun = cx.membership.change(cx.engine, |member, now| member.begin_reception(now, attempt, is_empty));
         let Some(member::Reception { sync, keeps }) = begun else { return };
         let input = [sync.input, detached.received].concat();
-        let folder = (sync.old_data == OldData::Kept).then(|| cx.engine.config.dir.get().into());
+        let folder = (sync.old_data == OldData::Kept).then(|| cx.engine.config().dir.get().into());
         let target = if folder.is_some() { "disk" } else { "parser" };
         log!(Notice, "MASTER <-> REPLICA sync: receiving the data set to {target}");
         let incoming = self.reception.insert(Incoming {
@@ -404,8 +405,8 @@ impl PrimaryLink {
         if folder.is_none() {
             log!(Notice, "MASTER <-> REPLICA sync: Loading DB in memory");
         }
-        let config = &cx.engine.config;
-        let mut options = engine::rdb::LoadOptions::from_config(config, cx.engine.store.now_ms);
+        let config = cx.engine.config();
+        let mut options = engine::rdb::LoadOptions::from_config(config, cx.engine.store().now_ms);
         // The primary decides what has expired.
         options.keep_expired = true;
         options.cancelled = incoming.cancel.clone();
@@ -464,7 +465,7 @@ impl PrimaryLink {
         let sync = self.last_sync.insert(LastSync {
             reason: if incoming.was_refused { SyncReason::Refused } else { SyncReason::NoData },
             way: if incoming.to_disk { "disk" } else { "memory" },
-            took_ms: cx.engine.steady_ms - incoming.since_ms,
+            took_ms: cx.engine.steady_ms() - incoming.since_ms,
             bytes: incoming.arrival.bytes(),
             keys,
         });

@@ -113,14 +113,14 @@ impl Replication {
             }
             Action::Transfer => self.transfers.begin(cx),
             // The role may have changed since.
-            Action::Append(signal) if cx.engine.propagation.enabled => {
-                cx.engine.propagation.append_raw(&signal.encode(cx.engine.store.now_ms));
+            Action::Append(signal) if cx.engine.propagation().enabled => {
+                cx.engine.propagate_raw(&signal.encode(cx.engine.store().now_ms));
                 cx.membership.catch_up(cx.engine);
             }
             Action::Append(_) => {}
             // With its old file a restarted server would take back a role that it gave away, or follow the server that gave it one.
             Action::SaveRole => {
-                if cx.engine.config.file.is_some()
+                if cx.engine.config().file.is_some()
                     && !cx.engine.is_cluster()
                     && let Err(error) = crate::config::rewrite_file(cx.engine, false)
                 {
@@ -132,8 +132,8 @@ impl Replication {
                 let (Some(key), Some(id)) = (client_of(cx.engine, replica), conn_of(cx, replica)) else { return };
                 // Its transfer may have begun since. The line would then follow the data, and count as a byte of the stream.
                 let is_waiting = cx.membership.node().replicas().get(replica).is_some_and(repl::Progress::is_waiting);
-                if is_waiting && cx.engine.clients[key].out.buf.is_empty() {
-                    cx.engine.clients[key].out.raw(b"\n");
+                if is_waiting && cx.engine.clients()[key].out.buf.is_empty() {
+                    cx.engine.clients_mut()[key].out.raw(b"\n");
                 }
                 cx.connections.touch(id);
             }
@@ -145,7 +145,7 @@ impl Replication {
         match event {
             WorkerEvent::Resolved(attempt, result) => self.link.resolved(cx, attempt, result),
             WorkerEvent::SuccessorRefused(why) => cx.handle(Event::Replication(repl::Event::SuccessorRefused(why))),
-            WorkerEvent::CopiesSeen(summary) => self.kept.seen(cx.engine.steady_ms, summary),
+            WorkerEvent::CopiesSeen(summary) => self.kept.seen(cx.engine.steady_ms(), summary),
             WorkerEvent::StartFileKept => cx.handle(Event::StartFileKept),
             WorkerEvent::SyncReceived(attempt, path) => return link::sync_received(cx, attempt, path),
             WorkerEvent::SyncLoaded(attempt, result) => return self.link.sync_loaded(cx, attempt, result),
@@ -176,8 +176,8 @@ impl Replication {
         let mut feeder = cx.membership.feeder();
         if let Some(window) = feeder.trim() {
             // A data file is smaller than the data in memory.
-            let reserve = cx.engine.store.meter.used() as u64;
-            self.spill.move_out(&mut feeder, window, cx.engine.config.dir.get(), reserve);
+            let reserve = cx.engine.store().meter.used() as u64;
+            self.spill.move_out(&mut feeder, window, cx.engine.config().dir.get(), reserve);
         }
     }
 
@@ -196,7 +196,7 @@ pub fn replica_attached(cx: &mut Context, key: ClientKey) {
     }
     // The event loop sends the stream itself, so that it leaves before the replies to clients.
     cx.connections.net_mut().recall(id);
-    if cx.engine.config.repl_disable_tcp_nodelay
+    if cx.engine.config().repl_disable_tcp_nodelay
         && let Some(Err(error)) = cx.connections.net().fd(id).map(|fd| net::set_nodelay(fd, false))
     {
         log!(Verbose, "Can't turn TCP_NODELAY off for a replica: {error}");

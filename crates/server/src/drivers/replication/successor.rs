@@ -15,7 +15,7 @@ const STEP: Duration = Duration::from_secs(2);
 
 /// Sends the request on a thread, which reports only a failure.
 pub fn ask(cx: &Context, threads: &LoopHandle<WorkerEvent>, host: String, port: u16) {
-    let config = &cx.engine.config;
+    let config = cx.engine.config();
     let connector = cx.encryption.connector(config).map(|all| all.for_host(&host));
     let (user, password, mut request) = (config.primaryuser.get(), config.primaryauth.get(), Vec::new());
     let logs_in = !password.is_empty();

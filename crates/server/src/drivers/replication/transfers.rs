@@ -109,7 +109,7 @@ impl Transfers {
             return;
         }
         cx.membership.catch_up(cx.engine);
-        cx.engine.propagation.forget_selected();
+        cx.engine.begin_log_reader();
         let replicas = cx.membership.node().replicas();
         let waiting: Vec<ReplicaId> = replicas.iter().filter(|(_, r)| r.is_waiting()).map(|(id, _)| id).collect();
         // A replica whose connection is about to come back from an I/O thread is to share the transfer. The next tick asks again.
@@ -139,12 +139,12 @@ impl Transfers {
         let key = client_of(cx.engine, id).ok_or(Delay::NotReady)?;
         let conn_id = cx.conn_of(key).ok_or(Delay::NotReady)?;
         if cx.connections.get(conn_id).is_none_or(|conn| conn.is_sending())
-            || !cx.engine.clients[key].out.buf.is_empty()
+            || !cx.engine.clients()[key].out.buf.is_empty()
         {
             cx.connections.touch(conn_id);
             return Err(Delay::NotReady);
         }
-        let lease = || Lease::take(&cx.engine.config).ok_or(Delay::NoDescriptor);
+        let lease = || Lease::take(cx.engine.config()).ok_or(Delay::NoDescriptor);
         let (for_socket, for_file) = (lease()?, lease()?);
         let connection = cx.connections.net_mut().lend(conn_id).ok_or(Delay::NotReady)?;
         let repl::Transfer { line, by_mark } =
@@ -152,18 +152,18 @@ impl Transfers {
         let cancel = Arc::new(AtomicBool::new(false));
         let parts = cx.membership.node().replicas().contact(id).map_or(Parts::All, |contact| contact.parts);
         // A backup becomes a file, so the option for files decides.
-        let files_are_valkey = cx.engine.config.rdb_dialect == RdbDialect::Valkey;
+        let files_are_valkey = cx.engine.config().rdb_dialect == RdbDialect::Valkey;
         let contact = cx.membership.node().replicas().contact(id);
         let for_valkey = contact.is_some_and(|contact| {
             if contact.data_only { files_are_valkey } else { contact.field_format == FieldFormat::Valkey }
-        }) && cx.engine.store.keyspace.has_expiring_fields();
-        let streams = cx.engine.store.keyspace.stream_format();
+        }) && cx.engine.store().keyspace.has_expiring_fields();
+        let streams = cx.engine.store().keyspace.stream_format();
         let backlen = match contact {
-            Some(contact) if contact.data_only => backlen_for(streams, cx.engine.config.rdb_dialect),
+            Some(contact) if contact.data_only => backlen_for(streams, cx.engine.config().rdb_dialect),
             Some(&repl::Contact { backlen: Some(backlen), .. }) => backlen,
             // Only Redis announces no version.
             Some(_) | None if files_are_valkey => backlen_for(streams, RdbDialect::Redis),
-            Some(_) | None => backlen_for(streams, cx.engine.config.rdb_dialect),
+            Some(_) | None => backlen_for(streams, cx.engine.config().rdb_dialect),
         };
         let first = Planned { group: Arc::default(), targets: Vec::new(), lease: for_file };
         let Planned { group, targets, .. } =
@@ -197,17 +197,17 @@ impl Transfers {
         if parts == Parts::Nothing {
             options.leave_functions_out();
         }
-        let keyspace = &cx.engine.store.keyspace;
+        let keyspace = &cx.engine.store().keyspace;
         let snapshot = match parts {
             Parts::All => keyspace.snapshot(),
             Parts::Functions | Parts::Nothing => keyspace::Keyspace::new(keyspace.databases()).snapshot(),
         };
-        self.set_timeout(&cx.engine.config);
+        self.set_timeout(cx.engine.config());
         let waiting: Vec<ReplicaId> = targets.iter().map(|target| target.id).collect();
-        let dir = cx.engine.config.dir.get().to_owned();
+        let dir = cx.engine.config().dir.get().to_owned();
         // A data file is smaller than the data in memory.
-        let reserve = cx.engine.store.meter.used() as u64;
-        let nice = cx.engine.config.background_nice.get();
+        let reserve = cx.engine.store().meter.used() as u64;
+        let nice = cx.engine.config().background_nice.get();
         log!(Notice, "Background RDB transfer started by thread rk-sync");
         let work = move |handle: &LoopHandle<_>| {
             let (_registered, _lease) = (keyspace::memory::register_snapshot_reader(), lease);

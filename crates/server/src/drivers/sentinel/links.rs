@@ -36,7 +36,7 @@ pub struct Links {
 impl Links {
     /// Starts to connect.
     pub fn open(&mut self, cx: &mut Context, link: LinkId, host: &str, address: SocketAddr) -> Option<Event> {
-        let connector = cx.encryption.connector(&cx.engine.config).map(|connector| connector.for_host(host));
+        let connector = cx.encryption.connector(cx.engine.config()).map(|connector| connector.for_host(host));
         match cx.connections.connect(Peer::Watched, address, None, connector.as_ref()) {
             Ok(conn) => {
                 self.by_id.insert(link, Link { conn, input: Vec::new(), output: Vec::new() });
@@ -96,7 +96,7 @@ impl Links {
     pub fn lost(&mut self, cx: &mut Context, id: ConnId, error: Option<io::Error>) -> Option<Event> {
         let mut reason = error.map_or_else(|| "Connection closed".into(), |error| error.to_string());
         // The sentinel logs the reason only if no reply has come.
-        if !cx.engine.config.tls_replication {
+        if !cx.engine.config().tls_replication {
             reason = format!("{reason}. {FORGOTTEN}");
         }
         self.fail(cx, *self.by_conn.get(&id)?, reason)
@@ -121,7 +121,7 @@ impl Links {
             return;
         };
         let output = std::mem::replace(&mut link.output, conn.take_spare());
-        cx.engine.stats.net_out += output.len() as u64;
+        cx.engine.stats_mut().net_out += output.len() as u64;
         cx.connections.send(id, output, How::default());
     }
 

@@ -116,12 +116,12 @@ impl Driver {
         match at.and_then(|at| self.todo.remove(at)) {
             Some(Action::Answer { reply, .. }) => {
                 if let Reply::Error(text) = &reply {
-                    engine.stats.count_error(text.split(|b| *b == b' ').next().unwrap_or_default());
+                    engine.stats_mut().count_error(text.split(|b| *b == b' ').next().unwrap_or_default());
                 }
-                write_reply(&mut engine.out, &reply);
+                write_reply(engine.out(), &reply);
             }
             _ => {
-                self.waiting.insert(id.0, engine.current);
+                self.waiting.insert(id.0, engine.current());
                 engine.block_for_answer(args);
             }
         }
@@ -188,7 +188,7 @@ impl Driver {
             Action::Save { save, text } => {
                 let file = self.file.clone();
                 // The state machine preserves other lines as they are, but the user lines come from the engine.
-                let text = options::rewrite_users(&text, &cx.engine.config, &cx.engine.acl.users);
+                let text = options::rewrite_users(&text, cx.engine.config(), &cx.engine.acl().users);
                 in_background(threads, move |_| saved(save, &file, Path::new("."), &text));
             }
             Action::Answer { client, reply } => {
@@ -203,8 +203,8 @@ impl Driver {
             }
             Action::Log { level, text } => write_log(level, &text),
             Action::SetLogLevel(level) => {
-                cx.engine.config.loglevel = log_setting(level);
-                log::set_level(cx.engine.config.loglevel);
+                cx.engine.config_mut().loglevel = log_setting(level);
+                log::set_level(cx.engine.config().loglevel);
             }
             Action::RunScript { script: id, argv } => {
                 let script = scripts::Script::default();

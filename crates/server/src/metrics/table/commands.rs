@@ -13,7 +13,7 @@ const OTHER_ERRORS: &str = "other";
 
 /// The commands that a client has sent, by name.
 fn used(e: &Engine) -> impl Iterator<Item = (&'static str, &CommandStats)> {
-    let all = e.table.iter_all().map(|command| (command, &e.stats.commands[usize::from(command.index)]));
+    let all = e.table().iter_all().map(|command| (command, &e.stats().commands[usize::from(command.index)]));
     all.filter(|(_, s)| s.calls > 0 || s.rejected > 0 || s.failed > 0).map(|(command, s)| (command.spec.name, s))
 }
 
@@ -36,7 +36,7 @@ pub(super) fn calls(Source { e, .. }: Source, out: &mut Snapshot) {
 }
 
 pub(super) fn latencies(Source { e, .. }: Source, out: &mut Snapshot) {
-    let percents: Arc<[f64]> = e.config.latency_tracking_info_percentiles.0.as_slice().into();
+    let percents: Arc<[f64]> = e.config().latency_tracking_info_percentiles.0.as_slice().into();
     for (name, s) in used(e) {
         let Some(histogram) = s.histogram.as_deref() else { continue };
         let timings = Arc::new(Timings { histogram: histogram.clone(), nanos: s.nanos });
@@ -63,7 +63,7 @@ pub(super) fn errors(Source { e, .. }: Source, out: &mut Snapshot) {
         });
     };
     let mut others = 0;
-    for (code, count) in &e.stats.errors {
+    for (code, count) in &e.stats().errors {
         // A script's error can begin with any word, such as the name of a key.
         if out.is_for_prometheus() && !is_own_error_code(code) {
             others += count;
@@ -78,16 +78,16 @@ pub(super) fn errors(Source { e, .. }: Source, out: &mut Snapshot) {
 
 /// What the exporter takes from `SLOWLOG` and `LATENCY LATEST`.
 pub(super) fn slow(Source { e, .. }: Source, out: &mut Snapshot) {
-    let (id, took_us) = e.stats.slow.front().map_or((0, 0), |slow| (slow.id, slow.took_us));
+    let (id, took_us) = e.stats().slow.front().map_or((0, 0), |slow| (slow.id, slow.took_us));
     rows!(out,
-        "_" => e.stats.slow.len(),
+        "_" => e.stats().slow.len(),
             Gauge "redis_slowlog_length": "Entries in the slow log.";
         "_" => id,
             Gauge "redis_slowlog_last_id": "The id of the slow log's newest entry.";
         "_" => took_us,
             Gauge "redis_last_slow_execution_duration_seconds" / 1e6: "Duration of the slow log's newest entry.";
     );
-    for (name, events) in &e.stats.latency {
+    for (name, events) in &e.stats().latency {
         let Some(&(at_s, took_ms)) = events.samples.back() else { continue };
         out.record("", *name, |out| {
             rows!(out,

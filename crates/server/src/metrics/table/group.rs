@@ -17,14 +17,14 @@ pub(super) fn group(Source { services, e, reader, .. }: Source, out: &mut Snapsh
     if let Some(reader) = reader {
         let replicas = services.membership.node().replicas();
         let is_readers =
-            |id: &_| client_of(e, *id).and_then(|key| e.clients.get(key)).is_some_and(|c| c.user == reader);
+            |id: &_| client_of(e, *id).and_then(|key| e.clients().get(key)).is_some_and(|c| c.user == reader);
         let contacts = replicas.iter().map(|(id, _)| id).filter(is_readers).filter_map(|id| replicas.contact(id));
         for (i, contact) in contacts.enumerate() {
             out.record("group_peer", i, |out| {
                 rows!(out,
                     "host" => contact.ip().to_owned();
                     "port" => contact.port;
-                    "has_password" => !e.acl.users.get(reader).needs_no_password();
+                    "has_password" => !e.acl().users.get(reader).needs_no_password();
                 );
             });
         }

@@ -14,8 +14,8 @@ pub(super) fn memory(source: Source, out: &mut Snapshot) {
     let f = Figures::of(services, e, process, source.census());
     let a = f.allocator;
     let total = *process.total_memory;
-    let limit = e.config.maxmemory.get() as u64;
-    let scripts = &e.scripts;
+    let limit = e.config().maxmemory.get() as u64;
+    let scripts = e.scripts();
     let [vm_evals, vm_functions] = [Kind::Scripts, Kind::Functions].map(|kind| scripts.vm_memory(kind) as u64);
     let functions = scripts.functions.memory() as u64;
     let cache = scripts.cache_memory() as u64;
@@ -72,7 +72,7 @@ pub(super) fn memory(source: Source, out: &mut Snapshot) {
         "maxmemory" => limit,
             Gauge "redis_memory_max_bytes": "The memory limit; 0 for none.";
         "maxmemory_human" => Value::Human(limit);
-        "maxmemory_policy" => OptionValue::show(&e.config.maxmemory_policy);
+        "maxmemory_policy" => OptionValue::show(&e.config().maxmemory_policy);
         "allocator_frag_ratio" => Value::Fixed(ratio(a.active, a.allocated), 2),
             Gauge "redis_allocator_frag_ratio": "Active memory divided by allocated memory.";
         "allocator_frag_bytes" => more(a.active, a.allocated),
@@ -113,8 +113,8 @@ pub(super) fn memory(source: Source, out: &mut Snapshot) {
 
 pub(super) fn keyspace(Source { e, .. }: Source, out: &mut Snapshot) {
     let mut rng = base::rng::Rng::new(0);
-    for (i, db) in e.store.keyspace.iter().enumerate() {
-        let (keys, expires) = e.store.keyspace.visible_counts(i);
+    for (i, db) in e.store().keyspace.iter().enumerate() {
+        let (keys, expires) = e.store().keyspace.visible_counts(i);
         if keys == 0 && !(out.is_for_prometheus() && i < EMPTY_DATABASES_MAX) {
             continue;
         }
@@ -124,7 +124,7 @@ pub(super) fn keyspace(Source { e, .. }: Source, out: &mut Snapshot) {
                     Gauge "redis_db_keys" by DB: "Keys in a database.";
                 "expires" => expires,
                     Gauge "redis_db_keys_expiring" by DB: "Keys with a TTL in a database.";
-                "avg_ttl" => (!db.is_empty()).then(|| db.avg_ttl(e.store.now_ms, || rng.next_u64())),
+                "avg_ttl" => (!db.is_empty()).then(|| db.avg_ttl(e.store().now_ms, || rng.next_u64())),
                     Gauge "redis_db_avg_ttl_seconds" / 1e3 by DB: "Mean TTL of a sample of keys.";
                 "subexpiry" => db.expiring_hashes();
             );

@@ -6,7 +6,7 @@ const OK: &[&str; 2] = &["ok", "err"];
 
 pub(super) fn persistence(Source { services, e, .. }: Source, out: &mut Snapshot) {
     let (saving, aof) = (&services.persistence.saving, services.membership.aof());
-    let now_ms = e.steady_ms;
+    let now_ms = e.steady_ms();
     // A missing base counts as being rewritten as soon as it is needed, unless something delays the rewrite.
     let is_rewriting = aof.is_rewriting()
         || aof.lacks_base() && aof.stats().failed_rewrites == 0 && !services.membership.loading().awaits_data();
@@ -21,7 +21,7 @@ pub(super) fn persistence(Source { services, e, .. }: Source, out: &mut Snapshot
         "current_fork_perc" => "0.00";
         "current_save_keys_processed" => 0;
         "current_save_keys_total" => 0;
-        "rdb_changes_since_last_save" => e.stats.dirty,
+        "rdb_changes_since_last_save" => e.stats().dirty,
             Gauge "redis_rdb_changes_since_last_save": "Changes since the last successful save began.";
         "rdb_bgsave_in_progress" => saving.running_since_ms().is_some() || services.membership.node().replicas().is_writing(),
             Gauge "redis_rdb_bgsave_in_progress": "1 while a snapshot is being written.";
@@ -37,11 +37,11 @@ pub(super) fn persistence(Source { services, e, .. }: Source, out: &mut Snapshot
             Gauge "redis_rdb_saves_total": "Saves that began.";
         "rdb_last_cow_size" => 0,
             Gauge "redis_rdb_last_cow_size_bytes": "Always 0: saves do not fork.";
-        "rdb_last_load_keys_expired" => e.stats.load_expired_keys,
+        "rdb_last_load_keys_expired" => e.stats().load_expired_keys,
             Gauge "redis_rdb_last_load_expired_keys": "Expired keys that the last load left out.";
-        "rdb_last_load_keys_loaded" => e.stats.loaded_keys,
+        "rdb_last_load_keys_loaded" => e.stats().loaded_keys,
             Gauge "redis_rdb_last_load_loaded_keys": "Keys that the last load read.";
-        "aof_enabled" => e.config.appendonly,
+        "aof_enabled" => e.config().appendonly,
             Gauge "redis_aof_enabled": "1 if the append-only file is on.";
         "aof_rewrite_in_progress" => is_rewriting,
             Gauge "redis_aof_rewrite_in_progress": "1 while the append-only file is being rewritten.";
@@ -64,7 +64,7 @@ pub(super) fn persistence(Source { services, e, .. }: Source, out: &mut Snapshot
         "module_fork_last_cow_size" => 0,
             Gauge "redis_module_fork_last_cow_size": "Always 0: there are no modules.";
     );
-    if e.config.appendonly {
+    if e.config().appendonly {
         rows!(out,
             "aof_current_size" => aof.size(),
                 Gauge "redis_aof_current_size_bytes": "Size of all parts of the append-only file.";
@@ -83,7 +83,7 @@ pub(super) fn persistence(Source { services, e, .. }: Source, out: &mut Snapshot
     if services.membership.is_starting() {
         let since_ms = services.persistence.loading.since_ms;
         let (loaded, total) = services.persistence.loading.progress.bytes();
-        let elapsed_s = (e.store.now_ms - since_ms) as f64 / 1000.0;
+        let elapsed_s = (e.store().now_ms - since_ms) as f64 / 1000.0;
         rows!(out,
             "loading_start_time" => since_ms / 1000;
             "loading_total_bytes" => total,
@@ -94,7 +94,7 @@ pub(super) fn persistence(Source { services, e, .. }: Source, out: &mut Snapshot
             "loading_eta_seconds" => if loaded == 0 { 1 } else { (elapsed_s * (total - loaded) as f64 / loaded as f64) as u64 };
         );
     }
-    if e.config.appendonly {
+    if e.config().appendonly {
         rows!(out,
             "aof_fsyncs" => aof.stats().fsyncs;
             "aof_last_fsync_usec" => services.persistence.appending.last_sync_ns.map_or(-1, |ns| ns as i64 / 1000);
@@ -117,9 +117,9 @@ pub(super) fn persistence(Source { services, e, .. }: Source, out: &mut Snapshot
         );
     }
     rows!(out,
-        "_" => &e.stats.fsyncs,
+        "_" => &e.stats().fsyncs,
             Histogram "rekindle_aof_fsync_seconds": "Duration of the syncs of the append-only file.";
-        "_" => &e.stats.snapshot_pauses,
+        "_" => &e.stats().snapshot_pauses,
             Histogram "rekindle_snapshot_pause_seconds": "Time for which the start of a save, rewrite or full sync stopped the event loop.";
     );
 }

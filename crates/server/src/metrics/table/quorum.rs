@@ -35,7 +35,7 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
         "quorum_voters" => report.voters.len(),
             Gauge "rekindle_quorum_voters": "Voters in the list.";
         "quorum_voters_up" => report.voters_up;
-        "_" => e.config.quorum_voters.get(),
+        "_" => e.config().quorum_voters.get(),
             Gauge "rekindle_quorum_voters_wanted": "The option quorum-voters.";
         "quorum_is_voter" => report.is_voter,
             Gauge "rekindle_quorum_is_voter": "1 if the list has this server's id.";
@@ -48,7 +48,7 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
             Counter "rekindle_quorum_timeouts_total": "Times that this primary could not commit for quorum-timeout.";
         "quorum_held_bytes" => report.held_bytes,
             Gauge "rekindle_quorum_held_bytes": "Replies that wait for their commit.";
-        "_" => &e.stats.commit_waits,
+        "_" => &e.stats().commit_waits,
             Histogram "rekindle_quorum_commit_wait_seconds": "For each release of replies that waited for their commit, the longest wait.";
     );
     if is_primary {

@@ -16,7 +16,7 @@ const SYNC: Labels = &[("reason", "master_sync_last_reason"), ("way", "master_sy
 const REASON: Labels = &[("reason", RECORD_ID)];
 
 pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut Snapshot) {
-    let (now_ms, group) = (e.steady_ms, quorum::report(source));
+    let (now_ms, group) = (e.steady_ms(), quorum::report(source));
     rows!(out, "role" => if services.membership.node().is_replica() { "slave" } else { "master" };);
     if let Some(link) = services.membership.node().link() {
         let (host, port) = link.primary();
@@ -54,10 +54,10 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
         let is_in_group = group.state != State::Off;
         let may_lead = if is_in_group { group.can_stand } else { !services.membership.node().has_lost_data_to_sync() };
         rows!(out,
-            "slave_priority" => if may_lead { e.config.replica_priority.get() } else { 0 },
+            "slave_priority" => if may_lead { e.config().replica_priority.get() } else { 0 },
                 Gauge "redis_slave_priority": "The priority for promotion: lowest first, 0 never.";
-            "slave_read_only" => e.config.replica_read_only;
-            "replica_announced" => e.config.replica_announced;
+            "slave_read_only" => e.config().replica_read_only;
+            "replica_announced" => e.config().replica_announced;
             "_" => 1,
                 Gauge "redis_slave_info" by LINK: "Always 1 on a replica; the labels name its primary.";
         );
@@ -67,8 +67,8 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
         "connected_slaves" => replicas.len(),
             Gauge "redis_connected_slaves": "Connected replicas.";
     );
-    if crate::config::member::min_replicas(&e.config) > 0 {
-        rows!(out, "min_slaves_good_slaves" => replicas.good(now_ms, e.config.min_replicas_max_lag.get()););
+    if crate::config::member::min_replicas(e.config()) > 0 {
+        rows!(out, "min_slaves_good_slaves" => replicas.good(now_ms, e.config().min_replicas_max_lag.get()););
     }
     let mut listed: Vec<_> = replicas.iter().collect();
     if out.is_for_prometheus() {
@@ -161,9 +161,9 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
         });
     }
     rows!(out,
-        "_" => &e.stats.lag,
+        "_" => &e.stats().lag,
             Histogram "rekindle_replication_lag_seconds": "Samples of the lag of this server and its replicas.";
-        "_" => e.stats.promotions,
+        "_" => e.stats().promotions,
             Counter "rekindle_promotions_total": "Times that this server changed from replica to primary.";
     );
     quorum::quorum(source, group, out);

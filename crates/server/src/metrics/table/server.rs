@@ -22,7 +22,7 @@ const CERTIFICATE: Labels = &[("certificate", RECORD_ID)];
 const LIMIT: Labels = &[("class", RECORD_ID), ("limit", "_limit")];
 
 pub(super) fn server(Source { services, e, process, .. }: Source, out: &mut Snapshot) {
-    let uptime_s = (e.steady_ms - services.facts.started_ms) / 1000;
+    let uptime_s = (e.steady_ms() - services.facts.started_ms) / 1000;
     rows!(out,
         "redis_version" => REDIS_VERSION;
         "redis_git_sha1" => "00000000";
@@ -39,33 +39,33 @@ pub(super) fn server(Source { services, e, process, .. }: Source, out: &mut Snap
         "gcc_version" => "0.0.0";
         "process_id" => std::process::id(),
             Gauge "redis_process_id": "The id of the process.";
-        "process_supervised" => OptionValue::show(&crate::os::process::supervisor(&e.config));
+        "process_supervised" => OptionValue::show(&crate::os::process::supervisor(e.config()));
         "run_id" => services.facts.run_id.clone();
-        "group_name" => e.config.group_name.to_string();
-        "tcp_port" => e.config.any_port();
+        "group_name" => e.config().group_name.to_string();
+        "tcp_port" => e.config().any_port();
         "server_time_usec" => clock::unix_us();
         "uptime_in_seconds" => uptime_s,
             Gauge "redis_uptime_in_seconds": "Seconds since the server started.";
         "uptime_in_days" => uptime_s / 86400;
-        "hz" => e.config.hz.get(),
+        "hz" => e.config().hz.get(),
             Gauge "redis_hz": "The option hz.";
-        "configured_hz" => e.config.hz.get(),
+        "configured_hz" => e.config().hz.get(),
             Gauge "redis_configured_hz": "The option hz, as it was set.";
-        "lru_clock" => (e.store.now_ms / 1000) & 0xFF_FFFF;
+        "lru_clock" => (e.store().now_ms / 1000) & 0xFF_FFFF;
         "executable" => services.facts.executable.clone();
-        "config_file" => e.config.file.clone().unwrap_or_default();
-        "io_threads_active" => u8::from(e.config.io_thread_count() > 0),
+        "config_file" => e.config().file.clone().unwrap_or_default();
+        "io_threads_active" => u8::from(e.config().io_thread_count() > 0),
             Gauge "redis_io_threads_active": "1 if I/O threads serve the clients.";
     );
     if let Some(deadline_ms) = services.membership.stop_deadline_ms() {
-        rows!(out, "shutdown_in_milliseconds" => (deadline_ms - e.steady_ms).max(0););
+        rows!(out, "shutdown_in_milliseconds" => (deadline_ms - e.steady_ms()).max(0););
     }
-    let of_port = |name, port: i64| (port > 0).then_some((name, &e.config.bind.0[..], Some(port)));
-    let socket = [e.config.unixsocket.get().to_owned()];
+    let of_port = |name, port: i64| (port > 0).then_some((name, &e.config().bind.0[..], Some(port)));
+    let socket = [e.config().unixsocket.get().to_owned()];
     let listeners = [
-        of_port("tcp", e.config.port.get()),
+        of_port("tcp", e.config().port.get()),
         (!socket[0].is_empty()).then_some(("unix", &socket[..], None)),
-        of_port("tls", e.config.tls_port.get()),
+        of_port("tls", e.config().tls_port.get()),
     ];
     for (i, (name, binds, port)) in listeners.into_iter().flatten().enumerate() {
         out.record("listener", i, |out| {
@@ -83,7 +83,7 @@ pub(super) fn server(Source { services, e, process, .. }: Source, out: &mut Snap
             Gauge "redis_up": "Always 1. For a server that is down, Prometheus sets the series up to 0.";
         "_" => 1,
             Gauge "redis_instance_info" by INSTANCE: "Always 1; the labels describe the server.";
-        "_" => (e.store.now_ms - (e.steady_ms - services.facts.started_ms)) / 1000,
+        "_" => (e.store().now_ms - (e.steady_ms() - services.facts.started_ms)) / 1000,
             Gauge "redis_start_time_seconds": "Unix time at which the server started.";
         "_" => 1,
             Gauge "rekindle_build_info" by BUILD: "Always 1; the labels describe the program.";
@@ -99,30 +99,30 @@ pub(super) fn clients(source: Source, out: &mut Snapshot) {
             Gauge "redis_connected_clients": "Connected clients, without replicas.";
         "cluster_connections" => source.services.mode.cluster().map_or(0, |driver| driver.links().len()),
             Gauge "redis_cluster_connections": "Connections of the cluster bus.";
-        "maxclients" => e.config.maxclients.get(),
+        "maxclients" => e.config().maxclients.get(),
             Gauge "redis_max_clients": "The most clients that may connect.";
         "client_recent_max_input_buffer" => census.input_max,
             Gauge "redis_client_recent_max_input_buffer_bytes": "The largest input buffer of a client.";
         "client_recent_max_output_buffer" => census.output_max,
             Gauge "redis_client_recent_max_output_buffer_bytes": "The largest output buffer of a client.";
-        "blocked_clients" => e.blocking.len() + census.postponed,
+        "blocked_clients" => e.blocking().len() + census.postponed,
             Gauge "redis_blocked_clients": "Clients that wait in a blocking command or a pause.";
-        "tracking_clients" => e.store.tracking.clients,
+        "tracking_clients" => e.store().tracking.clients,
             Gauge "redis_tracking_clients": "Clients with CLIENT TRACKING on.";
         "pubsub_clients" => census.subscribed,
             Gauge "redis_pubsub_clients": "Clients with subscriptions.";
         "watching_clients" => census.watching,
             Gauge "redis_watching_clients": "Clients that watch keys.";
-        "clients_in_timeout_table" => e.blocking.with_deadline(),
+        "clients_in_timeout_table" => e.blocking().with_deadline(),
             Gauge "redis_clients_in_timeout_table": "Blocked clients with a timeout.";
-        "total_watched_keys" => e.store.watched_keys(),
+        "total_watched_keys" => e.store().watched_keys(),
             Gauge "redis_total_watched_keys": "Keys that clients watch.";
-        "total_blocking_keys" => e.store.awaited_keys(),
+        "total_blocking_keys" => e.store().awaited_keys(),
             Gauge "redis_total_blocking_keys": "Keys that clients are blocked on.";
-        "total_blocking_keys_on_nokey" => e.store.keys_awaited_for_changes(),
+        "total_blocking_keys_on_nokey" => e.store().keys_awaited_for_changes(),
             Gauge "redis_total_blocking_keys_on_nokey": "Keys whose deletion unblocks a client.";
     );
-    if e.config.primary_port.get() > 0 || e.config.tls_primary_port.get() > 0 {
+    if e.config().primary_port.get() > 0 || e.config().tls_primary_port.get() > 0 {
         let counts = source.services.relay.core().counts();
         rows!(out,
             "relayed_clients" => counts.sessions,
@@ -160,7 +160,7 @@ pub(super) fn cpu(Source { process, .. }: Source, out: &mut Snapshot) {
 /// The certificates in use, with the fields of Valkey 9.1.
 pub(super) fn tls(Source { services, e, .. }: Source, out: &mut Snapshot) {
     for (what, certificate) in services.encryption.certificates() {
-        let left_s = (certificate.expires_s - e.store.now_ms / 1000).max(0);
+        let left_s = (certificate.expires_s - e.store().now_ms / 1000).max(0);
         out.record("tls_", format!("{what}_cert_serial"), |out| {
             rows!(out, "" => certificate.serial.clone(););
         });
@@ -179,16 +179,16 @@ pub(super) fn tls(Source { services, e, .. }: Source, out: &mut Snapshot) {
 /// What the exporter takes from `CONFIG GET`.
 pub(super) fn config(Source { e, .. }: Source, out: &mut Snapshot) {
     rows!(out,
-        "_" => e.config.maxclients.get(),
+        "_" => e.config().maxclients.get(),
             Gauge "redis_config_maxclients": "The option maxclients.";
-        "_" => e.config.maxmemory.get(),
+        "_" => e.config().maxmemory.get(),
             Gauge "redis_config_maxmemory": "The option maxmemory.";
-        "_" => e.config.io_threads.get(),
+        "_" => e.config().io_threads.get(),
             Gauge "redis_config_io_threads": "The option io-threads.";
-        "_" => e.config.repl_backlog_size.get(),
+        "_" => e.config().repl_backlog_size.get(),
             Gauge "redis_config_repl_backlog_size": "The option repl-backlog-size.";
     );
-    for (class, limit) in OutputLimits::CLASSES.into_iter().zip(e.config.client_output_buffer_limit.0) {
+    for (class, limit) in OutputLimits::CLASSES.into_iter().zip(e.config().client_output_buffer_limit.0) {
         for (name, bytes, seconds) in
             [("hard", limit.hard_bytes, None), ("soft", limit.soft_bytes, Some(limit.soft_seconds))]
         {

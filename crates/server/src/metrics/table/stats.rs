@@ -4,9 +4,9 @@ use super::{Snapshot, Source, Value, rows};
 use acl::log::Reason;
 
 pub(super) fn stats(Source { services, e, .. }: Source, out: &mut Snapshot) {
-    let (s, moves) = (&e.stats, services.defragmenter.moves());
-    let store = &e.store.stats;
-    let over_memory_ms = s.over_memory_ms(e.steady_ms);
+    let (s, moves) = (e.stats(), services.defragmenter.moves());
+    let store = &e.store().stats;
+    let over_memory_ms = s.over_memory_ms(e.steady_ms());
     rows!(out,
         "total_connections_received" => s.connections,
             Counter "redis_connections_received_total": "Accepted connections.";
@@ -37,7 +37,7 @@ pub(super) fn stats(Source { services, e, .. }: Source, out: &mut Snapshot) {
             Counter "redis_expired_subkeys_total": "Hash fields that expired.";
         "expired_keys" => store.expired,
             Counter "redis_expired_keys_total": "Keys that expired.";
-        "evicted_scripts" => e.scripts.evicted,
+        "evicted_scripts" => e.scripts().evicted,
             Counter "redis_evicted_scripts_total": "Scripts evicted from the cache.";
         "expired_stale_perc" => Value::Fixed(store.expired_stale_percent, 2),
             Gauge "redis_expired_stale_percentage": "Estimated percentage of keys with a TTL that are overdue.";
@@ -57,18 +57,18 @@ pub(super) fn stats(Source { services, e, .. }: Source, out: &mut Snapshot) {
             Counter "redis_keyspace_hits_total": "Lookups that found their key.";
         "keyspace_misses" => store.misses,
             Counter "redis_keyspace_misses_total": "Lookups that did not find their key.";
-        "pubsub_channels" => e.pubsub.channels.len(),
+        "pubsub_channels" => e.pubsub().channels.len(),
             Gauge "redis_pubsub_channels": "Channels with subscribers.";
-        "pubsub_patterns" => e.pubsub.patterns.len(),
+        "pubsub_patterns" => e.pubsub().patterns.len(),
             Gauge "redis_pubsub_patterns": "Patterns with subscribers.";
-        "pubsubshard_channels" => e.pubsub.shard.len(),
+        "pubsubshard_channels" => e.pubsub().shard.len(),
             Gauge "redis_pubsubshard_channels": "Shard channels with subscribers.";
         "latest_fork_usec" => s.last_snapshot_pause_ns / 1000,
             Gauge "redis_latest_fork_seconds" / 1e6: "Time for which the last snapshot stopped the event loop.";
         "total_forks" => 0;
         "migrate_cached_sockets" => services.migration.targets.len(),
             Gauge "redis_migrate_cached_sockets_total": "Open connections of MIGRATE.";
-        "slave_expires_tracked_keys" => e.store.own_expiring.values().map(keyspace::Db::len).sum::<usize>(),
+        "slave_expires_tracked_keys" => e.store().own_expiring.values().map(keyspace::Db::len).sum::<usize>(),
             Gauge "redis_slave_expires_tracked_keys": "Keys with a TTL that were written on this replica.";
         "active_defrag_hits" => moves.parts,
             Gauge "redis_defrag_hits": "Allocations that defragmentation moved.";
@@ -78,13 +78,13 @@ pub(super) fn stats(Source { services, e, .. }: Source, out: &mut Snapshot) {
             Gauge "redis_defrag_key_hits": "Keys that defragmentation moved.";
         "active_defrag_key_misses" => moves.skipped_keys,
             Gauge "redis_defrag_key_misses": "Keys that defragmentation skipped.";
-        "total_active_defrag_time" => services.defragmenter.total_ms(e.steady_ms);
-        "current_active_defrag_time" => services.defragmenter.current_ms(e.steady_ms);
-        "tracking_total_keys" => e.store.tracking.keys(),
+        "total_active_defrag_time" => services.defragmenter.total_ms(e.steady_ms());
+        "current_active_defrag_time" => services.defragmenter.current_ms(e.steady_ms());
+        "tracking_total_keys" => e.store().tracking.keys(),
             Gauge "redis_tracking_total_keys": "Keys that clients cache.";
-        "tracking_total_items" => e.store.tracking.items,
+        "tracking_total_items" => e.store().tracking.items,
             Gauge "redis_tracking_total_items": "Pairs of a cached key and its client.";
-        "tracking_total_prefixes" => e.store.tracking.prefixes(),
+        "tracking_total_prefixes" => e.store().tracking.prefixes(),
             Gauge "redis_tracking_total_prefixes": "Prefixes that clients track.";
         "unexpected_error_replies" => s.unexpected_errors,
             Counter "redis_unexpected_error_replies": "Errors on replication links.";
@@ -96,9 +96,9 @@ pub(super) fn stats(Source { services, e, .. }: Source, out: &mut Snapshot) {
             Counter "redis_total_reads_processed": "Buffers received from clients.";
         "total_writes_processed" => s.writes,
             Counter "redis_total_writes_processed": "Buffers sent to clients.";
-        "io_threaded_reads_processed" => e.stats.threaded_reads,
+        "io_threaded_reads_processed" => e.stats().threaded_reads,
             Counter "redis_io_threaded_reads_processed": "Buffers that I/O threads have received.";
-        "io_threaded_writes_processed" => e.stats.threaded_writes,
+        "io_threaded_writes_processed" => e.stats().threaded_writes,
             Counter "redis_io_threaded_writes_processed": "Buffers that I/O threads have sent.";
         "reply_buffer_shrinks" => 0,
             Counter "redis_reply_buffer_shrinks_total": "Always 0: no timer resizes reply buffers.";
@@ -118,13 +118,13 @@ pub(super) fn stats(Source { services, e, .. }: Source, out: &mut Snapshot) {
             Gauge "redis_instantaneous_eventloop_cycles_per_sec": "Recent rounds of the event loop per second.";
         "instantaneous_eventloop_duration_usec" => s.rates.per_second(6) / 1000 / s.rates.per_second(5).max(1),
             Gauge "redis_instantaneous_eventloop_duration_usec": "Mean duration of recent rounds of the event loop.";
-        "acl_access_denied_auth" => e.acl.log.count(Reason::Auth),
+        "acl_access_denied_auth" => e.acl().log.count(Reason::Auth),
             Counter "redis_acl_access_denied_auth_total": "Failed logins.";
-        "acl_access_denied_cmd" => e.acl.log.count(Reason::Command),
+        "acl_access_denied_cmd" => e.acl().log.count(Reason::Command),
             Counter "redis_acl_access_denied_cmd_total": "Requests denied for their command.";
-        "acl_access_denied_key" => e.acl.log.count(Reason::Key),
+        "acl_access_denied_key" => e.acl().log.count(Reason::Key),
             Counter "redis_acl_access_denied_key_total": "Requests denied for a key.";
-        "acl_access_denied_channel" => e.acl.log.count(Reason::Channel),
+        "acl_access_denied_channel" => e.acl().log.count(Reason::Channel),
             Counter "redis_acl_access_denied_channel_total": "Requests denied for a channel.";
     );
     rows!(out,
@@ -138,7 +138,7 @@ pub(super) fn stats(Source { services, e, .. }: Source, out: &mut Snapshot) {
 }
 
 pub(super) fn debug(Source { services, e, .. }: Source, out: &mut Snapshot) {
-    let rounds = &e.stats.rounds;
+    let rounds = &e.stats().rounds;
     rows!(out,
         "eventloop_duration_aof_sum" => services.persistence.appending.loop_ns / 1000;
         "eventloop_duration_cron_sum" => rounds.timer_ns / 1000;

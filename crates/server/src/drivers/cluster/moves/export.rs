@@ -58,7 +58,7 @@ impl Export {
         if let Err(error) = result.and_then(|()| cx.connections.connected(conn)) {
             return Some(unreachable(&error));
         }
-        let (user, password) = (cx.engine.config.primaryuser.get(), cx.engine.config.primaryauth.get());
+        let (user, password) = (cx.engine.config().primaryuser.get(), cx.engine.config().primaryauth.get());
         if password.is_empty() {
             self.awaited = Awaited::Acceptance;
             return Some(JobEvent::Opened);
@@ -134,7 +134,7 @@ impl Export {
     /// Connects or sends. Returns whether the next round can send more at once.
     pub fn flush(&mut self, cx: &mut Context, mut report: impl FnMut(JobEvent)) -> bool {
         let Some(conn) = self.conn else {
-            let config = &cx.engine.config;
+            let config = cx.engine.config();
             let connector = cx.encryption.connector(config);
             match cx.connections.connect(Peer::Node, self.address, config.bind_source_addr.0, connector.as_ref()) {
                 Ok(conn) => self.conn = Some(conn),

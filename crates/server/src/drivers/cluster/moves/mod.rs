@@ -28,7 +28,7 @@ struct Import {
 
 impl Import {
     fn client(&self, engine: &Engine) -> Option<ClientKey> {
-        engine.clients.get(self.key).filter(|client| client.id == self.id).map(|_| self.key)
+        engine.clients().get(self.key).filter(|client| client.id == self.id).map(|_| self.key)
     }
 }
 
@@ -98,7 +98,7 @@ impl Streams {
 
     /// The running client is the stream of a new job.
     pub fn adopt(&mut self, engine: &mut Engine, job: JobId) {
-        let (key, id) = (engine.current, engine.client().id);
+        let (key, id) = (engine.current(), engine.client().id);
         self.imports.insert(job, Import { key, id, heard: (0, 0) });
         engine.import_from(key, SlotSet::default());
     }
@@ -214,15 +214,15 @@ impl Streams {
         }
         let engine = &mut *cx.engine;
         for (job, import) in &mut self.imports {
-            let bytes = import.client(engine).map_or(0, |key| engine.clients[key].traffic.received_bytes);
-            if bytes > import.heard.0 && engine.steady_ms >= import.heard.1 + HEARD_MS {
-                import.heard = (bytes, engine.steady_ms);
+            let bytes = import.client(engine).map_or(0, |key| engine.clients()[key].traffic.received_bytes);
+            if bytes > import.heard.0 && engine.steady_ms() >= import.heard.1 + HEARD_MS {
+                import.heard = (bytes, engine.steady_ms());
                 self.events.push_back(MoveEvent::Job(*job, JobEvent::Heard));
             }
         }
         let emptied = self.emptying.extract_if(.., |(_, slots)| !engine.is_dropping(slots));
         self.events.extend(emptied.map(|(job, _)| MoveEvent::Job(job, JobEvent::Emptied)));
-        if engine.store.is_replica {
+        if engine.store().is_replica {
             self.for_replicas.clear();
         } else if !self.for_replicas.is_empty() && engine.may_remove_keys() && !engine.script_suspended() {
             for words in self.for_replicas.drain(..) {
@@ -238,7 +238,7 @@ impl Streams {
         for job in owing.collect::<Vec<_>>() {
             self.send(cx.engine, job, &Message::Paused);
         }
-        let config = &cx.engine.config;
+        let config = cx.engine.config();
         let lag = config.cluster_slot_migration_handoff_max_lag_bytes.get() as u64;
         let (limit, mut slowed) = (config.client_output_buffer_limit.0[1].hard_bytes as u64, SlotSet::default());
         for (job, export) in &mut self.exports {

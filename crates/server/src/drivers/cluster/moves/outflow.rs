@@ -66,11 +66,11 @@ impl Outflow {
 
     /// Queues the keys that the slots have now, behind their size.
     pub fn push_snapshot(&mut self, engine: &Engine, slots: Box<SlotSet>, waker: &Waker) {
-        let (snapshot, options) = (engine.store.keyspace.snapshot(), SaveOptions::new(engine, 0, None));
+        let (snapshot, options) = (engine.store().keyspace.snapshot(), SaveOptions::new(engine, 0, None));
         let (sender, receiver) = sync_channel(CHUNKS_AHEAD);
         let mut chunks = Chunks { sender, ahead_bytes: self.ahead_bytes.clone(), waker: waker.clone() };
         let (wanted, alarm) = (slots.clone(), waker.clone());
-        let nice = engine.config.background_nice.get();
+        let nice = engine.config().background_nice.get();
         let work = move || {
             let _registered = keyspace::memory::register_thread();
             process::lower_priority(nice);

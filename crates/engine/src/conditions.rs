@@ -1,18 +1,18 @@
-//! What keeps some commands from running, told by one word: a server of which nothing is to be said takes the short way through dispatch.
+//! The conditions that keep some commands from running, as the bits of one word. While it is zero, dispatch skips admission.
 
 /// Conditions of the whole server under which some commands are refused or need a check first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Gates(u32);
+pub struct Conditions(u32);
 
-macro_rules! gates {
+macro_rules! conditions {
     ($($(#[$doc:meta])* $name:ident = $bit:literal;)*) => {
-        impl Gates {
+        impl Conditions {
             $($(#[$doc])* pub const $name: Self = Self(1 << $bit);)*
         }
     };
 }
 
-gates! {
+conditions! {
     /// The data set is being loaded and may not be read.
     LOADING = 0;
     /// We are a replica that takes no writes of its own.
@@ -49,7 +49,26 @@ gates! {
     HELD_KEYS = 21;
 }
 
-impl Gates {
+impl Conditions {
+    /// The conditions that follow from the server's [`Status`](crate::status::Status). The engine sets the others itself.
+    pub const OF_STATUS: Self = Self(
+        Self::LOADING.0
+            | Self::READ_ONLY.0
+            | Self::STALE.0
+            | Self::MISCONF.0
+            | Self::FEW_REPLICAS.0
+            | Self::ASYNC_LOADING.0
+            | Self::ASKING.0
+            | Self::RECEIVING.0
+            | Self::NO_QUORUM.0,
+    );
+
+    /// Of the conditions in `among`, exactly those in `holding` hold from now on.
+    pub(crate) fn replace(&mut self, among: Self, holding: Self) {
+        assert_eq!(holding.0 & !among.0, 0, "{holding:?} are not among {among:?}");
+        self.0 = self.0 & !among.0 | holding.0;
+    }
+
     /// Whether any of `other` holds.
     #[inline]
     pub fn any(self, other: Self) -> bool {
@@ -62,7 +81,7 @@ impl Gates {
     }
 }
 
-impl core::ops::BitOr for Gates {
+impl core::ops::BitOr for Conditions {
     type Output = Self;
     #[inline]
     fn bitor(self, other: Self) -> Self {
