@@ -3,9 +3,11 @@
 use crate::clocks::FreshTime;
 use crate::commit::Refused;
 use crate::discovery::Answer;
+use crate::files::Keep;
 use crate::quorum;
 use crate::sentinels::{KnownSentinels, Recalled};
 use crate::stop::{StopAction, StopEvent};
+use base::kind::Feature;
 use repl::{Level, PsyncError, ReplicaId, ReplicationId};
 use std::fmt;
 
@@ -171,8 +173,8 @@ pub enum Event {
     /// `DEBUG CHANGE-REPL-ID`.
     RenameHistory,
     /// The stream has its first command that old replicas do not know.
-    NewerFeature(base::kind::Feature),
-    /// The copy that [`Reception::keeps`](crate::Reception::keeps) asked for exists.
+    NewerFeature(Feature),
+    /// The copy that [`Reception::keeps`] asked for exists.
     StartFileKept,
 
     /// Something happened in the commit quorum.
@@ -270,6 +272,30 @@ pub enum Action {
     Refuse(Refused),
     /// A step of stopping.
     Stop(StopAction),
+}
+
+/// `PSYNC` of a client.
+#[derive(Clone, Copy, Debug)]
+pub struct SyncRequest<'a> {
+    /// The client.
+    pub client: ReplicaId,
+    /// The address that it comes from.
+    pub seen_ip: &'a str,
+    /// The replication ID of its data.
+    pub id: &'a [u8],
+    /// The first byte that it lacks.
+    pub offset: i64,
+    /// The newest feature in our data, which its release may not read.
+    pub newest_feature: Option<Feature>,
+}
+
+/// A full sync from the primary that begins.
+#[derive(Debug)]
+pub struct Reception {
+    /// What has arrived, and what becomes of the old data.
+    pub sync: repl::Reception,
+    /// The data file must first be kept in this way. Report [`Event::StartFileKept`].
+    pub keeps: Option<Keep>,
 }
 
 /// Why a replica does not become a primary.

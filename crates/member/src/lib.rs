@@ -36,12 +36,13 @@ mod stop;
 #[cfg(test)]
 mod tests;
 
-pub use api::{Action, EngineState, Event, HostPort, Loaded, Now, PromoteError, SaveState, Settings, Start, SyncError};
+pub use api::{Action, EngineState, Event, HostPort, Loaded, Now, PromoteError, Reception, SaveState, Settings, Start};
+pub use api::{SyncError, SyncRequest};
 pub use clocks::{BootTime, FreshTime};
 pub use commit::{Access, Gate, Output, Refused, ReplyBarrier};
 pub use discovery::Answer;
 pub use feeder::Feeder;
-pub use member::{Member, Reception, SyncRequest};
+pub use member::Member;
 pub use sentinels::{KnownSentinels, Recalled};
 pub use status::{Loading, Reason, Role, Status, Writes};
 pub use stop::{StopAction, StopEvent, StopMode};

@@ -1,21 +1,22 @@
 //! The state machine itself: it routes each event to the part that decides it.
 
-use crate::api::{Action, EngineState, Event, HostPort, Loaded, Now, PromoteError, Settings, Start, SyncError};
+use crate::api::{Action, EngineState, Event, HostPort, Loaded, Now, PromoteError, Reception, Settings, Start};
+use crate::api::{SyncError, SyncRequest};
 use crate::clocks::BootTime;
 use crate::commit::Gate;
 use crate::committer::{Committer, aof_context};
 use crate::context::Context;
 use crate::discovery::{Discovery, Verdict};
 use crate::feeder::Feeder;
-use crate::files::{self, Keep, StartFile};
+use crate::files::{self, StartFile};
 use crate::quorum::{self, CommandError, Introduction, PeerAnswer, PeerError, PeerRequest, Quorum, ShardRole, shard};
 use crate::restart::{LastRun, Restart};
 use crate::sentinels::{Recalled, Sentinels};
 use crate::status::{Loading, Status};
 use crate::stop::{self, Stop, StopAction, StopEvent};
 use aof::Aof;
-use base::kind::Feature;
-use repl::{Contact, FailoverError, FailoverRequest, Link, Node, OldData, PsyncAnswer, ReplicaId, Transfer};
+use repl::{Contact, FailoverError, FailoverRequest, History, Link, Log, Node, OldData, PsyncAnswer};
+use repl::{ReplicaId, Replicas, ReplicationId, Transfer};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,30 +44,6 @@ pub struct Member {
     is_slowed: bool,
     /// Replicas are to be asked for their offsets as soon as the stream may grow.
     asks_replicas: bool,
-}
-
-/// `PSYNC` of a client.
-#[derive(Clone, Copy, Debug)]
-pub struct SyncRequest<'a> {
-    /// The client.
-    pub client: ReplicaId,
-    /// The address that it comes from.
-    pub seen_ip: &'a str,
-    /// The replication ID of its data.
-    pub id: &'a [u8],
-    /// The first byte that it lacks.
-    pub offset: i64,
-    /// The newest feature in our data, which its release may not read.
-    pub newest_feature: Option<Feature>,
-}
-
-/// A full sync from the primary that begins.
-#[derive(Debug)]
-pub struct Reception {
-    /// What has arrived, and what becomes of the old data.
-    pub sync: repl::Reception,
-    /// The data file must first be kept in this way. Report [`Event::StartFileKept`].
-    pub keeps: Option<Keep>,
 }
 
 impl Member {
@@ -264,6 +241,66 @@ impl Member {
     #[inline]
     pub fn node(&self) -> &Node {
         &self.cx.node
+    }
+
+    /// The replication offset: where the log ends.
+    #[inline]
+    pub fn offset(&self) -> u64 {
+        self.cx.node.offset()
+    }
+
+    /// The history and the offset of the data, if they are known.
+    pub fn position(&self) -> Option<(ReplicationId, u64)> {
+        self.cx.node.lineage().position()
+    }
+
+    /// The replication IDs of the data.
+    pub fn history(&self) -> &History {
+        self.cx.node.history()
+    }
+
+    /// The replication stream, as far back as it is kept.
+    #[inline]
+    pub fn log(&self) -> &Log {
+        self.cx.node.log()
+    }
+
+    /// The connected replicas.
+    #[inline]
+    pub fn replicas(&self) -> &Replicas {
+        self.cx.node.replicas()
+    }
+
+    /// Whether the server is a replica.
+    #[inline]
+    pub fn is_replica(&self) -> bool {
+        self.cx.node.is_replica()
+    }
+
+    /// The primary that the server follows, as it was named.
+    pub fn primary(&self) -> Option<&HostPort> {
+        self.cx.node.primary()
+    }
+
+    /// A replica's link to its primary.
+    pub fn link(&self) -> Option<&Link> {
+        self.cx.node.link()
+    }
+
+    /// Whether the stream of a primary flows.
+    pub fn is_linked(&self) -> bool {
+        self.cx.node.is_linked()
+    }
+
+    /// The number of the current attempt to follow the primary.
+    #[inline]
+    pub fn attempt(&self) -> u64 {
+        self.cx.node.attempt()
+    }
+
+    /// How far a `FAILOVER` has got.
+    pub fn failover_stage(&self) -> repl::Stage {
+        self.cx.node.failover_stage()
     }
 
     /// The state of the append-only file.
