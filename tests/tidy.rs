@@ -10,7 +10,7 @@ const LINES_MAX: usize = 800;
 const UNSAFE_ALLOWED: &[&str] = &["crates/keyspace/", "crates/net/", "crates/script/", "crates/sys/", "crates/tls/"];
 
 /// The crates whose imports are checked.
-const CRATES: [&str; 24] = [
+const CRATES: [&str; 25] = [
     "acl",
     "options",
     "spec",
@@ -32,6 +32,7 @@ const CRATES: [&str; 24] = [
     "tls",
     "client",
     "member",
+    "node",
     "datafiles",
     "server",
     "tools",

@@ -1,5 +1,5 @@
-//! The event loop: the one thread that owns the data. It decides nothing itself: it orders the steps of a round, and routes each event and
-//! action to the part that owns it.
+//! The event loop: the one thread that owns the data. It decides nothing itself. `node::round` orders the steps of a round, and this file
+//! routes each step, event and action to the part that owns it.
 //!
 //! ```text
 //!   poll ─► read ─► execute ─► member ─► commit (append, sync) ─► feed replicas ─► send replies ─► timers
@@ -20,8 +20,10 @@ use crate::services::{Mode, Services};
 use engine::client::ClientKey;
 use engine::engine::{Action as EngineAction, Conditions, Engine};
 use engine::error::Error;
-use member::{Action, Event, Now, StopAction, StopEvent};
+use member::{Action, Event, Member, Now, StopAction, StopEvent};
 use net::ConnId;
+use node::round::{self, RoundHost};
+use node::{DataNode, Host, clustered};
 use options::Hook;
 use std::process::ExitCode;
 use std::sync::mpsc::Receiver;
@@ -120,13 +122,14 @@ impl EventLoop {
                 return ExitCode::FAILURE;
             }
             self.engine.set_clocks(clock::unix_us(), clock::steady_ms());
-            self.services.membership.begin_round(&mut self.engine);
+            let now_ms = self.engine.steady_ms();
+            round::begin(&mut self, now_ms);
             self.read(&mut events);
-            let round = self.execute();
+            let measured = self.execute();
             self.end_round();
             self.dispatcher.close_leaving(context!(self));
             self.run_timers();
-            round.finish(&mut self.engine);
+            measured.finish(&mut self.engine);
             if let Some(code) = self.exit {
                 return code;
             }
@@ -137,17 +140,14 @@ impl EventLoop {
         self.engine.set_clocks(clock::unix_us(), clock::steady_ms());
         let quorum = self.services.quorum.file.recall(self.engine.config());
         let cuts_to_mark = quorum.may_cut_to_mark();
-        let mut start = member::Start { quorum, ..discovery::recall(&self.engine) };
-        if let Some(driver) = self.services.mode.cluster() {
-            start.follows = driver.primary();
-        }
-        self.handle(Event::Start(Box::new(start)));
-        self.in_cluster(|driver, cx| driver.start(cx.engine, cx.membership));
-        self.services.membership.announce(&mut self.engine);
-        self.run_actions();
-        self.drive_mode();
-        self.services.persistence.begin_load(&mut self.engine, &mut self.services.membership, cuts_to_mark);
-        self.run_actions();
+        let start = member::Start { quorum, ..discovery::recall(&self.engine) };
+        round::start(self, start, |this| {
+            this.in_cluster(|driver, cx| driver.host(cx.engine, cx.membership).update_routes());
+            this.services.membership.announce(&mut this.engine);
+        });
+        round::input(self, |Self { engine, services, .. }| {
+            services.persistence.begin_load(engine, &mut services.membership, cuts_to_mark);
+        });
     }
 
     /// How long the loop may sleep.
@@ -160,17 +160,14 @@ impl EventLoop {
             Mode::Standalone => self.services.relay.core().wake_ms(),
             Mode::Sentinel(driver, _) => Some(now.ms + driver.wakes_in_ms()),
             Mode::Cluster(driver) => {
-                Some(now.ms + driver.wakes_in_ms(&self.services.membership, !self.services.cron_paused))
+                let wait_ms = driver.wakes_in_ms(&self.services.membership, now.ms, !self.services.cron_paused);
+                wait_ms.map(|ms| now.ms + ms.min(1000) as i64)
             }
         };
         let others = self.engine.blocking().next_deadline_ms().into_iter().chain(mode_ms);
         let timeout =
             Duration::from_millis((others.fold(self.timers.next_ms(), i64::min) - now.ms).clamp(0, 1000) as u64);
         self.services.membership.next_deadline(now).map_or(timeout, |wait| wait.min(timeout))
-    }
-
-    fn handle(&mut self, event: Event) {
-        self.services.membership.handle(&mut self.engine, event);
     }
 
     // The steps of a round.
@@ -212,13 +209,7 @@ impl EventLoop {
                 net::Event::Secured { conn } => accept::secured(context!(self), conn),
             }
         }
-        if let (Mode::Cluster(driver), false) = (&mut self.services.mode, self.services.cron_paused) {
-            driver.tick(&mut self.engine, &mut self.services.membership);
-            self.run_actions();
-        }
-        if self.services.replication.link.begin_reception(context!(self)) {
-            self.run_actions();
-        }
+        round::end_input(self);
     }
 
     /// Runs the batch, and a slice of a suspended script.
@@ -239,49 +230,21 @@ impl EventLoop {
         housekeeping::Round::after_batch(&self.engine, commands_before)
     }
 
-    /// Everything that follows from commands and timers. The order is what makes a reply a promise: the append-only file, then the
-    /// replicas, then the clients. So an acknowledged write is on its way to the replicas even if the process is killed.
+    /// One copy of these steps serves the batch and the timers.
+    #[inline(never)]
     fn end_round(&mut self) {
-        if self.engine.is_cluster() {
-            self.tend_held_keys();
-        }
-        housekeeping::before_replies(&mut self.engine, &self.services.freer);
-        self.settle();
-        self.drive_mode();
-        self.handle(Event::BatchDone);
-        self.settle();
-        if !self.services.membership.is_idle() {
-            self.commit(false);
-            self.settle();
-        }
-        let may_flush = self.services.membership.feeder().begin(dispatch::membership::now(&self.engine));
-        self.run_actions();
-        self.services.replication.feed(context!(self), may_flush);
-        self.services.relay.end_round(context!(self));
-        self.dispatcher.send_replies(context!(self));
-        dispatch::evict_clients(context!(self));
-        self.services.replication.trim_log(context!(self));
-        let uncounted_bytes = self.services.membership.uncounted_bytes(&self.engine)
-            + self.services.replication.spilling_bytes(self.services.membership.node().log())
-            + self.engine.debug_copies_bytes()
-            + self.engine.held_bytes()
-            + self.services.mode.cluster().map_or(0, cluster::Driver::export_bytes)
-            + self.dispatcher.exempt_bytes(&self.engine, &self.connections);
-        let backlog_bytes = self.engine.config().repl_backlog_size.get() as usize;
-        let overhead_bytes = self.services.facts.startup_memory
-            + self.services.membership.node().log().memory_bytes().min(backlog_bytes);
-        self.engine.set_server_memory(uncounted_bytes, overhead_bytes);
-        housekeeping::free_trash(&mut self.engine, &self.services.freer);
+        round::end(self);
     }
 
     /// Starts and ends the work of threads for `MIGRATE` and `RESTORE`. A manual failover waits for the deletions of `MIGRATE`, so its
     /// pause does not hold them back.
     fn tend_held_keys(&mut self) {
-        let is_awaited = self.services.mode.cluster().is_some_and(cluster::Driver::owes_offset);
+        let is_awaited = self.node().cluster_state().is_some_and(clustered::ClusterState::owes_offset);
         let may_write = !self.engine.script_suspended() && (self.engine.may_remove_keys() || is_awaited);
         for ended in self.services.migration.end_round(&mut self.engine, may_write) {
             self.in_cluster(|driver, cx| {
-                driver.end_migrate(cx.engine, cx.membership, ended.proposal, ended.slot, ended.is_sure)
+                let host = &mut driver.host(cx.engine, cx.membership);
+                clustered::end_migrate(host, ended.proposal, ended.slot, ended.is_sure);
             });
         }
         if may_write && self.engine.store().has_ready() {
@@ -289,47 +252,10 @@ impl EventLoop {
         }
     }
 
-    /// Shows the commit gate the new replies, and appends to the file. With `waits`, until no job is left.
-    fn commit(&mut self, waits: bool) {
-        if self.services.membership.aof().is_idle() {
-            self.dispatcher.hold_replies(context!(self));
-            self.handle(Event::Append);
-            return self.note_commit_wait();
-        }
-        let began_ns = clock::monotonic_ns();
-        self.dispatcher.hold_replies(context!(self));
-        self.services.persistence.appending.begin_commit(&self.services.membership);
-        loop {
-            self.services.persistence.appending.append(&mut self.engine, &mut self.services.membership);
-            self.run_actions();
-            if !self.services.persistence.appending.has_outcome(&self.services.membership, waits) {
-                break;
-            }
-        }
-        self.services.persistence.appending.loop_ns += clock::monotonic_ns().saturating_sub(began_ns);
-        self.note_commit_wait();
-    }
-
-    #[inline]
-    fn note_commit_wait(&mut self) {
-        if let Some(wait_ns) = self.services.membership.take_commit_wait_ns() {
-            self.engine.stats_mut().commit_waits.add(wait_ns);
-        }
-    }
-
-    /// Writes and syncs everything, and waits for it.
-    fn flush_aof(&mut self) {
-        if !self.services.membership.aof().is_idle() {
-            self.handle(Event::FlushAof);
-            self.commit(true);
-            self.handle(Event::AofFlushed);
-        }
-    }
-
     fn run_timers(&mut self) {
         self.engine.end_waits();
         if !self.timers.begin_tick(self.engine.steady_ms()) {
-            if self.has_unsettled_work() {
+            if self.has_effects() || self.has_departures() {
                 self.end_round();
             }
             return;
@@ -346,13 +272,8 @@ impl EventLoop {
         if self.engine.conditions().any(Conditions::PAUSED) {
             self.engine.pause_changed();
         }
-        self.handle(Event::Tick {
-            has_sentinel_subscriber: self.engine.pubsub().channels.contains_key(gate::HELLO_CHANNEL),
-        });
-        self.run_actions();
-        self.services.replication.tick(context!(self));
-        self.handle(Event::TickDone);
-        self.run_actions();
+        let has_sentinel_subscriber = self.engine.pubsub().channels.contains_key(gate::HELLO_CHANNEL);
+        round::tick(self, has_sentinel_subscriber);
         self.services.note_history(&self.engine);
         if let Some(seconds) = self.timers.begin_second(self.engine.steady_ms()) {
             self.each_second(seconds);
@@ -398,6 +319,10 @@ impl EventLoop {
 
     /// Something happened on a connection that a driver reads itself.
     fn on_link(&mut self, conn: ConnId, event: Link) {
+        round::input(self, |this| this.route_link_event(conn, event));
+    }
+
+    fn route_link_event(&mut self, conn: ConnId, event: Link) {
         let (peer, cx) = (self.connections.get(conn).map(|conn| conn.peer), context!(self));
         match (peer, self.services.mode.sentinel_mut(), event) {
             (Some(Peer::Primary), _, Link::Connected(result)) => {
@@ -423,13 +348,10 @@ impl EventLoop {
             },
             (Some(Peer::Watched | Peer::Client | Peer::Replica) | None, _, _) => {}
         }
-        // The next event of this connection may depend on it: the handshake's last answer turns it into a client.
-        self.run_actions();
     }
 
     fn peer_left(&mut self, conn: ConnId, error: Option<std::io::Error>) {
-        self.dispatcher.peer_left(context!(self), conn, error);
-        self.run_actions();
+        round::input(self, |this| this.dispatcher.peer_left(context!(this), conn, error));
     }
 
     /// Takes what other threads have reported.
@@ -440,49 +362,45 @@ impl EventLoop {
         let is_suspended = self.engine.script_suspended();
         let held = if is_suspended { Vec::new() } else { std::mem::take(&mut self.held) };
         for report in held.into_iter().chain(self.workers.try_iter().collect::<Vec<_>>()) {
-            match report {
-                // New data waits for the script that works on the old.
-                WorkerEvent::Replication(ref event) if is_suspended && event.replaces_data() => self.held.push(report),
-                WorkerEvent::Signal(signal) => self.signalled(signal),
-                WorkerEvent::Member(event) => self.handle(event),
-                WorkerEvent::Replication(event) => {
-                    let received = self.services.replication.report(context!(self), event);
-                    let Services { persistence, membership, .. } = &mut self.services;
-                    match received {
-                        Some(Received::File(path)) => {
-                            persistence.saving.adopt_file(&mut self.engine, membership, &path)
-                        }
-                        Some(Received::Memory) => persistence.saving.data_replaced(&mut self.engine, membership),
-                        None => {}
-                    }
+            round::input(self, |this| this.route_report(report, is_suspended));
+        }
+    }
+
+    fn route_report(&mut self, report: WorkerEvent, is_suspended: bool) {
+        match report {
+            // New data waits for the script that works on the old.
+            WorkerEvent::Replication(ref event) if is_suspended && event.replaces_data() => self.held.push(report),
+            WorkerEvent::Signal(signal) => self.signalled(signal),
+            WorkerEvent::Member(event) => self.handle(event),
+            WorkerEvent::Replication(event) => {
+                let received = self.services.replication.report(context!(self), event);
+                let Services { persistence, membership, .. } = &mut self.services;
+                match received {
+                    Some(Received::File(path)) => persistence.saving.adopt_file(&mut self.engine, membership, &path),
+                    Some(Received::Memory) => persistence.saving.data_replaced(&mut self.engine, membership),
+                    None => {}
                 }
-                WorkerEvent::Persistence(event) => {
-                    if self
-                        .services
-                        .persistence
-                        .report(&mut self.engine, &mut self.services.membership, event)
-                        .is_break()
-                    {
-                        self.exit = Some(ExitCode::FAILURE);
-                    }
-                }
-                WorkerEvent::Quorum(event) => self.services.quorum.links.resolved(context!(self), event),
-                WorkerEvent::Relay(event) => self.services.relay.resolved(context!(self), event),
-                WorkerEvent::Sentinel(event) => {
-                    self.services.mode.sentinel_mut().expect("only a sentinel asks").report(event)
-                }
-                WorkerEvent::Cluster(report) => {
-                    self.in_cluster(|driver, cx| driver.reported(cx.engine, cx.membership, report))
-                }
-                WorkerEvent::Migration(event) => self.services.migration.report(&mut self.engine, event),
-                WorkerEvent::Tls(event) => self.services.encryption.report(&mut self.connections, event),
-                WorkerEvent::AdminFailed(why) => self.admin.as_mut().expect("the port is open").thread_failed(&why),
-                WorkerEvent::IoFailed(why) => {
-                    log!(Warning, "An I/O thread has failed, the server stops: {why}");
+            }
+            WorkerEvent::Persistence(event) => {
+                if self.services.persistence.report(&mut self.engine, &mut self.services.membership, event).is_break() {
                     self.exit = Some(ExitCode::FAILURE);
                 }
             }
-            self.run_actions();
+            WorkerEvent::Quorum(event) => self.services.quorum.links.resolved(context!(self), event),
+            WorkerEvent::Relay(event) => self.services.relay.resolved(context!(self), event),
+            WorkerEvent::Sentinel(event) => {
+                self.services.mode.sentinel_mut().expect("only a sentinel asks").report(event)
+            }
+            WorkerEvent::Cluster(report) => {
+                self.in_cluster(|driver, cx| driver.reported(cx.engine, cx.membership, report))
+            }
+            WorkerEvent::Migration(event) => self.services.migration.report(&mut self.engine, event),
+            WorkerEvent::Tls(event) => self.services.encryption.report(&mut self.connections, event),
+            WorkerEvent::AdminFailed(why) => self.admin.as_mut().expect("the port is open").thread_failed(&why),
+            WorkerEvent::IoFailed(why) => {
+                log!(Warning, "An I/O thread has failed, the server stops: {why}");
+                self.exit = Some(ExitCode::FAILURE);
+            }
         }
     }
 
@@ -500,101 +418,8 @@ impl EventLoop {
 
     // Routing what is to be done.
 
-    #[inline]
-    fn has_unsettled_work(&self) -> bool {
-        !self.engine.actions().is_empty() || self.engine.has_unprompted_output() || self.connections.has_departures()
-    }
-
-    /// Does what the engine and the member have asked for, and what follows from that.
-    #[inline(always)]
-    fn settle(&mut self) {
-        if self.has_unsettled_work() || self.services.membership.has_actions() {
-            self.settle_all();
-        }
-    }
-
-    #[inline(never)]
-    fn settle_all(&mut self) {
-        while self.has_unsettled_work() || self.services.membership.has_actions() {
-            if self.engine.has_unprompted_output() {
-                self.dispatcher.note_unprompted_output(context!(self));
-            }
-            while let Some(action) = self.engine.next_action() {
-                self.run_engine_action(action);
-                // The next action may be `DEBUG SLEEP`, before which a killed link must be gone.
-                if self.connections.has_departures() {
-                    self.run_actions();
-                }
-            }
-            self.run_actions();
-        }
-    }
-
-    /// Does what the member has asked for, and reports closed connections to the drivers.
-    #[inline]
-    fn run_actions(&mut self) {
-        if self.services.membership.has_actions() || self.connections.has_departures() {
-            self.drain_actions();
-        }
-    }
-
-    fn drain_actions(&mut self) {
-        loop {
-            while let Some(action) = self.services.membership.poll() {
-                self.run_member_action(action);
-            }
-            if !self.connections.has_departures() {
-                return;
-            }
-            for departure in self.connections.take_departures() {
-                let (cx, sentinel) = (context!(self), self.services.mode.sentinel_mut());
-                match (departure, sentinel) {
-                    (Departure::Primary(conn, error), _) => self.services.replication.link.lost(cx, conn, error),
-                    (Departure::Voter(conn, error), _) => self.services.quorum.links.lost(cx, conn, error),
-                    (Departure::Node(conn, error), _) => self.in_cluster(|driver, cx| driver.lost(cx, conn, error)),
-                    (Departure::Relay(conn, error), _) => self.services.relay.lost(cx, conn, error),
-                    (Departure::Watched(conn, error), Some(driver)) => driver.lost(cx, conn, error),
-                    (Departure::Watched(conn, _), None) => cx.discard(conn),
-                    (Departure::Client(number, _), Some(driver)) => driver.client_gone(number),
-                    (Departure::Client(number, slot), None) => {
-                        self.services.replication.transfers.cancel(repl::ReplicaId { number, slot });
-                        self.in_cluster(|driver, _| driver.client_gone(number));
-                    }
-                }
-            }
-        }
-    }
-
-    fn run_member_action(&mut self, action: Action) {
-        let cx = context!(self);
-        match action {
-            Action::Log(level, text) => log::write(level.into(), &text),
-            Action::AskSentinels { name, sentinels, limit_ms } => self.discovery.ask(cx, &name, sentinels, limit_ms),
-            Action::MatchPrimary { primary, replicas } => self.discovery.match_primary(primary, replicas),
-            Action::StoreSentinels { known, at_once } => self.discovery.store(cx, known, at_once),
-            Action::InstallData => self.services.persistence.install_data(cx.engine, cx.membership),
-            Action::Ready => {
-                process::notify_systemd(cx.engine.config(), "STATUS=Ready to accept connections\nREADY=1\n");
-                self.in_cluster(|driver, cx| driver.loaded(cx.engine, cx.membership));
-                self.services.sockets.announce();
-            }
-            Action::Replication(action) => self.services.replication.run(cx, action),
-            Action::Quorum(action) => self.services.quorum.run(cx, action),
-            Action::Aof(action) => {
-                self.services.persistence.appending.run(cx.engine, cx.membership, action, cx.connections.len());
-            }
-            Action::AofSynced => cx.membership.answer_fsync_waiters(cx.engine),
-            Action::AofFailed => persistence::appending::failed(cx.engine, cx.membership),
-            Action::Release(client) => {
-                cx.conn_of(ClientKey(client)).into_iter().for_each(|id| cx.connections.touch(id))
-            }
-            Action::Refuse(refused) => gate::refuse(cx, refused),
-            Action::Stop(action) => self.run_stop_action(action),
-        }
-    }
-
     fn run_stop_action(&mut self, action: StopAction) {
-        let (engine, Services { persistence, membership, .. }) = (&mut self.engine, &mut self.services);
+        let (engine, Services { persistence, membership, mode, .. }) = (&mut self.engine, &mut self.services);
         match action {
             // Nobody would tell a script that waits in the debugger to continue.
             StopAction::Begun => engine.hasten_debugged_script(),
@@ -605,7 +430,7 @@ impl EventLoop {
                 }
             }
             StopAction::FlushAof => {
-                self.flush_aof();
+                round::flush_aof(self);
                 self.handle(Event::Stop(StopEvent::AofFlushed));
             }
             StopAction::Save => {
@@ -614,7 +439,9 @@ impl EventLoop {
             }
             StopAction::Failed => crate::commands::persistence::fail_shutdown(engine),
             StopAction::Exit { is_success } => {
-                self.services.mode.cluster().into_iter().for_each(cluster::Driver::leave);
+                if let Some(driver) = mode.cluster() {
+                    driver.leave(membership);
+                }
                 process::leave(engine.config());
                 self.exit = Some(if is_success { ExitCode::SUCCESS } else { ExitCode::FAILURE });
             }
@@ -624,7 +451,11 @@ impl EventLoop {
     fn run_engine_action(&mut self, action: EngineAction) {
         let cx = context!(self);
         match action {
-            EngineAction::Close(key) => cx.conn_of(key).into_iter().for_each(|id| cx.close(id)),
+            EngineAction::Close(key) => {
+                if let Some(id) = cx.conn_of(key) {
+                    cx.close(id);
+                }
+            }
             EngineAction::CloseReplica(key, command) => {
                 let Some(id) = cx.conn_of(key) else { return };
                 log!(
@@ -635,7 +466,9 @@ impl EventLoop {
                 cx.close(id);
             }
             EngineAction::CloseForInput(key) => {
-                cx.conn_of(key).into_iter().for_each(|id| dispatch::close_for_input(cx, id))
+                if let Some(id) = cx.conn_of(key) {
+                    dispatch::close_for_input(cx, id);
+                }
             }
             EngineAction::CloseAfterReply(key) => {
                 let Some(id) = cx.conn_of(key) else { return };
@@ -644,7 +477,11 @@ impl EventLoop {
                 cx.connections.close_when_sent(id);
                 cx.connections.touch(id);
             }
-            EngineAction::Resume(key) => cx.conn_of(key).into_iter().for_each(|id| cx.connections.resume(id)),
+            EngineAction::Resume(key) => {
+                if let Some(id) = cx.conn_of(key) {
+                    cx.connections.resume(id);
+                }
+            }
             EngineAction::ResumePostponed => self.dispatcher.resume_postponed(cx),
             EngineAction::Warn(text) => log!(Warning, "{text}"),
             EngineAction::Log(level, text) => log::write(log::Level::from_number(level), &text),
@@ -657,14 +494,15 @@ impl EventLoop {
                 cx.engine.note_lag(age_ms as u64);
             }
             EngineAction::Publish { sharded, channel, message } => {
-                self.tell_cluster(::cluster::Event::Publish { sharded, channel: &channel, message: &message });
+                let event = ::cluster::Event::Publish { sharded, channel: &channel, message: &message };
+                self.in_cluster(|driver, cx| driver.handle(cx.engine, cx.membership, event));
             }
             EngineAction::AskReplicas => cx.handle(Event::AwaitsReplicas),
             EngineAction::WarnOfOldReplicas(feature) => cx.handle(Event::NewerFeature(feature)),
             EngineAction::Flushed => self.services.persistence.saving.flushed(cx.engine, cx.membership),
             EngineAction::Save => self.services.persistence.saving.begin(cx.engine, cx.membership),
             EngineAction::ReloadAof(key) => {
-                self.flush_aof();
+                round::flush_aof(self);
                 match persistence::loading::reload_aof(&mut self.engine) {
                     Ok(()) => self.engine.answer(key, resp::Out::ok),
                     Err::<(), Error>(error) => _ = self.engine.unblock_with(key, Some(&error)),
@@ -672,8 +510,6 @@ impl EventLoop {
             }
             EngineAction::Stop(mode) => {
                 cx.handle(Event::Stop(StopEvent::Command(crate::config::member::stop_mode(cx.engine.config(), mode))));
-                // If this stop fails, a later `SHUTDOWN` of the same batch gets its own try.
-                self.run_actions();
             }
             EngineAction::SettingChanged(hook) => self.setting_changed(hook),
             EngineAction::Sleep(time) => std::thread::sleep(time),
@@ -690,15 +526,17 @@ impl EventLoop {
                 process::set_title(self.engine.config(), &self.services.facts.program);
             }
             Hook::AdminToken => {
-                self.admin.iter().for_each(|admin| admin.update_access(config, &self.services.encryption))
+                if let Some(admin) = &self.admin {
+                    admin.update_access(config, &self.services.encryption);
+                }
             }
             Hook::Title => process::set_title(config, &self.services.facts.program),
             Hook::PrimaryLink => self.handle(Event::Replication(repl::Event::LinkSettingsChanged)),
             Hook::AppendOnly if !config.appendonly => {
-                self.flush_aof();
+                round::flush_aof(self);
                 self.services.membership.answer_fsync_waiters(&mut self.engine);
             }
-            Hook::AofHistory => self.flush_aof(),
+            Hook::AofHistory => round::flush_aof(self),
             Hook::ReplTimeout => self.services.replication.transfers.set_timeout(config),
             Hook::CrashLog => sys::stacks::enable(config.crash_log_enabled),
             Hook::MaxMemory => _ = self.engine.make_room(),
@@ -726,6 +564,138 @@ impl EventLoop {
         self.services.replication.link.drop_if_unencrypted(context!(self));
     }
 
+    /// Calls the cluster's driver, in cluster mode.
+    fn in_cluster(&mut self, call: impl FnOnce(&mut cluster::Driver, &mut Context)) {
+        if let Mode::Cluster(driver) = &mut self.services.mode {
+            call(driver, context!(self));
+        }
+    }
+}
+
+impl Host for EventLoop {
+    #[inline]
+    fn node(&self) -> &DataNode {
+        self.services.membership.data_node()
+    }
+
+    #[inline]
+    fn node_mut(&mut self) -> &mut DataNode {
+        self.services.membership.data_node_mut()
+    }
+
+    fn change<T>(&mut self, call: impl FnOnce(&mut Member, Now) -> T) -> T {
+        self.services.membership.change(&mut self.engine, call)
+    }
+
+    #[inline]
+    fn handle(&mut self, event: Event) {
+        self.services.membership.handle(&mut self.engine, event);
+    }
+}
+
+impl RoundHost for EventLoop {
+    #[inline]
+    fn now(&self) -> Now {
+        dispatch::membership::now(&self.engine)
+    }
+
+    fn carry_out(&mut self, action: Action) {
+        let cx = context!(self);
+        match action {
+            Action::Log(level, text) => log::write(level.into(), &text),
+            Action::AskSentinels { name, sentinels, limit_ms } => self.discovery.ask(cx, &name, sentinels, limit_ms),
+            Action::MatchPrimary { primary, replicas } => self.discovery.match_primary(primary, replicas),
+            Action::StoreSentinels { known, at_once } => self.discovery.store(cx, known, at_once),
+            Action::InstallData => self.services.persistence.install_data(cx.engine, cx.membership),
+            Action::Ready => {
+                process::notify_systemd(cx.engine.config(), "STATUS=Ready to accept connections\nREADY=1\n");
+                self.in_cluster(|driver, cx| {
+                    let slots_with_keys = cx.engine.slots_with_keys();
+                    clustered::loaded(&mut driver.host(cx.engine, cx.membership), &slots_with_keys);
+                });
+                self.services.sockets.announce();
+            }
+            Action::Replication(action) => self.services.replication.run(cx, action),
+            Action::Quorum(action) => self.services.quorum.run(cx, action),
+            Action::Aof(action) => {
+                self.services.persistence.appending.run(cx.engine, cx.membership, action, cx.connections.len());
+            }
+            Action::AofSynced => cx.membership.answer_fsync_waiters(cx.engine),
+            Action::AofFailed => persistence::appending::failed(cx.engine, cx.membership),
+            Action::Release(client) => {
+                if let Some(id) = cx.conn_of(ClientKey(client)) {
+                    cx.connections.touch(id);
+                }
+            }
+            Action::Refuse(refused) => gate::refuse(cx, refused),
+            Action::Stop(action) => self.run_stop_action(action),
+        }
+    }
+
+    #[inline]
+    fn has_departures(&self) -> bool {
+        self.connections.has_departures()
+    }
+
+    fn report_departures(&mut self) {
+        for departure in self.connections.take_departures() {
+            let (cx, sentinel) = (context!(self), self.services.mode.sentinel_mut());
+            match (departure, sentinel) {
+                (Departure::Primary(conn, error), _) => self.services.replication.link.lost(cx, conn, error),
+                (Departure::Voter(conn, error), _) => self.services.quorum.links.lost(cx, conn, error),
+                (Departure::Node(conn, error), _) => self.in_cluster(|driver, cx| driver.lost(cx, conn, error)),
+                (Departure::Relay(conn, error), _) => self.services.relay.lost(cx, conn, error),
+                (Departure::Watched(conn, error), Some(driver)) => driver.lost(cx, conn, error),
+                (Departure::Watched(conn, _), None) => cx.discard(conn),
+                (Departure::Client(number, _), Some(driver)) => driver.client_gone(number),
+                (Departure::Client(number, slot), None) => {
+                    self.services.replication.transfers.cancel(repl::ReplicaId { number, slot });
+                    self.in_cluster(|driver, _| driver.client_gone(number));
+                }
+            }
+        }
+    }
+
+    #[inline]
+    fn has_effects(&self) -> bool {
+        !self.engine.actions().is_empty() || self.engine.has_unprompted_output()
+    }
+
+    fn apply_effects(&mut self, run_actions: impl Fn(&mut Self)) {
+        if self.engine.has_unprompted_output() {
+            self.dispatcher.note_unprompted_output(context!(self));
+        }
+        while let Some(action) = self.engine.next_action() {
+            // If a stop fails, a later `SHUTDOWN` of the same batch gets its own try.
+            let is_stop = matches!(action, EngineAction::Stop(_));
+            self.run_engine_action(action);
+            // The next action may be `DEBUG SLEEP`, before which a killed link must be gone.
+            if is_stop || self.has_departures() {
+                run_actions(self);
+            }
+        }
+    }
+
+    #[inline]
+    fn tick_cluster(&mut self) -> bool {
+        let (Mode::Cluster(driver), false) = (&mut self.services.mode, self.services.cron_paused) else { return false };
+        clustered::tick(&mut driver.host(&mut self.engine, &mut self.services.membership));
+        true
+    }
+
+    #[inline]
+    fn begin_reception(&mut self) -> bool {
+        self.services.replication.link.begin_reception(context!(self))
+    }
+
+    #[inline]
+    fn finish_commands(&mut self) {
+        if self.engine.is_cluster() {
+            self.tend_held_keys();
+        }
+        housekeeping::before_replies(&mut self.engine, &self.services.freer);
+    }
+
     #[inline]
     fn drive_mode(&mut self) {
         match &mut self.services.mode {
@@ -733,23 +703,67 @@ impl EventLoop {
             Mode::Sentinel(driver, threads) => driver.run(context!(self), threads),
             Mode::Cluster(driver) => {
                 driver.end_round(context!(self));
-                let (engine, membership) = (&mut self.engine, &mut self.services.membership);
+                let host = &mut driver.host(&mut self.engine, &mut self.services.membership);
                 self.services
                     .migration
-                    .confirm_turns(|slot, proposal| driver.confirm_migrate(engine, membership, slot, proposal));
+                    .confirm_turns(|slot, proposal| clustered::confirm_migrate(host, slot, proposal));
             }
         }
     }
 
-    /// Calls the cluster's driver, in cluster mode.
-    fn in_cluster(&mut self, call: impl FnOnce(&mut cluster::Driver, &mut Context)) {
-        if let Mode::Cluster(driver) = &mut self.services.mode {
-            call(driver, context!(self));
+    fn measure_commit(&mut self, commit: impl FnOnce(&mut Self)) {
+        let began_ns = (!self.services.membership.aof().is_idle()).then(clock::monotonic_ns);
+        commit(self);
+        if let Some(began_ns) = began_ns {
+            self.services.persistence.appending.loop_ns += clock::monotonic_ns().saturating_sub(began_ns);
+        }
+        if let Some(wait_ns) = self.services.membership.take_commit_wait_ns() {
+            self.engine.stats_mut().commit_waits.add(wait_ns);
         }
     }
 
-    fn tell_cluster(&mut self, event: ::cluster::Event<'_>) {
-        self.in_cluster(|driver, cx| driver.handle(cx.engine, cx.membership, event));
+    fn hold_replies(&mut self) {
+        self.dispatcher.hold_replies(context!(self));
+    }
+
+    fn begin_appends(&mut self) {
+        self.services.persistence.appending.begin_commit(&self.services.membership);
+    }
+
+    fn append(&mut self) {
+        self.services.persistence.appending.append(&mut self.engine, &mut self.services.membership);
+    }
+
+    fn has_job_ended(&mut self, waits: bool) -> bool {
+        self.services.persistence.appending.has_outcome(&self.services.membership, waits)
+    }
+
+    #[inline]
+    fn feed_replicas(&mut self, may_flush: bool) {
+        self.services.replication.feed(context!(self), may_flush);
+    }
+
+    #[inline]
+    fn send_replies(&mut self) {
+        self.services.relay.end_round(context!(self));
+        self.dispatcher.send_replies(context!(self));
+        dispatch::evict_clients(context!(self));
+        self.services.replication.trim_log(context!(self));
+        let uncounted_bytes = self.services.membership.uncounted_bytes(&self.engine)
+            + self.services.replication.spilling_bytes(self.services.membership.node().log())
+            + self.engine.debug_copies_bytes()
+            + self.engine.held_bytes()
+            + self.services.mode.cluster().map_or(0, cluster::Driver::export_bytes)
+            + self.dispatcher.exempt_bytes(&self.engine, &self.connections);
+        let backlog_bytes = self.engine.config().repl_backlog_size.get() as usize;
+        let overhead_bytes = self.services.facts.startup_memory
+            + self.services.membership.node().log().memory_bytes().min(backlog_bytes);
+        self.engine.set_server_memory(uncounted_bytes, overhead_bytes);
+        housekeeping::free_trash(&mut self.engine, &self.services.freer);
+    }
+
+    fn tick_replication(&mut self) {
+        self.services.replication.tick(context!(self));
     }
 }
 

@@ -175,7 +175,7 @@ impl Services {
     pub fn obstacles(&self, engine: &Engine) -> impl Iterator<Item = NotReady> + use<> {
         let (member, node) = (&self.membership, self.membership.node());
         let status = member.status(engine.steady_ms());
-        let core = self.mode.cluster().map(cluster::Driver::core);
+        let core = self.membership.data_node().cluster();
         let reasons = [
             (member.stop_deadline_ms().is_some(), NotReady::Stopping),
             (member.is_asking_sentinels() || status.has(Reason::Fenced), NotReady::AskingSentinels),

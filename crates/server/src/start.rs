@@ -274,7 +274,8 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
     services.sockets.open(config, &mut connections, &services.encryption)?;
     if let Some(bus_port) = services.sockets.bus_port() {
         let (data, threads) = (persistence::find_data(&engine), threads.map(WorkerEvent::Cluster));
-        services.mode = Mode::Cluster(Box::new(cluster::Driver::open(config, bus_port, data.as_deref(), threads)?));
+        let driver = cluster::Driver::open(config, &mut services.membership, bus_port, data.as_deref(), threads)?;
+        services.mode = Mode::Cluster(Box::new(driver));
     }
     let admin = AdminPort::open(config, &services.encryption, threads.map(WorkerEvent::AdminFailed))?;
     // Not before the sockets are open: another server may run with the same settings, and the file is its own.

@@ -88,8 +88,9 @@ impl Knowledge {
                     }
                 }
             }
-            Mode::Cluster(driver) => {
-                knowledge.cluster = Some((driver.core().listing(config.tls_replication), driver.core().is_down()));
+            Mode::Cluster(_) => {
+                let core = services.membership.data_node().cluster();
+                knowledge.cluster = core.map(|core| (core.listing(config.tls_replication), core.is_down()));
             }
             Mode::Sentinel(driver, _) => knowledge.add_group(driver.machine().first_group()),
         }

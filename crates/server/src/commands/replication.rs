@@ -136,7 +136,7 @@ fn refuse_session(e: &mut Engine) -> Result {
 
 /// A primary of a cluster that has restarted empty must not empty its replicas.
 fn refuse_while_standing_back(services: &Services) -> Result {
-    let serves = services.mode.cluster().is_none_or(|driver| driver.core().serves_replicas());
+    let serves = services.membership.data_node().cluster().is_none_or(cluster::Cluster::serves_replicas);
     if serves { Ok(()) } else { Err(refused(SyncError::StartedEmpty)) }
 }
 

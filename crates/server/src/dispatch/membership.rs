@@ -15,13 +15,14 @@ use engine::engine::{Action as EngineAction, Conditions, Engine};
 use engine::error::{self, Error};
 use engine::pause::Holder;
 use engine::rdb::Position;
-use member::{Action, EngineState, Event, Feeder, Gate, Loading, Member, Now, Reason, Role, Status, quorum};
+use member::{EngineState, Event, Feeder, Gate, Loading, Member, Now, Reason, Role, Status, quorum};
+use node::DataNode;
 use options::Config;
 use repl::{OldData, ReplicaId};
 
-/// The member. It can be read through `Deref`.
+/// The node, and what the engine has been told of it. The member can be read through `Deref`.
 pub struct Membership {
-    member: Member,
+    node: DataNode,
     /// The status that the engine follows.
     applied: Option<Status>,
     /// How many changes there had been when recording stopped in the middle of a transaction.
@@ -40,7 +41,7 @@ impl std::ops::Deref for Membership {
     type Target = Member;
 
     fn deref(&self) -> &Member {
-        &self.member
+        self.node.member()
     }
 }
 
@@ -65,7 +66,7 @@ impl Membership {
     /// A member that has not started. Its first event must be [`Event::Start`]. `entropy` is random.
     pub fn new(entropy: [u8; 20], config: &Config) -> Self {
         Self {
-            member: Member::new(entropy, config::member::settings(config)),
+            node: DataNode::new(Member::new(entropy, config::member::settings(config))),
             applied: None,
             changes_at_stop: None,
             stream_client: None,
@@ -79,7 +80,7 @@ impl Membership {
     #[inline]
     pub fn change<T>(&mut self, engine: &mut Engine, call: impl FnOnce(&mut Member, Now) -> T) -> T {
         let now = self.update_member(engine);
-        let result = call(&mut self.member, now);
+        let result = call(self.node.member_mut(), now);
         self.update_engine(engine, now);
         result
     }
@@ -87,14 +88,6 @@ impl Membership {
     /// Gives the member an event.
     pub fn handle(&mut self, engine: &mut Engine, event: Event) {
         self.change(engine, |member, now| member.handle(now, event));
-    }
-
-    /// A round of the event loop begins.
-    #[inline]
-    pub fn begin_round(&mut self, engine: &mut Engine) {
-        if !self.member.begin_round(engine.steady_ms()) {
-            self.handle(engine, Event::RoundBegins);
-        }
     }
 
     /// Moves the engine's changes into the log, for a caller that is about to read offsets or take a snapshot.
@@ -121,21 +114,22 @@ impl Membership {
             && engine.stats().dirty != changes
         {
             // What a transaction changed after it had given up the role is in no log.
-            self.member.handle(now, Event::DataDiffers);
+            self.node.member_mut().handle(now, Event::DataDiffers);
         }
         if !engine.propagation().bytes.is_empty() {
-            engine.take_effects(|bytes| self.member.record(bytes));
+            engine.take_effects(|bytes| self.node.member_mut().record(bytes));
             debug_assert_eq!(self.node().offset(), engine.propagation().end_offset);
         }
         if let Some(text) = engine.take_config_entry() {
-            self.member.handle(now, Event::Quorum(quorum::Event::ConfigEntry(text)));
+            self.node.member_mut().handle(now, Event::Quorum(quorum::Event::ConfigEntry(text)));
         }
         let is_paused = engine.conditions().any(Conditions::PAUSED) && engine.pause().holds_writes(now.ms);
-        self.member.set_engine_state(EngineState {
+        let stream_db = self.stream_db(engine);
+        self.node.member_mut().set_engine_state(EngineState {
             script_suspended: engine.script_suspended(),
             is_paused,
             is_paused_by_sentinel: is_paused && engine.pause().is_held_by(Holder::Sentinel, now.ms),
-            stream_db: self.stream_db(engine),
+            stream_db,
             has_written: engine.stats().has_written,
         });
         now
@@ -146,7 +140,7 @@ impl Membership {
         if self.stream_client.is_some_and(|(_, attempt)| attempt != self.node().attempt()) {
             self.leave_stream(engine, now);
         }
-        let status = self.member.status(now.ms);
+        let status = self.node.member().status(now.ms);
         // The text of the error may change while the append-only file fails.
         if (self.applied != Some(status) || status.has(Reason::AofFailed)) && !engine.config().sentinel {
             self.apply(engine, now, status);
@@ -160,7 +154,7 @@ impl Membership {
         let Some((key, _)) = self.stream_client.take() else { return };
         if engine.client_of_script() == Some(key) {
             // The rest of its transaction may select another database.
-            self.member.handle(now, Event::DataDiffers);
+            self.node.member_mut().handle(now, Event::DataDiffers);
         }
         engine.close(key);
     }
@@ -173,8 +167,8 @@ impl Membership {
             self.changes_at_stop = engine.propagation().is_in_transaction().then_some(engine.stats().dirty);
             // A primary whose stream nobody reads has begun another history anyway.
             if is_replica && engine.propagation().has_pending_commands() {
-                self.member.handle(now, Event::DataDiffers);
-                status = self.member.status(now.ms);
+                self.node.member_mut().handle(now, Event::DataDiffers);
+                status = self.node.member().status(now.ms);
             }
         }
         let follows_another = engine.config().replicaof.0.as_ref() != self.node().primary();
@@ -232,45 +226,51 @@ impl Membership {
 
     // Calls that leave the status alone.
 
-    /// The next thing that the member wants done.
+    /// The node.
     #[inline]
-    pub fn poll(&mut self) -> Option<Action> {
-        self.member.poll()
+    pub fn data_node(&self) -> &DataNode {
+        &self.node
+    }
+
+    /// The node, for its own steps. They change the member's status only through [`Membership::change`].
+    #[inline]
+    pub fn data_node_mut(&mut self) -> &mut DataNode {
+        &mut self.node
     }
 
     /// The log, for feeding replicas.
     #[inline]
     pub fn feeder(&mut self) -> Feeder<'_> {
-        self.member.feeder()
+        self.node.member_mut().feeder()
     }
 
     /// See [`Member::commit`]. The append that follows applies the status.
     pub fn commit(&mut self, engine: &mut Engine) -> Option<Gate<'_>> {
         let now = self.update_member(engine);
-        let boot_ms = if self.member.needs_boot_clock() { clock::boot_ms() } else { 0 };
-        self.member.commit(now, member::BootTime::from_ms(boot_ms), engine.local_effects())
+        let boot_ms = if self.node.member().needs_boot_clock() { clock::boot_ms() } else { 0 };
+        self.node.member_mut().commit(now, member::BootTime::from_ms(boot_ms), engine.local_effects())
     }
 
     /// See [`Member::take_commit_wait_ns`].
     #[inline]
     pub fn take_commit_wait_ns(&mut self) -> Option<u64> {
-        self.member.take_commit_wait_ns()
+        self.node.member_mut().take_commit_wait_ns()
     }
 
     /// See [`Member::shift_output`].
     pub fn shift_output(&mut self, client: ClientKey, bytes: Option<usize>) {
-        self.member.shift_output(client.0, bytes);
+        self.node.member_mut().shift_output(client.0, bytes);
     }
 
     /// See [`Member::contact_mut`].
     pub fn contact_mut(&mut self, client: ReplicaId, seen_ip: &str) -> &mut repl::Contact {
-        self.member.contact_mut(client, seen_ip)
+        self.node.member_mut().contact_mut(client, seen_ip)
     }
 
     /// Bytes of the primary's stream have arrived.
     #[inline]
     pub fn heard_primary(&mut self, engine: &Engine) {
-        self.member.heard_primary(engine.steady_ms());
+        self.node.member_mut().heard_primary(engine.steady_ms());
     }
 
     /// A command of our primary has run: its bytes go into the log as they came. Those of a transaction wait for its end, so that a
@@ -283,7 +283,7 @@ impl Membership {
             return;
         }
         let in_transaction = flags.any(ClientFlags::MULTI);
-        self.member.receive(raw, in_transaction);
+        self.node.member_mut().receive(raw, in_transaction);
         engine.add_uncounted(raw.len());
         if !in_transaction {
             engine.set_log_end(self.node().offset());
@@ -391,7 +391,7 @@ impl Membership {
     /// # Errors
     /// If the kernel refuses it.
     pub fn set_oom_score(&mut self, config: &Config) -> std::io::Result<()> {
-        self.oom_score.apply(config, self.member.node().is_replica())
+        self.oom_score.apply(config, self.node.member().node().is_replica())
     }
 
     /// The same, where nobody waits for the result.

@@ -20,7 +20,7 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 /// A save has ended.
 pub struct Saved(pub SaveId, pub Result<(), SaveError>);
 
-/// See the module's description.
+/// The locked `nodes.conf`.
 pub struct File {
     path: Arc<Path>,
     /// Whether the last save of the process has begun. Each save holds the mutex, so an older one cannot overtake that.

@@ -34,7 +34,7 @@ struct Link {
     has_dropped: bool,
 }
 
-/// See the module's description.
+/// All links of the bus, and the orders for their sockets.
 #[derive(Debug, Default)]
 pub struct Links {
     all: BTreeMap<LinkId, Link>,

@@ -32,7 +32,7 @@ impl Queue {
     }
 }
 
-/// See the module's description.
+/// The two queues of a link.
 #[derive(Debug, Default)]
 pub struct Outbox {
     control: Queue,

@@ -8,10 +8,10 @@ pub(super) fn cluster(Source { services, .. }: Source, out: &mut Snapshot) {
         "cluster_enabled" => driver.is_some(),
             Gauge "redis_cluster_enabled": "1 in cluster mode.";
     );
-    let Some(driver) = driver else { return };
-    let (summary, counters) = (driver.core().summary(), driver.core().counters());
+    let (Some(driver), Some(core)) = (driver, services.membership.data_node().cluster()) else { return };
+    let (summary, counters) = (core.summary(), core.counters());
     rows!(out,
-        "_" => !driver.core().is_down(),
+        "_" => !core.is_down(),
             Gauge "redis_cluster_state": "1 while this node holds the cluster to be up.";
         "_" => summary.slots_assigned,
             Gauge "redis_cluster_slots_assigned": "Slots that have an owner.";

@@ -23,7 +23,7 @@ enum Awaited {
     Messages,
 }
 
-/// See the module's description.
+/// The connection of one export, and what it has yet to send.
 pub struct Export {
     address: SocketAddr,
     conn: Option<ConnId>,

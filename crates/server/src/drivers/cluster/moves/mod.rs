@@ -5,7 +5,7 @@
 mod export;
 mod outflow;
 
-use crate::dispatch::{Context, Membership};
+use crate::dispatch::Context;
 use base::slots::SlotSet;
 use cluster::moves::{JobEvent, JobId, Message, MoveAction, MoveEvent};
 use engine::client::ClientKey;
@@ -32,16 +32,10 @@ impl Import {
     }
 }
 
-/// See the module's description.
+/// The streams of all jobs, and the events that the core has yet to hear.
 pub struct Streams {
     exports: BTreeMap<JobId, Export>,
     imports: BTreeMap<JobId, Import>,
-    /// Jobs that wait until these slots are empty.
-    emptying: Vec<(JobId, Box<SlotSet>)>,
-    /// Commands for the replicas. They wait while writes are paused.
-    for_replicas: Vec<Vec<String>>,
-    /// The number of online replicas, and the sum of their ids.
-    replicas: (usize, u64),
     closing: Vec<ConnId>,
     events: VecDeque<MoveEvent>,
     /// Whether [`Streams::flush`] has something to do at once.
@@ -55,9 +49,6 @@ impl Streams {
         Self {
             exports: BTreeMap::new(),
             imports: BTreeMap::new(),
-            emptying: Vec::new(),
-            for_replicas: Vec::new(),
-            replicas: (0, 0),
             closing: Vec::new(),
             events: VecDeque::new(),
             has_orders: false,
@@ -87,6 +78,11 @@ impl Streams {
             }
         }
         self.events.pop_front()
+    }
+
+    /// Queues an event behind those of the streams.
+    pub fn queue(&mut self, event: MoveEvent) {
+        self.events.push_back(event);
     }
 
     // Imports.
@@ -162,17 +158,16 @@ impl Streams {
                 self.closing.extend(self.exports.remove(&job).and_then(|export| export.conn()));
                 self.sort_writes(engine);
                 if let Some(import) = self.imports.remove(&job) {
-                    import.client(engine).into_iter().for_each(|key| engine.close_after_reply(key));
+                    if let Some(key) = import.client(engine) {
+                        engine.close_after_reply(key);
+                    }
                     engine.end_import(import.id);
                 }
             }
-            MoveAction::Empty(job, slots) => {
-                engine.drop_slots(&slots);
-                self.emptying.push((job, slots));
-            }
+            MoveAction::Empty(_, slots) => engine.drop_slots(&slots),
             MoveAction::Restrict { held, sealed, hidden } => engine.restrict_slots(&held, &sealed, &hidden),
-            MoveAction::ListImports(list) => self.for_replicas.push(Engine::words_for_imports(&list)),
-            MoveAction::Replicate(words) => self.for_replicas.push(syncslots(words)),
+            // The node keeps these until the stream may grow.
+            MoveAction::ListImports(_) | MoveAction::Replicate(_) => {}
         }
     }
 
@@ -204,9 +199,8 @@ impl Streams {
 
     // The end of a round.
 
-    /// Closes, connects and sends, and looks at what the jobs wait for.
+    /// Closes, connects and sends, and reports the imports that have got data.
     pub fn flush(&mut self, cx: &mut Context) {
-        self.watch_replicas(cx.membership);
         let has_orders = std::mem::take(&mut self.has_orders);
         if has_orders || !self.exports.is_empty() {
             self.closing.drain(..).for_each(|conn| cx.discard(conn));
@@ -218,15 +212,6 @@ impl Streams {
             if bytes > import.heard.0 && engine.steady_ms() >= import.heard.1 + HEARD_MS {
                 import.heard = (bytes, engine.steady_ms());
                 self.events.push_back(MoveEvent::Job(*job, JobEvent::Heard));
-            }
-        }
-        let emptied = self.emptying.extract_if(.., |(_, slots)| !engine.is_dropping(slots));
-        self.events.extend(emptied.map(|(job, _)| MoveEvent::Job(job, JobEvent::Emptied)));
-        if engine.store().is_replica {
-            self.for_replicas.clear();
-        } else if !self.for_replicas.is_empty() && engine.may_remove_keys() && !engine.script_suspended() {
-            for words in self.for_replicas.drain(..) {
-                engine.tell_replicas(&words.iter().map(String::as_bytes).collect::<Vec<_>>());
             }
         }
     }
@@ -249,19 +234,9 @@ impl Streams {
         }
         cx.engine.slow_slots(&slowed);
     }
-
-    /// A replica that comes online may have missed the list of imports in a full sync or a restart.
-    fn watch_replicas(&mut self, membership: &Membership) {
-        let replicas = membership.node().replicas();
-        let online = || replicas.iter().filter(|(_, progress)| progress.is_online()).map(|(id, _)| id);
-        let now = online().fold((0, 0), |(count, sum), id| (count + 1, sum + id.number));
-        if std::mem::replace(&mut self.replicas, now) != now {
-            let has_valkey = online().any(|id| replicas.contact(id).is_some_and(|contact| contact.knows_syncslots));
-            self.events.push_back(MoveEvent::ReplicasChanged { has_valkey });
-        }
-    }
 }
 
-fn syncslots(words: Vec<String>) -> Vec<String> {
+/// `CLUSTER SYNCSLOTS` with these words.
+pub fn syncslots(words: Vec<String>) -> Vec<String> {
     ["CLUSTER".into(), "SYNCSLOTS".into()].into_iter().chain(words).collect()
 }

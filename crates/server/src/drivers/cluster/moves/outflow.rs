@@ -30,7 +30,7 @@ enum Piece {
 /// The thread that encodes the snapshot has ended before its last chunk.
 pub struct SnapshotFailed;
 
-/// See the module's description.
+/// The queue of one export.
 #[derive(Default)]
 pub struct Outflow {
     pieces: VecDeque<Piece>,

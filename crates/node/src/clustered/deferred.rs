@@ -5,7 +5,6 @@
 //! a command on the data meanwhile, so the delay shows to nobody else.
 
 use cluster::Action;
-use engine::engine::Engine;
 use std::collections::VecDeque;
 
 /// The actions that wait, in their order.
@@ -14,34 +13,27 @@ pub struct Deferred(VecDeque<Action>);
 
 impl Deferred {
     /// Whether nothing waits.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Keeps an action that has to wait, and returns any other.
-    pub fn hold(&mut self, engine: &mut Engine, action: Action) -> Option<Action> {
-        if !engine.script_suspended() || !changes_role_or_data(&action) {
-            return Some(action);
-        }
-        let loses_writes = matches!(action, Action::Follow { .. } | Action::DropSlots(_)) && !engine.store().is_replica;
-        if let Some(client) = engine.client_of_script().filter(|_| loses_writes) {
-            // Another node may own the script's keys by now, so its client must not be told of a success.
-            engine.close(client);
-        }
+    /// Keeps an action until the script has ended.
+    pub fn hold(&mut self, action: Action) {
         if self.0.back() != Some(&action) {
             self.0.push_back(action);
         }
-        None
     }
 
-    /// The next action whose wait is over.
-    pub fn release(&mut self, engine: &Engine) -> Option<Action> {
-        if engine.script_suspended() { None } else { self.0.pop_front() }
+    /// Takes the oldest action that waits.
+    #[inline]
+    pub fn release(&mut self) -> Option<Action> {
+        self.0.pop_front()
     }
 }
 
-/// A pause counts too, because its end must not come before the routes that send its writers elsewhere.
-fn changes_role_or_data(action: &Action) -> bool {
+/// Whether an action has to wait. A pause does too, because its end must not come before the routes that send its writers elsewhere.
+pub fn changes_role_or_data(action: &Action) -> bool {
     match action {
         Action::Changed
         | Action::Follow { .. }

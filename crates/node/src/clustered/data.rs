@@ -1,0 +1,72 @@
+//! Translates between the member and the core: what the member knows about the data, and what the core asks of the member.
+
+use super::moment;
+use cluster::{Action, Contents, Data, GroupOrder, GroupRole, PrimaryLink};
+use member::quorum::{self, ShardOrder, ShardRole};
+use member::{Event, Member};
+use repl::ClusterOrder;
+
+/// The node's place in a commit quorum.
+#[inline]
+pub fn group_role(member: &Member) -> Option<GroupRole> {
+    member.shard().0.map(|role| match role {
+        ShardRole::Follows => GroupRole::Follower,
+        ShardRole::Leads { epoch, committed } => GroupRole::Leader { epoch, committed },
+    })
+}
+
+/// The state of the data as the core takes it. A replica's data counts only while it has a position in its shard's history.
+pub fn of(member: &Member, has_data: impl FnOnce() -> bool) -> Data {
+    let group_role = group_role(member);
+    let is_empty_replica = member.is_replica() && !has_data();
+    let contents = Contents { may_be_old: member.may_have_old_data(), is_empty_replica };
+    let without_link = Data { group_role, contents, ..Data::default() };
+    let Some(link) = member.link() else { return Data { offset: member.offset(), ..without_link } };
+    let Some((_, offset)) = member.position() else { return without_link };
+    let down = || link.down_since_ms().map_or(PrimaryLink::NeverUp, |ms| PrimaryLink::DownSince(moment(ms)));
+    Data { offset, link: if link.is_up() { PrimaryLink::Up } else { down() }, group_role, contents }
+}
+
+/// The member's part of an action of the core, if it has one.
+pub fn event_for(action: &Action) -> Option<Event> {
+    Some(match action {
+        Action::Follow { id, host, port, keeps_history } => order_event(ClusterOrder::Follow {
+            primary: (host.to_string(), *port),
+            id: id.to_string(),
+            keeps_history: *keeps_history,
+        }),
+        Action::Promote => order_event(ClusterOrder::Promote),
+        Action::PauseWrites => order_event(ClusterOrder::Pause(true)),
+        Action::ResumeWrites => order_event(ClusterOrder::Pause(false)),
+        Action::Group(order) => Event::Quorum(quorum::Event::Shard(shard_order(order.clone()))),
+        Action::Connect { .. }
+        | Action::Resolve { .. }
+        | Action::Send { .. }
+        | Action::Close(_)
+        | Action::Save { .. }
+        | Action::Changed
+        | Action::Flush
+        | Action::DropSlots(_)
+        | Action::Move(_)
+        | Action::Deliver { .. }
+        | Action::Reply { .. }
+        | Action::Exit
+        | Action::Log { .. } => return None,
+    })
+}
+
+/// An order of the cluster as the member takes it.
+pub fn order_event(order: ClusterOrder) -> Event {
+    Event::Replication(repl::Event::Cluster(order))
+}
+
+fn shard_order(order: GroupOrder) -> ShardOrder {
+    match order {
+        GroupOrder::Record { epoch, number, ownership } => ShardOrder::Record { epoch, number, ownership },
+        GroupOrder::Campaign { against } => ShardOrder::Campaign(against),
+        GroupOrder::HandOver { to, timeout_ms } => {
+            ShardOrder::HandOver { to: to.map(|successor| (successor.hosts, successor.port)), timeout_ms }
+        }
+        GroupOrder::Leave { founds_anew } => ShardOrder::Leave { founds_anew },
+    }
+}
