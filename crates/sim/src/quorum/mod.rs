@@ -15,7 +15,7 @@
 //! | `plan.rs`, `faults.rs` | what a seed means; what each fault does |
 //! | `world.rs`, `wire.rs` | who is told what happens; time and connections |
 //! | `machine.rs`, `store.rs` | what outlives a process; the keys and their commands |
-//! | `driver/` | the rounds of a server's event loop, in the order that the real one has |
+//! | `driver/` | the host of a server's `node::DataNode`: its clients, links and files |
 //! | `clients.rs`, `sentinels.rs` | the other processes |
 //! | `history.rs`, `check.rs` | linearizability, by `porcupine-rs`; the invariants that fail earlier |
 //!

@@ -66,7 +66,7 @@ impl World {
     /// The operator promotes the replica with the latest data.
     fn promote_somebody(&mut self) {
         let can_stand = self.processes().filter(|(_, process)| process.report().can_stand && !process.is_primary());
-        let furthest = can_stand.max_by_key(|(_, process)| (process.report().epoch, process.member.node().offset()));
+        let furthest = can_stand.max_by_key(|(_, process)| (process.report().epoch, process.member().offset()));
         if let Some((s, _)) = furthest {
             self.order(s, Order::Promote);
         }
@@ -124,7 +124,7 @@ impl World {
         }
         let (healed_at, first_call) = (self.now(), self.check.history.calls.len() as u32);
         // A stop that is under way may still take a majority's memory.
-        let is_settled = |p: &Process| !p.member.is_starting() && p.member.stop_deadline_ms().is_none();
+        let is_settled = |p: &Process| !p.member().is_starting() && p.member().stop_deadline_ms().is_none();
         self.run_until(AFTERMATH_MS, LOOK_MS, |world| {
             world
                 .servers
@@ -172,7 +172,7 @@ impl World {
 }
 
 fn has_position(process: &Process) -> bool {
-    process.store.record.is_some() && process.member.node().lineage().position().is_some()
+    process.store.record.is_some() && process.member().position().is_some()
 }
 
 /// Runs a plan, and says how much has happened.

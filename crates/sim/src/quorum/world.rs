@@ -2,7 +2,7 @@
 
 use super::check::{Checker, Counts};
 use super::clients::Client;
-use super::driver::{Driver, Input, Node, Order, Process};
+use super::driver::{ClusterIo, Driver, Input, Order, Process};
 use super::faults::{Loss, Mend};
 use super::history::End;
 use super::machine::Machine;
@@ -248,9 +248,11 @@ impl World {
         });
         machine.mend_disk();
         (machine.runs, machine.is_off) = (machine.runs + 1, false);
-        let node = Node::open(s, machine, &mut self.wire, &mut self.check.nodes);
+        let cluster = ClusterIo::open(s, machine, &mut self.wire, &mut self.check.nodes);
         match machine.load(&self.plan, &mut self.check) {
-            Ok(files) => *process = Some(Box::new(Process::new(s, &self.plan, &mut self.wire, machine, files, node))),
+            Ok(files) => {
+                *process = Some(Box::new(Process::new(s, &self.plan, &mut self.wire, machine, files, cluster)))
+            }
             Err(error) => self.check.fail(format!("the files of server {s} do not load: {error}")),
         }
         self.wake(s, 0);
@@ -297,7 +299,11 @@ impl World {
 
     /// What a server says about its group, if it serves.
     pub fn report(&self, s: usize) -> Option<Report> {
-        self.servers[s].process.as_ref().filter(|process| !process.member.is_starting()).map(|process| process.report())
+        self.servers[s]
+            .process
+            .as_ref()
+            .filter(|process| !process.member().is_starting())
+            .map(|process| process.report())
     }
 
     /// Whether a server is in this state.
@@ -307,7 +313,7 @@ impl World {
 
     /// The server that a server follows.
     pub fn follows(&self, s: usize) -> Option<usize> {
-        Some(self.wire.find(&self.servers[s].process.as_ref()?.member.node().primary()?.0).0)
+        Some(self.wire.find(&self.servers[s].process.as_ref()?.member().primary()?.0).0)
     }
 
     /// Gives a stopped server the address of a place below 16. A server that was there must be stopped too, and gets the old address.

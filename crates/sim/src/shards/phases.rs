@@ -31,7 +31,7 @@ fn agreement_ms(plan: &Plan) -> Time {
 /// A server that is not running as it will go on to.
 fn unsettled(world: &World) -> Option<String> {
     let is_settled = |s: &usize| {
-        let member = world.process(*s).map(|process| &process.member);
+        let member = world.process(*s).map(|process| process.member());
         world.is_removed(*s)
             || member.is_some_and(|member| !member.is_starting() && member.stop_deadline_ms().is_none())
     };
@@ -40,7 +40,7 @@ fn unsettled(world: &World) -> Option<String> {
 
 fn disagreement(world: &World) -> Option<String> {
     let running = world.stage.processes().filter_map(|(at, process)| {
-        let node = process.member.node();
+        let node = process.member().node();
         let follows = node.primary().map(|(host, _)| world.stage.wire.resolve(host));
         Some(Running {
             at,
@@ -62,8 +62,8 @@ fn unwritten_key(world: &World) -> Option<String> {
 
 fn lagging_replica(world: &World) -> Option<String> {
     world.stage.processes().find_map(|(s, process)| {
-        let primary = world.process(crate::quorum::wire::locate(&process.member.node().primary()?.0).0)?;
-        let is_equal = process.member.node().is_linked() && process.store.values == primary.store.values;
+        let primary = world.process(crate::quorum::wire::locate(&process.member().primary()?.0).0)?;
+        let is_equal = process.member().is_linked() && process.store.values == primary.store.values;
         (!is_equal).then(|| format!("server {s} does not get the data of its primary"))
     })
 }

@@ -298,8 +298,10 @@ impl World {
     fn is_whole(&self) -> bool {
         self.stage.servers.iter().filter(|server| !server.machine.is_retired).all(|server| {
             server.process.as_ref().is_some_and(|process| {
-                let (member, node) = (&process.member, process.member.node());
-                !member.is_starting() && member.stop_deadline_ms().is_none() && node.is_replica() == node.is_linked()
+                let member = process.member();
+                !member.is_starting()
+                    && member.stop_deadline_ms().is_none()
+                    && member.is_replica() == member.is_linked()
             })
         })
     }
@@ -332,7 +334,7 @@ impl Site for World {
     }
 
     fn running(&self, s: usize) -> Option<&Cluster> {
-        Some(&self.process(s)?.node.as_ref()?.core)
+        self.process(s)?.node.cluster()
     }
 
     fn ip(&self, s: usize) -> IpAddr {

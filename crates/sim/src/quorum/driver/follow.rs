@@ -7,6 +7,8 @@ use crate::quorum::store::{Command, Store, Version, record_in};
 use crate::quorum::wire::{Parcel, Socket};
 use crate::replication::PORT;
 use member::{Event, quorum};
+use node::Host;
+use node::round::RoundHost;
 use repl::{Action, Identity, OldData};
 
 /// Who reads what comes from the primary.
@@ -51,7 +53,7 @@ impl Driver<'_> {
         match action {
             Action::Log { text, .. } => self.tell(|| text),
             Action::Connect { attempt } => {
-                let Some((host, _)) = self.p.member.node().primary() else { return };
+                let Some((host, _)) = self.p.member().primary() else { return };
                 let socket = self.wire.dial(self.s, host);
                 let (reader, input) = (Reader::Handshake, Vec::new());
                 self.p.link = Some(Link {
@@ -71,14 +73,22 @@ impl Driver<'_> {
                     self.give(repl::Event::LinkSent { attempt });
                 }
             }
-            Action::Receive { attempt } => self.link_of(attempt).into_iter().for_each(|l| l.reader = Reader::Announced),
+            Action::Receive { attempt } => {
+                if let Some(link) = self.link_of(attempt) {
+                    link.reader = Reader::Announced;
+                }
+            }
             Action::Stream { attempt, rest } => {
                 if let Some(link) = self.link_of(attempt) {
                     (link.reader, link.input) = (Reader::Stream, rest);
                     self.p.is_ordered = false;
                 }
             }
-            Action::CloseLink => self.p.link.take().into_iter().for_each(|link| self.wire.close(link.socket)),
+            Action::CloseLink => {
+                if let Some(link) = self.p.link.take() {
+                    self.wire.close(link.socket);
+                }
+            }
             Action::Acknowledge => self.acknowledge(),
             Action::CloseReplica(id) | Action::CutOff(id) => self.close_replica(id),
             Action::Transfer => self.begin_transfers(),
@@ -114,27 +124,33 @@ impl Driver<'_> {
         false
     }
 
-    /// Does the work of the thread that receives a full sync.
-    pub(super) fn begin_reception(&mut self) {
-        let Some(&Link { attempt, reader, .. }) = self.p.link.as_ref() else { return };
-        if reader == Reader::Announced {
-            let (is_empty, now_ms) = (self.p.store.is_empty(), self.p.now_ms);
-            let Some(begun) = self.change(|member, now| member.begin_reception(now, attempt, is_empty)) else { return };
-            self.link_of(attempt).expect("the attempt is wanted").reader =
-                Reader::Reception(begun.sync.old_data, now_ms);
-            let old = if is_empty { Version::EMPTY } else { self.p.store.version };
-            let replaced = Replaced::new(old, None, &begun.sync, self.p.is_ordered);
-            self.link_of(attempt).expect("the attempt is wanted").replaced =
-                (replaced, self.check.group_of(&self.p.store));
-            self.check.counts.full_syncs += u64::from(self.p.store.record.is_some());
-            self.reach(Moment::FullSync);
-            if begun.sync.old_data == OldData::Dropped {
-                self.replace_data(Store::EMPTY);
-            }
-            self.run_actions();
+    /// Gives the link to the thread that receives a full sync, if the primary has announced one. Returns whether it has.
+    pub(super) fn take_link_over(&mut self) -> bool {
+        let Some(Link { attempt, reader: Reader::Announced, .. }) = self.p.link else { return false };
+        let (is_empty, now_ms) = (self.p.store.is_empty(), self.p.now_ms);
+        let Some(begun) = self.change(|member, now| member.begin_reception(now, attempt, is_empty)) else {
+            return true;
+        };
+        self.link_of(attempt).expect("the attempt is wanted").reader = Reader::Reception(begun.sync.old_data, now_ms);
+        let old = if is_empty { Version::EMPTY } else { self.p.store.version };
+        let replaced = Replaced::new(old, None, &begun.sync, self.p.is_ordered);
+        self.link_of(attempt).expect("the attempt is wanted").replaced = (replaced, self.check.group_of(&self.p.store));
+        self.check.counts.full_syncs += u64::from(self.p.store.record.is_some());
+        self.reach(Moment::FullSync);
+        if begun.sync.old_data == OldData::Dropped {
+            self.replace_data(Store::EMPTY);
         }
+        true
+    }
+
+    pub(super) fn is_receiving(&self) -> bool {
+        matches!(self.p.link, Some(Link { reader: Reader::Reception(..), .. }))
+    }
+
+    /// Does the work of that thread.
+    pub(super) fn continue_reception(&mut self) {
         let Some(link) = self.p.link.as_mut() else { return };
-        let Reader::Reception(old_data, _) = link.reader else { return };
+        let Link { attempt, reader: Reader::Reception(old_data, _), .. } = *link else { return };
         let Some(snapshot) = link.snapshot.as_deref().copied() else {
             return if link.has_ended {
                 self.fail_reception(attempt, "it ended")
@@ -151,12 +167,10 @@ impl Driver<'_> {
             self.machine.save(snapshot, false);
         }
         self.later(self.plan.snapshot_ms, Input::Built(attempt));
-        self.run_actions();
     }
 
     fn fail_reception(&mut self, attempt: u64, error: &str) {
         self.give(repl::Event::ReceptionFailed { attempt, error: error.into(), lasting: false });
-        self.run_actions();
     }
 
     pub(super) fn watch_reception(&mut self) {
@@ -170,7 +184,7 @@ impl Driver<'_> {
     pub(super) fn install_full_sync(&mut self, attempt: u64) {
         let Some(snapshot) = self.link_of(attempt).and_then(|link| link.snapshot.take()) else { return };
         let (now, record) = (self.now(), snapshot.store.record.map(|record| self.check.records[record].text.as_str()));
-        if self.p.member.data_is_built(now, attempt, record) {
+        if self.p.node.member_mut().data_is_built(now, attempt, record) {
             self.replace_data(snapshot.store);
             self.p.is_ordered = false;
             let link = self.link_of(attempt).expect("the attempt is wanted");
@@ -182,19 +196,19 @@ impl Driver<'_> {
 
     /// Runs the stream's whole commands, as long as the member wants this attempt.
     pub(super) fn run_stream(&mut self) {
-        let attempt = self.p.member.node().attempt();
+        let attempt = self.p.member().attempt();
         let Some(link) = self.link_of(attempt).filter(|link| link.reader == Reader::Stream) else { return };
         if link.input.is_empty() && !link.has_ended {
             return;
         }
         let (mut input, has_ended) = (std::mem::take(&mut link.input), link.has_ended);
         let (mut parser, mut at, mut is_asked) = (std::mem::take(&mut self.p.parser), 0, false);
-        self.p.member.heard_primary(self.p.now_ms);
-        while self.p.member.node().attempt() == attempt
+        self.p.node.member_mut().heard_primary(self.p.now_ms);
+        while self.p.member().attempt() == attempt
             && let Some(args) = parser.first(&input[at..])
         {
             at += args.raw().len();
-            self.p.member.receive(args.raw(), false);
+            self.p.node.member_mut().receive(args.raw(), false);
             if let Some(text) = record_in(&args) {
                 let record = self.check.record_named(text);
                 self.p.store.take_record(&mut self.check.tree, record);
@@ -219,12 +233,12 @@ impl Driver<'_> {
     }
 
     fn acknowledge(&mut self) {
-        let attempt = self.p.member.node().attempt();
+        let attempt = self.p.member().attempt();
         let Some(socket) = self.link_of(attempt).filter(|link| link.reader == Reader::Stream).map(|link| link.socket)
         else {
             return;
         };
-        let (offset, epoch) = self.p.member.acknowledgement();
+        let (offset, epoch) = self.p.member().acknowledgement();
         self.p.outbox.push((socket, Parcel::Ack { offset, epoch, priority: self.machine.options.priority }));
         if let Some(epoch) = epoch.filter(|_| !self.has_crashed()) {
             self.check.supports(&self.p.store, self.id(), epoch, Some(offset));

@@ -1,10 +1,9 @@
-//! A server's process: a real [`Member`], and a driver that keeps the order of the real event loop.
+//! A server's process: the host of a real [`DataNode`], whose rounds are those of the server.
 //!
 //! ```text
-//!   read the clock ─┬─► events ─► batch ─► actions ─► BatchDone ─┬─► commit ─► replicas ─► replies ─► tick
-//!                   └ a freeze may come here                     └ or here
+//!   read the clock ─┬─► inputs ─► batch ─► round::end_batch ─┬─► round::commit_and_reply ─► tick
+//!                   └ a freeze may come here                 └ or here
 //! ```
-//! As there, the member's actions wait for the end of the batch, and replies for the end of the round.
 
 mod cluster;
 mod follow;
@@ -22,9 +21,12 @@ use super::wire::{Happening, Parcel, Socket, Wire};
 use crate::Time;
 use crate::disk::Image;
 use crate::replication::{PORT, address};
-pub use cluster::{Detour, Node, NodeDisk, Note, reply_in};
+pub use cluster::{ClusterIo, Detour, NodeDisk, Note, reply_in};
 use follow::Link;
 use member::{Action, EngineState, Event, Loaded, Member, Now, Status, quorum};
+use node::clustered::ClusterState;
+use node::round::{self, RoundHost};
+use node::{DataNode, Host};
 pub use orders::Order;
 use repl::ReplicationId;
 use replies::{Change, Session};
@@ -63,6 +65,8 @@ pub enum Point {
 /// What wakes the event loop.
 #[derive(Debug)]
 pub enum Input {
+    /// The process has started.
+    Start(Box<member::Start>),
     /// Something has come on a socket.
     Parcel(Socket, Parcel),
     /// A thread has a result that goes straight to the member.
@@ -79,6 +83,14 @@ pub enum Input {
     Order(Order),
     /// A thread or a timer of the cluster's node reports.
     Cluster(cluster::Report),
+}
+
+/// A part of a batch.
+enum Request {
+    /// The primary's stream has more commands.
+    Stream,
+    Parcel(Socket, Parcel),
+    Order(Order),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -102,9 +114,9 @@ pub struct Exit {
 /// Everything that a crash takes with it.
 #[derive(Debug)]
 pub struct Process {
-    pub member: Member,
-    /// Its part in a cluster, if it is in one.
-    pub node: Option<Box<Node>>,
+    pub node: DataNode,
+    /// What it keeps besides the node, if it is in a cluster.
+    cluster: Option<Box<ClusterIo>>,
     pub store: Store,
     /// The data of the start, until the member asks for it.
     loaded: Store,
@@ -152,6 +164,10 @@ pub struct Process {
 }
 
 impl Process {
+    pub fn member(&self) -> &Member {
+        self.node.member()
+    }
+
     pub fn link_socket(&self) -> Option<Socket> {
         self.link.as_ref().map(|link| link.socket)
     }
@@ -168,7 +184,7 @@ impl Process {
 
     /// What `INFO` would say about its group.
     pub fn report(&self) -> quorum::Report {
-        self.member.quorum_report(Now { ms: self.now_ms, ns: self.now_ns, unix_s: 0 })
+        self.member().quorum_report(Now { ms: self.now_ms, ns: self.now_ns, unix_s: 0 })
     }
 
     /// Whether it takes writes although it has never been in a group.
@@ -178,7 +194,7 @@ impl Process {
 
     /// Whether it serves, and is no replica.
     pub fn is_primary(&self) -> bool {
-        !self.member.is_starting() && !self.member.node().is_replica()
+        !self.member().is_starting() && !self.member().is_replica()
     }
 }
 
@@ -237,13 +253,12 @@ impl Process {
         wire: &mut Wire,
         machine: &Machine,
         (loaded, files): (Store, Loaded),
-        node: Option<Box<Node>>,
+        cluster: Option<(ClusterState, Box<ClusterIo>)>,
     ) -> Self {
         let now_ms = machine.steady_ms(wire.now);
         let read = |text: &String| member::KnownSentinels::read(text, &address(s), now_ms);
-        let configured = || machine.follows.map(|primary| (address(primary), PORT));
-        let follows = node.as_ref().map_or_else(configured, |node| node.primary());
-        let was_replica = follows.is_some();
+        let follows = machine.follows.map(|primary| (address(primary), PORT));
+        let was_replica = cluster.as_ref().map_or(follows.is_some(), |(state, _)| state.primary().is_some());
         let start = member::Start {
             follows,
             hint: None,
@@ -261,14 +276,17 @@ impl Process {
                 boot_id: Some(format!("boot-{}", machine.boots)),
             },
         };
-        let announced = Event::Quorum(quorum::Event::Address { host: machine.announced_host(), port: PORT });
         let (load_ms, input) = (files.position.map_or(0, |_| plan.snapshot_ms), Event::Loaded(Box::new(files)));
         wire.after(load_ms + 1, Happening::Report { server: s, run: machine.runs, input: Input::Member(input.into()) });
-        let enable = node.as_ref().map(|_| Event::Replication(repl::Event::Cluster(repl::ClusterOrder::Enable)));
-        let events = [Event::Start(Box::new(start))].into_iter().chain(enable).chain([announced]);
+        let entropy = std::array::from_fn(|_| wire.rng.below(256) as u8);
+        let mut node = DataNode::new(Member::new(entropy, settings(plan, machine)));
+        let (state, cluster) = cluster.unzip();
+        if let Some(state) = state {
+            node.enable_cluster(state);
+        }
         Self {
             node,
-            member: Member::new(std::array::from_fn(|_| wire.rng.below(256) as u8), settings(plan, machine)),
+            cluster,
             store: Store::EMPTY,
             loaded,
             awaits_group: machine.voters > 0,
@@ -278,7 +296,7 @@ impl Process {
             has_answered: false,
             closed_with: None,
             applied: 0,
-            inbox: events.map(|event| Input::Member(event.into())).collect(),
+            inbox: vec![Input::Start(Box::new(start))],
             round_at: Time::MAX,
             now_ms,
             now_ns: machine.steady_ns(wire.now),
@@ -316,29 +334,26 @@ impl Driver<'_> {
                 return 0;
             }
             self.p.now_ms = self.machine.steady_ms(self.wire.now);
-            if !self.p.member.begin_round(self.p.now_ms) {
-                self.handle(Event::RoundBegins);
-            }
+            round::begin(self, self.p.now_ms);
             if self.freezes_at(Point::BeforeBatch) {
                 return 0;
             }
         }
         if point != Point::BeforeCommit {
             self.run_batch();
-            self.end_batch();
+            round::end_batch(self);
             if !self.p.changes.is_empty() && self.freezes_at(Point::BeforeCommit) {
                 return 0;
             }
         }
-        self.end_round();
+        round::commit_and_reply(self);
         if self.p.now_ms >= self.p.next_tick_ms && self.p.exit.is_none() {
             self.tick();
         }
         let now = Now { ms: self.machine.steady_ms(self.wire.now), ..self.now() };
         let tick = Duration::from_millis((self.p.next_tick_ms - now.ms).max(0) as u64);
-        let wait = self.p.member.next_deadline(now).map_or(tick, |wait| wait.min(tick));
-        let node_ms = self.p.node.as_ref().and_then(|node| node.wakes_in_ms(&self.p.member, now.ms));
-        let wait = node_ms.map_or(wait, |ms| wait.min(Duration::from_millis(ms)));
+        let wait = self.p.member().next_deadline(now).map_or(tick, |wait| wait.min(tick));
+        let wait = self.cluster_wakes_in_ms(now.ms).map_or(wait, |ms| wait.min(Duration::from_millis(ms)));
         if self.p.inbox.is_empty() && !self.can_resume() { self.machine.world_ms(wait).max(1) } else { 0 }
     }
 
@@ -353,53 +368,52 @@ impl Driver<'_> {
         let mut batch = Vec::new();
         for input in inbox.drain(..) {
             match input {
-                Input::Parcel(socket, parcel) => {
-                    batch.extend(self.read(socket, parcel).map(|p| Input::Parcel(socket, p)))
+                Input::Start(start) => round::start(self, *start, Self::announce),
+                Input::Parcel(socket, parcel) if self.is_command(socket, &parcel) => {
+                    batch.push(Request::Parcel(socket, parcel));
                 }
-                Input::Member(event) => self.handle(*event),
-                Input::JobDone => _ = self.run_job(),
-                Input::BaseWritten => {
-                    if let Some((rewrite, result)) = self.machine.aof.write_base() {
-                        self.handle(Event::BaseWritten(rewrite, result));
-                    }
-                }
-                Input::Sent(socket, snapshot) => self.end_transfer(socket, snapshot),
-                Input::Built(attempt) => self.install_full_sync(attempt),
-                Input::Order(_) => batch.push(input),
-                Input::Cluster(report) => self.take_report(report),
+                Input::Parcel(socket, parcel) => round::input(self, |this| batch.extend(this.read(socket, parcel))),
+                Input::Order(order) => batch.push(Request::Order(order)),
+                Input::Member(event) => round::input(self, |this| this.handle(*event)),
+                Input::JobDone => round::input(self, |this| _ = this.run_job()),
+                Input::BaseWritten => round::input(self, Self::write_base),
+                Input::Sent(socket, snapshot) => round::input(self, |this| this.end_transfer(socket, snapshot)),
+                Input::Built(attempt) => round::input(self, |this| this.install_full_sync(attempt)),
+                Input::Cluster(report) => round::input(self, |this| this.take_report(report)),
             }
-            self.run_actions();
         }
         self.p.inbox = inbox;
-        self.run_core_timers();
-        self.begin_reception();
+        round::end_input(self);
+        if self.is_receiving() {
+            round::input(self, Self::continue_reception);
+        }
         if self.p.exit.is_some() {
             return;
         }
         self.resume_postponed();
-        for input in batch {
-            match input {
-                Input::Parcel(socket, _) if self.p.link_socket() == Some(socket) => self.run_stream(),
-                Input::Parcel(socket, parcel) => self.serve(socket, parcel),
-                Input::Order(order) => self.obey(order),
-                Input::Member(_)
-                | Input::JobDone
-                | Input::BaseWritten
-                | Input::Sent(..)
-                | Input::Built(_)
-                | Input::Cluster(_) => {
-                    unreachable!("it is no command")
-                }
+        for request in batch {
+            match request {
+                Request::Stream => self.run_stream(),
+                Request::Parcel(socket, parcel) => self.serve(socket, parcel),
+                Request::Order(order) => self.obey(order),
             }
         }
         self.run_stream();
     }
 
-    /// Handles a parcel, or returns it if it belongs to the batch.
-    fn read(&mut self, socket: Socket, parcel: Parcel) -> Option<Parcel> {
+    fn announce(&mut self) {
+        self.handle(Event::Quorum(quorum::Event::Address { host: self.machine.announced_host(), port: PORT }));
+    }
+
+    fn is_command(&self, socket: Socket, parcel: &Parcel) -> bool {
+        !matches!(parcel, Parcel::End) && self.slot_of(socket).is_some()
+    }
+
+    /// Handles a parcel that is no command, and returns what it adds to the batch.
+    fn read(&mut self, socket: Socket, parcel: Parcel) -> Option<Request> {
         let parcel = self.read_for_node(socket, parcel)?;
         if self.p.link_socket() == Some(socket) {
-            return self.read_link(parcel).then_some(Parcel::SynAck);
+            return self.read_link(parcel).then_some(Request::Stream);
         }
         if let Some(at) = self.p.peers.iter().position(|(_, own)| *own == socket) {
             let link = self.p.peers[at].0;
@@ -415,88 +429,27 @@ impl Driver<'_> {
             self.open_session(socket);
             return None;
         }
-        Some(parcel)
-    }
-
-    fn end_batch(&mut self) {
-        self.run_actions();
-        self.end_node_batch();
-        self.handle(Event::BatchDone);
-        self.run_actions();
-    }
-
-    fn end_round(&mut self) {
-        if !self.p.member.is_idle() {
-            self.commit();
-        }
-        self.p.changes.clear();
-        self.feed_replicas();
-        self.send_replies();
-    }
-
-    fn commit(&mut self) {
-        self.hold_replies();
-        self.handle(Event::Append);
-        self.run_actions();
+        Some(Request::Parcel(socket, parcel))
     }
 
     fn tick(&mut self) {
         self.p.next_tick_ms = self.p.now_ms + TICK_MS;
         self.expire_some_key();
         let has_sentinel_subscriber = self.p.sessions.iter().flatten().any(|session| session.hears_hellos);
-        self.handle(Event::Tick { has_sentinel_subscriber });
-        self.run_actions();
-        self.watch_reception();
-        self.handle(Event::TickDone);
-        self.end_batch();
-        self.end_round();
-    }
-
-    // Calling the member.
-
-    fn now(&self) -> Now {
-        Now { ms: self.p.now_ms, ns: self.p.now_ns, unix_s: 1_700_000_000 }
+        round::tick(self, has_sentinel_subscriber);
+        round::end(self);
     }
 
     fn status(&self) -> Status {
-        self.p.member.status(self.p.now_ms)
+        self.p.member().status(self.p.now_ms)
     }
 
     fn tell(&self, text: impl FnOnce() -> String) {
         self.wire.tell(|| format!("server {}: {}", self.s, text()));
     }
 
-    fn handle(&mut self, event: Event) {
-        self.change(|member, now| member.handle(now, event));
-    }
-
-    /// Calls the member, and takes the records that it has appended.
-    fn change<T>(&mut self, call: impl FnOnce(&mut Member, Now) -> T) -> T {
-        let (now, is_paused) = (self.now(), self.p.now_ms < self.p.paused_until_ms);
-        let (member, has_written) = (&mut self.p.member, self.p.has_written);
-        member.set_engine_state(EngineState {
-            is_paused,
-            is_paused_by_sentinel: is_paused,
-            has_written,
-            ..EngineState::default()
-        });
-        let restarts = member.node().log().restarts();
-        self.p.applied = member.node().offset();
-        let result = call(member, now);
-        let node = member.node();
-        if node.offset() > self.p.applied && node.log().restarts() == restarts && !member.is_starting() {
-            self.take_own_records();
-        }
-        let is_replica = self.p.member.node().is_replica();
-        if std::mem::replace(&mut self.p.was_replica, is_replica) != is_replica {
-            self.p.closed_with.take_if(|_| is_replica);
-            self.dismiss_sentinels();
-        }
-        result
-    }
-
     fn take_own_records(&mut self) {
-        let (log, mut bytes) = (self.p.member.node().log(), Vec::new());
+        let (log, mut bytes) = (self.p.node.member().log(), Vec::new());
         let end = log.end();
         while self.p.applied < log.end() {
             bytes.extend_from_slice(log.read(self.p.applied));
@@ -530,8 +483,8 @@ impl Driver<'_> {
     }
 
     fn snapshot(&self) -> Snapshot {
-        let record = self.p.member.config_entry_text().map(|text| self.check.record_named(&text));
-        Snapshot { store: Store { record, ..self.p.store }, position: self.p.member.node().lineage().position() }
+        let record = self.p.member().config_entry_text().map(|text| self.check.record_named(&text));
+        Snapshot { store: Store { record, ..self.p.store }, position: self.p.member().position() }
     }
 
     /// The server's id in its group.
@@ -558,37 +511,7 @@ impl Driver<'_> {
         }
     }
 
-    // Its actions.
-
-    fn run_actions(&mut self) {
-        while let Some(action) = self.p.member.poll() {
-            match action {
-                Action::Log(_, text) => self.tell(|| text),
-                // Nobody answers, which is the harder case.
-                Action::AskSentinels { limit_ms, .. } => {
-                    self.later(limit_ms as u64, Input::Member(Event::SentinelsTimedOut.into()));
-                }
-                Action::MatchPrimary { .. } => self.handle(Event::PrimaryMatched { was_replica: false }),
-                Action::InstallData => {
-                    self.replace_data(self.p.loaded);
-                    let offset = self.p.member.node().offset();
-                    self.handle(Event::Installed { is_empty: self.p.loaded.is_empty() });
-                    self.check.starts(&self.p.loaded, self.id(), offset);
-                }
-                Action::StoreSentinels { known, at_once } => {
-                    self.machine.sentinels_file = (!known.is_empty()).then(|| known.write(&address(self.s)));
-                    self.handle(Event::SentinelsStored { at_once, is_stored: true });
-                }
-                Action::Replication(action) => self.replicate(action),
-                Action::Aof(action) => self.work_on_aof(action),
-                Action::Quorum(action) => self.work_for_quorum(action),
-                Action::Ready => self.join_bus(),
-                Action::AofSynced | Action::AofFailed | Action::Release(_) => {}
-                Action::Refuse(refused) => self.refuse(refused),
-                Action::Stop(action) => self.continue_stop(action),
-            }
-        }
-    }
+    // The member's actions.
 
     fn work_for_quorum(&mut self, action: quorum::Action) {
         match action {
@@ -603,10 +526,9 @@ impl Driver<'_> {
             // A name has one address here.
             quorum::Action::Avoid { .. } => {}
             quorum::Action::Close { link } => {
-                self.p
-                    .peers
-                    .extract_if(.., |(other, _)| *other == link)
-                    .for_each(|(_, socket)| self.wire.close(socket));
+                for (_, socket) in self.p.peers.extract_if(.., |(other, _)| *other == link) {
+                    self.wire.close(socket);
+                }
             }
             quorum::Action::Store(text) => self.store_voter_file(text),
             quorum::Action::CloseClients => self.close_clients(),
@@ -648,22 +570,134 @@ impl Driver<'_> {
         }
     }
 
+    fn write_base(&mut self) {
+        if let Some((rewrite, result)) = self.machine.aof.write_base() {
+            self.handle(Event::BaseWritten(rewrite, result));
+        }
+    }
+
     /// Runs the job of the append-only file that is due, if any.
     fn run_job(&mut self) -> bool {
         let Some((outcome, is_sync)) = self.machine.aof.run_job() else { return false };
         self.handle(Event::JobDone { outcome, sync_ns: is_sync.then_some(self.plan.sync_ms * 1_000_000) });
         true
     }
+}
 
-    /// Writes and syncs everything, while no time passes.
-    fn flush_aof(&mut self) {
-        if !self.p.member.aof().is_idle() {
-            self.handle(Event::FlushAof);
-            self.commit();
-            while self.run_job() {
-                self.commit();
-            }
-            self.handle(Event::AofFlushed);
+impl Host for Driver<'_> {
+    fn node(&self) -> &DataNode {
+        &self.p.node
+    }
+
+    fn node_mut(&mut self) -> &mut DataNode {
+        &mut self.p.node
+    }
+
+    /// Calls the member, and takes the records that it has appended.
+    fn change<T>(&mut self, call: impl FnOnce(&mut Member, Now) -> T) -> T {
+        let (now, is_paused) = (self.now(), self.p.now_ms < self.p.paused_until_ms);
+        let (member, has_written) = (self.p.node.member_mut(), self.p.has_written);
+        member.set_engine_state(EngineState {
+            is_paused,
+            is_paused_by_sentinel: is_paused,
+            has_written,
+            ..EngineState::default()
+        });
+        let restarts = member.log().restarts();
+        self.p.applied = member.offset();
+        let result = call(member, now);
+        if member.offset() > self.p.applied && member.log().restarts() == restarts && !member.is_starting() {
+            self.take_own_records();
         }
+        let is_replica = self.p.member().is_replica();
+        if std::mem::replace(&mut self.p.was_replica, is_replica) != is_replica {
+            self.p.closed_with.take_if(|_| is_replica);
+            self.dismiss_sentinels();
+        }
+        self.watch_leadership();
+        result
+    }
+}
+
+impl RoundHost for Driver<'_> {
+    fn now(&self) -> Now {
+        Now { ms: self.p.now_ms, ns: self.p.now_ns, unix_s: 1_700_000_000 }
+    }
+
+    fn carry_out(&mut self, action: Action) {
+        match action {
+            Action::Log(_, text) => self.tell(|| text),
+            // Nobody answers, which is the harder case.
+            Action::AskSentinels { limit_ms, .. } => {
+                self.later(limit_ms as u64, Input::Member(Event::SentinelsTimedOut.into()));
+            }
+            Action::MatchPrimary { .. } => self.handle(Event::PrimaryMatched { was_replica: false }),
+            Action::InstallData => {
+                self.replace_data(self.p.loaded);
+                let offset = self.p.member().offset();
+                self.handle(Event::Installed { is_empty: self.p.loaded.is_empty() });
+                self.check.starts(&self.p.loaded, self.id(), offset);
+            }
+            Action::StoreSentinels { known, at_once } => {
+                self.machine.sentinels_file = (!known.is_empty()).then(|| known.write(&address(self.s)));
+                self.handle(Event::SentinelsStored { at_once, is_stored: true });
+            }
+            Action::Replication(action) => self.replicate(action),
+            Action::Aof(action) => self.work_on_aof(action),
+            Action::Quorum(action) => self.work_for_quorum(action),
+            Action::Ready => self.join_bus(),
+            Action::AofSynced | Action::AofFailed | Action::Release(_) => {}
+            Action::Refuse(refused) => self.refuse(refused),
+            Action::Stop(action) => self.continue_stop(action),
+        }
+    }
+
+    fn tick_cluster(&mut self) -> bool {
+        if self.p.cluster.is_some() {
+            node::clustered::tick(self);
+        }
+        self.p.cluster.is_some()
+    }
+
+    fn begin_reception(&mut self) -> bool {
+        self.take_link_over()
+    }
+
+    fn finish_commands(&mut self) {
+        if self.p.cluster.is_some() {
+            self.finish_migrate();
+            self.drop_lost_keys();
+        }
+    }
+
+    fn drive_mode(&mut self) {
+        if self.p.cluster.is_some() {
+            // The streams of this world send at once.
+            node::clustered::end_batch(self, |_| ());
+            self.confirm_turn();
+        }
+    }
+
+    fn hold_replies(&mut self) {
+        self.show_gate();
+    }
+
+    /// A job that the member waits for takes no time.
+    fn has_job_ended(&mut self, waits: bool) -> bool {
+        waits && self.run_job()
+    }
+
+    fn feed_replicas(&mut self, may_flush: bool) {
+        self.send_log(may_flush);
+    }
+
+    fn send_replies(&mut self) {
+        self.p.changes.clear();
+        self.send_all_output();
+        self.p.node.member_mut().feeder().trim();
+    }
+
+    fn tick_replication(&mut self) {
+        self.watch_reception();
     }
 }

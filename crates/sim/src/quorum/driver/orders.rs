@@ -7,6 +7,7 @@ use crate::quorum::wire::locate;
 use crate::replication::{PORT, server_at};
 use member::quorum::Force;
 use member::{Event, StopAction, StopEvent, StopMode};
+use node::Host;
 use repl::{FailoverRequest, Stage};
 
 /// What an operator or a sentinel tells a server.
@@ -43,21 +44,21 @@ pub enum Order {
 impl Driver<'_> {
     /// The operator gives an order.
     pub(super) fn obey(&mut self, order: Order) {
-        self.carry_out(order, false);
+        self.run_order(order, false);
     }
 
     /// Returns whether the command answers `OK`.
-    pub(super) fn carry_out(&mut self, order: Order, by_sentinel: bool) -> bool {
-        let is_done = !self.p.member.is_starting() && self.try_order(order, by_sentinel);
+    pub(super) fn run_order(&mut self, order: Order, by_sentinel: bool) -> bool {
+        let is_done = !self.p.member().is_starting() && self.try_order(order, by_sentinel);
         self.tell(|| format!("ORDER {order:?}: {}", if is_done { "OK" } else { "refused" }));
         is_done
     }
 
     fn try_order(&mut self, order: Order, by_sentinel: bool) -> bool {
-        let node = self.p.member.node();
+        let member = self.p.member();
         match order {
             Order::Promote | Order::Force | Order::ForceAnyway | Order::Follow(_) | Order::Leave(_)
-                if node.failover_stage() != Stage::None =>
+                if member.failover_stage() != Stage::None =>
             {
                 return false;
             }
@@ -67,7 +68,8 @@ impl Driver<'_> {
             Order::Found => return self.change(|member, _| member.found()).is_ok(),
             Order::Follow(primary) if primary == self.s => return false,
             Order::Follow(primary)
-                if node.primary() == Some(&(self.wire.host_of(primary), PORT)) && !self.p.member.is_candidate() => {}
+                if member.primary() == Some(&(self.wire.host_of(primary), PORT)) && !self.p.member().is_candidate() => {
+            }
             Order::Follow(primary) => {
                 self.handle(Event::Follow((self.wire.host_of(primary), PORT)));
                 self.note_chooser(by_sentinel);
@@ -86,7 +88,7 @@ impl Driver<'_> {
             Order::AbortFailover => return self.change(|member, now| member.failover(now, None)).is_ok(),
             Order::Stop(mode) => self.handle(Event::Stop(StopEvent::Command(mode))),
             Order::SetVoters(voters) => {
-                if self.p.member.may_set_voters(voters).is_err() {
+                if self.p.member().may_set_voters(voters).is_err() {
                     return false;
                 }
                 self.p.awaits_group &= voters > 0;
@@ -97,37 +99,36 @@ impl Driver<'_> {
                 self.handle(Event::Configure(Box::new(settings(self.plan, self.machine))));
             }
             Order::Save => return self.save(),
-            Order::Rewrite if self.p.member.aof().is_on() => self.handle(Event::Rewrite),
+            Order::Rewrite if self.p.member().aof().is_on() => self.handle(Event::Rewrite),
             Order::Rewrite => return false,
         }
         true
     }
 
     fn note_chooser(&mut self, is_sentinel: bool) {
-        self.p.is_ordered = !is_sentinel && self.p.member.group().is_none();
+        self.p.is_ordered = !is_sentinel && self.p.member().group().is_none();
         if !is_sentinel {
             self.handle(Event::OperatorChosePrimary);
         }
     }
 
     fn save(&mut self) -> bool {
-        let may_save = !self.p.member.loading().awaits_data() && !self.has_crashed();
-        may_save && self.machine.save(self.snapshot(), self.p.member.aof().is_healthy())
+        let may_save = !self.p.member().loading().awaits_data() && !self.has_crashed();
+        may_save && self.machine.save(self.snapshot(), self.p.member().aof().is_healthy())
     }
 
     /// `CONFIG REWRITE`.
     pub(super) fn rewrite_configuration(&mut self) {
         if self.plan.saves_role && !self.has_crashed() {
-            self.machine.follows =
-                self.p.member.node().primary().and_then(|(host, _)| match self.plan.announces_names {
-                    true => Some(locate(host).0),
-                    false => server_at(host),
-                });
+            self.machine.follows = self.p.member().primary().and_then(|(host, _)| match self.plan.announces_names {
+                true => Some(locate(host).0),
+                false => server_at(host),
+            });
             // A server that has not seen the founding keeps the option that the operator wrote.
             let voters = self.status().quorum_voters;
             if voters > 0 || self.p.store.record.is_some() {
                 self.machine.voters = voters;
-                self.machine.group = self.p.member.group().map(|name| format!("{name:016x}")).unwrap_or_default();
+                self.machine.group = self.p.member().group().map(|name| format!("{name:016x}")).unwrap_or_default();
             }
         }
     }
@@ -137,7 +138,7 @@ impl Driver<'_> {
             StopAction::Begun | StopAction::HandedOver | StopAction::Failed => {}
             StopAction::CancelSave => self.handle(Event::Stop(StopEvent::SaveCancelled)),
             StopAction::FlushAof => {
-                self.flush_aof();
+                node::round::flush_aof(self);
                 self.handle(Event::Stop(StopEvent::AofFlushed));
             }
             StopAction::Save => {

@@ -4,6 +4,8 @@ use super::{Driver, Note};
 use crate::quorum::store::{Command, KEYS, Version};
 use crate::quorum::wire::{Parcel, Socket};
 use member::{Access, Event, Output, Reason, Refused, Writes};
+use node::Host;
+use node::round::RoundHost;
 use repl::ReplicaId;
 use std::collections::VecDeque;
 
@@ -152,12 +154,14 @@ impl Driver<'_> {
             self.may_expire(key);
         }
         let is_covered = self.session(slot).is_covered;
-        if let Some(key) = command.key().filter(|_| self.p.node.is_some()) {
+        if let Some(key) = command.key().filter(|_| self.p.cluster.is_some()) {
             let (before, has_effect) = (self.check.trail_of(&self.p.store, key), self.p.store.is_changed_by(command));
             self.check.nodes.trails.extend(before, number, has_effect);
         }
         let answer = self.run(command, number, is_covered);
-        command.key().filter(|_| command.is_write()).into_iter().for_each(|key| self.export_write(key));
+        if let Some(key) = command.key().filter(|_| command.is_write()) {
+            self.export_write(key);
+        }
         let shown = command.key().filter(|_| !command.is_write()).map(|key| self.p.store.changed[key]);
         let shows = if is_covered { self.shows(shown) } else { Shows::Nothing };
         self.session(slot).output.push_back((Parcel::Answer(number, Some(answer)), shows));
@@ -212,8 +216,8 @@ impl Driver<'_> {
 
     /// Puts changes into the stream, if there is one.
     pub(super) fn record(&mut self, bytes: &[u8]) {
-        if self.status().records && !self.p.member.node().is_replica() {
-            self.p.member.record(bytes);
+        if self.status().records && !self.p.member().is_replica() {
+            self.p.node.member_mut().record(bytes);
         }
     }
 
@@ -237,10 +241,10 @@ impl Driver<'_> {
     // The gate.
 
     /// Shows the gate the new output, as the server's `hold_replies` does.
-    pub(super) fn hold_replies(&mut self) {
+    pub(super) fn show_gate(&mut self) {
         let (now, boot_ms) = (self.now(), self.machine.boot_ms(self.wire.now));
-        let super::Process { member, changes, sessions, .. } = self.p;
-        if let Some(mut gate) = member.commit(now, member::BootTime::from_ms(boot_ms), &mut Vec::new()) {
+        let super::Process { node, changes, sessions, .. } = self.p;
+        if let Some(mut gate) = node.member_mut().commit(now, member::BootTime::from_ms(boot_ms), &mut Vec::new()) {
             let mut has_unprompted = false;
             for change in changes.iter() {
                 match change {
@@ -299,7 +303,7 @@ impl Driver<'_> {
         }
     }
 
-    pub(super) fn send_replies(&mut self) {
+    pub(super) fn send_all_output(&mut self) {
         let mut outbox = std::mem::take(&mut self.p.outbox);
         outbox.drain(..).for_each(|(socket, parcel)| self.send(socket, parcel));
         self.p.outbox = outbox;
@@ -312,7 +316,7 @@ impl Driver<'_> {
 
     fn send_output(&mut self, slot: usize) {
         let (client, len) = (slot as u32, self.session(slot).output.len());
-        let member = &mut self.p.member;
+        let member = self.p.node.member_mut();
         let count = member.sendable(client).inspect(|count| member.shift_output(client, Some(*count))).unwrap_or(len);
         for _ in 0..count {
             let session = self.session(slot);

@@ -6,6 +6,7 @@ use crate::quorum::wire::Parcel;
 use crate::replication::server_at;
 use member::Event;
 use member::quorum::State;
+use node::Host;
 use sentinel::{Hello, Reply};
 use std::fmt::Write;
 
@@ -56,7 +57,7 @@ impl Driver<'_> {
         let bulk = |word: &str| Reply::Bulk(word.into());
         let server = |host| server_at(host).expect("a server of this world");
         let order = match words[..] {
-            ["PING"] if self.p.member.loading().hides_data() => return error("LOADING the data is not there"),
+            ["PING"] if self.p.member().loading().hides_data() => return error("LOADING the data is not there"),
             ["PING"] if self.status().fails_sentinel_pings => return error("NOQUORUM this server cannot commit"),
             ["PING"] => return status("PONG"),
             ["INFO"] => return Reply::Bulk(self.info().into_bytes()),
@@ -95,11 +96,11 @@ impl Driver<'_> {
             ["FAILOVER", "ABORT"] => Order::AbortFailover,
             _ => return status("OK"),
         };
-        if self.carry_out(order, true) { status("OK") } else { error("ERR refused") }
+        if self.run_order(order, true) { status("OK") } else { error("ERR refused") }
     }
 
     fn info(&self) -> String {
-        let (node, report, now_ms) = (self.p.member.node(), self.p.report(), self.p.now_ms);
+        let (node, report, now_ms) = (self.p.member().node(), self.p.report(), self.p.now_ms);
         let is_aware = self.plan.sentinels == Sentinels::Ours;
         let role = if node.is_replica() { "slave" } else { "master" };
         let mut text = String::with_capacity(1000);
@@ -125,7 +126,7 @@ impl Driver<'_> {
         let _ = write!(text, "master_replid:{}\r\nmaster_replid2:{}\r\n", history.id, history.second_id);
         let _ =
             write!(text, "master_repl_offset:{}\r\nsecond_repl_offset:{}\r\n", node.offset(), history.second_offset);
-        let _ = write!(text, "loading:{}\r\n", u8::from(self.p.member.loading().hides_data()));
+        let _ = write!(text, "loading:{}\r\n", u8::from(self.p.member().loading().hides_data()));
         if is_aware {
             let _ = write!(text, "rekindle_version:0.1.0\r\nquorum_state:{}\r\n", report.state.name());
         }

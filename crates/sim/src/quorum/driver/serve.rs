@@ -5,7 +5,8 @@ use crate::quorum::faults::Moment;
 use crate::quorum::wire::{Parcel, Socket};
 use member::quorum::{self, Introduction, PeerAnswer, PeerRequest};
 use member::{Event, SyncRequest};
-use repl::{Feed, PsyncAnswer, ReplicaId, TransferError};
+use node::Host;
+use repl::{Feed, FieldFormat, PsyncAnswer, ReplicaId, TransferError};
 
 fn number<T: std::str::FromStr>(word: &str) -> T {
     word.parse().unwrap_or_else(|_| panic!("{word:?} is no number"))
@@ -38,7 +39,7 @@ impl Driver<'_> {
     /// Whether a command of a cluster's client need wait no longer. A node may end that wait at the end of its round.
     pub(super) fn can_resume(&self) -> bool {
         let mut waiting = self.p.sessions.iter().flatten().filter_map(|session| session.postponed.front());
-        self.p.node.is_some() && waiting.any(|parcel| !self.must_wait(parcel))
+        self.p.cluster.is_some() && waiting.any(|parcel| !self.must_wait(parcel))
     }
 
     pub(super) fn resume_postponed(&mut self) {
@@ -62,7 +63,7 @@ impl Driver<'_> {
                 self.handle(Event::ReplicaAcknowledged(replica, offset as i64));
                 if priority != repl::PRIORITY {
                     let ip = self.seen_ip(slot);
-                    self.p.member.contact_mut(replica, &ip).priority = Some(priority);
+                    self.p.node.member_mut().contact_mut(replica, &ip).priority = Some(priority);
                 }
                 if let Some(epoch) = epoch {
                     self.handle(Event::Quorum(quorum::Event::Acknowledged { replica, offset, epoch }));
@@ -140,10 +141,10 @@ impl Driver<'_> {
     fn shake_hands(&mut self, slot: usize, words: &[&str]) -> Option<String> {
         let (client, seen_ip) = (self.session(slot).id(slot), &self.seen_ip(slot));
         Some(match words {
-            ["PING" | "PSYNC", ..] if self.p.member.loading().hides_data() => "-LOADING the data is not there".into(),
+            ["PING" | "PSYNC", ..] if self.p.member().loading().hides_data() => "-LOADING the data is not there".into(),
             ["PING"] => "+PONG".into(),
-            ["CLUSTER", "MYID"] => format!("$40\r\n{}", self.p.node.as_ref()?.core.myself().id()),
-            ["PSYNC", ..] if self.p.node.as_ref().is_some_and(|node| !node.core.serves_replicas()) => {
+            ["CLUSTER", "MYID"] => format!("$40\r\n{}", self.p.node.cluster()?.myself().id()),
+            ["PSYNC", ..] if self.p.node.cluster().is_some_and(|core| !core.serves_replicas()) => {
                 format!("-{}", member::SyncError::StartedEmpty)
             }
             ["REPLCONF", "quorum", state] => {
@@ -155,11 +156,12 @@ impl Driver<'_> {
                 answer.map_or_else(|error| format!("-{error}"), |state| format!("+{state}"))
             }
             ["REPLCONF", options @ ..] => {
-                let contact = self.p.member.contact_mut(client, seen_ip);
+                let contact = self.p.node.member_mut().contact_mut(client, seen_ip);
                 for option in options.chunks(2) {
                     match option {
                         ["listening-port", port] => contact.port = number(port),
                         ["ip-address", host] => contact.announced_ip = (*host).into(),
+                        ["version", version] => contact.field_format = FieldFormat::of_version(version.as_bytes()),
                         ["capa", "eof"] => contact.capabilities.eof = true,
                         ["capa", "psync2"] => contact.capabilities.psync2 = true,
                         ["capa", "replid2"] => contact.capabilities.replid2 = true,
@@ -200,12 +202,12 @@ impl Driver<'_> {
     }
 
     pub(super) fn begin_transfers(&mut self) {
-        let replicas = self.p.member.node().replicas().iter();
+        let replicas = self.p.member().replicas().iter();
         for replica in replicas.filter(|(_, progress)| progress.is_waiting()).map(|(id, _)| id).collect::<Vec<_>>() {
             let Some(socket) = self.socket_of(replica) else { continue };
             if let Some(transfer) = self.change(|member, now| member.begin_transfer(now, replica)) {
                 self.send(socket, Parcel::Bytes(transfer.line.into_bytes()));
-                if let Some(list) = self.p.node.as_ref().map(|node| node.core.open_slots()) {
+                if let Some(list) = self.p.node.cluster().map(cluster::Cluster::open_slots) {
                     self.send(socket, Parcel::Cluster(Note::OpenSlots(list)));
                 }
                 self.later(self.plan.snapshot_ms, Input::Sent(socket, Box::new(self.snapshot())));
@@ -221,18 +223,15 @@ impl Driver<'_> {
         self.give(repl::Event::TransferEnded { replica, result });
     }
 
-    pub(super) fn feed_replicas(&mut self) {
-        let now = self.now();
-        let may_flush = self.p.member.feeder().begin(now);
-        self.run_actions();
+    pub(super) fn send_log(&mut self, may_flush: bool) {
         let mut last = None;
-        while let Some(replica) = self.p.member.feeder().next_due(last, may_flush) {
+        while let Some(replica) = self.p.node.member_mut().feeder().next_due(last, may_flush) {
             last = Some(replica);
             let Some(socket) = self.socket_of(replica) else { continue };
             loop {
                 // Small pieces let a replica get a part of what one round has appended.
                 let (mut bytes, most) = (Vec::new(), if self.wire.rng.below(8) == 0 { 50 } else { usize::MAX });
-                match self.p.member.feeder().feed(replica, may_flush, most, &mut bytes) {
+                match self.p.node.member_mut().feeder().feed(replica, may_flush, most, &mut bytes) {
                     Feed::Nothing | Feed::LetGo => break,
                     Feed::Stored { .. } => unreachable!("this world keeps the log in memory"),
                     Feed::Bytes { more, .. } => {
@@ -244,6 +243,5 @@ impl Driver<'_> {
                 }
             }
         }
-        self.p.member.feeder().trim();
     }
 }

@@ -4,7 +4,7 @@ use crate::quorum::store::KEYS;
 use base::rng::Rng;
 use base::slots::Slot;
 
-/// See the module's description.
+/// The options of a node, and its `nodes.conf`.
 #[derive(Clone, Debug)]
 pub struct NodeDisk {
     pub settings: cluster::Settings,

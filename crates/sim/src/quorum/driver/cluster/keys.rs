@@ -11,6 +11,7 @@ use base::slots::{Slot, SlotSet};
 use cluster::mutants::{Mutant, breaks};
 use cluster::{CommitStatus, ProposalId, Reply};
 use member::{Access, Reason, Writes};
+use node::clustered::{self, ClusterHost, ClusterState};
 
 /// The timeout of `MIGRATE`, milliseconds.
 const MIGRATE_MS: u64 = 1000;
@@ -50,7 +51,7 @@ impl Driver<'_> {
     /// Where a call for this key goes, unless it runs here.
     fn detour(&self, key: usize, is_asking: bool) -> Option<Detour> {
         let is_present = self.p.store.values[key] != 0 || self.status().has(Reason::Loading);
-        self.p.node.as_ref()?.routes.detour(key, is_present, is_asking)
+        self.p.cluster.as_ref()?.routes.detour(key, is_present, is_asking)
     }
 
     /// The same for a client's call, which may write.
@@ -60,17 +61,17 @@ impl Driver<'_> {
         is_write: bool,
         is_asking: bool,
     ) -> Option<Detour> {
-        let is_in_doubt = is_write && self.p.node.as_ref()?.routes.is_in_doubt(key);
+        let is_in_doubt = is_write && self.p.cluster.as_ref()?.routes.is_in_doubt(key);
         self.check.counts.writes_in_doubt += u64::from(is_in_doubt);
         if is_in_doubt { Some(Detour::Down) } else { self.detour(key, is_asking) }
     }
 
     /// Whether a call for this key waits for its move.
     pub(in crate::quorum::driver) fn holds_key(&self, key: usize, is_write: bool) -> bool {
-        self.p.node.as_ref().is_some_and(|node| {
+        self.p.cluster.as_ref().is_some_and(|io| {
             let is_migrating =
-                node.migrate.as_ref().is_some_and(|migrate| migrate.copies.iter().any(|copy| copy.key == key));
-            (is_write && is_migrating) || node.streams.holds(key, is_write)
+                io.migrate.as_ref().is_some_and(|migrate| migrate.copies.iter().any(|copy| copy.key == key));
+            (is_write && is_migrating) || io.streams.holds(key, is_write)
         })
     }
 
@@ -100,24 +101,20 @@ impl Driver<'_> {
 
     // Lost slots.
 
-    pub(super) fn may_remove_keys(&self) -> bool {
-        self.p.is_primary() && !self.is_paused() && !self.status().has(Reason::NoQuorum)
-    }
-
     pub(super) fn drop_slots(&mut self, lost: &SlotSet) {
         let slots = self.node_disk().slots;
-        (0..KEYS).for_each(|key| self.node().dropping[key] |= lost.contains(slots[key]));
+        (0..KEYS).for_each(|key| self.io().dropping[key] |= lost.contains(slots[key]));
         self.empty_returned_slots();
         self.drop_lost_keys();
     }
 
-    pub(super) fn drop_lost_keys(&mut self) {
-        if self.p.member.node().is_replica() {
-            self.node().dropping = [false; KEYS];
+    pub(in crate::quorum::driver) fn drop_lost_keys(&mut self) {
+        if self.p.member().is_replica() {
+            self.io().dropping = [false; KEYS];
         }
         for key in 0..KEYS {
-            if self.node().dropping[key] && self.may_remove_keys() {
-                self.node().dropping[key] = false;
+            if self.io().dropping[key] && self.may_remove_keys() {
+                self.io().dropping[key] = false;
                 self.delete(key);
             }
         }
@@ -126,8 +123,8 @@ impl Driver<'_> {
     /// A slot that comes back must be empty before clients use it.
     pub(super) fn empty_returned_slots(&mut self) {
         for key in 0..KEYS {
-            if self.node().dropping[key] && self.node().routes.is_here(key) && !self.p.member.node().is_replica() {
-                self.node().dropping[key] = false;
+            if self.io().dropping[key] && self.io().routes.is_here(key) && !self.p.member().is_replica() {
+                self.io().dropping[key] = false;
                 self.delete(key);
             }
         }
@@ -141,14 +138,14 @@ impl Driver<'_> {
         let [_, slot, host] = text.split(' ').collect::<Vec<_>>()[..] else { unreachable!("{text} has three words") };
         let copies = self.copies(|other| slot.parse() == Ok(other));
         let is_routed = copies.iter().all(|copy| self.detour(copy.key, true).is_none());
-        if !is_routed || matches!(self.status().writes(), Writes::Refuse(_)) || self.node().migrate.is_some() {
+        if !is_routed || matches!(self.status().writes(), Writes::Refuse(_)) || self.io().migrate.is_some() {
             return self.reply(client, Reply::Error("ERR the keys cannot leave now".into()));
         }
         if copies.is_empty() {
             return self.reply(client, Reply::Status("NOKEY".into()));
         }
         let (socket, key) = (self.wire.dial(self.s, host), copies[0].key);
-        let takes_turn = self.status().leads_quorum && self.node().routes.is_migrating(key);
+        let takes_turn = self.status().leads_quorum && self.io().routes.is_migrating(key);
         let (stage, note) = if takes_turn {
             (Stage::TakingTurn, Note::TakeTurn)
         } else {
@@ -157,12 +154,12 @@ impl Driver<'_> {
         self.send(socket, Parcel::Cluster(note));
         self.later(MIGRATE_MS, Input::Cluster(Report::MigrateTimedOut(socket)));
         let slot = self.node_disk().slots[key];
-        self.node().migrate = Some(Migrate { socket, client, slot, copies, stage, reply: None });
+        self.io().migrate = Some(Migrate { socket, client, slot, copies, stage, reply: None });
         self.reach(Moment::Move);
     }
 
     pub(super) fn hear_target(&mut self, socket: Socket, reply: Reply) {
-        let Some(migrate) = &mut self.node().migrate else { return };
+        let Some(migrate) = &mut self.io().migrate else { return };
         if matches!((migrate.stage, &reply), (Stage::TakingTurn, Reply::Status(_))) {
             migrate.stage = Stage::HasTurn;
         } else {
@@ -171,50 +168,46 @@ impl Driver<'_> {
     }
 
     /// Sends the keys when the commit quorum has agreed.
-    pub(super) fn confirm_turn(&mut self) {
-        let Some(mut migrate) = self.node().migrate.take_if(|migrate| migrate.reply.is_none()) else { return };
-        let now = self.clock();
-        if let Stage::HasTurn = migrate.stage {
-            migrate.stage = self.node().core.begin_migrate(now, migrate.slot).map_or(Stage::HasTurn, Stage::Confirming);
-        }
-        let (socket, status) = match migrate.stage {
-            Stage::TakingTurn | Stage::Sent(_) => (migrate.socket, CommitStatus::Pending),
-            Stage::HasTurn => (migrate.socket, CommitStatus::InDoubt),
-            Stage::Confirming(proposal) => (migrate.socket, self.node().core.commit_status(proposal)),
+    pub(in crate::quorum::driver) fn confirm_turn(&mut self) {
+        let Some(Migrate { socket, slot, stage, reply: None, .. }) = self.io().migrate else { return };
+        let proposal = match stage {
+            Stage::TakingTurn | Stage::Sent(_) => return,
+            Stage::HasTurn => None,
+            Stage::Confirming(proposal) => Some(proposal),
         };
-        let copies = migrate.copies.clone();
-        if let (CommitStatus::Committed, Stage::Confirming(proposal)) = (status, migrate.stage) {
-            migrate.stage = Stage::Sent(Some(proposal));
-        }
-        self.node().migrate = Some(migrate);
-        self.act();
-        match status {
-            CommitStatus::Pending => {}
-            CommitStatus::Committed => {
+        let answer = clustered::confirm_migrate(self, slot, proposal);
+        let migrate = self.io().migrate.as_mut().expect("only the end of a batch takes it away");
+        match answer {
+            Some((proposal, CommitStatus::Pending)) => migrate.stage = Stage::Confirming(proposal),
+            Some((proposal, CommitStatus::Committed)) => {
+                migrate.stage = Stage::Sent(Some(proposal));
+                let copies = migrate.copies.clone();
                 self.send(socket, Parcel::Cluster(Note::Restore(copies)));
                 self.reach(Moment::Move);
             }
-            CommitStatus::InDoubt => {
-                self.end_migrate(socket, Reply::Error("ERR the commit quorum does not agree".into()))
+            Some((_, CommitStatus::InDoubt)) | None => {
+                migrate.stage = Stage::HasTurn;
+                self.end_migrate(socket, Reply::Error("ERR the commit quorum does not agree".into()));
             }
         }
     }
 
     pub(super) fn end_migrate(&mut self, socket: Socket, reply: Reply) {
-        if let Some(migrate) = self.node().migrate.as_mut().filter(|migrate| migrate.socket == socket) {
+        if let Some(migrate) = self.io().migrate.as_mut().filter(|migrate| migrate.socket == socket) {
             migrate.reply.get_or_insert(reply);
             self.wire.close(socket);
         }
     }
 
     /// Deletes the keys that have arrived. A manual failover waits for that, so its pause does not hold it back.
-    pub(super) fn finish_migrate(&mut self) {
-        if self.node().migrate.is_none() {
+    pub(in crate::quorum::driver) fn finish_migrate(&mut self) {
+        if self.io().migrate.is_none() {
             return;
         }
-        let is_replica = self.p.member.node().is_replica();
-        let may_end = is_replica || self.may_remove_keys() || self.node().owes_offset;
-        let ended = self.node().migrate.take_if(|migrate| may_end && migrate.reply.is_some());
+        let is_replica = self.p.member().is_replica();
+        let is_awaited = self.p.node.cluster_state().is_some_and(ClusterState::owes_offset);
+        let may_end = is_replica || self.may_remove_keys() || is_awaited;
+        let ended = self.io().migrate.take_if(|migrate| may_end && migrate.reply.is_some());
         let Some(Migrate { client, slot, copies, stage, reply: Some(mut reply), .. }) = ended else { return };
         let is_answered = !matches!(&reply, Reply::Error(text) if text.starts_with("IOERR"));
         if is_replica {
@@ -224,10 +217,8 @@ impl Driver<'_> {
             copies.into_iter().for_each(|copy| self.delete(copy.key));
         }
         if let Stage::Confirming(proposal) | Stage::Sent(Some(proposal)) = stage {
-            self.tell_data();
-            let (now, is_sure) = (self.clock(), is_answered || matches!(stage, Stage::Confirming(_)));
-            self.node().core.end_migrate(now, proposal, slot, is_sure);
-            self.act();
+            let is_sure = is_answered || matches!(stage, Stage::Confirming(_));
+            clustered::end_migrate(self, proposal, slot, is_sure);
         }
         if let Some(slot) = self.slot_of(client) {
             self.answer_through_gate(slot, Note::Reply(reply), Access::Write(None));
@@ -236,12 +227,11 @@ impl Driver<'_> {
 
     pub(super) fn restore(&mut self, slot: usize, copies: &[Copied]) {
         let is_routed = copies.iter().all(|copy| self.detour(copy.key, true).is_none());
-        self.tell_data();
         let turn = self.session(slot).turn.filter(|_| self.status().leads_quorum);
         let of_keys = self.node_disk().slots[copies[0].key];
         let reply = if !is_routed || matches!(self.status().writes(), Writes::Refuse(_)) {
             Reply::Error("ERR the target refuses the keys".into())
-        } else if turn.is_some_and(|turn| !self.node().turns.admit(of_keys, turn)) && !breaks(Mutant::TakesLateKeys) {
+        } else if turn.is_some_and(|turn| !self.io().turns.admit(of_keys, turn)) && !breaks(Mutant::TakesLateKeys) {
             self.tell(|| "refuses keys that have missed their turn".into());
             Reply::Error("TRYAGAIN".into())
         } else {

@@ -1,10 +1,6 @@
-//! A node of a cluster: a real [`Cluster`], joined to the member as the server's `drivers/cluster` joins them.
-//!
-//! Each call applies the core's actions to the routes and the member before it returns. The core's timers run when the sockets have
-//! been read, and it hears of the data before each event and at the end of each batch.
+//! The data and the I/O of a server in a cluster, as `node::clustered` takes them: the bus, `nodes.conf`, and the routes of the keys.
 
 mod commands;
-mod data;
 mod disk;
 mod keys;
 mod moves;
@@ -16,21 +12,20 @@ use crate::quorum::machine::Machine;
 use crate::quorum::store::KEYS;
 use crate::quorum::wire::{Parcel, Socket, Wire, locate};
 use crate::shards::check::NodeChecker;
+use base::slots::SlotSet;
 use base::turns::Turns;
 use cluster::moves::MoveEvent;
 use cluster::wire::NodeId;
-use cluster::{Action, ClientId, Cluster, Data, Event, GroupRole, LinkId, Millis, PendingSetSlots, Reply, SaveId};
-use commands::Request;
+use cluster::{Action, ClientId, Cluster, Event, Facts, LinkId, Millis, Reply, SaveId};
+use commands::Keys;
 pub use disk::NodeDisk;
 use keys::{Copied, Migrate};
-use member::Member;
-use repl::{ClusterOrder, ReplicaId};
+use node::DataNode;
+use node::clustered::{self, ClusterHost, ClusterState, StreamCommand};
 pub use routes::Detour;
 use routes::Routes;
+use std::convert::Infallible;
 use std::sync::Arc;
-
-/// The core's clock is this far ahead of the steady clock, so that "long ago" is distinct from "never".
-const CLOCK_START_MS: i64 = 1_000_000_000;
 
 /// What travels only in a cluster.
 #[derive(Debug)]
@@ -65,88 +60,61 @@ pub enum Report {
     MigrateTimedOut(Socket),
 }
 
-/// What a process keeps as a node of a cluster.
+/// What a process keeps in a cluster, besides its node.
 #[derive(Debug)]
-pub struct Node {
-    pub core: Cluster,
+pub struct ClusterIo {
     links: Vec<(LinkId, Socket)>,
     routes: Routes,
-    /// What the core was last told.
-    told: Data,
-    ownership: Option<Arc<str>>,
     /// The open slots that a full sync has brought, until the core is told.
     synced: Option<String>,
-    /// Writes are paused, and the core has not heard the final offset yet.
-    owes_offset: bool,
     /// The keys of lost slots that are still to be deleted.
     dropping: [bool; KEYS],
-    pending_setslots: PendingSetSlots<ReplicaId, Request>,
     /// Clients whose command waits for the replicas or a save.
     waiting: Vec<(ClientId, Socket)>,
     migrate: Option<Migrate>,
     turns: Turns,
+    /// Whether the server leads a commit quorum. The turns last only while that stays the same.
+    leads_quorum: bool,
     streams: moves::Streams,
     /// The connection on which a replica is asked to take over.
     successor: Option<Socket>,
 }
 
-/// A time of the steady clock, on the core's clock.
-fn moment(steady_ms: i64) -> u64 {
-    (CLOCK_START_MS + steady_ms) as u64
-}
-
 fn clock(machine: &Machine, wire: &Wire) -> Millis {
-    Millis { monotonic: moment(machine.steady_ms(wire.now)), wall: 1_800_000_000_000 + wire.now as i64 }
+    Millis { monotonic: clustered::moment(machine.steady_ms(wire.now)), wall: 1_800_000_000_000 + wire.now as i64 }
 }
 
-impl Node {
+impl ClusterIo {
     /// Reads `nodes.conf` and saves it once, if the machine is in a cluster.
-    pub fn open(s: usize, machine: &mut Machine, wire: &mut Wire, check: &mut NodeChecker) -> Option<Box<Self>> {
+    pub fn open(
+        s: usize,
+        machine: &mut Machine,
+        wire: &mut Wire,
+        check: &mut NodeChecker,
+    ) -> Option<(ClusterState, Box<Self>)> {
         let now = clock(machine, wire);
         let disk = machine.node.as_mut()?;
-        let file = disk.text().and_then(|text| check.read_file(s, text));
-        let mut core =
-            Cluster::new(now, disk.settings.clone(), file, std::array::from_fn(|_| wire.rng.below(256) as u8));
-        while let Some(action) = core.poll() {
-            if let Action::Save { id, text } = action {
-                check.read_file(s, &text);
-                disk.replace(text);
-                core.handle(now, Event::Saved(id, Ok(())));
-            }
-        }
-        Some(Box::new(Self {
-            routes: Routes::of(&core, disk.slots),
-            core,
+        let (settings, file) = (disk.settings.clone(), disk.text().and_then(|text| check.read_file(s, text)));
+        let entropy = std::array::from_fn(|_| wire.rng.below(256) as u8);
+        let save = |text: String| {
+            check.read_file(s, &text);
+            disk.replace(text);
+            Ok::<_, Infallible>(())
+        };
+        let Ok(state) = ClusterState::open(|| now, settings, file, entropy, save, |_, _| ());
+        let io = Self {
+            routes: Routes::of(state.core(), disk.slots),
             links: Vec::new(),
-            told: Data::default(),
-            ownership: None,
             synced: None,
-            owes_offset: false,
             dropping: [false; KEYS],
-            pending_setslots: PendingSetSlots::default(),
             waiting: Vec::new(),
             migrate: None,
             turns: Turns::default(),
+            leads_quorum: false,
             streams: moves::Streams::default(),
             successor: None,
-        }))
-    }
-
-    /// The primary that `nodes.conf` names.
-    pub fn primary(&self) -> Option<member::HostPort> {
-        let id = self.core.myself().primary()?;
-        let endpoint = self.core.nodes().find(|node| node.id() == id)?.endpoint();
-        Some((endpoint.host?.to_string(), endpoint.tcp_port))
-    }
-
-    /// Milliseconds of the steady clock until the node needs a round.
-    pub fn wakes_in_ms(&self, member: &Member, steady_ms: i64) -> Option<u64> {
-        // A commit or an election ends after the node's part of a round.
-        if data::group_role(member) != self.told.group_role || self.streams.has_events() {
-            return Some(0);
-        }
-        let deadline = self.core.next_deadline().into_iter().chain(self.pending_setslots.next_deadline()).min();
-        deadline.map(|deadline| deadline.saturating_sub(moment(steady_ms)))
+        };
+        Some((state, Box::new(io)))
     }
 
     fn link_of(&self, socket: Socket) -> Option<LinkId> {
@@ -155,20 +123,33 @@ impl Node {
 }
 
 impl Driver<'_> {
-    fn node(&mut self) -> &mut Node {
-        self.p.node.as_mut().expect("the server is in a cluster")
+    fn io(&mut self) -> &mut ClusterIo {
+        self.p.cluster.as_mut().expect("the server is in a cluster")
+    }
+
+    fn core(&self) -> &Cluster {
+        self.p.node.cluster().expect("the server is in a cluster")
     }
 
     fn node_disk(&mut self) -> &mut NodeDisk {
         self.machine.node.as_mut().expect("the server is in a cluster")
     }
 
-    fn clock(&self) -> Millis {
-        clock(self.machine, self.wire)
+    /// Milliseconds of the steady clock until the cluster's core needs a round.
+    pub(super) fn cluster_wakes_in_ms(&self, steady_ms: i64) -> Option<u64> {
+        if self.p.cluster.as_ref()?.streams.has_events() {
+            return Some(0);
+        }
+        self.p.node.cluster_state()?.wakes_in_ms(self.p.member(), steady_ms, true)
     }
 
-    fn order(&mut self, order: ClusterOrder) {
-        self.give(repl::Event::Cluster(order));
+    /// Ends the turns of all `MIGRATE`s when the server begins or ceases to lead, as the engine does.
+    pub(super) fn watch_leadership(&mut self) {
+        let Some(io) = &mut self.p.cluster else { return };
+        let leads = self.p.node.member().status(self.p.now_ms).leads_quorum;
+        if std::mem::replace(&mut io.leads_quorum, leads) != leads {
+            io.turns.end_all();
+        }
     }
 
     // The start and the end.
@@ -178,16 +159,12 @@ impl Driver<'_> {
         let Some(disk) = &self.machine.node else { return };
         let slots_with_keys =
             &(0..KEYS).filter(|key| self.p.store.values[*key] != 0).map(|key| disk.slots[key]).collect();
-        self.tell_core(Event::Loaded {
-            slots_with_keys,
-            offset: data::of(&self.p.member, || self.p.store.values != [0; KEYS]).offset,
-        });
+        clustered::loaded(self, slots_with_keys);
     }
 
     /// The process is about to end.
     pub(super) fn leave_bus(&mut self) {
-        if let Some(node) = &self.p.node {
-            let text = node.core.file_text();
+        if let Some(text) = self.p.node.cluster().map(Cluster::file_text) {
             self.node_disk().begin_save(text);
             self.finish_save();
         }
@@ -195,43 +172,11 @@ impl Driver<'_> {
 
     // Events.
 
-    fn tell_core(&mut self, event: Event<'_>) {
-        self.tell_data();
-        self.give_core(event);
-    }
-
-    fn give_core(&mut self, event: Event<'_>) {
-        let now = self.clock();
-        self.node().core.handle(now, event);
-        self.act();
-    }
-
-    fn tell_data(&mut self) {
-        if let Some(list) = self.node().synced.take() {
-            self.give_core(Event::Synced(list.as_bytes()));
-        }
-        let data = data::of(&self.p.member, || self.p.store.values != [0; KEYS]);
-        let (now, ownership) = (self.clock(), self.p.member.shard().1);
-        let node = self.p.node.as_mut().expect("the server is in a cluster");
-        if ownership != node.ownership.as_ref() {
-            node.ownership = ownership.cloned();
-            node.core.handle(now, Event::SlotOwnership(node.ownership.as_deref()));
-        }
-        let leads = |data: Data| matches!(data.group_role, Some(GroupRole::Leader { .. }));
-        if leads(node.told) != leads(data) {
-            node.turns.end_all();
-        }
-        if std::mem::replace(&mut node.told, data) != data {
-            node.core.handle(now, Event::Data(data));
-        }
-        self.act();
-    }
-
     /// A full sync has replaced the data, and came with these open slots.
     pub(super) fn note_synced(&mut self, open_slots: String) {
-        if let Some(node) = &mut self.p.node {
-            node.synced = Some(open_slots);
-            node.streams.report(MoveEvent::ImportsListed(String::new()));
+        if let Some(io) = &mut self.p.cluster {
+            io.synced = Some(open_slots);
+            io.streams.report(MoveEvent::ImportsListed(String::new()));
         }
     }
 
@@ -240,9 +185,9 @@ impl Driver<'_> {
             Report::Saved(id) => {
                 let error = || cluster::SaveError::Disk { path: "nodes.conf".into(), cause: "the disk fails".into() };
                 let result = if self.finish_save() { Ok(()) } else { Err(error()) };
-                self.tell_core(Event::Saved(id, result));
+                clustered::handle(self, Event::Saved(id, result));
             }
-            Report::Resolved(id, named) => self.tell_core(Event::Resolved(id, &[self.wire.ip(named)])),
+            Report::Resolved(id, named) => clustered::handle(self, Event::Resolved(id, &[self.wire.ip(named)])),
             Report::MigrateTimedOut(socket) => self.end_migrate(socket, Reply::Error("IOERR timeout".into())),
         }
     }
@@ -261,14 +206,14 @@ impl Driver<'_> {
 
     /// Handles a parcel of the bus or of a connection that the node has opened, and returns any other.
     pub(super) fn read_for_node(&mut self, socket: Socket, parcel: Parcel) -> Option<Parcel> {
-        let Some(node) = &mut self.p.node else { return Some(parcel) };
+        let Some(io) = &self.p.cluster else { return Some(parcel) };
         if self.wire.is_bus(socket) {
             self.read_bus(socket, parcel);
-        } else if node.streams.is_export(socket) {
+        } else if io.streams.is_export(socket) {
             self.read_export(socket, parcel);
-        } else if node.successor == Some(socket) {
+        } else if io.successor == Some(socket) {
             self.hear_successor(parcel);
-        } else if node.migrate.as_ref().is_some_and(|migrate| migrate.socket == socket) {
+        } else if io.migrate.as_ref().is_some_and(|migrate| migrate.socket == socket) {
             if let Some(reply) = reply_in(parcel) {
                 self.hear_target(socket, reply);
             }
@@ -279,22 +224,25 @@ impl Driver<'_> {
     }
 
     fn read_bus(&mut self, socket: Socket, parcel: Parcel) {
-        match (parcel, self.node().link_of(socket)) {
-            (Parcel::Syn, _) if self.p.member.is_starting() => self.wire.close(socket),
+        match (parcel, self.io().link_of(socket)) {
+            (Parcel::Syn, _) if self.p.member().is_starting() => self.wire.close(socket),
             (Parcel::Syn, _) => {
-                let (now, local, peer) = (self.clock(), self.wire.ip_at(socket), self.wire.ip_at(socket.peer()));
-                let link = self.node().core.accept(now, local, peer);
-                self.node().links.push((link, socket));
-                self.act();
+                let (local, peer) = (self.wire.ip_at(socket), self.wire.ip_at(socket.peer()));
+                clustered::call(self, |this, now| {
+                    let link = this.p.node.cluster_mut().accept(now, local, peer);
+                    this.io().links.push((link, socket));
+                });
             }
             (_, None) => {}
-            (Parcel::SynAck, Some(link)) => self.tell_core(Event::Connected(link)),
-            (Parcel::Cluster(Note::Packet(bytes)), Some(link)) => self.tell_core(Event::Packet { link, bytes: &bytes }),
+            (Parcel::SynAck, Some(link)) => clustered::handle(self, Event::Connected(link)),
+            (Parcel::Cluster(Note::Packet(bytes)), Some(link)) => {
+                clustered::handle(self, Event::Packet { link, bytes: &bytes })
+            }
             (Parcel::End, Some(link)) => {
                 // News of the data comes first, and the core may answer it on this link, which it still takes for open.
-                self.tell_data();
-                self.node().links.retain(|(other, _)| *other != link);
-                self.tell_core(Event::Closed(link));
+                clustered::report_data(self);
+                self.io().links.retain(|(other, _)| *other != link);
+                clustered::handle(self, Event::Closed(link));
             }
             (parcel, _) => unreachable!("the bus carries no {parcel:?}"),
         }
@@ -304,70 +252,125 @@ impl Driver<'_> {
     pub(super) fn ask_successor(&mut self, host: &str) {
         let socket = self.wire.dial(self.s, host);
         self.send(socket, Parcel::Cluster(Note::Command("FAILOVER".into())));
-        self.node().successor.replace(socket).into_iter().for_each(|earlier| self.wire.close(earlier));
+        if let Some(earlier) = self.io().successor.replace(socket) {
+            self.wire.close(earlier);
+        }
     }
 
     fn hear_successor(&mut self, parcel: Parcel) {
         let Some(reply) = reply_in(parcel) else { return };
-        self.node().successor.take().into_iter().for_each(|socket| self.wire.close(socket));
+        if let Some(socket) = self.io().successor.take() {
+            self.wire.close(socket);
+        }
         if let Reply::Error(why) = reply {
             self.give(repl::Event::SuccessorRefused(why));
         }
     }
 
-    // The steps of a round.
-
-    pub(super) fn run_core_timers(&mut self) {
-        let now = moment(self.p.now_ms);
-        if self.p.node.as_ref().and_then(|node| node.core.next_deadline()).is_some_and(|deadline| deadline <= now) {
-            self.tell_core(Event::Tick);
-            self.run_actions();
-        }
-    }
-
-    /// The commands of a batch have run.
-    pub(super) fn end_node_batch(&mut self) {
-        if self.p.node.is_none() {
+    fn send_packet(&mut self, link: LinkId, bytes: Arc<[u8]>) {
+        let Some(&(_, socket)) = self.io().links.iter().find(|(other, _)| *other == link) else {
+            return self.check.fail(format!("server {} sends on a closed link", self.s));
+        };
+        if self.has_crashed() {
             return;
         }
-        self.finish_migrate();
-        self.drop_lost_keys();
-        self.tell_data();
-        self.confirm_turn();
-        self.finish_setslots();
-        let node = self.node();
-        if node.migrate.is_none() && std::mem::take(&mut node.owes_offset) {
-            self.tell_core(Event::Paused { offset: self.p.member.node().offset() });
+        if self.check.nodes.see_packet(self.s, self.wire.node(socket.peer()), &bytes) {
+            self.reach(Moment::Vote);
         }
-        self.tell_moves();
-        self.flush_moves();
+        self.send(socket, Parcel::Cluster(Note::Packet(bytes)));
+    }
+}
+
+impl ClusterHost for Driver<'_> {
+    fn clock(&self) -> Millis {
+        clock(self.machine, self.wire)
     }
 
-    // The core's actions.
+    fn round_ms(&self) -> i64 {
+        self.p.now_ms
+    }
 
-    fn act(&mut self) {
-        let core = &self.p.node.as_ref().expect("the server is in a cluster").core;
-        if core.myself().is_replica() {
-            self.check.nodes.bus.see_replica(self.s, core);
-        }
-        while let Some(action) = self.node().core.poll() {
-            self.carry_out_for_core(action);
+    fn node_with_facts(&mut self) -> (&mut DataNode, impl Facts) {
+        let keys = Keys { slots: self.node_disk().slots, values: self.p.store.values };
+        (&mut self.p.node, keys)
+    }
+
+    fn has_data(&self) -> bool {
+        self.p.store.values != [0; KEYS]
+    }
+
+    fn is_script_suspended(&self) -> bool {
+        false
+    }
+
+    fn close_script_client(&mut self) {
+        unreachable!("this world has no scripts")
+    }
+
+    fn are_writes_paused(&self) -> bool {
+        self.is_paused()
+    }
+
+    fn may_remove_keys(&self) -> bool {
+        self.p.is_primary() && !self.is_paused() && !self.status().has(member::Reason::NoQuorum)
+    }
+
+    fn has_migrating_keys(&self) -> bool {
+        self.p.cluster.as_ref().is_some_and(|io| io.migrate.is_some())
+    }
+
+    fn is_dropping(&self, slots: &SlotSet) -> bool {
+        let (Some(io), Some(disk)) = (&self.p.cluster, &self.machine.node) else { return false };
+        (0..KEYS).any(|key| io.dropping[key] && slots.contains(disk.slots[key]))
+    }
+
+    fn take_synced_slots(&mut self) -> Option<String> {
+        self.io().synced.take()
+    }
+
+    fn next_move_event(&mut self) -> Option<MoveEvent> {
+        self.io().streams.next_event()
+    }
+
+    fn queue_move_event(&mut self, event: MoveEvent) {
+        self.io().streams.report(event);
+    }
+
+    fn replicate(&mut self, command: StreamCommand) {
+        match command {
+            StreamCommand::SetSlot(words) => self.stream(&words.join(" ")),
+            StreamCommand::Imports(list) => self.stream(&format!("{} {list}", moves::IMPORTS)),
+            StreamCommand::SyncSlots(_) => unreachable!("no replica of this world is Valkey"),
         }
     }
 
-    fn carry_out_for_core(&mut self, action: Action) {
+    fn ask_replicas(&mut self) {
+        node::Host::handle(self, member::Event::AwaitsReplicas);
+    }
+
+    fn answer_setslot(&mut self, client: ClientId, reply: Reply) {
+        self.answer_waiting(client, reply);
+    }
+
+    fn carry_out_for_cluster(&mut self, action: Action) {
+        let state = self.p.node.cluster_state().expect("the server is in a cluster");
+        if state.core().myself().is_replica() {
+            self.check.nodes.bus.see_replica(self.s, state.core());
+        }
         match action {
             Action::Connect { link, ip, .. } => {
                 let socket = self.wire.dial_bus(self.s, ip);
-                self.node().links.push((link, socket));
+                self.io().links.push((link, socket));
             }
             Action::Resolve { id, name } => {
                 self.later(self.plan.delay_ms.1, Input::Cluster(Report::Resolved(id, locate(&name).0)));
             }
             Action::Send { link, bytes, .. } => self.send_packet(link, bytes),
             Action::Close(link) => {
-                let closed = self.node().links.extract_if(.., |(other, _)| *other == link).next();
-                closed.into_iter().for_each(|(_, socket)| self.wire.close(socket));
+                let closed = self.io().links.extract_if(.., |(other, _)| *other == link).next();
+                if let Some((_, socket)) = closed {
+                    self.wire.close(socket);
+                }
             }
             Action::Save { id, text } => {
                 if !self.has_crashed() && !self.node_disk().begin_save(text) {
@@ -379,58 +382,30 @@ impl Driver<'_> {
             }
             Action::Changed => {
                 let slots = self.node_disk().slots;
-                let node = self.node();
-                let old = std::mem::replace(&mut node.routes, Routes::of(&node.core, slots));
-                for key in (0..KEYS).filter(|key| old.is_importing(*key) && !node.routes.is_importing(*key)) {
-                    node.turns.end_in(slots[key]);
+                let routes = Routes::of(self.core(), slots);
+                let io = self.io();
+                let old = std::mem::replace(&mut io.routes, routes);
+                for key in (0..KEYS).filter(|key| old.is_importing(*key) && !io.routes.is_importing(*key)) {
+                    io.turns.end_in(slots[key]);
                 }
                 self.empty_returned_slots();
             }
-            Action::Follow { id, host, port, keeps_history } => {
-                self.check.counts.shard_changes += u64::from(!keeps_history);
-                self.order(ClusterOrder::Follow {
-                    primary: (host.to_string(), port),
-                    id: id.to_string(),
-                    keeps_history,
-                });
-            }
+            Action::Follow { keeps_history, .. } => self.check.counts.shard_changes += u64::from(!keeps_history),
             Action::Promote => {
-                let node = self.p.node.as_ref().expect("it has acted");
-                self.check.nodes.see_promotion(self.s, &node.core, node.told.group_role);
+                self.check.nodes.see_promotion(self.s, state.core(), state.group_role());
                 self.check.counts.promotions += 1;
-                self.order(ClusterOrder::Promote);
                 self.reach(Moment::Promotion);
             }
             Action::Flush => (0..KEYS).for_each(|key| self.delete(key)),
             Action::DropSlots(slots) => self.drop_slots(&slots),
-            Action::PauseWrites | Action::ResumeWrites => {
-                let pauses = action == Action::PauseWrites;
-                self.node().owes_offset = pauses;
-                self.order(ClusterOrder::Pause(pauses));
-                if pauses {
-                    self.reach(Moment::Pause);
-                }
-            }
-            Action::Group(order) => self.handle(data::event_for(order)),
+            Action::PauseWrites => self.reach(Moment::Pause),
+            Action::ResumeWrites | Action::Group(_) => {}
             Action::Move(action) => self.carry_out_move(action),
             Action::Deliver { .. } => unreachable!("no client of a cluster publishes"),
-            Action::Reply { client, reply } => self.answer_later(client, reply),
+            Action::Reply { client, reply } => self.answer_waiting(client, reply),
             Action::Exit => self.check.fail(format!("server {} is taken for a copy", self.s)),
             Action::Log { text, .. } => self.tell(|| text),
         }
-    }
-
-    fn send_packet(&mut self, link: LinkId, bytes: Arc<[u8]>) {
-        let Some(&(_, socket)) = self.node().links.iter().find(|(other, _)| *other == link) else {
-            return self.check.fail(format!("server {} sends on a closed link", self.s));
-        };
-        if self.has_crashed() {
-            return;
-        }
-        if self.check.nodes.see_packet(self.s, self.wire.node(socket.peer()), &bytes) {
-            self.reach(Moment::Vote);
-        }
-        self.send(socket, Parcel::Cluster(Note::Packet(bytes)));
     }
 }
 

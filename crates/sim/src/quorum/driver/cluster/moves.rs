@@ -11,6 +11,7 @@ use base::slots::{Slot, SlotSet};
 use cluster::Event;
 use cluster::moves::{JobEvent, JobId, Message, MoveAction, MoveEvent};
 use member::Writes;
+use node::clustered;
 use std::collections::VecDeque;
 
 /// How the list of a primary's imports begins in its stream, after `CLUSTER`.
@@ -34,19 +35,13 @@ struct Stream {
     keys: [bool; KEYS],
 }
 
-/// See the module's description.
+/// The streams of all jobs, and the events that the core has yet to hear.
 #[derive(Debug, Default)]
 pub struct Streams {
     open: Vec<Stream>,
     /// The keys whose writers wait, and those whose readers wait too.
     held: [bool; KEYS],
     sealed: [bool; KEYS],
-    /// Jobs that wait until these keys are deleted.
-    emptying: Vec<(JobId, [bool; KEYS])>,
-    /// Lists of imports for the replicas. They wait while writes are paused.
-    for_replicas: Vec<String>,
-    /// The number of online replicas, and the sum of their ids.
-    replicas: (usize, u64),
     events: VecDeque<MoveEvent>,
 }
 
@@ -59,6 +54,10 @@ impl Streams {
     /// Whether the core has something to hear.
     pub fn has_events(&self) -> bool {
         !self.events.is_empty()
+    }
+
+    pub fn next_event(&mut self) -> Option<MoveEvent> {
+        self.events.pop_front()
     }
 
     pub fn is_export(&self, socket: Socket) -> bool {
@@ -85,7 +84,7 @@ fn keys_in(slots: &SlotSet, homes: [Slot; KEYS]) -> [bool; KEYS] {
 
 impl Driver<'_> {
     fn streams(&mut self) -> &mut Streams {
-        &mut self.node().streams
+        &mut self.io().streams
     }
 
     fn send_item(&mut self, job: JobId, item: Item) {
@@ -102,8 +101,9 @@ impl Driver<'_> {
                 self.streams().open.push(Stream { job, socket, is_export: true, keys: [false; KEYS] });
             }
             MoveAction::Snapshot(job, slots) => {
-                let export = self.streams().open.iter_mut().find(|stream| stream.job == job);
-                export.into_iter().for_each(|stream| stream.keys = keys_in(&slots, homes));
+                if let Some(export) = self.streams().open.iter_mut().find(|stream| stream.job == job) {
+                    export.keys = keys_in(&slots, homes);
+                }
                 let copies = self.copies(|slot| slots.contains(slot));
                 self.send_item(job, Item::Keys(copies));
             }
@@ -127,21 +127,17 @@ impl Driver<'_> {
                     self.p.inbox.push(super::Input::Parcel(stream.socket, Parcel::End));
                 }
             }
-            MoveAction::Empty(job, slots) => {
-                self.drop_slots(&slots);
-                self.streams().emptying.push((job, keys_in(&slots, homes)));
-            }
+            MoveAction::Empty(_, slots) => self.drop_slots(&slots),
             MoveAction::Restrict { held, sealed, .. } => {
                 (self.streams().held, self.streams().sealed) = (keys_in(&held, homes), keys_in(&sealed, homes));
             }
-            MoveAction::ListImports(list) => self.streams().for_replicas.push(list),
-            MoveAction::Replicate(_) => unreachable!("no replica of this world is Valkey"),
+            MoveAction::ListImports(_) | MoveAction::Replicate(_) => {}
         }
     }
 
     /// A client has written a key, which an export may want.
     pub(in crate::quorum::driver) fn export_write(&mut self, key: usize) {
-        let export = self.p.node.as_ref().and_then(|node| node.streams.open.iter().find(|stream| stream.keys[key]));
+        let export = self.p.cluster.as_ref().and_then(|io| io.streams.open.iter().find(|stream| stream.keys[key]));
         if let Some(&Stream { job, .. }) = export {
             let mut copies = self.copies(|_| true);
             copies.retain(|copy| copy.key == key);
@@ -174,12 +170,11 @@ impl Driver<'_> {
 
     /// Runs a command of a source.
     pub(super) fn import(&mut self, socket: Socket, item: Item) {
-        self.tell_data();
-        self.tell_moves();
+        clustered::prepare_command(self);
         match (item, self.streams().job_of(socket)) {
             _ if !self.wire.is_open(socket) => {}
             (Item::Message(message), Some(job)) => {
-                self.tell_core(Event::Move(MoveEvent::Job(job, JobEvent::Message(*message))))
+                clustered::handle(self, Event::Move(MoveEvent::Job(job, JobEvent::Message(*message))))
             }
             (Item::Keys(_), Some(_)) if matches!(self.status().writes(), Writes::Refuse(_)) => {
                 self.streams().report_on(socket, JobEvent::Broken("a write is refused".into()));
@@ -192,12 +187,12 @@ impl Driver<'_> {
                 self.streams().report_on(socket, JobEvent::Heard);
             }
             (Item::Message(message), None) => {
-                let (words, now) = (message.words(), self.clock());
-                match self.node().core.establish(now, &words.iter().map(String::as_bytes).collect::<Vec<_>>()) {
-                    Ok(job) => self.streams().open.push(Stream { job, socket, is_export: false, keys: [false; KEYS] }),
-                    Err(refusal) => self.reply(socket, cluster::Reply::Error(format!("ERR {refusal}"))),
-                }
-                self.act();
+                let words = message.words();
+                let words: Vec<_> = words.iter().map(String::as_bytes).collect();
+                clustered::call(self, |this, now| match this.p.node.cluster_mut().establish(now, &words) {
+                    Ok(job) => this.streams().open.push(Stream { job, socket, is_export: false, keys: [false; KEYS] }),
+                    Err(refusal) => this.reply(socket, cluster::Reply::Error(format!("ERR {refusal}"))),
+                });
             }
             (item @ (Item::Keys(_) | Item::Accepted), _) => unreachable!("no source sends {item:?} now"),
         }
@@ -205,34 +200,8 @@ impl Driver<'_> {
 
     /// A client's connection has closed.
     pub(in crate::quorum::driver) fn client_gone(&mut self, socket: Socket) {
-        if let Some(node) = &mut self.p.node {
-            node.streams.report_on(socket, JobEvent::Broken("the source is gone".into()));
-        }
-    }
-
-    pub(super) fn tell_moves(&mut self) {
-        while let Some(event) = self.streams().events.pop_front() {
-            self.tell_core(Event::Move(event));
-        }
-    }
-
-    /// Looks at what the jobs wait for.
-    pub(super) fn flush_moves(&mut self) {
-        let online = self.p.member.node().replicas().iter().filter(|(_, progress)| progress.is_online());
-        let replicas = online.fold((0, 0), |(count, sum), (id, _)| (count + 1, sum + id.number));
-        let (is_replica, dropping) = (self.p.member.node().is_replica(), self.node().dropping);
-        let streams = self.streams();
-        if std::mem::replace(&mut streams.replicas, replicas) != replicas {
-            streams.report(MoveEvent::ReplicasChanged { has_valkey: false });
-        }
-        let emptied = streams.emptying.extract_if(.., |(_, keys)| (0..KEYS).all(|key| !(keys[key] && dropping[key])));
-        streams.events.extend(emptied.map(|(job, _)| MoveEvent::Job(job, JobEvent::Emptied)));
-        if is_replica {
-            streams.for_replicas.clear();
-        } else if !streams.for_replicas.is_empty() && self.may_remove_keys() {
-            for list in std::mem::take(&mut self.streams().for_replicas) {
-                self.stream(&format!("{IMPORTS} {list}"));
-            }
+        if let Some(io) = &mut self.p.cluster {
+            io.streams.report_on(socket, JobEvent::Broken("the source is gone".into()));
         }
     }
 }
