@@ -239,6 +239,66 @@ fn the_servers_folders_import_only_those_before_them() {
     complain("these imports go against the order of folders in ARCHITECTURE.md", wrong.collect());
 }
 
+/// Whether a line of code tells commands apart by name: it compares `spec.name`, or compares anything with a command's name.
+fn compares_command_names(line: &str) -> bool {
+    let code = line.split("//").next().unwrap();
+    let after = [" ==", " !=", ".starts_with(", ".ends_with(", ".contains("];
+    let operands = code.replace("request.", "").replace("command.", "");
+    let before = ["== ", "!= ", "match ", "matches!(", "contains(&", "contains(&("];
+    if after.iter().any(|operator| code.contains(&format!("spec.name{operator}")))
+        || before.iter().any(|operator| operands.contains(&format!("{operator}spec.name")))
+    {
+        return true;
+    }
+    let is_command = |text: &str| spec::SPECS.iter().any(|spec| spec.name.eq_ignore_ascii_case(text));
+    // The pieces alternate between code and the text of a string.
+    let pieces: Vec<_> = code.split('"').collect();
+    let is_test = ["matches!(", ".contains(", "eq_ignore_ascii_case(", "is("].iter().any(|test| code.contains(test));
+    let is_operand = |at: usize| {
+        is_test || ["== ", "!= "].iter().any(|op| pieces[at - 1].trim_end_matches(['*', 'b']).ends_with(op))
+    };
+    let compares_name = (1..pieces.len()).step_by(2).any(|at| is_command(pieces[at]) && is_operand(at));
+    // Many options share a command's name (GET, COPY), so the code must also mention a command or a request's first word.
+    let mut words = pieces.iter().step_by(2).flat_map(|piece| piece.split(|c: char| !c.is_alphanumeric() && c != '_'));
+    compares_name && (code.contains("[0]") || words.any(|word| matches!(word, "name" | "command")))
+}
+
+/// A comparison of names is a fact about a command that its line in the table does not show, and that the next command will lack.
+#[test]
+fn commands_are_told_apart_by_their_facts() {
+    for (code, is_wrong) in [
+        (r#"if request.command.spec.name == "migrate" {"#, true),
+        (r#"command.spec.name.starts_with("function|")"#, true),
+        ("match command.spec.name {", true),
+        ("TAKERS.contains(&(command.spec.name, index))", true),
+        (r#"matches!(command, "eval" | "evalsha")"#, true),
+        (r#"["multi", "watch"].contains(&name)"#, true),
+        (r#"is(&args[0], "SELECT")"#, true),
+        (r#"args[0] == *b"PING""#, true),
+        (r#"is(&args[3], "GET")"#, false),
+        ("Error::arity(command.spec.name)", false),
+    ] {
+        assert_eq!(compares_command_names(code), is_wrong, "{code}");
+    }
+    let is_checked = |name: &str| {
+        let crates = ["acl", "datafiles", "engine", "server", "spec"];
+        crates.iter().any(|checked| name.starts_with(&format!("crates/{checked}/src/")))
+            && !name.contains("/fuzz")
+            && !name.ends_with("tests.rs")
+    };
+    let mut places = Vec::new();
+    for (name, text) in sources().into_iter().filter(|(name, _)| is_checked(name)) {
+        for (i, line) in text.lines().take_while(|line| *line != "mod tests {").enumerate() {
+            // This PING is a record of the append-only file's format, which ends a base of commands.
+            let is_file_marker = name == "crates/datafiles/src/replay.rs" && line.contains(r#"b"PING""#);
+            if compares_command_names(line) && !is_file_marker {
+                places.push(format!("{name}:{}: {}", i + 1, line.trim()));
+            }
+        }
+    }
+    complain("declare a flag or fact in crates/spec/src/dispatch.rs and commands.jsonl instead", places);
+}
+
 #[test]
 fn the_event_loop_is_implemented_in_one_file() {
     let files = server_sources().into_iter().filter(|(_, text)| text.contains("impl EventLoop"));

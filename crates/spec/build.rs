@@ -14,7 +14,7 @@ fn main() {
             let at = rows.iter().position(|row| self::text(row, "command") == container);
             at.expect("a subcommand's container has a line of its own")
         });
-        spec(&mut out, row, index, container);
+        spec(&mut out, row, index, container, &flags(row, container.map(|at| &rows[at])));
     }
     out.push_str("];\n");
     let folder = std::env::var("OUT_DIR").expect("cargo sets OUT_DIR");
@@ -29,12 +29,12 @@ fn list<'a>(row: &'a Value, key: &str) -> impl Iterator<Item = &'a Value> {
     row[key].as_array().into_iter().flatten()
 }
 
-fn bits(row: &Value, key: &str, ty: &str) -> String {
-    let names: Vec<String> = list(row, key).filter_map(Value::as_str).map(|n| format!("{ty}::{n}.0")).collect();
+fn bits<'a>(names: impl Iterator<Item = &'a Value>, ty: &str) -> String {
+    let names: Vec<String> = names.filter_map(Value::as_str).map(|n| format!("{ty}::{n}.0")).collect();
     if names.is_empty() { format!("{ty}(0)") } else { format!("{ty}({})", names.join(" | ")) }
 }
 
-fn spec(out: &mut String, row: &Value, index: usize, container: Option<usize>) {
+fn spec(out: &mut String, row: &Value, index: usize, container: Option<usize>, flags: &str) {
     let tips: Vec<&str> = list(row, "tips").filter_map(Value::as_str).collect();
     let history: Vec<&str> = list(row, "changed_in").filter_map(Value::as_str).collect();
     write!(
@@ -44,8 +44,8 @@ fn spec(out: &mut String, row: &Value, index: usize, container: Option<usize>) {
         text(row, "group"),
         text(row, "since"),
         row["arity"],
-        bits(row, "flags", "Flags"),
-        bits(row, "acl_categories", "Categories"),
+        flags,
+        bits(list(row, "acl_categories"), "Categories"),
         tips,
         history,
         text(row, "deprecated_since"),
@@ -57,7 +57,35 @@ fn spec(out: &mut String, row: &Value, index: usize, container: Option<usize>) {
     }
     out.push_str("], args: ");
     args(out, row);
+    dispatch(out, &row["dispatch"]);
     out.push_str(" },\n");
+}
+
+/// Redis's flags for a command, its dispatch flags, and those that its container declares for all subcommands.
+fn flags(row: &Value, container: Option<&Value>) -> String {
+    let inherited = container.into_iter().flat_map(|container| list(&container["dispatch"], "subcommand_flags"));
+    bits(list(row, "flags").chain(list(&row["dispatch"], "flags")).chain(inherited), "Flags")
+}
+
+/// Writes the fields of `Spec` that come from the object `dispatch`.
+fn dispatch(out: &mut String, facts: &Value) {
+    const ENUMS: [(&str, &str); 5] = [
+        ("program", "NamedBy"),
+        ("secrets", "Secrets"),
+        ("channels", "ChannelArgs"),
+        ("target_db", "TargetDb"),
+        ("key_parser", "KeyParser"),
+    ];
+    for (key, _) in facts.as_object().into_iter().flatten() {
+        let is_known = ["flags", "subcommand_flags", "long_value_at"].contains(&key.as_str())
+            || ENUMS.iter().any(|(field, _)| field == key);
+        assert!(is_known, "commands.jsonl has the unknown dispatch fact {key}");
+    }
+    for (field, ty) in ENUMS {
+        let value = facts[field].as_str().map_or("None".into(), |variant| format!("Some({ty}::{variant})"));
+        write!(out, ", {field}: {value}").expect("writing to a string does not fail");
+    }
+    write!(out, ", long_value_at: {:?}", facts["long_value_at"].as_u64()).expect("writing to a string does not fail");
 }
 
 fn key_spec(out: &mut String, key: &Value) {

@@ -6,8 +6,8 @@ use super::channels::Channels;
 use super::commands::CommandSet;
 use super::keys::Keys;
 use super::rules::{RuleError, Terms};
-use spec::Flags;
 use spec::error::up_to_zero;
+use spec::{ChannelArgs, Flags};
 
 /// Commands, keys and channels that are allowed together.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,16 +19,6 @@ pub struct Selector {
     /// The channels.
     pub channels: Channels,
 }
-
-/// The channels that a command uses: from the first argument on, so many at most; whether they are patterns. What ends a subscription is
-/// always allowed.
-const CHANNELS: &[(&str, usize, bool)] = &[
-    ("publish", 1, false),
-    ("spublish", 1, false),
-    ("subscribe", usize::MAX, false),
-    ("ssubscribe", usize::MAX, false),
-    ("psubscribe", usize::MAX, true),
-];
 
 impl Selector {
     /// Nothing is allowed but, where that is the default, all channels.
@@ -85,9 +75,13 @@ impl Selector {
             return Err(Denial::Key(key.at));
         }
         if self.channels != Channels::All
-            && spec.flags.has(Flags::PUBSUB)
-            && let Some(&(_, most, is_pattern)) = CHANNELS.iter().find(|(name, ..)| *name == spec.name)
+            && let Some(kind) = spec.channels
         {
+            let (most, is_pattern) = match kind {
+                ChannelArgs::First => (1, false),
+                ChannelArgs::All => (usize::MAX, false),
+                ChannelArgs::Patterns => (usize::MAX, true),
+            };
             let mut channels = args.iter_from(1).take(most).enumerate();
             if let Some((i, _)) = channels.find(|(_, name)| !self.channels.allow(name, is_pattern)) {
                 return Err(Denial::Channel(i + 1));

@@ -144,7 +144,7 @@ pub(crate) fn decide(name: &str, own: Flags, request_flags: RequestFlags, now: &
     if client.any(ClientFlags::SESSION)
         && conditions.any(Conditions::PAUSED)
         && !queues
-        && (own.has(Flags::USES_DATA) || ["multi", "watch"].contains(&name))
+        && own.any(Flags::USES_DATA | Flags::OPENS_TRANSACTION)
         && [Holder::Failover, Holder::Sentinel].iter().any(|holder| now.pause.is_held_by(*holder, now.steady_ms))
     {
         return Postpone;

@@ -56,8 +56,9 @@ impl Audit {
         // What the server does for a command (loading a file, taking a role) and what EXEC runs is looked at elsewhere.
         // Names without a change to data: SWAPDB of a database with itself counts as one, as in Redis. Libraries of functions are
         // data, too, and in no database.
-        let is_plain =
-            matches!(command.run, Run::Plain(_)) && command.spec.name != "swapdb" && command.spec.group != "scripting";
+        let is_plain = matches!(command.run, Run::Plain(_))
+            && !command.flags.has(Flags::ALWAYS_DIRTY)
+            && command.spec.group != "scripting";
         if !is_plain || !e.store.fx.is_nothing() {
             return Self(None);
         }

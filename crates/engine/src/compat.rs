@@ -8,7 +8,6 @@ use std::fmt::Write;
 /// The table as Markdown: each family with the commands that are there and those that are not yet.
 pub fn command_table() -> String {
     let table = CommandTable::get();
-    let done: Vec<&str> = table.iter_all().map(|c| c.spec.name).collect();
     let mut families: BTreeMap<&str, (Vec<String>, Vec<String>)> = BTreeMap::new();
     for spec in SPECS.iter().filter(|s| !s.flags.has(Flags::ONLY_SENTINEL)) {
         let (there, not_yet) = families.entry(spec.group).or_default();
@@ -17,7 +16,7 @@ pub fn command_table() -> String {
             continue;
         }
         let name = spec.name.replace('|', " ");
-        if done.contains(&spec.name) { there.push(name) } else { not_yet.push(name) }
+        if table.find_full(spec.name.as_bytes()).is_some() { there.push(name) } else { not_yet.push(name) }
     }
     let mut text = String::from("| family | done | not yet |\n|---|---|---|\n");
     for (family, (there, not_yet)) in families {

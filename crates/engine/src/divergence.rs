@@ -10,6 +10,7 @@ use crate::frame::Origin;
 use crate::table::Command;
 use options::Config;
 use options::values::PropagationError;
+use spec::Flags;
 
 /// Errors after which the rest of a stream must not run, whatever the settings are. The primary has a database, a type, an option or a string
 /// that we lack, and what follows relies on it; or its transactions do not pair up, and our append-only file could not be loaded with them.
@@ -37,7 +38,7 @@ enum Outcome {
 }
 
 impl Outcome {
-    fn of(command: &str, error: &Error, origin: Origin, config: &Config) -> Self {
+    fn of(flags: Flags, error: &Error, origin: Origin, config: &Config) -> Self {
         // Redis 6 and older replicate scripts as they came, with the errors that they had on the primary too.
         if origin == Origin::Script {
             return if *error == error::DB_OUT_OF_RANGE { Self::BreakStream } else { Self::Skip };
@@ -49,8 +50,8 @@ impl Outcome {
         if !config.replica_read_only || !config.replica_ignore_maxmemory && config.maxmemory.get() != 0 {
             return Self::SkipWrite;
         }
-        let is_verbatim_script = matches!(command, "eval" | "evalsha") && error.code() != b"NOSCRIPT";
-        let changes_no_data = matches!(command, "ping" | "replconf");
+        let is_verbatim_script = flags.has(Flags::STREAMED_VERBATIM) && error.code() != b"NOSCRIPT";
+        let changes_no_data = flags.has(Flags::HEARTBEAT);
         match config.propagation_error_behavior {
             PropagationError::Resync if is_verbatim_script || changes_no_data => Self::Skip,
             PropagationError::Resync => Self::BreakStream,
@@ -82,12 +83,13 @@ impl Engine {
     /// Where `propagation-error-behavior` asks for that.
     #[cold]
     pub(crate) fn report_divergence(&mut self, error: &Error, command: Option<&Command>) {
+        let flags = command.map_or(Flags(0), |command| command.flags);
         let command = command.map_or("<unknown>", |command| command.spec.name);
         if self.clients.get(self.current).is_some_and(|client| client.flags.any(ClientFlags::IMPORT)) {
             return self.fail_import(error, command);
         }
         let (us, them, outcome) = match self.clients.get(self.current).map(Client::class) {
-            Some(Class::Primary) => ("replica", "master", Outcome::of(command, error, self.origin, &self.config)),
+            Some(Class::Primary) => ("replica", "master", Outcome::of(flags, error, self.origin, &self.config)),
             Some(Class::Replica) => ("master", "replica", Outcome::Skip),
             Some(Class::Normal | Class::PubSub) | None => return,
         };

@@ -485,7 +485,7 @@ impl Engine {
         let mut conditions = self.conditions;
         if self.awaits_quorum() {
             // The tools give a new node the cluster's functions before it has the replicas to found its group.
-            conditions.set(Conditions::NO_QUORUM, !command.spec.name.starts_with("function|"));
+            conditions.set(Conditions::NO_QUORUM, !command.flags.has(Flags::BEFORE_QUORUM));
         }
         let now = Context {
             conditions,

@@ -10,7 +10,7 @@ use crate::client::ClientFlags;
 use crate::engine::{Conditions, Engine, Flow};
 use crate::frame::Origin;
 use crate::host::Host;
-use crate::table::Command;
+use crate::table::{Command, CommandTable};
 use keyspace::LongString;
 use resp::{Args, Inserts, Out, Span};
 use std::ops::Range;
@@ -18,12 +18,10 @@ use std::ops::Range;
 /// From this length on a reply shares a value. Copying a shorter one costs less than sending it as a piece of its own.
 pub(crate) const SHARED_BYTES_MIN: usize = 8 << 10;
 
-/// The commands that take a value that is left out, each with the index of that argument.
-const TAKERS: [(&str, usize); 3] = [("set", 2), ("setex", 3), ("psetex", 3)];
-
 /// Whether the argument that follows these may be received apart from its request.
 pub fn may_leave_out(before: &Args) -> bool {
-    TAKERS.iter().any(|(name, index)| before.len() == *index && before[0].eq_ignore_ascii_case(name.as_bytes()))
+    let command = before.get(0).and_then(|name| CommandTable::get().find(name));
+    command.is_some_and(|command| command.spec.long_value_at == Some(before.len()))
 }
 
 /// A value that was received apart from its request, where an empty argument stands for it.
@@ -40,7 +38,7 @@ pub struct LeftOut {
 impl LeftOut {
     /// Whether the handler of this command looks for it.
     pub(crate) fn is_taken_by(&self, command: &Command) -> bool {
-        TAKERS.contains(&(command.spec.name, self.index))
+        command.spec.long_value_at == Some(self.index)
     }
 
     /// The bytes and the spans of the whole request.

@@ -5,6 +5,7 @@ use crate::frame::Origin;
 use crate::table::Command;
 use options::Config;
 use resp::Args;
+use spec::Secrets;
 use std::collections::{BTreeMap, VecDeque};
 
 /// What the rounds of the event loop took; a round lasts from the end of a wait to the next one.
@@ -450,18 +451,18 @@ impl Engine {
 pub(crate) fn without_secrets<'a>(command: &Command, args: &Args<'a>) -> Vec<&'a [u8]> {
     use crate::commands::options::is;
     let mut words: Vec<&[u8]> = args.iter().collect();
-    let secret: Vec<usize> = match command.spec.name {
-        "auth" => (1..words.len()).collect(),
-        "acl|setuser" | "acl|getuser" | "acl|deluser" => (2..words.len()).collect(),
+    let secret: Vec<usize> = match command.spec.secrets {
+        Some(Secrets::All) => (1..words.len()).collect(),
+        Some(Secrets::AfterSubcommand) => (2..words.len()).collect(),
         // User and password follow the word AUTH, which may also be a connection's name.
-        "hello" => {
+        Some(Secrets::HelloLogin) => {
             let mut i = 2;
             while words.get(i).is_some_and(|word| is(word, "setname")) {
                 i += 2;
             }
             vec![i + 1, i + 2]
         }
-        "migrate" => {
+        Some(Secrets::MigrateLogin) => {
             // Keys may be called as they please.
             let options = (6..words.len()).find(|i| is(words[*i], "keys")).unwrap_or(words.len());
             let login = (6..options).find_map(|i| match () {
@@ -471,13 +472,12 @@ pub(crate) fn without_secrets<'a>(command: &Command, args: &Args<'a>) -> Vec<&'a
             });
             login.unwrap_or_default()
         }
-        // The state of a relayed session has its password.
-        "replconf" => (2..words.len()).filter(|i| is(words[i - 1], "state")).collect(),
-        "config|set" => {
+        Some(Secrets::SessionState) => (2..words.len()).filter(|i| is(words[i - 1], "state")).collect(),
+        Some(Secrets::OptionValues) => {
             let is_secret = |name: &[u8]| options::find(name).is_some_and(|option| option.mutability.is_secret());
             (3..words.len()).step_by(2).filter(|i| is_secret(words[i - 1])).collect()
         }
-        _ => Vec::new(),
+        None => Vec::new(),
     };
     for i in secret {
         if let Some(word) = words.get_mut(i) {

@@ -10,7 +10,7 @@ use crate::host::Host;
 use crate::routing::RoutedBy;
 use keyspace::End;
 use resp::Args;
-use spec::{Flags, KeySpec, SPECS, Spec};
+use spec::{Flags, KeySpec, NamedBy, SPECS, Spec};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
@@ -31,27 +31,6 @@ pub enum Run {
     Container,
 }
 
-/// How a command that runs a program says which one, in its first argument.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NamedBy {
-    /// By the text of the script.
-    Text,
-    /// By the SHA-1 of that text.
-    Sha,
-    /// By the function's name.
-    Name,
-}
-
-/// The commands that run programs.
-const PROGRAMS: [(&str, NamedBy); 6] = [
-    ("eval", NamedBy::Text),
-    ("eval_ro", NamedBy::Text),
-    ("evalsha", NamedBy::Sha),
-    ("evalsha_ro", NamedBy::Sha),
-    ("fcall", NamedBy::Name),
-    ("fcall_ro", NamedBy::Name),
-];
-
 /// One implemented command or subcommand.
 pub struct Command {
     /// Its facts.
@@ -62,7 +41,7 @@ pub struct Command {
     pub index: u16,
     /// Subcommands, of a container.
     pub subcommands: Vec<Command>,
-    /// `spec.flags`, and those that only dispatch knows.
+    /// `spec.flags`, and the flags that they imply.
     pub flags: Flags,
     /// How it names the program that it runs, if it runs one.
     pub program: Option<NamedBy>,
@@ -143,82 +122,6 @@ const EMPTY: u16 = u16::MAX;
 /// The place of a key that a command does not have.
 pub const NO_KEY: u8 = u8::MAX;
 
-/// Commands that begin at the back of a list or sorted set. For prefetching only: a wrong entry costs time and nothing else.
-const AT_THE_BACK: &[&str] = &[
-    "bzpopmax",
-    "brpop",
-    "brpoplpush",
-    "rpop",
-    "rpoplpush",
-    "rpush",
-    "rpushx",
-    "zpopmax",
-    "zrevrange",
-    "zrevrangebylex",
-    "zrevrangebyscore",
-];
-
-/// Commands that dispatch treats in ways which their facts do not tell.
-const TREATMENT: [(Flags, &[&str]); 9] = [
-    (Flags::IN_MULTI, &["exec", "discard", "multi", "watch", "quit", "reset"]),
-    (
-        Flags::SUBSCRIBED,
-        &[
-            "ping",
-            "subscribe",
-            "ssubscribe",
-            "psubscribe",
-            "unsubscribe",
-            "sunsubscribe",
-            "punsubscribe",
-            "quit",
-            "reset",
-        ],
-    ),
-    // What a replication stream holds beside the commands that the data depends on: the primary's heartbeat and its
-    // questions, the database, transactions.
-    (Flags::STREAMED, &["ping", "replconf", "select", "multi", "exec", "cluster|syncslots"]),
-    // From primaries before Redis 7.
-    (Flags::STREAMED, &["script|load", "script|flush"]),
-    // `redis-cli --cluster del-node` sends FORGET to a replica just after it has given it another primary.
-    (Flags::WHILE_RECEIVING, &["replicaof", "slaveof", "cluster|forget"]),
-    (Flags::HEALTH, &["ping"]),
-    (Flags::RUNS_QUEUED, &["exec"]),
-    (Flags::BEGINS_STREAM, &["psync", "sync"]),
-    // Beside all commands that write, read or run a program.
-    (
-        Flags::USES_DATA,
-        &[
-            "watch",
-            "function|dump",
-            "function|list",
-            "cluster|countkeysinslot",
-            "cluster|getkeysinslot",
-            "cluster|slot-stats",
-        ],
-    ),
-];
-
-/// Commands that write and are in no stream: what they did is there as another command.
-const NEVER_STREAMED: &[&str] = &["migrate"];
-
-/// The facts' flags and those that dispatch goes by.
-fn flags_of(spec: &Spec) -> Flags {
-    let treated = TREATMENT.iter().filter(|(_, names)| names.contains(&spec.name));
-    let mut flags = treated.fold(spec.flags, |flags, (more, _)| flags | *more);
-    // Reads are streamed as well: they harm nothing.
-    if flags.any(Flags::WRITE | Flags::READONLY | Flags::MAY_REPLICATE) && !NEVER_STREAMED.contains(&spec.name) {
-        flags = flags | Flags::STREAMED;
-    }
-    if flags.any(Flags::WRITE | Flags::READONLY) || PROGRAMS.iter().any(|(name, _)| *name == spec.name) {
-        flags = flags | Flags::USES_DATA;
-    }
-    if flags.has(Flags::LOADING) {
-        flags = flags | Flags::WHILE_RECEIVING;
-    }
-    flags
-}
-
 /// The handlers of all families, by the command's full name.
 fn handlers() -> BTreeMap<&'static str, Run> {
     let mut handlers = BTreeMap::new();
@@ -294,15 +197,15 @@ impl CommandTable {
         let mut index = 0u16;
         let mut make = |spec: &'static Spec, run: Run| {
             index += 1;
-            let flags = flags_of(spec);
-            let program = PROGRAMS.iter().find(|(name, _)| *name == spec.name).map(|(_, named)| *named);
+            let flags = spec.dispatch_flags();
+            let program = spec.program;
             let args_min = spec.arity.unsigned_abs() as usize;
             let args_max = if spec.arity < 0 { usize::MAX } else { args_min };
             let (words, case) = (Words::of(spec.name.as_bytes()), Words::case_of(spec.name.as_bytes()));
             let (index, subcommands) = (index - 1, Vec::new());
             let first_key = spec.keys.first().and_then(KeySpec::first_position).map_or(NO_KEY, |at| at as u8);
             let routed_by = RoutedBy::of(spec, flags);
-            let end = if AT_THE_BACK.contains(&spec.name) { End::Back } else { End::Front };
+            let end = if flags.has(Flags::AT_THE_BACK) { End::Back } else { End::Front };
             Command {
                 spec,
                 run,
@@ -441,7 +344,7 @@ fn fits<'a>(command: &'a Command, args: &Args) -> std::result::Result<&'a Comman
 fn is_forced_replicaof(command: &Command, args: &Args) -> bool {
     let is = |at: usize, word: &str| args.get(at).is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()));
     let has_mode = args.len() == 5 && is(1, "no") && is(2, "one") && (is(4, "preview") || is(4, "anyway"));
-    matches!(command.spec.name, "replicaof" | "slaveof") && is(3, "force") && (args.len() == 4 || has_mode)
+    command.flags.has(Flags::TAKES_FORCE) && is(3, "force") && (args.len() == 4 || has_mode)
 }
 
 #[cold]

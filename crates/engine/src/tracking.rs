@@ -143,11 +143,6 @@ impl Tracking {
     }
 }
 
-/// Whether it is a subcommand of CLIENT.
-fn is_client(command: &Command) -> bool {
-    command.spec.name.starts_with("client|")
-}
-
 /// What a message names.
 enum Keys<'a> {
     These(&'a [&'a [u8]]),
@@ -226,7 +221,7 @@ impl Engine {
             Mode::Broadcast => false,
         };
         // CLIENT CACHING holds for one command, or for one transaction.
-        if !nested && !in_multi && !is_client(command) {
+        if !nested && !in_multi && !command.flags.has(Flags::KEEPS_CACHING) {
             interest.caching = false;
         }
         // Of a script only what its commands read counts.
@@ -245,7 +240,7 @@ impl Engine {
         let client = self.client();
         if let Some(interest) = &mut client.tracking
             && !client.flags.any(ClientFlags::MULTI)
-            && !command.is_some_and(is_client)
+            && !command.is_some_and(|command| command.flags.has(Flags::KEEPS_CACHING))
         {
             interest.caching = false;
         }

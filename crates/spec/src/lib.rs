@@ -6,9 +6,12 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
+mod dispatch;
 pub mod docs;
 pub mod error;
 pub mod request_keys;
+
+pub use dispatch::{ChannelArgs, KeyParser, NamedBy, Secrets, TargetDb};
 
 use resp::Args;
 use std::iter::StepBy;
@@ -83,32 +86,6 @@ bits!(Flags {
     EXPERIMENTAL = "experimental",
 });
 
-/// What the wire does not tell and dispatch goes by; the table of implemented commands adds these to the facts.
-impl Flags {
-    /// It runs at once inside MULTI, where others are queued.
-    pub const IN_MULTI: Self = Self(1 << 25);
-    /// A client that speaks RESP2 may send it while it has subscriptions.
-    pub const SUBSCRIBED: Self = Self(1 << 26);
-    /// A primary sends it to its replicas. Any other command in a replication stream means that the stream is broken.
-    pub const STREAMED: Self = Self(1 << 27);
-    /// It runs while a full sync is received: an operator or a sentinel can always name another primary.
-    pub const WHILE_RECEIVING: Self = Self(1 << 28);
-    /// It asks how the server is: one that cannot save answers with an error, so that sentinels take it for down.
-    pub const HEALTH: Self = Self(1 << 29);
-    /// It runs the commands that were queued, and wants what they want.
-    pub const RUNS_QUEUED: Self = Self(1 << 30);
-    /// Its answer is the replication stream.
-    pub const BEGINS_STREAM: Self = Self(1 << 31);
-    /// Its reply or its effect depends on keys or functions.
-    pub const USES_DATA: Self = Self(1 << 32);
-
-    /// All but these.
-    #[inline]
-    pub fn without(self, others: Self) -> Self {
-        Self(self.0 & !others.0)
-    }
-}
-
 /// ACL categories that a command is declared in; the ones that follow from its flags are
 /// added by [`Spec::acl_categories`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -169,6 +146,18 @@ pub struct Spec {
     pub keys: &'static [KeySpec],
     /// Its arguments.
     pub args: &'static [Arg],
+    /// How it names the script or function that it runs, if it runs one.
+    pub program: Option<NamedBy>,
+    /// Which of its arguments are secret.
+    pub secrets: Option<Secrets>,
+    /// Which of its arguments are channels.
+    pub channels: Option<ChannelArgs>,
+    /// Where it names another database.
+    pub target_db: Option<TargetDb>,
+    /// The parser that finds its keys, if `keys` is not enough.
+    pub key_parser: Option<KeyParser>,
+    /// The index of the argument that its handler can take as a long value, received apart from the request.
+    pub long_value_at: Option<usize>,
 }
 
 /// Where some of a command's keys are.
@@ -253,12 +242,7 @@ impl Spec {
 
     /// Whether it is a server's command, or a sentinel's.
     pub fn belongs(&self, sentinel: bool) -> bool {
-        if sentinel {
-            // Redis's table does not mark QUIT, but its sentinels know it as well.
-            self.flags.has(Flags::SENTINEL) || self.name == "quit"
-        } else {
-            !self.flags.has(Flags::ONLY_SENTINEL)
-        }
+        if sentinel { self.flags.has(Flags::SENTINEL) } else { !self.flags.has(Flags::ONLY_SENTINEL) }
     }
 
     /// Declared categories and those that follow from the flags.

@@ -1,9 +1,9 @@
 //! The keys that a request uses, and what it does with each: for rights, and for `COMMAND GETKEYS`.
 //!
 //! The facts say it for nearly all commands. A few have keys that follow from a walk through their options, or do with a key what their
-//! options say: these are in [`PARTICULAR`].
+//! options say: these have a [`KeyParser`].
 
-use crate::{Begin, Spec};
+use crate::{Begin, KeyParser, Spec};
 use resp::Args;
 use std::cell::OnceCell;
 
@@ -52,33 +52,29 @@ const OVERWRITTEN: &[&str] = &["OW", "UPDATE"];
 const READ_AND_WRITTEN: &[&str] = &["RW", "ACCESS", "UPDATE"];
 const MOVED: &[&str] = &["RW", "ACCESS", "DELETE"];
 
-type Keys = fn(&Args) -> Vec<KeyUse>;
-
-/// The commands whose facts leave open what their keys are or what is done with them.
-const PARTICULAR: &[(&str, Keys)] = &[
-    ("bitfield", bitfield),
-    ("delex", delex),
-    ("georadius", |args| georadius(args, 6)),
-    ("georadiusbymember", |args| georadius(args, 5)),
-    ("migrate", migrate),
-    ("set", set),
-    ("sort", sort),
-    ("sort_ro", sort_ro),
-    ("xreadgroup", xreadgroup),
-];
-
-/// Whether the facts may not tell all keys of a command.
-pub fn has_hidden_keys(spec: &Spec) -> bool {
-    PARTICULAR.iter().any(|(name, _)| *name == spec.name)
+impl KeyParser {
+    fn parse(self, args: &Args) -> Vec<KeyUse> {
+        match self {
+            Self::Bitfield => bitfield(args),
+            Self::Delex => delex(args),
+            Self::Georadius => georadius(args, 6),
+            Self::GeoradiusByMember => georadius(args, 5),
+            Self::Migrate => migrate(args),
+            Self::Set => set(args),
+            Self::Sort => sort(args),
+            Self::SortRo => sort_ro(args),
+            Self::Xreadgroup => xreadgroup(args),
+        }
+    }
 }
 
 /// The keys of a request for this command. Where the arguments make no sense there are none: the command says so itself.
 pub fn keys_of(spec: &'static Spec, args: &Args) -> Vec<KeyUse> {
     let open = |flag: &&str| matches!(*flag, "VARIABLE_FLAGS" | "INCOMPLETE");
     if spec.keys.iter().any(|key| !matches!(key.begin, Begin::Index(_)) || key.flags.iter().any(open))
-        && let Some((_, keys)) = PARTICULAR.iter().find(|(name, _)| *name == spec.name)
+        && let Some(parser) = spec.key_parser
     {
-        return keys(args);
+        return parser.parse(args);
     }
     let found = spec.key_positions(args).unwrap_or_default();
     found.into_iter().map(|(at, key)| KeyUse { at, flags: key.flags }).collect()

@@ -46,10 +46,6 @@ fn legacy_range(spec: &Spec) -> ((i64, i64, i64), bool) {
     (first.map_or((0, 0, 0), |first| (first, last, 1)), movable)
 }
 
-/// Commands that servers send to each other and people do not.
-const SYSTEM: &[&str] =
-    &["asking", "debug", "pfdebug", "pfselftest", "psync", "quorum", "replconf", "restore-asking", "sync"];
-
 /// Flags that Redis keeps to itself.
 const INTERNAL: &[Flags] = &[
     Flags::PROTECTED,
@@ -220,7 +216,7 @@ fn doc(out: &mut Out, command: &Command) {
         // Where it is said on the wire, the words of a family's name are joined by a hyphen.
         text(out, "group", &spec.group.replace('_', "-"));
         text(out, "complexity", complexity(spec.name));
-        let flags = [(!spec.deprecated_since.is_empty(), "deprecated"), (SYSTEM.contains(&spec.name), "syscmd")];
+        let flags = [(!spec.deprecated_since.is_empty(), "deprecated"), (spec.flags.has(Flags::SYSTEM), "syscmd")];
         if flags.iter().any(|(on, _)| *on) {
             out.bulk(b"doc_flags");
             simple_set(out, flags.into_iter().filter(|(on, _)| *on).map(|(_, name)| name));

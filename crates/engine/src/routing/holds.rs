@@ -167,7 +167,8 @@ impl Engine {
         // A write without keys, such as FLUSHALL, may concern any.
         let names = |hold: &Hold| {
             let mut is_named = !command.routed_by.names_keys();
-            let is_rival = matches!(hold.stage, Stage::Migrating { has_turn: true }) && command.spec.name == "migrate";
+            let is_rival =
+                matches!(hold.stage, Stage::Migrating { has_turn: true }) && command.flags.has(Flags::MIGRATES_KEYS);
             each_name(command, args, |name| {
                 is_named |= hold.keys.contains(name) || (is_rival && slot_of(name) == hold.slot)
             });

@@ -124,7 +124,7 @@ impl Engine {
         if client.flags.any(ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY) {
             return None;
         }
-        if request.command.spec.name == "cluster|syncslots" {
+        if request.command.flags.has(Flags::CONTROLS_IMPORT) {
             let (id, bytes) = (client.id, announced_size(request.args)?);
             let size = self.routing.moves.room.sizes.entry(id).or_default();
             let wanted = Size { announced: Some(bytes), ..*size };

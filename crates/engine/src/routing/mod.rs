@@ -35,7 +35,7 @@ use decision::{Detour, Presence, WhenDown, Wish, decide};
 use keyspace::{Order, slot_in};
 use names::each_name;
 use resp::Args;
-use spec::Flags;
+use spec::{Flags, TargetDb};
 use std::sync::Arc;
 
 /// What the engine keeps of cluster mode.
@@ -256,7 +256,7 @@ impl Engine {
         let wish = Wish {
             writes: wanted.has(Flags::WRITE),
             is_pubsub,
-            is_migrate: command.spec.name == "migrate",
+            is_migrate: command.flags.has(Flags::MIGRATES_KEYS),
             is_asking: client.any(ClientFlags::ASKING) || command.flags.has(Flags::ASKING),
             accepts_replica: client.any(ClientFlags::READONLY),
         };
@@ -281,7 +281,8 @@ impl Engine {
         let database = |word: &[u8]| {
             base::num::parse_i64(word).and_then(|db| usize::try_from(db).ok()).filter(|db| *db < databases)
         };
-        let selected = |command: &Command, args: &Args| (command.spec.name == "select").then(|| database(&args[1]))?;
+        let selected =
+            |command: &Command, args: &Args| command.flags.has(Flags::SELECTS_DB).then(|| database(&args[1]))?;
         let mut db = self.store.db;
         if databases > 1 && !command.flags.has(Flags::IN_MULTI) {
             // It will run after what is queued before it.
@@ -291,10 +292,12 @@ impl Engine {
         let mut first: Option<Box<[u8]>> = None;
         self.each_request(command, args, |command, args| {
             db = selected(command, args).unwrap_or(db);
-            let other_db = match command.spec.name {
-                "move" => database(&args[2]),
-                "copy" => (4..args.len()).rfind(|at| is(&args[at - 1], "DB")).and_then(|at| database(&args[at])),
-                _ => None,
+            let other_db = match command.spec.target_db {
+                Some(TargetDb::SecondArgument) => database(&args[2]),
+                Some(TargetDb::DbOption) => {
+                    (4..args.len()).rfind(|at| is(&args[at - 1], "DB")).and_then(|at| database(&args[at]))
+                }
+                None => None,
             };
             found.crosses_databases |= other_db.is_some_and(|other| other != db);
             if command.routed_by.names_keys() {

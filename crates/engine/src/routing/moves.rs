@@ -125,8 +125,7 @@ impl Engine {
                 has_slot = true;
                 waits |= command.routed_by.names_keys() && closed.contains(self.slot_of_name(name));
             });
-            let may_reach_any = command.program.is_some()
-                || matches!(command.spec.name, "flushall" | "flushdb" | "cluster|flushslot" | "trimslots");
+            let may_reach_any = command.program.is_some() || command.flags.has(Flags::CLEARS_SLOTS);
             waits |= writes && !has_slot && may_reach_any && !moves.held.is_empty();
         });
         waits.then_some(Flow::Postponed)
@@ -183,7 +182,7 @@ impl Engine {
 
     /// The error for a request of an import stream that does not belong there.
     pub(super) fn refusal_of_import(&self, command: &Command, args: &Args) -> Option<Error> {
-        if matches!(command.spec.name, "select" | "ping" | "cluster|syncslots") {
+        if command.flags.has(Flags::IN_IMPORT) {
             return None;
         }
         let slots = self.routing.moves.imports.get(&self.clients[self.current].id);
@@ -198,7 +197,7 @@ impl Engine {
 
     /// Runs a write as a replica would, so that nothing expires under it, and propagates it as it came.
     fn run_imported(&mut self, request: &Request) -> Option<Flow> {
-        if request.command.spec.name == "cluster|syncslots" {
+        if request.command.flags.has(Flags::CONTROLS_IMPORT) {
             return None;
         }
         // The keys do not exist for this node's clients yet.

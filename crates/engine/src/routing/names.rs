@@ -2,7 +2,7 @@
 
 use crate::table::Command;
 use resp::Args;
-use spec::request_keys::{has_hidden_keys, keys_of};
+use spec::request_keys::keys_of;
 use spec::{Flags, Spec};
 
 /// How a command's requests are routed. The table works it out once for each command.
@@ -33,9 +33,9 @@ impl RoutedBy {
             [] => Self::Nothing,
             _ if flags.has(Flags::PUBSUB) => Self::Channels,
             [only] if only.flags.contains(&"NOT_KEY") => Self::Cursor,
-            _ if matches!(spec.name, "restore" | "restore-asking") => Self::Payload,
+            _ if flags.has(Flags::TAKES_PAYLOAD) => Self::Payload,
             _ if spec.has_single_key() => Self::OneKey,
-            _ if has_hidden_keys(spec) => Self::HiddenKeys,
+            _ if spec.key_parser.is_some() => Self::HiddenKeys,
             _ => Self::Keys,
         }
     }

@@ -17,9 +17,10 @@ use crate::client::{ClientFlags, ClientKey};
 use crate::engine::{Engine, Flow};
 use crate::error::{Error, Result};
 use crate::host::Host;
-use crate::table::{Command, NamedBy};
+use crate::table::Command;
 use resp::Args;
 use script::{Answer, Event, Step};
+use spec::NamedBy;
 
 /// Nanoseconds after which a script lets the event loop do a round. Others may be served meanwhile, so it is short.
 const SLICE_NS: u64 = 1_000_000;

@@ -22,11 +22,11 @@ use crate::frame::{Frame, Origin};
 use crate::host::Host;
 use crate::request::Request;
 use crate::routing::ScriptRoutes;
-use crate::table::{Command, NamedBy};
+use crate::table::Command;
 use crate::transaction::Queued;
 use resp::{Args, Out, Protocol};
 use script::{Answer, Function, Job, Kind, Running, Step};
-use spec::Flags;
+use spec::{Flags, NamedBy};
 
 /// Nanoseconds after which a script lets the event loop do a round.
 const SLICE_NS: u64 = 5_000_000;

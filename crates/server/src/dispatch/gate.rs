@@ -58,9 +58,8 @@ pub fn hears_only_hellos(engine: &Engine, key: ClientKey) -> bool {
 /// How many replies the requests of a part may have got. Only one or more than one matters.
 fn replies(batch: &Batch<Command>, part: &Part) -> usize {
     // It confirms each channel, and afterwards nothing shows that the client was a subscriber.
-    let unsubscribes = || {
-        batch.requests[part.requests.start].command.is_some_and(|command| command.spec.name.ends_with("unsubscribe"))
-    };
+    let unsubscribes =
+        || batch.requests[part.requests.start].command.is_some_and(|command| command.flags.has(Flags::UNSUBSCRIBES));
     part.answered() + usize::from(part.answered() == 1 && unsubscribes())
 }
 

@@ -1,0 +1,159 @@
+//! The facts by which the server tells commands apart, beyond those that Redis publishes.
+//!
+//! A command declares them in the object `dispatch` of its line in `commands.jsonl`. Code asks for one of these facts and never
+//! compares a command's name, so a new command needs no edits elsewhere. `COMMAND INFO` shows none of them.
+
+use crate::{Flags, Spec};
+
+/// Dispatch flags. They continue the bits of Redis's flags.
+impl Flags {
+    /// The command runs at once inside MULTI, where others are queued.
+    pub const IN_MULTI: Self = Self(1 << 25);
+    /// A RESP2 client may send the command while it has subscriptions.
+    pub const SUBSCRIBED: Self = Self(1 << 26);
+    /// A replication stream may hold the command; any other command means that the stream is broken. Besides commands on data, a
+    /// stream has heartbeats, SELECT, transactions and, from primaries before Redis 7, `SCRIPT LOAD` and `SCRIPT FLUSH`.
+    pub const STREAMED: Self = Self(1 << 27);
+    /// The command runs while a full sync is received, so an operator or a sentinel can always name another primary.
+    /// `redis-cli --cluster del-node` also sends `CLUSTER FORGET` to a replica that it has just given another primary.
+    pub const WHILE_RECEIVING: Self = Self(1 << 28);
+    /// The command is a health check. A server that cannot save answers with an error, so that sentinels consider it down.
+    pub const HEALTH: Self = Self(1 << 29);
+    /// The command runs the queued commands, and is admitted by their flags.
+    pub const RUNS_QUEUED: Self = Self(1 << 30);
+    /// The reply is the replication stream.
+    pub const BEGINS_STREAM: Self = Self(1 << 31);
+    /// The reply or the effect depends on keys or functions.
+    pub const USES_DATA: Self = Self(1 << 32);
+    /// The command writes, but its effect is always propagated as another command.
+    pub const NEVER_STREAMED: Self = Self(1 << 33);
+    /// Primaries before Redis 7 propagate the script itself, even if it failed, so its error on a replica is no divergence.
+    pub const STREAMED_VERBATIM: Self = Self(1 << 34);
+    /// The command only keeps up the replication link, so its error on a replica is no divergence.
+    pub const HEARTBEAT: Self = Self(1 << 35);
+    /// The command runs on a cluster node that has not founded its commit quorum yet.
+    pub const BEFORE_QUORUM: Self = Self(1 << 36);
+    /// The command starts a transaction or a watch, during which a relayed session cannot move.
+    pub const OPENS_TRANSACTION: Self = Self(1 << 37);
+    /// The command ends subscriptions, with one reply for each channel.
+    pub const UNSUBSCRIBES: Self = Self(1 << 38);
+    /// The command does not use up a preceding `CLIENT CACHING`.
+    pub const KEEPS_CACHING: Self = Self(1 << 39);
+    /// The first argument becomes the client's database.
+    pub const SELECTS_DB: Self = Self(1 << 40);
+    /// The command sends keys to another server.
+    pub const MIGRATES_KEYS: Self = Self(1 << 41);
+    /// The command takes a `DUMP` payload. In cluster mode a thread decodes a big one.
+    pub const TAKES_PAYLOAD: Self = Self(1 << 42);
+    /// The command deletes keys that it does not name, in any slot.
+    pub const CLEARS_SLOTS: Self = Self(1 << 43);
+    /// The stream of a slot import may hold the command, although it writes no key.
+    pub const IN_IMPORT: Self = Self(1 << 44);
+    /// The command is a control message of a slot import, and is not propagated as imported data.
+    pub const CONTROLS_IMPORT: Self = Self(1 << 45);
+    /// The command accepts Rekindle's `FORCE` beyond the arity that Redis declares.
+    pub const TAKES_FORCE: Self = Self(1 << 46);
+    /// The command counts as a change even if it leaves the data as it was, as in Redis.
+    pub const ALWAYS_DIRTY: Self = Self(1 << 47);
+    /// The command starts at the back of a list or sorted set. Only prefetching uses this, so a mistake costs only time.
+    pub const AT_THE_BACK: Self = Self(1 << 48);
+    /// Servers send the command to each other. `COMMAND DOCS` shows it as `syscmd`.
+    pub const SYSTEM: Self = Self(1 << 49);
+
+    /// These flags with `others` cleared.
+    #[inline]
+    pub fn without(self, others: Self) -> Self {
+        Self(self.0 & !others.0)
+    }
+}
+
+const _: () = assert!(1 << Flags::NAMES.len() == Flags::IN_MULTI.0, "dispatch flags must follow Redis's flags");
+
+impl Spec {
+    /// The declared flags and the dispatch flags that they imply.
+    pub fn dispatch_flags(&self) -> Flags {
+        let mut flags = self.flags;
+        // A read in a stream is harmless, so it is accepted too.
+        if flags.any(Flags::WRITE | Flags::READONLY | Flags::MAY_REPLICATE) && !flags.has(Flags::NEVER_STREAMED) {
+            flags = flags | Flags::STREAMED;
+        }
+        if flags.any(Flags::WRITE | Flags::READONLY) || self.program.is_some() {
+            flags = flags | Flags::USES_DATA;
+        }
+        if flags.has(Flags::LOADING) {
+            flags = flags | Flags::WHILE_RECEIVING;
+        }
+        flags
+    }
+}
+
+/// How the first argument names the script or function that a command runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NamedBy {
+    /// By the text of the script.
+    Text,
+    /// By the SHA-1 of that text.
+    Sha,
+    /// By the function's name.
+    Name,
+}
+
+/// Which arguments the slow log and MONITOR must redact.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Secrets {
+    /// Every argument.
+    All,
+    /// Every argument after the subcommand.
+    AfterSubcommand,
+    /// The user and password after `AUTH`, which `SETNAME` may precede.
+    HelloLogin,
+    /// The password after `AUTH`, or the user and password after `AUTH2`.
+    MigrateLogin,
+    /// The argument after `STATE`: a relayed session's state includes its password.
+    SessionState,
+    /// The values of secret options, among pairs of name and value.
+    OptionValues,
+}
+
+/// Which arguments are channels that need a permission. Unsubscribing needs none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChannelArgs {
+    /// The first argument is a channel.
+    First,
+    /// Every argument is a channel.
+    All,
+    /// Every argument is a pattern of channels.
+    Patterns,
+}
+
+/// Where a command names the database that it writes to, besides the selected one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TargetDb {
+    /// After the key.
+    SecondArgument,
+    /// After the last `DB` option.
+    DbOption,
+}
+
+/// The parser for a command whose options decide which keys it uses, or how it uses them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyParser {
+    /// The syntax of `BITFIELD`.
+    Bitfield,
+    /// The syntax of `DELEX`.
+    Delex,
+    /// The syntax of `GEORADIUS`.
+    Georadius,
+    /// The syntax of `GEORADIUSBYMEMBER`.
+    GeoradiusByMember,
+    /// The syntax of `MIGRATE`.
+    Migrate,
+    /// The syntax of `SET`.
+    Set,
+    /// The syntax of `SORT`.
+    Sort,
+    /// The syntax of `SORT_RO`.
+    SortRo,
+    /// The syntax of `XREADGROUP`.
+    Xreadgroup,
+}
